@@ -5,25 +5,25 @@
 
 pub mod admin;
 pub mod backup;
-pub mod bench;
-pub mod client;
-pub mod config;
-pub mod console;
 pub mod database;
-pub mod ids;
 pub mod manage;
 pub mod manual;
-pub mod migrate;
 pub mod net;
-pub mod notation;
 pub mod offline;
-pub mod proto;
 pub mod replica;
 pub mod request;
 pub mod server;
 pub mod session;
-pub mod shell;
 pub mod storage;
-pub mod times;
 pub mod tree;
 pub mod zab;
+
+pub use paddock_bench as bench;
+pub use paddock_client as client;
+pub use paddock_config as config;
+pub use paddock_console as console;
+pub use paddock_console::{notation, times};
+pub use paddock_migrate as migrate;
+pub use paddock_proto as proto;
+pub use paddock_proto::ids;
+pub use paddock_shell as shell;

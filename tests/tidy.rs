@@ -165,15 +165,16 @@ fn pure_modules_are_pure() {
 
 #[test]
 fn files_are_short() {
-    let long =
-        all_sources(&["src", "jute/src", "tests", "benches"]).into_iter().filter(|source| source.text.lines().count() > FILE_LINES_MAX);
+    let long = all_sources(&["src", "crates", "jute/src", "tests", "benches"])
+        .into_iter()
+        .filter(|source| source.text.lines().count() > FILE_LINES_MAX);
     assert_none(&long.map(|source| format!("{} has over {FILE_LINES_MAX} lines", source.path.display())).collect::<Vec<_>>());
 }
 
 #[test]
 fn functions_are_short() {
     let mut complaints = Vec::new();
-    for source in all_sources(&["src", "jute/src", "tests", "benches"]) {
+    for source in all_sources(&["src", "crates", "jute/src", "tests", "benches"]) {
         let lines: Vec<&str> = source.text.lines().collect();
         for (start, line) in lines.iter().enumerate() {
             let indent = line.len() - line.trim_start().len();
@@ -198,7 +199,8 @@ fn functions_are_short() {
 
 #[test]
 fn every_file_has_a_head_comment() {
-    let silent = all_sources(&["src", "jute/src", "tests", "benches"]).into_iter().filter(|source| !source.text.starts_with("//!"));
+    let silent =
+        all_sources(&["src", "crates", "jute/src", "tests", "benches"]).into_iter().filter(|source| !source.text.starts_with("//!"));
     assert_none(&silent.map(|source| format!("{}: no //! at the top", source.path.display())).collect::<Vec<_>>());
 }
 
@@ -207,7 +209,7 @@ fn nothing_is_left_undone() {
     let reminders =
         [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("todo", "!("), concat!("unimplemented", "!("), concat!("#[ign", "ore")];
     let mut complaints = Vec::new();
-    for source in all_sources(&["src", "jute/src", "tests", "benches"]) {
+    for source in all_sources(&["src", "crates", "jute/src", "tests", "benches"]) {
         for reminder in reminders.iter().filter(|reminder| source.text.contains(**reminder)) {
             complaints.push(format!("{}: {reminder}", source.path.display()));
         }

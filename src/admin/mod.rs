@@ -18,14 +18,13 @@ mod mntr;
 mod process;
 pub mod stats;
 pub mod summary;
-mod version;
 pub mod view;
 mod word;
 
+pub use crate::proto::version::full_version;
 pub use answer::{CommandResponder, FourLetterWords, answer};
 pub use environment::Environment;
 pub use metrics::Metrics;
 pub use stats::{ConnectionStats, ResettableStats};
-pub use version::full_version;
 pub use view::ServerView;
 pub use word::{Whitelist, Word, recognise};

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use super::environment::Environment;
 use super::metrics::Metrics;
 use super::stats::ResettableStats;
-use super::version::full_version;
 use crate::ids::{SessionId, Zxid};
+use crate::proto::version::full_version;
 
 /// Role of this server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -67,7 +67,7 @@ mod tests {
         names.iter().for_each(|name| assert!(text.contains(&format!("`{name}`")), "{name} is not in docs/limits.md"));
         names.sort_unstable();
         names.dedup();
-        let source = include_str!("../proto/limits.rs");
+        let source = include_str!("../../crates/proto/src/limits.rs");
         let constants = source.lines().filter_map(|line| line.strip_prefix("pub const ")?.split(':').next());
         for constant in constants.filter(|&constant| constant != "READ_BUFFER_BYTES") {
             assert!(text.contains(&format!("`{constant}`")), "{constant} is not in docs/limits.md");

@@ -1,0 +1,75 @@
+//! Errors that end a run. Error codes of single operations are counted instead, see `tally`.
+
+use std::io;
+
+use paddock_client::servers::BadServers;
+use paddock_client::session::SessionError;
+use paddock_proto::error_code::ErrorCode;
+use thiserror::Error;
+
+/// Why a run ends without a result.
+#[derive(Debug, Error)]
+pub enum BenchError {
+    /// An argument that cannot be used.
+    #[error("{what}: {why}")]
+    Argument {
+        /// The argument.
+        what: String,
+        /// What is wrong with it, and what it may be.
+        why: String,
+    },
+    /// The connection string.
+    #[error(transparent)]
+    Servers(#[from] BadServers),
+    /// The session that creates and deletes the znodes of the run.
+    #[error("{}{}", .0, advice(.0))]
+    Session(#[from] SessionError),
+    /// Some connections of the run do not open.
+    #[error("{open} of {wanted} connections have a session and no further one opens; the last failure: {last}")]
+    NotAllOpen {
+        /// How many are open.
+        open: usize,
+        /// How many there should be.
+        wanted: usize,
+        /// Why the last attempt failed.
+        last: String,
+    },
+    /// No connection of the run is open, and none comes back.
+    #[error("no session was open for {seconds} s; the last failure: {last}")]
+    AllLost {
+        /// How long it was waited.
+        seconds: u64,
+        /// Why the last attempt failed.
+        last: String,
+    },
+    /// The operating system refused something.
+    #[error("{what}: {source}")]
+    System {
+        /// What was asked of it.
+        what: String,
+        /// Its answer.
+        source: io::Error,
+    },
+    /// Ctrl-C before there was anything to report.
+    #[error("interrupted before the measurement began")]
+    Interrupted,
+}
+
+/// Advice to the user about an error code.
+fn advice(error: &SessionError) -> &'static str {
+    let (SessionError::Refused { code, .. } | SessionError::AuthFailed { code, .. }) = error else { return "" };
+    match *code {
+        ErrorCode::NO_AUTH => "; the ACL does not let this client create znodes there: give --auth SCHEME:CREDENTIALS, or another chroot",
+        ErrorCode::NO_NODE => "; the chroot of the connection string does not exist: create it first",
+        ErrorCode::AUTH_FAILED | ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH => "; give other credentials with --auth SCHEME:CREDENTIALS",
+        ErrorCode::QUOTA_EXCEEDED => "; a quota covers that place: choose another chroot",
+        ErrorCode::NOT_READ_ONLY => "; this server is cut off from its quorum and serves reads only",
+        _ => "",
+    }
+}
+
+/// Turns an IO error into `System`.
+pub(super) fn system(what: &str) -> impl FnOnce(io::Error) -> BenchError {
+    let what = what.to_owned();
+    |source| BenchError::System { what, source }
+}

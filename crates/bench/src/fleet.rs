@@ -1,0 +1,258 @@
+//! Event loop of a run: all connections on one thread with one epoll. Each event costs at most one read and one write call.
+
+use std::io;
+use std::net::{SocketAddr, TcpStream};
+use std::os::fd::OwnedFd;
+use std::time::Instant;
+
+use paddock_client::frames::Reply;
+use paddock_client::servers::Servers;
+use rustix::buffer::spare_capacity;
+use rustix::event::{Timespec, epoll};
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
+
+use super::args::Plan;
+use super::error::{BenchError, system};
+use super::interrupt;
+use super::link::{Link, Sent};
+
+/// Size of one read, in bytes.
+const READ_BYTES: usize = 256 << 10;
+/// Maximum number of events from one wait.
+const EVENTS_MAX: usize = 1_024;
+/// Interval of the checks for timeouts, retries and pings, in ns.
+const SWEEP_EVERY: u64 = 10_000_000;
+/// Time without a further open connection after which the run fails, in ns.
+const OPENING_TIMEOUT: u64 = 10_000_000_000;
+
+/// Time to wait for the replies to closeSession at the end, in ns.
+const CLOSING_TIMEOUT: u64 = 10_000_000_000;
+
+/// Load generator of one workload: called for the events of each connection. All times are in ns of the fleet's clock.
+pub trait Load {
+    /// A session was opened or resumed.
+    fn opened(&mut self, link: &mut Link, now: u64);
+    /// A reply has arrived.
+    fn answered(&mut self, link: &mut Link, sent: Sent, reply: &Reply<'_>, now: u64);
+    /// A request was lost with its connection.
+    fn lost(&mut self, link: &mut Link, sent: Sent, now: u64);
+    /// A watch event has arrived.
+    fn told(&mut self, link: &mut Link, now: u64);
+    /// The events of an open connection are handled: it may send.
+    fn refill(&mut self, link: &mut Link, now: u64);
+}
+
+/// State shared by all connections.
+#[derive(Debug)]
+pub struct Wire {
+    epoll: OwnedFd,
+    base: Instant,
+    addresses: Vec<SocketAddr>,
+    /// Schemes and credentials for each connection.
+    pub(super) auth: Vec<(String, String)>,
+    /// The buffer that every connection reads into.
+    pub(super) scratch: Vec<u8>,
+    /// Counters of the connections.
+    pub(super) counts: Counts,
+    last_failure: String,
+}
+
+/// Counters that do not depend on the workload.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Counts {
+    /// Sessions opened or resumed.
+    pub opened: u64,
+    /// Sessions resumed.
+    pub reconnects: u64,
+    /// Sessions that could not be resumed.
+    pub expired: u64,
+    /// Replies out of order or to no request, and zxids that went back.
+    pub disorder: u64,
+}
+
+impl Wire {
+    /// Now, in ns since the fleet was made.
+    #[must_use]
+    pub fn now(&self) -> u64 {
+        self.base.elapsed().as_nanos() as u64
+    }
+
+    pub(super) fn server_count(&self) -> usize {
+        self.addresses.len()
+    }
+
+    fn address(&self, server: usize) -> SocketAddr {
+        self.addresses[server % self.addresses.len()]
+    }
+
+    /// Begins to connect to server number `server`; the socket becomes writable when it is connected or has failed.
+    pub(super) fn connect(&self, server: usize, index: usize) -> io::Result<TcpStream> {
+        let address = self.address(server);
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
+        socket.set_tcp_nodelay(true)?;
+        match socket.connect(&address.into()) {
+            Err(error) if error.raw_os_error() != Some(Errno::INPROGRESS.raw_os_error()) => return Err(error),
+            _ => {}
+        }
+        epoll::add(&self.epoll, &socket, epoll::EventData::new_u64(index as u64), epoll::EventFlags::IN | epoll::EventFlags::OUT)?;
+        Ok(socket.into())
+    }
+
+    /// Turns events for a writable socket on or off.
+    pub(super) fn set_interest(&self, socket: &TcpStream, index: usize, wants_write: bool) -> io::Result<()> {
+        let flags = if wants_write { epoll::EventFlags::IN | epoll::EventFlags::OUT } else { epoll::EventFlags::IN };
+        Ok(epoll::modify(&self.epoll, socket, epoll::EventData::new_u64(index as u64), flags)?)
+    }
+
+    /// Keeps the reason of a broken connection for the error message of the run.
+    pub(super) fn failed(&mut self, server: usize, why: &str) {
+        self.last_failure = format!("{}: {why}", self.address(server));
+    }
+}
+
+/// All connections of a run.
+pub struct Fleet {
+    wire: Wire,
+    links: Vec<Link>,
+    events: Vec<epoll::Event>,
+    next_sweep: u64,
+}
+
+impl Fleet {
+    /// Makes `count` closed connections, spread over the servers.
+    ///
+    /// # Errors
+    /// When the system gives no epoll.
+    pub fn new(servers: &Servers, plan: &Plan, count: usize) -> Result<Self, BenchError> {
+        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(|error| system("epoll_create")(error.into()))?;
+        let wire = Wire {
+            epoll,
+            base: Instant::now(),
+            addresses: servers.addresses.clone(),
+            auth: plan.auth.clone(),
+            scratch: vec![0; READ_BYTES],
+            counts: Counts::default(),
+            last_failure: "none".to_owned(),
+        };
+        let links = (0..count).map(|index| Link::new(index, index, plan.session_timeout_ms)).collect();
+        Ok(Self { wire, links, events: Vec::with_capacity(EVENTS_MAX), next_sweep: 0 })
+    }
+
+    /// Now, in ns since the fleet was made.
+    #[must_use]
+    pub fn now(&self) -> u64 {
+        self.wire.now()
+    }
+
+    /// The counters of the connections.
+    #[must_use]
+    pub fn counts(&self) -> Counts {
+        self.wire.counts
+    }
+
+    /// The connections.
+    #[must_use]
+    pub fn links(&self) -> &[Link] {
+        &self.links
+    }
+
+    /// Number of requests in flight.
+    #[must_use]
+    pub fn outstanding(&self) -> usize {
+        self.links.iter().map(Link::outstanding).sum()
+    }
+
+    /// The reason of the latest broken connection.
+    #[must_use]
+    pub fn last_failure(&self) -> &str {
+        &self.wire.last_failure
+    }
+
+    /// Lets the load send requests on a connection.
+    pub fn poke<L: Load>(&mut self, load: &mut L, index: usize, act: impl FnOnce(&mut Link, &mut L, u64)) {
+        let now = self.wire.now();
+        let link = &mut self.links[index];
+        act(link, load, now);
+        link.finish_turn(&mut self.wire, load, now);
+    }
+
+    /// Begins to open a new session on a closed connection.
+    pub fn open<L: Load>(&mut self, load: &mut L, index: usize) {
+        let now = self.wire.now();
+        self.links[index].reopen(now);
+        self.links[index].start(&mut self.wire, load, now);
+    }
+
+    /// Opens all connections, `at_once` at a time, and waits for them.
+    ///
+    /// # Errors
+    /// When no further connection opens for a while.
+    pub fn open_all<L: Load>(&mut self, load: &mut L, at_once: usize) -> Result<(), BenchError> {
+        let (mut begun, mut opened, mut since) = (0, 0, self.now());
+        loop {
+            let open = self.links.iter().filter(|link| link.is_open()).count();
+            if open == self.links.len() {
+                return Ok(());
+            }
+            if open > opened {
+                (opened, since) = (open, self.now());
+            }
+            while begun < self.links.len() && begun - open.min(begun) < at_once {
+                self.open(load, begun);
+                begun += 1;
+            }
+            if interrupt::requested() {
+                return Err(BenchError::Interrupted);
+            }
+            if self.now() - since > OPENING_TIMEOUT {
+                return Err(BenchError::NotAllOpen { open, wanted: self.links.len(), last: self.last_failure().to_owned() });
+            }
+            self.turn(load, self.next_sweep)?;
+        }
+    }
+
+    /// Waits for events, at most until `until`, and handles them.
+    ///
+    /// # Errors
+    /// When the system refuses to wait.
+    pub fn turn<L: Load>(&mut self, load: &mut L, until: u64) -> Result<(), BenchError> {
+        let wait = until.min(self.next_sweep).saturating_sub(self.wire.now());
+        let timeout = Timespec { tv_sec: (wait / 1_000_000_000) as i64, tv_nsec: (wait % 1_000_000_000) as i64 };
+        self.events.clear();
+        match epoll::wait(&self.wire.epoll, spare_capacity(&mut self.events), Some(&timeout)) {
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(error) => return Err(system("epoll_wait")(error.into())),
+        }
+        for event in &self.events {
+            let (index, flags) = (event.data.u64() as usize, event.flags);
+            self.links[index].ready(&mut self.wire, load, flags);
+        }
+        let now = self.wire.now();
+        if now >= self.next_sweep {
+            self.next_sweep = now + SWEEP_EVERY;
+            for link in &mut self.links {
+                link.sweep(&mut self.wire, load, now);
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes all sessions and waits for the replies, up to a limit.
+    ///
+    /// # Errors
+    /// When the system refuses to wait.
+    pub fn close_all<L: Load>(&mut self, load: &mut L) -> Result<(), BenchError> {
+        for index in 0..self.links.len() {
+            if self.links[index].is_open() {
+                self.poke(load, index, |link, _, now| link.close(now));
+            }
+        }
+        let deadline = self.now() + CLOSING_TIMEOUT;
+        while self.links.iter().any(|link| link.outstanding() > 0) && self.now() < deadline {
+            self.turn(load, deadline)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,46 @@
+//! Handler of SIGINT and SIGTERM. The first one ends the load: the run still cleans up and prints its result. The second ends the process.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use paddock_console as console;
+use tokio::runtime;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Exit code after a second interrupt: 128 and the number of SIGINT.
+const INTERRUPTED: i32 = 130;
+
+static REQUESTED: AtomicBool = AtomicBool::new(false);
+
+/// Whether the run is to end.
+#[must_use]
+pub fn requested() -> bool {
+    REQUESTED.load(Ordering::Relaxed)
+}
+
+/// Starts the handler, on its own thread.
+///
+/// # Errors
+/// When the system gives no thread or no signal handler.
+pub fn watch() -> io::Result<()> {
+    let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
+    let _inside = runtime.enter();
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    drop(_inside);
+    thread::Builder::new().name("signals".to_owned()).spawn(move || {
+        runtime.block_on(async {
+            loop {
+                tokio::select! {
+                    _ = interrupt.recv() => {}
+                    _ = terminate.recv() => {}
+                }
+                if REQUESTED.swap(true, Ordering::Relaxed) {
+                    std::process::exit(INTERRUPTED);
+                }
+                console::message("paddock: stopping; interrupt again to end at once and leave the znodes");
+            }
+        });
+    })?;
+    Ok(())
+}

@@ -1,0 +1,151 @@
+//! Creation of a run's znodes before it, and their removal after it.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use paddock_client::frames::Request;
+use paddock_client::servers::Servers;
+use paddock_client::session::{Options, Session, SessionError};
+use paddock_console as console;
+use paddock_proto::error_code::ErrorCode;
+
+use super::args::Plan;
+use super::error::BenchError;
+use super::interrupt;
+use super::layout::Layout;
+use super::workload::Workload;
+
+/// Znodes created between two checks for an interrupt.
+const SLICE: u64 = 10_000;
+/// Time during which removal is retried while no server can be reached.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
+const REMOVE_PAUSE: Duration = Duration::from_millis(500);
+
+/// Opens a session as the plan says. Its paths are full paths: the layout knows the chroot.
+///
+/// # Errors
+/// When no server gives one.
+pub fn open(servers: &Servers, plan: &Plan) -> Result<Session, SessionError> {
+    let options = Options { session_timeout_ms: plan.session_timeout_ms, auth: plan.auth.clone(), ..Options::default() };
+    Session::open(&servers.hosts, options)
+}
+
+/// Creates the root of the run. Gives the session for the rest.
+///
+/// # Errors
+/// When a server refuses or the connection breaks.
+pub fn create_root(servers: &Servers, plan: &Plan, layout: &Layout) -> Result<Session, SessionError> {
+    let mut session = open(servers, plan)?;
+    let mut code = ErrorCode::OK;
+    let request = Request::Create(&layout.root, b"made by paddock bench");
+    session.pipeline(1, |_, out, xid| request.encode(xid, out), |_, reply| code = reply.err)?;
+    check(code, || format!("create {}", layout.root))?;
+    Ok(session)
+}
+
+/// Creates the folders and the keys.
+///
+/// # Errors
+/// When a server refuses, the connection breaks or the user interrupts.
+pub fn create_all(mut session: Session, plan: &Plan, layout: &Layout) -> Result<(), BenchError> {
+    if plan.progress && layout.keys >= SLICE {
+        console::message(format_args!("creating {} znodes below {}", layout.keys, layout.root));
+    }
+    let data = vec![b'x'; plan.size];
+    create(&mut session, layout.folders(), b"", |folder, path| layout.folder(folder, path))?;
+    create(&mut session, layout.keys, &data, |key, path| layout.key(key, path))?;
+    if plan.workload == Workload::Delete {
+        create(&mut session, plan.connections as u64, b"", |link, path| layout.made_folder(link as usize, 0, path))?;
+    }
+    // A session that cannot be closed ends by its timeout.
+    let _ = session.close();
+    Ok(())
+}
+
+fn create(session: &mut Session, count: u64, data: &[u8], name: impl Fn(u64, &mut String)) -> Result<(), BenchError> {
+    let mut path = String::new();
+    let mut refused = ErrorCode::OK;
+    for start in (0..count).step_by(SLICE as usize) {
+        if interrupt::requested() {
+            return Err(BenchError::Interrupted);
+        }
+        let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
+            name(start + number, &mut path);
+            Request::Create(&path, data).encode(xid, out);
+        };
+        session.pipeline(SLICE.min(count - start), encode, |_, reply| {
+            if refused == ErrorCode::OK {
+                refused = reply.err;
+            }
+        })?;
+        check(refused, || {
+            name(start, &mut path);
+            format!("create znodes from {path} on")
+        })?;
+    }
+    Ok(())
+}
+
+fn check(code: ErrorCode, what: impl FnOnce() -> String) -> Result<(), SessionError> {
+    if code == ErrorCode::OK { Ok(()) } else { Err(SessionError::Refused { what: what(), code }) }
+}
+
+/// Removes the root and everything below it. While no server can be reached, it is tried again for a while.
+///
+/// # Errors
+/// When that fails.
+pub fn remove(servers: &Servers, plan: &Plan, root: &str) -> Result<(), SessionError> {
+    let deadline = Instant::now() + REMOVE_TIMEOUT;
+    loop {
+        let removed = open(servers, plan).and_then(|mut session| {
+            remove_all(&mut session, root)?;
+            // A session that cannot be closed ends by its timeout.
+            let _ = session.close();
+            Ok(())
+        });
+        match removed {
+            // Requests of the run that were still in flight have created more.
+            Err(SessionError::Refused { code: ErrorCode::NOT_EMPTY, .. }) if Instant::now() <= deadline => {}
+            Err(error @ (SessionError::Refused { .. } | SessionError::AuthFailed { .. })) => return Err(error),
+            Err(error) if Instant::now() > deadline => return Err(error),
+            Err(_) => {}
+            Ok(()) => return Ok(()),
+        }
+        thread::sleep(REMOVE_PAUSE);
+    }
+}
+
+fn remove_all(session: &mut Session, root: &str) -> Result<(), SessionError> {
+    let folders = children(session, root)?;
+    for folder in &folders {
+        let folder = format!("{root}/{folder}");
+        let names = children(session, &folder)?;
+        delete(session, &folder, &names)?;
+    }
+    delete(session, root, &folders)?;
+    let (parent, name) = root.rsplit_once('/').expect("the root's path begins with a slash");
+    delete(session, parent, &[name.to_owned()])
+}
+
+fn children(session: &mut Session, path: &str) -> Result<Vec<String>, SessionError> {
+    match session.children(path, false) {
+        Err(SessionError::Refused { code: ErrorCode::NO_NODE, .. }) => Ok(Vec::new()),
+        names => names,
+    }
+}
+
+fn delete(session: &mut Session, parent: &str, names: &[String]) -> Result<(), SessionError> {
+    let mut refused = ErrorCode::OK;
+    let mut path = String::new();
+    let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
+        path.clear();
+        path.extend([parent, "/", &names[number as usize]]);
+        Request::Delete(&path).encode(xid, out);
+    };
+    session.pipeline(names.len() as u64, encode, |_, reply| {
+        if refused == ErrorCode::OK && reply.err != ErrorCode::NO_NODE {
+            refused = reply.err;
+        }
+    })?;
+    check(refused, || format!("delete below {parent:?}"))
+}

@@ -1,0 +1,236 @@
+//! Connection of a session: requests out, replies and watch events in, pings while a call waits.
+
+use std::io;
+use std::net::{SocketAddr, TcpStream};
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::reply::{NOTIFICATION_XID, PING_XID};
+
+use super::event::Events;
+use super::frames::{self, AUTH_XID, Reply, Request};
+use super::session::SessionError;
+use super::socket::Socket;
+use super::watches::SET_WATCHES_XID;
+
+/// Minimum time for a read: what has arrived is taken even when the deadline has passed.
+const READ_TIMEOUT_MIN: Duration = Duration::from_millis(1);
+
+/// A connection to one server. After an error it cannot be used any more.
+#[derive(Debug)]
+pub struct Connection {
+    socket: Socket,
+    input: Vec<u8>,
+    /// Bytes at the beginning of `input` that belong to frames already handled.
+    used: usize,
+    frame_bytes_max: usize,
+    /// The xid of the latest request, and of the latest reply.
+    requested: i32,
+    replied: i32,
+    /// `None` until the handshake is over: no ping before that.
+    session_timeout: Option<Duration>,
+    sent_at: Instant,
+    /// When the server got something to answer and has been silent since.
+    silent_since: Option<Instant>,
+}
+
+impl Connection {
+    /// A connection before its handshake.
+    #[must_use]
+    pub fn new(socket: Socket, frame_bytes_max: usize) -> Self {
+        Self {
+            socket,
+            input: Vec::new(),
+            used: 0,
+            frame_bytes_max,
+            requested: 0,
+            replied: 0,
+            session_timeout: None,
+            sent_at: Instant::now(),
+            silent_since: None,
+        }
+    }
+
+    /// The address of the server.
+    #[must_use]
+    pub fn peer(&self) -> SocketAddr {
+        self.socket.peer()
+    }
+
+    /// Ends the handshake: from now on the server must hear something, and answer it, within parts of this time.
+    pub fn set_session_timeout(&mut self, timeout: Duration) {
+        self.session_timeout = Some(timeout);
+    }
+
+    /// The xid for the next request.
+    pub fn next_xid(&mut self) -> i32 {
+        self.requested = next(self.requested);
+        self.requested
+    }
+
+    /// Sends whole frames.
+    ///
+    /// # Errors
+    /// When the server does not take them in time.
+    pub fn send(&mut self, frames: &[u8], deadline: Instant) -> Result<(), SessionError> {
+        self.socket.send(frames, deadline).map_err(|source| self.lost(source))?;
+        self.sent_at = Instant::now();
+        self.silent_since.get_or_insert(self.sent_at);
+        Ok(())
+    }
+
+    /// Sends the first frame of a connection and gives the one that answers it.
+    ///
+    /// # Errors
+    /// When there is no answer in time.
+    pub fn shake_hands(&mut self, request: &[u8], deadline: Instant) -> Result<Vec<u8>, SessionError> {
+        self.send(request, deadline)?;
+        let frame = self.frame(deadline)?.ok_or_else(|| self.late())?;
+        Ok(self.input[frame].to_vec())
+    }
+
+    /// The reply to the oldest request that has none.
+    ///
+    /// # Errors
+    /// When it does not come in time, or another one comes.
+    pub fn reply(&mut self, deadline: Instant, events: &mut Events) -> Result<Reply<'_>, SessionError> {
+        self.replied = next(self.replied);
+        let frame = self.frame_with(self.replied, deadline, events)?.ok_or_else(|| self.late())?;
+        Ok(Reply::parse(&self.input[frame]).expect("its header was read"))
+    }
+
+    /// The answer to credentials.
+    ///
+    /// # Errors
+    /// When it does not come in time.
+    pub fn auth_reply(&mut self, deadline: Instant, events: &mut Events) -> Result<ErrorCode, SessionError> {
+        let frame = self.frame_with(AUTH_XID, deadline, events)?.ok_or_else(|| self.late())?;
+        Ok(Reply::parse(&self.input[frame]).map_or(ErrorCode::MARSHALLING_ERROR, |reply| reply.err))
+    }
+
+    /// The answer to a request that leaves watches again.
+    ///
+    /// # Errors
+    /// When it does not come in time.
+    pub fn watches_reply(&mut self, deadline: Instant, events: &mut Events) -> Result<ErrorCode, SessionError> {
+        let frame = self.frame_with(SET_WATCHES_XID, deadline, events)?.ok_or_else(|| self.late())?;
+        Ok(Reply::parse(&self.input[frame]).map_or(ErrorCode::MARSHALLING_ERROR, |reply| reply.err))
+    }
+
+    /// A second handle of the socket, to wait for bytes without holding the session.
+    ///
+    /// # Errors
+    /// When the process has no file descriptor left.
+    pub fn handle(&self) -> io::Result<TcpStream> {
+        self.socket.handle()
+    }
+
+    /// Collects events until there is one, or until the deadline.
+    ///
+    /// # Errors
+    /// When the connection breaks.
+    pub fn collect_events(&mut self, deadline: Instant, events: &mut Events) -> Result<(), SessionError> {
+        while events.is_empty() {
+            // No request waits for a reply, so no frame may have an xid of one.
+            let Some(frame) = self.frame(deadline)? else { break };
+            self.take_aside(frame, events)?.map_or(Ok(()), |xid| Err(self.garbage(format!("a reply with xid {xid} to no request"))))?;
+        }
+        Ok(())
+    }
+
+    /// The next frame with this xid. Pings and events before it are taken aside; `None` at the deadline.
+    fn frame_with(&mut self, xid: i32, deadline: Instant, events: &mut Events) -> Result<Option<Range<usize>>, SessionError> {
+        while let Some(frame) = self.frame(deadline)? {
+            match self.take_aside(frame.clone(), events)? {
+                None => {}
+                Some(found) if found == xid => return Ok(Some(frame)),
+                Some(found) => return Err(self.garbage(format!("a reply with xid {found} where {xid} was due"))),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Handles a frame that answers no request; gives the xid of one that does.
+    fn take_aside(&self, frame: Range<usize>, events: &mut Events) -> Result<Option<i32>, SessionError> {
+        let length = frame.len();
+        let reply = Reply::parse(&self.input[frame]).ok_or_else(|| self.garbage(format!("a frame of {length} bytes")))?;
+        match reply.xid {
+            PING_XID => Ok(None),
+            NOTIFICATION_XID => match events.push(reply.zxid, reply.body) {
+                Ok(()) => Ok(None),
+                Err(error) => Err(self.garbage(format!("a watch event that cannot be read ({error})"))),
+            },
+            xid => Ok(Some(xid)),
+        }
+    }
+
+    /// The next whole frame, as its place in `input`; `None` at the deadline.
+    fn frame(&mut self, deadline: Instant) -> Result<Option<Range<usize>>, SessionError> {
+        loop {
+            match frames::cut_up_to(&self.input[self.used..], self.frame_bytes_max) {
+                Ok(Some(frame)) => {
+                    let start = self.used + 4;
+                    self.used = start + frame.len();
+                    return Ok(Some(start..self.used));
+                }
+                Ok(None) => {}
+                Err(length) => {
+                    return Err(self.garbage(format!("a frame of length {length}, where at most {} are allowed", self.frame_bytes_max)));
+                }
+            }
+            if !self.fill(deadline)? {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Reads once and sends a ping if one is due; `false` at the deadline.
+    fn fill(&mut self, deadline: Instant) -> Result<bool, SessionError> {
+        self.input.drain(..self.used);
+        self.used = 0;
+        let mut until = deadline;
+        if let Some(timeout) = self.session_timeout {
+            if self.sent_at.elapsed() >= timeout / 3 {
+                let mut ping = Vec::new();
+                Request::Ping.encode(PING_XID, &mut ping);
+                self.send(&ping, Instant::now() + timeout / 3)?;
+            }
+            until = until.min(self.sent_at + timeout / 3);
+        }
+        // A third of the timeout without a sign, after at most a third without a question: time is left to resume the session elsewhere.
+        let silent_at = self.silent_since.zip(self.session_timeout).map(|(since, timeout)| since + timeout / 3);
+        let until = silent_at.map_or(until, |at| until.min(at)).max(Instant::now() + READ_TIMEOUT_MIN);
+        // A frame that is not complete is shorter than this.
+        let bytes_max = self.frame_bytes_max.saturating_add(4);
+        match self.socket.receive(&mut self.input, bytes_max, until) {
+            Ok(true) => {
+                self.silent_since = None;
+                Ok(true)
+            }
+            Ok(false) => Err(self.lost(io::Error::new(io::ErrorKind::UnexpectedEof, "it closed the connection"))),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                let now = Instant::now();
+                if silent_at.is_some_and(|at| now >= at) { Err(self.late()) } else { Ok(now < deadline) }
+            }
+            Err(error) => Err(self.lost(error)),
+        }
+    }
+
+    fn lost(&self, source: io::Error) -> SessionError {
+        SessionError::ConnectionLost { server: self.peer().to_string(), source }
+    }
+
+    fn late(&self) -> SessionError {
+        self.lost(io::Error::new(io::ErrorKind::TimedOut, "it did not answer in time"))
+    }
+
+    fn garbage(&self, what: String) -> SessionError {
+        SessionError::Protocol { server: self.peer().to_string(), what }
+    }
+}
+
+/// The xid after this one; they stay positive, since negative ones have a meaning.
+fn next(xid: i32) -> i32 {
+    if xid == i32::MAX { 1 } else { xid + 1 }
+}

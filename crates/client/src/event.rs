@@ -1,0 +1,155 @@
+//! Watch events of a session, queued until its owner asks for them.
+
+use std::collections::VecDeque;
+
+use jute::{Decode, DecodeError, Reader};
+use paddock_proto::ids::Zxid;
+use paddock_proto::records::client::WatcherEvent;
+
+use super::watches::Watches;
+
+/// Maximum number of events in the queue, and of bytes in their paths: a server could send any number while the caller takes none.
+const EVENTS_MAX: usize = 100_000;
+const PATH_BYTES_MAX: usize = 64 << 20;
+
+/// What a watch has seen.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Event {
+    /// A znode has changed.
+    Changed {
+        /// How.
+        change: Change,
+        /// Its path, below the chroot of the session.
+        path: String,
+    },
+    /// Events may be missing and watches have to be set again: the session has a new connection, or more events came than are kept.
+    Missed,
+}
+
+/// How a znode has changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// It was created.
+    Created,
+    /// It was deleted.
+    Deleted,
+    /// It has new data.
+    Data,
+    /// It has another list of children.
+    Children,
+    /// A type of event that ZooKeeper 3.9 does not have.
+    Other(i32),
+}
+
+impl Change {
+    fn from_type(number: i32) -> Self {
+        match number {
+            1 => Self::Created,
+            2 => Self::Deleted,
+            3 => Self::Data,
+            4 => Self::Children,
+            other => Self::Other(other),
+        }
+    }
+}
+
+/// The queue.
+#[derive(Default, Debug)]
+pub struct Events {
+    queue: VecDeque<(Change, String, Zxid)>,
+    path_bytes: usize,
+    has_missed: bool,
+    /// The watches that the events end.
+    pub watches: Watches,
+    /// The zxid of the event given last.
+    pub zxid: Zxid,
+}
+
+impl Events {
+    /// Adds the event in the body of a notification; `zxid` is that of its header.
+    ///
+    /// # Errors
+    /// When the body is no event.
+    pub fn push(&mut self, zxid: Zxid, body: &[u8]) -> Result<(), DecodeError> {
+        let event = WatcherEvent::decode(&mut Reader::new(body))?;
+        let path = event.path.unwrap_or_default().into_owned();
+        let change = Change::from_type(event.type_);
+        self.watches.end(change, &path);
+        self.path_bytes += path.len();
+        self.queue.push_back((change, path, zxid));
+        if self.queue.len() > EVENTS_MAX || self.path_bytes > PATH_BYTES_MAX {
+            self.miss();
+        }
+        Ok(())
+    }
+
+    /// Replaces all events by `Missed`.
+    pub fn miss(&mut self) {
+        *self = Self { has_missed: true, watches: std::mem::take(&mut self.watches), ..Self::default() };
+    }
+
+    /// Whether there is nothing to tell.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty() && !self.has_missed
+    }
+
+    /// The oldest event, its path as seen below `chroot`.
+    pub fn pop(&mut self, chroot: &str) -> Option<Event> {
+        if self.has_missed {
+            self.has_missed = false;
+            return Some(Event::Missed);
+        }
+        let (change, path, zxid) = self.queue.pop_front()?;
+        self.zxid = zxid;
+        self.path_bytes -= path.len();
+        Some(Event::Changed { change, path: below(chroot, &path).to_owned() })
+    }
+}
+
+/// A full path as seen below `chroot`.
+#[must_use]
+pub fn below<'a>(chroot: &str, path: &'a str) -> &'a str {
+    match path.strip_prefix(chroot) {
+        Some("") => "/",
+        Some(rest) if rest.starts_with('/') => rest,
+        _ => path,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jute::Encode;
+
+    use super::*;
+
+    fn push(events: &mut Events, type_: i32, path: &str) {
+        let event = WatcherEvent { type_, state: 3, path: Some(path.into()) };
+        events.push(Zxid(type_.into()), &event.to_vec()).expect("is an event");
+    }
+
+    #[test]
+    fn events_come_in_order_and_below_the_chroot() {
+        let mut events = Events::default();
+        for (type_, path) in [(1, "/a/b"), (3, "/a"), (9, "/ab")] {
+            push(&mut events, type_, path);
+        }
+        let changed = |change, path: &str| Some(Event::Changed { change, path: path.to_owned() });
+        assert_eq!(events.pop("/a"), changed(Change::Created, "/b"));
+        assert_eq!(events.pop("/a"), changed(Change::Data, "/"));
+        assert_eq!(events.pop("/a"), changed(Change::Other(9), "/ab"));
+        assert_eq!((events.pop("/a"), events.zxid), (None, Zxid(9)));
+        assert!(events.push(Zxid(1), &[0; 7]).is_err());
+    }
+
+    #[test]
+    fn a_flood_of_events_becomes_one() {
+        let mut events = Events::default();
+        for _ in 0..=EVENTS_MAX {
+            push(&mut events, 3, "/a");
+        }
+        push(&mut events, 4, "/b");
+        assert_eq!(events.pop(""), Some(Event::Missed));
+        assert_eq!(events.pop(""), Some(Event::Changed { change: Change::Children, path: "/b".to_owned() }));
+    }
+}

@@ -1,0 +1,14 @@
+//! Client of any ZooKeeper-compatible ensemble: connection string, frames, a blocking session, and four-letter words. It names nothing of
+//! the server but the records of `proto`.
+
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
+mod connection;
+pub mod event;
+pub mod frames;
+pub mod requests;
+pub mod servers;
+pub mod session;
+pub mod socket;
+pub mod watches;
+pub mod words;

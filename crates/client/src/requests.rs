@@ -1,0 +1,237 @@
+//! Requests of a session beyond the ten common ones of `session.rs`: stats with lists and ACLs, TTLs, watches of all kinds, multi, and
+//! questions about the session and the ensemble.
+//!
+//! Servers before ZooKeeper 3.6 refuse `add_watch`, `ephemerals` and `count_descendants` with `UNIMPLEMENTED`, those before 3.7 `who_am_i`.
+
+use std::borrow::Cow;
+
+use jute::{Decode, Encode, Reader};
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::{
+    AddWatchRequest, Create2Response, CreateTtlRequest, DeleteRequest, GetAclRequest, GetAclResponse, GetAllChildrenNumberRequest,
+    GetAllChildrenNumberResponse, GetChildren2Request, GetChildren2Response, GetChildrenRequest, GetChildrenResponse, GetDataResponse,
+    GetEphemeralsRequest, GetEphemeralsResponse, MultiHeader, ReconfigRequest, RemoveWatchesRequest, SetAclRequest, SetAclResponse,
+    WhoAmIResponse,
+};
+use paddock_proto::records::data::{Acl, Stat};
+
+use super::event::below;
+use super::frames;
+use super::session::{Session, SessionError};
+use super::watches::Kind;
+
+/// A change of the ensemble's membership. Texts are those of `reconfig` in zkCli; without a text nothing of the kind changes.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Membership<'a> {
+    /// Servers to add or change, separated by commas.
+    pub joining: Option<&'a str>,
+    /// Ids of servers to remove, separated by commas.
+    pub leaving: Option<&'a str>,
+    /// The whole new membership, instead of the other two.
+    pub members: Option<&'a str>,
+}
+
+/// A request without a body.
+struct Empty;
+
+impl Encode for Empty {
+    fn encode(&self, _: &mut Vec<u8>) {}
+}
+
+/// A multi that deletes znodes with these full paths, of any version.
+struct Deletions(Vec<String>);
+
+impl Encode for Deletions {
+    fn encode(&self, out: &mut Vec<u8>) {
+        for path in &self.0 {
+            MultiHeader { type_: OpCode::DELETE.0, done: false, err: -1 }.encode(out);
+            DeleteRequest { path: Some(path.as_str().into()), version: -1 }.encode(out);
+        }
+        MultiHeader { type_: -1, done: true, err: -1 }.encode(out);
+    }
+}
+
+impl Session {
+    /// The names of the children of a znode, in no order, and its stat.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn children_and_stat(&mut self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), SessionError> {
+        let full = self.full_path(path);
+        let request = GetChildren2Request { path: Some(full.as_str().into()), watch };
+        let body = self.call(&format!("list {full}"), OpCode::GET_CHILDREN2, &request)?;
+        let response: GetChildren2Response<'_> = self.decode(&body)?;
+        let children = response.children.unwrap_or_default().into_iter().flatten().map(String::from).collect();
+        let stat = response.stat;
+        if watch {
+            self.watched(Kind::Children, full);
+        }
+        Ok((children, stat))
+    }
+
+    /// The names of the children of several znodes, each with the error code of its request.
+    ///
+    /// # Errors
+    /// When the connection breaks.
+    pub fn children_of(&mut self, paths: &[String], watch: bool) -> Result<Vec<Result<Vec<String>, ErrorCode>>, SessionError> {
+        let full: Vec<String> = paths.iter().map(|path| self.full_path(path)).collect();
+        let mut lists = Vec::with_capacity(paths.len());
+        let encode = |number: u64, out: &mut Vec<u8>, xid| {
+            let request = GetChildrenRequest { path: Some(full[number as usize].as_str().into()), watch };
+            frames::encode_request(out, xid, OpCode::GET_CHILDREN, |out| request.encode(out));
+        };
+        self.pipeline(paths.len() as u64, encode, |_, reply| {
+            let names = GetChildrenResponse::decode(&mut Reader::new(reply.body)).map(|response| response.children.unwrap_or_default());
+            lists.push(match (reply.err, names) {
+                (ErrorCode::OK, Ok(names)) => Ok(names.into_iter().flatten().map(String::from).collect()),
+                (ErrorCode::OK, Err(_)) => Err(ErrorCode::MARSHALLING_ERROR),
+                (code, _) => Err(code),
+            });
+        })?;
+        for (path, list) in full.into_iter().zip(&lists) {
+            if watch && list.is_ok() {
+                self.watched(Kind::Children, path);
+            }
+        }
+        Ok(lists)
+    }
+
+    /// The ACL and the stat of a znode.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn acl_and_stat(&mut self, path: &str) -> Result<(Vec<Acl<'static>>, Stat), SessionError> {
+        let full = self.full_path(path);
+        let body = self.call(&format!("read the ACL of {full}"), OpCode::GET_ACL, &GetAclRequest { path: Some(full.into()) })?;
+        let response: GetAclResponse<'_> = self.decode(&body)?;
+        Ok((response.acl.unwrap_or_default().into_iter().map(Acl::into_owned).collect(), response.stat))
+    }
+
+    /// Replaces the ACL of a znode if it has this version; −1 stands for any.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn set_acl(&mut self, path: &str, acl: &[Acl<'_>], version: i32) -> Result<Stat, SessionError> {
+        let full = self.full_path(path);
+        let request = SetAclRequest { path: Some(full.as_str().into()), acl: Some(acl.to_vec()), version };
+        let body = self.call(&format!("set the ACL of {full}"), OpCode::SET_ACL, &request)?;
+        Ok(self.decode::<SetAclResponse>(&body)?.stat)
+    }
+
+    /// Creates a znode that the servers delete when it has had no child and no change for `ttl_ms`.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn create_with_ttl(
+        &mut self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: &[Acl<'_>],
+        is_sequential: bool,
+        ttl_ms: i64,
+    ) -> Result<String, SessionError> {
+        let full = self.full_path(path);
+        let flags = if is_sequential { 6 } else { 5 };
+        let (path, acl) = (Some(full.as_str().into()), Some(acl.to_vec()));
+        let request = CreateTtlRequest { path, data: data.map(Cow::Borrowed), acl, flags, ttl: ttl_ms };
+        let body = self.call(&format!("create {full}"), OpCode::CREATE_TTL, &request)?;
+        let response: Create2Response<'_> = self.decode(&body)?;
+        Ok(below(self.chroot(), &response.path.unwrap_or_default()).to_owned())
+    }
+
+    /// Deletes znodes of any version, all or none. Gives the error of the part that failed.
+    ///
+    /// # Errors
+    /// When the connection breaks, or the request itself is refused.
+    pub fn delete_all(&mut self, paths: &[String]) -> Result<ErrorCode, SessionError> {
+        let request = Deletions(paths.iter().map(|path| self.full_path(path)).collect());
+        let body = self.call("delete several znodes", OpCode::MULTI, &request)?;
+        let reply = frames::Reply { xid: 0, zxid: paddock_proto::ids::Zxid::ZERO, err: ErrorCode::OK, body: &body };
+        Ok(reply.multi_error())
+    }
+
+    /// Changes the ensemble's membership if its configuration has this version; −1 stands for any. Gives the new configuration.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn reconfigure(&mut self, membership: Membership<'_>, version: i64) -> Result<(Vec<u8>, Stat), SessionError> {
+        let request = ReconfigRequest {
+            joining_servers: membership.joining.map(Cow::Borrowed),
+            leaving_servers: membership.leaving.map(Cow::Borrowed),
+            new_members: membership.members.map(Cow::Borrowed),
+            cur_config_id: version,
+        };
+        let body = self.call("change the ensemble", OpCode::RECONFIG, &request)?;
+        let response: GetDataResponse<'_> = self.decode(&body)?;
+        Ok((response.data.map(Cow::into_owned).unwrap_or_default(), response.stat))
+    }
+
+    /// Leaves a watch that stays after its events, on a znode or on its whole subtree.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn add_watch(&mut self, path: &str, is_recursive: bool) -> Result<(), SessionError> {
+        let full = self.full_path(path);
+        let request = AddWatchRequest { path: Some(full.as_str().into()), mode: i32::from(is_recursive) };
+        self.call(&format!("watch {full}"), OpCode::ADD_WATCH, &request)?;
+        self.watched(if is_recursive { Kind::PersistentRecursive } else { Kind::Persistent }, full);
+        Ok(())
+    }
+
+    /// Removes watches of one kind, or of all kinds for `None`.
+    ///
+    /// # Errors
+    /// As for `call`; `NO_WATCHER` when there is none.
+    pub fn remove_watches(&mut self, path: &str, kind: Option<Kind>) -> Result<(), SessionError> {
+        let full = self.full_path(path);
+        let type_ = kind.map_or(3, Kind::number);
+        self.call(
+            &format!("remove watches of {full}"),
+            OpCode::REMOVE_WATCHES,
+            &RemoveWatchesRequest { path: Some(full.as_str().into()), type_ },
+        )?;
+        self.unwatched(kind, &full);
+        Ok(())
+    }
+
+    /// Forgets watches without asking the server: they are not left again on the next connection.
+    pub fn forget_watches(&mut self, path: &str, kind: Option<Kind>) {
+        let full = self.full_path(path);
+        self.unwatched(kind, &full);
+    }
+
+    /// The identities that the server knows of this session: scheme and user.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn who_am_i(&mut self) -> Result<Vec<(String, String)>, SessionError> {
+        let body = self.call("ask for the identities", OpCode::WHO_AM_I, &Empty)?;
+        let response: WhoAmIResponse<'_> = self.decode(&body)?;
+        let text = |text: Option<Cow<'_, str>>| text.unwrap_or_default().into_owned();
+        Ok(response.client_info.unwrap_or_default().into_iter().map(|info| (text(info.auth_scheme), text(info.user))).collect())
+    }
+
+    /// The paths of this session's ephemeral znodes that begin with `prefix`, in no order.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn ephemerals(&mut self, prefix: &str) -> Result<Vec<String>, SessionError> {
+        let full = self.full_path(prefix);
+        let body = self.call("list ephemeral znodes", OpCode::GET_EPHEMERALS, &GetEphemeralsRequest { prefix_path: Some(full.into()) })?;
+        let response: GetEphemeralsResponse<'_> = self.decode(&body)?;
+        let paths = response.ephemerals.unwrap_or_default().into_iter().flatten();
+        Ok(paths.map(|path| below(self.chroot(), &path).to_owned()).collect())
+    }
+
+    /// The number of znodes below this one.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn count_descendants(&mut self, path: &str) -> Result<i32, SessionError> {
+        let full = self.full_path(path);
+        let request = GetAllChildrenNumberRequest { path: Some(full.as_str().into()) };
+        let body = self.call(&format!("count the znodes below {full}"), OpCode::GET_ALL_CHILDREN_NUMBER, &request)?;
+        Ok(self.decode::<GetAllChildrenNumberResponse>(&body)?.total_number)
+    }
+}

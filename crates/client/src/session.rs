@@ -1,0 +1,750 @@
+//! One blocking session with any server that speaks the client protocol of ZooKeeper 3.4 to 3.9.
+//!
+//! ```text
+//!   open ─► connected ──connection lost──► disconnected ──next call──► connected, in the same session
+//!                                                            └───────► expired: only a new session helps
+//! ```
+//!
+//! * No thread runs beside it. Calls that wait send the pings. A program that is busy with something else for long (a shell that waits for
+//!   a line, an agent that runs a hook) keeps the session behind a mutex and lets a thread call `wait` every third of `timeout`.
+//! * A request whose connection breaks is not repeated: it may have been carried out. The caller gets `ConnectionLost` and decides.
+//! * Watches end with their connection. `Event::Missed` then says that they have to be set again, after another look at their znodes;
+//!   `Options::restore_watches` does it instead.
+//!
+//! TLS belongs into `socket.rs`. SASL, which takes several messages (op 102), belongs into `Session::authenticate_all`, which runs on every
+//! new connection before any other request.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::io;
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use jute::{Decode, DecodeError, Encode, Reader};
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::ids::{SessionId, Zxid};
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::{
+    CreateRequest, CreateResponse, DeleteRequest, ExistsRequest, ExistsResponse, GetAclRequest, GetAclResponse, GetChildrenRequest,
+    GetChildrenResponse, GetDataRequest, GetDataResponse, SetDataRequest, SetDataResponse, SyncRequest,
+};
+use paddock_proto::records::data::{Acl, Stat};
+
+use super::connection::Connection;
+use super::event::{Event, Events, below};
+use super::frames::{self, AUTH_XID, Reply, Request, Ticket};
+use super::servers::Host;
+use super::socket::Socket;
+use super::watches::Kind;
+
+/// Time for one server to accept a TCP connection: a host that is down does not refuse, it is silent.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Pause after all servers have refused a reconnect, e.g. during an election.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The create mode of a container, which has an op code of its own.
+const CONTAINER: i32 = 4;
+/// Requests that `pipeline` writes at a time; up to twice as many are in flight.
+const BATCH: u64 = 200;
+
+/// How a session behaves.
+#[derive(Clone)]
+pub struct Options {
+    /// Session timeout asked for, in ms; the server answers with one within its limits.
+    pub session_timeout_ms: i32,
+    /// Time to get a connection from any of the servers.
+    pub connect_timeout: Duration,
+    /// Time for the reply to one request.
+    pub request_timeout: Duration,
+    /// No call waits beyond this time, whatever the other limits say.
+    pub deadline: Option<Instant>,
+    /// Maximum size of a reply, in bytes.
+    pub frame_bytes_max: usize,
+    /// Schemes and credentials, given to the server on every connection.
+    pub auth: Vec<(String, String)>,
+    /// Whether a server that has lost its quorum will do: it answers reads only.
+    pub read_only: bool,
+    /// Whether watches go on after a reconnect. The server then sends the events that were missed, instead of `Event::Missed`.
+    pub restore_watches: bool,
+    /// The znode below which all paths lie, without a slash at its end; empty for none.
+    pub chroot: String,
+    /// Ends the call that waits for an answer when it is set, e.g. by Ctrl-C. The connection is given up then: the answer may still come.
+    pub interrupted: Option<Arc<AtomicBool>>,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            session_timeout_ms: 30_000,
+            connect_timeout: Duration::from_secs(30),
+            request_timeout: Duration::from_secs(30),
+            deadline: None,
+            frame_bytes_max: 64 << 20,
+            auth: Vec::new(),
+            read_only: false,
+            restore_watches: false,
+            chroot: String::new(),
+            interrupted: None,
+        }
+    }
+}
+
+impl Options {
+    fn deadline(&self, timeout: Duration) -> Instant {
+        let deadline = Instant::now() + timeout;
+        self.deadline.map_or(deadline, |last| last.min(deadline))
+    }
+}
+
+/// Why a call on a session failed.
+#[derive(Debug, thiserror::Error)]
+pub enum SessionError {
+    /// No server accepted a connection.
+    #[error("cannot connect to any server of {servers}; the last attempt, {last}: {source}")]
+    CannotConnect {
+        /// The servers, separated by commas.
+        servers: String,
+        /// The server tried last.
+        last: String,
+        /// Why it could not be reached.
+        source: io::Error,
+    },
+    /// A server accepted the connection, but gave no session.
+    #[error(
+        "{server} accepted the connection but gave no session: {why}. It has no quorum, allows no further connection from here, wants TLS, \
+         or is not a ZooKeeper server"
+    )]
+    NoSession {
+        /// The address.
+        server: String,
+        /// What happened instead.
+        why: String,
+    },
+    /// A server sent bytes that are not the protocol's.
+    #[error("{server} sent {what}: not the client protocol of ZooKeeper")]
+    Protocol {
+        /// The address.
+        server: String,
+        /// What was read.
+        what: String,
+    },
+    /// The server refused credentials.
+    #[error("the server refused the credentials of scheme {scheme:?}: {code}")]
+    AuthFailed {
+        /// The authentication scheme.
+        scheme: String,
+        /// The error code.
+        code: ErrorCode,
+    },
+    /// The server answered a request with an error code.
+    #[error("cannot {what}: {code}")]
+    Refused {
+        /// The operation and its path.
+        what: String,
+        /// The error code.
+        code: ErrorCode,
+    },
+    /// The connection broke. Requests in flight may have been carried out or not.
+    #[error("lost the connection to {server}: {source}")]
+    ConnectionLost {
+        /// The address.
+        server: String,
+        /// Why.
+        source: io::Error,
+    },
+    /// The session has ended, and its ephemeral znodes with it.
+    #[error("session {0} has expired: its ephemeral znodes are gone, and a new session is needed")]
+    Expired(SessionId),
+}
+
+/// A session, with its connection as long as there is one.
+pub struct Session {
+    hosts: Vec<Host>,
+    options: Options,
+    /// The server to try next, an index into `hosts`.
+    next_host: usize,
+    ticket: Ticket,
+    timeout: Duration,
+    connection: Option<Connection>,
+    /// Whether the server in use has no quorum.
+    is_read_only: bool,
+    /// The session, once a server has said that it is gone.
+    expired: Option<SessionId>,
+    events: Events,
+}
+
+/// Without passwords and credentials.
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Session").field("id", &self.id()).field("server", &self.server()).finish_non_exhaustive()
+    }
+}
+
+impl Session {
+    /// Opens a session. Each server is tried once, in the order given.
+    ///
+    /// # Errors
+    /// The most telling one, when no server gives a session.
+    pub fn open(hosts: &[Host], options: Options) -> Result<Self, SessionError> {
+        Self::resume(hosts, Ticket::new(options.session_timeout_ms), options)
+    }
+
+    /// Goes on with the session that another process has left, by its `ticket`.
+    ///
+    /// # Errors
+    /// `Expired` when the session is gone, else as for `open`.
+    pub fn resume(hosts: &[Host], ticket: Ticket, options: Options) -> Result<Self, SessionError> {
+        let mut session = Self {
+            hosts: hosts.to_vec(),
+            next_host: 0,
+            ticket,
+            timeout: Duration::ZERO,
+            connection: None,
+            is_read_only: false,
+            expired: None,
+            events: Events::default(),
+            options,
+        };
+        let deadline = session.options.deadline(session.options.connect_timeout);
+        session.connection = Some(session.connect(deadline)?);
+        Ok(session)
+    }
+
+    /// The id that the server gave.
+    #[must_use]
+    pub fn id(&self) -> SessionId {
+        self.ticket.session
+    }
+
+    /// The session timeout that the server agreed to.
+    #[must_use]
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Id, password and newest zxid of the session, to resume it from another process.
+    #[must_use]
+    pub fn ticket(&self) -> Ticket {
+        self.ticket
+    }
+
+    /// The server in use, if the session is connected.
+    #[must_use]
+    pub fn server(&self) -> Option<SocketAddr> {
+        self.connection.as_ref().map(Connection::peer)
+    }
+
+    /// Whether the server in use has no quorum and takes no write.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.is_read_only && self.connection.is_some()
+    }
+
+    /// A handle of the socket in use: when it is readable, `wait` has something to take.
+    #[must_use]
+    pub fn socket(&self) -> Option<TcpStream> {
+        self.connection.as_ref()?.handle().ok()
+    }
+
+    /// The zxid of the event that `wait` gave last; −1 from servers before 3.9.
+    #[must_use]
+    pub fn event_zxid(&self) -> Zxid {
+        self.events.zxid
+    }
+
+    /// The next event that has arrived already; the socket is not looked at.
+    pub fn next_event(&mut self) -> Option<Event> {
+        self.events.pop(&self.options.chroot)
+    }
+
+    /// Runs requests whose paths are full paths, e.g. for the znodes of the servers below `/zookeeper`.
+    pub fn without_chroot<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
+        let chroot = std::mem::take(&mut self.options.chroot);
+        let result = run(self);
+        self.options.chroot = chroot;
+        result
+    }
+
+    /// The kinds of watches that this session has on a path.
+    #[must_use]
+    pub fn watches_on(&self, path: &str) -> Vec<Kind> {
+        self.events.watches.on(&self.full_path(path))
+    }
+
+    /// Makes a new connection if there is none. Each server is tried once, all within this time.
+    ///
+    /// # Errors
+    /// As for `open`; `Expired` when the session is gone.
+    pub fn reconnect(&mut self, within: Duration) -> Result<(), SessionError> {
+        if self.connection.is_none() {
+            self.connection = Some(self.connect(self.options.deadline(within))?);
+            self.missed_events();
+        }
+        Ok(())
+    }
+
+    pub(super) fn chroot(&self) -> &str {
+        &self.options.chroot
+    }
+
+    /// Notes a watch, to leave it again on the next connection.
+    pub(super) fn watched(&mut self, kind: Kind, full_path: String) {
+        if self.options.restore_watches {
+            self.events.watches.add(kind, full_path);
+        }
+    }
+
+    /// Forgets watches.
+    pub(super) fn unwatched(&mut self, kind: Option<Kind>, full_path: &str) {
+        self.events.watches.remove(kind, full_path);
+    }
+
+    /// A path of this session as the servers know it: below the chroot.
+    #[must_use]
+    pub fn full_path(&self, path: &str) -> String {
+        match (self.options.chroot.as_str(), path) {
+            ("", path) => path.to_owned(),
+            (chroot, "/") => chroot.to_owned(),
+            (chroot, path) => format!("{chroot}{path}"),
+        }
+    }
+
+    /// Gives credentials to the server, now and on each later connection.
+    ///
+    /// # Errors
+    /// When the server refuses them: it then closes the connection.
+    pub fn authenticate(&mut self, scheme: &str, credentials: &str) -> Result<(), SessionError> {
+        let mut connection = self.connected()?;
+        let deadline = self.options.deadline(self.options.request_timeout);
+        self.authenticate_on(&mut connection, scheme, credentials, deadline)?;
+        self.options.auth.push((scheme.to_owned(), credentials.to_owned()));
+        self.connection = Some(connection);
+        Ok(())
+    }
+
+    /// Data and stat of a znode. Data may be null, which is not the same as empty.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn get(&mut self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), SessionError> {
+        let full = self.full_path(path);
+        let body = self.call(&format!("read {full}"), OpCode::GET_DATA, &GetDataRequest { path: Some(full.as_str().into()), watch })?;
+        let response: GetDataResponse<'_> = self.decode(&body)?;
+        let answer = (response.data.map(Cow::into_owned), response.stat);
+        if watch {
+            self.watched(Kind::Data, full);
+        }
+        Ok(answer)
+    }
+
+    /// The stat of a znode, or `None` when there is none. The watch is set in both cases.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn exists(&mut self, path: &str, watch: bool) -> Result<Option<Stat>, SessionError> {
+        let full = self.full_path(path);
+        let request = ExistsRequest { path: Some(full.as_str().into()), watch };
+        let stat = match self.call(&format!("look for {full}"), OpCode::EXISTS, &request) {
+            Err(SessionError::Refused { code: ErrorCode::NO_NODE, .. }) => None,
+            body => Some(self.decode::<ExistsResponse>(&body?)?.stat),
+        };
+        if watch {
+            self.watched(if stat.is_some() { Kind::Data } else { Kind::Missing }, full);
+        }
+        Ok(stat)
+    }
+
+    /// The names of the children of a znode, in no order.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn children(&mut self, path: &str, watch: bool) -> Result<Vec<String>, SessionError> {
+        let full = self.full_path(path);
+        let request = GetChildrenRequest { path: Some(full.as_str().into()), watch };
+        let body = self.call(&format!("list {full}"), OpCode::GET_CHILDREN, &request)?;
+        let response: GetChildrenResponse<'_> = self.decode(&body)?;
+        let children = response.children.unwrap_or_default().into_iter().flatten().map(String::from).collect();
+        if watch {
+            self.watched(Kind::Children, full);
+        }
+        Ok(children)
+    }
+
+    /// The ACL of a znode.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn acl(&mut self, path: &str) -> Result<Vec<Acl<'static>>, SessionError> {
+        let full = self.full_path(path);
+        let body = self.call(&format!("read the ACL of {full}"), OpCode::GET_ACL, &GetAclRequest { path: Some(full.into()) })?;
+        let response: GetAclResponse<'_> = self.decode(&body)?;
+        Ok(response.acl.unwrap_or_default().into_iter().map(Acl::into_owned).collect())
+    }
+
+    /// Creates a znode and gives its path, with the number of a sequential one. `mode` is ZooKeeper's: 0 persistent, 1 ephemeral,
+    /// 2 persistent sequential, 3 ephemeral sequential, 4 container.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn create(&mut self, path: &str, data: Option<&[u8]>, acl: &[Acl<'_>], mode: i32) -> Result<String, SessionError> {
+        let full = self.full_path(path);
+        let request =
+            CreateRequest { path: Some(full.as_str().into()), data: data.map(Cow::Borrowed), acl: Some(acl.to_vec()), flags: mode };
+        let op = if mode == CONTAINER { OpCode::CREATE_CONTAINER } else { OpCode::CREATE };
+        let body = self.call(&format!("create {full}"), op, &request)?;
+        // The reply to op 19 goes on with a stat.
+        let response: CreateResponse<'_> = self.decode(&body)?;
+        Ok(below(&self.options.chroot, &response.path.unwrap_or_default()).to_owned())
+    }
+
+    /// Replaces the data of a znode if it has this version; −1 stands for any.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn set(&mut self, path: &str, data: Option<&[u8]>, version: i32) -> Result<Stat, SessionError> {
+        let full = self.full_path(path);
+        let request = SetDataRequest { path: Some(full.as_str().into()), data: data.map(Cow::Borrowed), version };
+        let body = self.call(&format!("write {full}"), OpCode::SET_DATA, &request)?;
+        Ok(self.decode::<SetDataResponse>(&body)?.stat)
+    }
+
+    /// Deletes a znode if it has this version; −1 stands for any.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn delete(&mut self, path: &str, version: i32) -> Result<(), SessionError> {
+        let full = self.full_path(path);
+        self.call(&format!("delete {full}"), OpCode::DELETE, &DeleteRequest { path: Some(full.as_str().into()), version }).map(drop)
+    }
+
+    /// Waits until the server in use has all that the ensemble had committed before.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn sync(&mut self, path: &str) -> Result<(), SessionError> {
+        let full = self.full_path(path);
+        self.call(&format!("sync {full}"), OpCode::SYNC, &SyncRequest { path: Some(full.as_str().into()) }).map(drop)
+    }
+
+    /// Sends any request of the protocol and gives the body of its reply. Paths in `record` are full paths; `what` names the operation in
+    /// errors.
+    ///
+    /// # Errors
+    /// `Refused` when the server answers with an error code, `Expired` when the session is gone, else an error of the connection: the next
+    /// call then looks for another server.
+    pub fn call(&mut self, what: &str, op: OpCode, record: &impl Encode) -> Result<Vec<u8>, SessionError> {
+        let mut answer = (ErrorCode::OK, Vec::new());
+        self.pipeline(
+            1,
+            |_, out, xid| frames::encode_request(out, xid, op, |out| record.encode(out)),
+            |_, reply| answer = (reply.err, reply.body.to_vec()),
+        )?;
+        match answer {
+            (ErrorCode::OK, body) => Ok(body),
+            (code, _) => Err(SessionError::Refused { what: what.to_owned(), code }),
+        }
+    }
+
+    /// Sends `count` requests, several hundred at a time, in order. `encode` appends number i with the xid given, `answered` gets its
+    /// reply.
+    ///
+    /// # Errors
+    /// When the connection breaks: requests without a reply may have been carried out or not.
+    pub fn pipeline(
+        &mut self,
+        count: u64,
+        mut encode: impl FnMut(u64, &mut Vec<u8>, i32),
+        mut answered: impl FnMut(u64, &Reply<'_>),
+    ) -> Result<(), SessionError> {
+        // Put back at the end: a connection that fails on the way is dropped.
+        let mut connection = self.connected()?;
+        let (mut sent, mut done) = (0, 0);
+        let mut out = Vec::new();
+        while done < count {
+            while sent < count && sent - done <= BATCH {
+                for number in sent..(sent + BATCH).min(count) {
+                    encode(number, &mut out, connection.next_xid());
+                }
+                sent = (sent + BATCH).min(count);
+                connection.send(&out, self.options.deadline(self.options.request_timeout))?;
+                out.clear();
+            }
+            let deadline = self.options.deadline(self.options.request_timeout);
+            let reply = connection.reply(deadline, &mut self.events)?;
+            self.ticket.last_zxid = self.ticket.last_zxid.max(reply.zxid);
+            answered(done, &reply);
+            done += 1;
+        }
+        self.connection = Some(connection);
+        Ok(())
+    }
+
+    /// Waits up to `time` for an event and keeps the session alive meanwhile. With no time it sends a ping if one is due, and takes what
+    /// has arrived.
+    ///
+    /// # Errors
+    /// `Expired` when the session is gone, else an error of the connection: the next call then looks for another server.
+    pub fn wait(&mut self, time: Duration) -> Result<Option<Event>, SessionError> {
+        if let Some(event) = self.events.pop(&self.options.chroot) {
+            return Ok(Some(event));
+        }
+        let deadline = self.options.deadline(time);
+        let mut connection = self.connected()?;
+        connection.collect_events(deadline, &mut self.events)?;
+        self.connection = Some(connection);
+        Ok(self.events.pop(&self.options.chroot))
+    }
+
+    /// Ends the session and deletes its ephemeral znodes: a write that the quorum has to commit. A session that is dropped instead ends by
+    /// its timeout.
+    ///
+    /// # Errors
+    /// As for `call`.
+    pub fn close(mut self) -> Result<(), SessionError> {
+        let mut code = ErrorCode::OK;
+        self.pipeline(1, |_, out, xid| Request::CloseSession.encode(xid, out), |_, reply| code = reply.err)?;
+        if code == ErrorCode::OK { Ok(()) } else { Err(SessionError::Refused { what: "close the session".to_owned(), code }) }
+    }
+
+    /// Takes the connection, or makes a new one for the same session: servers are tried in turn until `connect_timeout` is over.
+    fn connected(&mut self) -> Result<Connection, SessionError> {
+        if let Some(connection) = self.connection.take() {
+            return Ok(connection);
+        }
+        let deadline = self.options.deadline(self.options.connect_timeout);
+        loop {
+            match self.connect(deadline) {
+                Ok(connection) => {
+                    self.missed_events();
+                    return Ok(connection);
+                }
+                Err(error @ (SessionError::Expired(_) | SessionError::AuthFailed { .. })) => return Err(error),
+                Err(error) if Instant::now() + RETRY_PAUSE >= deadline || self.is_interrupted() => return Err(error),
+                Err(_) => thread::sleep(RETRY_PAUSE),
+            }
+        }
+    }
+
+    /// After a reconnect: the watches of the connection before are gone, unless they were left again.
+    fn missed_events(&mut self) {
+        if !self.options.restore_watches {
+            self.events.miss();
+        }
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.options.interrupted.as_ref().is_some_and(|interrupted| interrupted.load(Ordering::Relaxed))
+    }
+
+    /// Tries each server once.
+    fn connect(&mut self, deadline: Instant) -> Result<Connection, SessionError> {
+        if let Some(session) = self.expired {
+            return Err(SessionError::Expired(session));
+        }
+        let mut failure = None;
+        for remaining in (1..=self.hosts.len() as u32).rev() {
+            let host = self.hosts[self.next_host].clone();
+            self.next_host = (self.next_host + 1) % self.hosts.len();
+            // Each server gets its share, so that a silent one leaves time for the others.
+            let share = deadline.saturating_duration_since(Instant::now()) / remaining;
+            match self.attempt(&host, Instant::now() + share) {
+                Err(error @ (SessionError::Expired(_) | SessionError::AuthFailed { .. })) => return Err(error),
+                // A server that accepted and then failed says more than one that is not there.
+                Err(error) if failure.is_none() || !matches!(error, SessionError::CannotConnect { .. }) => failure = Some(error),
+                Err(_) => {}
+                connected => return connected,
+            }
+        }
+        Err(failure.unwrap_or_else(|| self.unreachable("none", io::Error::other("the list of servers is empty"))))
+    }
+
+    /// Connects to one server, opens or resumes the session, and authenticates.
+    fn attempt(&mut self, host: &Host, deadline: Instant) -> Result<Connection, SessionError> {
+        let accepts_until = deadline.min(Instant::now() + ACCEPT_TIMEOUT);
+        // Looked up each time: a server that moved has a new address.
+        let addresses = host.resolve().map_err(io::Error::other);
+        let socket = addresses.and_then(|addresses| Socket::connect(&addresses, accepts_until));
+        let mut socket = socket.map_err(|source| self.unreachable(&host.to_string(), source))?;
+        if let Some(interrupted) = &self.options.interrupted {
+            socket.end_when(Arc::clone(interrupted));
+        }
+        let mut connection = Connection::new(socket, self.options.frame_bytes_max);
+        let mut out = Vec::new();
+        self.ticket.encode_for(self.options.read_only, &mut out);
+        let frame = match connection.shake_hands(&out, deadline) {
+            Err(SessionError::ConnectionLost { server, source }) => {
+                return Err(SessionError::NoSession { server, why: source.to_string() });
+            }
+            frame => frame?,
+        };
+        let resumed = Some(self.ticket.session).filter(|session| *session != SessionId::NONE);
+        let accepted = self.ticket.accept(&frame).map_err(|error| unreadable(&connection.peer().to_string(), &error))?;
+        let Some(timeout_ms) = accepted else {
+            self.expired = resumed;
+            return Err(match resumed {
+                Some(session) => SessionError::Expired(session),
+                None => SessionError::NoSession { server: connection.peer().to_string(), why: "it refused the session".to_owned() },
+            });
+        };
+        self.timeout = Duration::from_millis(u64::from(timeout_ms.unsigned_abs()));
+        connection.set_session_timeout(self.timeout);
+        // The last byte, which old servers leave out, behind 36 others.
+        self.is_read_only = frame.get(36) == Some(&1);
+        self.authenticate_all(&mut connection, deadline)?;
+        for request in self.events.watches.requests(self.ticket.last_zxid) {
+            connection.send(&request, deadline)?;
+            connection.watches_reply(deadline, &mut self.events)?;
+        }
+        Ok(connection)
+    }
+
+    /// Authenticates on a new connection.
+    fn authenticate_all(&mut self, connection: &mut Connection, deadline: Instant) -> Result<(), SessionError> {
+        for (scheme, credentials) in self.options.auth.clone() {
+            self.authenticate_on(connection, &scheme, &credentials, deadline)?;
+        }
+        Ok(())
+    }
+
+    fn authenticate_on(
+        &mut self,
+        connection: &mut Connection,
+        scheme: &str,
+        credentials: &str,
+        deadline: Instant,
+    ) -> Result<(), SessionError> {
+        let mut out = Vec::new();
+        Request::Auth(scheme, credentials).encode(AUTH_XID, &mut out);
+        connection.send(&out, deadline)?;
+        match connection.auth_reply(deadline, &mut self.events)? {
+            ErrorCode::OK => Ok(()),
+            code => Err(SessionError::AuthFailed { scheme: scheme.to_owned(), code }),
+        }
+    }
+
+    pub(super) fn decode<'a, T: Decode<'a>>(&self, body: &'a [u8]) -> Result<T, SessionError> {
+        let server = || self.server().map_or_else(|| "the server".to_owned(), |address| address.to_string());
+        T::decode(&mut Reader::new(body)).map_err(|error| unreadable(&server(), &error))
+    }
+
+    fn unreachable(&self, last: &str, source: io::Error) -> SessionError {
+        let servers = self.hosts.iter().map(Host::to_string).collect::<Vec<_>>().join(",");
+        SessionError::CannotConnect { servers, last: last.to_owned(), source }
+    }
+}
+
+fn unreadable(server: &str, error: &DecodeError) -> SessionError {
+    SessionError::Protocol { server: server.to_owned(), what: format!("a reply that cannot be read ({error})") }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+    use paddock_proto::connect::ConnectResponse;
+
+    const FRAME_BYTES_MAX: usize = 1_000;
+
+    fn options() -> Options {
+        let timeout = Duration::from_secs(5);
+        Options { frame_bytes_max: FRAME_BYTES_MAX, connect_timeout: timeout, request_timeout: timeout, ..Options::default() }
+    }
+
+    fn host(address: SocketAddr) -> Host {
+        Host { name: address.ip().to_string(), port: address.port() }
+    }
+
+    /// A server that reads a handshake on each connection and then sends the next of `answers`, as it stands.
+    fn with_server<T>(answers: &[Vec<u8>], client: impl FnOnce(&[Host]) -> T) -> T {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let hosts = [host(listener.local_addr().expect("an address"))];
+        thread::scope(|scope| {
+            scope.spawn(move || {
+                let mut open = Vec::new();
+                for answer in answers {
+                    let (mut socket, _) = listener.accept().expect("a connection");
+                    socket.read_exact(&mut [0; 49]).expect("a handshake");
+                    // The client may have closed the connection in the middle.
+                    let _ = socket.write_all(answer);
+                    if !answer.is_empty() {
+                        open.push(socket);
+                    }
+                }
+                for mut socket in open {
+                    let _ = socket.read_to_end(&mut Vec::new());
+                }
+            });
+            client(&hosts)
+        })
+    }
+
+    fn accepted(timeout_ms: i32) -> Vec<u8> {
+        let mut out = Vec::new();
+        ConnectResponse { timeout_ms, session: SessionId(7), password: [1; 16] }.encode_frame(Some(false), &mut out);
+        out
+    }
+
+    fn failure(answer: Vec<u8>) -> String {
+        with_server(&[answer], |hosts| Session::open(hosts, options()).expect_err("no session").to_string())
+    }
+
+    #[test]
+    fn what_is_no_server_gives_no_session() {
+        assert!(failure(Vec::new()).contains("gave no session: it closed the connection"));
+        assert!(failure(b"HTTP/1.1 400 Bad Request".to_vec()).contains("a frame of length 1213486160, where at most 1000 are allowed"));
+        assert!(failure(b"\0\0\0\x01\0".to_vec()).contains("a reply that cannot be read"));
+        assert!(failure([vec![0, 0, 0, 37], vec![0; 37]].concat()).contains("it refused the session"));
+    }
+
+    #[test]
+    fn a_reply_to_no_request_breaks_the_connection() {
+        let mut answer = accepted(10_000);
+        paddock_proto::reply::encode_header(&mut answer, 9, Zxid(1), ErrorCode::OK);
+        with_server(&[answer], |hosts| {
+            let mut session = Session::open(hosts, options()).expect("a session");
+            let error = session.get("/", false).expect_err("another xid");
+            assert!(error.to_string().contains("a reply with xid 9 where 1 was due"), "{error}");
+            assert_eq!(session.server(), None);
+        });
+    }
+
+    #[test]
+    fn a_server_that_falls_silent_is_left_for_the_next_and_an_expired_session_stays_so() {
+        let mut expired = Vec::new();
+        ConnectResponse::EXPIRED.encode_frame(Some(false), &mut expired);
+        with_server(&[accepted(300), expired], |hosts| {
+            let mut session = Session::open(hosts, options()).expect("a session");
+            assert_eq!((session.id(), session.timeout()), (SessionId(7), Duration::from_millis(300)));
+            let begun = Instant::now();
+            let error = session.get("/", false).expect_err("no answer");
+            assert!(matches!(error, SessionError::ConnectionLost { .. }) && begun.elapsed() < Duration::from_secs(2), "{error}");
+            for _ in 0..2 {
+                assert!(matches!(session.wait(Duration::ZERO), Err(SessionError::Expired(SessionId(7)))));
+            }
+        });
+    }
+
+    #[test]
+    fn no_call_outlasts_the_deadline() {
+        with_server(&[accepted(60_000)], |hosts| {
+            let deadline = Instant::now() + Duration::from_millis(300);
+            let mut session = Session::open(hosts, Options { deadline: Some(deadline), ..options() }).expect("a session");
+            for _ in 0..3 {
+                assert!(session.get("/", false).is_err());
+            }
+            assert!(deadline.elapsed() < Duration::from_secs(2));
+        });
+    }
+
+    #[test]
+    fn servers_that_are_not_there_are_named() {
+        let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
+        let error = Session::open(&[host(address)], options()).expect_err("nobody listens").to_string();
+        assert!(error.starts_with(&format!("cannot connect to any server of {address}; the last attempt, {address}: ")), "{error}");
+        assert!(Session::open(&[], options()).is_err());
+    }
+}

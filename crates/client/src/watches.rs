@@ -1,0 +1,151 @@
+//! Watches of a session. Those of a connection end with it; this list lets a new connection leave them again (ops 101 and 105), and the
+//! server then sends the events that were missed.
+
+use std::collections::BTreeSet;
+
+use jute::Encode;
+use paddock_proto::ids::Zxid;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::{SetWatches, SetWatches2};
+
+use super::event::Change;
+use super::frames;
+
+/// The xid of every request that leaves watches again.
+pub const SET_WATCHES_XID: i32 = -8;
+/// Bytes of paths in one such request: servers refuse requests of more than a megabyte.
+const BATCH_BYTES: usize = 128 << 10;
+
+/// Kind of a watch.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Kind {
+    /// On the data of a znode; ends with its event.
+    Data,
+    /// On a znode that is not there; ends with its event.
+    Missing,
+    /// On the list of children; ends with its event.
+    Children,
+    /// On a znode, until it is removed.
+    Persistent,
+    /// On a whole subtree, until it is removed.
+    PersistentRecursive,
+}
+
+impl Kind {
+    /// The number in a request that removes watches.
+    #[must_use]
+    pub fn number(self) -> i32 {
+        match self {
+            Self::Children => 1,
+            Self::Data | Self::Missing => 2,
+            Self::Persistent => 4,
+            Self::PersistentRecursive => 5,
+        }
+    }
+}
+
+/// The watches that the servers have been asked for, with full paths.
+#[derive(Default, Debug)]
+pub struct Watches(BTreeSet<(Kind, String)>);
+
+impl Watches {
+    /// Adds a watch.
+    pub fn add(&mut self, kind: Kind, path: String) {
+        self.0.insert((kind, path));
+    }
+
+    /// Removes the watches on a path: of one kind, or of all.
+    pub fn remove(&mut self, kind: Option<Kind>, path: &str) {
+        self.0.retain(|(other, watched)| watched != path || kind.is_some_and(|kind| kind.number() != other.number()));
+    }
+
+    /// The kinds of watches on a path.
+    #[must_use]
+    pub fn on(&self, path: &str) -> Vec<Kind> {
+        self.0.iter().filter(|(_, watched)| watched == path).map(|(kind, _)| *kind).collect()
+    }
+
+    /// Removes the watches that end with an event.
+    pub fn end(&mut self, change: Change, path: &str) {
+        let ended: &[Kind] = match change {
+            Change::Created | Change::Data => &[Kind::Data, Kind::Missing],
+            Change::Children => &[Kind::Children],
+            Change::Deleted => &[Kind::Data, Kind::Missing, Kind::Children],
+            Change::Other(_) => &[],
+        };
+        if !self.0.is_empty() {
+            for kind in ended {
+                self.0.remove(&(*kind, path.to_owned()));
+            }
+        }
+    }
+
+    /// The requests that leave all watches again, each as a frame. `seen` is the newest zxid that this session has seen.
+    #[must_use]
+    pub fn requests(&self, seen: Zxid) -> Vec<Vec<u8>> {
+        let mut requests = Vec::new();
+        let mut watches = self.0.iter().peekable();
+        while watches.peek().is_some() {
+            let mut bytes = 0;
+            let mut batch: [Vec<Option<std::borrow::Cow<'_, str>>>; 5] = Default::default();
+            while let Some((kind, path)) = watches.next_if(|_| bytes < BATCH_BYTES) {
+                bytes += path.len() + 4;
+                batch[*kind as usize].push(Some(path.as_str().into()));
+            }
+            requests.push(encode(seen, batch));
+        }
+        requests
+    }
+}
+
+/// Servers before 3.6 know op 101 only, and no persistent watch either.
+fn encode(seen: Zxid, [data, missing, children, persistent, recursive]: [Vec<Option<std::borrow::Cow<'_, str>>>; 5]) -> Vec<u8> {
+    let mut out = Vec::new();
+    let (data_watches, exist_watches, child_watches) = (Some(data), Some(missing), Some(children));
+    if persistent.is_empty() && recursive.is_empty() {
+        let request = SetWatches { relative_zxid: seen.0, data_watches, exist_watches, child_watches };
+        frames::encode_request(&mut out, SET_WATCHES_XID, OpCode::SET_WATCHES, |out| request.encode(out));
+    } else {
+        let (persistent_watches, persistent_recursive_watches) = (Some(persistent), Some(recursive));
+        let relative_zxid = seen.0;
+        let request =
+            SetWatches2 { relative_zxid, data_watches, exist_watches, child_watches, persistent_watches, persistent_recursive_watches };
+        frames::encode_request(&mut out, SET_WATCHES_XID, OpCode::SET_WATCHES2, |out| request.encode(out));
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_end_one_shot_watches_only() {
+        let mut watches = Watches::default();
+        for kind in [Kind::Data, Kind::Children, Kind::Persistent] {
+            watches.add(kind, "/a".to_owned());
+        }
+        watches.end(Change::Data, "/a");
+        assert_eq!(watches.on("/a"), [Kind::Children, Kind::Persistent]);
+        watches.end(Change::Deleted, "/a");
+        watches.end(Change::Deleted, "/b");
+        assert_eq!(watches.on("/a"), [Kind::Persistent]);
+        watches.remove(Some(Kind::Data), "/a");
+        watches.remove(None, "/a");
+        assert_eq!(watches.on("/a"), []);
+        assert!(watches.requests(Zxid(1)).is_empty());
+    }
+
+    #[test]
+    fn many_watches_take_several_requests() {
+        let mut watches = Watches::default();
+        for number in 0..30_000 {
+            watches.add(Kind::Data, format!("/{number:010}"));
+        }
+        watches.add(Kind::Persistent, "/a".to_owned());
+        let requests = watches.requests(Zxid(7));
+        assert!(requests.len() > 2 && requests.iter().all(|request| request.len() < 2 * BATCH_BYTES));
+        let op = |request: &[u8]| request[11];
+        assert_eq!((op(&requests[0]), requests.last().map(|request| op(request))), (101, Some(105)));
+    }
+}

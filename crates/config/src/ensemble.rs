@@ -1,0 +1,284 @@
+//! Settings of a member of an ensemble: its id in the file `myid`, its own server line, and the text form of the members.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::fs;
+use std::io::{self, Read};
+use std::net::IpAddr;
+use std::path::Path;
+
+use paddock_proto::ids::ServerId;
+
+use super::error::Reason;
+use super::members::{Member, MemberError, Members, Role};
+use super::properties;
+use super::settings::{NetworkSettings, Settings};
+use super::text::{decode, trim};
+
+/// Only the first bytes of a `myid` are read.
+const MYID_BYTES_MAX: u64 = 4096;
+/// Characters of a line without a number that a message shows.
+const SHOWN_CHARACTERS_MAX: usize = 64;
+
+/// The id in `dataDir/myid`: a decimal number in the first line that is not empty. Comments may stand before and behind it.
+///
+/// # Errors
+/// When there is no such file or no such number.
+pub(super) fn read_myid(data_dir: &Path) -> Result<ServerId, Reason> {
+    let path = data_dir.join("myid");
+    let unreadable = |error: io::Error| Reason::MyIdUnreadable { path: path.clone(), error: error.to_string() };
+    let mut bytes = Vec::new();
+    fs::File::open(&path).and_then(|file| file.take(MYID_BYTES_MAX).read_to_end(&mut bytes)).map_err(unreadable)?;
+    let text = String::from_utf8_lossy(&decode(&bytes)).into_owned();
+    let line = text.split(['\r', '\n']).map(trim).find(|line| !line.is_empty() && !is_comment(line)).unwrap_or_default();
+    let (number, rest) = line.split_at(line.find(|c: char| !c.is_ascii_digit() && c != '+').unwrap_or(line.len()));
+    let id = number.parse().ok().filter(|_| trim(rest).is_empty() || is_comment(trim(rest)));
+    id.map(ServerId).ok_or_else(|| Reason::MyIdNoNumber { path: path.clone(), found: line.chars().take(SHOWN_CHARACTERS_MAX).collect() })
+}
+
+fn is_comment(text: &str) -> bool {
+    text.starts_with(['#', ';', '!']) || text.starts_with("//")
+}
+
+/// Takes the place of this server among the members: its id, and the client address of its own line. Returns the role that the line names.
+///
+/// # Errors
+/// When it has none, or the line and the static file contradict one another.
+pub(super) fn take_place(settings: &mut Settings) -> Result<Role, Reason> {
+    let id = read_myid(&settings.storage.data_dir)?;
+    let Some(own) = settings.ensemble.members.servers.get(&id) else { return Err(Reason::NotAMember { id: id.0 }) };
+    let role = own.role;
+    take_client_address(&mut settings.network, id, own)?;
+    settings.ensemble.server_id = id.0;
+    Ok(role)
+}
+
+/// Takes the client address of the only server line, for a server that stands alone. That line is its own unless its `myid` says otherwise:
+/// it needs none. The Java server listens nowhere without one.
+///
+/// # Errors
+/// When the file `myid` has no number, or the line and the static file contradict one another.
+pub(super) fn take_only_line(settings: &mut Settings, members: &Members) -> Result<(), Reason> {
+    let own = match read_myid(&settings.storage.data_dir) {
+        // Without its number ZooKeeper compares nothing.
+        Err(Reason::MyIdUnreadable { .. }) if settings.network.client_port != 0 => return Ok(()),
+        Err(Reason::MyIdUnreadable { .. }) => members.servers.first_key_value(),
+        id => members.servers.get_key_value(&id?),
+    };
+    own.map_or(Ok(()), |(id, own)| take_client_address(&mut settings.network, *id, own))
+}
+
+/// Takes the client address behind `;` in the own server line (`QuorumPeerConfig.setupClientPort`).
+fn take_client_address(network: &mut NetworkSettings, id: ServerId, own: &Member) -> Result<(), Reason> {
+    let Some(client) = &own.client_address else { return Ok(()) };
+    let host = network.client_port_address.as_deref().filter(|host| !is_any(host));
+    let differs = |host: &str| matches!((host.parse::<IpAddr>(), client.host.parse::<IpAddr>()), (Ok(fixed), Ok(own)) if fixed != own);
+    if network.client_port != 0 && (network.client_port != client.port || host.is_some_and(|host| is_any(&client.host) || differs(host))) {
+        let fixed = format!("{}:{}", host.unwrap_or("*"), network.client_port);
+        return Err(Reason::ClientAddressDiffers { id: id.0, dynamic: client.to_string(), fixed });
+    }
+    network.client_port = client.port;
+    network.client_port_address = Some(client.host.clone()).filter(|host| !is_any(host));
+    Ok(())
+}
+
+/// Whether it means every address of the machine.
+fn is_any(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
+}
+
+/// Why a text is no configuration.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MembersTextError {
+    /// It is no properties text.
+    #[error("a bad escape in line {line}")]
+    BadEscape {
+        /// The line.
+        line: usize,
+    },
+    /// A line that is wrong.
+    #[error("{key}: {error}")]
+    Member {
+        /// Its key.
+        key: String,
+        /// What is wrong with it.
+        error: MemberError,
+    },
+    /// A key that has no place in it.
+    #[error("{key}: not a key of a configuration's members")]
+    UnknownKey {
+        /// The key.
+        key: String,
+    },
+    /// The version is not a hexadecimal number.
+    #[error("version={found}: not a hexadecimal number")]
+    BadVersion {
+        /// What it is.
+        found: String,
+    },
+}
+
+impl Members {
+    /// Reads the text of a configuration, and its version: 0 if it has none (`QuorumPeer.configFromString`).
+    ///
+    /// # Errors
+    /// When a line does not follow the grammar, or the whole contradicts itself.
+    pub fn parse(text: &[u8]) -> Result<(Self, i64), MembersTextError> {
+        let (mut members, mut version) = (Self::default(), 0);
+        for entry in properties::parse(&escaped(text)).map_err(|bad| MembersTextError::BadEscape { line: bad.line })? {
+            let (key, value) = (trim(&entry.key), trim(&entry.value));
+            if key == "version" {
+                let number = i64::from_str_radix(value, 16).ok().filter(|number| *number >= 0);
+                version = number.ok_or_else(|| MembersTextError::BadVersion { found: value.to_owned() })?;
+            } else if Self::owns(key) {
+                members.add(key, value, true).map_err(|error| MembersTextError::Member { key: key.to_owned(), error })?;
+            } else {
+                return Err(MembersTextError::UnknownKey { key: key.to_owned() });
+            }
+        }
+        members.check_groups().map_err(|error| MembersTextError::Member { key: "group".to_owned(), error })?;
+        Ok((members, version))
+    }
+
+    /// The text of the configuration, as servers tell it to each other (`QuorumMaj.toString`, `QuorumHierarchical.toString`).
+    #[must_use]
+    pub fn text(&self, version: i64) -> String {
+        let mut text = String::new();
+        for (id, member) in &self.servers {
+            let _ = writeln!(text, "server.{id}={}", member_text(member));
+        }
+        let mut groups: BTreeMap<i64, Vec<String>> = BTreeMap::new();
+        for (id, group) in &self.group_of {
+            groups.entry(*group).or_default().push(id.to_string());
+        }
+        for (group, ids) in groups {
+            let _ = writeln!(text, "group.{group}={}", ids.join(":"));
+        }
+        for (id, weight) in self.weights() {
+            let _ = writeln!(text, "weight.{id}={weight}");
+        }
+        let _ = write!(text, "version={version:x}");
+        text
+    }
+}
+
+/// Servers send UTF-8 to one another, while a properties file has ISO-8859-1 and escapes.
+fn escaped(text: &[u8]) -> Cow<'_, [u8]> {
+    if text.is_ascii() { Cow::Borrowed(text) } else { Cow::Owned(properties::escape(&String::from_utf8_lossy(text)).into_bytes()) }
+}
+
+fn member_text(member: &Member) -> String {
+    let address = |address: &super::members::MemberAddress| {
+        let host = if address.host.contains(':') { format!("[{}]", address.host) } else { address.host.clone() };
+        format!("{host}:{}:{}", address.quorum_port, address.election_port)
+    };
+    let addresses: Vec<String> = member.addresses.iter().map(address).collect();
+    let role = match member.role {
+        Role::Participant => "participant",
+        Role::Observer => "observer",
+    };
+    let client = member.client_address.as_ref().map_or_else(String::new, |client| format!(";{client}"));
+    format!("{}:{role}{client}", addresses.join("|"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_is_that_of_java() {
+        let members =
+            Members::of_lines(&[("server.2", "b:3:4:observer"), ("server.1", "[::1]:1:2|a:5:6;2181"), ("server.3", "c:1:2;h:2182")]);
+        let expected = "server.1=[::1]:1:2|a:5:6:participant;0.0.0.0:2181\nserver.2=b:3:4:observer\n\
+                        server.3=c:1:2:participant;h:2182\nversion=1f";
+        assert_eq!(members.text(31), expected);
+    }
+
+    #[test]
+    fn a_text_is_read_back() {
+        let text = "server.1=höst:1:2:participant;0.0.0.0:2181\nserver.2=[::1]:3:4:observer\nversion=1f";
+        let (members, version) = Members::parse(text.as_bytes()).expect("well formed");
+        assert_eq!((members.text(version).as_str(), members.servers[&ServerId(1)].addresses[0].host.as_str()), (text, "höst"));
+        for (bad, key) in [("version=-1", "version"), ("version=x", "version"), ("dataDir=/d", "dataDir"), ("server.1=a:1:1", "server.1")] {
+            let error = Members::parse(bad.as_bytes()).expect_err(bad);
+            assert!(error.to_string().contains(key), "{error}");
+        }
+    }
+
+    #[test]
+    fn groups_and_weights_have_their_lines() {
+        let members = Members::of_lines(&[("server.1", "a:1:2"), ("server.2", "b:1:2"), ("group.1", "1:2"), ("weight.1", "0")]);
+        assert!(
+            members.text(0).ends_with("group.1=1:2\nweight.1=0\nweight.2=1\nversion=0"),
+            "the default is listed too: {}",
+            members.text(0)
+        );
+        let observing = Members::of_lines(&[("server.1", "a:1:2"), ("server.2", "b:1:2:observer"), ("group.1", "1")]);
+        assert!(observing.text(0).ends_with("group.1=1\nweight.1=1\nversion=0"), "voters have a weight: {}", observing.text(0));
+    }
+
+    #[test]
+    fn a_server_that_stands_alone_has_the_client_port_of_its_line() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let members = Members::of_lines(&[("server.1", "localhost:2888:3888;h:2181")]);
+        let taken = |fixed: u16| {
+            let mut settings = Settings::new(dir.path(), fixed);
+            take_only_line(&mut settings, &members).map(|()| (settings.network.client_port, settings.network.client_port_address))
+        };
+        let own = Some((2181, Some("h".to_owned())));
+        assert_eq!(taken(0).ok(), own, "without a file myid");
+        for (myid, expected) in [("1\n", own), ("2\n", Some((0, None))), ("x", None)] {
+            fs::write(dir.path().join("myid"), myid).expect("writable");
+            assert_eq!(taken(0).ok(), expected, "{myid:?}");
+        }
+        fs::write(dir.path().join("myid"), "1").expect("writable");
+        assert!(matches!(taken(2182), Err(Reason::ClientAddressDiffers { .. })));
+    }
+
+    #[test]
+    fn the_own_line_says_at_which_address_clients_are_served() {
+        let members = Members::of_lines(&[("server.1", "localhost:2888:3888;10.0.0.5:2181")]);
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join("myid"), "1").expect("writable");
+        let taken = |fixed: &str| {
+            let mut settings = Settings::new(dir.path(), 2181);
+            settings.network.client_port_address = Some(fixed.to_owned());
+            take_only_line(&mut settings, &members).map(|()| settings.network.client_port_address)
+        };
+        for fixed in ["0.0.0.0", "::", "10.0.0.5", "a-name"] {
+            assert_eq!(taken(fixed).ok().flatten().as_deref(), Some("10.0.0.5"), "{fixed}");
+        }
+        assert!(matches!(taken("10.0.0.6"), Err(Reason::ClientAddressDiffers { .. })));
+        // One address in the static file, all addresses in the server line.
+        let any = Members::of_lines(&[("server.1", "localhost:2888:3888;2181")]);
+        for (data_dir, is_refused) in [(dir.path(), true), (Path::new("/nowhere"), false)] {
+            let mut settings = Settings::new(data_dir, 2181);
+            settings.network.client_port_address = Some("localhost".to_owned());
+            assert_eq!(take_only_line(&mut settings, &any).is_err(), is_refused);
+            assert_eq!(settings.network.client_port_address.as_deref(), Some("localhost"));
+        }
+    }
+
+    #[test]
+    fn myid_is_a_number_in_the_first_line() {
+        let dir = tempfile::tempdir().expect("a directory");
+        assert!(matches!(read_myid(dir.path()), Err(Reason::MyIdUnreadable { .. })));
+        let long = format!("1\n{}", "# which server of the ensemble this machine is\n".repeat(9));
+        for (text, expected) in [
+            ("3\n", Some(3)),
+            (" 12", Some(12)),
+            ("3x", None),
+            ("", None),
+            ("-1", None),
+            ("1 2", None),
+            (long.as_str(), Some(1)),
+            ("\n# server\n2 # zk2\n", Some(2)),
+            ("\u{feff}4\r\n", Some(4)),
+            ("5\0\n\0", Some(5)),
+        ] {
+            fs::write(dir.path().join("myid"), text).expect("writable");
+            assert_eq!(read_myid(dir.path()).ok(), expected.map(ServerId), "{text:?}");
+        }
+    }
+}

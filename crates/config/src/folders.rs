@@ -1,0 +1,142 @@
+//! Checks of data directories: paths that mean another folder than their author thinks, and files that lie where no server looks for them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::notice::Level;
+use super::settings::StorageSettings;
+use super::text::{as_typed, is_invisible};
+
+/// Names of a folder beyond this number are not looked at.
+const NAMES_MAX: usize = 10_000;
+
+/// Why a path of the file, with its escapes as `raw`, is probably not meant as it stands. `None` for an ordinary one.
+pub(super) fn oddity(path: &str, raw: &str) -> Option<&'static str> {
+    let has_drive = matches!(raw.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic());
+    Some(if raw.contains('"') || raw.starts_with('\'') {
+        "the quotes are part of the name"
+    } else if raw.contains(" #") || raw.contains("\t#") || raw.contains(" //") {
+        "a comment behind a value is part of it; give it a line of its own"
+    } else if raw.contains('$') || raw.starts_with('%') {
+        "variables are not replaced"
+    } else if raw.starts_with('~') {
+        "~ is not replaced"
+    } else if has_drive {
+        "this is a path of Windows"
+    } else if raw.contains('\\') && path != raw {
+        "a backslash begins an escape; write / between folders"
+    } else if path.ends_with([';', ',']) {
+        "the character at its end is part of the name"
+    } else if as_typed(path).contains(|c: char| c.is_control() || is_invisible(c)) {
+        "characters that cannot be seen are part of the name"
+    } else if as_typed(path) != path {
+        "ZooKeeper reads the file as ISO-8859-1 and takes this folder too"
+    } else if Path::new(path).is_relative() {
+        "the path is relative to the folder in which the server is started"
+    } else {
+        return None;
+    })
+}
+
+/// What is remarkable about the files in the data directories.
+pub(super) fn contents(storage: &StorageSettings) -> Vec<(Level, &'static str, String)> {
+    let mut found = Vec::new();
+    let (snapshots, log) =
+        (&storage.data_dir, if storage.data_log_dir == PathBuf::new() { &storage.data_dir } else { &storage.data_log_dir });
+    let is_empty =
+        ["snapshot.", "log."].iter().all(|kind| !has_data(&snapshots.join("version-2"), kind) && !has_data(&log.join("version-2"), kind));
+    for (key, dir, kind) in [("dataDir", snapshots, "snapshot."), ("dataLogDir", log, "log.")] {
+        let key = if dir == snapshots { "dataDir" } else { key };
+        if has_data(dir, kind) {
+            let text = format!("files {kind}* in {} are not read: their place is its folder version-2", absolute(dir).display());
+            found.push((Level::Warn, key, text));
+        }
+        if let Some(deeper) = deeper(dir, kind).filter(|_| is_empty) {
+            let text = format!("files {kind}* in {} are not read: they are one folder too deep", absolute(&deeper).display());
+            found.push((Level::Warn, key, text));
+        }
+    }
+    if is_empty {
+        let text = format!("{} holds no data yet: this server begins with an empty tree", absolute(snapshots).display());
+        found.push((Level::Info, "dataDir", text));
+    }
+    found
+}
+
+/// A folder with data one level below the place where a server looks for it.
+fn deeper(dir: &Path, kind: &str) -> Option<PathBuf> {
+    let version = dir.join("version-2");
+    let below = folders(&version).into_iter();
+    below
+        .chain(folders(dir).into_iter().filter(|folder| *folder != version).map(|folder| folder.join("version-2")))
+        .find(|folder| has_data(folder, kind))
+}
+
+fn folders(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten().take(NAMES_MAX);
+    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()).collect()
+}
+
+/// Whether a folder has a snapshot or a log: `kind` and a hexadecimal zxid.
+fn has_data(dir: &Path, kind: &str) -> bool {
+    let names = fs::read_dir(dir).into_iter().flatten().flatten().take(NAMES_MAX).map(|entry| entry.file_name());
+    names.into_iter().any(|name| {
+        let zxid = name.to_str().and_then(|name| name.strip_prefix(kind)).and_then(|rest| rest.split('.').next());
+        zxid.is_some_and(|zxid| i64::from_str_radix(zxid, 16).is_ok())
+    })
+}
+
+/// The path from the root, as a notice names it.
+pub(super) fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Settings;
+
+    #[test]
+    fn odd_paths_are_told() {
+        for (raw, word) in [
+            ("\"/var/lib/zookeeper\"", "quotes"),
+            ("/data # the disk", "comment"),
+            ("$HOME/data", "variables"),
+            ("~/data", "~"),
+            (r"C:\zookeeper\data", "Windows"),
+            (r"\\server\data", "backslash"),
+            ("/data;", "end"),
+            ("data", "relative"),
+        ] {
+            let path = raw.replace('\\', "");
+            assert!(oddity(&path, raw).is_some_and(|text| text.contains(word)), "{raw}");
+        }
+        let as_java_reads_it = |text: &str| text.bytes().map(char::from).collect::<String>();
+        let letters = as_java_reads_it("/данные");
+        assert!(oddity(&letters, &letters).is_some_and(|text| text.contains("ISO-8859-1")));
+        assert!(oddity("/data\u{a0}", "/data\u{a0}").is_some_and(|text| text.contains("cannot be seen")));
+        assert_eq!(oddity("/var/lib/zookeeper", "/var/lib/zookeeper"), None);
+    }
+
+    #[test]
+    fn misplaced_and_missing_files_are_told() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let told = |data_dir: &Path| {
+            let found = contents(&Settings::new(data_dir, 1).storage);
+            found.into_iter().map(|(level, _, text)| (level, text)).collect::<Vec<_>>()
+        };
+        let put = |name: &str| {
+            let path = dir.path().join(name);
+            fs::create_dir_all(path.parent().expect("a folder")).expect("writable");
+            fs::write(path, "").expect("writable");
+        };
+        assert!(matches!(&told(dir.path())[..], [(Level::Info, text)] if text.contains("holds no data yet")));
+        put("backup/version-2/snapshot.0");
+        assert!(matches!(&told(dir.path())[..], [(Level::Warn, text), _] if text.contains("backup/version-2 are not read: they are one")));
+        put("log.1f");
+        put("version-2/snapshot.0.gz");
+        put("snapshot.txt");
+        assert!(matches!(&told(dir.path())[..], [(Level::Warn, text)] if text.contains("files log.* in")), "{:?}", told(dir.path()));
+        assert!(matches!(&told(&dir.path().join("version-2"))[..], [(Level::Warn, text), _] if text.contains("their place is its folder")));
+    }
+}

@@ -1,0 +1,29 @@
+//! Configuration: `zoo.cfg`, JVM flags and arguments, parsed once into typed settings. Invalid ones are refused.
+
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
+mod ensemble;
+mod error;
+mod folders;
+mod inert;
+mod jvm_flags;
+mod keys;
+mod members;
+mod notice;
+mod properties;
+mod rewrite;
+mod settings;
+mod spelling;
+mod text;
+mod values;
+mod zoo_cfg;
+
+pub use ensemble::MembersTextError;
+pub use error::{ConfigError, Problem, Reason, Refusal};
+pub use jvm_flags::environment;
+pub use members::{HostPort, Member, MemberAddress, MemberError, Members, Role, parse_member};
+pub use notice::{Level, Notice, Origin};
+pub use rewrite::with_dynamic_file;
+pub use settings::*;
+pub use text::as_typed;
+pub use zoo_cfg::{Examined, Loaded, embedded, examine, from_arguments, load, remark};

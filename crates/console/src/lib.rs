@@ -1,0 +1,99 @@
+//! Standard output and standard error of every command. `println!` panics when the reader of a pipe has gone (`paddock bench … | head -1`);
+//! these functions do not, and the linter refuses the macros in this crate.
+
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
+pub mod notation;
+pub mod times;
+
+use std::fmt::Display;
+use std::io::{self, IsTerminal, Write};
+use std::process::ExitCode;
+
+/// Writes to standard output; `false` when the reader has closed the pipe, so a command that goes on printing can end.
+///
+/// # Errors
+/// When the text cannot be written for another reason, e.g. to a full disk.
+pub fn print(text: impl Display) -> io::Result<bool> {
+    print_bytes(text.to_string().as_bytes())
+}
+
+/// The same for bytes that may be no text.
+///
+/// # Errors
+/// As for `print`.
+pub fn print_bytes(bytes: &[u8]) -> io::Result<bool> {
+    write(&mut io::stdout().lock(), bytes)
+}
+
+/// Writes the result of a command to standard output. Gives the exit code: `code`, also when the reader has closed the pipe, or 1 when the
+/// result could not be written.
+#[must_use]
+pub fn finish(result: impl Display, code: ExitCode) -> ExitCode {
+    match print(result) {
+        Ok(_) => code,
+        Err(error) => {
+            message(format_args!("paddock: cannot write the result to standard output: {error}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Standard output for a command that prints much: buffered, so that it is flushed at the end by the caller.
+#[must_use]
+pub fn buffered() -> io::BufWriter<io::StdoutLock<'static>> {
+    io::BufWriter::with_capacity(1 << 16, io::stdout().lock())
+}
+
+/// Shows how far a command is, in the last line of the terminal on standard error; an empty text removes it.
+pub fn progress(text: impl Display) {
+    let _ = io::stderr().write_all(format!("\r\x1b[K{text}").as_bytes());
+}
+
+/// Writes a line to standard error. A line that cannot be written is dropped: the command is not there for it.
+pub fn message(text: impl Display) {
+    // One write call, so that lines of two processes on one terminal do not mix.
+    let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
+}
+
+/// Shows the state of a long command on the terminal of standard error, in a line that the next call replaces; an empty text removes it.
+/// Does nothing where standard error is no terminal.
+pub fn status(text: impl Display) {
+    let mut output = io::stderr().lock();
+    if output.is_terminal() {
+        let text: String = text.to_string().chars().filter(|c| !c.is_control()).collect();
+        let _ = output.write_all(format!("\r\x1b[K{text}").as_bytes());
+    }
+}
+
+fn write(output: &mut impl Write, bytes: &[u8]) -> io::Result<bool> {
+    match output.write_all(bytes).and_then(|()| output.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Failing(io::ErrorKind);
+
+    impl Write for Failing {
+        fn write(&mut self, _: &[u8]) -> io::Result<usize> {
+            Err(self.0.into())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_closed_pipe_is_no_error_and_a_full_disk_is_one() {
+        assert!(write(&mut Vec::new(), b"text").expect("memory takes it"));
+        assert!(!write(&mut Failing(io::ErrorKind::BrokenPipe), b"text").expect("the reader has gone"));
+        assert!(write(&mut Failing(io::ErrorKind::StorageFull), b"text").is_err());
+    }
+}

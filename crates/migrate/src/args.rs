@@ -1,0 +1,148 @@
+//! Arguments of `paddock migrate`, and the checked plan made of them.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum};
+use paddock_client::servers::{self, Host};
+
+/// Maximum number of servers.
+const SERVERS_MAX: usize = 64;
+const TIMEOUT_SECONDS_MAX: u64 = 600;
+
+const EXAMPLES: &str = "\
+EXAMPLES
+  paddock migrate check zk1:2181,zk2:2181,zk3:2181 --config /etc/zookeeper/zoo.cfg
+  paddock migrate verify zk1:2181,zk2:2181,zk3:2181 --member 1
+  paddock migrate verify zk1:2181,zk2:2181,zk3:2181 --member 1 --to java     after going back
+
+Give the client address of every member. docs/migration.md describes all steps.
+
+Exit codes: 0 go, 1 not now (each reason is a line that begins with \"stop\"), 2 wrong arguments.";
+
+/// Moves an ensemble from ZooKeeper to Paddock, or back, one member at a time.
+#[derive(Args, Clone, Debug)]
+#[command(after_long_help = EXAMPLES)]
+pub struct Arguments {
+    /// The action.
+    #[command(subcommand)]
+    pub action: Action,
+}
+
+/// An action of `paddock migrate`.
+#[derive(Subcommand, Clone, Debug)]
+pub enum Action {
+    /// Checks whether a running ensemble can be migrated, and in which order.
+    Check(Common),
+    /// Checks a member after it was replaced, and prints the next step and the way back.
+    Verify {
+        /// Arguments of every action.
+        #[command(flatten)]
+        common: Common,
+        /// The member that was replaced: the number of its server line, or its client address as given.
+        #[arg(long, value_name = "N|ADDRESS")]
+        member: String,
+    },
+}
+
+impl Action {
+    /// The arguments that every action has.
+    #[must_use]
+    pub fn common(&self) -> &Common {
+        match self {
+            Self::Check(common) | Self::Verify { common, .. } => common,
+        }
+    }
+}
+
+/// Target of the migration.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Target {
+    /// From ZooKeeper to Paddock.
+    Paddock,
+    /// Back to ZooKeeper.
+    Java,
+}
+
+/// Arguments of every action.
+#[derive(Args, Clone, Debug)]
+pub struct Common {
+    /// The client addresses of all members: host:port,host:port.
+    pub servers: String,
+    /// A member's zoo.cfg, to find settings that Paddock does not support. On that member itself, myid is read too.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// The target of the migration.
+    #[arg(long, value_enum, default_value_t = Target::Paddock)]
+    pub to: Target,
+    /// Time for members to serve and to catch up with the leader, in seconds.
+    #[arg(long, alias = "patience", value_name = "SECONDS", default_value_t = 10)]
+    pub timeout: u64,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// The arguments, checked.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The members as given.
+    pub hosts: Vec<Host>,
+    /// The connection string, for the commands that are printed.
+    pub servers: String,
+    /// The configuration file as it is named in the commands that are printed.
+    pub config: String,
+    /// Target of the migration.
+    pub target: Target,
+    /// Time to wait for members that are behind.
+    pub timeout: Duration,
+}
+
+impl Plan {
+    /// Checks the arguments.
+    ///
+    /// # Errors
+    /// The argument that cannot be used, and why.
+    pub fn new(common: &Common) -> Result<Self, String> {
+        let (hosts, chroot) = servers::parse(&common.servers).map_err(|error| error.to_string())?;
+        if !chroot.is_empty() {
+            return Err(format!("connection string {:?}: this command takes servers, not a chroot", common.servers));
+        }
+        if hosts.len() > SERVERS_MAX {
+            return Err(format!("connection string: {} servers are more than {SERVERS_MAX}", hosts.len()));
+        }
+        if let Some(twice) = hosts.iter().enumerate().find_map(|(index, host)| hosts[..index].contains(host).then_some(host)) {
+            return Err(format!("connection string {:?}: {twice} is listed twice", common.servers));
+        }
+        if common.timeout > TIMEOUT_SECONDS_MAX {
+            return Err(format!("--timeout {}: at most {TIMEOUT_SECONDS_MAX} seconds", common.timeout));
+        }
+        let config = common.config.as_ref().map_or_else(|| "/path/to/zoo.cfg".to_owned(), |file| file.display().to_string());
+        let timeout = Duration::from_secs(common.timeout);
+        Ok(Self { hosts, servers: common.servers.clone(), config, target: common.to, timeout })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plan(servers: &str, timeout: u64) -> Result<Plan, String> {
+        Plan::new(&Common { servers: servers.to_owned(), config: None, to: Target::Paddock, timeout, json: false })
+    }
+
+    #[test]
+    fn servers_are_named_once_and_without_a_chroot() {
+        assert_eq!(plan("zk1,zk2:2182", 10).map(|plan| plan.hosts.len()), Ok(2));
+        for (servers, timeout, part) in [
+            ("zk1,zk1:2181", 10, "zk1:2181 is listed twice"),
+            ("zk1/a", 10, "not a chroot"),
+            ("", 10, "a host is missing"),
+            ("zk1", 601, "at most 600 seconds"),
+            (&*vec!["a"; 65].join(","), 10, "more than 64"),
+        ] {
+            let why = plan(servers, timeout).expect_err(servers);
+            assert!(why.contains(part), "{servers}: {why}");
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Questions to one server that every client may ask in a session.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use paddock_client::servers::Host;
+use paddock_client::session::{Options, Session, SessionError};
+
+/// Session timeout asked for: short, since a session that cannot be closed lasts as long.
+const SESSION_TIMEOUT_MS: i32 = 15_000;
+/// Maximum size of one reply, in bytes.
+const FRAME_BYTES_MAX: usize = 4 << 20;
+/// Maximum number of znodes below the root whose ACL is read.
+const CHILDREN_MAX: usize = 100;
+/// The znode with the configuration of the ensemble.
+const CONFIG_PATH: &str = "/zookeeper/config";
+
+/// Opens a session on this server. All that is done in it, `close` too, ends within `timeout`.
+///
+/// # Errors
+/// When the server gives none.
+pub fn open(host: &Host, timeout: Duration) -> Result<Session, SessionError> {
+    let options = Options {
+        session_timeout_ms: SESSION_TIMEOUT_MS,
+        deadline: Some(Instant::now() + timeout),
+        frame_bytes_max: FRAME_BYTES_MAX,
+        ..Options::default()
+    };
+    Session::open(std::slice::from_ref(host), options)
+}
+
+/// The text of the ensemble's configuration.
+///
+/// # Errors
+/// When it cannot be read.
+pub fn configuration(session: &mut Session) -> Result<String, SessionError> {
+    let (data, _) = session.get(CONFIG_PATH, false)?;
+    Ok(String::from_utf8_lossy(&data.unwrap_or_default()).into_owned())
+}
+
+/// The authentication schemes in the ACLs of the root and of its children, as far as they may be read.
+///
+/// # Errors
+/// When the connection breaks.
+pub fn acl_schemes(session: &mut Session) -> Result<BTreeSet<String>, SessionError> {
+    let mut paths = vec!["/".to_owned()];
+    let children = allowed(session.children("/", false))?.unwrap_or_default();
+    paths.extend(children.into_iter().take(CHILDREN_MAX).map(|child| format!("/{child}")));
+    let mut schemes = BTreeSet::new();
+    for path in paths {
+        let entries = allowed(session.acl(&path))?.unwrap_or_default();
+        schemes.extend(entries.into_iter().filter_map(|entry| entry.id.scheme).map(String::from));
+    }
+    Ok(schemes)
+}
+
+/// `None` in place of a refusal.
+fn allowed<T>(answer: Result<T, SessionError>) -> Result<Option<T>, SessionError> {
+    match answer {
+        Err(SessionError::Refused { .. }) => Ok(None),
+        answer => answer.map(Some),
+    }
+}

@@ -1,0 +1,256 @@
+//! Collection of facts about every server, by four-letter words and by a session without credentials.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use paddock_client::servers::Host;
+use paddock_client::session::SessionError;
+use paddock_client::words::{self, Answer};
+use paddock_proto::ids::{ServerId, SessionId, Zxid};
+
+use super::facts::{Status, digests};
+use super::member::{Member, WORDS};
+use super::membership::Membership;
+use super::queries;
+
+/// Time limit of one session, for all that is done in it.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(50);
+/// Number of attempts to see two trees at the same zxid.
+const TWIN_TRIES: u32 = 10;
+
+/// Lag of a member behind the leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Lag {
+    /// It has reached the zxid of the leader.
+    None,
+    /// It did not reach it in time; its own zxid, if known.
+    Behind(Option<Zxid>),
+}
+
+/// Lags of all members.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Pace {
+    /// The index of the leader.
+    pub leader: usize,
+    /// The zxid of the leader when the measurement began.
+    pub zxid: Zxid,
+    /// The lag of each member, by its index.
+    pub lags: Vec<Lag>,
+}
+
+/// Sizes of two trees at the same zxid.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Twins {
+    /// The zxid.
+    pub zxid: Zxid,
+    /// Znodes of the leader.
+    pub leader_nodes: u64,
+    /// Znodes of the member.
+    pub member_nodes: u64,
+}
+
+/// Facts about the ensemble.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Survey {
+    /// The servers, in the order given.
+    pub members: Vec<Member>,
+    /// The members, by `/zookeeper/config`, or else by `conf`.
+    pub membership: Option<Membership>,
+    /// Why `/zookeeper/config` could not be read.
+    pub config_problem: Option<String>,
+    /// Authentication schemes in the ACLs near the root.
+    pub acl_schemes: BTreeSet<String>,
+    /// The lags behind the leader, if there is one.
+    pub pace: Option<Pace>,
+    /// Leader and verified member at the same zxid, if both were seen there.
+    pub twins: Option<Twins>,
+}
+
+/// Result of using a member as a client.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Trial {
+    /// Why it did not work, if so.
+    pub problem: Option<String>,
+}
+
+/// Asks all servers. The members get `timeout` to reach the zxid of the leader.
+#[must_use]
+pub fn take(hosts: &[Host], timeout: Duration) -> Survey {
+    let mut survey = Survey { members: hosts.iter().map(meet).collect(), ..Survey::default() };
+    survey.read_config(hosts);
+    survey.name_members();
+    survey.pace = measure(hosts, &survey.members, timeout);
+    survey
+}
+
+fn addresses(host: &Host) -> Vec<SocketAddr> {
+    host.resolve().unwrap_or_default()
+}
+
+/// Sends all words to one server, up to the first without an answer.
+fn meet(host: &Host) -> Member {
+    let mut member = Member::new(host.to_string());
+    let addresses = match host.resolve() {
+        Ok(addresses) => addresses,
+        Err(why) => {
+            member.silence = Some(why);
+            return member;
+        }
+    };
+    for word in WORDS {
+        member.take(word, words::ask(&addresses, word));
+        if member.silence.is_some() {
+            break;
+        }
+    }
+    if member.status.is_none() && member.silence.is_none() && !member.is_without_role {
+        member.take("stat", words::ask(&addresses, "stat"));
+    }
+    if member.id.is_none() && !member.is_without_role {
+        let opened = queries::open(host, SESSION_TIMEOUT);
+        member.has_given_session = Some(opened.is_ok());
+        if let Ok(session) = opened {
+            member.id = id_in_session(session.id());
+            // A session that cannot be closed ends by its timeout.
+            let _ = session.close();
+        }
+    }
+    member
+}
+
+/// The id of the server that made a session, unless the ensemble is one server.
+fn id_in_session(session: SessionId) -> Option<ServerId> {
+    Some(ServerId(i64::from(session.0.to_be_bytes()[0]))).filter(|id| id.0 > 0)
+}
+
+/// Opens a session, syncs, reads, and closes it: the ensemble has to commit two txns for that.
+#[must_use]
+pub fn try_out(host: &Host, timeout: Duration) -> Trial {
+    let trial = || -> Result<(), SessionError> {
+        let mut session = queries::open(host, timeout.max(SESSION_TIMEOUT))?;
+        session.sync("/")?;
+        session.children("/", false)?;
+        session.close()
+    };
+    Trial { problem: trial().err().map(|error| error.to_string()) }
+}
+
+fn status(host: &Host) -> Option<Status> {
+    match words::ask(&addresses(host), "srvr") {
+        Answer::Text(text) => Status::parse(&text),
+        _ => None,
+    }
+}
+
+/// Asks the leader for its zxid, then the others until they have it.
+fn measure(hosts: &[Host], members: &[Member], timeout: Duration) -> Option<Pace> {
+    let leader = members.iter().position(Member::leads)?;
+    let zxid = status(&hosts[leader])?.zxid?;
+    let deadline = Instant::now() + timeout;
+    let mut lags: Vec<Lag> = members.iter().map(|member| Lag::Behind(member.zxid())).collect();
+    lags[leader] = Lag::None;
+    loop {
+        for (lag, (host, _)) in
+            lags.iter_mut().zip(hosts.iter().zip(members)).filter(|(lag, (_, member))| **lag != Lag::None && member.serves())
+        {
+            let reached = status(host).and_then(|status| status.zxid);
+            *lag = if reached.is_some_and(|reached| reached >= zxid) { Lag::None } else { Lag::Behind(reached) };
+        }
+        let is_done = lags.iter().zip(members).all(|(lag, member)| *lag == Lag::None || !member.serves());
+        if is_done || Instant::now() >= deadline {
+            return Some(Pace { leader, zxid, lags });
+        }
+        thread::sleep(POLL);
+    }
+}
+
+impl Survey {
+    /// Configuration and ACLs, from the first server that gives a session.
+    fn read_config(&mut self, hosts: &[Host]) {
+        let serving = hosts.iter().zip(&self.members).filter(|(_, member)| member.serves() || member.has_given_session == Some(true));
+        for host in serving.map(|(host, _)| host) {
+            match read(host) {
+                Ok((text, schemes)) => {
+                    self.membership = Membership::parse(&text);
+                    self.acl_schemes = schemes;
+                    // A standalone server has an empty configuration.
+                    self.config_problem = self.membership.is_none().then(|| "it lists no server".to_owned());
+                    break;
+                }
+                Err(error) => self.config_problem = Some(format!("{host}: {error}")),
+            }
+        }
+        self.membership = self.membership.take().or_else(|| self.members.iter().find_map(|member| member.membership.clone()));
+    }
+
+    /// Finds the ids of members that did not give one, by the client addresses in the server lines.
+    fn name_members(&mut self) {
+        let Some(membership) = &self.membership else { return };
+        for member in self.members.iter_mut().filter(|member| member.id.is_none()) {
+            member.id = membership.by_client_address(&member.address);
+        }
+    }
+
+    /// Compares the trees of the leader and of this member: digests, and sizes at the same zxid.
+    pub fn compare(&mut self, hosts: &[Host], index: usize) {
+        let Some(leader) = self.pace.as_ref().map(|pace| pace.leader).filter(|leader| *leader != index) else { return };
+        for each in [leader, index] {
+            if let Answer::Text(text) = words::ask(&addresses(&hosts[each]), "hash") {
+                self.members[each].digests = digests(&text);
+            }
+        }
+        for _ in 0..TWIN_TRIES {
+            self.twins = twins(&hosts[leader], &hosts[index]);
+            if self.twins.is_some() {
+                return;
+            }
+            thread::sleep(POLL);
+        }
+    }
+
+    /// The leader or the standalone server.
+    #[must_use]
+    pub fn leader(&self) -> Option<&Member> {
+        self.members.iter().find(|member| member.leads())
+    }
+}
+
+/// The sizes of both trees, if nothing was written meanwhile.
+fn twins(leader: &Host, member: &Host) -> Option<Twins> {
+    let (before, own, after) = (status(leader)?, status(member)?, status(leader)?);
+    let is_quiet = before.zxid == own.zxid && own.zxid == after.zxid && before.node_count == after.node_count;
+    let twins = Twins { zxid: own.zxid?, leader_nodes: before.node_count?, member_nodes: own.node_count? };
+    is_quiet.then_some(twins)
+}
+
+fn read(host: &Host) -> Result<(String, BTreeSet<String>), SessionError> {
+    let mut session = queries::open(host, SESSION_TIMEOUT)?;
+    let text = queries::configuration(&mut session)?;
+    let schemes = queries::acl_schemes(&mut session)?;
+    // A session that cannot be closed ends by its timeout.
+    let _ = session.close();
+    Ok((text, schemes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_names_its_server() {
+        assert_eq!(id_in_session(SessionId(0x0300_0000_0000_0001)), Some(ServerId(3)));
+        assert_eq!(id_in_session(SessionId(-1)), Some(ServerId(255)));
+        assert_eq!(id_in_session(SessionId(5)), None);
+    }
+
+    #[test]
+    fn who_is_not_there_is_known_by_its_silence() {
+        let host = Host { name: "127.0.0.1".to_owned(), port: 1 };
+        let survey = take(std::slice::from_ref(&host), Duration::ZERO);
+        assert!(survey.members[0].silence.is_some() && survey.pace.is_none() && survey.membership.is_none());
+        assert!(try_out(&host, Duration::ZERO).problem.is_some());
+    }
+}

@@ -1,0 +1,75 @@
+//! Commands about the shell itself.
+
+use serde_json::json;
+
+use crate::command::{self, Command, Kind, optional, required};
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::options::Call;
+use crate::output::Output;
+use crate::words;
+
+/// Lines that `history` shows.
+const HISTORY_SHOWN: usize = 11;
+
+pub const COMMANDS: &[Command] = &[
+    Command {
+        name: "help",
+        usage: "[command]",
+        help: "List the commands, or describe one",
+        flags: &[],
+        arguments: &[optional("command", Kind::Command)],
+        run: help,
+    },
+    Command { name: "history", usage: "", help: "List the last commands with their numbers", flags: &[], arguments: &[], run: history },
+    Command {
+        name: "redo",
+        usage: "cmdno",
+        help: "Run a command of the history again",
+        flags: &[],
+        arguments: &[required("cmdno", Kind::Number)],
+        run: redo,
+    },
+    Command { name: "quit", usage: "", help: "End the shell and its session", flags: &[], arguments: &[], run: quit },
+];
+
+fn help(_: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    if let Some(name) = call.argument(0) {
+        let command = command::find(name).ok_or_else(|| Failure::UnknownCommand(name.to_owned()))?;
+        return super::describe(command, output);
+    }
+    for command in command::all() {
+        output.line(format!("{:<22} {}", command.name, command.help))?;
+        output.item(|| json!({ "name": command.name, "usage": command.usage_line(), "help": command.help }))?;
+    }
+    Ok(())
+}
+
+fn history(context: &Context, _: &Call, output: &mut Output) -> Result<(), Failure> {
+    output.list();
+    let lines = context.history();
+    for (number, line) in &lines[lines.len().saturating_sub(HISTORY_SHOWN)..] {
+        output.line(format!("{number} - {line}"))?;
+        output.item(|| json!({ "number": number, "line": line }))?;
+    }
+    Ok(())
+}
+
+fn redo(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let text = call.argument(0).unwrap_or_default();
+    let number: usize = text.parse().map_err(|_| Failure::Message(format!("redo {text:?}: takes a number of the history")))?;
+    let own = context.next_number().saturating_sub(1);
+    let line = context.history().into_iter().find(|(other, _)| *other == number && number < own).map(|(_, line)| line);
+    let line = line.ok_or_else(|| Failure::Message("Command index out of range".to_owned()))?;
+    let words = words::split(&line).unwrap_or_default();
+    if words.first().is_some_and(|name| name == "redo" || name == "quit") {
+        return Err(Failure::Message(format!("{line:?} cannot be repeated")));
+    }
+    context.replace_last(&line);
+    crate::run_command(context, &words, output)
+}
+
+/// The loop that reads lines ends after it.
+fn quit(_: &Context, _: &Call, _: &mut Output) -> Result<(), Failure> {
+    Ok(())
+}

@@ -1,0 +1,184 @@
+//! Commands that read znodes: get, getAcl, getAllChildrenNumber, getEphemerals, ls, stat.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use paddock_console::notation::{add_data, perms};
+use paddock_proto::error_code::ErrorCode;
+use serde_json::{Map, Value, json};
+
+use super::listing;
+use crate::command::{Command, Flag, Kind, flag, optional, required};
+use crate::context::Context;
+use crate::failure::{At, Failure};
+use crate::options::Call;
+use crate::output::Output;
+use crate::text::{acl_json, hex_dump, print_stat, stat_json};
+
+const STAT: Flag = flag("s", "Print the stat too");
+
+pub const COMMANDS: &[Command] = &[
+    Command {
+        name: "get",
+        usage: "[-s] [-w] [-b] [-x] path",
+        help: "Print the data of a znode",
+        flags: &[
+            STAT,
+            flag("w", "Watch the znode for changes"),
+            flag("b", "Print the data as base64"),
+            flag("x", "Print the data as a hex dump"),
+            flag("raw", "Print the bytes alone, without a line end"),
+        ],
+        arguments: &[required("path", Kind::Path)],
+        run: get,
+    },
+    Command {
+        name: "getAcl",
+        usage: "[-s] path",
+        help: "Print the ACL of a znode",
+        flags: &[STAT],
+        arguments: &[required("path", Kind::Path)],
+        run: get_acl,
+    },
+    Command {
+        name: "getAllChildrenNumber",
+        usage: "path",
+        help: "Count the znodes below a znode",
+        flags: &[],
+        arguments: &[required("path", Kind::Path)],
+        run: count,
+    },
+    Command {
+        name: "getEphemerals",
+        usage: "path",
+        help: "List the ephemeral znodes of this session",
+        flags: &[],
+        arguments: &[optional("path", Kind::Path)],
+        run: ephemerals,
+    },
+    Command {
+        name: "ls",
+        usage: "[-s] [-w] [-R] path",
+        help: "List the children of a znode",
+        flags: &[STAT, flag("w", "Watch for changes of the list"), flag("R", "List the whole subtree, one path a line")],
+        arguments: &[required("path", Kind::Path)],
+        run: ls,
+    },
+    Command {
+        name: "stat",
+        usage: "[-w] path",
+        help: "Print the stat of a znode",
+        flags: &[flag("w", "Watch the znode for changes")],
+        arguments: &[required("path", Kind::Path)],
+        run: stat,
+    },
+];
+
+/// Whether to leave a watch: `-w`, or the old form with a word behind the path.
+fn watches(call: &Call, output: &mut Output) -> bool {
+    let is_old_form = call.argument(1).is_some();
+    if is_old_form {
+        let name = call.command.name;
+        let flags = if name == "get" { "[-s] [-w]" } else { "[-w]" };
+        output.note(format!("'{name} path [watch]' has been deprecated. Please use '{name} {flags} path' instead."));
+    }
+    call.has("w") || is_old_form
+}
+
+fn get(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let watch = watches(call, output);
+    let path = call.path(0)?;
+    let (data, stat) = context.session()?.get(path, watch).at(path)?;
+    match data.as_deref() {
+        _ if output.is_json() => {}
+        None if call.has("raw") => {}
+        None => output.line("null")?,
+        Some(data) if call.has("x") => output.line(hex_dump(data))?,
+        Some(data) if call.has("b") => output.line(STANDARD.encode(data))?,
+        Some(data) if call.has("raw") => output.bytes(data)?,
+        Some(data) => output.value(data)?,
+    }
+    if call.has("s") {
+        print_stat(&stat, output)?;
+    }
+    output.json(|| {
+        let mut object = Map::from_iter([("path".to_owned(), path.into())]);
+        match data.as_deref().filter(|_| call.has("b")) {
+            Some(data) => drop(object.insert("base64".to_owned(), STANDARD.encode(data).into())),
+            None => add_data(&mut object, data.as_deref()),
+        }
+        object.insert("stat".to_owned(), stat_json(&stat));
+        object.into()
+    })
+}
+
+fn get_acl(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let path = call.path(0)?;
+    let (acl, stat) = context.session()?.acl_and_stat(path).at(path)?;
+    for entry in &acl {
+        let (scheme, id) = (entry.id.scheme.as_deref().unwrap_or_default(), entry.id.id.as_deref().unwrap_or_default());
+        output.line(format!("'{scheme},'{id}\n: {}", perms(entry.perms)))?;
+    }
+    if call.has("s") {
+        print_stat(&stat, output)?;
+    }
+    output.json(|| json!({ "path": path, "acl": acl_json(&acl), "stat": stat_json(&stat) }))
+}
+
+fn count(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let path = call.path(0)?;
+    let answer = context.session()?.count_descendants(path).at(path);
+    let number = match answer {
+        // ZooKeeper 3.5 does not know this request.
+        Err(Failure::Refused { code: ErrorCode::UNIMPLEMENTED, .. }) => {
+            let mut number = -1;
+            listing::visit(context, path, false, |_| {
+                number += 1;
+                Ok(())
+            })?;
+            number
+        }
+        answer => answer?,
+    };
+    output.line(number.to_string())?;
+    output.json(|| json!({ "path": path, "descendants": number }))
+}
+
+fn ephemerals(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let path = if call.arguments().is_empty() { "/" } else { call.path(0)? };
+    let mut paths = context.session()?.ephemerals(path).at(path)?;
+    paths.sort_unstable();
+    output.line(format!("[{}]", paths.join(", ")))?;
+    output.json(|| Value::from(paths))
+}
+
+fn ls(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let watch = watches(call, output);
+    let path = call.path(0)?;
+    if call.has("R") {
+        return listing::visit(context, path, watch, |path| {
+            output.line(path)?;
+            output.item(|| path.into())
+        });
+    }
+    let (mut children, stat) = if call.has("s") || output.is_json() {
+        let (children, stat) = context.session()?.children_and_stat(path, watch).at(path)?;
+        (children, Some(stat))
+    } else {
+        (context.session()?.children(path, watch).at(path)?, None)
+    };
+    children.sort_unstable();
+    output.line(format!("[{}]", children.join(", ")))?;
+    if let Some(stat) = &stat {
+        print_stat(stat, output)?;
+    }
+    output.json(|| json!({ "path": path, "children": children, "stat": stat.as_ref().map(stat_json) }))
+}
+
+fn stat(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let watch = watches(call, output);
+    let path = call.path(0)?;
+    let missing = || Failure::Refused { code: ErrorCode::NO_NODE, path: path.to_owned() };
+    let stat = context.session()?.exists(path, watch).at(path)?.ok_or_else(missing)?;
+    print_stat(&stat, output)?;
+    output.json(|| stat_json(&stat))
+}

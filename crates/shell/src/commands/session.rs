@@ -1,0 +1,127 @@
+//! Commands about the session and its server: addauth, close, connect, sync, version, whoami, word.
+
+use paddock_client::servers;
+use paddock_client::words::{self, Answer};
+use serde_json::{Value, json};
+
+use crate::command::{Command, Kind, optional, required};
+use crate::context::Context;
+use crate::failure::{At, Failure};
+use crate::options::Call;
+use crate::output::Output;
+
+/// The release of zkCli whose commands these are, in the place where programs look for it.
+const VERSION: &str = concat!("3.9.6-paddock-", env!("CARGO_PKG_VERSION"));
+
+/// Words that completion offers.
+const WORDS: &[&str] = &[
+    "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "isro", "lcnt", "mntr", "ruok", "srst", "srvr", "stat", "stmk", "wchc",
+    "wchp", "wchs",
+];
+
+pub const COMMANDS: &[Command] = &[
+    Command {
+        name: "addauth",
+        usage: "scheme auth",
+        help: "Give credentials to the server, e.g. addauth digest alice:secret",
+        flags: &[],
+        arguments: &[required("scheme", Kind::OneOf(&["digest"])), optional("auth", Kind::Text)],
+        run: add_auth,
+    },
+    Command { name: "close", usage: "", help: "End the session; connect opens another", flags: &[], arguments: &[], run: close },
+    Command {
+        name: "connect",
+        usage: "host:port",
+        help: "Open a new session, here or on another server",
+        flags: &[],
+        arguments: &[optional("host:port", Kind::Server)],
+        run: connect,
+    },
+    Command {
+        name: "sync",
+        usage: "path",
+        help: "Wait until the server has all that was committed before",
+        flags: &[],
+        arguments: &[required("path", Kind::Path)],
+        run: sync,
+    },
+    Command { name: "version", usage: "", help: "Print the version of this shell", flags: &[], arguments: &[], run: version },
+    Command {
+        name: "whoami",
+        usage: "",
+        help: "Print the identities that the server knows of this session",
+        flags: &[],
+        arguments: &[],
+        run: who_am_i,
+    },
+    Command {
+        name: "word",
+        usage: "word",
+        help: "Print the answer of each server to a four-letter word, e.g. word mntr",
+        flags: &[],
+        arguments: &[required("word", Kind::OneOf(WORDS))],
+        run: word,
+    },
+];
+
+fn add_auth(context: &Context, call: &Call, _: &mut Output) -> Result<(), Failure> {
+    let scheme = call.argument(0).ok_or(Failure::Usage(call.command))?;
+    context.authenticate(scheme, call.argument(1).unwrap_or_default())
+}
+
+fn close(context: &Context, _: &Call, _: &mut Output) -> Result<(), Failure> {
+    context.close(None)
+}
+
+fn connect(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let server = call.argument(0).map_or_else(|| context.server(), str::to_owned);
+    // A session that cannot be closed ends by its timeout.
+    if let Err(failure @ Failure::Message(_)) = context.close(Some(&server)) {
+        return Err(failure);
+    }
+    let id = context.session()?.id();
+    output.json(|| json!({ "server": server, "session": id.0 }))
+}
+
+fn sync(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let path = call.path(0)?;
+    context.session()?.sync(path).at(path)?;
+    output.line("Sync is OK")
+}
+
+fn version(_: &Context, _: &Call, output: &mut Output) -> Result<(), Failure> {
+    output.line(format!("ZooKeeper CLI version: {VERSION}"))?;
+    output.json(|| json!({ "version": VERSION }))
+}
+
+fn who_am_i(context: &Context, _: &Call, output: &mut Output) -> Result<(), Failure> {
+    let identities = context.session()?.who_am_i().at("/")?;
+    output.line("Auth scheme: User")?;
+    for (scheme, user) in &identities {
+        output.line(format!("{scheme}: {user}"))?;
+    }
+    output.json(|| identities.iter().map(|(scheme, user)| json!({ "scheme": scheme, "user": user })).collect::<Value>())
+}
+
+fn word(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let word = call.argument(0).filter(|word| word.len() == 4).ok_or(Failure::Usage(call.command))?;
+    let (hosts, _) = servers::parse(&context.server()).map_err(|error| Failure::Message(error.to_string()))?;
+    let mut failures = Vec::new();
+    for host in &hosts {
+        let why = match host.resolve().map(|addresses| words::ask(&addresses, word)) {
+            Ok(Answer::Text(text)) => {
+                if hosts.len() > 1 {
+                    output.line(format!("{host}:"))?;
+                }
+                output.line(text.trim_end())?;
+                output.item(|| json!({ "server": host.to_string(), "answer": text }))?;
+                continue;
+            }
+            Ok(Answer::NotAllowed) => format!("{word} is not in its 4lw.commands.whitelist"),
+            Ok(Answer::NotServing) => "it is not currently serving requests".to_owned(),
+            Ok(Answer::None(why)) | Err(why) => why,
+        };
+        failures.push(format!("{host}: {why}"));
+    }
+    if failures.is_empty() { Ok(()) } else { Err(Failure::Message(failures.join("\n"))) }
+}

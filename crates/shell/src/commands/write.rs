@@ -1,0 +1,268 @@
+//! Commands that change znodes: create, delete, deleteall, set, setAcl.
+
+use std::fs::File;
+use std::io::{self, Read};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use paddock_proto::error_code::ErrorCode;
+use serde_json::{Value, json};
+
+use super::listing;
+use crate::command::{Command, Flag, Kind, flag, flag_with, optional, required};
+use crate::context::Context;
+use crate::failure::{At, Failure};
+use crate::options::Call;
+use crate::output::Output;
+use crate::text::{parse_acl, print_stat, stat_json};
+
+/// Any version.
+const ANY: i32 = -1;
+/// Maximum size of a value read from a file: servers take a megabyte, unless they are configured otherwise.
+const VALUE_BYTES_MAX: u64 = 64 << 20;
+/// Maximum time to live (`EphemeralType.TTL`): 40 bits.
+const TTL_MAX: i64 = (1 << 40) - 1;
+/// Znodes that `deleteall` deletes with one request.
+const BATCH: usize = 1_000;
+/// Bytes of paths in such a request, below the megabyte that servers take.
+const BATCH_BYTES: usize = 256 << 10;
+
+const STAT: Flag = flag("s", "Print the stat too");
+const FILE: Flag = flag_with("file", "file", Kind::File, "Take the data from a file, byte for byte; - is standard input");
+
+pub const COMMANDS: &[Command] = &[
+    Command {
+        name: "create",
+        usage: "[-s] [-e] [-c] [-t ttl] path [data] [acl]",
+        help: "Create a znode",
+        flags: &[
+            flag("s", "Sequential: add a number to the name"),
+            flag("e", "Ephemeral: the znode goes with the session"),
+            flag("c", "Container: the servers delete it after its last child"),
+            flag_with("t", "ttl", Kind::Number, "Time in ms after which the servers delete it if it has no child and no change"),
+            FILE,
+        ],
+        arguments: &[required("path", Kind::Path), optional("data", Kind::Text), optional("acl", Kind::Acl)],
+        run: create,
+    },
+    Command {
+        name: "delete",
+        usage: "[-v version] path",
+        help: "Delete a znode without children",
+        flags: &[flag_with("v", "version", Kind::Number, "Only if the data has this version")],
+        arguments: &[required("path", Kind::Path)],
+        run: delete,
+    },
+    Command {
+        name: "deleteall",
+        usage: "path [-b batch size]",
+        help: "Delete a znode and all below it",
+        flags: &[flag_with("b", "size", Kind::Number, "Znodes deleted with one request")],
+        arguments: &[required("path", Kind::Path)],
+        run: delete_all,
+    },
+    Command {
+        name: "set",
+        usage: "path data [-s] [-v version] [-b]",
+        help: "Replace the data of a znode",
+        flags: &[
+            STAT,
+            flag_with("v", "version", Kind::Number, "Only if the data has this version"),
+            flag("b", "The data is given as base64"),
+            FILE,
+        ],
+        arguments: &[required("path", Kind::Path), optional("data", Kind::Text)],
+        run: set,
+    },
+    Command {
+        name: "setAcl",
+        usage: "[-s] [-v version] [-R] path acl",
+        help: "Replace the ACL of a znode",
+        flags: &[STAT, flag_with("v", "version", Kind::Number, "Only if the ACL has this version"), flag("R", "Of the whole subtree")],
+        arguments: &[required("path", Kind::Path), required("acl", Kind::Acl)],
+        run: set_acl,
+    },
+];
+
+/// The data for a znode: of a file, or `argument`.
+fn data(context: &Context, call: &Call, argument: Option<&str>) -> Result<Option<Vec<u8>>, Failure> {
+    let Some(file) = call.value("file") else { return Ok(argument.map(|text| text.as_bytes().to_vec())) };
+    let wrong = |why: &str| Failure::Message(format!("--file {file}: {why}"));
+    let input: Box<dyn Read> = match file {
+        "-" if !context.is_one_shot() => return Err(wrong("standard input has commands already; name a file, or give one command only")),
+        "-" => Box::new(io::stdin()),
+        file => Box::new(File::open(file).map_err(|error| wrong(&error.to_string()))?),
+    };
+    let mut data = Vec::new();
+    let length = input.take(VALUE_BYTES_MAX + 1).read_to_end(&mut data).map_err(|error| wrong(&error.to_string()))?;
+    if length as u64 > VALUE_BYTES_MAX { Err(wrong(&format!("more than {VALUE_BYTES_MAX} bytes"))) } else { Ok(Some(data)) }
+}
+
+fn create(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let wrong = |why: &str| Err(Failure::Message(why.to_owned()));
+    let (sequential, ephemeral, container) = (call.has("s"), call.has("e"), call.has("c"));
+    let ttl: Option<i64> = match call.value("t") {
+        Some(text) => Some(text.parse().map_err(|_| Failure::Message("-t argument must be a long value".to_owned()))?),
+        None => None,
+    };
+    if container && (sequential || ephemeral) {
+        return wrong("-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential.");
+    }
+    match ttl {
+        Some(_) if ephemeral => return wrong("TTLs cannot be used with Ephemeral znodes"),
+        Some(_) if container => return wrong("TTLs cannot be used with Container znodes"),
+        Some(ttl) if !(1..=TTL_MAX).contains(&ttl) => return wrong(&format!("ttl must be positive and cannot be larger than: {TTL_MAX}")),
+        _ => {}
+    }
+    let path = call.path(0)?;
+    // With --file, the ACL follows the path.
+    let (text, acl) = if call.has("file") { (None, call.argument(1)) } else { (call.argument(1), call.argument(2)) };
+    let data = data(context, call, text)?;
+    let acl = parse_acl(acl.unwrap_or("world:anyone:cdrwa"))?;
+    let mode = if container { 4 } else { i32::from(ephemeral) + 2 * i32::from(sequential) };
+    let mut session = context.session()?;
+    let created = match ttl {
+        Some(ttl) => session.create_with_ttl(path, data.as_deref(), &acl, sequential, ttl),
+        None => session.create(path, data.as_deref(), &acl, mode),
+    };
+    drop(session);
+    let created = created.at(path)?;
+    if ephemeral && context.is_one_shot() {
+        context.leave_session();
+    }
+    output.note(format!("Created {created}"));
+    output.json(|| json!({ "path": created }))
+}
+
+fn delete(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let path = call.path(0)?;
+    let version = match call.argument(1) {
+        Some(version) if !call.has("v") => {
+            output.note("'delete path [version]' has been deprecated. Please use 'delete [-v version] path' instead.");
+            version.parse().map_err(|_| Failure::Message(format!("version {version:?}: not a whole number in range")))?
+        }
+        _ => call.number("v")?.unwrap_or(ANY),
+    };
+    context.session()?.delete(path, version).at(path)?;
+    output.json(|| json!({ "path": path }))
+}
+
+fn delete_all(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let path = call.path(0)?;
+    let size = match call.value("b") {
+        Some(text) => text.parse::<i32>().map_err(|_| Failure::Message("-b argument must be an int value".to_owned()))?.max(1) as usize,
+        None => BATCH,
+    };
+    let mut paths = Vec::new();
+    listing::visit(context, path, false, |path| {
+        paths.push(path.to_owned());
+        Ok(())
+    })?;
+    // Parents come first in a listing, so children first when it is read backwards.
+    paths.reverse();
+    let (mut start, mut deleted, mut refused) = (0, 0, None);
+    while start < paths.len() {
+        // An interrupt ends it between two requests.
+        output.flush()?;
+        let mut bytes = 0;
+        let end = paths[start..].iter().take(size).take_while(|path| {
+            bytes += path.len();
+            bytes <= BATCH_BYTES || bytes == path.len()
+        });
+        let end = start + end.count();
+        match delete_batch(context, &paths[start..end])? {
+            ErrorCode::OK => deleted += end - start,
+            code => refused = refused.or(Some(code)),
+        }
+        start = end;
+    }
+    match refused {
+        None => output.json(|| json!({ "path": path, "deleted": deleted })),
+        Some(code) => Err(Failure::Message(format!(
+            "Failed to delete some node(s) in the subtree!\n{} of {} znodes are left: {code}",
+            paths.len() - deleted,
+            paths.len()
+        ))),
+    }
+}
+
+/// Deletes all or none, unless one of them has vanished already: then each by itself.
+fn delete_batch(context: &Context, paths: &[String]) -> Result<ErrorCode, Failure> {
+    let mut session = context.session()?;
+    match session.delete_all(paths)? {
+        ErrorCode::NO_NODE => {}
+        code => return Ok(code),
+    }
+    for path in paths {
+        match session.delete(path, ANY).at(path) {
+            Ok(()) | Err(Failure::Refused { code: ErrorCode::NO_NODE, .. }) => {}
+            Err(Failure::Refused { code, .. }) => return Ok(code),
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(ErrorCode::OK)
+}
+
+fn set(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    if call.argument(1).is_none() && !call.has("file") {
+        return Err(Failure::Usage(call.command));
+    }
+    let path = call.path(0)?;
+    let given = if call.has("file") { 1 } else { 2 };
+    // ZooKeeper 3.4 had `set path data version`.
+    let version = match call.argument(given) {
+        Some(word) => word.parse().map_err(|_| {
+            Failure::Message(format!("{word:?} follows the data: put a value with blanks in quotes\n{}", call.command.usage_line()))
+        })?,
+        None => ANY,
+    };
+    let mut data = data(context, call, call.argument(1))?;
+    if call.has("b") {
+        let text = data.unwrap_or_default();
+        let decoded =
+            STANDARD.decode(text.trim_ascii_end()).map_err(|error| Failure::Message(format!("-b: the data is no base64: {error}")))?;
+        data = Some(decoded);
+    }
+    let version = call.number("v")?.unwrap_or(version);
+    let stat = context.session()?.set(path, data.as_deref(), version).at(path)?;
+    if call.has("s") {
+        print_stat(&stat, output)?;
+    }
+    output.json(|| json!({ "path": path, "stat": stat_json(&stat) }))
+}
+
+fn set_acl(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let path = call.path(0)?;
+    let acl = parse_acl(call.argument(1).unwrap_or_default())?;
+    let version = call.number("v")?.unwrap_or(ANY);
+    if !call.has("R") {
+        let stat = context.session()?.set_acl(path, &acl, version).at(path)?;
+        if call.has("s") {
+            print_stat(&stat, output)?;
+        }
+        return output.json(|| json!({ "path": path, "stat": stat_json(&stat) }));
+    }
+    // Listed first: the new ACL may forbid listing.
+    let mut paths = Vec::new();
+    listing::visit(context, path, false, |path| {
+        paths.push(path.to_owned());
+        Ok(())
+    })?;
+    output.list();
+    let mut refused = None;
+    for path in paths {
+        let answer = context.session()?.set_acl(&path, &acl, version).at(&path);
+        match answer {
+            Ok(stat) if call.has("s") => print_stat(&stat, output)?,
+            Ok(_) => {}
+            Err(Failure::Refused { code: ErrorCode::NO_NODE, .. }) => continue,
+            Err(failure @ Failure::Refused { .. }) => {
+                refused.get_or_insert(failure);
+                continue;
+            }
+            Err(failure) => return Err(failure),
+        }
+        output.item(|| Value::from(path.as_str()))?;
+    }
+    refused.map_or(Ok(()), Err)
+}

@@ -1,0 +1,440 @@
+//! State of a running shell: its session with the server, credentials, the lines typed so far, and where events are printed.
+//!
+//! Between commands, `keep_alive` keeps the session open, prints watch events as they come, and looks for a server when one is lost.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use paddock_client::event::{Change, Event};
+use paddock_client::servers;
+use paddock_client::session::{Options, Session, SessionError};
+use paddock_console as console;
+use parking_lot::{Condvar, MappedMutexGuard, Mutex, MutexGuard};
+
+use super::args::Arguments;
+use super::failure::Failure;
+use super::output::{Format, Stream, printable};
+use super::properties;
+
+/// Lines kept for `history` and `redo`.
+const HISTORY_MAX: usize = 10_000;
+/// Pause between two attempts to get a first connection.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Time for which a prompt waits for the state of the connection.
+const STATE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Time for a new connection after refused credentials.
+const RECONNECT_TIME: Duration = Duration::from_secs(2);
+
+/// Prints a text that belongs to no command: a watch event, or a change of the connection. The terminal puts its own in place, which keeps
+/// the line that is being typed.
+pub type Printer = Arc<dyn Fn(Stream, &str) + Send + Sync>;
+
+/// The session, locked: give it back (drop it) before waiting for the user.
+pub type SessionGuard<'a> = MappedMutexGuard<'a, Session>;
+
+/// State of the connection, with the names of zkCli's prompt.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum State {
+    /// No command has needed the server yet, or it has been lost.
+    Connecting,
+    /// A server answers.
+    Connected,
+    /// A server without a quorum answers reads.
+    ConnectedReadOnly,
+    /// After `close`.
+    Closed,
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Connecting => "CONNECTING",
+            Self::Connected => "CONNECTED",
+            Self::ConnectedReadOnly => "CONNECTEDREADONLY",
+            Self::Closed => "CLOSED",
+        })
+    }
+}
+
+/// The state of a shell.
+pub struct Context {
+    pub(super) shared: Arc<Shared>,
+    history: Mutex<History>,
+    /// Set by Ctrl-C while a command runs; the command then ends with `Failure::Stopped`.
+    pub interrupted: Arc<AtomicBool>,
+    /// Format of results.
+    pub format: Format,
+}
+
+/// The part of the state that `keep_alive` uses too.
+pub(super) struct Shared {
+    pub(super) link: Mutex<Link>,
+    /// Notified when a session is opened.
+    pub(super) opened: Condvar,
+    print_watches: AtomicBool,
+    printer: Mutex<Printer>,
+    /// Whether commands come as lines of standard input.
+    takes_lines: AtomicBool,
+}
+
+/// Where to connect, and the session.
+pub(super) struct Link {
+    server: String,
+    options: Options,
+    /// Credentials given by `addauth`: for this server, and gone with `close` and `connect`.
+    added: Vec<(String, String)>,
+    pub(super) session: Option<Session>,
+    is_closed: bool,
+    /// The server in use when the connection was last seen, to tell when it is lost and found again.
+    seen: Option<String>,
+    /// Whether the loss of the connection has been reported.
+    pub(super) is_lost: bool,
+    /// Whether the session ends by its timeout, as that of a one-shot `create -e` in zkCli.
+    is_left: bool,
+}
+
+/// The lines typed, each with its number.
+#[derive(Default)]
+struct History {
+    lines: VecDeque<String>,
+    /// The number of the first line in `lines`.
+    first: usize,
+}
+
+impl Context {
+    /// The state of a new shell. It connects when a command needs the server.
+    ///
+    /// # Errors
+    /// When an argument cannot be used.
+    pub fn new(arguments: &Arguments) -> Result<Self, Failure> {
+        let mut auth = Vec::new();
+        for text in &arguments.auth {
+            let (scheme, credentials) = text
+                .split_once(':')
+                .ok_or_else(|| Failure::Message("--auth takes SCHEME:CREDENTIALS, e.g. digest:alice:secret".to_owned()))?;
+            auth.push((scheme.to_owned(), credentials.to_owned()));
+        }
+        let interrupted = Arc::new(AtomicBool::new(false));
+        let mut options = Options {
+            session_timeout_ms: arguments.timeout,
+            connect_timeout: Duration::from_millis(u64::from(arguments.timeout.unsigned_abs())),
+            auth,
+            read_only: arguments.readonly,
+            restore_watches: true,
+            interrupted: Some(Arc::clone(&interrupted)),
+            ..Options::default()
+        };
+        if let Some(file) = &arguments.client_configuration {
+            properties::apply(file, &mut options)?;
+        }
+        servers::parse(&arguments.server).map_err(|error| Failure::Message(error.to_string()))?;
+        let link = Link {
+            server: arguments.server.clone(),
+            options,
+            added: Vec::new(),
+            session: None,
+            is_closed: false,
+            seen: None,
+            is_lost: false,
+            is_left: false,
+        };
+        let shared = Shared {
+            link: Mutex::new(link),
+            opened: Condvar::new(),
+            print_watches: AtomicBool::new(true),
+            printer: Mutex::new(Arc::new(print_plainly)),
+            takes_lines: AtomicBool::new(false),
+        };
+        let (shared, format) = (Arc::new(shared), arguments.output);
+        Ok(Self { shared, history: Mutex::default(), interrupted, format })
+    }
+
+    /// Notes that commands come as lines of standard input, which is then no source of values.
+    pub(super) fn takes_lines(&self) {
+        self.shared.takes_lines.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether this is one command: standard input may then be the value of a znode.
+    #[must_use]
+    pub fn is_one_shot(&self) -> bool {
+        !self.shared.takes_lines.load(Ordering::Relaxed)
+    }
+
+    /// The session; connects if there is none yet.
+    ///
+    /// # Errors
+    /// When no server gives one, or after `close`.
+    pub fn session(&self) -> Result<SessionGuard<'_>, Failure> {
+        let mut link = self.shared.link.lock();
+        if link.is_closed {
+            return Err(Failure::Message("Not connected".to_owned()));
+        }
+        if link.session.is_none() {
+            link.session = Some(open(&link.server, &link.all_options())?);
+            link.observe();
+            self.shared.opened.notify_all();
+        }
+        Ok(MutexGuard::map(link, |link| link.session.as_mut().expect("was opened")))
+    }
+
+    /// Connects now, and tries again until the session timeout is over.
+    ///
+    /// # Errors
+    /// Why the last attempt failed.
+    pub fn wait_for_connection(&self) -> Result<(), Failure> {
+        let until = Instant::now() + self.shared.link.lock().options.connect_timeout;
+        loop {
+            match self.session().map(drop) {
+                Err(_) if Instant::now() + RETRY_PAUSE < until => std::thread::sleep(RETRY_PAUSE),
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// A session of its own with another server, with the credentials and timeouts of this shell: for commands between two servers.
+    ///
+    /// # Errors
+    /// When no server gives one.
+    pub fn open(&self, server: &str) -> Result<Session, Failure> {
+        let options = self.shared.link.lock().all_options();
+        open(server, &Options { restore_watches: false, ..options })
+    }
+
+    /// Gives credentials to the server, now and on each later connection. Refused ones are forgotten, and the session goes on without them.
+    ///
+    /// # Errors
+    /// When the server refuses them, or there is none.
+    pub fn authenticate(&self, scheme: &str, credentials: &str) -> Result<(), Failure> {
+        let mut session = self.session()?;
+        if let Err(error) = session.authenticate(scheme, credentials) {
+            // The server has closed the connection; another one goes on with the session. If there is none, `keep_alive` looks for it.
+            let _ = session.reconnect(RECONNECT_TIME);
+            return Err(error.into());
+        }
+        drop(session);
+        self.shared.link.lock().added.push((scheme.to_owned(), credentials.to_owned()));
+        Ok(())
+    }
+
+    /// The connection string in use.
+    #[must_use]
+    pub fn server(&self) -> String {
+        self.shared.link.lock().server.clone()
+    }
+
+    /// The state of the connection. `None` while a command uses it.
+    #[must_use]
+    pub fn state(&self) -> Option<State> {
+        let link = self.shared.link.try_lock_for(STATE_TIMEOUT)?;
+        Some(match &link.session {
+            _ if link.is_closed => State::Closed,
+            Some(session) if session.is_read_only() => State::ConnectedReadOnly,
+            Some(session) if session.server().is_some() => State::Connected,
+            _ => State::Connecting,
+        })
+    }
+
+    /// Closes the session; its ephemeral znodes go. With a connection string, the next command connects there.
+    ///
+    /// # Errors
+    /// When the server did not confirm: the session then ends by its timeout.
+    pub fn close(&self, next: Option<&str>) -> Result<(), Failure> {
+        if let Some(server) = next {
+            servers::parse(server).map_err(|error| Failure::Message(error.to_string()))?;
+        }
+        let mut link = self.shared.link.lock();
+        link.is_closed = next.is_none();
+        link.added.clear();
+        (link.seen, link.is_lost) = (None, false);
+        if let Some(server) = next {
+            server.clone_into(&mut link.server);
+        }
+        match link.session.take() {
+            // A lost server is not looked for only to say goodbye.
+            Some(session) if session.server().is_some() && !link.is_left => Ok(session.close()?),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets the session end by its timeout, and its ephemeral znodes with it, when the shell ends.
+    pub fn leave_session(&self) {
+        self.shared.link.lock().is_left = true;
+    }
+
+    /// Adds a line to the history.
+    pub fn remember(&self, line: &str) {
+        let mut history = self.history.lock();
+        history.lines.push_back(line.to_owned());
+        if history.lines.len() > HISTORY_MAX {
+            history.lines.pop_front();
+            history.first += 1;
+        }
+    }
+
+    /// Replaces the newest line, for `redo`.
+    pub fn replace_last(&self, line: &str) {
+        if let Some(last) = self.history.lock().lines.back_mut() {
+            line.clone_into(last);
+        }
+    }
+
+    /// The lines typed in this session, oldest first, each with its number.
+    #[must_use]
+    pub fn history(&self) -> Vec<(usize, String)> {
+        let history = self.history.lock();
+        history.lines.iter().cloned().enumerate().map(|(index, line)| (history.first + index, line)).collect()
+    }
+
+    /// The number of the next line.
+    #[must_use]
+    pub fn next_number(&self) -> usize {
+        let history = self.history.lock();
+        history.first + history.lines.len()
+    }
+
+    /// Whether watch events are printed.
+    #[must_use]
+    pub fn prints_watches(&self) -> bool {
+        self.shared.print_watches.load(Ordering::Relaxed)
+    }
+
+    /// Prints watch events from now on, or does not.
+    pub fn print_watches(&self, on: bool) {
+        self.shared.print_watches.store(on, Ordering::Relaxed);
+    }
+
+    /// Prints events and changes of the connection with `printer` from now on.
+    pub fn print_with(&self, printer: Printer) {
+        *self.shared.printer.lock() = printer;
+    }
+
+    /// Prints a text that belongs to no command, e.g. an event that the client itself makes.
+    pub fn print_event(&self, text: &str) {
+        if self.prints_watches() {
+            self.shared.print(Stream::Out, text);
+        }
+    }
+
+    /// Prints the watch events that came with the replies of a command, and whether the server was lost or found again.
+    pub fn print_events(&self) {
+        if let Some(mut link) = self.shared.link.try_lock() {
+            self.shared.print_queued(&mut link);
+        }
+    }
+}
+
+impl Shared {
+    pub(super) fn print(&self, stream: Stream, text: &str) {
+        let printer = self.printer.lock().clone();
+        printer(stream, text);
+    }
+
+    /// Reads what has arrived from the server and prints it. A session without a connection is left alone.
+    pub(super) fn take_events(&self, link: &mut Link) {
+        while let Some(session) = link.session.as_mut().filter(|session| session.server().is_some()) {
+            // An error is the loss of the connection, which `observe` sees.
+            let Ok(Some(event)) = session.wait(Duration::ZERO) else { break };
+            self.print_event(&event, session.event_zxid().0);
+        }
+        self.print_queued(link);
+    }
+
+    fn print_event(&self, event: &Event, zxid: i64) {
+        if self.print_watches.load(Ordering::Relaxed) {
+            self.print(Stream::Out, &describe(event, zxid));
+        }
+    }
+
+    fn print_queued(&self, link: &mut Link) {
+        while let Some((event, zxid)) = link.session.as_mut().and_then(|session| Some((session.next_event()?, session.event_zxid().0))) {
+            self.print_event(&event, zxid);
+        }
+        // A single command ends with its error: nothing looks for another server.
+        if let Some(change) = link.observe().filter(|_| self.takes_lines.load(Ordering::Relaxed)) {
+            self.print(Stream::Err, &change);
+        }
+    }
+}
+
+impl Link {
+    /// The options with all credentials.
+    fn all_options(&self) -> Options {
+        let mut options = self.options.clone();
+        options.auth.extend(self.added.iter().cloned());
+        options
+    }
+
+    /// Compares the connection with what was seen before: a line for the user when the server was lost or found again.
+    pub(super) fn observe(&mut self) -> Option<String> {
+        let server = self.session.as_ref()?.server().map(|address| address.to_string());
+        match (server, self.seen.clone()) {
+            (None, Some(before)) if !self.is_lost => {
+                self.is_lost = true;
+                Some(format!("lost the connection to {before}; looking for a server of {}", self.server))
+            }
+            (Some(now), _) => {
+                let line = self.is_lost.then(|| format!("connected again, to {now}; the session and its watches go on"));
+                (self.seen, self.is_lost) = (Some(now), false);
+                line
+            }
+            _ => None,
+        }
+    }
+
+    /// Looks for a server once, for at most `within`. Gives a line for the user when that ends the search.
+    pub(super) fn reconnect(&mut self, within: Duration) -> Option<String> {
+        match self.session.as_mut()?.reconnect(within) {
+            Ok(()) => self.observe(),
+            Err(SessionError::Expired(session)) => {
+                (self.session, self.seen, self.is_lost) = (None, None, false);
+                Some(format!("session {session} has expired: its ephemeral znodes and watches are gone. The next command opens a new one"))
+            }
+            Err(error @ SessionError::AuthFailed { .. }) => {
+                (self.session, self.seen, self.is_lost) = (None, None, false);
+                Some(error.to_string())
+            }
+            Err(_) => None,
+        }
+    }
+}
+
+fn open(server: &str, options: &Options) -> Result<Session, Failure> {
+    let (hosts, chroot) = servers::parse(server).map_err(|error| Failure::Message(error.to_string()))?;
+    Session::open(&hosts, Options { chroot, ..options.clone() }).map_err(|error: SessionError| error.into())
+}
+
+fn print_plainly(stream: Stream, text: &str) {
+    let text = printable(text.as_bytes());
+    match stream {
+        // A reader that has gone is noticed by the next command.
+        Stream::Out => drop(console::print(format_args!("{text}\n"))),
+        Stream::Err => console::message(text),
+    }
+}
+
+/// The text of an event, as zkCli prints it (`ZooKeeperMain.MyWatcher`).
+fn describe(event: &Event, zxid: i64) -> String {
+    match event {
+        Event::Missed => watcher("SyncConnected", "None", "null, events may be missing", zxid),
+        Event::Changed { change, path } => {
+            let kind = match change {
+                Change::Created => "NodeCreated",
+                Change::Deleted => "NodeDeleted",
+                Change::Data => "NodeDataChanged",
+                Change::Children => "NodeChildrenChanged",
+                Change::Other(_) => "None",
+            };
+            watcher("SyncConnected", kind, path, zxid)
+        }
+    }
+}
+
+/// The text of an event with these fields.
+#[must_use]
+pub fn watcher(state: &str, kind: &str, path: &str, zxid: i64) -> String {
+    format!("\nWATCHER::\n\nWatchedEvent state:{state} type:{kind} path:{path} zxid: {zxid}")
+}

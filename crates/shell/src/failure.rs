@@ -1,0 +1,115 @@
+//! Failure of a command, with zkCli's message and exit code (`CliException` and its subclasses).
+
+use std::fmt;
+
+use paddock_client::session::SessionError;
+use paddock_proto::error_code::ErrorCode;
+use serde_json::{Value, json};
+
+use super::command::Command;
+
+/// Why a command failed.
+#[derive(Debug)]
+pub enum Failure {
+    /// The server refused a request about a path.
+    Refused {
+        /// The error code.
+        code: ErrorCode,
+        /// The path as the user gave it.
+        path: String,
+    },
+    /// The session failed, or its server did.
+    Session(SessionError),
+    /// An argument is missing: the usage line is the message.
+    Usage(&'static Command),
+    /// There is no such command.
+    UnknownCommand(String),
+    /// Any other reason, as a text for the user.
+    Message(String),
+    /// A result that is no error but has an exit code, as the difference that `diff` finds: nothing more is printed.
+    Code(u8),
+    /// A failure with an exit code of its own.
+    WithCode(u8, Box<Failure>),
+    /// The user has pressed Ctrl-C, or the reader of standard output has gone: nothing more is printed.
+    Stopped,
+}
+
+impl Failure {
+    /// The exit code when this was the last command.
+    #[must_use]
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Self::UnknownCommand(_) => 127,
+            Self::Code(code) | Self::WithCode(code, _) => *code,
+            _ => 1,
+        }
+    }
+
+    /// The failure for `--output json`.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
+        match self {
+            Self::Refused { code, path } => json!({ "error": self.to_string(), "code": code.name(), "path": path }),
+            Self::Session(SessionError::Refused { code, .. }) => json!({ "error": self.to_string(), "code": code.name() }),
+            Self::WithCode(_, failure) => failure.to_json(),
+            _ => json!({ "error": self.to_string() }),
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused { code, path } => write_refusal(f, *code, path),
+            Self::Session(error) => error.fmt(f),
+            Self::Usage(command) => f.write_str(&command.usage_line()),
+            Self::UnknownCommand(name) => write!(f, "Command not found: Command not found {name}"),
+            Self::Message(text) => f.write_str(text),
+            Self::WithCode(_, failure) => failure.fmt(f),
+            Self::Code(code) => write!(f, "exit code {code}"),
+            Self::Stopped => f.write_str("stopped"),
+        }
+    }
+}
+
+/// `CliWrapperException.getMessage`.
+fn write_refusal(f: &mut fmt::Formatter<'_>, code: ErrorCode, path: &str) -> fmt::Result {
+    match code {
+        ErrorCode::NO_NODE => write!(f, "Node does not exist: {path}"),
+        ErrorCode::NO_CHILDREN_FOR_EPHEMERALS => write!(f, "Ephemerals cannot have children: {path}"),
+        ErrorCode::NODE_EXISTS => write!(f, "Node already exists: {path}"),
+        ErrorCode::NOT_EMPTY => write!(f, "Node not empty: {path}"),
+        ErrorCode::NOT_READ_ONLY => write!(f, "Not a read-only call: {path}"),
+        ErrorCode::INVALID_ACL => write!(f, "Acl is not valid : {path}"),
+        ErrorCode::NO_AUTH => write!(f, "Insufficient permission : {path}"),
+        ErrorCode::BAD_ARGUMENTS => write!(f, "Arguments are not valid : {path}"),
+        ErrorCode::BAD_VERSION => write!(f, "version No is not valid : {path}"),
+        ErrorCode::QUOTA_EXCEEDED => write!(f, "Quota has exceeded : {path}"),
+        ErrorCode::NO_WATCHER => write!(f, "KeeperErrorCode = No such watcher for {path}"),
+        code => write!(f, "KeeperErrorCode = {code} for {path}"),
+    }
+}
+
+impl From<SessionError> for Failure {
+    fn from(error: SessionError) -> Self {
+        Self::Session(error)
+    }
+}
+
+/// Gives an error of a session the path that the user typed.
+pub trait At<T> {
+    /// The result, with `path` in a refusal.
+    ///
+    /// # Errors
+    /// The failure, when there was an error.
+    fn at(self, path: &str) -> Result<T, Failure>;
+}
+
+impl<T> At<T> for Result<T, SessionError> {
+    fn at(self, path: &str) -> Result<T, Failure> {
+        self.map_err(|error| match error {
+            SessionError::Refused { code, .. } => Failure::Refused { code, path: path.to_owned() },
+            other => Failure::Session(other),
+        })
+    }
+}

@@ -1,0 +1,221 @@
+//! `paddock cli`: a shell for any ZooKeeper-compatible server.
+//!
+//! ```text
+//!   args ─► mod ──one command, or lines of standard input──► words ─► command (table) ─► options ─► its function ─► output
+//!            └──a terminal──► lines from an editor ────────────┘                                       │
+//!                                                                                           context ◄──┘ session, history, events
+//! ```
+//!
+//! * A command is an entry of `command::Command` and a function that gets the `Context` and its parsed words, and prints to an `Output`.
+//!   `commands/` has those of zkCli; another folder of commands adds its list to `commands::lists`.
+//! * A source of lines calls `Shell::attend` once, then `Shell::run_line` for each line until it says `Flow::Quit`. `prompt` gives the
+//!   prompt. `Context::print_with` replaces the function that prints watch events between commands. Ctrl-C sets `Context::interrupted`
+//!   while a command runs.
+//! * Completion and hints read `command::all`, `options::COMMON` and `words::locate`, and list znodes with `Context::session`.
+
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
+pub mod args;
+pub mod command;
+mod commands;
+pub mod context;
+pub mod failure;
+mod interrupt;
+mod keep_alive;
+pub mod options;
+pub mod output;
+mod properties;
+pub mod subtree;
+pub mod terminal;
+pub mod text;
+pub mod words;
+
+use std::io::{self, BufRead, IsTerminal};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+pub use args::{Arguments, with_two_dashes};
+use context::{Context, State};
+use failure::Failure;
+use options::Call;
+use output::{Format, Output};
+
+use paddock_console as console;
+
+/// Wrong arguments.
+const INVALID_INVOCATION: u8 = 2;
+/// Maximum length of a line of standard input: a znode's data has a megabyte at most, unless servers are configured otherwise.
+const LINE_BYTES_MAX: u64 = 64 << 20;
+
+/// What happens after a line.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Flow {
+    /// The next line is read.
+    Continue,
+    /// The shell ends: `quit`, or the reader of standard output has gone.
+    Quit,
+}
+
+/// A running shell.
+pub struct Shell {
+    /// Its state.
+    pub context: Arc<Context>,
+    /// The exit code: that of the last command.
+    code: u8,
+}
+
+/// Runs the shell, and gives the exit code of its last command: 0, 1 for a failure, 127 for an unknown command. Code 2 means wrong arguments.
+#[must_use]
+pub fn run(arguments: &Arguments) -> ExitCode {
+    let context = match Context::new(arguments) {
+        Ok(context) => context,
+        Err(why) => {
+            console::message(format_args!("paddock: {why}"));
+            return ExitCode::from(INVALID_INVOCATION);
+        }
+    };
+    let is_interactive = arguments.command.is_empty() && io::stdin().is_terminal() && io::stdout().is_terminal() && terminal::is_capable();
+    if let Err(error) = interrupt::watch(Arc::clone(&context.interrupted), is_interactive) {
+        console::message(format_args!("paddock: Ctrl-C ends the whole shell: {error}"));
+    }
+    let mut shell = Shell { context: Arc::new(context), code: 0 };
+    if arguments.waitforconnection
+        && let Err(why) = shell.context.wait_for_connection()
+    {
+        shell.refuse(&why.to_string());
+        return ExitCode::FAILURE;
+    }
+    if arguments.command.is_empty() {
+        shell.read_lines(is_interactive)
+    } else {
+        shell.run_words(&arguments.command);
+    }
+    ExitCode::from(shell.finish())
+}
+
+impl Shell {
+    /// Runs one line. A line without words does nothing.
+    pub fn run_line(&mut self, line: &str) -> Flow {
+        let words = match words::split(line) {
+            Ok(words) if words.is_empty() => return Flow::Continue,
+            Ok(words) => words,
+            Err(error) => {
+                self.code = 1;
+                let mut output = Output::new(self.context.format, self.context.interrupted.clone());
+                let _ = output.finish(&Err(Failure::Message(error.to_string())));
+                return Flow::Continue;
+            }
+        };
+        self.context.remember(line);
+        self.run_words(&words)
+    }
+
+    /// The prompt, as zkCli has it. `number` counts the lines.
+    #[must_use]
+    pub fn prompt(&self) -> String {
+        let state = self.context.state().unwrap_or(State::Connecting);
+        format!("[zk: {}({state}) {}] ", self.context.server(), self.context.next_number())
+    }
+
+    /// Lets a thread look after the session between lines: pings, watch events, reconnects. For every source of lines.
+    ///
+    /// # Errors
+    /// When the system gives no thread.
+    pub fn attend(&self) -> io::Result<()> {
+        self.context.takes_lines();
+        keep_alive::start(&self.context)
+    }
+
+    /// Closes the session and gives the exit code.
+    fn finish(self) -> u8 {
+        let _ = self.context.close(None);
+        self.code
+    }
+
+    fn run_words(&mut self, words: &[String]) -> Flow {
+        self.context.interrupted.store(false, Ordering::Relaxed);
+        let mut output = Output::new(self.context.format, self.context.interrupted.clone());
+        let mut outcome = run_command(&self.context, words, &mut output);
+        // A request that was cut off is no news; what a command itself says about its end is.
+        if matches!(outcome, Err(Failure::Session(_))) && self.context.interrupted.load(Ordering::Relaxed) {
+            outcome = Err(Failure::Stopped);
+        }
+        let written = output.finish(&outcome);
+        self.context.print_events();
+        self.code = outcome.as_ref().err().map_or(0, Failure::exit_code);
+        let is_quit = outcome.is_ok() && words[0] == "quit";
+        let has_reader = written.is_ok() || self.context.interrupted.load(Ordering::Relaxed);
+        if is_quit || !has_reader { Flow::Quit } else { Flow::Continue }
+    }
+
+    /// Runs the lines of standard input: from the line editor if that can be used, else with a prompt on a terminal.
+    fn read_lines(&mut self, is_interactive: bool) {
+        if let Err(error) = self.attend() {
+            self.refuse(&error.to_string());
+        }
+        if is_interactive {
+            if let Err(error) = terminal::run(self) {
+                self.refuse(&format!("cannot use the terminal: {error}"));
+            }
+            return;
+        }
+        let is_terminal = io::stdin().is_terminal();
+        loop {
+            if is_terminal && !console::print(self.prompt()).unwrap_or(false) {
+                break;
+            }
+            let mut line = Vec::new();
+            match io::Read::take(io::stdin().lock(), LINE_BYTES_MAX).read_until(b'\n', &mut line) {
+                Ok(0) => break,
+                Ok(_) if line.len() as u64 == LINE_BYTES_MAX => {
+                    self.refuse(&format!("a line of standard input has more than {LINE_BYTES_MAX} bytes"));
+                    break;
+                }
+                Ok(_) => {}
+                Err(error) => {
+                    self.refuse(&format!("cannot read standard input: {error}"));
+                    break;
+                }
+            }
+            let flow = match std::str::from_utf8(&line) {
+                Ok(line) => self.run_line(line.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r'])),
+                Err(_) => {
+                    self.refuse("a line of standard input is no UTF-8; `set --file` takes any bytes");
+                    Flow::Continue
+                }
+            };
+            if flow == Flow::Quit {
+                break;
+            }
+        }
+    }
+
+    fn refuse(&mut self, why: &str) {
+        self.code = 1;
+        console::message(why);
+    }
+}
+
+/// Finds the command in the table and runs it.
+///
+/// # Errors
+/// Its failure, or that there is no such command.
+pub fn run_command(context: &Context, words: &[String], output: &mut Output) -> Result<(), Failure> {
+    let (name, words) = words.split_first().ok_or_else(|| Failure::Message("no command".to_owned()))?;
+    let Some(command) = command::find(name) else {
+        output.note(commands::usage());
+        return Err(Failure::UnknownCommand(name.clone()));
+    };
+    let call = Call::parse(command, words)?;
+    match call.value("output") {
+        None => {}
+        Some("text") => output.set_format(Format::Text),
+        Some("json") => output.set_format(Format::Json),
+        Some(other) => return Err(Failure::Message(format!("--output {other:?}: takes text or json"))),
+    }
+    if call.has("help") {
+        return commands::describe(command, output);
+    }
+    (command.run)(context, &call, output)
+}

@@ -1,0 +1,308 @@
+//! Parser of a command's words: flags anywhere in the line, as Apache commons-cli (`DefaultParser`) parses them for zkCli.
+//!
+//! * `-sw` is `-s -w`; `-v3` and `-v=3` are `-v 3`. A value may be a negative number, but no flag.
+//! * Words behind `--` are arguments, also when they begin with a dash. A dash alone is an argument.
+
+use super::command::{Argument, Command, Flag, Kind, flag, flag_with};
+use super::failure::Failure;
+
+/// Values of `--output`.
+pub const FORMATS: &[&str] = &["text", "json"];
+
+/// Flags of every command.
+pub const COMMON: &[Flag] = &[
+    flag_with("output", "format", Kind::OneOf(FORMATS), "Format of the result, as for the whole shell"),
+    flag("help", "Describe the command instead of running it"),
+];
+
+/// A parsed line.
+#[derive(Debug)]
+pub struct Call {
+    /// The entry of the table.
+    pub command: &'static Command,
+    flags: Vec<(&'static str, Option<String>)>,
+    arguments: Vec<String>,
+}
+
+impl Call {
+    /// Parses the words behind the name of a command.
+    ///
+    /// # Errors
+    /// An unknown flag, a flag without its value, or a missing argument.
+    pub fn parse(command: &'static Command, words: &[String]) -> Result<Self, Failure> {
+        let mut parser = Parser { call: Self { command, flags: Vec::new(), arguments: Vec::new() }, open: None };
+        let mut words = words.iter();
+        while let Some(word) = words.next() {
+            if word == "--" {
+                parser.call.arguments.extend(words.by_ref().cloned());
+            } else {
+                parser.word(word)?;
+            }
+        }
+        parser.require_value()?;
+        let call = parser.call;
+        let needed = command.arguments.iter().filter(|argument| !argument.is_optional).count();
+        if call.arguments.len() < needed && !call.has("help") { Err(Failure::Usage(command)) } else { Ok(call) }
+    }
+
+    /// Whether a flag is given.
+    #[must_use]
+    pub fn has(&self, name: &str) -> bool {
+        self.flags.iter().any(|(flag, _)| *flag == name)
+    }
+
+    /// The value of a flag; the first one when it is given twice.
+    #[must_use]
+    pub fn value(&self, name: &str) -> Option<&str> {
+        self.flags.iter().find(|(flag, _)| *flag == name)?.1.as_deref()
+    }
+
+    /// All values of a flag, in order.
+    pub fn values(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.flags.iter().filter(move |(flag, _)| *flag == name).filter_map(|(_, value)| value.as_deref())
+    }
+
+    /// The value of a flag as a number.
+    ///
+    /// # Errors
+    /// When it is none.
+    pub fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
+        let Some(value) = self.value(name) else { return Ok(None) };
+        // Java's parser takes a plus sign, as Rust's does.
+        value.parse().map(Some).map_err(|_| Failure::Message(format!("-{name} {value:?}: not a whole number in range")))
+    }
+
+    /// Argument number `index`, from 0.
+    #[must_use]
+    pub fn argument(&self, index: usize) -> Option<&str> {
+        self.arguments.get(index).map(String::as_str)
+    }
+
+    /// All arguments.
+    #[must_use]
+    pub fn arguments(&self) -> &[String] {
+        &self.arguments
+    }
+
+    /// Argument number `index` as the path of a znode.
+    ///
+    /// # Errors
+    /// When it is missing or no path.
+    pub fn path(&self, index: usize) -> Result<&str, Failure> {
+        let path = self.argument(index).ok_or(Failure::Usage(self.command))?;
+        check_path(path)?;
+        Ok(path)
+    }
+}
+
+/// Fails unless at most one of these flags is given.
+///
+/// # Errors
+/// The two that exclude each other.
+pub fn at_most_one<'a>(call: &Call, names: &[&'a str]) -> Result<Option<&'a str>, Failure> {
+    let given: Vec<&str> = names.iter().copied().filter(|name| call.has(name)).collect();
+    match given[..] {
+        [first, second, ..] => Err(Failure::Message(format!("-{first} and -{second} exclude each other\n{}", call.command.usage_line()))),
+        _ => Ok(given.first().copied()),
+    }
+}
+
+/// Checks a path as `PathUtils.validatePath` does, with its messages.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn check_path(path: &str) -> Result<(), Failure> {
+    let wrong = |why: String| Err(Failure::Message(why));
+    if path.is_empty() {
+        return wrong("Path length must be > 0".to_owned());
+    }
+    if !path.starts_with('/') {
+        return wrong("Path must start with / character".to_owned());
+    }
+    if path == "/" {
+        return Ok(());
+    }
+    if path.ends_with('/') {
+        return wrong("Path must not end with / character".to_owned());
+    }
+    let mut start = 1;
+    for name in path[1..].split('/') {
+        let length = name.chars().count();
+        let why = match name {
+            "" => "empty node name specified",
+            "." | ".." => "relative paths not allowed",
+            _ if name.chars().any(is_forbidden) => "invalid character",
+            _ => {
+                start += length + 1;
+                continue;
+            }
+        };
+        return wrong(format!("Invalid path string \"{path}\" caused by {why} @{}", start + length.max(1) - 1));
+    }
+    Ok(())
+}
+
+/// Characters that no path may have (`PathUtils.validatePath`).
+fn is_forbidden(c: char) -> bool {
+    matches!(c, '\0'..='\x1f' | '\x7f'..='\u{9f}' | '\u{f000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
+}
+
+struct Parser {
+    call: Call,
+    /// The flag that still needs its value.
+    open: Option<&'static Flag>,
+}
+
+impl Parser {
+    fn word(&mut self, word: &str) -> Result<(), Failure> {
+        if let Some(flag) = self.open.filter(|_| self.is_value(word)) {
+            self.open = None;
+            self.set(flag, Some(word));
+            return Ok(());
+        }
+        match word.strip_prefix('-') {
+            None | Some("") => {
+                self.require_value()?;
+                self.call.arguments.push(word.to_owned());
+                Ok(())
+            }
+            Some(name) => match name.strip_prefix('-') {
+                // A flag of one letter has one dash.
+                Some(long) if long.split('=').next().is_some_and(|name| name.chars().count() > 1) => self.named(word, long),
+                Some(_) => Err(self.unknown(word)),
+                None if self.flag(name.split('=').next().unwrap_or(name)).is_some() => self.named(word, name),
+                None => self.letters(word, name),
+            },
+        }
+    }
+
+    /// Whether a word can be the value of a flag: it is no flag itself.
+    fn is_value(&self, word: &str) -> bool {
+        let Some(name) = word.strip_prefix('-').filter(|name| !name.is_empty()) else { return true };
+        let known = |name: &str| self.flag(name.split('=').next().unwrap_or(name)).is_some();
+        let first = name.chars().next().map(String::from).unwrap_or_default();
+        word.parse::<f64>().is_ok() || !(known(name.trim_start_matches('-')) || known(&first))
+    }
+
+    fn flag(&self, name: &str) -> Option<&'static Flag> {
+        self.call.command.flags.iter().chain(COMMON).find(|flag| flag.name == name)
+    }
+
+    /// A flag by its whole name, perhaps with `=value`.
+    fn named(&mut self, word: &str, name: &str) -> Result<(), Failure> {
+        let (name, value) = name.split_once('=').map_or((name, None), |(name, value)| (name, Some(value)));
+        let flag = self.flag(name).ok_or_else(|| self.unknown(word))?;
+        match (value, flag.value) {
+            (Some(_), None) => return Err(self.unknown(word)),
+            (None, Some(_)) => self.open(flag)?,
+            (value, _) => {
+                self.require_value()?;
+                self.set(flag, value);
+            }
+        }
+        Ok(())
+    }
+
+    /// Several flags of one letter in one word; what follows a flag with a value is its value.
+    fn letters(&mut self, word: &str, letters: &str) -> Result<(), Failure> {
+        for (at, letter) in letters.char_indices() {
+            let flag = self.flag(letter.encode_utf8(&mut [0; 4])).ok_or_else(|| self.unknown(word))?;
+            let rest = &letters[at + letter.len_utf8()..];
+            match flag.value {
+                None => {
+                    self.require_value()?;
+                    self.set(flag, None);
+                }
+                Some(_) if rest.is_empty() => self.open(flag)?,
+                Some(_) => {
+                    self.require_value()?;
+                    self.set(flag, Some(rest));
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn open(&mut self, flag: &'static Flag) -> Result<(), Failure> {
+        self.require_value()?;
+        self.open = Some(flag);
+        Ok(())
+    }
+
+    fn set(&mut self, flag: &'static Flag, value: Option<&str>) {
+        self.call.flags.push((flag.name, value.map(str::to_owned)));
+    }
+
+    fn require_value(&self) -> Result<(), Failure> {
+        let Some((flag, Argument { name, .. })) = self.open.and_then(|flag| Some((flag, flag.value?))) else { return Ok(()) };
+        Err(self.wrong(&format!("Missing argument for option: {} ({name})", flag.name)))
+    }
+
+    fn unknown(&self, word: &str) -> Failure {
+        self.wrong(&format!("Unrecognized option: {word}"))
+    }
+
+    fn wrong(&self, why: &str) -> Failure {
+        Failure::Message(format!("{why}\n{}", self.call.command.usage_line()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command;
+
+    fn parse(line: &str) -> Result<Call, String> {
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        Call::parse(command::find(&words[0]).expect("a command"), &words[1..]).map_err(|failure| failure.to_string())
+    }
+
+    #[test]
+    fn flags_stand_anywhere() {
+        for line in ["set -sv 3 /a x", "set /a -v=3 x -s", "set -v3 /a -s -- x", "set -s /a -v 3 x"] {
+            let call = parse(line).expect(line);
+            assert_eq!(
+                (call.has("s"), call.value("v"), call.arguments()),
+                (true, Some("3"), &["/a".to_owned(), "x".to_owned()][..]),
+                "{line}"
+            );
+        }
+        assert_eq!(parse("set -v -1 /a -").expect("a negative number is a value").number("v").ok(), Some(Some(-1)));
+        assert_eq!(parse("set -- -a -b").expect("no flags").arguments(), ["-a", "-b"]);
+        assert_eq!(parse("reconfig --add a -add b -remove 1").expect("long flags").values("add").collect::<Vec<_>>(), ["a", "b"]);
+    }
+
+    #[test]
+    fn a_wrong_line_is_refused_with_the_usage() {
+        for (line, part) in [
+            ("ls -h /", "Unrecognized option: -h\nls [-s]"),
+            ("get -s=1 /a", "Unrecognized option: -s=1"),
+            ("get --s=1 /a", "Unrecognized option: --s=1"),
+            ("delete -v", "Missing argument for option: v"),
+            ("delete -v -v 3 /a", "Missing argument for option: v"),
+            ("ls", "ls [-s] [-w] [-R] path"),
+        ] {
+            let why = parse(line).expect_err(line);
+            assert!(why.contains(part), "{line}: {why}");
+        }
+    }
+
+    #[test]
+    fn paths_are_checked_as_java_does() {
+        for (path, part) in [
+            ("", "> 0"),
+            ("a", "start with"),
+            ("//", "end with"),
+            ("/c/./a", "relative paths not allowed @3"),
+            ("/c/../a", "not allowed @4"),
+            ("/c//a", "empty node name specified @3"),
+            ("/c/\u{1b}[m", "invalid character"),
+        ] {
+            assert!(check_path(path).expect_err(path).to_string().contains(part), "{path}");
+        }
+        for path in ["/", "/a", "/a/...", "/ü b"] {
+            assert!(check_path(path).is_ok(), "{path}");
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! Output of one command: text for standard output and standard error, or one JSON value for `--output json`.
+//!
+//! A command says everything in both forms: `line`, `value` and `note` print in text mode only, `json` and `item` give the JSON value. Text
+//! is written as it comes, so a long listing needs no memory and can be stopped; each call fails with `Failure::Stopped` once the reader of
+//! the pipe has gone or the user has pressed Ctrl-C, and the command then ends by `?`.
+//!
+//! On a terminal, control characters, escape sequences and bytes that are no UTF-8 are shown as `\x1b`. A file or a pipe gets values as
+//! they are, byte for byte.
+
+use std::io::{self, IsTerminal, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use paddock_console as console;
+use serde_json::Value;
+
+use super::failure::Failure;
+
+/// Bytes collected before they are written.
+const BUFFER_BYTES: usize = 16 << 10;
+
+/// Format of results.
+#[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Format {
+    /// As zkCli prints them.
+    Text,
+    /// One JSON value for each command, on a line of its own.
+    Json,
+}
+
+/// Place of a text.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stream {
+    /// Standard output.
+    Out,
+    /// Standard error.
+    Err,
+}
+
+/// The output of one command.
+#[derive(Debug)]
+pub struct Output {
+    format: Format,
+    is_terminal: bool,
+    interrupted: Arc<AtomicBool>,
+    buffer: Vec<u8>,
+    json: Json,
+    /// Collects both streams instead of printing them, for tests.
+    captured: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+/// What has been given of the JSON value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Json {
+    Nothing,
+    List { is_empty: bool },
+    Complete,
+}
+
+impl Output {
+    /// The output of a command that ends when `interrupted` is set.
+    #[must_use]
+    pub fn new(format: Format, interrupted: Arc<AtomicBool>) -> Self {
+        let is_terminal = io::stdout().is_terminal();
+        Self { format, is_terminal, interrupted, buffer: Vec::new(), json: Json::Nothing, captured: None }
+    }
+
+    /// An output that keeps what it gets, for tests.
+    #[must_use]
+    pub fn captured(format: Format, is_terminal: bool) -> Self {
+        Self { is_terminal, captured: Some(Default::default()), ..Self::new(format, Arc::default()) }
+    }
+
+    /// What a captured output got: standard output and standard error.
+    #[must_use]
+    pub fn into_captured(self) -> (String, String) {
+        let (out, err) = self.captured.unwrap_or_default();
+        (String::from_utf8_lossy(&out).into_owned(), String::from_utf8_lossy(&err).into_owned())
+    }
+
+    /// Changes the format, for a command with `--output`.
+    pub fn set_format(&mut self, format: Format) {
+        self.format = format;
+    }
+
+    /// Whether the result is to be JSON. Commands need it only to save work that one of the forms does not show.
+    #[must_use]
+    pub fn is_json(&self) -> bool {
+        self.format == Format::Json
+    }
+
+    /// Whether standard output is a terminal.
+    #[must_use]
+    pub fn is_terminal(&self) -> bool {
+        self.is_terminal
+    }
+
+    /// Text mode: a line for standard output.
+    ///
+    /// # Errors
+    /// `Stopped` when nothing more is wanted, else why it could not be written.
+    pub fn line(&mut self, text: impl AsRef<str>) -> Result<(), Failure> {
+        self.value(text.as_ref().as_bytes())
+    }
+
+    /// Text mode: the data of a znode for standard output, and a line end.
+    ///
+    /// # Errors
+    /// As for `line`.
+    pub fn value(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        if self.is_json() {
+            return self.check();
+        }
+        if self.is_terminal {
+            self.buffer.extend_from_slice(printable(bytes).as_bytes())
+        } else {
+            self.buffer.extend_from_slice(bytes)
+        }
+        self.buffer.push(b'\n');
+        self.write_if_full()
+    }
+
+    /// Text mode: bytes for standard output without a line end.
+    ///
+    /// # Errors
+    /// As for `line`.
+    pub fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        if self.is_json() || self.is_terminal {
+            return self.value(bytes);
+        }
+        self.buffer.extend_from_slice(bytes);
+        self.write_if_full()
+    }
+
+    /// Text mode: a line for standard error.
+    pub fn note(&mut self, text: impl AsRef<str>) {
+        if !self.is_json() {
+            self.message(text.as_ref());
+        }
+    }
+
+    /// JSON mode: the result of the command. Not together with `item`.
+    ///
+    /// # Errors
+    /// As for `line`.
+    pub fn json(&mut self, value: impl FnOnce() -> Value) -> Result<(), Failure> {
+        if self.is_json() {
+            debug_assert_eq!(self.json, Json::Nothing, "one result for each command");
+            self.json = Json::Complete;
+            self.buffer.extend_from_slice(format!("{}\n", value()).as_bytes());
+        }
+        self.write_if_full()
+    }
+
+    /// Both modes: a part of JSON that the command writes itself, as its whole result.
+    ///
+    /// # Errors
+    /// As for `line`.
+    pub fn document(&mut self, part: &[u8]) -> Result<(), Failure> {
+        self.json = Json::Complete;
+        self.buffer.extend_from_slice(part);
+        self.write_if_full()
+    }
+
+    /// JSON mode: the result is a list, which is empty if no `item` follows.
+    pub fn list(&mut self) {
+        if self.is_json() && self.json == Json::Nothing {
+            self.json = Json::List { is_empty: true };
+            self.buffer.push(b'[');
+        }
+    }
+
+    /// JSON mode: the next item of the list that is the result.
+    ///
+    /// # Errors
+    /// As for `line`.
+    pub fn item(&mut self, value: impl FnOnce() -> Value) -> Result<(), Failure> {
+        if self.is_json() {
+            self.list();
+            let comma = if self.json == (Json::List { is_empty: true }) { "" } else { "," };
+            self.buffer.extend_from_slice(format!("{comma}{}", value()).as_bytes());
+            self.json = Json::List { is_empty: false };
+        }
+        self.write_if_full()
+    }
+
+    /// Ends the output. A command that succeeded without a result gives `{}` in JSON mode; a failure is a line on standard error.
+    ///
+    /// # Errors
+    /// As for `line`.
+    pub fn finish(&mut self, outcome: &Result<(), Failure>) -> Result<(), Failure> {
+        match self.json {
+            Json::List { .. } => self.buffer.extend_from_slice(b"]\n"),
+            Json::Nothing if self.is_json() && outcome.is_ok() => self.buffer.extend_from_slice(b"{}\n"),
+            _ => {}
+        }
+        self.json = Json::Nothing;
+        let written = self.flush();
+        match outcome {
+            Ok(()) | Err(Failure::Stopped | Failure::Code(_)) => {}
+            Err(failure) if self.is_json() => self.message(&failure.to_json().to_string()),
+            Err(failure) => self.message(&failure.to_string()),
+        }
+        written
+    }
+
+    /// Writes what has been collected: for commands that go on for long.
+    ///
+    /// # Errors
+    /// As for `line`.
+    pub fn flush(&mut self) -> Result<(), Failure> {
+        let bytes = std::mem::take(&mut self.buffer);
+        let is_read = match &mut self.captured {
+            Some((out, _)) => out.write_all(&bytes).map(|()| true),
+            None if bytes.is_empty() => Ok(true),
+            None => console::print_bytes(&bytes),
+        };
+        match is_read {
+            Ok(true) => self.check(),
+            Ok(false) => Err(Failure::Stopped),
+            Err(error) => Err(Failure::Message(format!("cannot write to standard output: {error}"))),
+        }
+    }
+
+    fn write_if_full(&mut self) -> Result<(), Failure> {
+        if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { self.check() }
+    }
+
+    fn check(&self) -> Result<(), Failure> {
+        if self.interrupted.load(Ordering::Relaxed) { Err(Failure::Stopped) } else { Ok(()) }
+    }
+
+    fn message(&mut self, text: &str) {
+        // Standard error is mostly a terminal, also when standard output is none.
+        let text = printable(text.as_bytes());
+        match &mut self.captured {
+            Some((_, err)) => err.extend_from_slice(format!("{text}\n").as_bytes()),
+            None => console::message(text),
+        }
+    }
+}
+
+/// Text that a terminal shows and does not obey: line ends and tabs stay, other control characters, format characters that change the
+/// direction of text, and bytes that are no UTF-8 are spelled out.
+#[must_use]
+pub fn printable(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match c {
+                '\n' | '\t' => text.push(c),
+                '\0'..='\x1f' | '\x7f' => text.push_str(&format!("\\x{:02x}", u32::from(c))),
+                '\u{80}'..='\u{9f}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                    text.push_str(&format!("\\u{{{:x}}}", u32::from(c)));
+                }
+                _ => text.push(c),
+            }
+        }
+        text.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_terminal_gets_no_control_character() {
+        assert_eq!(printable(b"a\x1b[31m\tb\n\xff\xc3\xbc\r\xc2\x9b"), "a\\x1b[31m\tb\n\\xffü\\x0d\\u{9b}");
+        for (is_terminal, expected) in [(true, "\\x07\n"), (false, "\x07\n")] {
+            let mut output = Output::captured(Format::Text, is_terminal);
+            output.value(b"\x07").expect("is taken");
+            output.finish(&Ok(())).expect("is taken");
+            assert_eq!(output.into_captured().0, expected);
+        }
+    }
+
+    #[test]
+    fn json_is_one_value() {
+        let run = |command: fn(&mut Output) -> Result<(), Failure>| {
+            let mut output = Output::captured(Format::Json, false);
+            let outcome = command(&mut output);
+            output.finish(&outcome).expect("is taken");
+            output.into_captured()
+        };
+        let out = |command| run(command).0;
+        assert_eq!(out(|output| output.line("text")), "{}\n");
+        assert_eq!(out(|output| output.json(|| json!(1))), "1\n");
+        assert_eq!(out(|output| (output.list(), Ok(())).1), "[]\n");
+        assert_eq!(out(|output| output.item(|| json!(1)).and_then(|()| output.item(|| json!(2)))), "[1,2]\n");
+        assert_eq!(run(|_| Err(Failure::Message("why".to_owned()))), (String::new(), "{\"error\":\"why\"}\n".to_owned()));
+    }
+}

@@ -1,0 +1,102 @@
+//! `cp`: a subtree copied to another path or to another ensemble.
+
+use paddock_client::session::Session;
+use paddock_proto::error_code::ErrorCode;
+
+use super::acl_text;
+use super::place::Place;
+use super::record::Record;
+use super::report::{self, Reporter, TRANSFER_FLAGS};
+use super::transfer::{self, Source};
+use super::walk::{Extent, Step, Walk, Znode};
+use crate::command::{Command, Kind, required};
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::options::Call;
+use crate::output::Output;
+
+pub(super) const CP: Command = Command {
+    name: "cp",
+    usage: "[--overwrite | --keep] [--dry-run] from to",
+    help: "Copy a subtree with its ACLs, also from or to another server: host:port/path",
+    flags: TRANSFER_FLAGS,
+    arguments: &[required("from", Kind::RemotePath), required("to", Kind::RemotePath)],
+    run,
+};
+
+/// The znodes of a subtree. Ephemeral ones are left out.
+pub(super) struct Subtree {
+    session: Session,
+    /// Full path of the root.
+    root: String,
+    /// The path for messages.
+    name: String,
+    extent: Extent,
+    /// Ephemeral znodes of the latest reading.
+    pub(super) ephemerals: u64,
+}
+
+impl Subtree {
+    /// The subtree of a place.
+    pub(super) fn new(place: Place) -> Self {
+        let extent = Extent { data: true, acl: true, without_system: true, ..Extent::default() };
+        Self { root: place.full_path(), session: place.session, name: place.path, extent, ephemerals: 0 }
+    }
+
+    /// The path for messages.
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Source for Subtree {
+    fn read(&mut self, each: &mut dyn FnMut(Record) -> Result<(), String>) -> Result<(), String> {
+        self.ephemerals = 0;
+        let mut walk = Walk::new(&self.root, self.extent);
+        let mut is_missing = true;
+        while let Some(step) = walk.next(&mut self.session).map_err(|error| error.to_string())? {
+            is_missing = false;
+            match step {
+                Step::Znode(znode) if znode.stat.ephemeral_owner != 0 => self.ephemerals += 1,
+                Step::Znode(znode) => each(record(znode, &self.name)?)?,
+                Step::Refused { path, code } => {
+                    return Err(Failure::Refused { code, path: super::walk::full_path(&self.name, &path) }.to_string());
+                }
+            }
+        }
+        if is_missing { Err(Failure::Refused { code: ErrorCode::NO_NODE, path: self.name.clone() }.to_string()) } else { Ok(()) }
+    }
+}
+
+/// The record of a znode below `root`.
+///
+/// # Errors
+/// When the server hides a part of its ACL.
+pub(super) fn record(znode: Znode, root: &str) -> Result<Record, String> {
+    if znode.acl.iter().any(acl_text::is_masked) {
+        return Err(format!(
+            "{}: the server shows the password hashes of its ACL only to clients with the permission `a` (admin); give such credentials, or \
+             those of the super user, with addauth",
+            super::walk::full_path(root, &znode.path)
+        ));
+    }
+    Ok(Record::of(znode))
+}
+
+fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let rules = report::rules(call)?;
+    let mut from = Place::open(context, call, 0)?;
+    let mut to = Place::open(context, call, 1)?;
+    let (source, target) = (from.full_path(), to.full_path());
+    let is_inside = target != source && target.starts_with(&format!("{}/", source.trim_end_matches('/')));
+    if is_inside && from.name.starts_with('/') && to.name.starts_with('/') {
+        return Err(Failure::Message(format!("{target} is inside {source}: a subtree cannot be copied into itself")));
+    }
+    // Two names may stand for one ensemble: what the copy itself creates must not be copied.
+    from.session.exists("/", false)?;
+    let newest = from.session.ticket().last_zxid.0;
+    let mut subtree = Subtree::new(from);
+    subtree.extent.created_until = is_inside.then_some(newest);
+    let outcome = transfer::run(&mut subtree, &mut to.session, &target, rules, &mut Reporter::new(context, output));
+    report::finish(outcome, &to.name, Some(subtree.ephemerals), rules, output)
+}

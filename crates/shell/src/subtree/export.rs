@@ -1,0 +1,161 @@
+//! `export`: a subtree as JSON, into a file or to standard output.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+
+use glob::Pattern;
+use serde_json::json;
+use tempfile::NamedTempFile;
+
+use super::copy::Subtree;
+use super::json_writer::JsonWriter;
+use super::place::Place;
+use super::record::Kind as ZnodeKind;
+use super::report::Reporter;
+use super::transfer::{Source, Watcher};
+use crate::command::{Command, Kind, flag, flag_with, optional, required};
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::options::Call;
+use crate::output::Output;
+
+/// Bytes collected before they are written.
+const BUFFER_BYTES: usize = 256 << 10;
+/// Znodes between two looks at the clock.
+const PROGRESS_EVERY: u64 = 1_000;
+
+pub(super) const EXPORT: Command = Command {
+    name: "export",
+    usage: "[--force] [--container pattern] path [file]",
+    help: "Write a subtree with its ACLs as JSON, which import reads; ephemeral znodes are left out",
+    flags: &[
+        flag("force", "Replace a file that exists"),
+        flag_with(
+            "container",
+            "pattern",
+            Kind::Text,
+            "Mark znodes whose path below the root is like this as containers: servers do not say",
+        ),
+    ],
+    arguments: &[required("path", Kind::RemotePath), optional("file", Kind::File)],
+    run,
+};
+
+/// How many znodes were read.
+struct Counts {
+    znodes: u64,
+    ephemerals: u64,
+}
+
+fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let containers = call.value("container").map(Pattern::new).transpose();
+    let containers = containers.map_err(|error| Failure::Message(format!("--container: {error}")))?;
+    let file = call.argument(1).filter(|name| *name != "-");
+    let is_forced = call.has("force");
+    if let Some(name) = file.filter(|name| !is_forced && fs::metadata(name).is_ok_and(|found| found.is_file())) {
+        return Err(exists(name));
+    }
+    let place = Place::open(context, call, 0)?;
+    let source = place.name.clone();
+    let mut export = Export { subtree: Subtree::new(place), containers, reporter: Reporter::new(context, output) };
+    let counts = match file {
+        None => export.write(Pipe(output)),
+        Some(name) => export.write_file(name, is_forced),
+    }?;
+    let left_out = match counts.ephemerals {
+        0 => String::new(),
+        count => format!(", {count} ephemeral ones left out"),
+    };
+    output.note(format!("{source}: {} znodes written to {}{left_out}", counts.znodes, file.unwrap_or("standard output")));
+    match file {
+        None => output.flush(),
+        Some(file) => output.json(|| json!({ "path": source, "file": file, "znodes": counts.znodes, "ephemerals": counts.ephemerals })),
+    }
+}
+
+fn exists(name: &str) -> Failure {
+    Failure::Message(format!("{name} exists; --force replaces it"))
+}
+
+/// A subtree on its way into a file.
+struct Export {
+    subtree: Subtree,
+    containers: Option<Pattern>,
+    reporter: Reporter,
+}
+
+impl Export {
+    /// Writes the znodes as they are read.
+    fn write(&mut self, output: impl Write) -> Result<Counts, Failure> {
+        let mut json = JsonWriter::new(BufWriter::with_capacity(BUFFER_BYTES, output), self.subtree.name()).map_err(unwritten)?;
+        let (containers, reporter) = (&self.containers, &mut self.reporter);
+        let (mut znodes, mut failure) = (0_u64, None);
+        let read = self.subtree.read(&mut |mut record| {
+            if containers.as_ref().is_some_and(|pattern| pattern.matches(&record.path)) {
+                record.kind = ZnodeKind::Container;
+            }
+            znodes += 1;
+            if znodes.is_multiple_of(PROGRESS_EVERY) {
+                reporter.progress(znodes, None);
+            }
+            let written = if reporter.is_interrupted() { Err(io::ErrorKind::BrokenPipe.into()) } else { json.add(&record) };
+            written.map_err(|error| {
+                failure = Some(unwritten(error));
+                String::new()
+            })
+        });
+        match (read, failure) {
+            (_, Some(failure)) => Err(failure),
+            (Err(why), None) => Err(Failure::Message(why)),
+            (Ok(()), None) => {
+                json.finish().map_err(unwritten)?;
+                Ok(Counts { znodes, ephemerals: self.subtree.ephemerals })
+            }
+        }
+    }
+
+    /// Writes a file that is there only when it is whole.
+    fn write_file(&mut self, name: &str, is_forced: bool) -> Result<Counts, Failure> {
+        let bad = |error: io::Error| Failure::Message(format!("{name}: {error}"));
+        // A pipe or a device is written to, not replaced; the file behind a link is.
+        let path = match fs::metadata(name) {
+            Ok(found) if !found.is_file() => return self.write(File::options().write(true).open(name).map_err(bad)?),
+            Ok(_) => fs::canonicalize(name).map_err(bad)?,
+            Err(_) => Path::new(name).to_path_buf(),
+        };
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let mut file = NamedTempFile::new_in(folder).map_err(bad)?;
+        let counts = self.write(&mut file)?;
+        file.as_file().sync_all().map_err(bad)?;
+        let kept = if is_forced { file.persist(&path) } else { file.persist_noclobber(&path) };
+        kept.map_err(|error| if error.error.kind() == io::ErrorKind::AlreadyExists { exists(name) } else { bad(error.error) })?;
+        File::open(folder).and_then(|folder| folder.sync_all()).map_err(bad)?;
+        Ok(counts)
+    }
+}
+
+/// The failure of a write. A reader that has gone ends the command quietly, as Ctrl-C does.
+fn unwritten(error: io::Error) -> Failure {
+    match error.kind() {
+        io::ErrorKind::BrokenPipe => Failure::Stopped,
+        _ => Failure::Message(format!("cannot write the export: {error}")),
+    }
+}
+
+/// Standard output.
+struct Pipe<'a>(&'a mut Output);
+
+impl Write for Pipe<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.0.document(bytes) {
+            Ok(()) => Ok(bytes.len()),
+            Err(Failure::Stopped) => Err(io::ErrorKind::BrokenPipe.into()),
+            Err(failure) => Err(io::Error::other(failure.to_string())),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+//! `find`: the znodes of a subtree that meet all conditions.
+
+use glob::Pattern;
+use serde_json::{Map, json};
+
+use super::place::Place;
+use super::walk::{Extent, Znode};
+use crate::command::{Command, Kind, flag, flag_with, required};
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::options::Call;
+use crate::output::Output;
+use crate::text::stat_json;
+
+pub(super) const FIND: Command = Command {
+    name: "find",
+    usage: "[--name pattern] [--value text] [--ephemeral] [--leaf] [--larger bytes] [-L levels] path",
+    help: "List the znodes of a subtree that meet all conditions",
+    flags: &[
+        flag_with("name", "pattern", Kind::Text, "The last part of the path is like this: * any text, ? any letter, [ab] one of these"),
+        flag_with("value", "text", Kind::Text, "The data contains this text"),
+        flag("ephemeral", "The znode goes with its session"),
+        flag("leaf", "The znode has no children"),
+        flag_with("larger", "bytes", Kind::Number, "The data has more bytes"),
+        flag_with("L", "levels", Kind::Number, "Levels below the path"),
+    ],
+    arguments: &[required("path", Kind::RemotePath)],
+    run,
+};
+
+/// What a znode must be like.
+struct Conditions<'a> {
+    name: Option<Pattern>,
+    value: Option<&'a [u8]>,
+    is_ephemeral: bool,
+    is_leaf: bool,
+    larger: Option<i32>,
+}
+
+impl Conditions<'_> {
+    fn met_by(&self, znode: &Znode, path: &str) -> bool {
+        let name = path.rsplit('/').next().unwrap_or_default();
+        let contains = |text: &[u8]| {
+            let data = znode.data.as_deref().unwrap_or_default();
+            text.is_empty() || data.windows(text.len()).any(|part| part == text)
+        };
+        self.name.as_ref().is_none_or(|pattern| pattern.matches(name))
+            && self.larger.is_none_or(|bytes| znode.stat.data_length > bytes)
+            && (!self.is_ephemeral || znode.stat.ephemeral_owner != 0)
+            && (!self.is_leaf || znode.stat.num_children == 0)
+            && self.value.is_none_or(contains)
+    }
+}
+
+fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let pattern = call.value("name").map(Pattern::new).transpose();
+    let conditions = Conditions {
+        name: pattern.map_err(|error| Failure::Message(format!("--name {:?}: {error}", call.value("name").unwrap_or_default())))?,
+        value: call.value("value").map(str::as_bytes),
+        is_ephemeral: call.has("ephemeral"),
+        is_leaf: call.has("leaf"),
+        larger: call.number("larger")?,
+    };
+    let mut place = Place::open(context, call, 0)?;
+    let extent = Extent { data: conditions.value.is_some(), depth: call.number("L")?, ..Extent::default() };
+    let root = place.path.clone();
+    output.list();
+    place.walk(context, extent, output, |znode, output| {
+        let path = super::walk::full_path(&root, &znode.path);
+        if !conditions.met_by(&znode, &path) {
+            return Ok(());
+        }
+        output.item(|| {
+            let mut object = Map::new();
+            object.insert("path".to_owned(), json!(path));
+            object.insert("stat".to_owned(), stat_json(&znode.stat));
+            object.into()
+        })?;
+        output.line(path)
+    })
+}

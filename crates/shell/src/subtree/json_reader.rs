@@ -1,0 +1,305 @@
+//! Reader of an export: znode after znode, each checked, in memory that does not grow with the data.
+
+use std::fmt;
+use std::io::{BufReader, Read};
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use paddock_proto::path;
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+
+use super::acl_text;
+use super::encoding;
+use super::json_writer::VERSION;
+use super::record::{Kind, Record, open_acl};
+use super::walk::SharedAcl;
+
+/// Bytes read from the file at a time.
+const BUFFER_BYTES: usize = 256 << 10;
+/// Longest time to live of a znode, in ms.
+const TTL_MS_MAX: i64 = 0xff_ffff_ffff;
+const FILE_KEYS: &[&str] = &["version", "source", "znodes"];
+const ZNODE_KEYS: &[&str] = &["path", "data", "base64", "acl", "container", "ttl"];
+
+/// Gives every znode of a file to `each`, in the order of the file. A text that `each` returns ends the reading and becomes the error, with
+/// the line of the znode.
+///
+/// # Errors
+/// What is wrong with the file, with line and column.
+pub(super) fn read(input: impl Read, each: &mut dyn FnMut(Record) -> Result<(), String>) -> Result<(), String> {
+    let text = encoding::utf_8(input).map_err(|error| error.to_string())?;
+    let mut json = serde_json::Deserializer::from_reader(BufReader::with_capacity(BUFFER_BYTES, text));
+    let outcome = json.deserialize_map(File { each, last_acl: open_acl() }).and_then(|()| json.end());
+    outcome.map_err(|error| {
+        let hint =
+            if error.to_string().starts_with("invalid unicode code point") { ": the file is not UTF-8; save it as UTF-8" } else { "" };
+        format!("{error}{hint}")
+    })
+}
+
+/// Reader of the whole file.
+struct File<'a> {
+    each: &'a mut dyn FnMut(Record) -> Result<(), String>,
+    /// The latest ACL: most znodes share one with the znode before them.
+    last_acl: SharedAcl,
+}
+
+impl<'de> Visitor<'de> for File<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an export: an object with the key \"znodes\"")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
+        let (mut version, mut source, mut znodes) = (None, None, None);
+        while let Some(key) = map.next_key::<String>()? {
+            match key.as_str() {
+                "version" => {
+                    let number = set(&mut version, "version", || map.next_value::<u64>())?;
+                    if number != VERSION {
+                        return Err(A::Error::custom(format!("version {number} of the format is not known; this Paddock reads {VERSION}")));
+                    }
+                }
+                "source" => drop(set(&mut source, "source", || map.next_value::<String>())?),
+                "znodes" => set(&mut znodes, "znodes", || map.next_value_seed(Znodes(&mut self)))?,
+                other => return Err(A::Error::unknown_field(other, FILE_KEYS)),
+            }
+        }
+        znodes.ok_or_else(|| A::Error::missing_field("znodes"))
+    }
+}
+
+/// Keeps the value of a key that may stand once.
+fn set<T: Clone, E: Error>(slot: &mut Option<T>, key: &'static str, value: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+    if slot.is_some() {
+        return Err(E::duplicate_field(key));
+    }
+    Ok(slot.insert(value()?).clone())
+}
+
+/// Reader of the list of znodes.
+struct Znodes<'a, 'b>(&'a mut File<'b>);
+
+impl<'de> DeserializeSeed<'de> for Znodes<'_, '_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_seq(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Znodes<'_, '_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of znodes")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        while list.next_element_seed(Znode(&mut *self.0))?.is_some() {}
+        Ok(())
+    }
+}
+
+/// Reader of one znode. It also hands it on, so that an error of the caller gets the line of the znode.
+struct Znode<'a, 'b>(&'a mut File<'b>);
+
+impl<'de> DeserializeSeed<'de> for Znode<'_, '_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_map(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Znode<'_, '_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a znode: an object with the key \"path\"")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        let (mut path, mut data, mut base64, mut acl, mut container, mut ttl) = (None, None, None, None, None, None);
+        while let Some(key) = map.next_key::<String>()? {
+            match key.as_str() {
+                "path" => drop(set(&mut path, "path", || map.next_value_seed(Text(checked_path)))?),
+                "data" => drop(set(&mut data, "data", || map.next_value::<Option<String>>())?),
+                "base64" => drop(set(&mut base64, "base64", || map.next_value_seed(Text(decoded)))?),
+                "acl" => drop(set(&mut acl, "acl", || map.next_value_seed(AclList(&mut self.0.last_acl)))?),
+                "container" => drop(set(&mut container, "container", || map.next_value::<bool>())?),
+                "ttl" => drop(set(&mut ttl, "ttl", || map.next_value::<i64>())?),
+                other => return Err(A::Error::unknown_field(other, ZNODE_KEYS)),
+            }
+        }
+        let path = path.ok_or_else(|| A::Error::missing_field("path"))?;
+        let bad = |why: &str| Err(A::Error::custom(format!("znode {path:?}: {why}")));
+        let data = match (data, base64) {
+            (Some(_), Some(_)) => return bad("it has both \"data\" and \"base64\""),
+            (data, None) => data.flatten().map(String::into_bytes),
+            (None, base64) => base64,
+        };
+        let kind = match (container.unwrap_or(false), ttl) {
+            (true, Some(_)) => return bad("a container has no \"ttl\""),
+            (true, None) => Kind::Container,
+            (false, None) => Kind::Persistent,
+            (false, Some(ms @ 1..=TTL_MS_MAX)) => Kind::Ttl(ms),
+            (false, Some(ms)) => return bad(&format!("\"ttl\" is {ms} ms, where 1 to {TTL_MS_MAX} are allowed")),
+        };
+        (self.0.each)(Record { path, data, acl: acl.unwrap_or_else(open_acl), kind }).map_err(A::Error::custom)
+    }
+}
+
+/// Reader of a text that has a syntax of its own, so that an error gets its line.
+struct Text<T>(fn(&str) -> Result<T, String>);
+
+impl<'de, T> DeserializeSeed<'de> for Text<T> {
+    type Value = T;
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<T, D::Error> {
+        json.deserialize_str(self)
+    }
+}
+
+impl<T> Visitor<'_> for Text<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a text")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
+        (self.0)(text).map_err(E::custom)
+    }
+}
+
+fn checked_path(text: &str) -> Result<String, String> {
+    if path::is_valid(text) {
+        return Ok(text.to_owned());
+    }
+    Err(format!("{text:?} is not the path of a znode: it begins with a slash and has names between single slashes, as in /a/b"))
+}
+
+fn decoded(text: &str) -> Result<Vec<u8>, String> {
+    STANDARD.decode(text).map_err(|error| format!("no valid base64: {error}"))
+}
+
+/// Reader of an ACL.
+struct AclList<'a>(&'a mut SharedAcl);
+
+impl<'de> DeserializeSeed<'de> for AclList<'_> {
+    type Value = SharedAcl;
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<SharedAcl, D::Error> {
+        json.deserialize_seq(self)
+    }
+}
+
+impl<'de> Visitor<'de> for AclList<'_> {
+    type Value = SharedAcl;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of ACL entries such as \"world:anyone:cdrwa\"")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<SharedAcl, A::Error> {
+        let mut entries = Vec::new();
+        while let Some(entry) = list.next_element_seed(Text(acl_text::parse))? {
+            entries.push(entry);
+        }
+        if entries.is_empty() {
+            return Err(A::Error::custom("an ACL has at least one entry; leave \"acl\" out for world:anyone:cdrwa"));
+        }
+        if **self.0 != *entries {
+            *self.0 = entries.into();
+        }
+        Ok(Arc::clone(self.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::json_writer::JsonWriter;
+    use super::*;
+
+    fn read_all(text: &[u8]) -> Result<Vec<Record>, String> {
+        let mut records = Vec::new();
+        read(text, &mut |record| {
+            records.push(record);
+            Ok(())
+        })?;
+        Ok(records)
+    }
+
+    fn record(path: &str, data: Option<&[u8]>, acl: &[&str], kind: Kind) -> Record {
+        let acl = if acl.is_empty() { open_acl() } else { acl.iter().map(|text| acl_text::parse(text).expect("an entry")).collect() };
+        Record { path: path.to_owned(), data: data.map(<[u8]>::to_vec), acl, kind }
+    }
+
+    #[test]
+    fn every_znode_survives() {
+        let records = [
+            record("/", None, &[], Kind::Persistent),
+            record("/empty", Some(b""), &["world:anyone:r", "digest:bob:hash=:cdrwa"], Kind::Persistent),
+            record("/text", Some("two\r\nlines \"\\\t\u{202e}\u{fc}\u{1f600}".as_bytes()), &[], Kind::Container),
+            record("/text/\u{200b} ", Some(b"\x1b[31m\0"), &["ip:::1/64:cd"], Kind::Ttl(60_000)),
+            record("/bytes", Some(&[0xff, 0, 0x80]), &[], Kind::Persistent),
+        ];
+        let mut writer = JsonWriter::new(Vec::new(), "/a\"b").expect("memory takes it");
+        for record in &records {
+            writer.add(record).expect("memory takes it");
+        }
+        let text = writer.finish().expect("memory takes it");
+        assert_eq!(read_all(&text).expect("is read"), records);
+        let text = String::from_utf8(text).expect("is text");
+        assert!(text.chars().all(|c| c == '\n' || !c.is_control()) && !text.contains(['\u{202e}', '\u{200b}']), "{text}");
+        assert!(text.contains("\"base64\": \"G1szMW0A\"") && text.lines().count() == records.len() + 2, "{text}");
+        let crlf = text.replace('\n', "\r\n");
+        assert_eq!(read_all(crlf.as_bytes()).expect("is read"), records);
+        let utf_16: Vec<u8> = format!("\u{feff}{crlf}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(read_all(&utf_16).expect("is read"), records);
+        assert!(read_all(b"{\"znodes\": []}").expect("is read").is_empty());
+    }
+
+    #[test]
+    fn mistakes_are_named_with_their_line() {
+        let znode = |line: &str| format!("{{\"version\": 1, \"znodes\": [\n{{\"path\": \"/\"}},\n{line}\n]}}");
+        for (text, line, part) in [
+            (znode("{\"path\": \"/a\", \"dta\": \"x\"}"), 3, "unknown field `dta`"),
+            (znode("{\"path\": \"/a\", \"path\": \"/b\"}"), 3, "duplicate field `path`"),
+            (znode("{\"path\": \"/a\", \"data\": 5}"), 3, "invalid type: integer `5`"),
+            (znode("{\"path\": \"/a\", \"data\": \"\", \"base64\": \"\"}"), 3, "both \"data\" and \"base64\""),
+            (znode("{\"path\": \"/a\", \"base64\": \"?\"}"), 3, "no valid base64"),
+            (znode("{\"path\": \"a\"}"), 3, "\"a\" is not the path of a znode"),
+            (znode("{\"path\": \"/a/\"}"), 3, "is not the path of a znode"),
+            (znode("{\"path\": \"/a\", \"acl\": [\"world:anyone:x\"]}"), 3, "letters of cdrwa"),
+            (znode("{\"path\": \"/a\", \"acl\": []}"), 3, "at least one entry"),
+            (znode("{\"path\": \"/a\", \"acl\": \"world:anyone:r\"}"), 3, "a list of ACL entries"),
+            (znode("{\"path\": \"/a\", \"ttl\": 0}"), 3, "\"ttl\" is 0 ms"),
+            (znode("{\"path\": \"/a\", \"ttl\": 5, \"container\": true}"), 3, "a container has no \"ttl\""),
+            (znode("{\"data\": \"x\"}"), 3, "missing field `path`"),
+            (znode("[]"), 3, "a znode: an object"),
+            ("[]".to_owned(), 1, "an export: an object"),
+            ("{\"version\": 2, \"znodes\": []}".to_owned(), 1, "version 2 of the format is not known"),
+            ("{\"version\": 1}".to_owned(), 1, "missing field `znodes`"),
+            ("{\"znodes\": [],\n\"extra\": 1}".to_owned(), 2, "unknown field `extra`"),
+            ("{\"znodes\": []}\nx".to_owned(), 2, "trailing characters"),
+            (znode("{\"path\": \"/a\""), 4, "expected `,` or `}`"),
+            (String::new(), 1, "EOF"),
+        ] {
+            let why = read_all(text.as_bytes()).expect_err(&text);
+            assert!(why.contains(part) && why.contains(&format!(" at line {line} column ")), "{text}: {why}");
+        }
+        let why = read_all(b"{\"znodes\": [{\"path\": \"/\", \"data\": \"\xfc\"}]}").expect_err("is no UTF-8");
+        assert!(why.contains("save it as UTF-8"), "{why}");
+    }
+
+    #[test]
+    fn an_error_of_the_caller_gets_the_line_of_the_znode() {
+        let text = b"{\"znodes\": [\n{\"path\": \"/\"},\n{\"path\": \"/a\"}\n]}";
+        let why = read(&text[..], &mut |record| if record.path == "/a" { Err("no".to_owned()) } else { Ok(()) }).expect_err("was refused");
+        assert!(why.starts_with("no at line 3 "), "{why}");
+    }
+}

@@ -1,0 +1,82 @@
+//! Subtree that a command names: `/path` of the shell's servers, or `host:port/path` of others.
+
+use std::sync::atomic::Ordering;
+
+use paddock_client::session::Session;
+use paddock_proto::error_code::ErrorCode;
+
+use super::walk::{Extent, Step, Walk, Znode, full_path};
+use crate::context::Context;
+use crate::failure::{At, Failure};
+use crate::options::{Call, check_path};
+use crate::output::Output;
+
+/// The subtree, and a session of its own with its servers.
+pub(super) struct Place {
+    /// The session.
+    pub(super) session: Session,
+    /// The text that the user typed.
+    pub(super) name: String,
+    /// The path as the user knows it: below the chroot of the shell, or of another server.
+    pub(super) path: String,
+}
+
+impl Place {
+    /// The subtree of argument number `index`.
+    ///
+    /// # Errors
+    /// When it is no path, or there is no server.
+    pub(super) fn open(context: &Context, call: &Call, index: usize) -> Result<Self, Failure> {
+        let name = call.argument(index).ok_or(Failure::Usage(call.command))?;
+        let slash = name.find('/').ok_or_else(|| {
+            Failure::Message(format!("{name}: a slash is missing; a subtree is /path, or host:port/path on another server"))
+        })?;
+        let (server, path) = name.split_at(slash);
+        check_path(path)?;
+        let server = if server.is_empty() { context.server() } else { server.to_owned() };
+        Ok(Self { session: context.open(&server)?, name: name.to_owned(), path: path.to_owned() })
+    }
+
+    /// The full path of its root.
+    pub(super) fn full_path(&self) -> String {
+        self.session.full_path(&self.path)
+    }
+
+    /// A path of a walk as the user knows it.
+    pub(super) fn named(&self, path: &str) -> String {
+        full_path(&self.path, path)
+    }
+
+    /// Gives every znode to `each`. Znodes that may not be read are notes, and a failure at the end.
+    ///
+    /// # Errors
+    /// The error of `each`, or that the subtree is not there or cannot be read.
+    pub(super) fn walk(
+        &mut self,
+        context: &Context,
+        extent: Extent,
+        output: &mut Output,
+        mut each: impl FnMut(Znode, &mut Output) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let mut walk = Walk::new(&self.full_path(), extent);
+        let (mut is_missing, mut refused) = (true, 0_u64);
+        while let Some(step) = walk.next(&mut self.session).at(&self.name)? {
+            is_missing = false;
+            if context.interrupted.load(Ordering::Relaxed) {
+                return Err(Failure::Stopped);
+            }
+            match step {
+                Step::Znode(znode) => each(znode, output)?,
+                Step::Refused { path, code } => {
+                    refused += 1;
+                    output.note(Failure::Refused { code, path: self.named(&path) }.to_string());
+                }
+            }
+        }
+        match refused {
+            _ if is_missing => Err(Failure::Refused { code: ErrorCode::NO_NODE, path: self.name.clone() }),
+            0 => Ok(()),
+            _ => Err(Failure::Message(format!("{refused} znodes could not be read; give credentials with addauth"))),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Znode as an export keeps it: path, data, ACL and kind.
+
+use std::sync::Arc;
+
+use paddock_proto::records::data::{Acl, Id};
+
+use super::walk::{SharedAcl, Znode};
+
+/// All five permissions.
+const PERMS_ALL: i32 = 31;
+
+/// The znode.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct Record {
+    /// Its path below the root of the subtree, which is "/".
+    pub(super) path: String,
+    /// Its data; `None` for null, which is not the same as empty.
+    pub(super) data: Option<Vec<u8>>,
+    /// Its ACL.
+    pub(super) acl: SharedAcl,
+    /// What becomes of it when it is empty.
+    pub(super) kind: Kind,
+}
+
+/// Kinds of znodes that outlast their session. A client can set them but not see them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Kind {
+    /// Stays until it is deleted.
+    Persistent,
+    /// Is deleted some time after its last child.
+    Container,
+    /// Is deleted when it has no children and its data has not changed for this time, in ms.
+    Ttl(i64),
+}
+
+impl Record {
+    /// The record of a znode that was read.
+    pub(super) fn of(znode: Znode) -> Self {
+        Self { path: znode.path, data: znode.data, acl: znode.acl, kind: Kind::Persistent }
+    }
+}
+
+/// The ACL that lets all clients do everything.
+pub(super) fn open_acl() -> SharedAcl {
+    let anyone = Id { scheme: Some("world".into()), id: Some("anyone".into()) };
+    Arc::from([Acl { perms: PERMS_ALL, id: anyone }])
+}
+
+/// The path of a znode's parent; `None` for "/".
+pub(super) fn parent(path: &str) -> Option<&str> {
+    match path.rfind('/') {
+        _ if path == "/" => None,
+        Some(0) => Some("/"),
+        Some(slash) => Some(&path[..slash]),
+        None => None,
+    }
+}

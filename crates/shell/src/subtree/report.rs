@@ -1,0 +1,117 @@
+//! Flags, progress and result that `import` and `cp` share.
+
+use std::io::{self, IsTerminal};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use paddock_console as console;
+use serde_json::json;
+
+use super::target::{Existing, Tally};
+use super::transfer::{Rules, Watcher};
+use crate::command::{Flag, flag};
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::options::Call;
+use crate::output::{Output, printable};
+
+/// Time between two lines of progress.
+const PROGRESS_PAUSE: Duration = Duration::from_secs(2);
+
+/// Flags for znodes that exist.
+pub(super) const TRANSFER_FLAGS: &[Flag] = &[
+    flag("overwrite", "Give znodes that exist the new data and ACL"),
+    flag("keep", "Leave znodes that exist as they are"),
+    flag("dry-run", "Check everything and write nothing"),
+];
+
+/// What the flags say.
+///
+/// # Errors
+/// When they contradict each other.
+pub(super) fn rules(call: &Call) -> Result<Rules, Failure> {
+    let existing = match (call.has("overwrite"), call.has("keep")) {
+        (true, true) => return Err(Failure::Message("--overwrite and --keep exclude each other".to_owned())),
+        (true, false) => Existing::Overwrite,
+        (false, true) => Existing::Keep,
+        (false, false) => Existing::Refuse,
+    };
+    Ok(Rules { existing, dry_run: call.has("dry-run") })
+}
+
+/// Tells the user how far a long command is, if a terminal is there.
+pub(super) struct Reporter {
+    interrupted: Arc<AtomicBool>,
+    /// Whether results are for a program.
+    is_json: bool,
+    is_terminal: bool,
+    said_at: Instant,
+}
+
+impl Reporter {
+    /// A reporter for the command of this output.
+    pub(super) fn new(context: &Context, output: &Output) -> Self {
+        let interrupted = Arc::clone(&context.interrupted);
+        Self { interrupted, is_json: output.is_json(), is_terminal: io::stderr().is_terminal(), said_at: Instant::now() }
+    }
+}
+
+impl Watcher for Reporter {
+    fn is_interrupted(&self) -> bool {
+        self.interrupted.load(Ordering::Relaxed)
+    }
+
+    fn progress(&mut self, done: u64, all: Option<u64>) {
+        if self.is_terminal && self.said_at.elapsed() >= PROGRESS_PAUSE {
+            self.said_at = Instant::now();
+            let all = all.map_or_else(String::new, |all| format!(" of {all}"));
+            self.notice(&format!("{done}{all} znodes"));
+        }
+    }
+
+    fn notice(&mut self, text: &str) {
+        if !self.is_json {
+            console::message(printable(text.as_bytes()));
+        }
+    }
+}
+
+/// Prints the result of a transfer to `target`.
+///
+/// # Errors
+/// Its failure.
+pub(super) fn finish(
+    outcome: Result<Tally, String>,
+    target: &str,
+    ephemerals: Option<u64>,
+    rules: Rules,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let tally = outcome.map_err(Failure::Message)?;
+    if rules.dry_run {
+        output.note("everything can be written; nothing was");
+    } else {
+        let mut text = format!("{target}: {} znodes created", tally.created);
+        for (count, what) in [
+            (tally.changed, "overwritten"),
+            (tally.unchanged, "there already"),
+            (tally.kept, "kept although they differ"),
+            (ephemerals.unwrap_or(0), "left out because they are ephemeral"),
+        ] {
+            if count > 0 {
+                text.push_str(&format!(", {count} {what}"));
+            }
+        }
+        output.note(text);
+    }
+    output.json(|| {
+        let mut result = json!({
+            "path": target, "created": tally.created, "overwritten": tally.changed, "unchanged": tally.unchanged, "kept": tally.kept,
+        });
+        if let Some(ephemerals) = ephemerals {
+            result["ephemerals"] = ephemerals.into();
+        }
+        result
+    })
+}

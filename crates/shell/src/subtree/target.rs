@@ -1,0 +1,366 @@
+//! Writer of znodes below a path of a server: many requests in flight, and what is there already is left or replaced as the user says.
+//!
+//! A batch that was interrupted can be written again: znodes that are as they should be are passed over.
+
+use std::borrow::Cow;
+
+use jute::{Decode, Encode, Reader};
+use paddock_client::frames::{self, Reply};
+use paddock_client::session::{Session, SessionError};
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::{
+    CreateRequest, CreateTtlRequest, GetAclRequest, GetAclResponse, GetDataRequest, GetDataResponse, MultiHeader, SetAclRequest,
+    SetDataRequest,
+};
+use paddock_proto::records::data::{Acl, Id};
+
+use super::acl_text;
+use super::record::{Kind, Record};
+use super::survey::{Survey, Use};
+use super::walk::full_path;
+
+/// Any version.
+const ANY: i32 = -1;
+/// Create modes of ZooKeeper.
+const PERSISTENT: i32 = 0;
+const CONTAINER: i32 = 4;
+const PERSISTENT_WITH_TTL: i32 = 5;
+
+/// What happens to a znode that exists with other data or another ACL.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Existing {
+    /// Nothing is written at all.
+    Refuse,
+    /// It stays as it is.
+    Keep,
+    /// It gets the new data and ACL.
+    Overwrite,
+}
+
+/// How many znodes were written.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub(super) struct Tally {
+    /// New ones.
+    pub(super) created: u64,
+    /// Ones with new data or a new ACL.
+    pub(super) changed: u64,
+    /// Ones that were as they should be.
+    pub(super) unchanged: u64,
+    /// Ones that differ and were left so.
+    pub(super) kept: u64,
+}
+
+/// Why a batch could not be written.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum WriteError {
+    /// The connection failed.
+    #[error(transparent)]
+    Session(#[from] SessionError),
+    /// The server refuses a znode.
+    #[error("cannot write {path}: {code}")]
+    Refused {
+        /// Its full path.
+        path: String,
+        /// Why.
+        code: ErrorCode,
+    },
+    /// A znode exists and differs.
+    #[error("{path} exists and has {what}")]
+    Differs {
+        /// Its full path.
+        path: String,
+        /// How.
+        what: &'static str,
+    },
+}
+
+/// How a znode on the server compares with a record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Found {
+    /// There is none.
+    Missing,
+    /// These parts differ.
+    There { data: bool, acl: bool },
+    /// It cannot be read.
+    Refused(ErrorCode),
+}
+
+impl Found {
+    fn difference(self) -> Option<&'static str> {
+        match self {
+            Self::There { data: true, acl: true } => Some("other data and another ACL"),
+            Self::There { data: true, acl: false } => Some("other data"),
+            Self::There { data: false, acl: true } => Some("another ACL"),
+            Self::Missing | Self::There { .. } | Self::Refused(_) => None,
+        }
+    }
+}
+
+/// A write of one znode.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Action {
+    Create,
+    SetData,
+    SetAcl,
+}
+
+/// The place where the znodes go.
+#[derive(Debug)]
+pub(super) struct Target {
+    /// Full path of the root.
+    base: String,
+    existing: Existing,
+    /// Whether some of the znodes may exist.
+    may_exist: bool,
+    /// What was written so far.
+    pub(super) tally: Tally,
+}
+
+impl Target {
+    /// The place at a full path. Looks whether it is free.
+    pub(super) fn new(session: &mut Session, path: &str, existing: Existing) -> Result<Self, SessionError> {
+        let mut target = Self { base: path.to_owned(), existing, may_exist: true, tally: Tally::default() };
+        let root = Record { path: "/".to_owned(), data: None, acl: super::record::open_acl(), kind: Kind::Persistent };
+        target.may_exist = target.look(session, &[root])?[0] != Found::Missing;
+        Ok(target)
+    }
+
+    /// Whether there is a znode already.
+    pub(super) fn exists(&self) -> bool {
+        self.may_exist
+    }
+
+    /// The full path of a znode.
+    pub(super) fn full(&self, path: &str) -> String {
+        full_path(&self.base, path)
+    }
+
+    /// Lets the server judge ACLs, times to live and permissions, without a write: each try is a multi whose last part fails.
+    ///
+    /// # Errors
+    /// The reason for which a write would fail.
+    pub(super) fn try_out(&self, session: &mut Session, survey: &Survey) -> Result<(), String> {
+        let open = Use { acl: super::record::open_acl(), path: "/".to_owned(), is_parent: false };
+        let place = if self.may_exist { full_path(&self.base, "/paddock-import-trial") } else { self.base.clone() };
+        match self.attempt(session, &place, &open, Kind::Persistent)? {
+            ErrorCode::OK => {}
+            ErrorCode::NO_NODE => {
+                return Err(format!("the parent of {} does not exist; create it first", self.base));
+            }
+            ErrorCode::NO_AUTH => {
+                return Err(format!("this session may not create {place}; give credentials with addauth"));
+            }
+            code => return Err(format!("cannot create {place}: {code}")),
+        }
+        for used in &survey.acls {
+            match self.attempt(session, &place, used, Kind::Persistent)? {
+                ErrorCode::OK => {}
+                ErrorCode::NO_AUTH => {
+                    return Err(format!(
+                        "the ACL of {:?} does not let this session create its children; give credentials that the ACL names, or those of \
+                         the super user, with addauth",
+                        used.path
+                    ));
+                }
+                code => return Err(format!("the server refuses the ACL {} of {:?}: {code}", acl_text::list(&used.acl), used.path)),
+            }
+        }
+        if let Some(path) = &survey.ttl {
+            match self.attempt(session, &place, &open, Kind::Ttl(1))? {
+                ErrorCode::OK => {}
+                code => {
+                    return Err(format!(
+                        "the server takes no time to live, as {path:?} has one: {code}; it needs extendedTypesEnabled=true"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a multi that creates a znode, perhaps a child, and the znode again, which fails.
+    fn attempt(&self, session: &mut Session, place: &str, used: &Use, kind: Kind) -> Result<ErrorCode, String> {
+        let mut body = Vec::new();
+        let mut part = |path: &str, acl: &[Acl<'static>], kind: Kind| {
+            MultiHeader { type_: op_of(kind).0, done: false, err: -1 }.encode(&mut body);
+            encode_create(path, None, acl, kind, &mut body);
+        };
+        part(place, &used.acl, kind);
+        if used.is_parent {
+            part(&full_path(place, "/child"), &super::record::open_acl(), Kind::Persistent);
+        }
+        part(place, &used.acl, kind);
+        MultiHeader { type_: -1, done: true, err: -1 }.encode(&mut body);
+        let mut code = ErrorCode::OK;
+        let encode = |_, out: &mut Vec<u8>, xid| frames::encode_request(out, xid, OpCode::MULTI, |out| out.extend_from_slice(&body));
+        let answered = |_, reply: &Reply<'_>| code = if reply.err == ErrorCode::OK { reply.multi_error() } else { reply.err };
+        session.pipeline(1, encode, answered).map_err(|error| error.to_string())?;
+        Ok(if code == ErrorCode::NODE_EXISTS { ErrorCode::OK } else { code })
+    }
+
+    /// The znodes among these that exist and differ, with the difference.
+    pub(super) fn differences(&self, session: &mut Session, batch: &[Record]) -> Result<Vec<(String, &'static str)>, SessionError> {
+        if !self.may_exist {
+            return Ok(Vec::new());
+        }
+        let found = self.look(session, batch)?;
+        let differing = batch.iter().zip(found).filter_map(|(record, found)| Some((self.full(&record.path), found.difference()?)));
+        Ok(differing.collect())
+    }
+
+    /// Writes znodes, parents first. After a lost connection the same batch may be written again.
+    ///
+    /// # Errors
+    /// The first znode that could not be written. Others behind it may have been.
+    pub(super) fn write(&mut self, session: &mut Session, batch: &[Record]) -> Result<(), WriteError> {
+        let mut actions = Vec::with_capacity(batch.len());
+        let mut tally = self.tally;
+        if self.may_exist {
+            for (index, found) in self.look(session, batch)?.into_iter().enumerate() {
+                self.plan(&batch[index], index, found, &mut actions, &mut tally)?;
+            }
+        } else {
+            tally.created += batch.len() as u64;
+            actions.extend((0..batch.len()).map(|index| (index, Action::Create)));
+        }
+        // Until the replies are here, it is open what was written.
+        let may_exist = std::mem::replace(&mut self.may_exist, true);
+        match self.act(session, batch, &actions)? {
+            None => {}
+            // Another client was faster, or this is what an earlier attempt wrote.
+            Some((_, ErrorCode::NODE_EXISTS)) if !may_exist => return self.write(session, batch),
+            Some((path, code)) => return Err(WriteError::Refused { path, code }),
+        }
+        self.may_exist = may_exist;
+        self.tally = tally;
+        Ok(())
+    }
+
+    /// Decides what is written for one record.
+    fn plan(
+        &self,
+        record: &Record,
+        index: usize,
+        found: Found,
+        actions: &mut Vec<(usize, Action)>,
+        tally: &mut Tally,
+    ) -> Result<(), WriteError> {
+        match found {
+            Found::Missing => {
+                actions.push((index, Action::Create));
+                tally.created += 1;
+            }
+            Found::Refused(code) => return Err(WriteError::Refused { path: self.full(&record.path), code }),
+            Found::There { data: false, acl: false } => tally.unchanged += 1,
+            Found::There { data, acl } => match self.existing {
+                Existing::Refuse => {
+                    let what = found.difference().unwrap_or_default();
+                    return Err(WriteError::Differs { path: self.full(&record.path), what });
+                }
+                Existing::Keep => tally.kept += 1,
+                Existing::Overwrite => {
+                    actions.extend(data.then_some((index, Action::SetData)));
+                    actions.extend(acl.then_some((index, Action::SetAcl)));
+                    tally.changed += 1;
+                }
+            },
+        }
+        Ok(())
+    }
+
+    /// Sends the writes; gives the first one that was refused.
+    fn act(
+        &self,
+        session: &mut Session,
+        batch: &[Record],
+        actions: &[(usize, Action)],
+    ) -> Result<Option<(String, ErrorCode)>, SessionError> {
+        let mut refused = None;
+        let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
+            let (index, action) = actions[number as usize];
+            let record = &batch[index];
+            let path = self.full(&record.path);
+            let (text, data) = (Some(Cow::Borrowed(path.as_str())), record.data.as_deref());
+            match action {
+                Action::Create => {
+                    frames::encode_request(out, xid, op_of(record.kind), |out| encode_create(&path, data, &record.acl, record.kind, out));
+                }
+                Action::SetData => frames::encode_request(out, xid, OpCode::SET_DATA, |out| {
+                    SetDataRequest { path: text, data: data.map(Cow::Borrowed), version: ANY }.encode(out);
+                }),
+                Action::SetAcl => frames::encode_request(out, xid, OpCode::SET_ACL, |out| {
+                    SetAclRequest { path: text, acl: Some(record.acl.to_vec()), version: ANY }.encode(out);
+                }),
+            }
+        };
+        session.pipeline(actions.len() as u64, encode, |number, reply| {
+            if reply.err != ErrorCode::OK && refused.is_none() {
+                refused = Some((self.full(&batch[actions[number as usize].0].path), reply.err));
+            }
+        })?;
+        Ok(refused)
+    }
+
+    /// Compares records with the znodes of the server.
+    fn look(&self, session: &mut Session, batch: &[Record]) -> Result<Vec<Found>, SessionError> {
+        let mut found = vec![Found::There { data: false, acl: false }; batch.len()];
+        let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
+            let path = self.full(&batch[number as usize / 2].path);
+            if number.is_multiple_of(2) {
+                let request = GetDataRequest { path: Some(path.into()), watch: false };
+                frames::encode_request(out, xid, OpCode::GET_DATA, |out| request.encode(out));
+            } else {
+                frames::encode_request(out, xid, OpCode::GET_ACL, |out| GetAclRequest { path: Some(path.into()) }.encode(out));
+            }
+        };
+        session.pipeline(2 * batch.len() as u64, encode, |number, reply| {
+            let (record, found) = (&batch[number as usize / 2], &mut found[number as usize / 2]);
+            compare(record, found, number.is_multiple_of(2), reply);
+        })?;
+        Ok(found)
+    }
+}
+
+/// Adds one reply to what is known of a znode.
+fn compare(record: &Record, found: &mut Found, is_data: bool, reply: &Reply<'_>) {
+    let mut reader = Reader::new(reply.body);
+    *found = match (reply.err, *found) {
+        (ErrorCode::NO_NODE, _) | (_, Found::Missing) => Found::Missing,
+        (_, Found::Refused(code)) => Found::Refused(code),
+        (ErrorCode::OK, Found::There { acl, .. }) if is_data => {
+            let data = GetDataResponse::decode(&mut reader).map(|response| response.data.as_deref() != record.data.as_deref());
+            data.map_or(Found::Refused(ErrorCode::MARSHALLING_ERROR), |data| Found::There { data, acl })
+        }
+        (ErrorCode::OK, Found::There { data, .. }) => {
+            let acl =
+                GetAclResponse::decode(&mut reader).map(|response| !acl_text::is_same(&response.acl.unwrap_or_default(), &record.acl));
+            acl.map_or(Found::Refused(ErrorCode::MARSHALLING_ERROR), |acl| Found::There { data, acl })
+        }
+        (code, _) => Found::Refused(code),
+    };
+}
+
+/// The op code that creates a znode of this kind.
+fn op_of(kind: Kind) -> OpCode {
+    match kind {
+        Kind::Persistent => OpCode::CREATE,
+        Kind::Container => OpCode::CREATE_CONTAINER,
+        Kind::Ttl(_) => OpCode::CREATE_TTL,
+    }
+}
+
+/// The entry without copies of its texts: there is one for each znode.
+fn borrowed<'a>(entry: &'a Acl<'static>) -> Acl<'a> {
+    let text = |text: &'a Option<Cow<'static, str>>| text.as_deref().map(Cow::Borrowed);
+    Acl { perms: entry.perms, id: Id { scheme: text(&entry.id.scheme), id: text(&entry.id.id) } }
+}
+
+fn encode_create(path: &str, data: Option<&[u8]>, acl: &[Acl<'static>], kind: Kind, out: &mut Vec<u8>) {
+    let (path, data, acl) = (Some(Cow::Borrowed(path)), data.map(Cow::Borrowed), Some(acl.iter().map(borrowed).collect()));
+    match kind {
+        Kind::Persistent => CreateRequest { path, data, acl, flags: PERSISTENT }.encode(out),
+        Kind::Container => CreateRequest { path, data, acl, flags: CONTAINER }.encode(out),
+        Kind::Ttl(ttl) => CreateTtlRequest { path, data, acl, flags: PERSISTENT_WITH_TTL, ttl }.encode(out),
+    }
+}

@@ -1,0 +1,174 @@
+//! Transfer of znodes from a file or a subtree to a path of a server: everything is checked first, then written.
+
+use std::fmt::Write as _;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread;
+use std::time::Duration;
+
+use paddock_client::session::{Session, SessionError};
+
+use super::record::Record;
+use super::survey::Survey;
+use super::target::{Existing, Tally, Target, WriteError};
+
+/// Znodes written at a time, and bytes of their data.
+const BATCH_COUNT: usize = 5_000;
+const BATCH_BYTES: usize = 4 << 20;
+/// Batches that are read ahead.
+const BATCHES_AHEAD: usize = 2;
+/// Attempts to write a batch, each on a new connection.
+const ATTEMPTS: usize = 5;
+/// Differences that are listed.
+const LISTED_MAX: usize = 10;
+
+/// A place that znodes come from. It is read more than once.
+pub(super) trait Source: Send {
+    /// Gives every znode to `each`, parents first, and stops at its first error.
+    ///
+    /// # Errors
+    /// That error, or what is wrong with the source.
+    fn read(&mut self, each: &mut dyn FnMut(Record) -> Result<(), String>) -> Result<(), String>;
+}
+
+/// What is written.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rules {
+    /// What happens to znodes that exist.
+    pub(super) existing: Existing,
+    /// Everything is checked and nothing written.
+    pub(super) dry_run: bool,
+}
+
+/// What the user hears of, and what the user has to say, while a transfer runs.
+pub(super) trait Watcher {
+    /// Whether the user wants it to stop.
+    fn is_interrupted(&self) -> bool;
+    /// So many znodes are done, of all if their number is known.
+    fn progress(&mut self, done: u64, all: Option<u64>);
+    /// Something has happened that is no error yet.
+    fn notice(&mut self, text: &str);
+}
+
+/// Checks all znodes of the source, then writes them below `path`, a full path.
+///
+/// # Errors
+/// Why nothing, or not all, was written.
+pub(super) fn run(
+    source: &mut dyn Source,
+    session: &mut Session,
+    path: &str,
+    rules: Rules,
+    watcher: &mut dyn Watcher,
+) -> Result<Tally, String> {
+    let mut survey = Survey::default();
+    source.read(&mut |record| {
+        if survey.count.is_multiple_of(BATCH_COUNT as u64) {
+            check_interrupt(watcher)?;
+            keep_alive(session)?;
+        }
+        survey.add(&record)
+    })?;
+    let mut target = Target::new(session, path, rules.existing).map_err(|error| error.to_string())?;
+    if !survey.has_root && !target.exists() {
+        return Err(format!("{path} does not exist, and there is no znode \"/\" to create it from"));
+    }
+    target.try_out(session, &survey)?;
+    if target.exists() && rules.existing == Existing::Refuse {
+        refuse_differences(source, session, &target, watcher)?;
+    }
+    let all = survey.count;
+    drop(survey);
+    if rules.dry_run {
+        return Ok(Tally::default());
+    }
+    let mut done = 0;
+    let written = in_batches(source, &mut |batch| {
+        check_interrupt(watcher)?;
+        write(&mut target, session, &batch, watcher)?;
+        done += batch.len() as u64;
+        watcher.progress(done, Some(all));
+        Ok(())
+    });
+    match written {
+        Ok(()) => Ok(target.tally),
+        Err(why) => Err(format!("{why}\n{done} of {all} znodes are written to {path}; the same command goes on from there")),
+    }
+}
+
+/// Writes a batch, again after a lost connection.
+fn write(target: &mut Target, session: &mut Session, batch: &[Record], watcher: &mut dyn Watcher) -> Result<(), String> {
+    let mut attempt = 1;
+    loop {
+        match target.write(session, batch) {
+            Err(WriteError::Session(error @ SessionError::ConnectionLost { .. })) if attempt < ATTEMPTS => {
+                watcher.notice(&format!("{error}; connecting again"));
+                attempt += 1;
+            }
+            outcome => return outcome.map_err(|error| error.to_string()),
+        }
+    }
+}
+
+/// Fails when znodes exist and differ: nothing is written then.
+fn refuse_differences(source: &mut dyn Source, session: &mut Session, target: &Target, watcher: &dyn Watcher) -> Result<(), String> {
+    let (mut listed, mut count) = (String::new(), 0);
+    in_batches(source, &mut |batch| {
+        check_interrupt(watcher)?;
+        for (path, what) in target.differences(session, &batch).map_err(|error| error.to_string())? {
+            if count < LISTED_MAX {
+                let _ = write!(listed, "\n  {path} has {what}");
+            }
+            count += 1;
+        }
+        Ok(())
+    })?;
+    match count {
+        0 => Ok(()),
+        _ => {
+            let more = if count > LISTED_MAX { format!("\n  and {} more", count - LISTED_MAX) } else { String::new() };
+            Err(format!(
+                "nothing was written: {count} znodes exist and differ{listed}{more}\n--overwrite replaces them, --keep leaves them"
+            ))
+        }
+    }
+}
+
+/// Gives the znodes of a source to `handle`, many at a time. The next ones are read meanwhile.
+fn in_batches(source: &mut dyn Source, handle: &mut dyn FnMut(Vec<Record>) -> Result<(), String>) -> Result<(), String> {
+    thread::scope(|scope| {
+        let (sender, batches) = sync_channel(BATCHES_AHEAD);
+        let reader = scope.spawn(move || send_batches(source, &sender));
+        let handled = batches.into_iter().try_for_each(handle);
+        let read = reader.join().map_err(|_| "the reader of the znodes has failed".to_owned())?;
+        // The reader stops with an error of its own when a batch could not be handled.
+        handled.and(read)
+    })
+}
+
+fn send_batches(source: &mut dyn Source, sender: &SyncSender<Vec<Record>>) -> Result<(), String> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let send = |batch| sender.send(batch).map_err(|_| "stopped".to_owned());
+    source.read(&mut |record| {
+        bytes += record.data.as_ref().map_or(0, Vec::len);
+        batch.push(record);
+        if batch.len() >= BATCH_COUNT || bytes >= BATCH_BYTES {
+            bytes = 0;
+            send(std::mem::take(&mut batch))?;
+        }
+        Ok(())
+    })?;
+    send(batch)
+}
+
+fn check_interrupt(watcher: &dyn Watcher) -> Result<(), String> {
+    if watcher.is_interrupted() { Err("interrupted".to_owned()) } else { Ok(()) }
+}
+
+/// Sends a ping if one is due.
+fn keep_alive(session: &mut Session) -> Result<(), String> {
+    match session.wait(Duration::ZERO) {
+        // The next request connects again.
+        Ok(_) | Err(SessionError::ConnectionLost { .. }) => Ok(()),
+        Err(error) => Err(error.to_string()),
+    }
+}

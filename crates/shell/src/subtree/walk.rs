@@ -1,0 +1,480 @@
+//! Walk through a subtree: every znode once, parents before their children, siblings by name.
+//!
+//! Many requests are in flight, also where each znode has few children: a round reads the next znodes and lists in the order of the walk, up
+//! to a limit of requests and of bytes. What was read ahead waits in a stack. A znode that vanishes meanwhile is left out.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use jute::{Decode, Encode, Reader};
+use paddock_client::frames::{self, Reply};
+use paddock_client::session::{Session, SessionError};
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::{
+    ExistsRequest, ExistsResponse, GetAclRequest, GetAclResponse, GetChildrenRequest, GetDataRequest, GetDataResponse,
+};
+use paddock_proto::records::data::{Acl, Stat};
+
+use super::names::Names;
+
+/// Znodes and lists asked for in one round.
+const ROUND_MAX: usize = 1_000;
+/// Bytes read ahead. A single znode or list may be larger.
+const AHEAD_BYTES_MAX: usize = 16 << 20;
+/// Part of `AHEAD_BYTES_MAX` that a round may read although so much is waiting already: otherwise a deep subtree is read one by one.
+const ROUND_BYTES_MIN: usize = AHEAD_BYTES_MAX / 16;
+/// Memory of a znode beside its data, roughly.
+const ZNODE_BYTES: usize = 300;
+/// Length of a name, roughly, before the names are read.
+const NAME_BYTES: usize = 40;
+/// Attempts to get the answers of one round, each on a new connection.
+const ATTEMPTS: usize = 3;
+/// The znodes of the servers themselves.
+const SYSTEM: &str = "/zookeeper";
+
+/// ACL of a znode. Most znodes share one with the znode before them.
+pub(super) type SharedAcl = Arc<[Acl<'static>]>;
+
+/// Data and stat of a znode.
+type Content = (Option<Vec<u8>>, Stat);
+
+/// What a walk reads, and how far it goes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Extent {
+    /// The data, not only the stat.
+    pub(super) data: bool,
+    /// The ACL.
+    pub(super) acl: bool,
+    /// Levels below the root of the subtree; `None` for all.
+    pub(super) depth: Option<usize>,
+    /// Whether `/zookeeper` is left out of a walk from `/`.
+    pub(super) without_system: bool,
+    /// The newest zxid that may have created a znode of the walk; `None` for any.
+    pub(super) created_until: Option<i64>,
+}
+
+/// A znode as it was at one moment.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct Znode {
+    /// Its path below the root of the subtree, which is "/".
+    pub(super) path: String,
+    /// Its stat.
+    pub(super) stat: Stat,
+    /// Its data. `None` also when the walk does not read them.
+    pub(super) data: Option<Vec<u8>>,
+    /// Its ACL. Empty when the walk does not read them.
+    pub(super) acl: SharedAcl,
+    /// Whether it is the last child of its parent.
+    pub(super) is_last: bool,
+}
+
+impl Znode {
+    fn bytes(&self) -> usize {
+        ZNODE_BYTES + self.data.as_ref().map_or(0, Vec::len)
+    }
+
+    /// Levels below the root of the subtree.
+    pub(super) fn depth(&self) -> usize {
+        depth(&self.path)
+    }
+}
+
+/// A step of a walk.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Step {
+    /// A znode.
+    Znode(Znode),
+    /// The server refuses to read a znode, or its children.
+    Refused {
+        /// The path below the root of the subtree.
+        path: String,
+        /// Why.
+        code: ErrorCode,
+    },
+}
+
+/// The walk.
+#[derive(Debug)]
+pub(super) struct Walk {
+    /// Full path of the root, "" for `/`.
+    base: String,
+    extent: Extent,
+    /// What is left, the next step last.
+    stack: Vec<Item>,
+    last_acl: Option<(Vec<u8>, SharedAcl)>,
+    /// Average size of the znodes of the latest round.
+    znode_bytes: usize,
+}
+
+/// A part of the walk that is left.
+#[derive(Debug)]
+enum Item {
+    /// A step that waits for the caller.
+    Ready(Step),
+    /// Children that are not read yet: `next` up to `end` of the names.
+    Unread { parent: Arc<Parent>, next: usize, end: usize },
+    /// A znode that has this many children, not listed yet.
+    Unlisted { path: String, children: usize },
+}
+
+#[derive(Debug)]
+struct Parent {
+    /// Its path below the root of the subtree, "" for the root.
+    path: String,
+    names: Names,
+}
+
+impl Item {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Ready(Step::Znode(znode)) => znode.bytes(),
+            Self::Ready(Step::Refused { .. }) | Self::Unlisted { .. } => ZNODE_BYTES,
+            Self::Unread { parent, next, end } => parent.names.bytes(end - next),
+        }
+    }
+}
+
+/// An item of a round, and what the server said.
+struct Task {
+    item: Item,
+    /// The path below the root of the subtree.
+    path: String,
+    node: Option<Result<Content, ErrorCode>>,
+    acl: Option<Result<(SharedAcl, Stat), ErrorCode>>,
+    names: Option<Result<Names, ErrorCode>>,
+}
+
+impl Walk {
+    /// A walk from a full path on.
+    pub(super) fn new(root: &str, extent: Extent) -> Self {
+        let parent = Arc::new(Parent { path: String::new(), names: Names::one("") });
+        let base = if root == "/" { String::new() } else { root.to_owned() };
+        let stack = vec![Item::Unread { parent, next: 0, end: 1 }];
+        Self { base, extent, stack, last_acl: None, znode_bytes: AHEAD_BYTES_MAX / 64 }
+    }
+
+    /// The next step; `None` at the end.
+    ///
+    /// # Errors
+    /// When no server answers.
+    pub(super) fn next(&mut self, session: &mut Session) -> Result<Option<Step>, SessionError> {
+        loop {
+            match self.stack.pop() {
+                None => return Ok(None),
+                Some(Item::Ready(step)) => return Ok(Some(step)),
+                Some(item) => self.stack.push(item),
+            }
+            self.round(session)?;
+        }
+    }
+
+    /// Reads the next znodes and lists.
+    fn round(&mut self, session: &mut Session) -> Result<(), SessionError> {
+        let mut tasks = self.take_tasks();
+        let mut attempts = 0;
+        while let Err(error) = self.ask(session, &mut tasks) {
+            attempts += 1;
+            // Reads may be repeated.
+            if attempts == ATTEMPTS || !matches!(error, SessionError::ConnectionLost { .. }) {
+                return Err(error);
+            }
+        }
+        let (mut bytes, mut count) = (0, 0);
+        for task in tasks.into_iter().rev() {
+            let before = self.stack.len();
+            self.put_back(task);
+            for item in &self.stack[before..] {
+                if let Item::Ready(Step::Znode(znode)) = item {
+                    bytes += znode.bytes();
+                    count += 1;
+                }
+            }
+        }
+        self.znode_bytes = usize::checked_div(bytes, count).map_or(self.znode_bytes, |average| average.max(ZNODE_BYTES));
+        Ok(())
+    }
+
+    /// Takes items from the stack until their requests, or the answers expected, are enough for a round.
+    fn take_tasks(&mut self) -> Vec<Task> {
+        let waiting: usize = self.stack.iter().map(Item::bytes).sum();
+        let mut budget = AHEAD_BYTES_MAX.saturating_sub(waiting).max(ROUND_BYTES_MIN);
+        let (mut tasks, mut requests) = (Vec::new(), 0);
+        while requests < ROUND_MAX && (budget > 0 || requests == 0) {
+            let (path, cost, item) = match self.stack.pop() {
+                None => break,
+                Some(item @ Item::Ready(_)) => (String::new(), 0, item),
+                Some(Item::Unlisted { path, children }) => (path.clone(), children * NAME_BYTES, Item::Unlisted { path, children }),
+                Some(Item::Unread { parent, next, end }) => {
+                    if next + 1 < end {
+                        self.stack.push(Item::Unread { parent: Arc::clone(&parent), next: next + 1, end });
+                    }
+                    let path = format!("{}/{}", parent.path, parent.names.get(next));
+                    (path, self.znode_bytes, Item::Unread { parent, next, end: next + 1 })
+                }
+            };
+            budget = budget.saturating_sub(cost);
+            requests += usize::from(!matches!(item, Item::Ready(_)));
+            tasks.push(Task { item, path, node: None, acl: None, names: None });
+        }
+        tasks
+    }
+
+    /// Sends the requests of all tasks and keeps the answers, as long as they are not far larger than expected.
+    fn ask(&mut self, session: &mut Session, tasks: &mut [Task]) -> Result<(), SessionError> {
+        let mut requests = Vec::with_capacity(tasks.len() * 2);
+        for (index, task) in tasks.iter_mut().enumerate() {
+            (task.node, task.acl, task.names) = (None, None, None);
+            match task.item {
+                Item::Ready(_) => {}
+                Item::Unlisted { .. } => requests.push((index, OpCode::GET_CHILDREN)),
+                Item::Unread { .. } => {
+                    requests.push((index, if self.extent.data { OpCode::GET_DATA } else { OpCode::EXISTS }));
+                    requests.extend(self.extent.acl.then_some((index, OpCode::GET_ACL)));
+                }
+            }
+        }
+        let paths: Vec<String> = requests.iter().map(|&(index, _)| full_path(&self.base, &tasks[index].path)).collect();
+        let (mut kept, mut unreadable) = (0, None);
+        let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
+            let path = Some(Cow::Borrowed(paths[number as usize].as_str()));
+            let op = requests[number as usize].1;
+            frames::encode_request(out, xid, op, |out| match op {
+                OpCode::GET_CHILDREN => GetChildrenRequest { path, watch: false }.encode(out),
+                OpCode::GET_DATA => GetDataRequest { path, watch: false }.encode(out),
+                OpCode::GET_ACL => GetAclRequest { path }.encode(out),
+                _ => ExistsRequest { path, watch: false }.encode(out),
+            });
+        };
+        session.pipeline(requests.len() as u64, encode, |number, reply| {
+            let (index, op) = requests[number as usize];
+            // The first answer is kept whatever its size, or the walk would not go on.
+            if index == requests[0].0 || kept + reply.body.len() <= 2 * AHEAD_BYTES_MAX {
+                kept += reply.body.len();
+                if let Err(error) = tasks[index].take(op, reply, &mut self.last_acl) {
+                    unreadable.get_or_insert(error);
+                }
+            }
+        })?;
+        unreadable.map_or(Ok(()), |error| {
+            let server = session.server().map_or_else(|| "the server".to_owned(), |address| address.to_string());
+            Err(SessionError::Protocol { server, what: format!("a reply that cannot be read ({error})") })
+        })
+    }
+
+    /// Puts what became of a task onto the stack.
+    fn put_back(&mut self, task: Task) {
+        let Task { item, path, node, acl, names } = task;
+        match item {
+            Item::Ready(_) => self.stack.push(item),
+            Item::Unlisted { .. } => match names {
+                None => self.stack.push(item),
+                Some(Err(ErrorCode::NO_NODE)) => {}
+                Some(Err(code)) => self.stack.push(Item::Ready(Step::Refused { path, code })),
+                Some(Ok(names)) if names.len() == 0 => {}
+                Some(Ok(names)) => {
+                    let (end, path) = (names.len(), if path == "/" { String::new() } else { path });
+                    self.stack.push(Item::Unread { parent: Arc::new(Parent { path, names }), next: 0, end });
+                }
+            },
+            Item::Unread { ref parent, next, .. } => {
+                let is_last = next + 1 == parent.names.len();
+                match self.znode(&path, is_last, node, acl) {
+                    // Not read, or changed between the two reads.
+                    None => self.stack.push(item),
+                    Some(Err(ErrorCode::NO_NODE)) => {}
+                    Some(Err(code)) => self.stack.push(Item::Ready(Step::Refused { path, code })),
+                    Some(Ok(znode)) => {
+                        let is_deepest = self.extent.depth.is_some_and(|max| znode.depth() >= max);
+                        let is_too_new = self.extent.created_until.is_some_and(|zxid| znode.stat.czxid > zxid);
+                        if is_too_new || (self.extent.without_system && self.base.is_empty() && path == SYSTEM) {
+                            return;
+                        }
+                        if znode.stat.num_children > 0 && !is_deepest {
+                            self.stack.push(Item::Unlisted { path, children: znode.stat.num_children as usize });
+                        }
+                        self.stack.push(Item::Ready(Step::Znode(znode)));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Joins the answers about a znode; `None` when they are missing or of different moments.
+    fn znode(
+        &self,
+        path: &str,
+        is_last: bool,
+        node: Option<Result<Content, ErrorCode>>,
+        acl: Option<Result<(SharedAcl, Stat), ErrorCode>>,
+    ) -> Option<Result<Znode, ErrorCode>> {
+        let (data, stat) = match node? {
+            Ok(node) => node,
+            Err(code) => return Some(Err(code)),
+        };
+        let acl = match acl {
+            None if self.extent.acl => return None,
+            None => Arc::from([]),
+            Some(Err(code)) => return Some(Err(code)),
+            // The ACL was the same when the data was read.
+            Some(Ok((acl, later))) if (later.czxid, later.aversion) == (stat.czxid, stat.aversion) => acl,
+            Some(Ok(_)) => return None,
+        };
+        Some(Ok(Znode { path: path.to_owned(), stat, data, acl, is_last }))
+    }
+}
+
+impl Task {
+    /// Keeps the reply to one of its requests.
+    fn take(&mut self, op: OpCode, reply: &Reply<'_>, last_acl: &mut Option<(Vec<u8>, SharedAcl)>) -> Result<(), jute::DecodeError> {
+        let is_refused = reply.err != ErrorCode::OK;
+        match op {
+            _ if is_refused && op == OpCode::GET_CHILDREN => self.names = Some(Err(reply.err)),
+            _ if is_refused && op == OpCode::GET_ACL => self.acl = Some(Err(reply.err)),
+            _ if is_refused => self.node = Some(Err(reply.err)),
+            OpCode::GET_CHILDREN => self.names = Some(Ok(Names::decode(reply.body)?)),
+            OpCode::GET_ACL => self.acl = Some(Ok(acl_of(reply.body, last_acl)?)),
+            OpCode::GET_DATA => {
+                let response = GetDataResponse::decode(&mut Reader::new(reply.body))?;
+                self.node = Some(Ok((response.data.map(Cow::into_owned), response.stat)));
+            }
+            _ => self.node = Some(Ok((None, ExistsResponse::decode(&mut Reader::new(reply.body))?.stat))),
+        }
+        Ok(())
+    }
+}
+
+/// Reads a reply to getACL: the list, then the stat.
+fn acl_of(body: &[u8], last: &mut Option<(Vec<u8>, SharedAcl)>) -> Result<(SharedAcl, Stat), jute::DecodeError> {
+    if let Some((bytes, acl)) = last
+        && let Some(stat) = body.strip_prefix(bytes.as_slice())
+        && let Ok(stat) = Stat::decode(&mut Reader::new(stat))
+    {
+        return Ok((Arc::clone(acl), stat));
+    }
+    let response = GetAclResponse::decode(&mut Reader::new(body))?;
+    let acl: SharedAcl = response.acl.unwrap_or_default().into_iter().map(Acl::into_owned).collect();
+    let stat_bytes = response.stat.to_vec().len();
+    *last = Some((body[..body.len().saturating_sub(stat_bytes)].to_vec(), Arc::clone(&acl)));
+    Ok((acl, response.stat))
+}
+
+/// Levels of a path below "/".
+pub(super) fn depth(path: &str) -> usize {
+    if path == "/" { 0 } else { path.matches('/').count() }
+}
+
+/// The full path of a znode of a subtree. `base` is the root of the subtree, with or without a slash at its end.
+pub(super) fn full_path(base: &str, path: &str) -> String {
+    match (base.trim_end_matches('/'), path) {
+        ("", path) => path.to_owned(),
+        (base, "/") => base.to_owned(),
+        (base, path) => format!("{base}{path}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use super::super::fake::with_server;
+    use super::super::record::open_acl;
+    use super::*;
+    use paddock_proto::records::client::GetChildrenResponse;
+
+    /// A tree of znodes whose data is their own path.
+    struct Tree(BTreeMap<String, i32>);
+
+    impl Tree {
+        fn new(paths: impl IntoIterator<Item = String>) -> Self {
+            Self(paths.into_iter().map(|path| (path, 0)).collect())
+        }
+
+        fn children(&self, path: &str) -> BTreeSet<&str> {
+            let below = self.0.keys().filter_map(|other| other.strip_prefix(path.trim_end_matches('/'))?.strip_prefix('/'));
+            below.filter(|name| !name.is_empty() && !name.contains('/')).collect()
+        }
+
+        fn answer(&self, op: OpCode, path: &str) -> Result<Vec<u8>, ErrorCode> {
+            let aversion = *self.0.get(path).ok_or(ErrorCode::NO_NODE)?;
+            let names = self.children(path);
+            let stat = Stat { num_children: names.len() as i32, data_length: path.len() as i32, aversion, ..Stat::default() };
+            Ok(match op {
+                OpCode::GET_DATA => GetDataResponse { data: Some(path.as_bytes().into()), stat }.to_vec(),
+                OpCode::GET_ACL => GetAclResponse { acl: Some(open_acl().to_vec()), stat }.to_vec(),
+                OpCode::GET_CHILDREN => {
+                    GetChildrenResponse { children: Some(names.into_iter().rev().map(|name| Some(name.into())).collect()) }.to_vec()
+                }
+                _ => ExistsResponse { stat }.to_vec(),
+            })
+        }
+    }
+
+    fn steps(session: &mut Session, root: &str, extent: Extent) -> Vec<Step> {
+        let mut walk = Walk::new(root, extent);
+        std::iter::from_fn(|| walk.next(session).expect("a server")).collect()
+    }
+
+    fn paths(session: &mut Session, root: &str, extent: Extent) -> Vec<String> {
+        let path = |step| match step {
+            Step::Znode(znode) => znode.path,
+            Step::Refused { path, code } => format!("{path} {}", code.name()),
+        };
+        steps(session, root, extent).into_iter().map(path).collect()
+    }
+
+    #[test]
+    fn parents_come_first_and_siblings_by_name() {
+        let mut wanted = vec!["/".to_owned()];
+        for number in 0..30 {
+            wanted.push(format!("/{number:02}"));
+            wanted.extend((0..number).map(|child| format!("/{number:02}/{child:02}")));
+            wanted.extend((number == 7).then(|| "/07/06/deep".to_owned()));
+        }
+        let tree = Tree::new(wanted.iter().map(|path| full_path("/base", path)).chain([
+            "/based".to_owned(),
+            "/zookeeper".to_owned(),
+            "/".to_owned(),
+        ]));
+        with_server(
+            |op, path| tree.answer(op, path),
+            |session| {
+                assert_eq!(paths(session, "/base", Extent::default()), wanted);
+                let top = paths(session, "/", Extent { depth: Some(1), without_system: true, ..Extent::default() });
+                assert_eq!(top, ["/", "/base", "/based"]);
+                let all = steps(session, "/base", Extent { data: true, acl: true, ..Extent::default() });
+                let is_whole = |step: &Step| matches!(step, Step::Znode(znode) if znode.data == Some(full_path("/base", &znode.path).into()) && znode.acl == open_acl());
+                assert!(all.len() == wanted.len() && all.iter().all(is_whole));
+                assert_eq!(paths(session, "/nosuch", Extent::default()), [""; 0]);
+            },
+        );
+    }
+
+    #[test]
+    fn a_znode_that_changes_or_vanishes_is_no_error() {
+        let mut tree = Tree::new(["/", "/gone", "/changed", "/closed", "/closed/a", "/emptied", "/emptied/a"].map(str::to_owned));
+        let mut changes = 0;
+        let answer = |op: OpCode, path: &str| {
+            match (op, path) {
+                (OpCode::GET_DATA, "/gone") => drop(tree.0.remove(path)),
+                // The ACL changes after the data was read, twice.
+                (OpCode::GET_ACL, "/changed") if changes < 2 => {
+                    changes += 1;
+                    tree.0.insert(path.to_owned(), changes);
+                }
+                (OpCode::GET_CHILDREN, "/closed") => return Err(ErrorCode::NO_AUTH),
+                (OpCode::GET_CHILDREN, "/emptied") => drop(tree.0.remove("/emptied/a")),
+                _ => {}
+            }
+            tree.answer(op, path)
+        };
+        with_server(answer, |session| {
+            let extent = Extent { data: true, acl: true, ..Extent::default() };
+            let found = steps(session, "/", extent);
+            let changed = found.iter().find(|step| matches!(step, Step::Znode(znode) if znode.path == "/changed"));
+            assert!(matches!(changed, Some(Step::Znode(znode)) if znode.stat.aversion == 2), "{found:?}");
+            assert_eq!(paths(session, "/", extent), ["/", "/changed", "/closed", "/closed NO_AUTH", "/emptied"]);
+            assert_eq!(found.len(), 5);
+        });
+    }
+}

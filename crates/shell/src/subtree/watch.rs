@@ -1,0 +1,231 @@
+//! `watch`: the changes of a subtree as they happen.
+//!
+//! A persistent recursive watch says which znode to look at; the command prints how the znode differs from what it knows. After a lost
+//! connection it looks at all of them, so that no change is missed. Only what happened in between to one znode becomes one change.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use paddock_client::event::{Change, Event};
+use paddock_client::session::SessionError;
+use paddock_console::notation::add_data;
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::AddWatchRequest;
+use paddock_proto::records::data::Stat;
+use serde_json::{Map, json};
+
+use super::place::Place;
+use super::walk::{Extent, Step, Walk};
+use crate::command::{Command, Kind, flag, flag_with, required};
+use crate::context::Context;
+use crate::failure::{At, Failure};
+use crate::options::Call;
+use crate::output::{Output, printable};
+
+/// Time after which the command notices Ctrl-C.
+const POLL: Duration = Duration::from_millis(200);
+/// Mode of a persistent recursive watch.
+const RECURSIVE: i32 = 1;
+
+pub(super) const WATCH: Command = Command {
+    name: "watch",
+    usage: "[-n count] [--values] path",
+    help: "Print every change of a subtree until Ctrl-C, also those made while the server was lost",
+    flags: &[flag_with("n", "count", Kind::Number, "End after so many changes"), flag("values", "Print the new data too")],
+    arguments: &[required("path", Kind::RemotePath)],
+    run,
+};
+
+/// What is known of a znode.
+#[derive(Clone, Copy, Debug)]
+struct Known {
+    /// The zxids that created it and changed its data.
+    version: (i64, i64),
+    /// The latest look at the whole subtree that saw it.
+    look: u32,
+}
+
+/// What has happened to a znode.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum What {
+    Created,
+    Changed,
+    Deleted,
+}
+
+impl What {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Created => "created",
+            Self::Changed => "changed",
+            Self::Deleted => "deleted",
+        }
+    }
+}
+
+struct Follower<'a> {
+    output: &'a mut Output,
+    place: Place,
+    known: BTreeMap<String, Known>,
+    /// Looks at the whole subtree so far.
+    looks: u32,
+    /// Whether the watch has to be set, and the whole subtree looked at.
+    is_stale: bool,
+    /// Whether the user was told that there is no server.
+    is_lost: bool,
+    with_values: bool,
+    /// Changes to print before the end.
+    left: u64,
+}
+
+fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    let left = call.number("n")?.unwrap_or(u64::MAX);
+    let (place, with_values) = (Place::open(context, call, 0)?, call.has("values"));
+    let mut follower = Follower { output, place, known: BTreeMap::new(), looks: 0, is_stale: true, is_lost: false, with_values, left };
+    while follower.left > 0 {
+        if context.interrupted.load(Ordering::Relaxed) {
+            return Err(Failure::Stopped);
+        }
+        match follower.step() {
+            Ok(()) => {}
+            Err(Failure::Session(SessionError::Expired(_))) => match Place::open(context, call, 0) {
+                Ok(place) => (follower.place, follower.is_stale) = (place, true),
+                Err(failure) => follower.lose(failure)?,
+            },
+            Err(failure) => follower.lose(failure)?,
+        }
+        follower.output.flush()?;
+    }
+    Ok(())
+}
+
+impl Follower<'_> {
+    /// Waits for an event and prints the changes that it is about.
+    fn step(&mut self) -> Result<(), Failure> {
+        if self.is_stale {
+            self.set_watch()?;
+            if std::mem::take(&mut self.is_lost) {
+                self.output.note("connected again");
+            }
+            self.look()?;
+            self.is_stale = false;
+        }
+        match self.place.session.wait(POLL)? {
+            None => Ok(()),
+            Some(Event::Missed) => {
+                self.is_stale = true;
+                Ok(())
+            }
+            Some(Event::Changed { change, path }) => self.look_at(change, path),
+        }
+    }
+
+    /// Goes on without a server, and says so once.
+    ///
+    /// # Errors
+    /// The failure, when another server would not help.
+    fn lose(&mut self, failure: Failure) -> Result<(), Failure> {
+        match failure {
+            Failure::Session(SessionError::ConnectionLost { .. } | SessionError::CannotConnect { .. } | SessionError::NoSession { .. })
+                if self.looks > 0 =>
+            {
+                self.is_stale = true;
+                if !std::mem::replace(&mut self.is_lost, true) {
+                    self.output.note(format!("{failure}; looking for a server"));
+                }
+                Ok(())
+            }
+            failure => Err(failure),
+        }
+    }
+
+    fn set_watch(&mut self) -> Result<(), Failure> {
+        let request = AddWatchRequest { path: Some(self.place.full_path().into()), mode: RECURSIVE };
+        let answer = self.place.session.call("watch", OpCode::ADD_WATCH, &request);
+        match answer {
+            Err(SessionError::Refused { code: ErrorCode::UNIMPLEMENTED, .. }) => {
+                Err(Failure::Message("this server has no recursive watches; they came with ZooKeeper 3.6".to_owned()))
+            }
+            answer => answer.map(drop).at(&self.place.name),
+        }
+    }
+
+    /// Looks at the whole subtree. The first time nothing is printed.
+    fn look(&mut self) -> Result<(), Failure> {
+        self.looks += 1;
+        let extent = Extent { data: self.with_values, ..Extent::default() };
+        let mut walk = Walk::new(&self.place.full_path(), extent);
+        while let Some(step) = walk.next(&mut self.place.session)? {
+            match step {
+                Step::Znode(znode) => self.see(self.place.named(&znode.path), &znode.stat, znode.data.as_deref())?,
+                Step::Refused { path, code } => self.output.note(Failure::Refused { code, path: self.place.named(&path) }.to_string()),
+            }
+        }
+        if self.looks == 1 {
+            self.output.note(format!("watching {}: {} znodes", self.place.name, self.known.len()));
+            return Ok(());
+        }
+        let gone: Vec<String> = self.known.iter().filter(|(_, known)| known.look != self.looks).map(|(path, _)| path.clone()).collect();
+        for path in gone.into_iter().rev() {
+            self.known.remove(&path);
+            self.print(What::Deleted, &path, None)?;
+        }
+        Ok(())
+    }
+
+    /// Looks at the znode of an event.
+    fn look_at(&mut self, change: Change, path: String) -> Result<(), Failure> {
+        let is_inside =
+            path.strip_prefix(self.place.path.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        if !is_inside || !matches!(change, Change::Created | Change::Data | Change::Deleted) {
+            return Ok(());
+        }
+        if change == Change::Deleted {
+            return if self.known.remove(&path).is_some() { self.print(What::Deleted, &path, None) } else { Ok(()) };
+        }
+        let stat = self.place.session.exists(&path, false)?;
+        let data = if self.with_values && stat.is_some() { self.place.session.get(&path, false).ok() } else { None };
+        match (data, stat) {
+            (Some((data, stat)), _) => self.see(path, &stat, data.as_deref()),
+            (None, Some(stat)) => self.see(path, &stat, None),
+            // It is gone already, which is the next event.
+            (None, None) if self.known.contains_key(&path) => Ok(()),
+            (None, None) => self.see(path, &Stat::default(), None),
+        }
+    }
+
+    /// Compares a znode with what is known of it.
+    fn see(&mut self, path: String, stat: &Stat, data: Option<&[u8]>) -> Result<(), Failure> {
+        let version = (stat.czxid, stat.mzxid);
+        let before = self.known.insert(path.clone(), Known { version, look: self.looks }).map(|known| known.version);
+        match before {
+            _ if self.looks == 1 && self.is_stale => Ok(()),
+            None => self.print(What::Created, &path, data),
+            Some(before) if before == version => Ok(()),
+            Some(before) if before.0 == version.0 => self.print(What::Changed, &path, data),
+            Some(_) => {
+                self.print(What::Deleted, &path, None)?;
+                self.print(What::Created, &path, data)
+            }
+        }
+    }
+
+    fn print(&mut self, what: What, path: &str, data: Option<&[u8]>) -> Result<(), Failure> {
+        if self.left == 0 {
+            return Ok(());
+        }
+        self.left -= 1;
+        let (is_value, what) = (self.with_values && what != What::Deleted, what.name());
+        if self.output.is_json() {
+            let mut object = Map::from_iter([("change".to_owned(), json!(what)), ("path".to_owned(), json!(path))]);
+            if is_value {
+                add_data(&mut object, data);
+            }
+            return self.output.document(format!("{}\n", serde_json::Value::Object(object)).as_bytes());
+        }
+        let value = if is_value { format!(" {}", printable(data.unwrap_or(b"null")).replace('\n', "\\n")) } else { String::new() };
+        self.output.line(format!("{what} {path}{value}"))
+    }
+}

@@ -1,0 +1,141 @@
+//! The interactive side of the shell: a line editor with history, completion, hints and colours.
+//!
+//! ```text
+//!   editor ──line──► Shell::run_line        Ctrl-C ─► super::interrupt ─► Context::interrupted
+//!    │  ▲
+//!    │  └─ candidates
+//!    └──► background: makes the first connection, lists children
+//! ```
+//!
+//! Lines that are pasted run as if they were typed. So the terminal stays in a mode without echo while a command runs: the kernel keeps the
+//! rest of the text until the next prompt.
+
+mod background;
+mod complete;
+mod helper;
+mod hint;
+mod history;
+pub mod mode;
+
+use std::env;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use paddock_console as console;
+use rustyline::error::ReadlineError;
+use rustyline::history::MemHistory;
+use rustyline::{ColorMode, CompletionType, Config, Editor, ExternalPrinter};
+
+use self::background::Background;
+use self::helper::LineHelper;
+use self::history::HistoryFile;
+use super::output::{Stream, printable};
+use super::{Flow, Shell};
+
+/// Candidates that are listed without a question.
+const LISTED_MAX: usize = 200;
+/// Lines that can be called back.
+const HISTORY_MAX: usize = 10_000;
+/// Time for which the first prompt waits for a server.
+const FIRST_PROMPT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Whether the terminal can move its cursor. The names are those that rustyline knows as terminals that cannot.
+#[must_use]
+pub fn is_capable() -> bool {
+    env::var("TERM").is_ok_and(|name| !matches!(name.as_str(), "" | "dumb" | "cons25" | "emacs"))
+}
+
+/// Reads lines from the terminal and runs them until `quit` or Ctrl-D.
+///
+/// # Errors
+/// When the terminal cannot be used: no line has been read then.
+pub fn run(shell: &mut Shell) -> Result<(), ReadlineError> {
+    let _mode = mode::QuietMode::enter()?;
+    let (asked, questions) = mpsc::channel();
+    let (answers, answered) = mpsc::channel();
+    let mut file = HistoryFile::open();
+    let helper = LineHelper::new(complete::Znodes::new(asked, answered), has_colours());
+    let is_editing = Arc::new(AtomicBool::new(false));
+    let mut editor = new_editor(shell, MemHistory::with_config(&config()?), &helper, &is_editing)?;
+    for line in file.lines() {
+        editor.add_history_entry(line)?;
+    }
+    let (has_tried, tried) = mpsc::channel();
+    let background = Background { context: Arc::clone(&shell.context), questions, answers, has_tried };
+    thread::Builder::new().name("background".to_owned()).spawn(move || background.run())?;
+    let _ = tried.recv_timeout(FIRST_PROMPT_TIMEOUT);
+    while let Some(line) = next_line(&mut editor, shell, &is_editing) {
+        if editor.add_history_entry(&line)? {
+            file.add(&line);
+        }
+        let flow = shell.run_line(&line);
+        if shell.context.interrupted.swap(false, Ordering::Relaxed) {
+            // What was pasted behind the interrupted line is dropped with the old editor.
+            let history = std::mem::replace(editor.history_mut(), MemHistory::new());
+            drop(editor);
+            editor = new_editor(shell, history, &helper, &is_editing)?;
+        }
+        if flow == Flow::Quit {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// The next line; `None` at the end.
+fn next_line(editor: &mut Editor<LineHelper, MemHistory>, shell: &Shell, is_editing: &AtomicBool) -> Option<String> {
+    loop {
+        let prompt = shell.prompt();
+        is_editing.store(true, Ordering::Relaxed);
+        let line = editor.readline(&prompt);
+        is_editing.store(false, Ordering::Relaxed);
+        match line {
+            Ok(line) => return Some(line),
+            // Ctrl-C drops the line.
+            Err(ReadlineError::Interrupted) => {}
+            Err(ReadlineError::Signal(_)) => {}
+            Err(ReadlineError::Eof) => return None,
+            Err(error) => {
+                console::message(format_args!("paddock: cannot read from the terminal: {error}"));
+                return None;
+            }
+        }
+    }
+}
+
+fn config() -> Result<Config, ReadlineError> {
+    let colours = if has_colours() { ColorMode::Enabled } else { ColorMode::Disabled };
+    let builder = Config::builder().completion_type(CompletionType::List).completion_prompt_limit(LISTED_MAX).color_mode(colours);
+    Ok(builder.bracketed_paste(false).history_ignore_space(true).max_history_size(HISTORY_MAX)?.build())
+}
+
+/// A new editor. What other threads print from now on stands above the line that is being typed.
+fn new_editor(
+    shell: &Shell,
+    history: MemHistory,
+    helper: &LineHelper,
+    is_editing: &Arc<AtomicBool>,
+) -> Result<Editor<LineHelper, MemHistory>, ReadlineError> {
+    let mut editor = Editor::with_history(config()?, history)?;
+    editor.set_helper(Some(helper.clone()));
+    // The editor takes texts only while it waits for a key. A thread of their own waits for it, since others hold the session's lock.
+    let mut printer = editor.create_external_printer()?;
+    let (sender, texts) = mpsc::channel::<String>();
+    thread::Builder::new().name("printer".to_owned()).spawn(move || {
+        // A terminal that has gone is noticed by the editor.
+        texts.into_iter().for_each(|text| drop(printer.print(text)));
+    })?;
+    let is_editing = Arc::clone(is_editing);
+    shell.context.print_with(Arc::new(move |_: Stream, text: &str| {
+        let text = format!("{}\n", printable(text.as_bytes()));
+        if is_editing.load(Ordering::Relaxed) { drop(sender.send(text)) } else { drop(console::print(text)) }
+    }));
+    Ok(editor)
+}
+
+/// Colours are for terminals, and not for those who set NO_COLOR.
+fn has_colours() -> bool {
+    env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+}
