@@ -67,6 +67,14 @@ pub(super) fn bind(address: SocketAddr, backlog: i32) -> io::Result<TcpListener>
 }
 
 impl Listener {
+    /// The socket, for another runtime.
+    ///
+    /// # Errors
+    /// As the system reports them.
+    pub fn into_std(self) -> io::Result<std::net::TcpListener> {
+        self.socket.into_std()
+    }
+
     /// The bound address.
     ///
     /// # Errors

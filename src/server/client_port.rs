@@ -16,11 +16,14 @@ fn client_address(network: &NetworkSettings) -> Result<SocketAddr, std::io::Erro
     let port = network.client_port;
     match &network.client_port_address {
         None => Ok(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))),
-        Some(host) => {
-            let found = (without_needless_zone(host), port).to_socket_addrs()?;
-            preferred(found).ok_or_else(|| std::io::Error::new(std::io::ErrorKind::NotFound, "the name has no address"))
-        }
+        Some(host) => resolve(host, port),
     }
+}
+
+/// The address that a JVM would bind for this name.
+pub(super) fn resolve(host: &str, port: u16) -> Result<SocketAddr, std::io::Error> {
+    let found = (without_needless_zone(host), port).to_socket_addrs()?;
+    preferred(found).ok_or_else(|| std::io::Error::new(std::io::ErrorKind::NotFound, "the name has no address"))
 }
 
 /// Of the addresses of a name the JVM takes the first of IPv4; the system's resolver begins with those of IPv6, on many machines with `::1`

@@ -19,6 +19,16 @@ pub enum StartError {
         /// The system's error.
         source: std::io::Error,
     },
+    /// The port of the AdminServer cannot be bound.
+    #[error(
+        "cannot start the AdminServer on {address}: {source}; set another admin.serverPort or admin.serverAddress, or admin.enableServer=false"
+    )]
+    AdminServer {
+        /// The address.
+        address: String,
+        /// The system's error.
+        source: std::io::Error,
+    },
     /// The runtime or a thread cannot start.
     #[error("cannot start: {0}")]
     System(#[from] std::io::Error),
@@ -33,6 +43,7 @@ impl StartError {
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Storage(_) => 3,
+            Self::AdminServer { .. } => 4,
             Self::Peers(PeersError::Bind { .. }) => 14,
             Self::Listen { .. } | Self::System(_) | Self::Peers(_) => 1,
         }

@@ -7,6 +7,7 @@ mod ensemble;
 mod error;
 mod event_writer;
 mod execute;
+mod http;
 mod limits;
 mod log_filter;
 mod log_output;

@@ -26,7 +26,7 @@ use super::node::Node;
 use super::signals::{handle_other_signals, stop_signals};
 use super::snapshots::Snapshots;
 use super::view::View;
-use super::{client_port, open_files, purge, settings, timers};
+use super::{client_port, http, open_files, purge, settings, timers};
 use crate::admin::{CommandResponder, Whitelist};
 use crate::config::Settings;
 use crate::database::{self, DatabaseSettings, Journal, RestoredDatabase};
@@ -268,7 +268,7 @@ fn fatal(error: &dyn Display) -> ! {
     std::process::exit(1);
 }
 
-/// Opens the ports and serves until the returned future is dropped. Further ports, for TLS or HTTP, belong here.
+/// Opens the ports and serves until the returned future is dropped.
 async fn serve(
     server: &Server,
     port: Option<ReservedPort>,
@@ -289,6 +289,7 @@ async fn serve(
         settings::net(settings),
         node.clock.monotonic(),
     ));
+    let _http = http::start(node, view, &context, settings)?;
     // A member may learn at once that its client port has moved.
     let moves = node.client_port.subscribe();
     if let (Some(ensemble), Some(received_snapshots)) = (&node.ensemble, received_snapshots) {

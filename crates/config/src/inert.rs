@@ -39,6 +39,7 @@ const TABLE: &[(Group, &[&str])] = &[
         OTHER_MACHINERY,
         &[
             "serverCnxnFactory",
+            "admin.httpVersion",
             "nio.numSelectorThreads",
             "nio.numWorkerThreads",
             "nio.directBufferBytes",
@@ -163,12 +164,10 @@ const TABLE: &[(Group, &[&str])] = &[
         ],
     ),
     (ALL_ADDRESSES, &["multiAddress.reachabilityCheckEnabled", "multiAddress.reachabilityCheckTimeoutMs"]),
-    (HTTP, &["IPAuthenticationProvider.usexforwardedfor"]),
     (AUDIT, &["audit.impl.class"]),
 ];
 
-const PREFIXES: &[(&str, Group)] =
-    &[("ssl.", TLS), ("authProvider", AUTH_PROVIDERS), ("admin.", HTTP), ("metricsProvider.", HTTP), ("superUser.", SASL)];
+const PREFIXES: &[(&str, Group)] = &[("ssl.", TLS), ("authProvider", AUTH_PROVIDERS), ("metricsProvider.", HTTP), ("superUser.", SASL)];
 
 /// The group of a key without an effect; `None` for any other key.
 pub(super) fn find(key: &str) -> Option<&'static Group> {

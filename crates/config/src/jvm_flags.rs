@@ -117,6 +117,11 @@ pub(super) fn read(environment: &[(String, String)]) -> Flags {
     found
 }
 
+/// Whether ZooKeeper reads this key of `zoo.cfg` by name, and makes no property of it.
+pub(super) fn is_parser_key(key: &str) -> bool {
+    OF_FILE_ALONE.contains(&key) || BEGINNINGS_OF_FILE_ALONE.iter().any(|beginning| key.starts_with(beginning))
+}
+
 /// What a property is to ZooKeeper.
 enum Meaning<'a> {
     /// The same as this key in `zoo.cfg`.

@@ -5,6 +5,7 @@
 mod ensemble;
 mod error;
 mod folders;
+mod http;
 mod inert;
 mod jvm_flags;
 mod keys;
@@ -20,6 +21,7 @@ mod zoo_cfg;
 
 pub use ensemble::MembersTextError;
 pub use error::{ConfigError, Problem, Reason, Refusal};
+pub use http::{HttpSettings, Written};
 pub use jvm_flags::environment;
 pub use members::{HostPort, Member, MemberAddress, MemberError, Members, Role, parse_member};
 pub use notice::{Level, Notice, Origin};

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use super::http::HttpSettings;
 use super::members::Members;
 
 /// Shortest accepted `tickTime`-derived default: a session lives at least this many ticks (`minSessionTimeout`).
@@ -43,6 +44,8 @@ pub struct Settings {
     pub auth: AuthSettings,
     /// The four-letter words.
     pub admin: AdminSettings,
+    /// The AdminServer.
+    pub http: HttpSettings,
     /// Switches that concern the server as a member of an ensemble.
     pub ensemble: EnsembleSettings,
     /// The links to other servers.
@@ -408,6 +411,7 @@ impl Settings {
             tree: TreeSettings::default(),
             auth: AuthSettings::default(),
             admin: AdminSettings::default(),
+            http: HttpSettings::default(),
             ensemble: EnsembleSettings::default(),
             peers: PeerLinkSettings::default(),
         }

@@ -117,7 +117,7 @@ const KEY_BYTES_MAX: usize = 64;
 
 /// Whether a server knows this key.
 pub(super) fn is_known(key: &str) -> bool {
-    EFFECTIVE.contains(&key) || inert::find(key).is_some() || Members::owns(key)
+    EFFECTIVE.contains(&key) || super::http::KEYS.contains(&key) || inert::find(key).is_some() || Members::owns(key)
 }
 
 /// The key that a server knows and that is written nearly like this one.
@@ -137,7 +137,8 @@ pub(super) fn closest(key: &str) -> Option<String> {
         return Some(format!("server.{}", String::from_utf8_lossy(number)));
     }
     let allowed = (name.len() / 5).min(2);
-    let words = EFFECTIVE.iter().copied().chain(inert::keys()).map(|known| (letters_of(known), known));
+    let words =
+        EFFECTIVE.iter().copied().chain(super::http::KEYS.iter().copied()).chain(inert::keys()).map(|known| (letters_of(known), known));
     let near = words.filter(|(letters, _)| letters.len().abs_diff(name.len()) <= allowed);
     let distances = near.map(|(letters, known)| (distance(&name, &letters), known));
     distances.min_by_key(|(distance, _)| *distance).filter(|(distance, _)| *distance <= allowed).map(|(_, known)| known.to_owned())

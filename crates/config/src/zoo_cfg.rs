@@ -153,8 +153,6 @@ struct Builder {
     /// Member lines stand in a file of their own.
     has_dynamic_file: bool,
     multi_address: bool,
-    /// The AdminServer is switched off, so its settings are not missed.
-    is_admin_off: bool,
     suggestion_count: usize,
     seen: BTreeMap<String, Value>,
     problems: Vec<Problem>,
@@ -169,7 +167,6 @@ impl Builder {
             members: Members::default(),
             has_dynamic_file: false,
             multi_address: false,
-            is_admin_off: false,
             suggestion_count: 0,
             seen: BTreeMap::new(),
             problems: Vec::new(),
@@ -227,10 +224,12 @@ impl Builder {
         let all = self.last_of_each(all);
         let is = |key: &str, word: &str| all.iter().any(|(name, value)| name == key && value.text.eq_ignore_ascii_case(word));
         self.multi_address = is("multiAddress.enabled", "true");
-        self.is_admin_off = is("admin.enableServer", "false");
         self.has_dynamic_file = all.iter().any(|(key, _)| key == "dynamicConfigFile");
         for (key, value) in all {
             self.take(&key, &value);
+            // An unknown key may be a plugin's credential, or a misspelt password.
+            let is_secret = may_be_secret(&key) || may_be_secret(&value.text) || !spelling::is_known(&key);
+            self.settings.http.written.add(&key, &value.text, matches!(value.origin, Origin::Line { .. }), is_secret);
             self.seen.insert(key, value);
         }
     }
@@ -297,7 +296,7 @@ impl Builder {
         } else if let Some(reason) = self.bad_inert(key, text) {
             self.refuse_value(key, value, reason);
         } else if let Some(group) = inert::find(key) {
-            let is_off = text.eq_ignore_ascii_case("false") || (self.is_admin_off && key.starts_with("admin."));
+            let is_off = text.eq_ignore_ascii_case("false");
             let level = if group.is_service && is_off { Level::Debug } else { group.level };
             self.note(level, origin, key, group.reason);
         } else if key == "quorum.auth.enableSasl" && text.eq_ignore_ascii_case("true") {

@@ -267,14 +267,14 @@ fn a_file_with_a_mark_or_in_utf_16_is_read() {
 
 #[test]
 fn a_refusal_tells_everything_in_the_order_of_the_lines() {
-    let text = "tickTime=2s\nmaxClientCnxns=1,000\nstandaloneEnabled=yes\nadmin.enableServer=true\nClientPort=2181;\n\
+    let text = "tickTime=2s\nmaxClientCnxns=1,000\nstandaloneEnabled=yes\njaasLoginRenew=3600000\nClientPort=2181;\n\
                 autopurge.purgeInterval=24h\ndataDir=\"C:\\zk\"\nminSessionTimeout=9000\n";
     let lines: Vec<String> = parsed(text).expect_err("refused").to_string().lines().map(str::to_owned).collect();
     let expected = [
         "zoo.cfg:1: tickTime=2s: is not a whole number",
         "zoo.cfg:2: maxClientCnxns=1,000: is not a whole number",
         "zoo.cfg:3: standaloneEnabled=yes: must be true or false",
-        "zoo.cfg:4: admin.enableServer: has no effect",
+        "zoo.cfg:4: jaasLoginRenew: has no effect",
         "zoo.cfg:5: ClientPort: is no key that this server knows, so it has no effect; did you mean clientPort?",
         "zoo.cfg:6: autopurge.purgeInterval=24h: is not a whole number",
         "zoo.cfg:7: dataDir is ",
@@ -324,7 +324,7 @@ fn the_server_line_says_whether_a_member_votes() {
 fn a_service_that_is_switched_off_is_not_missed() {
     for (text, count) in [
         ("admin.enableServer=false\nadmin.serverPort=9090", 0),
-        ("admin.serverPort=9090", 1),
+        ("jaasLoginRenew=3600000", 1),
         ("audit.enable=false\nfips-mode=false\njaasLoginRenew=false", 0),
     ] {
         let notices = with(text).expect("accepted").notices;

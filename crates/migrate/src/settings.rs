@@ -72,13 +72,13 @@ mod tests {
     #[test]
     fn what_costs_clients_stops_it_and_the_rest_is_told() {
         let report = judged(
-            "nio.numWorkerThreads=3\nsecureClientPort=2281\naudit.enable=true\nadmin.enableServer=false\njute.maxbuffer=4194304\n",
+            "nio.numWorkerThreads=3\nsecureClientPort=2281\naudit.enable=true\njaasLoginRenew=false\njute.maxbuffer=4194304\n",
             None,
         )
         .to_string();
         for (word, part) in [
             ("fact", "nio.numWorkerThreads"),
-            ("fact", "admin.enableServer"),
+            ("fact", "jaasLoginRenew"),
             ("stop", "secureClientPort"),
             ("warn", "audit.enable"),
             ("warn", "jute.maxbuffer"),

@@ -1,0 +1,118 @@
+//! One connection: handshake, then hyper between the socket and the handler.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use hyper::body::{Frame, SizeHint};
+use hyper::header::HeaderValue;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+
+use crate::listener::{IdleSince, Port};
+use crate::response::Content;
+use crate::socket::Socket;
+use crate::{Accepted, Request, Response, budget};
+
+/// Request line and headers. Jetty allows 8 KiB; paths of znodes and cookies of single sign-on can be longer.
+const HEAD_BYTES_MAX: usize = 32 << 10;
+/// hyper's buffer for each direction.
+const BUFFER_BYTES_MAX: usize = 64 << 10;
+/// Headers of every response that has no others of these names.
+const DEFAULT_HEADERS: [(&str, &str); 3] = [
+    ("x-content-type-options", "nosniff"),
+    ("cache-control", "no-store"),
+    ("content-security-policy", "default-src 'none'; frame-ancestors 'none'"),
+];
+
+pub(crate) async fn serve(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_since: IdleSince) {
+    if let Err(error) = converse(port, socket, peer, idle_since).await {
+        tracing::debug!(%peer, %error, "HTTP connection closed");
+    }
+}
+
+async fn converse(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_since: IdleSince) -> io::Result<()> {
+    let idle_timeout = port.options.idle_timeout;
+    socket.set_nodelay(true)?;
+    let Accepted { stream, is_secure, certificates } = match &port.options.acceptor {
+        Some(acceptor) => timeout(idle_timeout, acceptor.accept(socket)).await??,
+        None => Accepted::plain(socket),
+    };
+    let socket = TokioIo::new(Socket::new(stream, Arc::clone(&idle_since), idle_timeout));
+    let service = hyper::service::service_fn(move |request| {
+        *idle_since.lock() = None;
+        let (port, idle_since) = (Arc::clone(&port), Arc::clone(&idle_since));
+        let request = Request::new(request, peer, is_secure, Arc::clone(&certificates), idle_timeout);
+        async move {
+            let response = match request.and_then(|request| port.guard.admit(request)) {
+                Ok(request) => port.handler.handle(request).await,
+                Err(refusal) => refusal,
+            };
+            Ok::<_, Infallible>(outgoing(counted(response), is_secure, idle_since))
+        }
+    });
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(idle_timeout).max_header_size(HEAD_BYTES_MAX).max_buf_size(BUFFER_BYTES_MAX);
+    builder.serve_connection(socket, service).await.map_err(io::Error::other)
+}
+
+fn counted(mut response: Response) -> Response {
+    if let Content::Whole(bytes) = &mut response.content {
+        let mut share = budget::RESPONSES.share();
+        if !share.grow(bytes.len()) {
+            return Response::text(503, "too many large responses wait for their readers; try again").with_header("retry-after", "1");
+        }
+        *bytes = share.attach(std::mem::take(bytes));
+    }
+    response
+}
+
+fn outgoing(Response { status, headers, content }: Response, is_secure: bool, idle_since: IdleSince) -> hyper::Response<Body> {
+    let mut response = hyper::Response::new(Body { content, idle_since });
+    *response.status_mut() = status.try_into().unwrap_or(hyper::StatusCode::INTERNAL_SERVER_ERROR);
+    let strict_transport = is_secure.then_some(("strict-transport-security", "max-age=86400; includeSubDomains"));
+    for (name, value) in DEFAULT_HEADERS.into_iter().chain(strict_transport) {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    for (name, value) in headers {
+        response.headers_mut().insert(name, value);
+    }
+    response
+}
+
+/// The body of a response. Its connection is busy until it is dropped.
+struct Body {
+    content: Content,
+    idle_since: IdleSince,
+}
+
+impl hyper::body::Body for Body {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        match &mut self.content {
+            Content::Whole(bytes) => Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(std::mem::take(bytes))))),
+            Content::Streamed { chunks, .. } => chunks.poll_recv(context).map_ok(Frame::data),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(match &self.content {
+            Content::Whole(bytes) => bytes.len() as u64,
+            Content::Streamed { length, .. } => *length,
+        })
+    }
+}
+
+impl Drop for Body {
+    fn drop(&mut self) {
+        *self.idle_since.lock() = Some(Instant::now());
+    }
+}

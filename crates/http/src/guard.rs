@@ -1,0 +1,91 @@
+//! Refusal of requests that another site's page makes through an operator's browser.
+//!
+//! Such a page either addresses this server, and the browser names the page (`Sec-Fetch-Site`, `Origin`, `Referer`); or it points its own
+//! name at this server (DNS rebinding), and `Host` is that name.
+
+use std::net::IpAddr;
+
+use crate::{Method, Options, Request, Response};
+
+/// Domains in which no public site can have a name. `svc` is that of services in Kubernetes.
+const PRIVATE_DOMAINS: [&str; 5] = ["*.localhost", "*.local", "*.internal", "*.home.arpa", "*.svc"];
+
+pub(crate) struct Guard {
+    /// Patterns of known names, in lower case.
+    hosts: Vec<String>,
+    probe_paths: &'static [&'static str],
+    /// Whether programs too must use a known name. On a port for the network they reach the server by names that it cannot know.
+    is_strict: bool,
+}
+
+impl Guard {
+    pub(crate) fn new(options: &Options, is_loopback: bool) -> Self {
+        let names = options.allowed_hosts.iter().chain(&options.own_hosts).map(String::as_str).chain(PRIVATE_DOMAINS);
+        let hosts = names.map(|name| host_name(authority(name))).collect();
+        Self { hosts, probe_paths: options.probe_paths, is_strict: is_loopback || !options.allowed_hosts.is_empty() }
+    }
+
+    pub(crate) fn admit(&self, request: Request) -> Result<Request, Response> {
+        if request.headers.get_all("host").iter().count() > 1 {
+            return Err(Response::text(400, "the request has more than one Host header"));
+        }
+        let host = request.header("host").unwrap_or_default();
+        let takes_any_host = !request.is_from_browser() && (!self.is_strict || self.probe_paths.contains(&request.path.as_str()));
+        if !takes_any_host && !self.knows(&host_name(host)) {
+            let text = format!("{:?} is not a known name of this server; add it to admin.allowedHosts", host_name(host));
+            return Err(Response::text(403, text));
+        }
+        let is_link_to_start = request.method == Method::Get && request.path == "/" && request.header("origin").is_none();
+        if is_cross_site(&request, host) && !is_link_to_start {
+            return Err(Response::text(403, "requests from the pages of other sites are refused"));
+        }
+        Ok(request)
+    }
+
+    fn knows(&self, name: &str) -> bool {
+        let matches = |pattern: &String| pattern.strip_prefix('*').map_or(pattern == name, |suffix| name.ends_with(suffix));
+        !name.contains('.') || name.parse::<IpAddr>().is_ok() || self.hosts.iter().any(matches)
+    }
+}
+
+fn is_cross_site(request: &Request, host: &str) -> bool {
+    match request.header("sec-fetch-site") {
+        // The browser's word also holds behind a proxy that rewrites `Host`.
+        Some(site) => !matches!(site, "same-origin" | "none"),
+        None => request.header("origin").or(request.header("referer")).is_some_and(|page| !authority(page).eq_ignore_ascii_case(host)),
+    }
+}
+
+/// Host and port of a URL.
+fn authority(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, rest)| rest).split('/').next().unwrap_or_default()
+}
+
+/// The name without port, brackets and final dot, in lower case.
+fn host_name(authority: &str) -> String {
+    let name = match authority.strip_prefix('[') {
+        Some(rest) => rest.split(']').next(),
+        None => authority.split(':').next(),
+    };
+    name.unwrap_or_default().trim_end_matches('.').to_ascii_lowercase()
+}
+
+impl Request {
+    /// A script can change `Accept-Language`, and in some browsers `User-Agent`, but cannot remove them.
+    fn is_from_browser(&self) -> bool {
+        self.names_its_page()
+            || self.header("accept-language").is_some()
+            || self.header("user-agent").is_some_and(|agent| agent.starts_with("Mozilla/") && !agent.contains("PowerShell"))
+    }
+
+    fn names_its_page(&self) -> bool {
+        ["sec-fetch-site", "origin", "referer"].iter().any(|name| self.header(name).is_some())
+    }
+
+    /// Whether a browser sent this without naming the page. Over plain HTTP an image on any site can do that: it cannot read the response,
+    /// but a `GET` that changes something must be refused.
+    #[must_use]
+    pub fn may_be_cross_site(&self) -> bool {
+        self.is_from_browser() && !self.names_its_page()
+    }
+}

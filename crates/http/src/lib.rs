@@ -1,0 +1,34 @@
+//! An HTTP/1.1 server on a thread of its own, with bounds on memory and time. It knows nothing of what it serves.
+//!
+//! A request passes `listener` (connections), `connection` (hyper), `guard` (other sites' pages) and then a [`Handler`].
+
+mod budget;
+mod connection;
+mod guard;
+mod listener;
+mod request;
+mod response;
+mod socket;
+mod thread;
+
+use std::pin::Pin;
+
+pub use listener::{Accepted, Accepting, Acceptor, Options, Stream};
+pub use request::{Method, Request};
+pub use response::Response;
+pub use thread::{HttpThread, blocking};
+
+/// A response in the making. It is dropped when the client goes away.
+pub type Reply = Pin<Box<dyn Future<Output = Response> + Send>>;
+
+/// Answers requests. All handlers share one thread: work that takes long belongs in [`blocking`].
+pub trait Handler: Send + Sync + 'static {
+    /// Answers one request.
+    fn handle(&self, request: Request) -> Reply;
+}
+
+impl<F: Fn(Request) -> Reply + Send + Sync + 'static> Handler for F {
+    fn handle(&self, request: Request) -> Reply {
+        self(request)
+    }
+}

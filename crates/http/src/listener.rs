@@ -1,0 +1,115 @@
+//! A port: its options, and the bound on its connections.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use crate::guard::Guard;
+use crate::{Handler, connection};
+
+/// Pause after a failed accept: the process is probably out of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// How a port is served.
+#[derive(Clone)]
+pub struct Options {
+    /// Time for a handshake, for the head of a request, for a body that is read whole, and for each step of a streamed one or of a response.
+    pub idle_timeout: Duration,
+    /// Names that the operator allows in `Host`: exact, `*.domain` or `*`.
+    pub allowed_hosts: Vec<String>,
+    /// Names that this server is known to have.
+    pub own_hosts: Vec<String>,
+    /// Paths that programs may ask for under any `Host`, as load balancers do.
+    pub probe_paths: &'static [&'static str],
+    /// Open connections; one more closes another.
+    pub connections_max: usize,
+    /// What a new connection passes first, for TLS.
+    pub acceptor: Option<Arc<dyn Acceptor>>,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            idle_timeout: Duration::from_secs(30),
+            allowed_hosts: Vec::new(),
+            own_hosts: Vec::new(),
+            probe_paths: &[],
+            connections_max: 512,
+            acceptor: None,
+        }
+    }
+}
+
+/// The bytes of a connection.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// A connection that is ready for HTTP.
+pub struct Accepted {
+    /// Its plain text.
+    pub stream: Box<dyn Stream>,
+    /// Whether it is encrypted.
+    pub is_secure: bool,
+    /// The verified chain of the client, in DER.
+    pub certificates: Arc<[Vec<u8>]>,
+}
+
+impl Accepted {
+    /// A connection without TLS.
+    pub fn plain(socket: TcpStream) -> Self {
+        Self { stream: Box::new(socket), is_secure: false, certificates: Arc::default() }
+    }
+}
+
+/// A handshake under way.
+pub type Accepting = Pin<Box<dyn Future<Output = io::Result<Accepted>> + Send>>;
+
+/// Makes the handshake of new connections.
+pub trait Acceptor: Send + Sync {
+    /// Begins one.
+    fn accept(&self, socket: TcpStream) -> Accepting;
+}
+
+/// What the connections of a port share.
+pub(crate) struct Port {
+    pub(crate) options: Options,
+    pub(crate) guard: Guard,
+    pub(crate) handler: Arc<dyn Handler>,
+}
+
+/// Since when a connection waits for a request; `None` while it serves one.
+pub(crate) type IdleSince = Arc<Mutex<Option<Instant>>>;
+
+pub(crate) async fn accept(listener: TcpListener, options: Options, handler: Arc<dyn Handler>) {
+    let is_loopback = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
+    let port = Arc::new(Port { guard: Guard::new(&options, is_loopback), options, handler });
+    let mut open: Vec<(IdleSince, JoinHandle<()>)> = Vec::new();
+    loop {
+        let (socket, mut peer) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::debug!(%error, "cannot accept an HTTP connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        peer.set_ip(peer.ip().to_canonical());
+        open.retain(|(_, task)| !task.is_finished());
+        if open.len() >= port.options.connections_max.max(1) {
+            // Refusing the new one would let silent connections lock out the probes. If all are busy, the newest has the least to lose.
+            let idlest = open.iter().enumerate().filter_map(|(index, (since, _))| Some(((*since.lock())?, index))).min();
+            open.remove(idlest.map_or(open.len() - 1, |(_, index)| index)).1.abort();
+        }
+        let idle_since = Arc::new(Mutex::new(Some(Instant::now())));
+        open.push((Arc::clone(&idle_since), tokio::spawn(connection::serve(Arc::clone(&port), socket, peer, idle_since))));
+        tokio::task::yield_now().await;
+    }
+}

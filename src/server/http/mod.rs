@@ -1,0 +1,57 @@
+//! The server's HTTP ports: what is opened, and what the handlers may use.
+
+mod port;
+mod router;
+
+use std::sync::Arc;
+
+use paddock_http::{HttpThread, Reply};
+use tokio::runtime::Handle;
+
+use self::router::Router;
+use super::error::StartError;
+use super::node::Node;
+use super::view::View;
+use crate::config::Settings;
+use crate::net::Context;
+
+/// The parts of the server that handlers use.
+pub(super) struct Services {
+    pub(super) node: Arc<Node>,
+    pub(super) view: Arc<View>,
+    pub(super) context: Arc<Context>,
+    /// As they were at the start.
+    pub(super) settings: Settings,
+    /// The runtime of the client connections.
+    pub(super) clients: Handle,
+}
+
+/// Opens the ports. They are served until the result is dropped; without a port there is no thread.
+pub(super) fn start(
+    node: &Arc<Node>,
+    view: &Arc<View>,
+    context: &Arc<Context>,
+    settings: &Settings,
+) -> Result<Option<HttpThread>, StartError> {
+    let services = Arc::new(Services {
+        node: Arc::clone(node),
+        view: Arc::clone(view),
+        context: Arc::clone(context),
+        settings: settings.clone(),
+        clients: Handle::current(),
+    });
+    let admin_port = port::open_admin(&services.settings)?;
+    if admin_port.is_none() {
+        return Ok(None);
+    }
+    let thread = HttpThread::start()?;
+    if let Some((listener, options)) = admin_port {
+        let router = Arc::new(Router::new(Arc::clone(&services), &thread));
+        let handler = move |request| -> Reply {
+            let router = Arc::clone(&router);
+            Box::pin(async move { router.route(request).await })
+        };
+        thread.serve(listener, options, Arc::new(handler))?;
+    }
+    Ok(Some(thread))
+}

@@ -1,0 +1,56 @@
+//! Opening of HTTP ports, and their options from the settings.
+
+use std::io;
+use std::net::TcpListener;
+use std::time::Duration;
+
+use paddock_http::Options;
+
+use crate::config::{HttpSettings, Settings};
+use crate::net;
+use crate::server::client_port::resolve;
+use crate::server::error::StartError;
+
+/// Listens on a port. `0.0.0.0` includes IPv6, as in a JVM.
+pub(super) fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
+    net::reserve(resolve(host, port)?)?.listen(0)?.into_std()
+}
+
+/// What all HTTP ports have in common.
+pub(super) fn options(settings: &Settings) -> Options {
+    let members = settings.ensemble.members.servers.values().flat_map(|member| &member.addresses).map(|address| address.host.clone());
+    let configured = [&settings.http.address, &settings.network.client_port_address].into_iter().flatten().cloned();
+    let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    Options {
+        idle_timeout: Duration::from_millis(settings.http.idle_timeout_ms.into()),
+        allowed_hosts: settings.http.allowed_hosts.clone(),
+        own_hosts: members.chain(configured).chain([machine]).collect(),
+        probe_paths: &["/health/live", "/health/ready", "/leader"],
+        ..Options::default()
+    }
+}
+
+/// Opens the port of the AdminServer; `None` if it is switched off, or if its default port is taken, as with several servers on a host.
+pub(super) fn open_admin(settings: &Settings) -> Result<Option<(TcpListener, Options)>, StartError> {
+    let http = &settings.http;
+    if !http.enabled || http.force_https {
+        return Ok(None);
+    }
+    let options = options(settings);
+    let (host, port) = (http.address.as_deref().unwrap_or("127.0.0.1"), http.port.unwrap_or(HttpSettings::DEFAULT_PORT));
+    let listener = match bind(host, port) {
+        Ok(listener) => listener,
+        Err(error) if http.port.is_none() => {
+            tracing::warn!(host, port, %error, "running without the AdminServer: set admin.serverPort, or admin.enableServer=false");
+            return Ok(None);
+        }
+        Err(source) => return Err(StartError::AdminServer { address: format!("{host}:{port}"), source }),
+    };
+    let scheme = if http.force_https { "https" } else { "http" };
+    let url = format!("{scheme}://{}{}", listener.local_addr()?, http.command_url);
+    match http.address {
+        Some(_) => tracing::info!(url, "Started AdminServer"),
+        None => tracing::info!(url, "Started AdminServer on loopback only; for other hosts set admin.serverAddress"),
+    }
+    Ok(Some((listener, options)))
+}
