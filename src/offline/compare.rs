@@ -9,7 +9,7 @@ use foldhash::quality::FixedState;
 use serde_json::json;
 
 use super::args::SnapshotCompare;
-use super::failure::{DAMAGED, Failure, OK};
+use super::failure::{DAMAGED, OK, ToolError};
 use super::outline::Outline;
 use super::printer::{Printer, json_line, one_line};
 use crate::proto::records::data::StatPersisted;
@@ -38,7 +38,7 @@ struct Tree {
 }
 
 impl Tree {
-    fn read(fs: &dyn FileSystem, file: &std::path::Path) -> Result<Self, Failure> {
+    fn read(fs: &dyn FileSystem, file: &std::path::Path) -> Result<Self, ToolError> {
         let mut tree = Self { outline: Outline::new(), contents: vec![Content::default()], acls: HashMap::new() };
         read_snapshot(fs, file, compression_of(fs, file)?, &mut tree)?;
         tree.outline.finish();
@@ -78,11 +78,11 @@ impl SnapshotVisitor for Tree {
 }
 
 /// Prints a line for each difference, in the order of the paths. A subtree that is only in one snapshot is one difference.
-pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotCompare, printer: &mut Printer<'_>) -> Result<u8, Failure> {
+pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotCompare, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let (left, right) = (Tree::read(fs, &arguments.left)?, Tree::read(fs, &arguments.right)?);
     let mut pairs = vec![(left.outline.find(&arguments.path), right.outline.find(&arguments.path))];
     if pairs == [(None, None)] {
-        return Err(Failure::Arguments(format!("there is no znode {} in either snapshot", one_line(&arguments.path))));
+        return Err(ToolError::Arguments(format!("there is no znode {} in either snapshot", one_line(&arguments.path))));
     }
     let mut count = 0_u64;
     while let Some(pair) = pairs.pop() {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use super::args::{Form, SnapshotConvert};
-use super::failure::{Failure, OK};
+use super::failure::{OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
 use super::snapshot_print::{Acls, OPEN};
 use super::verify::zxid_in_name;
@@ -22,10 +22,10 @@ use crate::storage::{
 use crate::tree::stat::OwnerKind;
 
 /// Writes the new file, and says where it is.
-pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mut Printer<'_>) -> Result<u8, Failure> {
+pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let SnapshotConvert { file, to, output, without_digest } = arguments;
     let zxid = zxid_in_name(file)
-        .ok_or_else(|| Failure::Arguments("the name of the snapshot must be snapshot.ZXID: it says where the log goes on".to_owned()))?;
+        .ok_or_else(|| ToolError::Arguments("the name of the snapshot must be snapshot.ZXID: it says where the log goes on".to_owned()))?;
     let compression = match to {
         Form::Plain => Some(Compression::None),
         Form::Gz => Some(Compression::Gzip),
@@ -35,7 +35,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mu
     let suffix = if compression.is_none() { ".json" } else { "" };
     let target = output.join(snapshot_name(zxid, compression.unwrap_or_default()) + suffix);
     if target.exists() {
-        return Err(Failure::Arguments(format!("{} exists: remove it, or choose another directory", target.display())));
+        return Err(ToolError::Arguments(format!("{} exists: remove it, or choose another directory", target.display())));
     }
     let original = compression_of(fs, file)?;
     match compression {
@@ -51,10 +51,10 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mu
 }
 
 /// Writes the znodes that outlast their session, without those of the server itself.
-fn write_json(fs: &dyn FileSystem, file: &Path, compression: Compression, target: &Path) -> Result<(), Failure> {
+fn write_json(fs: &dyn FileSystem, file: &Path, compression: Compression, target: &Path) -> Result<(), ToolError> {
     let temporary = target.with_added_extension("tmp");
     let output = BufWriter::new(OpenOptions::new().write(true).create_new(true).open(&temporary).context("create", &temporary)?);
-    let mut export = Export { output, acls: Acls::default(), is_empty: true, failed: Ok(()) };
+    let mut export = SnapshotExport { output, acls: Acls::default(), is_empty: true, failed: Ok(()) };
     let written = export.write_all(fs, file, compression);
     if written.is_err() {
         let _ = std::fs::remove_file(&temporary);
@@ -63,15 +63,15 @@ fn write_json(fs: &dyn FileSystem, file: &Path, compression: Compression, target
     Ok(std::fs::rename(&temporary, target).context("rename", &temporary)?)
 }
 
-struct Export {
+struct SnapshotExport {
     output: BufWriter<File>,
     acls: Acls,
     is_empty: bool,
     failed: std::io::Result<()>,
 }
 
-impl Export {
-    fn write_all(&mut self, fs: &dyn FileSystem, file: &Path, compression: Compression) -> Result<(), Failure> {
+impl SnapshotExport {
+    fn write_all(&mut self, fs: &dyn FileSystem, file: &Path, compression: Compression) -> Result<(), ToolError> {
         self.output.write_all(b"{\"version\": 1, \"source\": \"/\", \"znodes\": [")?;
         let read = read_snapshot(fs, file, compression, self);
         std::mem::replace(&mut self.failed, Ok(()))?;
@@ -82,7 +82,7 @@ impl Export {
     }
 }
 
-impl SnapshotVisitor for Export {
+impl SnapshotVisitor for SnapshotExport {
     fn session(&mut self, _: i64, _: i32) {}
 
     fn acl(&mut self, id: i64, entries: Vec<SnapshotAclEntry>) -> Result<(), String> {

@@ -17,7 +17,7 @@ pub(super) const UNREADABLE: u8 = 3;
 
 /// The reason.
 #[derive(Debug, Error)]
-pub enum Failure {
+pub enum ToolError {
     /// The arguments are wrong, as far as only the files show it.
     #[error("{0}")]
     Arguments(String),
@@ -29,7 +29,7 @@ pub enum Failure {
     Output(#[from] io::Error),
 }
 
-impl Failure {
+impl ToolError {
     /// The exit code of the command.
     #[must_use]
     pub fn exit_code(&self) -> u8 {

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use clap::Parser;
 
-use super::failure::{Failure, INVALID_INVOCATION, OK};
+use super::failure::{INVALID_INVOCATION, OK, ToolError};
 use super::outline::{Outline, ROOT};
 use super::printer::Printer;
 use crate::console;
@@ -34,7 +34,7 @@ const QUESTION: &str = "\
 
 #[derive(Parser)]
 #[command(disable_help_flag = true, no_binary_name = true)]
-struct Options {
+struct ComparerOptions {
     #[arg(short, long)]
     left: PathBuf,
     #[arg(short, long)]
@@ -50,8 +50,8 @@ struct Options {
 }
 
 /// Runs the tool.
-pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, Failure> {
-    let options = match Options::try_parse_from(arguments) {
+pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, ToolError> {
+    let options = match ComparerOptions::try_parse_from(arguments) {
         Ok(options) => options,
         Err(error) => {
             console::message(error.to_string().lines().next().unwrap_or_default());
@@ -61,8 +61,8 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Pri
         }
     };
     printer.print("Successfully parsed options!\n")?;
-    let left = Tree::read(fs, &options.left, printer)?;
-    let right = Tree::read(fs, &options.right, printer)?;
+    let left = SizedTree::read(fs, &options.left, printer)?;
+    let right = SizedTree::read(fs, &options.right, printer)?;
     left.print(printer)?;
     right.print(printer)?;
     let mut comparison = Comparison { left, right, options, printer };
@@ -75,14 +75,14 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Pri
     Ok(OK)
 }
 
-struct Tree {
+struct SizedTree {
     outline: Outline,
     /// The znodes of each depth, sorted by path.
     levels: Vec<Vec<u32>>,
 }
 
-impl Tree {
-    fn read(fs: &dyn FileSystem, file: &Path, printer: &mut Printer<'_>) -> Result<Self, Failure> {
+impl SizedTree {
+    fn read(fs: &dyn FileSystem, file: &Path, printer: &mut Printer<'_>) -> Result<Self, ToolError> {
         let began = Instant::now();
         let mut outline = Outline::new();
         read_snapshot(fs, file, compression_of(fs, file)?, &mut outline)?;
@@ -139,9 +139,9 @@ fn java_order(one: &str, other: &str) -> Ordering {
 }
 
 struct Comparison<'a, 'b> {
-    left: Tree,
-    right: Tree,
-    options: Options,
+    left: SizedTree,
+    right: SizedTree,
+    options: ComparerOptions,
     printer: &'a mut Printer<'b>,
 }
 
@@ -151,7 +151,7 @@ impl Comparison<'_, '_> {
     }
 
     fn print_thresholds(&mut self) -> io::Result<()> {
-        let Options { bytes, nodes, .. } = self.options;
+        let ComparerOptions { bytes, nodes, .. } = self.options;
         self.printer.print(&format!(
             "Printing analysis for nodes difference larger than {bytes} bytes or node count difference larger than {nodes}.\n"
         ))
@@ -199,7 +199,7 @@ impl Comparison<'_, '_> {
 
     fn compare_level(&mut self, depth: usize) -> io::Result<()> {
         self.printer.print(&format!("Analysis for depth {depth}\n"))?;
-        let level = |tree: &mut Tree| tree.levels.get_mut(depth).map(std::mem::take).unwrap_or_default();
+        let level = |tree: &mut SizedTree| tree.levels.get_mut(depth).map(std::mem::take).unwrap_or_default();
         let (left, right) = (level(&mut self.left), level(&mut self.right));
         self.compare(&left, &right)?;
         for (tree, level) in [(&mut self.left, left), (&mut self.right, right)] {
@@ -212,7 +212,7 @@ impl Comparison<'_, '_> {
 
     fn compare_subtree(&mut self, path: &str) -> io::Result<()> {
         self.printer.print_as_java(&format!("Analysis for node {path}\n"))?;
-        let children = |tree: &Tree| {
+        let children = |tree: &SizedTree| {
             tree.outline.find(path).map(|id| {
                 let mut children = tree.outline.children(id).to_vec();
                 children.sort_by(|&one, &other| java_order(tree.outline.name(one), tree.outline.name(other)));
@@ -228,7 +228,7 @@ impl Comparison<'_, '_> {
     /// Compares two sorted lists.
     fn compare(&mut self, left: &[u32], right: &[u32]) -> io::Result<()> {
         let (mut left, mut right) = (left.iter().copied(), right.iter().copied());
-        let path = |tree: &Tree, id: Option<u32>| id.map(|id| (id, tree.outline.path(id)));
+        let path = |tree: &SizedTree, id: Option<u32>| id.map(|id| (id, tree.outline.path(id)));
         let (mut one, mut other) = (path(&self.left, left.next()), path(&self.right, right.next()));
         loop {
             let order = match (&one, &other) {

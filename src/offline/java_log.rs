@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::Parser;
 use clap::error::ErrorKind;
 
-use super::failure::{DAMAGED, Failure, INVALID_INVOCATION, OK};
+use super::failure::{DAMAGED, INVALID_INVOCATION, OK, ToolError};
 use super::java_txn;
 use super::printer::Printer;
 use crate::console;
@@ -32,7 +32,7 @@ usage: TxnLogToolkit [-dhrvc] <txn_log_file_name> (-z <zxid>)
 
 #[derive(Parser)]
 #[command(disable_help_flag = true, no_binary_name = true)]
-struct Options {
+struct ToolkitOptions {
     #[arg(short, long)]
     help: bool,
     #[arg(short, long)]
@@ -51,8 +51,8 @@ struct Options {
 }
 
 /// Runs the tool.
-pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, Failure> {
-    let options = match Options::try_parse_from(arguments) {
+pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, ToolError> {
+    let options = match ToolkitOptions::try_parse_from(arguments) {
         Ok(options) => options,
         Err(error) => {
             let unknown = if error.kind() == ErrorKind::UnknownArgument { "Unrecognized option" } else { "Wrong arguments" };
@@ -83,7 +83,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Pri
 }
 
 /// `Long.decode`: decimal, hexadecimal with 0x or #, octal with a leading 0.
-fn decode_zxid(text: &str) -> Result<Zxid, Failure> {
+fn decode_zxid(text: &str) -> Result<Zxid, ToolError> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     let hex = ["0x", "0X", "#"].into_iter().find_map(|prefix| digits.strip_prefix(prefix));
     let parsed = match (hex, digits.strip_prefix('0')) {
@@ -91,20 +91,20 @@ fn decode_zxid(text: &str) -> Result<Zxid, Failure> {
         (None, Some(octal)) if !octal.is_empty() => i64::from_str_radix(octal, 8),
         _ => digits.parse(),
     };
-    let number = parsed.map_err(|_| Failure::Arguments(format!("{text:?} is no zxid")))?;
+    let number = parsed.map_err(|_| ToolError::Arguments(format!("{text:?} is no zxid")))?;
     Ok(Zxid(if text.starts_with('-') { -number } else { number }))
 }
 
 /// Printing, and perhaps the copy with right checksums.
 struct Dump<'a> {
     times: Times,
-    options: &'a Options,
+    options: &'a ToolkitOptions,
     fixed: Option<NewLog>,
     fixed_count: u64,
 }
 
 impl Dump<'_> {
-    fn run(mut self, log: &mut LogReader, file: &Path, printer: &mut Printer<'_>) -> Result<u8, Failure> {
+    fn run(mut self, log: &mut LogReader, file: &Path, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
         let fixed = file.with_added_extension("fixed");
         if self.options.recover {
             if fixed.exists() {
@@ -145,7 +145,7 @@ impl Dump<'_> {
     }
 
     /// Prints a record, and copies it. False: the user has aborted.
-    fn record(&mut self, record: &RawRecord<'_>, file: &Path, printer: &mut Printer<'_>) -> Result<bool, Failure> {
+    fn record(&mut self, record: &RawRecord<'_>, file: &Path, printer: &mut Printer<'_>) -> Result<bool, ToolError> {
         let mut line = String::new();
         let decoded = java_txn::append(&mut line, record.payload, &self.times);
         let mut checksum = record.stored;
@@ -153,19 +153,19 @@ impl Dump<'_> {
             let is_fixed = self.options.recover && self.options.yes;
             let prefix = if is_fixed { "CRC FIXED - " } else { "CRC ERROR - " };
             printer.print_as_java(&format!("{prefix}{line}"))?;
-            let answer = if self.options.recover && !is_fixed { ask(printer)? } else { Answer::No };
-            if matches!(answer, Answer::Abort) {
+            let answer = if self.options.recover && !is_fixed { ask(printer)? } else { Confirmation::No };
+            if matches!(answer, Confirmation::Abort) {
                 console::message("Recovery aborted.");
                 return Ok(false);
             }
-            if is_fixed || matches!(answer, Answer::Yes) {
+            if is_fixed || matches!(answer, Confirmation::Yes) {
                 checksum = u64::from(record.checksum);
                 self.fixed_count += 1;
             }
         }
         if let Err(error) = decoded {
             let (path, offset) = (file.display(), record.offset);
-            return Err(Failure::Arguments(format!("{path}: the record at byte {offset} is no transaction: {error}")));
+            return Err(ToolError::Arguments(format!("{path}: the record at byte {offset} is no transaction: {error}")));
         }
         if !self.options.recover || self.options.verbose {
             printer.print_as_java(&line)?;
@@ -177,24 +177,24 @@ impl Dump<'_> {
     }
 }
 
-enum Answer {
+enum Confirmation {
     Yes,
     No,
     Abort,
 }
 
-fn ask(printer: &mut Printer<'_>) -> Result<Answer, Failure> {
+fn ask(printer: &mut Printer<'_>) -> Result<Confirmation, ToolError> {
     loop {
         printer.print("Would you like to fix it (Yes/No/Abort) ? ")?;
         printer.flush()?;
         let mut line = String::new();
         if io::stdin().lock().read_line(&mut line)? == 0 {
-            return Ok(Answer::Abort);
+            return Ok(Confirmation::Abort);
         }
         match line.trim_start().chars().next().map(|c| c.to_ascii_uppercase()) {
-            Some('Y') => return Ok(Answer::Yes),
-            Some('N') => return Ok(Answer::No),
-            Some('A') => return Ok(Answer::Abort),
+            Some('Y') => return Ok(Confirmation::Yes),
+            Some('N') => return Ok(Confirmation::No),
+            Some('A') => return Ok(Confirmation::Abort),
             _ => {}
         }
     }
@@ -242,7 +242,7 @@ impl Drop for NewLog {
 }
 
 /// Copies the records up to `zxid` into a new file beside the log (`LogChopper`).
-fn chop(log: &mut LogReader, file: &Path, zxid: Zxid, printer: &mut Printer<'_>) -> Result<u8, Failure> {
+fn chop(log: &mut LogReader, file: &Path, zxid: Zxid, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let name = format!("{}.chopped{}", file.file_name().unwrap_or_default().to_string_lossy(), zxid.0);
     let mut new = NewLog::create(&file.with_file_name(name), file)?;
     let (mut count, mut last, mut has_zxid) = (0_u64, None, false);

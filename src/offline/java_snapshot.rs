@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::failure::{Failure, INVALID_INVOCATION, OK};
+use super::failure::{INVALID_INVOCATION, OK, ToolError};
 use super::outline::{Outline, ROOT};
 use super::printer::Printer;
 use super::summary::outline;
@@ -33,7 +33,7 @@ starting_node:    the path of the znode at which the summary begins
 max_depth:        levels below it that are printed; 0: all. All levels are counted.";
 
 /// `SnapshotFormatter`.
-pub(super) fn format(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, Failure> {
+pub(super) fn format(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let (options, files): (Vec<_>, Vec<_>) = arguments.iter().partition(|argument| *argument == "-d" || *argument == "-json");
     let (dumps_data, is_json) = (options.iter().any(|option| *option == "-d"), options.iter().any(|option| *option == "-json"));
     let [file] = files[..] else {
@@ -58,7 +58,7 @@ pub(super) fn format(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut 
 }
 
 /// Reads the file twice: the number of znodes comes first.
-fn print_details(fs: &dyn FileSystem, file: &Path, dumps_data: bool, printer: &mut Printer<'_>) -> Result<(), Failure> {
+fn print_details(fs: &dyn FileSystem, file: &Path, dumps_data: bool, printer: &mut Printer<'_>) -> Result<(), ToolError> {
     let compression = compression_of(fs, file)?;
     let mut count = Count::default();
     // Damage is reported when the znodes before it are printed.
@@ -172,7 +172,7 @@ fn print_json(outline: &Outline, printer: &mut Printer<'_>) -> io::Result<()> {
 }
 
 /// `SnapshotRecursiveSummary`.
-pub(super) fn summarize(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, Failure> {
+pub(super) fn summarize(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let parsed = match arguments {
         [file, top, depth] => depth.to_str().and_then(|depth| depth.parse::<i32>().ok()).map(|depth| (file, top.to_string_lossy(), depth)),
         _ => None,
@@ -182,7 +182,7 @@ pub(super) fn summarize(fs: &dyn FileSystem, arguments: &[OsString], printer: &m
         return Ok(INVALID_INVOCATION);
     };
     let outline = outline(fs, Path::new(file))?;
-    let start = outline.find(&top).ok_or_else(|| Failure::Arguments(format!("there is no znode {top}")))?;
+    let start = outline.find(&top).ok_or_else(|| ToolError::Arguments(format!("there is no znode {top}")))?;
     let mut waiting = vec![(start, 0_i32)];
     while let Some((id, level)) = waiting.pop() {
         let children = outline.children(id);

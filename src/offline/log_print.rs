@@ -5,7 +5,7 @@ use std::fmt::Write;
 use serde_json::{Map, Value, json};
 
 use super::args::LogPrint;
-use super::failure::{DAMAGED, Failure, OK};
+use super::failure::{DAMAGED, OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
 use super::znode_text::{self, is_within};
 use crate::console;
@@ -16,7 +16,7 @@ use crate::storage::{FileSystem, LogEnd, LogEntry, LogReader};
 use crate::times::Times;
 
 /// Prints the files. Damage is reported on standard error, and the next file goes on.
-pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Printer<'_>) -> Result<u8, Failure> {
+pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let times = Times::local();
     let mut code = OK;
     for file in &arguments.files {

@@ -25,7 +25,7 @@ use std::process::ExitCode;
 
 use args::{LogAction, SnapshotAction};
 pub use args::{LogArguments, RepairArguments, SnapshotArguments};
-use failure::{Failure, OK};
+use failure::{OK, ToolError};
 use printer::{Printer, one_line};
 use progress::Watched;
 
@@ -65,7 +65,7 @@ pub fn run_repair(arguments: &RepairArguments) -> ExitCode {
 }
 
 /// Runs a tool. `prints`: it prints while it reads, so that no progress may be shown in between.
-fn run(prints: bool, tool: impl FnOnce(&Watched, &mut Printer<'_>) -> Result<u8, Failure>) -> ExitCode {
+fn run(prints: bool, tool: impl FnOnce(&Watched, &mut Printer<'_>) -> Result<u8, ToolError>) -> ExitCode {
     let fs = Watched::new(prints);
     let mut output = console::buffered();
     let done = tool(&fs, &mut Printer::new(&mut output, io::stdout().is_terminal()));

@@ -14,7 +14,7 @@ use crate::storage::{SnapshotAclEntry, SnapshotVisitor};
 /// The number of the root.
 pub(super) const ROOT: u32 = 0;
 
-struct Node {
+struct OutlineEntry {
     parent: u32,
     name_bytes: u32,
     name_at: u64,
@@ -28,7 +28,7 @@ struct Node {
 /// The outline.
 pub(super) struct Outline {
     names: String,
-    nodes: Vec<Node>,
+    nodes: Vec<OutlineEntry>,
     /// The znodes by parent and name.
     index: HashTable<u32>,
     /// The znodes sorted by parent and name.
@@ -42,7 +42,7 @@ pub(super) struct Outline {
 impl Outline {
     /// An outline of the root.
     pub(super) fn new() -> Self {
-        let root = Node { parent: ROOT, name_bytes: 0, name_at: 0, data_bytes: 0, total_bytes: 0, below: 0 };
+        let root = OutlineEntry { parent: ROOT, name_bytes: 0, name_at: 0, data_bytes: 0, total_bytes: 0, below: 0 };
         let (index, recent) = (HashTable::new(), (String::new(), ROOT));
         Self { names: String::new(), nodes: vec![root], index, sorted: Vec::new(), first: Vec::new(), recent }
     }
@@ -71,7 +71,7 @@ impl Outline {
         let id = u32::try_from(self.nodes.len()).map_err(|_| "more than 4,294,967,295 znodes".to_owned())?;
         let (name_at, name_bytes) = (self.names.len() as u64, name.len() as u32);
         self.names.push_str(name);
-        self.nodes.push(Node { parent, name_bytes, name_at, data_bytes: data_bytes as u64, total_bytes: 0, below: 0 });
+        self.nodes.push(OutlineEntry { parent, name_bytes, name_at, data_bytes: data_bytes as u64, total_bytes: 0, below: 0 });
         let (names, nodes) = (&self.names, &self.nodes);
         self.index.insert_unique(hash(parent, name), id, |&other| {
             let node = &nodes[other as usize];
@@ -163,7 +163,7 @@ impl Outline {
     }
 }
 
-fn name_of<'a>(names: &'a str, node: &Node) -> &'a str {
+fn name_of<'a>(names: &'a str, node: &OutlineEntry) -> &'a str {
     let at = node.name_at as usize;
     &names[at..at + node.name_bytes as usize]
 }

@@ -17,10 +17,10 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// The files of the operating system. Progress is shown while the value lives, if standard error is a terminal and standard output is not one that
 /// is printed on.
 pub struct Watched {
-    shared: Option<Arc<Shared>>,
+    shared: Option<Arc<ProgressState>>,
 }
 
-struct Shared {
+struct ProgressState {
     next: Mutex<Instant>,
     is_shown: AtomicBool,
 }
@@ -30,7 +30,7 @@ impl Watched {
     #[must_use]
     pub fn new(prints: bool) -> Self {
         let is_on = io::stderr().is_terminal() && !(prints && io::stdout().is_terminal());
-        let shared = || Arc::new(Shared { next: Mutex::new(Instant::now() + INTERVAL), is_shown: AtomicBool::new(false) });
+        let shared = || Arc::new(ProgressState { next: Mutex::new(Instant::now() + INTERVAL), is_shown: AtomicBool::new(false) });
         Self { shared: is_on.then(shared) }
     }
 
@@ -54,7 +54,7 @@ struct WatchedFile {
     file: Box<dyn File>,
     name: String,
     len: u64,
-    shared: Arc<Shared>,
+    shared: Arc<ProgressState>,
 }
 
 impl WatchedFile {

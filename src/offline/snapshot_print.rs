@@ -6,7 +6,7 @@ use std::io;
 use serde_json::{Map, Value, json};
 
 use super::args::SnapshotPrint;
-use super::failure::{Failure, OK};
+use super::failure::{OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
 use super::znode_text::{self, is_within, kind};
 use crate::notation::{acl_entry, add_data};
@@ -36,14 +36,14 @@ impl Acls {
 }
 
 /// Prints the snapshot. What stands before damage is printed.
-pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotPrint, printer: &mut Printer<'_>) -> Result<u8, Failure> {
+pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotPrint, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let compression = compression_of(fs, &arguments.file)?;
     let mut lines = Lines { arguments, printer, times: Times::local(), acls: Acls::default(), found: false, failed: Ok(()) };
     let read = read_snapshot(fs, &arguments.file, compression, &mut lines);
     // A failed write has ended the reading.
     lines.failed?;
     read?;
-    if lines.found { Ok(OK) } else { Err(Failure::Arguments(format!("there is no znode {}", one_line(&arguments.path)))) }
+    if lines.found { Ok(OK) } else { Err(ToolError::Arguments(format!("there is no znode {}", one_line(&arguments.path)))) }
 }
 
 struct Lines<'a, 'b> {

@@ -3,13 +3,13 @@
 use serde_json::json;
 
 use super::args::SnapshotSummary;
-use super::failure::{Failure, OK};
+use super::failure::{OK, ToolError};
 use super::outline::Outline;
 use super::printer::{Printer, json_line, one_line};
 use crate::storage::{FileSystem, compression_of, read_snapshot};
 
 /// Reads the outline of a snapshot.
-pub(super) fn outline(fs: &dyn FileSystem, file: &std::path::Path) -> Result<Outline, Failure> {
+pub(super) fn outline(fs: &dyn FileSystem, file: &std::path::Path) -> Result<Outline, ToolError> {
     let mut outline = Outline::new();
     read_snapshot(fs, file, compression_of(fs, file)?, &mut outline)?;
     outline.finish();
@@ -17,9 +17,9 @@ pub(super) fn outline(fs: &dyn FileSystem, file: &std::path::Path) -> Result<Out
 }
 
 /// Prints the summary, the largest siblings first.
-pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotSummary, printer: &mut Printer<'_>) -> Result<u8, Failure> {
+pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotSummary, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let outline = outline(fs, &arguments.file)?;
-    let missing = || Failure::Arguments(format!("there is no znode {}", one_line(&arguments.path)));
+    let missing = || ToolError::Arguments(format!("there is no znode {}", one_line(&arguments.path)));
     let top = outline.find(&arguments.path).ok_or_else(missing)?;
     if !arguments.json {
         printer.print("   znodes          bytes  path\n")?;

@@ -61,8 +61,8 @@ fn u6_what_a_learner_forwards_and_nobody_can_decode_has_a_zxid_of_its_own() {
         let before = ensemble.nodes[leader].replica.common.zab.last_proposed();
         let forwarded = Forwarded { session: session.id(), cxid: 1, op, body: Bytes::from(body) };
         for link in links(true) {
-            let rider = Packet::Session(forwarded.packet(AuthInfo::none()));
-            ensemble.give(leader, Input::Zab(zab::Input::LearnerPacket(link, rider)));
+            let session_packet = Packet::Session(forwarded.packet(AuthInfo::none()));
+            ensemble.give(leader, Input::Zab(zab::Input::LearnerPacket(link, session_packet)));
         }
         assert_eq!(last_logged(&ensemble), [before.next().next(); 3], "{op:?}: one for each of two links");
         ensemble.agree();

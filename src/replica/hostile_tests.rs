@@ -31,7 +31,7 @@ impl Random {
 }
 
 /// Requests of `own` and of unknown sessions, with any operation; PINGs and REVALIDATEs with any timeouts; or random bytes.
-fn rider(random: &mut Random, own: SessionId) -> SessionPacket {
+fn session_packet(random: &mut Random, own: SessionId) -> SessionPacket {
     let session = if random.below(2) == 0 { own } else { SessionId(random.below(u64::MAX) as i64) };
     let length = random.below(60);
     let noise = random.bytes(length);
@@ -69,7 +69,7 @@ fn arbitrary_session_packets_do_no_harm() {
         let witness = (0..4).find(|index| ![victim, ensemble.leader()].contains(index)).expect("there are four");
         ensemble.open(witness, 2, 4000);
         for _ in 0..20 {
-            let packet = Packet::Session(rider(&mut random, own));
+            let packet = Packet::Session(session_packet(&mut random, own));
             for link in links(attacks_leader) {
                 let packet = packet.clone();
                 let input = if attacks_leader { zab::Input::LearnerPacket(link, packet) } else { zab::Input::LeaderPacket(link, packet) };

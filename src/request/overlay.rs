@@ -43,7 +43,7 @@ impl From<&Record> for Replaced {
 }
 
 /// One pending change: the future state of a znode.
-struct Change {
+struct PendingChange {
     zxid: Zxid,
     /// Shared by the changes of one path.
     path: Arc<str>,
@@ -61,7 +61,7 @@ struct Change {
 /// The pending changes, and the digest that the tree will have after them.
 pub struct Overlay {
     /// In zxid order, numbered from `first` on.
-    changes: VecDeque<Change>,
+    changes: VecDeque<PendingChange>,
     first: u64,
     /// The number of the newest change of each path.
     newest: HashTable<u64>,
@@ -110,7 +110,7 @@ impl Overlay {
         hasher.finish()
     }
 
-    fn change(&self, number: u64) -> &Change {
+    fn change(&self, number: u64) -> &PendingChange {
         &self.changes[(number - self.first) as usize]
     }
 
@@ -159,7 +159,7 @@ impl Overlay {
             self.owned.insert((owner, number));
             self.count_listed(owner, listed_bytes);
         }
-        self.changes.push_back(Change { zxid, path, hash, owner, listed_bytes, record: new, before });
+        self.changes.push_back(PendingChange { zxid, path, hash, owner, listed_bytes, record: new, before });
     }
 
     fn count_listed(&mut self, owner: i64, more: i64) {
@@ -170,7 +170,7 @@ impl Overlay {
         }
     }
 
-    fn disown(&mut self, change: &Change, number: u64) {
+    fn disown(&mut self, change: &PendingChange, number: u64) {
         if change.owner != 0 {
             self.owned.remove(&(change.owner, number));
             self.count_listed(change.owner, -change.listed_bytes);

@@ -7,7 +7,7 @@ use super::cell::{Owner, SessionCell};
 use super::expiry::ExpiryQueue;
 use crate::ids::{ConnectionId, SessionId};
 
-struct Entry {
+struct SessionEntry {
     cell: Arc<SessionCell>,
     connection: Option<ConnectionId>,
     /// The deadline for which it is in the expiry queue. Later entries of the same session in that queue are ignored.
@@ -18,7 +18,7 @@ struct Entry {
 
 /// The sessions, the connection of each, and their expiry.
 pub struct SessionTable {
-    sessions: BTreeMap<SessionId, Entry>,
+    sessions: BTreeMap<SessionId, SessionEntry>,
     expiry: ExpiryQueue,
     next_id: SessionId,
     tick_time_ms: i64,
@@ -82,7 +82,7 @@ impl SessionTable {
     /// A session of another table is proposed, with its connection.
     pub fn adopt(&mut self, cell: &Arc<SessionCell>, connection: Option<ConnectionId>) {
         let (id, scheduled_ms) = (cell.id(), cell.deadline_ms());
-        self.sessions.insert(id, Entry { cell: Arc::clone(cell), connection, scheduled_ms, is_created: false });
+        self.sessions.insert(id, SessionEntry { cell: Arc::clone(cell), connection, scheduled_ms, is_created: false });
         if self.expires {
             self.expiry.schedule(id, scheduled_ms);
         }

@@ -31,7 +31,7 @@ pub struct HistoryReaderSettings {
 
 /// The place of a record.
 #[derive(Clone, Debug)]
-struct Place {
+struct RecordPosition {
     zxid: Zxid,
     file: String,
     offset: u64,
@@ -44,7 +44,7 @@ pub struct HistoryReader {
     log_dir: PathBuf,
     settings: HistoryReaderSettings,
     /// The ends of slices, the newest last. The next slice of a learner begins there.
-    places: Vec<Place>,
+    places: Vec<RecordPosition>,
 }
 
 impl HistoryReader {
@@ -91,7 +91,7 @@ impl HistoryReader {
     }
 
     /// The place of the zxid, in the newest file that may contain it.
-    fn find(&self, after: Zxid, logs: &[(Zxid, String)], worth_reading: bool) -> Result<Option<Place>, StorageError> {
+    fn find(&self, after: Zxid, logs: &[(Zxid, String)], worth_reading: bool) -> Result<Option<RecordPosition>, StorageError> {
         let Some(index) = logs.iter().rposition(|(name, _)| *name <= after) else { return Ok(None) };
         if worth_reading && self.bytes_of(&logs[index..])? > self.bytes_max()? {
             return Ok(None);
@@ -103,14 +103,14 @@ impl HistoryReader {
         }
         while let LogEntry::Record { offset, zxid, .. } = log.read_next()? {
             if zxid >= after {
-                return Ok(Some(Place { zxid: after, file, offset }));
+                return Ok(Some(RecordPosition { zxid: after, file, offset }));
             }
         }
         Ok(None)
     }
 
     /// Reads a slice. If another record, or none, is at the place, the slice is empty and does not begin exactly.
-    fn read_from(&mut self, place: &Place, logs: &[(Zxid, String)]) -> Result<HistorySlice, StorageError> {
+    fn read_from(&mut self, place: &RecordPosition, logs: &[(Zxid, String)]) -> Result<HistorySlice, StorageError> {
         let mut slice = HistorySlice::default();
         let (mut last, mut bytes, mut is_broken) = (place.clone(), 0, false);
         for (index, (_, name)) in logs.iter().enumerate() {
@@ -138,7 +138,7 @@ impl HistoryReader {
                 } else if self.continues(last.zxid, zxid, is_broken)? {
                     bytes += payload.len();
                     slice.txns.push((zxid, Bytes::copy_from_slice(payload)));
-                    (last, is_broken) = (Place { zxid, file: name.clone(), offset }, false);
+                    (last, is_broken) = (RecordPosition { zxid, file: name.clone(), offset }, false);
                 } else if zxid > last.zxid {
                     return Ok(slice);
                 }
@@ -163,7 +163,7 @@ impl HistoryReader {
         Ok(!is_broken && !is_bridged(&list_snapshots(self.fs.as_ref(), &self.snap_dir)?, last, next))
     }
 
-    fn remember(&mut self, place: Place) {
+    fn remember(&mut self, place: RecordPosition) {
         if self.places.len() == PLACES_MAX {
             self.places.remove(0);
         }

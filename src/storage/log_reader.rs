@@ -27,7 +27,7 @@ const SEARCH_BYTES_MAX: u64 = 1 << 30;
 const RAW_BYTES_MAX: usize = 64 << 20;
 
 /// Result of the search for a record.
-enum Search {
+enum RecordSearch {
     /// A record at this offset, with this zxid.
     Found(u64, Zxid),
     Nothing,
@@ -221,17 +221,17 @@ impl LogReader {
     /// When the disk cannot read it.
     pub fn find_record(&mut self, from: u64, known: Zxid) -> Result<Option<(u64, Zxid)>, StorageError> {
         Ok(match self.search(from, known)? {
-            Search::Found(offset, zxid) => Some((offset, zxid)),
-            Search::Nothing | Search::TooLong => None,
+            RecordSearch::Found(offset, zxid) => Some((offset, zxid)),
+            RecordSearch::Nothing | RecordSearch::TooLong => None,
         })
     }
 
     /// Whether a whole record of a txn after `known` begins anywhere from an offset on. True also when the search would take too long.
     pub(super) fn has_record_from(&mut self, from: u64, known: Zxid) -> Result<bool, StorageError> {
-        Ok(!matches!(self.search(from, known)?, Search::Nothing))
+        Ok(!matches!(self.search(from, known)?, RecordSearch::Nothing))
     }
 
-    fn search(&mut self, from: u64, known: Zxid) -> Result<Search, StorageError> {
+    fn search(&mut self, from: u64, known: Zxid) -> Result<RecordSearch, StorageError> {
         let mut budget = SEARCH_BYTES_MAX;
         let last = self.len.saturating_sub((RECORD_OVERHEAD_BYTES + TXN_HEADER_BYTES) as u64);
         let mut next = from;
@@ -257,14 +257,14 @@ impl LogReader {
             if self.record_at(at)?.is_ok()
                 && let Some(zxid) = payload_zxid(self.load(at + RECORD_HEADER_BYTES as u64, len)?).filter(|zxid| *zxid > known)
             {
-                return Ok(Search::Found(at, zxid));
+                return Ok(RecordSearch::Found(at, zxid));
             }
             budget = budget.saturating_sub(len as u64);
             if budget == 0 {
-                return Ok(Search::TooLong);
+                return Ok(RecordSearch::TooLong);
             }
         }
-        Ok(Search::Nothing)
+        Ok(RecordSearch::Nothing)
     }
 
     /// Whether a copy made while the file was written may end like this: in allocated space that was not written yet, or with a record of

@@ -275,12 +275,12 @@ pub(super) fn read_copied(
     let damaged = |offset, reason| StorageError::SnapshotDamaged { path: path.to_path_buf(), offset, reason };
     let source = source.map_err(|error| damaged(0, error.to_string()))?;
     let (chunk, buffer, adler) = (vec![0; FILL_BYTES], Vec::new(), simd_adler32::Adler32::new());
-    let mut body = Body { source, chunk, buffer, start: 0, hashed: 0, consumed: 0, adler, copier };
+    let mut body = ChecksummedStream { source, chunk, buffer, start: 0, hashed: 0, consumed: 0, adler, copier };
     body.read_all(visitor).map_err(|reason| damaged(body.consumed, reason))
 }
 
 /// The uncompressed stream with its running checksum.
-struct Body<'a> {
+struct ChecksummedStream<'a> {
     source: Box<dyn Read + Send>,
     chunk: Vec<u8>,
     buffer: Vec<u8>,
@@ -294,7 +294,7 @@ struct Body<'a> {
 
 const FILL_BYTES: usize = 64 << 10;
 
-impl Body<'_> {
+impl ChecksummedStream<'_> {
     /// Takes `n` bytes. Memory grows only with bytes that the file has.
     fn take(&mut self, n: usize) -> Result<&[u8], String> {
         while self.buffer.len() - self.start < n {

@@ -31,7 +31,7 @@ enum Next {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum StreamSection {
     /// A number of four bytes, of which some are there.
     Number {
         next: Next,
@@ -53,7 +53,7 @@ pub(super) struct StreamParser {
     field_bytes_max: u32,
     /// Bytes to skip before the next number.
     skip: u64,
-    stage: Stage,
+    stage: StreamSection,
     acls_left: u32,
     entries_left: u32,
 }
@@ -74,7 +74,7 @@ impl StreamParser {
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.stage == Stage::Done
+        self.stage == StreamSection::Done
     }
 
     /// Takes bytes up to the end of the stream.
@@ -83,9 +83,9 @@ impl StreamParser {
     /// A reason why this is no snapshot.
     pub(super) fn parse(&mut self, bytes: &[u8]) -> Result<Parsed, String> {
         let mut parsed = Parsed::default();
-        while parsed.consumed < bytes.len() && self.stage != Stage::Done {
+        while parsed.consumed < bytes.len() && self.stage != StreamSection::Done {
             let rest = &bytes[parsed.consumed..];
-            let is_body = !matches!(self.stage, Stage::Signature { .. });
+            let is_body = !matches!(self.stage, StreamSection::Signature { .. });
             let taken = if self.skip > 0 {
                 let taken = self.skip.min(rest.len() as u64);
                 self.skip -= taken;
@@ -101,7 +101,7 @@ impl StreamParser {
 
     fn take(&mut self, rest: &[u8]) -> Result<usize, String> {
         match &mut self.stage {
-            Stage::Number { next, value, bytes } => {
+            StreamSection::Number { next, value, bytes } => {
                 let taken = rest.len().min(4 - usize::from(*bytes));
                 rest[..taken].iter().for_each(|&byte| *value = *value << 8 | u32::from(byte));
                 *bytes += taken as u8;
@@ -111,21 +111,21 @@ impl StreamParser {
                 }
                 Ok(taken)
             }
-            Stage::ShortPath => {
-                self.stage = if rest[0] == b'/' { Stage::Signature { bytes: 0 } } else { number(Next::DataLength) };
+            StreamSection::ShortPath => {
+                self.stage = if rest[0] == b'/' { StreamSection::Signature { bytes: 0 } } else { number(Next::DataLength) };
                 Ok(1)
             }
-            Stage::Signature { bytes } => {
+            StreamSection::Signature { bytes } => {
                 if rest[0] != SIGNATURE[usize::from(*bytes)] {
                     return Err("it does not end with BenWasHere".to_owned());
                 }
                 *bytes += 1;
                 if usize::from(*bytes) == SIGNATURE.len() {
-                    self.stage = Stage::Done;
+                    self.stage = StreamSection::Done;
                 }
                 Ok(1)
             }
-            Stage::Done => Ok(0),
+            StreamSection::Done => Ok(0),
         }
     }
 
@@ -152,7 +152,7 @@ impl StreamParser {
                 self.next_entry();
                 self.skip += length;
             }
-            Next::PathLength if value == 1 => self.stage = Stage::ShortPath,
+            Next::PathLength if value == 1 => self.stage = StreamSection::ShortPath,
             Next::PathLength => {
                 if value < 0 {
                     return Err(format!("a path of {value} bytes"));
@@ -195,6 +195,6 @@ impl StreamParser {
     }
 }
 
-fn number(next: Next) -> Stage {
-    Stage::Number { next, value: 0, bytes: 0 }
+fn number(next: Next) -> StreamSection {
+    StreamSection::Number { next, value: 0, bytes: 0 }
 }

@@ -26,7 +26,7 @@ const NULL_DATA: u32 = 1 << 31;
 const IN_DIGEST: u32 = 1 << 30;
 const NAME_LENGTH: u32 = IN_DIGEST - 1;
 
-struct Node {
+struct StoredZnode {
     parent: u32,
     next: u32,
     previous: u32,
@@ -74,7 +74,7 @@ pub struct NewNode<'a> {
 
 /// All znodes, with an index by path.
 pub struct Store {
-    nodes: Slab<Node>,
+    nodes: Slab<StoredZnode>,
     more: Slab<More>,
     by_path: PathTable,
     hash: FixedState,
@@ -98,7 +98,7 @@ impl Store {
             most_children: 0,
             most_long_names_kib: 0,
         };
-        let root = store.nodes.insert(Node {
+        let root = store.nodes.insert(StoredZnode {
             parent: NONE,
             next: NONE,
             previous: NONE,
@@ -115,11 +115,11 @@ impl Store {
         store
     }
 
-    fn node(&self, id: NodeId) -> &Node {
+    fn node(&self, id: NodeId) -> &StoredZnode {
         self.nodes.get(id.0).expect("a node id names a live node")
     }
 
-    fn node_mut(&mut self, id: NodeId) -> &mut Node {
+    fn node_mut(&mut self, id: NodeId) -> &mut StoredZnode {
         self.nodes.get_mut(id.0).expect("a node id names a live node")
     }
 
@@ -166,7 +166,7 @@ impl Store {
         payload.extend_from_slice(data);
         let flags = if new.data.is_none() { NULL_DATA } else { 0 } | if new.in_digest { IN_DIGEST } else { 0 };
         let hash = self.hash_of(new.path);
-        let id = self.nodes.insert(Node {
+        let id = self.nodes.insert(StoredZnode {
             parent: parent.0,
             next: NONE,
             previous: NONE,
@@ -458,11 +458,11 @@ impl Store {
     }
 }
 
-fn hash_in(nodes: &Slab<Node>) -> impl Fn(u32) -> u32 {
+fn hash_in(nodes: &Slab<StoredZnode>) -> impl Fn(u32) -> u32 {
     move |id| nodes.get(id).expect("the table names live nodes").hash
 }
 
-impl Node {
+impl StoredZnode {
     fn name(&self) -> &[u8] {
         &self.payload[..(self.name_and_flags & NAME_LENGTH) as usize]
     }
@@ -480,7 +480,7 @@ mod tests {
 
     #[test]
     fn a_node_is_64_bytes() {
-        assert_eq!(size_of::<Option<Node>>(), 64);
+        assert_eq!(size_of::<Option<StoredZnode>>(), 64);
     }
 
     #[test]

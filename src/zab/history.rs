@@ -36,7 +36,7 @@ pub fn follows(last: Zxid, next: Zxid) -> bool {
 }
 
 #[derive(Clone, Debug)]
-struct Entry {
+struct HistoryEntry {
     zxid: Zxid,
     payload: Bytes,
 }
@@ -45,7 +45,7 @@ struct Entry {
 #[derive(Clone, Debug)]
 pub struct History {
     limits: HistoryLimits,
-    entries: VecDeque<Entry>,
+    entries: VecDeque<HistoryEntry>,
     /// How many entries at the front are delivered.
     delivered_count: usize,
     /// Their bytes.
@@ -117,7 +117,7 @@ impl History {
     pub fn append(&mut self, zxid: Zxid, payload: Bytes) {
         assert!(follows(self.last, zxid), "the history has no holes: {zxid} after {}", self.last);
         self.undelivered_bytes += payload.len();
-        self.entries.push_back(Entry { zxid, payload });
+        self.entries.push_back(HistoryEntry { zxid, payload });
         self.last = zxid;
     }
 

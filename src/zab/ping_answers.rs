@@ -10,7 +10,7 @@ const GRAIN_MS: i64 = 10;
 const UNCONFIRMED_MAX: usize = 10_000;
 
 #[derive(Debug)]
-struct Answer {
+struct PingAnswer {
     number: u64,
     sent_ms: i64,
     /// It listed the active sessions.
@@ -21,7 +21,7 @@ struct Answer {
 #[derive(Debug, Default)]
 pub(super) struct PingAnswers {
     answered: u64,
-    unconfirmed: VecDeque<Answer>,
+    unconfirmed: VecDeque<PingAnswer>,
     confirmed_ms: Option<i64>,
     told_ms: Option<i64>,
     /// The same for a leader that does not tell: an answer has come, presumably, when the next PING does.
@@ -34,7 +34,7 @@ impl PingAnswers {
         self.answered += 1;
         let is_apart = self.unconfirmed.back().is_none_or(|last| now_ms - last.sent_ms >= GRAIN_MS || (tells && !last.tells));
         if is_apart && self.unconfirmed.len() < UNCONFIRMED_MAX {
-            self.unconfirmed.push_back(Answer { number: self.answered, sent_ms: now_ms, tells });
+            self.unconfirmed.push_back(PingAnswer { number: self.answered, sent_ms: now_ms, tells });
         }
     }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::{ArgAction, Args};
 
+use super::distribution::Distribution;
 use super::error::BenchError;
-use super::spread::Spread;
 use super::workload::Workload;
 
 /// Maximum size of a znode's data, in bytes: the default frame limit of a server, less the rest of the frame.
@@ -68,7 +68,7 @@ pub struct Arguments {
     pub keys: u64,
     /// Distribution of the keys: uniform, zipf (few hot ones), zipf:EXPONENT.
     #[arg(long, default_value = "uniform")]
-    pub spread: Spread,
+    pub spread: Distribution,
     /// Length of the measurement, e.g. 500ms, 10s, 2m.
     #[arg(short, long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub duration: Duration,
@@ -109,7 +109,7 @@ pub struct Arguments {
 
 /// The arguments of one run, checked, with their defaults.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct RunPlan {
     /// The workload.
     pub workload: Workload,
     /// Connections, at least 1.
@@ -121,7 +121,7 @@ pub struct Plan {
     /// Number of keys, at least 1.
     pub keys: u64,
     /// Distribution of the keys.
-    pub spread: Spread,
+    pub spread: Distribution,
     /// Length of the measurement, in ns.
     pub duration: u64,
     /// Maximum number of operations.
@@ -142,7 +142,7 @@ pub struct Plan {
     pub progress: bool,
 }
 
-impl Plan {
+impl RunPlan {
     /// Fills in the defaults and checks the limits.
     ///
     /// # Errors
@@ -237,10 +237,10 @@ mod tests {
         arguments: Arguments,
     }
 
-    fn plan(line: &str) -> Result<Plan, String> {
+    fn plan(line: &str) -> Result<RunPlan, String> {
         let words = std::iter::once("bench").chain(line.split_whitespace());
         let command = Command::try_parse_from(words).map_err(|error| error.to_string())?;
-        Plan::new(&command.arguments, false).map_err(|error| error.to_string())
+        RunPlan::new(&command.arguments, false).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Errors that end a run. Error codes of single operations are counted instead, see `tally`.
+//! Errors that end a run. Error codes of single operations are counted instead, see `stats`.
 
 use std::io;
 

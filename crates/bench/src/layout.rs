@@ -1,6 +1,6 @@
 //! Paths of a run's znodes. All lie below one root; folders keep lists of children short.
 
-use super::args::Plan;
+use super::args::RunPlan;
 use super::workload::Workload;
 
 /// Keys in one folder.
@@ -20,7 +20,7 @@ pub struct Layout {
 impl Layout {
     /// A new root below `chroot`, with a random name.
     #[must_use]
-    pub fn new(chroot: &str, plan: &Plan) -> Self {
+    pub fn new(chroot: &str, plan: &RunPlan) -> Self {
         let root = format!("{chroot}/paddock-bench-{:08x}", fastrand::u32(..));
         let (keys, folder_keys) = match plan.workload {
             Workload::Children(count) => (plan.keys * u64::from(count), u64::from(count)),
@@ -52,19 +52,19 @@ impl Layout {
         push_number(path, key);
     }
 
-    /// Writes the path of a folder in which connection `link` creates.
-    pub fn made_folder(&self, link: usize, folder: u32, path: &mut String) {
+    /// Writes the path of a folder in which connection `connection` creates.
+    pub fn made_folder(&self, connection: usize, folder: u32, path: &mut String) {
         path.clear();
         path.push_str(&self.root);
         path.push_str("/c");
-        push_number(path, link as u64);
+        push_number(path, connection as u64);
         path.push('.');
         push_number(path, u64::from(folder));
     }
 
-    /// Writes the path of a znode that connection `link` creates.
-    pub fn made(&self, link: usize, folder: u32, number: u32, path: &mut String) {
-        self.made_folder(link, folder, path);
+    /// Writes the path of a znode that connection `connection` creates.
+    pub fn made(&self, connection: usize, folder: u32, number: u32, path: &mut String) {
+        self.made_folder(connection, folder, path);
         path.push_str("/n");
         push_number(path, u64::from(number));
     }

@@ -1,29 +1,29 @@
 //! `paddock bench`: load generator for any ensemble that speaks ZooKeeper's client protocol.
 //!
-//! One thread drives all connections (`fleet`, `link`). A load sends the requests: `stream` for the steady workloads, `fanout` for watches,
-//! `storm` for sessions. The rest is arguments, paths, schedule, counts and reports. It uses `client` and the records of `proto`, and
+//! One thread drives all connections (`event_loop`, `connection`). A load sends the requests: `steady_load` for the steady workloads, `watch_load` for watches,
+//! `session_load` for sessions. The rest is arguments, paths, schedule, counts and reports. It uses `client` and the records of `proto`, and
 //! nothing of the server.
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 mod args;
+mod connection;
+mod distribution;
 mod error;
-mod fanout;
-mod fleet;
+mod event_loop;
 mod interrupt;
 mod layout;
-mod link;
-mod meter;
 mod outcome;
-mod pace;
+mod pauses;
 mod prepare;
+mod progress;
 mod report;
-mod silence;
-mod spread;
-mod storm;
-mod stream;
-mod tally;
+mod schedule;
+mod session_load;
+mod stats;
+mod steady_load;
 mod usage;
+mod watch_load;
 mod window;
 mod workload;
 
@@ -33,10 +33,10 @@ use std::process::ExitCode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 pub use args::Arguments;
-use args::Plan;
+use args::RunPlan;
 use error::BenchError;
 use layout::Layout;
-use outcome::Outcome;
+use outcome::RunResult;
 use workload::Workload;
 
 use paddock_client::servers::Servers;
@@ -66,7 +66,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 
 /// The result as text, and whether all replies were in order.
 fn run_all(arguments: &Arguments) -> Result<(String, bool), BenchError> {
-    let plan = Plan::new(arguments, arguments.progress || io::stderr().is_terminal())?;
+    let plan = RunPlan::new(arguments, arguments.progress || io::stderr().is_terminal())?;
     let servers = Servers::resolve(&arguments.servers)?;
     let other = arguments.compare.as_deref().map(Servers::resolve).transpose()?;
     allow_files(plan.connections as u64 + FILES_BESIDES)?;
@@ -91,13 +91,13 @@ fn run_all(arguments: &Arguments) -> Result<(String, bool), BenchError> {
     Ok((result, outcomes.into_iter().all(is_sound)))
 }
 
-fn is_sound(outcome: &Outcome) -> bool {
-    outcome.tally.disorder == 0 && outcome.tally.operations() > 0
+fn is_sound(outcome: &RunResult) -> bool {
+    outcome.stats.disorder == 0 && outcome.stats.operations() > 0
 }
 
 /// Runs A, B, A, B and so on. After an interrupt, only complete rounds count.
-fn run_in_turns(targets: [&Servers; 2], plan: &Plan, rounds: u32) -> Result<([Outcome; 2], u32), BenchError> {
-    let mut sums = [Outcome::default(), Outcome::default()];
+fn run_in_turns(targets: [&Servers; 2], plan: &RunPlan, rounds: u32) -> Result<([RunResult; 2], u32), BenchError> {
+    let mut sums = [RunResult::default(), RunResult::default()];
     for round in 1..=rounds {
         let mut pair = Vec::new();
         for (name, target) in ["A", "B"].iter().zip(targets) {
@@ -120,11 +120,11 @@ fn run_in_turns(targets: [&Servers; 2], plan: &Plan, rounds: u32) -> Result<([Ou
 }
 
 /// Creates the znodes, puts load on the servers, and deletes the znodes in any case.
-fn run_once(servers: &Servers, plan: &Plan) -> Result<Outcome, BenchError> {
+fn run_once(servers: &Servers, plan: &RunPlan) -> Result<RunResult, BenchError> {
     if plan.workload == Workload::Sessions {
         // Errors that stop every session are reported before thousands of them are tried.
         prepare::open(servers, plan)?.close()?;
-        return started(storm::run(servers, plan)?);
+        return started(session_load::run(servers, plan)?);
     }
     let layout = Layout::new(&servers.chroot, plan);
     let created = match prepare::create_root(servers, plan, &layout) {
@@ -133,8 +133,8 @@ fn run_once(servers: &Servers, plan: &Plan) -> Result<Outcome, BenchError> {
         created => created.map_err(BenchError::from),
     };
     let outcome = created.and_then(|session| prepare::create_all(session, plan, &layout)).and_then(|()| match plan.workload {
-        Workload::Watch => fanout::run(servers, plan, &layout),
-        _ => stream::run(servers, plan, &layout),
+        Workload::Watch => watch_load::run(servers, plan, &layout),
+        _ => steady_load::run(servers, plan, &layout),
     });
     if let Err(error) = prepare::remove(servers, plan, &layout.root) {
         console::message(format_args!("paddock: {} is left behind: {error}", layout.root));
@@ -142,7 +142,7 @@ fn run_once(servers: &Servers, plan: &Plan) -> Result<Outcome, BenchError> {
     started(outcome?)
 }
 
-fn started(outcome: Outcome) -> Result<Outcome, BenchError> {
+fn started(outcome: RunResult) -> Result<RunResult, BenchError> {
     if outcome.used.is_none() && interrupt::requested() { Err(BenchError::Interrupted) } else { Ok(outcome) }
 }
 

@@ -2,8 +2,8 @@
 
 use paddock_proto::error_code::ErrorCode;
 
-use super::fleet::Counts;
-use super::tally::Tally;
+use super::event_loop::ConnectionCounts;
+use super::stats::RunStats;
 use super::usage::Used;
 
 /// Client-side code: the connection broke while the operation was in flight (`KeeperException.Code.CONNECTIONLOSS`).
@@ -23,32 +23,32 @@ pub fn code_name(code: i32) -> &'static str {
 
 /// Result of one run, or of several after merging.
 #[derive(Clone, Default, Debug)]
-pub struct Outcome {
+pub struct RunResult {
     /// The counts.
-    pub tally: Tally,
+    pub stats: RunStats,
     /// Length of the measurement, in seconds.
     pub seconds: f64,
     /// Resource usage; `None` when the run ended before the measurement began.
     pub used: Option<Used>,
 }
 
-impl Outcome {
+impl RunResult {
     /// The outcome of one run.
     #[must_use]
-    pub fn new(tally: Tally, seconds: f64, used: Option<Used>) -> Self {
-        Self { tally, seconds, used }
+    pub fn new(stats: RunStats, seconds: f64, used: Option<Used>) -> Self {
+        Self { stats, seconds, used }
     }
 
     /// Adds the counters of the connections.
-    pub fn add_counts(&mut self, counts: Counts) {
-        self.tally.reconnects += counts.reconnects;
-        self.tally.expired += counts.expired;
-        self.tally.disorder += counts.disorder;
+    pub fn add_counts(&mut self, counts: ConnectionCounts) {
+        self.stats.reconnects += counts.reconnects;
+        self.stats.expired += counts.expired;
+        self.stats.disorder += counts.disorder;
     }
 
     /// Makes the times of the pauses count from the beginning of the measurement.
     pub fn shift_pauses(&mut self, measure_from: u64) {
-        for (at, _) in &mut self.tally.silence.pauses {
+        for (at, _) in &mut self.stats.silence.pauses {
             *at = at.saturating_sub(measure_from);
         }
     }
@@ -56,19 +56,19 @@ impl Outcome {
     /// Operations per second.
     #[must_use]
     pub fn per_second(&self) -> f64 {
-        per(self.tally.operations(), self.seconds)
+        per(self.stats.operations(), self.seconds)
     }
 
     /// Operations per CPU-second of the servers, if that is known.
     #[must_use]
     pub fn per_cpu_second(&self) -> Option<f64> {
         let used = self.used.filter(|used| used.server_cpu > 0.0)?;
-        Some(per(self.tally.operations(), used.server_cpu))
+        Some(per(self.stats.operations(), used.server_cpu))
     }
 
     /// Adds another run of the same load.
     pub fn merge(&mut self, other: &Self) {
-        self.tally.merge(&other.tally);
+        self.stats.merge(&other.stats);
         self.seconds += other.seconds;
         self.used = match (self.used, other.used) {
             (Some(own), Some(more)) => Some(Used {
@@ -90,14 +90,14 @@ pub fn per(count: u64, seconds: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workload::Kind;
+    use crate::workload::OperationKind;
 
     #[test]
     fn merged_rates_are_of_the_sums() {
         let run = |operations: u64, seconds: f64, server_cpu: f64| {
-            let mut tally = Tally::default();
-            (0..operations).for_each(|_| tally.record(Kind::Get, 1_000));
-            Outcome::new(tally, seconds, Some(Used { server_cpu, ..Used::default() }))
+            let mut stats = RunStats::default();
+            (0..operations).for_each(|_| stats.record(OperationKind::Get, 1_000));
+            RunResult::new(stats, seconds, Some(Used { server_cpu, ..Used::default() }))
         };
         let mut outcome = run(100, 1.0, 0.5);
         outcome.merge(&run(500, 2.0, 1.5));

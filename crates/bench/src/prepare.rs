@@ -9,7 +9,7 @@ use paddock_client::session::{Options, Session, SessionError};
 use paddock_console as console;
 use paddock_proto::error_code::ErrorCode;
 
-use super::args::Plan;
+use super::args::RunPlan;
 use super::error::BenchError;
 use super::interrupt;
 use super::layout::Layout;
@@ -25,7 +25,7 @@ const REMOVE_PAUSE: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// When no server gives one.
-pub fn open(servers: &Servers, plan: &Plan) -> Result<Session, SessionError> {
+pub fn open(servers: &Servers, plan: &RunPlan) -> Result<Session, SessionError> {
     let options = Options { session_timeout_ms: plan.session_timeout_ms, auth: plan.auth.clone(), ..Options::default() };
     Session::open(&servers.hosts, options)
 }
@@ -34,7 +34,7 @@ pub fn open(servers: &Servers, plan: &Plan) -> Result<Session, SessionError> {
 ///
 /// # Errors
 /// When a server refuses or the connection breaks.
-pub fn create_root(servers: &Servers, plan: &Plan, layout: &Layout) -> Result<Session, SessionError> {
+pub fn create_root(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<Session, SessionError> {
     let mut session = open(servers, plan)?;
     let mut code = ErrorCode::OK;
     let request = Request::Create(&layout.root, b"made by paddock bench");
@@ -47,7 +47,7 @@ pub fn create_root(servers: &Servers, plan: &Plan, layout: &Layout) -> Result<Se
 ///
 /// # Errors
 /// When a server refuses, the connection breaks or the user interrupts.
-pub fn create_all(mut session: Session, plan: &Plan, layout: &Layout) -> Result<(), BenchError> {
+pub fn create_all(mut session: Session, plan: &RunPlan, layout: &Layout) -> Result<(), BenchError> {
     if plan.progress && layout.keys >= SLICE {
         console::message(format_args!("creating {} znodes below {}", layout.keys, layout.root));
     }
@@ -55,7 +55,7 @@ pub fn create_all(mut session: Session, plan: &Plan, layout: &Layout) -> Result<
     create(&mut session, layout.folders(), b"", |folder, path| layout.folder(folder, path))?;
     create(&mut session, layout.keys, &data, |key, path| layout.key(key, path))?;
     if plan.workload == Workload::Delete {
-        create(&mut session, plan.connections as u64, b"", |link, path| layout.made_folder(link as usize, 0, path))?;
+        create(&mut session, plan.connections as u64, b"", |connection, path| layout.made_folder(connection as usize, 0, path))?;
     }
     // A session that cannot be closed ends by its timeout.
     let _ = session.close();
@@ -94,7 +94,7 @@ fn check(code: ErrorCode, what: impl FnOnce() -> String) -> Result<(), SessionEr
 ///
 /// # Errors
 /// When that fails.
-pub fn remove(servers: &Servers, plan: &Plan, root: &str) -> Result<(), SessionError> {
+pub fn remove(servers: &Servers, plan: &RunPlan, root: &str) -> Result<(), SessionError> {
     let deadline = Instant::now() + REMOVE_TIMEOUT;
     loop {
         let removed = open(servers, plan).and_then(|mut session| {

@@ -5,9 +5,9 @@ use std::fmt::Write;
 use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 
-use super::args::Plan;
-use super::outcome::{Outcome, code_name, per};
-use super::tally::Row;
+use super::args::RunPlan;
+use super::outcome::{RunResult, code_name, per};
+use super::stats::Row;
 use super::workload::Workload;
 
 /// The quantiles of the result, with their names.
@@ -23,7 +23,7 @@ pub fn micros(nanos: u64) -> String {
 
 /// The headline: workload, target and load.
 #[must_use]
-pub fn headline(plan: &Plan, target: &str) -> String {
+pub fn headline(plan: &RunPlan, target: &str) -> String {
     let mut line = format!("{} on {target}: {} connections", plan.workload, plan.connections);
     if !plan.workload.is_in_rounds() {
         let _ = write!(line, " x {} outstanding", plan.outstanding);
@@ -42,47 +42,47 @@ pub fn headline(plan: &Plan, target: &str) -> String {
 
 /// The table of one result.
 #[must_use]
-pub fn table(outcome: &Outcome) -> String {
+pub fn table(outcome: &RunResult) -> String {
     let mut text = format!("{:<10} {:>10} {:>11}", "", "ops/s", "count");
     for (name, _) in QUANTILES {
         let _ = write!(text, " {name:>8}");
     }
     let _ = writeln!(text, " {:>8}  us", "max");
-    for (kind, row) in outcome.tally.rows() {
+    for (kind, row) in outcome.stats.rows() {
         let _ = write!(text, "{:<10} {:>10.0} {:>11}", kind.name(), row_rate(row, outcome), row.latencies.len());
         for (_, quantile) in QUANTILES {
             let _ = write!(text, " {:>8}", micros(row.latencies.value_at_quantile(quantile)));
         }
         let _ = writeln!(text, " {:>8}", micros(row.latencies.max()));
     }
-    if outcome.tally.rows().count() > 1 && !outcome.tally.rows().any(|(_, row)| row.active > 0) {
-        let _ = writeln!(text, "{:<10} {:>10.0} {:>11}", "all", outcome.per_second(), outcome.tally.operations());
+    if outcome.stats.rows().count() > 1 && !outcome.stats.rows().any(|(_, row)| row.active > 0) {
+        let _ = writeln!(text, "{:<10} {:>10.0} {:>11}", "all", outcome.per_second(), outcome.stats.operations());
     }
     footer(outcome, &mut text);
     text
 }
 
 /// Operations per second of one row, over the time in which they were in flight.
-fn row_rate(row: &Row, outcome: &Outcome) -> f64 {
+fn row_rate(row: &Row, outcome: &RunResult) -> f64 {
     let seconds = if row.active > 0 { row.active as f64 / 1e9 } else { outcome.seconds };
     per(row.latencies.len(), seconds)
 }
 
-fn footer(outcome: &Outcome, text: &mut String) {
-    let tally = &outcome.tally;
+fn footer(outcome: &RunResult, text: &mut String) {
+    let stats = &outcome.stats;
     let mut errors: Vec<String> = Vec::new();
-    for ((kind, code), count) in &tally.errors {
+    for ((kind, code), count) in &stats.errors {
         errors.push(format!("{} {}({code}) {count}", kind.name(), code_name(*code)));
     }
     let errors = if errors.is_empty() { "none".to_owned() } else { errors.join(", ") };
     let _ = writeln!(
         text,
         "errors: {errors}; reconnects {}, expired sessions {}, disorder {}",
-        tally.reconnects, tally.expired, tally.disorder
+        stats.reconnects, stats.expired, stats.disorder
     );
-    if tally.rows().any(|(kind, _)| kind.is_write()) && tally.silence.longest > 0 {
-        let _ = writeln!(text, "longest time without an acknowledged write: {:.1} ms", tally.silence.longest as f64 / 1e6);
-        let mut pauses = tally.silence.pauses.clone();
+    if stats.rows().any(|(kind, _)| kind.is_write()) && stats.silence.longest > 0 {
+        let _ = writeln!(text, "longest time without an acknowledged write: {:.1} ms", stats.silence.longest as f64 / 1e6);
+        let mut pauses = stats.silence.pauses.clone();
         pauses.sort_by_key(|(_, length)| std::cmp::Reverse(*length));
         for (at, length) in pauses.iter().take(PAUSES_MAX) {
             let _ = writeln!(text, "  {:.1} ms at {:.1} s", *length as f64 / 1e6, *at as f64 / 1e9);
@@ -99,16 +99,16 @@ fn footer(outcome: &Outcome, text: &mut String) {
 
 /// The result as JSON. Latencies are in µs.
 #[must_use]
-pub fn to_json(plan: &Plan, target: &str, outcome: &Outcome) -> Value {
-    let tally = &outcome.tally;
-    let rows: Map<String, Value> = tally.rows().map(|(kind, row)| (kind.name().to_owned(), row_json(row, outcome))).collect();
+pub fn to_json(plan: &RunPlan, target: &str, outcome: &RunResult) -> Value {
+    let stats = &outcome.stats;
+    let rows: Map<String, Value> = stats.rows().map(|(kind, row)| (kind.name().to_owned(), row_json(row, outcome))).collect();
     let mut errors = Map::new();
-    for ((kind, code), count) in &tally.errors {
+    for ((kind, code), count) in &stats.errors {
         let of_kind = errors.entry(kind.name()).or_insert_with(|| json!({}));
         of_kind[code_name(*code)] = json!(count);
     }
     let pauses: Vec<Value> =
-        tally.silence.pauses.iter().map(|(at, length)| json!({"at_seconds": *at as f64 / 1e9, "ms": *length as f64 / 1e6})).collect();
+        stats.silence.pauses.iter().map(|(at, length)| json!({"at_seconds": *at as f64 / 1e9, "ms": *length as f64 / 1e6})).collect();
     let used = outcome.used.unwrap_or_default();
     json!({
         "target": target,
@@ -121,15 +121,15 @@ pub fn to_json(plan: &Plan, target: &str, outcome: &Outcome) -> Value {
         "rate": plan.rate,
         "seed": plan.seed,
         "seconds": outcome.seconds,
-        "operations": tally.operations(),
+        "operations": stats.operations(),
         "operations_per_second": outcome.per_second(),
         "kinds": rows,
-        "failures": tally.failures(),
+        "failures": stats.failures(),
         "errors": errors,
-        "reconnects": tally.reconnects,
-        "expired_sessions": tally.expired,
-        "disorder": tally.disorder,
-        "longest_silence_ms": tally.silence.longest as f64 / 1e6,
+        "reconnects": stats.reconnects,
+        "expired_sessions": stats.expired,
+        "disorder": stats.disorder,
+        "longest_silence_ms": stats.silence.longest as f64 / 1e6,
         "silences": pauses,
         "client_cpu_seconds": used.client_cpu,
         "server_cpu_seconds": outcome.per_cpu_second().map(|_| used.server_cpu),
@@ -138,7 +138,7 @@ pub fn to_json(plan: &Plan, target: &str, outcome: &Outcome) -> Value {
     })
 }
 
-fn row_json(row: &Row, outcome: &Outcome) -> Value {
+fn row_json(row: &Row, outcome: &RunResult) -> Value {
     let us = |nanos: u64| nanos as f64 / 1e3;
     let mut latency = Map::new();
     for (name, quantile) in QUANTILES {
@@ -151,11 +151,11 @@ fn row_json(row: &Row, outcome: &Outcome) -> Value {
 }
 
 /// The ratios of two results, B to A: more than 1 is more operations, or more time.
-fn ratios(a: &Outcome, b: &Outcome) -> Vec<(String, f64)> {
+fn ratios(a: &RunResult, b: &RunResult) -> Vec<(String, f64)> {
     let ratio = |a: f64, b: f64| if a > 0.0 { b / a } else { f64::NAN };
     let mut ratios = vec![("ops/s".to_owned(), ratio(a.per_second(), b.per_second()))];
-    for (kind, row) in a.tally.rows() {
-        let Some((_, other)) = b.tally.rows().find(|(other, _)| *other == kind) else { continue };
+    for (kind, row) in a.stats.rows() {
+        let Some((_, other)) = b.stats.rows().find(|(other, _)| *other == kind) else { continue };
         ratios.push((format!("{} mean", kind.name()), ratio(row.latencies.mean(), other.latencies.mean())));
         let at = |histogram: &Histogram<u64>, quantile| histogram.value_at_quantile(quantile) as f64;
         for (name, quantile) in QUANTILES {
@@ -167,7 +167,7 @@ fn ratios(a: &Outcome, b: &Outcome) -> Vec<(String, f64)> {
 
 /// The table of two results: both, and the ratios.
 #[must_use]
-pub fn compare_table(targets: [&str; 2], outcomes: [&Outcome; 2], rounds: u32) -> String {
+pub fn compare_table(targets: [&str; 2], outcomes: [&RunResult; 2], rounds: u32) -> String {
     let mut text = String::new();
     for (name, (target, outcome)) in ["A", "B"].iter().zip(targets.iter().zip(outcomes)) {
         let _ = writeln!(text, "{name}: {target}, {rounds} rounds together\n{}", table(outcome));
@@ -181,7 +181,7 @@ pub fn compare_table(targets: [&str; 2], outcomes: [&Outcome; 2], rounds: u32) -
 
 /// Two results and their ratios as JSON.
 #[must_use]
-pub fn compare_json(plan: &Plan, targets: [&str; 2], outcomes: [&Outcome; 2], rounds: u32) -> Value {
+pub fn compare_json(plan: &RunPlan, targets: [&str; 2], outcomes: [&RunResult; 2], rounds: u32) -> Value {
     let ratios: Map<String, Value> = ratios(outcomes[0], outcomes[1]).into_iter().map(|(name, ratio)| (name, json!(ratio))).collect();
     json!({
         "rounds": rounds,
@@ -194,14 +194,14 @@ pub fn compare_json(plan: &Plan, targets: [&str; 2], outcomes: [&Outcome; 2], ro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tally::Tally;
-    use crate::workload::Kind;
+    use crate::stats::RunStats;
+    use crate::workload::OperationKind;
 
-    fn outcome(latency: u64) -> Outcome {
-        let mut tally = Tally::default();
-        (0..1_000).for_each(|_| tally.record(Kind::Set, latency));
-        tally.fail(Kind::Set, -101);
-        Outcome::new(tally, 2.0, None)
+    fn outcome(latency: u64) -> RunResult {
+        let mut stats = RunStats::default();
+        (0..1_000).for_each(|_| stats.record(OperationKind::Set, latency));
+        stats.fail(OperationKind::Set, -101);
+        RunResult::new(stats, 2.0, None)
     }
 
     #[test]

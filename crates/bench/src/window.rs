@@ -1,8 +1,8 @@
 //! Measurement window: start of the load, start of the measurement, end.
 
-use super::args::Plan;
+use super::args::RunPlan;
 
-/// The times of one run, in ns of the fleet's clock.
+/// The times of one run, in ns of the event loop's clock.
 #[derive(Clone, Debug)]
 pub struct Window {
     /// Operations that began before this are warm-up and not measured.
@@ -16,7 +16,7 @@ pub struct Window {
 impl Window {
     /// The window of a run whose load begins at `now`.
     #[must_use]
-    pub fn new(plan: &Plan, now: u64) -> Self {
+    pub fn new(plan: &RunPlan, now: u64) -> Self {
         let measure_from = now + plan.warm_up;
         Self { measure_from, stop_at: measure_from + plan.duration, budget: plan.operations.unwrap_or(u64::MAX) }
     }

@@ -114,7 +114,7 @@ impl fmt::Display for Workload {
 
 /// A kind of operation: one row of the result.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Kind {
+pub enum OperationKind {
     /// getData.
     Get,
     /// exists.
@@ -141,7 +141,7 @@ pub enum Kind {
     Aside,
 }
 
-impl Kind {
+impl OperationKind {
     /// The name in tables and in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {

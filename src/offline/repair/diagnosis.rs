@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use super::Place;
+use super::DataFolders;
 use super::bits::{self, FlippedBit};
 use crate::database::{self, DatabaseSettings, RestoredDatabase};
 use crate::ids::Zxid;
-use crate::offline::failure::Failure;
+use crate::offline::failure::ToolError;
 use crate::offline::verify;
 use crate::proto::txn::Txn;
 use crate::storage::epoch_file::{ACCEPTED_EPOCH, CURRENT_EPOCH, Epochs};
@@ -18,13 +18,13 @@ pub(super) enum Diagnosis {
     /// A server starts on them, and has nothing to repair.
     Sound(Box<RestoredDatabase>),
     /// There is something to repair.
-    Repairable(Step),
+    Repairable(RepairStep),
     /// No repair helps; the text says what does.
     Hopeless(String),
 }
 
 /// A repair.
-pub(super) struct Step {
+pub(super) struct RepairStep {
     /// What is wrong.
     pub(super) problem: String,
     /// What is done about it, as a sentence.
@@ -34,11 +34,11 @@ pub(super) struct Step {
     /// Whether a server of Paddock starts without it. One of ZooKeeper may not.
     pub(super) is_optional: bool,
     /// The change.
-    pub(super) action: Action,
+    pub(super) action: FileAction,
 }
 
 /// A change of the files.
-pub(super) enum Action {
+pub(super) enum FileAction {
     /// Moves files away.
     SetAside(Vec<PathBuf>),
     /// Writes bytes into a file.
@@ -52,7 +52,7 @@ pub(super) enum Action {
 }
 
 /// Reads everything as a start does, and changes nothing.
-pub(super) fn diagnose(fs: &dyn FileSystem, place: &Place) -> Result<Diagnosis, Failure> {
+pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataFolders) -> Result<Diagnosis, ToolError> {
     match database::inspect(fs, &place.options, &DatabaseSettings::for_tools(false), 0) {
         Ok(found) => Ok(match left_to_repair(fs, place, &found)? {
             Some(step) => Diagnosis::Repairable(step),
@@ -63,16 +63,16 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &Place) -> Result<Diagnosis, 
 }
 
 /// What a server starts with all the same.
-fn left_to_repair(fs: &dyn FileSystem, place: &Place, found: &RestoredDatabase) -> Result<Option<Step>, Failure> {
+fn left_to_repair(fs: &dyn FileSystem, place: &DataFolders, found: &RestoredDatabase) -> Result<Option<RepairStep>, ToolError> {
     let last = found.report.last_zxid;
     if !found.report.damaged_snapshots.is_empty() {
         let names: Vec<_> = found.report.damaged_snapshots.iter().map(|path| path.display().to_string()).collect();
-        return Ok(Some(Step {
+        return Ok(Some(RepairStep {
             problem: format!("damaged snapshot: {}", names.join(", ")),
             remedy: format!("it is moved away; an older snapshot and the log lead to {last}"),
             loss: None,
             is_optional: true,
-            action: Action::SetAside(found.report.damaged_snapshots.clone()),
+            action: FileAction::SetAside(found.report.damaged_snapshots.clone()),
         }));
     }
     let unfinished = unfinished_files(fs, place)?;
@@ -82,7 +82,7 @@ fn left_to_repair(fs: &dyn FileSystem, place: &Place, found: &RestoredDatabase) 
             bytes => format!("the log ends with {bytes} bytes of a write that was cut short"),
         };
         let remedy = format!("what was never acknowledged is removed, as at each start of the server; the last transaction is {last}");
-        return Ok(Some(Step { problem, remedy, loss: None, is_optional: true, action: Action::Recover }));
+        return Ok(Some(RepairStep { problem, remedy, loss: None, is_optional: true, action: FileAction::Recover }));
     }
     if let Err(error) = Epochs::read(fs, &place.options.snap_dir, last) {
         return epochs(error).map(Some);
@@ -91,14 +91,14 @@ fn left_to_repair(fs: &dyn FileSystem, place: &Place, found: &RestoredDatabase) 
         let path = place.options.log_dir.join(name);
         if let Some(header) = LogReader::open(fs, &path)?.header()?.filter(|header| header.dbid != 0) {
             let problem = format!("{} says that it is of database {}, and all servers write 0", path.display(), header.dbid);
-            return Ok(Some(Step { is_optional: true, ..new_header(problem, path) }));
+            return Ok(Some(RepairStep { is_optional: true, ..new_header(problem, path) }));
         }
     }
     Ok(None)
 }
 
 /// Names of files that a crash has left.
-fn unfinished_files(fs: &dyn FileSystem, place: &Place) -> Result<Vec<String>, Failure> {
+fn unfinished_files(fs: &dyn FileSystem, place: &DataFolders) -> Result<Vec<String>, ToolError> {
     let mut names = Vec::new();
     for dir in place.directories() {
         let listed = fs.list(dir).context("list", dir)?;
@@ -110,33 +110,39 @@ fn unfinished_files(fs: &dyn FileSystem, place: &Place) -> Result<Vec<String>, F
     Ok(names)
 }
 
-fn new_header(problem: String, path: PathBuf) -> Step {
-    let action = Action::Write { path, offset: 0, bytes: log_header().to_vec() };
-    Step { problem, remedy: "the header of the file is written again".to_owned(), loss: None, is_optional: false, action }
+fn new_header(problem: String, path: PathBuf) -> RepairStep {
+    let action = FileAction::Write { path, offset: 0, bytes: log_header().to_vec() };
+    RepairStep { problem, remedy: "the header of the file is written again".to_owned(), loss: None, is_optional: false, action }
 }
 
-fn epochs(error: StorageError) -> Result<Step, Failure> {
+fn epochs(error: StorageError) -> Result<RepairStep, ToolError> {
     let problem = error.to_string();
     let loss = "perhaps the promise of this member to follow a later leader";
     let (remedy, action) = match error {
-        StorageError::EpochFile { path, .. } => ("it is moved away".to_owned(), Action::SetAside(vec![path])),
+        StorageError::EpochFile { path, .. } => ("it is moved away".to_owned(), FileAction::SetAside(vec![path])),
         StorageError::EpochMissing { path, epoch, .. } => {
             let name = if path.ends_with(ACCEPTED_EPOCH) { ACCEPTED_EPOCH } else { CURRENT_EPOCH };
-            (format!("{name} is written with {epoch}"), Action::WriteEpoch { name, epoch: epoch.0 })
+            (format!("{name} is written with {epoch}"), FileAction::WriteEpoch { name, epoch: epoch.0 })
         }
         StorageError::EpochsContradict { current, .. } => {
-            (format!("acceptedEpoch is written with {current}"), Action::WriteEpoch { name: ACCEPTED_EPOCH, epoch: current.0 })
+            (format!("acceptedEpoch is written with {current}"), FileAction::WriteEpoch { name: ACCEPTED_EPOCH, epoch: current.0 })
         }
         other => return Err(other.into()),
     };
-    Ok(Step { problem, remedy, loss: Some(loss.to_owned()), is_optional: false, action })
+    Ok(RepairStep { problem, remedy, loss: Some(loss.to_owned()), is_optional: false, action })
 }
 
 /// Finds a remedy for an error that stops a start.
-fn explain(fs: &dyn FileSystem, place: &Place, error: StorageError) -> Result<Diagnosis, Failure> {
+fn explain(fs: &dyn FileSystem, place: &DataFolders, error: StorageError) -> Result<Diagnosis, ToolError> {
     let problem = error.to_string();
     let aside = |path: PathBuf, remedy: String, loss: Option<String>| {
-        Ok(Diagnosis::Repairable(Step { problem: problem.clone(), remedy, loss, is_optional: false, action: Action::SetAside(vec![path]) }))
+        Ok(Diagnosis::Repairable(RepairStep {
+            problem: problem.clone(),
+            remedy,
+            loss,
+            is_optional: false,
+            action: FileAction::SetAside(vec![path]),
+        }))
     };
     match error {
         StorageError::LogDamaged { path, offset, last, .. } => {
@@ -166,7 +172,7 @@ fn explain(fs: &dyn FileSystem, place: &Place, error: StorageError) -> Result<Di
 }
 
 /// A remedy that keeps the damaged record: it is whole, and little is wrong with it.
-fn whole_record(fs: &dyn FileSystem, path: &Path, offset: u64, last: Zxid, problem: &str) -> Result<Option<Step>, Failure> {
+fn whole_record(fs: &dyn FileSystem, path: &Path, offset: u64, last: Zxid, problem: &str) -> Result<Option<RepairStep>, ToolError> {
     let mut log = LogReader::open(fs, path)?;
     if log.header()?.is_none() {
         let is_log = matches!(log.read_next()?, LogEntry::Record { .. });
@@ -175,8 +181,8 @@ fn whole_record(fs: &dyn FileSystem, path: &Path, offset: u64, last: Zxid, probl
     log.seek(offset);
     let RawEntry::Record(record) = log.read_raw()? else { return Ok(None) };
     let step = |offset, bytes: Vec<u8>, remedy: String, loss| {
-        let action = Action::Write { path: path.to_owned(), offset, bytes };
-        Some(Step { problem: problem.to_owned(), remedy, loss, is_optional: false, action })
+        let action = FileAction::Write { path: path.to_owned(), offset, bytes };
+        Some(RepairStep { problem: problem.to_owned(), remedy, loss, is_optional: false, action })
     };
     let checksum = u64::from(record.checksum);
     if record.stored == checksum {
@@ -207,7 +213,7 @@ fn whole_record(fs: &dyn FileSystem, path: &Path, offset: u64, last: Zxid, probl
 }
 
 /// Ends the log before an offset: there is no way past it.
-fn cut(fs: &dyn FileSystem, place: &Place, path: &Path, offset: u64, last: Zxid, problem: String) -> Result<Step, Failure> {
+fn cut(fs: &dyn FileSystem, place: &DataFolders, path: &Path, offset: u64, last: Zxid, problem: String) -> Result<RepairStep, ToolError> {
     let dir = &place.options.log_dir;
     let logs: Vec<_> = list_logs(fs, dir)?.into_iter().map(|(_, name)| dir.join(name)).skip_while(|log| log != path).collect();
     let mut readable = None;
@@ -222,6 +228,6 @@ fn cut(fs: &dyn FileSystem, place: &Place, path: &Path, offset: u64, last: Zxid,
     // A file without a record is of no use.
     let kept = usize::from(offset > log_header().len() as u64);
     let later = logs.into_iter().skip(kept).chain([dir.join(MARK_NAME)]).filter(|path| path.exists()).collect();
-    let action = if kept == 0 { Action::SetAside(later) } else { Action::Cut { path: path.to_owned(), offset, later } };
-    Ok(Step { problem, remedy, loss: Some(loss), is_optional: false, action })
+    let action = if kept == 0 { FileAction::SetAside(later) } else { FileAction::Cut { path: path.to_owned(), offset, later } };
+    Ok(RepairStep { problem, remedy, loss: Some(loss), is_optional: false, action })
 }

@@ -11,11 +11,11 @@ use std::io::{self, BufRead, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use diagnosis::{Action, Diagnosis, Step};
+use diagnosis::{Diagnosis, FileAction, RepairStep};
 use serde_json::{Value, json};
 
 use super::args::RepairArguments;
-use super::failure::{DAMAGED, Failure, OK};
+use super::failure::{DAMAGED, OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
 use crate::config;
 use crate::database::{self, DatabaseSettings};
@@ -25,26 +25,26 @@ use crate::storage::{
 };
 
 /// The directories of a server.
-pub(super) struct Place {
+pub(super) struct DataFolders {
     data_dir: PathBuf,
     data_log_dir: PathBuf,
     options: RecoveryOptions,
 }
 
-impl Place {
-    fn new(arguments: &RepairArguments) -> Result<Self, Failure> {
+impl DataFolders {
+    fn new(arguments: &RepairArguments) -> Result<Self, ToolError> {
         let (data_dir, data_log_dir) = match (&arguments.config, &arguments.data_dir) {
             (Some(file), _) => {
-                let loaded = config::load(file, &config::environment()).map_err(|error| Failure::Arguments(error.to_string()))?;
+                let loaded = config::load(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()))?;
                 (loaded.settings.storage.data_dir, loaded.settings.storage.data_log_dir)
             }
             (None, Some(dir)) => (dir.clone(), arguments.log_dir.clone().unwrap_or_else(|| dir.clone())),
-            (None, None) => return Err(Failure::Arguments("a data directory is missing".to_owned())),
+            (None, None) => return Err(ToolError::Arguments("a data directory is missing".to_owned())),
         };
         let options = RecoveryOptions::new(&data_dir, &data_log_dir, false);
         for dir in [&options.snap_dir, &options.log_dir] {
             if !dir.is_dir() {
-                return Err(Failure::Arguments(format!("there is no directory {}: give dataDir, which holds version-2", dir.display())));
+                return Err(ToolError::Arguments(format!("there is no directory {}: give dataDir, which holds version-2", dir.display())));
             }
         }
         Ok(Self { data_dir, data_log_dir, options })
@@ -57,7 +57,7 @@ impl Place {
     }
 
     /// Fails if a Paddock server uses the files. ZooKeeper's servers cannot be noticed.
-    fn refuse_running_server(&self, fs: &dyn FileSystem) -> Result<(), Failure> {
+    fn refuse_running_server(&self, fs: &dyn FileSystem) -> Result<(), ToolError> {
         for dir in self.directories() {
             let lock = dir.join(LOCK_NAME);
             if lock.exists() && fs.lock(&lock).context("lock", &lock)?.is_none() {
@@ -69,18 +69,18 @@ impl Place {
 }
 
 /// What is printed, as lines or at the end as one JSON object.
-struct Report<'a, 'b> {
+struct RepairReport<'a, 'b> {
     printer: &'a mut Printer<'b>,
     is_json: bool,
     steps: Vec<Value>,
 }
 
-impl Report<'_, '_> {
+impl RepairReport<'_, '_> {
     fn say(&mut self, text: &str) -> io::Result<()> {
         if self.is_json { Ok(()) } else { self.printer.print(&format!("{}\n", one_line(text))) }
     }
 
-    fn step(&mut self, step: &Step) -> io::Result<()> {
+    fn step(&mut self, step: &RepairStep) -> io::Result<()> {
         self.steps.push(json!({ "problem": step.problem, "remedy": step.remedy, "loss": step.loss, "isDone": false }));
         self.say(&format!("Problem: {}", step.problem))?;
         self.say(&format!("Remedy: {}.", step.remedy))?;
@@ -104,11 +104,11 @@ impl Report<'_, '_> {
 }
 
 /// Runs the command.
-pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mut Printer<'_>) -> Result<u8, Failure> {
-    let place = Place::new(arguments)?;
+pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
+    let place = DataFolders::new(arguments)?;
     place.refuse_running_server(fs)?;
-    let mut report = Report { printer, is_json: arguments.json, steps: Vec::new() };
-    let mut change = Change { place: &place, copies: None, locks: None };
+    let mut report = RepairReport { printer, is_json: arguments.json, steps: Vec::new() };
+    let mut change = FileEditor { place: &place, copies: None, locks: None };
     if arguments.refetch {
         return refetch(fs, arguments, &mut change, &mut report);
     }
@@ -151,7 +151,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
 }
 
 /// Why a step may not be done; `None` if it may.
-fn refusal(arguments: &RepairArguments, is_lossy: bool, report: &mut Report<'_, '_>) -> Result<Option<&'static str>, Failure> {
+fn refusal(arguments: &RepairArguments, is_lossy: bool, report: &mut RepairReport<'_, '_>) -> Result<Option<&'static str>, ToolError> {
     if arguments.yes {
         return Ok((is_lossy && !arguments.accept_loss).then_some("Nothing more was changed: to lose that, add --accept-loss."));
     }
@@ -167,7 +167,12 @@ fn refusal(arguments: &RepairArguments, is_lossy: bool, report: &mut Report<'_, 
 }
 
 /// Moves everything away but the epochs, so that the member gets its data from the leader (docs/backup.md).
-fn refetch(fs: &dyn FileSystem, arguments: &RepairArguments, change: &mut Change<'_>, report: &mut Report<'_, '_>) -> Result<u8, Failure> {
+fn refetch(
+    fs: &dyn FileSystem,
+    arguments: &RepairArguments,
+    change: &mut FileEditor<'_>,
+    report: &mut RepairReport<'_, '_>,
+) -> Result<u8, ToolError> {
     let options = &change.place.options;
     let (snapshots, logs) = (list_snapshots(fs, &options.snap_dir)?, list_logs(fs, &options.log_dir)?);
     let newest = snapshots.iter().map(|snapshot| snapshot.zxid).chain(logs.iter().map(|(zxid, _)| *zxid)).max().unwrap_or_default();
@@ -179,12 +184,12 @@ fn refetch(fs: &dyn FileSystem, arguments: &RepairArguments, change: &mut Change
     paths.extend(logs.into_iter().map(|(_, name)| options.log_dir.join(name)));
     paths.push(options.log_dir.join(MARK_NAME));
     paths.retain(|path| path.exists());
-    let step = Step {
+    let step = RepairStep {
         problem: "this member is to get its data from the leader".to_owned(),
         remedy: format!("{} files are moved away; its epochs stay, so that it does not vote before it has the data", paths.len()),
         loss: None,
         is_optional: false,
-        action: Action::SetAside(paths),
+        action: FileAction::SetAside(paths),
     };
     report.step(&step)?;
     if let Some(refusal) = refusal(arguments, false, report)? {
@@ -193,7 +198,7 @@ fn refetch(fs: &dyn FileSystem, arguments: &RepairArguments, change: &mut Change
     }
     for (name, found) in [(ACCEPTED_EPOCH, accepted), (CURRENT_EPOCH, current)] {
         if found.is_none() || (name == ACCEPTED_EPOCH && accepted < current) {
-            change.apply(fs, &Action::WriteEpoch { name, epoch })?;
+            change.apply(fs, &FileAction::WriteEpoch { name, epoch })?;
         }
     }
     change.apply(fs, &step.action)?;
@@ -204,41 +209,41 @@ fn refetch(fs: &dyn FileSystem, arguments: &RepairArguments, change: &mut Change
 }
 
 /// Changes of the files, each after a copy.
-struct Change<'a> {
-    place: &'a Place,
+struct FileEditor<'a> {
+    place: &'a DataFolders,
     /// The folder of the copies, once there is one.
     copies: Option<PathBuf>,
     /// Keeps a server out from the first change on.
     locks: Option<Directories>,
 }
 
-impl Change<'_> {
-    fn apply(&mut self, fs: &dyn FileSystem, action: &Action) -> Result<(), Failure> {
+impl FileEditor<'_> {
+    fn apply(&mut self, fs: &dyn FileSystem, action: &FileAction) -> Result<(), ToolError> {
         let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         if self.locks.is_none() {
             self.locks = Some(Directories::open(&real, &self.place.data_dir, &self.place.data_log_dir, false)?);
         }
         match action {
-            Action::SetAside(paths) => self.set_aside(paths)?,
-            Action::Write { path, offset, bytes } => {
+            FileAction::SetAside(paths) => self.set_aside(paths)?,
+            FileAction::Write { path, offset, bytes } => {
                 self.copy(path)?;
                 let mut file = fs.open_write(path).context("open", path)?;
                 file.write_all_at(bytes, *offset).and_then(|()| file.sync_data()).context("write", path)?;
             }
-            Action::Cut { path, offset, later } => {
+            FileAction::Cut { path, offset, later } => {
                 self.copy(path)?;
                 self.set_aside(later)?;
                 let mut file = fs.open_write(path).context("open", path)?;
                 file.set_len(*offset).and_then(|()| file.sync_data()).context("cut", path)?;
             }
-            Action::WriteEpoch { name, epoch } => {
+            FileAction::WriteEpoch { name, epoch } => {
                 let path = self.place.options.snap_dir.join(name);
                 if path.exists() {
                     self.copy(&path)?;
                 }
                 epoch_file::write(fs, &self.place.options.snap_dir, name, *epoch)?;
             }
-            Action::Recover => {
+            FileAction::Recover => {
                 for dir in self.place.directories() {
                     for name in fs.list(dir).context("list", dir)?.into_iter().filter(|name| name != LOCK_NAME) {
                         self.copy(&dir.join(name))?;

@@ -11,7 +11,7 @@ use crate::failure::{At, Failure};
 const BATCH: usize = 500;
 
 /// The children of one znode.
-struct Level {
+struct Siblings {
     paths: Vec<String>,
     /// Those whose own children have been asked for, and then those that have been visited.
     asked: usize,
@@ -51,10 +51,10 @@ pub fn visit(context: &Context, path: &str, watch: bool, mut visit: impl FnMut(&
     refused.map_or(Ok(()), Err)
 }
 
-fn level(parent: &str, mut names: Vec<String>, visit: &mut impl FnMut(&str) -> Result<(), Failure>) -> Result<Level, Failure> {
+fn level(parent: &str, mut names: Vec<String>, visit: &mut impl FnMut(&str) -> Result<(), Failure>) -> Result<Siblings, Failure> {
     names.sort_unstable();
     let parent = if parent == "/" { "" } else { parent };
     let paths: Vec<String> = names.into_iter().map(|name| format!("{parent}/{name}")).collect();
     paths.iter().try_for_each(|path| visit(path))?;
-    Ok(Level { paths, asked: 0, visited: 0, lists: VecDeque::new() })
+    Ok(Siblings { paths, asked: 0, visited: 0, lists: VecDeque::new() })
 }

@@ -4,11 +4,11 @@ use paddock_client::session::Session;
 use paddock_proto::error_code::ErrorCode;
 
 use super::acl_text;
-use super::place::Place;
-use super::record::Record;
+use super::place::RemoteSubtree;
+use super::record::ZnodeRecord;
 use super::report::{self, Reporter, TRANSFER_FLAGS};
-use super::transfer::{self, Source};
-use super::walk::{Extent, Step, Walk, Znode};
+use super::transfer::{self, ZnodeSource};
+use super::walk::{Extent, Walk, WalkStep, Znode};
 use crate::command::{Command, Kind, required};
 use crate::context::Context;
 use crate::failure::Failure;
@@ -38,7 +38,7 @@ pub(super) struct Subtree {
 
 impl Subtree {
     /// The subtree of a place.
-    pub(super) fn new(place: Place) -> Self {
+    pub(super) fn new(place: RemoteSubtree) -> Self {
         let extent = Extent { data: true, acl: true, without_system: true, ..Extent::default() };
         Self { root: place.full_path(), session: place.session, name: place.path, extent, ephemerals: 0 }
     }
@@ -49,17 +49,17 @@ impl Subtree {
     }
 }
 
-impl Source for Subtree {
-    fn read(&mut self, each: &mut dyn FnMut(Record) -> Result<(), String>) -> Result<(), String> {
+impl ZnodeSource for Subtree {
+    fn read(&mut self, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<(), String> {
         self.ephemerals = 0;
         let mut walk = Walk::new(&self.root, self.extent);
         let mut is_missing = true;
         while let Some(step) = walk.next(&mut self.session).map_err(|error| error.to_string())? {
             is_missing = false;
             match step {
-                Step::Znode(znode) if znode.stat.ephemeral_owner != 0 => self.ephemerals += 1,
-                Step::Znode(znode) => each(record(znode, &self.name)?)?,
-                Step::Refused { path, code } => {
+                WalkStep::Znode(znode) if znode.stat.ephemeral_owner != 0 => self.ephemerals += 1,
+                WalkStep::Znode(znode) => each(record(znode, &self.name)?)?,
+                WalkStep::Refused { path, code } => {
                     return Err(Failure::Refused { code, path: super::walk::full_path(&self.name, &path) }.to_string());
                 }
             }
@@ -72,7 +72,7 @@ impl Source for Subtree {
 ///
 /// # Errors
 /// When the server hides a part of its ACL.
-pub(super) fn record(znode: Znode, root: &str) -> Result<Record, String> {
+pub(super) fn record(znode: Znode, root: &str) -> Result<ZnodeRecord, String> {
     if znode.acl.iter().any(acl_text::is_masked) {
         return Err(format!(
             "{}: the server shows the password hashes of its ACL only to clients with the permission `a` (admin); give such credentials, or \
@@ -80,13 +80,13 @@ pub(super) fn record(znode: Znode, root: &str) -> Result<Record, String> {
             super::walk::full_path(root, &znode.path)
         ));
     }
-    Ok(Record::of(znode))
+    Ok(ZnodeRecord::of(znode))
 }
 
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let rules = report::rules(call)?;
-    let mut from = Place::open(context, call, 0)?;
-    let mut to = Place::open(context, call, 1)?;
+    let mut from = RemoteSubtree::open(context, call, 0)?;
+    let mut to = RemoteSubtree::open(context, call, 1)?;
     let (source, target) = (from.full_path(), to.full_path());
     let is_inside = target != source && target.starts_with(&format!("{}/", source.trim_end_matches('/')));
     if is_inside && from.name.starts_with('/') && to.name.starts_with('/') {

@@ -8,8 +8,8 @@ use paddock_proto::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 
 use super::acl_text;
-use super::place::Place;
-use super::walk::{Extent, Step, Walk, Znode};
+use super::place::RemoteSubtree;
+use super::walk::{Extent, Walk, WalkStep, Znode};
 use crate::command::{Command, Kind, flag, required};
 use crate::context::Context;
 use crate::failure::{At, Failure};
@@ -30,14 +30,14 @@ pub(super) const DIFF: Command = Command {
 
 /// One side of the comparison.
 struct Side {
-    place: Place,
+    place: RemoteSubtree,
     walk: Walk,
     next: Option<Znode>,
 }
 
 impl Side {
     fn open(context: &Context, call: &Call, index: usize) -> Result<Self, Failure> {
-        let place = Place::open(context, call, index)?;
+        let place = RemoteSubtree::open(context, call, index)?;
         let extent = Extent { data: true, acl: !call.has("no-acl"), without_system: true, ..Extent::default() };
         let walk = Walk::new(&place.full_path(), extent);
         let mut side = Self { place, walk, next: None };
@@ -53,9 +53,9 @@ impl Side {
         let next = loop {
             match self.walk.next(&mut self.place.session).at(&self.place.name)? {
                 None => break None,
-                Some(Step::Znode(znode)) if znode.stat.ephemeral_owner != 0 => {}
-                Some(Step::Znode(znode)) => break Some(znode),
-                Some(Step::Refused { path, code }) => return Err(Failure::Refused { code, path: self.place.named(&path) }),
+                Some(WalkStep::Znode(znode)) if znode.stat.ephemeral_owner != 0 => {}
+                Some(WalkStep::Znode(znode)) => break Some(znode),
+                Some(WalkStep::Refused { path, code }) => return Err(Failure::Refused { code, path: self.place.named(&path) }),
             }
         };
         Ok(std::mem::replace(&mut self.next, next))

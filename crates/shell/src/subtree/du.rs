@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 use serde_json::json;
 
-use super::place::Place;
+use super::place::RemoteSubtree;
 use super::walk::Extent;
 use crate::command::{Command, Kind, flag_with, required};
 use crate::context::Context;
@@ -58,7 +58,7 @@ impl Largest {
 
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let mut largest = Largest { count: call.number("n")?.unwrap_or(LISTED), heap: BinaryHeap::new() };
-    let mut place = Place::open(context, call, 0)?;
+    let mut place = RemoteSubtree::open(context, call, 0)?;
     let (mut all, mut child, mut name) = (Total::default(), Total::default(), String::new());
     let walked = place.walk(context, Extent::default(), output, |znode, _| {
         let own = Total { bytes: u64::from(znode.stat.data_length.unsigned_abs()), znodes: 1 };

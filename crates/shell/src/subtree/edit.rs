@@ -14,7 +14,7 @@ use paddock_proto::records::data::Stat;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::place::Place;
+use super::place::RemoteSubtree;
 use crate::command::{Command, Kind, required};
 use crate::context::Context;
 use crate::failure::{At, Failure};
@@ -36,7 +36,7 @@ pub(super) const EDIT: Command = Command {
 
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     // Each session ends before the editor starts, which may be open for longer than a session lives.
-    let mut place = Place::open(context, call, 0)?;
+    let mut place = RemoteSubtree::open(context, call, 0)?;
     let (old, stat) = place.session.get(&place.path, false).at(&place.name)?;
     drop(place.session.close());
     let old = old.unwrap_or_default();
@@ -98,7 +98,7 @@ fn without_added_line_end(old: &[u8], mut new: Vec<u8>) -> Vec<u8> {
 fn write(context: &Context, call: &Call, data: &[u8], opened: &Stat) -> Result<i32, Failure> {
     let mut attempt = 1;
     loop {
-        let mut place = Place::open(context, call, 0)?;
+        let mut place = RemoteSubtree::open(context, call, 0)?;
         let (current, stat) = place.session.get(&place.path, false).at(&place.name)?;
         // The versions of a znode that was deleted and created again begin anew.
         if (stat.czxid, stat.mzxid) != (opened.czxid, opened.mzxid) {

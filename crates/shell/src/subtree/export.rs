@@ -10,10 +10,10 @@ use tempfile::NamedTempFile;
 
 use super::copy::Subtree;
 use super::json_writer::JsonWriter;
-use super::place::Place;
+use super::place::RemoteSubtree;
 use super::record::Kind as ZnodeKind;
 use super::report::Reporter;
-use super::transfer::{Source, Watcher};
+use super::transfer::{TransferListener, ZnodeSource};
 use crate::command::{Command, Kind, flag, flag_with, optional, required};
 use crate::context::Context;
 use crate::failure::Failure;
@@ -56,7 +56,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     if let Some(name) = file.filter(|name| !is_forced && fs::metadata(name).is_ok_and(|found| found.is_file())) {
         return Err(exists(name));
     }
-    let place = Place::open(context, call, 0)?;
+    let place = RemoteSubtree::open(context, call, 0)?;
     let source = place.name.clone();
     let mut export = Export { subtree: Subtree::new(place), containers, reporter: Reporter::new(context, output) };
     let counts = match file {

@@ -3,7 +3,7 @@
 use glob::Pattern;
 use serde_json::{Map, json};
 
-use super::place::Place;
+use super::place::RemoteSubtree;
 use super::walk::{Extent, Znode};
 use crate::command::{Command, Kind, flag, flag_with, required};
 use crate::context::Context;
@@ -61,7 +61,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
         is_leaf: call.has("leaf"),
         larger: call.number("larger")?,
     };
-    let mut place = Place::open(context, call, 0)?;
+    let mut place = RemoteSubtree::open(context, call, 0)?;
     let extent = Extent { data: conditions.value.is_some(), depth: call.number("L")?, ..Extent::default() };
     let root = place.path.clone();
     output.list();

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::{self, Seek};
 
 use super::json_reader;
-use super::place::Place;
-use super::record::Record;
+use super::place::RemoteSubtree;
+use super::record::ZnodeRecord;
 use super::report::{self, Reporter, TRANSFER_FLAGS};
-use super::transfer::{self, Source};
+use super::transfer::{self, ZnodeSource};
 use crate::command::{Command, Kind, optional, required};
 use crate::context::Context;
 use crate::failure::Failure;
@@ -54,8 +54,8 @@ impl JsonFile {
     }
 }
 
-impl Source for JsonFile {
-    fn read(&mut self, each: &mut dyn FnMut(Record) -> Result<(), String>) -> Result<(), String> {
+impl ZnodeSource for JsonFile {
+    fn read(&mut self, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<(), String> {
         self.file.rewind().map_err(|error| format!("{}: {error}", self.name))?;
         json_reader::read(&self.file, each).map_err(|why| format!("{}: {why}", self.name))
     }
@@ -64,7 +64,7 @@ impl Source for JsonFile {
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let rules = report::rules(call)?;
     let mut file = JsonFile::open(call.argument(1)).map_err(Failure::Message)?;
-    let mut place = Place::open(context, call, 0)?;
+    let mut place = RemoteSubtree::open(context, call, 0)?;
     let path = place.full_path();
     let outcome = transfer::run(&mut file, &mut place.session, &path, rules, &mut Reporter::new(context, output));
     report::finish(outcome, &place.name, None, rules, output)

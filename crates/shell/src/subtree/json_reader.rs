@@ -12,7 +12,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 use super::acl_text;
 use super::encoding;
 use super::json_writer::VERSION;
-use super::record::{Kind, Record, open_acl};
+use super::record::{Kind, ZnodeRecord, open_acl};
 use super::walk::SharedAcl;
 
 /// Bytes read from the file at a time.
@@ -27,10 +27,10 @@ const ZNODE_KEYS: &[&str] = &["path", "data", "base64", "acl", "container", "ttl
 ///
 /// # Errors
 /// What is wrong with the file, with line and column.
-pub(super) fn read(input: impl Read, each: &mut dyn FnMut(Record) -> Result<(), String>) -> Result<(), String> {
+pub(super) fn read(input: impl Read, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<(), String> {
     let text = encoding::utf_8(input).map_err(|error| error.to_string())?;
     let mut json = serde_json::Deserializer::from_reader(BufReader::with_capacity(BUFFER_BYTES, text));
-    let outcome = json.deserialize_map(File { each, last_acl: open_acl() }).and_then(|()| json.end());
+    let outcome = json.deserialize_map(FileVisitor { each, last_acl: open_acl() }).and_then(|()| json.end());
     outcome.map_err(|error| {
         let hint =
             if error.to_string().starts_with("invalid unicode code point") { ": the file is not UTF-8; save it as UTF-8" } else { "" };
@@ -39,13 +39,13 @@ pub(super) fn read(input: impl Read, each: &mut dyn FnMut(Record) -> Result<(), 
 }
 
 /// Reader of the whole file.
-struct File<'a> {
-    each: &'a mut dyn FnMut(Record) -> Result<(), String>,
+struct FileVisitor<'a> {
+    each: &'a mut dyn FnMut(ZnodeRecord) -> Result<(), String>,
     /// The latest ACL: most znodes share one with the znode before them.
     last_acl: SharedAcl,
 }
 
-impl<'de> Visitor<'de> for File<'_> {
+impl<'de> Visitor<'de> for FileVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -63,7 +63,7 @@ impl<'de> Visitor<'de> for File<'_> {
                     }
                 }
                 "source" => drop(set(&mut source, "source", || map.next_value::<String>())?),
-                "znodes" => set(&mut znodes, "znodes", || map.next_value_seed(Znodes(&mut self)))?,
+                "znodes" => set(&mut znodes, "znodes", || map.next_value_seed(ZnodesVisitor(&mut self)))?,
                 other => return Err(A::Error::unknown_field(other, FILE_KEYS)),
             }
         }
@@ -80,9 +80,9 @@ fn set<T: Clone, E: Error>(slot: &mut Option<T>, key: &'static str, value: impl 
 }
 
 /// Reader of the list of znodes.
-struct Znodes<'a, 'b>(&'a mut File<'b>);
+struct ZnodesVisitor<'a, 'b>(&'a mut FileVisitor<'b>);
 
-impl<'de> DeserializeSeed<'de> for Znodes<'_, '_> {
+impl<'de> DeserializeSeed<'de> for ZnodesVisitor<'_, '_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
@@ -90,7 +90,7 @@ impl<'de> DeserializeSeed<'de> for Znodes<'_, '_> {
     }
 }
 
-impl<'de> Visitor<'de> for Znodes<'_, '_> {
+impl<'de> Visitor<'de> for ZnodesVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -98,15 +98,15 @@ impl<'de> Visitor<'de> for Znodes<'_, '_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
-        while list.next_element_seed(Znode(&mut *self.0))?.is_some() {}
+        while list.next_element_seed(ZnodeVisitor(&mut *self.0))?.is_some() {}
         Ok(())
     }
 }
 
 /// Reader of one znode. It also hands it on, so that an error of the caller gets the line of the znode.
-struct Znode<'a, 'b>(&'a mut File<'b>);
+struct ZnodeVisitor<'a, 'b>(&'a mut FileVisitor<'b>);
 
-impl<'de> DeserializeSeed<'de> for Znode<'_, '_> {
+impl<'de> DeserializeSeed<'de> for ZnodeVisitor<'_, '_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
@@ -114,7 +114,7 @@ impl<'de> DeserializeSeed<'de> for Znode<'_, '_> {
     }
 }
 
-impl<'de> Visitor<'de> for Znode<'_, '_> {
+impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -128,7 +128,7 @@ impl<'de> Visitor<'de> for Znode<'_, '_> {
                 "path" => drop(set(&mut path, "path", || map.next_value_seed(Text(checked_path)))?),
                 "data" => drop(set(&mut data, "data", || map.next_value::<Option<String>>())?),
                 "base64" => drop(set(&mut base64, "base64", || map.next_value_seed(Text(decoded)))?),
-                "acl" => drop(set(&mut acl, "acl", || map.next_value_seed(AclList(&mut self.0.last_acl)))?),
+                "acl" => drop(set(&mut acl, "acl", || map.next_value_seed(AclVisitor(&mut self.0.last_acl)))?),
                 "container" => drop(set(&mut container, "container", || map.next_value::<bool>())?),
                 "ttl" => drop(set(&mut ttl, "ttl", || map.next_value::<i64>())?),
                 other => return Err(A::Error::unknown_field(other, ZNODE_KEYS)),
@@ -148,7 +148,7 @@ impl<'de> Visitor<'de> for Znode<'_, '_> {
             (false, Some(ms @ 1..=TTL_MS_MAX)) => Kind::Ttl(ms),
             (false, Some(ms)) => return bad(&format!("\"ttl\" is {ms} ms, where 1 to {TTL_MS_MAX} are allowed")),
         };
-        (self.0.each)(Record { path, data, acl: acl.unwrap_or_else(open_acl), kind }).map_err(A::Error::custom)
+        (self.0.each)(ZnodeRecord { path, data, acl: acl.unwrap_or_else(open_acl), kind }).map_err(A::Error::custom)
     }
 }
 
@@ -187,9 +187,9 @@ fn decoded(text: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Reader of an ACL.
-struct AclList<'a>(&'a mut SharedAcl);
+struct AclVisitor<'a>(&'a mut SharedAcl);
 
-impl<'de> DeserializeSeed<'de> for AclList<'_> {
+impl<'de> DeserializeSeed<'de> for AclVisitor<'_> {
     type Value = SharedAcl;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<SharedAcl, D::Error> {
@@ -197,7 +197,7 @@ impl<'de> DeserializeSeed<'de> for AclList<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for AclList<'_> {
+impl<'de> Visitor<'de> for AclVisitor<'_> {
     type Value = SharedAcl;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -224,7 +224,7 @@ mod tests {
     use super::super::json_writer::JsonWriter;
     use super::*;
 
-    fn read_all(text: &[u8]) -> Result<Vec<Record>, String> {
+    fn read_all(text: &[u8]) -> Result<Vec<ZnodeRecord>, String> {
         let mut records = Vec::new();
         read(text, &mut |record| {
             records.push(record);
@@ -233,9 +233,9 @@ mod tests {
         Ok(records)
     }
 
-    fn record(path: &str, data: Option<&[u8]>, acl: &[&str], kind: Kind) -> Record {
+    fn record(path: &str, data: Option<&[u8]>, acl: &[&str], kind: Kind) -> ZnodeRecord {
         let acl = if acl.is_empty() { open_acl() } else { acl.iter().map(|text| acl_text::parse(text).expect("an entry")).collect() };
-        Record { path: path.to_owned(), data: data.map(<[u8]>::to_vec), acl, kind }
+        ZnodeRecord { path: path.to_owned(), data: data.map(<[u8]>::to_vec), acl, kind }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::acl_text;
-use super::record::{Kind, Record, open_acl};
+use super::record::{Kind, ZnodeRecord, open_acl};
 use super::walk::SharedAcl;
 
 /// Version of the format.
@@ -33,7 +33,7 @@ impl<W: Write> JsonWriter<W> {
     }
 
     /// Writes a znode.
-    pub(super) fn add(&mut self, record: &Record) -> io::Result<()> {
+    pub(super) fn add(&mut self, record: &ZnodeRecord) -> io::Result<()> {
         let line = &mut self.line;
         line.clear();
         line.push_str(if self.is_empty { "\n{\"path\": " } else { ",\n{\"path\": " });

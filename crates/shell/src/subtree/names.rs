@@ -7,13 +7,13 @@ const SPAN_BYTES: usize = size_of::<(u32, u32)>();
 
 /// The names.
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct ChildNames {
     text: String,
     /// Where each name begins and ends in `text`, in the order of the names.
     spans: Vec<(u32, u32)>,
 }
 
-impl Names {
+impl ChildNames {
     /// The list with one name.
     pub(super) fn one(name: &str) -> Self {
         Self { text: name.to_owned(), spans: vec![(0, name.len() as u32)] }
@@ -61,9 +61,9 @@ mod tests {
     fn names_are_sorted_and_a_torn_list_is_refused() {
         let children = ["b", "", "a\u{e4}", "a"].map(|name| Some(name.into())).to_vec();
         let body = GetChildrenResponse { children: Some(children) }.to_vec();
-        let names = Names::decode(&body).expect("a list");
+        let names = ChildNames::decode(&body).expect("a list");
         assert_eq!((0..names.len()).map(|index| names.get(index)).collect::<Vec<_>>(), ["", "a", "a\u{e4}", "b"]);
-        assert!(Names::decode(&body[..body.len() - 1]).is_err());
-        assert_eq!(Names::decode(&(-1i32).to_be_bytes()).expect("null").len(), 0);
+        assert!(ChildNames::decode(&body[..body.len() - 1]).is_err());
+        assert_eq!(ChildNames::decode(&(-1i32).to_be_bytes()).expect("null").len(), 0);
     }
 }

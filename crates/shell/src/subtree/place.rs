@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 use paddock_client::session::Session;
 use paddock_proto::error_code::ErrorCode;
 
-use super::walk::{Extent, Step, Walk, Znode, full_path};
+use super::walk::{Extent, Walk, WalkStep, Znode, full_path};
 use crate::context::Context;
 use crate::failure::{At, Failure};
 use crate::options::{Call, check_path};
 use crate::output::Output;
 
 /// The subtree, and a session of its own with its servers.
-pub(super) struct Place {
+pub(super) struct RemoteSubtree {
     /// The session.
     pub(super) session: Session,
     /// The text that the user typed.
@@ -21,7 +21,7 @@ pub(super) struct Place {
     pub(super) path: String,
 }
 
-impl Place {
+impl RemoteSubtree {
     /// The subtree of argument number `index`.
     ///
     /// # Errors
@@ -66,8 +66,8 @@ impl Place {
                 return Err(Failure::Stopped);
             }
             match step {
-                Step::Znode(znode) => each(znode, output)?,
-                Step::Refused { path, code } => {
+                WalkStep::Znode(znode) => each(znode, output)?,
+                WalkStep::Refused { path, code } => {
                     refused += 1;
                     output.note(Failure::Refused { code, path: self.named(&path) }.to_string());
                 }

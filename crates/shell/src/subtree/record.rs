@@ -11,7 +11,7 @@ const PERMS_ALL: i32 = 31;
 
 /// The znode.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Record {
+pub(super) struct ZnodeRecord {
     /// Its path below the root of the subtree, which is "/".
     pub(super) path: String,
     /// Its data; `None` for null, which is not the same as empty.
@@ -33,7 +33,7 @@ pub(super) enum Kind {
     Ttl(i64),
 }
 
-impl Record {
+impl ZnodeRecord {
     /// The record of a znode that was read.
     pub(super) fn of(znode: Znode) -> Self {
         Self { path: znode.path, data: znode.data, acl: znode.acl, kind: Kind::Persistent }

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use paddock_console as console;
 use serde_json::json;
 
-use super::target::{Existing, Tally};
-use super::transfer::{Rules, Watcher};
+use super::target::{Existing, WriteCounts};
+use super::transfer::{Rules, TransferListener};
 use crate::command::{Flag, flag};
 use crate::context::Context;
 use crate::failure::Failure;
@@ -57,7 +57,7 @@ impl Reporter {
     }
 }
 
-impl Watcher for Reporter {
+impl TransferListener for Reporter {
     fn is_interrupted(&self) -> bool {
         self.interrupted.load(Ordering::Relaxed)
     }
@@ -82,7 +82,7 @@ impl Watcher for Reporter {
 /// # Errors
 /// Its failure.
 pub(super) fn finish(
-    outcome: Result<Tally, String>,
+    outcome: Result<WriteCounts, String>,
     target: &str,
     ephemerals: Option<u64>,
     rules: Rules,

@@ -6,7 +6,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use std::hash::BuildHasher;
 
-use super::record::{Kind, Record, parent};
+use super::record::{Kind, ZnodeRecord, parent};
 use super::walk::SharedAcl;
 
 /// ACLs that are tried before the first write. A subtree with more of them gets to know of the others while it is written.
@@ -14,7 +14,7 @@ const ACLS_MAX: usize = 200;
 
 /// What is known of the znodes so far.
 #[derive(Default)]
-pub(super) struct Survey {
+pub(super) struct SubtreeCheck {
     /// Two hashes of each path, with the number of its ACL: a million znodes take some 50 MB, whatever their paths.
     seen: HashMap<(u64, u64), u32, RandomState>,
     hashers: (RandomState, RandomState),
@@ -39,12 +39,12 @@ pub(super) struct Use {
     pub(super) is_parent: bool,
 }
 
-impl Survey {
+impl SubtreeCheck {
     /// Adds a znode.
     ///
     /// # Errors
     /// When it is there already, or its parent is not.
-    pub(super) fn add(&mut self, record: &Record) -> Result<(), String> {
+    pub(super) fn add(&mut self, record: &ZnodeRecord) -> Result<(), String> {
         let path = record.path.as_str();
         let acl = self.number_of(record);
         let key = self.key(path);
@@ -76,7 +76,7 @@ impl Survey {
     }
 
     /// The index of its ACL in `acls`, or one beyond the end.
-    fn number_of(&mut self, record: &Record) -> u32 {
+    fn number_of(&mut self, record: &ZnodeRecord) -> u32 {
         let found = self.acls.iter().position(|used| Arc::ptr_eq(&used.acl, &record.acl) || used.acl == record.acl);
         let number = found.unwrap_or(self.acls.len());
         if found.is_none() && number < ACLS_MAX {
@@ -91,13 +91,13 @@ mod tests {
     use super::super::record::open_acl;
     use super::*;
 
-    fn record(path: &str, acl: &SharedAcl) -> Record {
-        Record { path: path.to_owned(), data: None, acl: Arc::clone(acl), kind: Kind::Persistent }
+    fn record(path: &str, acl: &SharedAcl) -> ZnodeRecord {
+        ZnodeRecord { path: path.to_owned(), data: None, acl: Arc::clone(acl), kind: Kind::Persistent }
     }
 
     #[test]
     fn duplicates_and_orphans_are_refused_in_any_order() {
-        let (mut survey, acl) = (Survey::default(), open_acl());
+        let (mut survey, acl) = (SubtreeCheck::default(), open_acl());
         for path in ["/", "/b", "/a", "/b/c"] {
             survey.add(&record(path, &acl)).expect(path);
         }
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn acls_that_must_allow_children_are_known() {
         let (open, closed) = (open_acl(), SharedAcl::from([super::super::acl_text::parse("ip:::1:r").expect("an entry")]));
-        let mut survey = Survey::default();
+        let mut survey = SubtreeCheck::default();
         for (path, acl) in [("/", &open), ("/leaf", &closed)] {
             survey.add(&record(path, acl)).expect(path);
         }

@@ -16,8 +16,8 @@ use paddock_proto::records::client::{
 use paddock_proto::records::data::{Acl, Id};
 
 use super::acl_text;
-use super::record::{Kind, Record};
-use super::survey::{Survey, Use};
+use super::record::{Kind, ZnodeRecord};
+use super::survey::{SubtreeCheck, Use};
 use super::walk::full_path;
 
 /// Any version.
@@ -40,7 +40,7 @@ pub(super) enum Existing {
 
 /// How many znodes were written.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(super) struct Tally {
+pub(super) struct WriteCounts {
     /// New ones.
     pub(super) created: u64,
     /// Ones with new data or a new ACL.
@@ -53,7 +53,7 @@ pub(super) struct Tally {
 
 /// Why a batch could not be written.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum WriteError {
+pub(super) enum BatchError {
     /// The connection failed.
     #[error(transparent)]
     Session(#[from] SessionError),
@@ -77,7 +77,7 @@ pub(super) enum WriteError {
 
 /// How a znode on the server compares with a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Found {
+enum Comparison {
     /// There is none.
     Missing,
     /// These parts differ.
@@ -86,7 +86,7 @@ enum Found {
     Refused(ErrorCode),
 }
 
-impl Found {
+impl Comparison {
     fn difference(self) -> Option<&'static str> {
         match self {
             Self::There { data: true, acl: true } => Some("other data and another ACL"),
@@ -99,7 +99,7 @@ impl Found {
 
 /// A write of one znode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Action {
+enum ZnodeWrite {
     Create,
     SetData,
     SetAcl,
@@ -107,22 +107,22 @@ enum Action {
 
 /// The place where the znodes go.
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct Destination {
     /// Full path of the root.
     base: String,
     existing: Existing,
     /// Whether some of the znodes may exist.
     may_exist: bool,
     /// What was written so far.
-    pub(super) tally: Tally,
+    pub(super) tally: WriteCounts,
 }
 
-impl Target {
+impl Destination {
     /// The place at a full path. Looks whether it is free.
     pub(super) fn new(session: &mut Session, path: &str, existing: Existing) -> Result<Self, SessionError> {
-        let mut target = Self { base: path.to_owned(), existing, may_exist: true, tally: Tally::default() };
-        let root = Record { path: "/".to_owned(), data: None, acl: super::record::open_acl(), kind: Kind::Persistent };
-        target.may_exist = target.look(session, &[root])?[0] != Found::Missing;
+        let mut target = Self { base: path.to_owned(), existing, may_exist: true, tally: WriteCounts::default() };
+        let root = ZnodeRecord { path: "/".to_owned(), data: None, acl: super::record::open_acl(), kind: Kind::Persistent };
+        target.may_exist = target.look(session, &[root])?[0] != Comparison::Missing;
         Ok(target)
     }
 
@@ -140,7 +140,7 @@ impl Target {
     ///
     /// # Errors
     /// The reason for which a write would fail.
-    pub(super) fn try_out(&self, session: &mut Session, survey: &Survey) -> Result<(), String> {
+    pub(super) fn try_out(&self, session: &mut Session, survey: &SubtreeCheck) -> Result<(), String> {
         let open = Use { acl: super::record::open_acl(), path: "/".to_owned(), is_parent: false };
         let place = if self.may_exist { full_path(&self.base, "/paddock-import-trial") } else { self.base.clone() };
         match self.attempt(session, &place, &open, Kind::Persistent)? {
@@ -200,7 +200,7 @@ impl Target {
     }
 
     /// The znodes among these that exist and differ, with the difference.
-    pub(super) fn differences(&self, session: &mut Session, batch: &[Record]) -> Result<Vec<(String, &'static str)>, SessionError> {
+    pub(super) fn differences(&self, session: &mut Session, batch: &[ZnodeRecord]) -> Result<Vec<(String, &'static str)>, SessionError> {
         if !self.may_exist {
             return Ok(Vec::new());
         }
@@ -213,7 +213,7 @@ impl Target {
     ///
     /// # Errors
     /// The first znode that could not be written. Others behind it may have been.
-    pub(super) fn write(&mut self, session: &mut Session, batch: &[Record]) -> Result<(), WriteError> {
+    pub(super) fn write(&mut self, session: &mut Session, batch: &[ZnodeRecord]) -> Result<(), BatchError> {
         let mut actions = Vec::with_capacity(batch.len());
         let mut tally = self.tally;
         if self.may_exist {
@@ -222,7 +222,7 @@ impl Target {
             }
         } else {
             tally.created += batch.len() as u64;
-            actions.extend((0..batch.len()).map(|index| (index, Action::Create)));
+            actions.extend((0..batch.len()).map(|index| (index, ZnodeWrite::Create)));
         }
         // Until the replies are here, it is open what was written.
         let may_exist = std::mem::replace(&mut self.may_exist, true);
@@ -230,7 +230,7 @@ impl Target {
             None => {}
             // Another client was faster, or this is what an earlier attempt wrote.
             Some((_, ErrorCode::NODE_EXISTS)) if !may_exist => return self.write(session, batch),
-            Some((path, code)) => return Err(WriteError::Refused { path, code }),
+            Some((path, code)) => return Err(BatchError::Refused { path, code }),
         }
         self.may_exist = may_exist;
         self.tally = tally;
@@ -240,28 +240,28 @@ impl Target {
     /// Decides what is written for one record.
     fn plan(
         &self,
-        record: &Record,
+        record: &ZnodeRecord,
         index: usize,
-        found: Found,
-        actions: &mut Vec<(usize, Action)>,
-        tally: &mut Tally,
-    ) -> Result<(), WriteError> {
+        found: Comparison,
+        actions: &mut Vec<(usize, ZnodeWrite)>,
+        tally: &mut WriteCounts,
+    ) -> Result<(), BatchError> {
         match found {
-            Found::Missing => {
-                actions.push((index, Action::Create));
+            Comparison::Missing => {
+                actions.push((index, ZnodeWrite::Create));
                 tally.created += 1;
             }
-            Found::Refused(code) => return Err(WriteError::Refused { path: self.full(&record.path), code }),
-            Found::There { data: false, acl: false } => tally.unchanged += 1,
-            Found::There { data, acl } => match self.existing {
+            Comparison::Refused(code) => return Err(BatchError::Refused { path: self.full(&record.path), code }),
+            Comparison::There { data: false, acl: false } => tally.unchanged += 1,
+            Comparison::There { data, acl } => match self.existing {
                 Existing::Refuse => {
                     let what = found.difference().unwrap_or_default();
-                    return Err(WriteError::Differs { path: self.full(&record.path), what });
+                    return Err(BatchError::Differs { path: self.full(&record.path), what });
                 }
                 Existing::Keep => tally.kept += 1,
                 Existing::Overwrite => {
-                    actions.extend(data.then_some((index, Action::SetData)));
-                    actions.extend(acl.then_some((index, Action::SetAcl)));
+                    actions.extend(data.then_some((index, ZnodeWrite::SetData)));
+                    actions.extend(acl.then_some((index, ZnodeWrite::SetAcl)));
                     tally.changed += 1;
                 }
             },
@@ -273,8 +273,8 @@ impl Target {
     fn act(
         &self,
         session: &mut Session,
-        batch: &[Record],
-        actions: &[(usize, Action)],
+        batch: &[ZnodeRecord],
+        actions: &[(usize, ZnodeWrite)],
     ) -> Result<Option<(String, ErrorCode)>, SessionError> {
         let mut refused = None;
         let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
@@ -283,13 +283,13 @@ impl Target {
             let path = self.full(&record.path);
             let (text, data) = (Some(Cow::Borrowed(path.as_str())), record.data.as_deref());
             match action {
-                Action::Create => {
+                ZnodeWrite::Create => {
                     frames::encode_request(out, xid, op_of(record.kind), |out| encode_create(&path, data, &record.acl, record.kind, out));
                 }
-                Action::SetData => frames::encode_request(out, xid, OpCode::SET_DATA, |out| {
+                ZnodeWrite::SetData => frames::encode_request(out, xid, OpCode::SET_DATA, |out| {
                     SetDataRequest { path: text, data: data.map(Cow::Borrowed), version: ANY }.encode(out);
                 }),
-                Action::SetAcl => frames::encode_request(out, xid, OpCode::SET_ACL, |out| {
+                ZnodeWrite::SetAcl => frames::encode_request(out, xid, OpCode::SET_ACL, |out| {
                     SetAclRequest { path: text, acl: Some(record.acl.to_vec()), version: ANY }.encode(out);
                 }),
             }
@@ -303,8 +303,8 @@ impl Target {
     }
 
     /// Compares records with the znodes of the server.
-    fn look(&self, session: &mut Session, batch: &[Record]) -> Result<Vec<Found>, SessionError> {
-        let mut found = vec![Found::There { data: false, acl: false }; batch.len()];
+    fn look(&self, session: &mut Session, batch: &[ZnodeRecord]) -> Result<Vec<Comparison>, SessionError> {
+        let mut found = vec![Comparison::There { data: false, acl: false }; batch.len()];
         let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
             let path = self.full(&batch[number as usize / 2].path);
             if number.is_multiple_of(2) {
@@ -323,21 +323,21 @@ impl Target {
 }
 
 /// Adds one reply to what is known of a znode.
-fn compare(record: &Record, found: &mut Found, is_data: bool, reply: &Reply<'_>) {
+fn compare(record: &ZnodeRecord, found: &mut Comparison, is_data: bool, reply: &Reply<'_>) {
     let mut reader = Reader::new(reply.body);
     *found = match (reply.err, *found) {
-        (ErrorCode::NO_NODE, _) | (_, Found::Missing) => Found::Missing,
-        (_, Found::Refused(code)) => Found::Refused(code),
-        (ErrorCode::OK, Found::There { acl, .. }) if is_data => {
+        (ErrorCode::NO_NODE, _) | (_, Comparison::Missing) => Comparison::Missing,
+        (_, Comparison::Refused(code)) => Comparison::Refused(code),
+        (ErrorCode::OK, Comparison::There { acl, .. }) if is_data => {
             let data = GetDataResponse::decode(&mut reader).map(|response| response.data.as_deref() != record.data.as_deref());
-            data.map_or(Found::Refused(ErrorCode::MARSHALLING_ERROR), |data| Found::There { data, acl })
+            data.map_or(Comparison::Refused(ErrorCode::MARSHALLING_ERROR), |data| Comparison::There { data, acl })
         }
-        (ErrorCode::OK, Found::There { data, .. }) => {
+        (ErrorCode::OK, Comparison::There { data, .. }) => {
             let acl =
                 GetAclResponse::decode(&mut reader).map(|response| !acl_text::is_same(&response.acl.unwrap_or_default(), &record.acl));
-            acl.map_or(Found::Refused(ErrorCode::MARSHALLING_ERROR), |acl| Found::There { data, acl })
+            acl.map_or(Comparison::Refused(ErrorCode::MARSHALLING_ERROR), |acl| Comparison::There { data, acl })
         }
-        (code, _) => Found::Refused(code),
+        (code, _) => Comparison::Refused(code),
     };
 }
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use paddock_client::session::{Session, SessionError};
 
-use super::record::Record;
-use super::survey::Survey;
-use super::target::{Existing, Tally, Target, WriteError};
+use super::record::ZnodeRecord;
+use super::survey::SubtreeCheck;
+use super::target::{BatchError, Destination, Existing, WriteCounts};
 
 /// Znodes written at a time, and bytes of their data.
 const BATCH_COUNT: usize = 5_000;
@@ -22,12 +22,12 @@ const ATTEMPTS: usize = 5;
 const LISTED_MAX: usize = 10;
 
 /// A place that znodes come from. It is read more than once.
-pub(super) trait Source: Send {
+pub(super) trait ZnodeSource: Send {
     /// Gives every znode to `each`, parents first, and stops at its first error.
     ///
     /// # Errors
     /// That error, or what is wrong with the source.
-    fn read(&mut self, each: &mut dyn FnMut(Record) -> Result<(), String>) -> Result<(), String>;
+    fn read(&mut self, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<(), String>;
 }
 
 /// What is written.
@@ -40,7 +40,7 @@ pub(super) struct Rules {
 }
 
 /// What the user hears of, and what the user has to say, while a transfer runs.
-pub(super) trait Watcher {
+pub(super) trait TransferListener {
     /// Whether the user wants it to stop.
     fn is_interrupted(&self) -> bool;
     /// So many znodes are done, of all if their number is known.
@@ -54,13 +54,13 @@ pub(super) trait Watcher {
 /// # Errors
 /// Why nothing, or not all, was written.
 pub(super) fn run(
-    source: &mut dyn Source,
+    source: &mut dyn ZnodeSource,
     session: &mut Session,
     path: &str,
     rules: Rules,
-    watcher: &mut dyn Watcher,
-) -> Result<Tally, String> {
-    let mut survey = Survey::default();
+    watcher: &mut dyn TransferListener,
+) -> Result<WriteCounts, String> {
+    let mut survey = SubtreeCheck::default();
     source.read(&mut |record| {
         if survey.count.is_multiple_of(BATCH_COUNT as u64) {
             check_interrupt(watcher)?;
@@ -68,7 +68,7 @@ pub(super) fn run(
         }
         survey.add(&record)
     })?;
-    let mut target = Target::new(session, path, rules.existing).map_err(|error| error.to_string())?;
+    let mut target = Destination::new(session, path, rules.existing).map_err(|error| error.to_string())?;
     if !survey.has_root && !target.exists() {
         return Err(format!("{path} does not exist, and there is no znode \"/\" to create it from"));
     }
@@ -79,7 +79,7 @@ pub(super) fn run(
     let all = survey.count;
     drop(survey);
     if rules.dry_run {
-        return Ok(Tally::default());
+        return Ok(WriteCounts::default());
     }
     let mut done = 0;
     let written = in_batches(source, &mut |batch| {
@@ -96,11 +96,11 @@ pub(super) fn run(
 }
 
 /// Writes a batch, again after a lost connection.
-fn write(target: &mut Target, session: &mut Session, batch: &[Record], watcher: &mut dyn Watcher) -> Result<(), String> {
+fn write(target: &mut Destination, session: &mut Session, batch: &[ZnodeRecord], watcher: &mut dyn TransferListener) -> Result<(), String> {
     let mut attempt = 1;
     loop {
         match target.write(session, batch) {
-            Err(WriteError::Session(error @ SessionError::ConnectionLost { .. })) if attempt < ATTEMPTS => {
+            Err(BatchError::Session(error @ SessionError::ConnectionLost { .. })) if attempt < ATTEMPTS => {
                 watcher.notice(&format!("{error}; connecting again"));
                 attempt += 1;
             }
@@ -110,7 +110,12 @@ fn write(target: &mut Target, session: &mut Session, batch: &[Record], watcher: 
 }
 
 /// Fails when znodes exist and differ: nothing is written then.
-fn refuse_differences(source: &mut dyn Source, session: &mut Session, target: &Target, watcher: &dyn Watcher) -> Result<(), String> {
+fn refuse_differences(
+    source: &mut dyn ZnodeSource,
+    session: &mut Session,
+    target: &Destination,
+    watcher: &dyn TransferListener,
+) -> Result<(), String> {
     let (mut listed, mut count) = (String::new(), 0);
     in_batches(source, &mut |batch| {
         check_interrupt(watcher)?;
@@ -134,7 +139,7 @@ fn refuse_differences(source: &mut dyn Source, session: &mut Session, target: &T
 }
 
 /// Gives the znodes of a source to `handle`, many at a time. The next ones are read meanwhile.
-fn in_batches(source: &mut dyn Source, handle: &mut dyn FnMut(Vec<Record>) -> Result<(), String>) -> Result<(), String> {
+fn in_batches(source: &mut dyn ZnodeSource, handle: &mut dyn FnMut(Vec<ZnodeRecord>) -> Result<(), String>) -> Result<(), String> {
     thread::scope(|scope| {
         let (sender, batches) = sync_channel(BATCHES_AHEAD);
         let reader = scope.spawn(move || send_batches(source, &sender));
@@ -145,7 +150,7 @@ fn in_batches(source: &mut dyn Source, handle: &mut dyn FnMut(Vec<Record>) -> Re
     })
 }
 
-fn send_batches(source: &mut dyn Source, sender: &SyncSender<Vec<Record>>) -> Result<(), String> {
+fn send_batches(source: &mut dyn ZnodeSource, sender: &SyncSender<Vec<ZnodeRecord>>) -> Result<(), String> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     let send = |batch| sender.send(batch).map_err(|_| "stopped".to_owned());
     source.read(&mut |record| {
@@ -160,7 +165,7 @@ fn send_batches(source: &mut dyn Source, sender: &SyncSender<Vec<Record>>) -> Re
     send(batch)
 }
 
-fn check_interrupt(watcher: &dyn Watcher) -> Result<(), String> {
+fn check_interrupt(watcher: &dyn TransferListener) -> Result<(), String> {
     if watcher.is_interrupted() { Err("interrupted".to_owned()) } else { Ok(()) }
 }
 

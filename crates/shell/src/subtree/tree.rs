@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::place::Place;
+use super::place::RemoteSubtree;
 use super::walk::Extent;
 use crate::command::{Command, Kind, flag, flag_with, required};
 use crate::context::Context;
@@ -20,7 +20,7 @@ pub(super) const TREE: Command = Command {
 };
 
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
-    let mut place = Place::open(context, call, 0)?;
+    let mut place = RemoteSubtree::open(context, call, 0)?;
     let extent = Extent { depth: call.number("L")?, ..Extent::default() };
     let root = place.path.clone();
     // Whether the ancestors of a znode, from the first level on, are the last children of their parents.

@@ -16,7 +16,7 @@ use paddock_proto::records::client::{
 };
 use paddock_proto::records::data::{Acl, Stat};
 
-use super::names::Names;
+use super::names::ChildNames;
 
 /// Znodes and lists asked for in one round.
 const ROUND_MAX: usize = 1_000;
@@ -82,7 +82,7 @@ impl Znode {
 
 /// A step of a walk.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Step {
+pub(super) enum WalkStep {
     /// A znode.
     Znode(Znode),
     /// The server refuses to read a znode, or its children.
@@ -111,7 +111,7 @@ pub(super) struct Walk {
 #[derive(Debug)]
 enum Item {
     /// A step that waits for the caller.
-    Ready(Step),
+    Ready(WalkStep),
     /// Children that are not read yet: `next` up to `end` of the names.
     Unread { parent: Arc<Parent>, next: usize, end: usize },
     /// A znode that has this many children, not listed yet.
@@ -122,14 +122,14 @@ enum Item {
 struct Parent {
     /// Its path below the root of the subtree, "" for the root.
     path: String,
-    names: Names,
+    names: ChildNames,
 }
 
 impl Item {
     fn bytes(&self) -> usize {
         match self {
-            Self::Ready(Step::Znode(znode)) => znode.bytes(),
-            Self::Ready(Step::Refused { .. }) | Self::Unlisted { .. } => ZNODE_BYTES,
+            Self::Ready(WalkStep::Znode(znode)) => znode.bytes(),
+            Self::Ready(WalkStep::Refused { .. }) | Self::Unlisted { .. } => ZNODE_BYTES,
             Self::Unread { parent, next, end } => parent.names.bytes(end - next),
         }
     }
@@ -142,13 +142,13 @@ struct Task {
     path: String,
     node: Option<Result<Content, ErrorCode>>,
     acl: Option<Result<(SharedAcl, Stat), ErrorCode>>,
-    names: Option<Result<Names, ErrorCode>>,
+    names: Option<Result<ChildNames, ErrorCode>>,
 }
 
 impl Walk {
     /// A walk from a full path on.
     pub(super) fn new(root: &str, extent: Extent) -> Self {
-        let parent = Arc::new(Parent { path: String::new(), names: Names::one("") });
+        let parent = Arc::new(Parent { path: String::new(), names: ChildNames::one("") });
         let base = if root == "/" { String::new() } else { root.to_owned() };
         let stack = vec![Item::Unread { parent, next: 0, end: 1 }];
         Self { base, extent, stack, last_acl: None, znode_bytes: AHEAD_BYTES_MAX / 64 }
@@ -158,7 +158,7 @@ impl Walk {
     ///
     /// # Errors
     /// When no server answers.
-    pub(super) fn next(&mut self, session: &mut Session) -> Result<Option<Step>, SessionError> {
+    pub(super) fn next(&mut self, session: &mut Session) -> Result<Option<WalkStep>, SessionError> {
         loop {
             match self.stack.pop() {
                 None => return Ok(None),
@@ -185,7 +185,7 @@ impl Walk {
             let before = self.stack.len();
             self.put_back(task);
             for item in &self.stack[before..] {
-                if let Item::Ready(Step::Znode(znode)) = item {
+                if let Item::Ready(WalkStep::Znode(znode)) = item {
                     bytes += znode.bytes();
                     count += 1;
                 }
@@ -270,7 +270,7 @@ impl Walk {
             Item::Unlisted { .. } => match names {
                 None => self.stack.push(item),
                 Some(Err(ErrorCode::NO_NODE)) => {}
-                Some(Err(code)) => self.stack.push(Item::Ready(Step::Refused { path, code })),
+                Some(Err(code)) => self.stack.push(Item::Ready(WalkStep::Refused { path, code })),
                 Some(Ok(names)) if names.len() == 0 => {}
                 Some(Ok(names)) => {
                     let (end, path) = (names.len(), if path == "/" { String::new() } else { path });
@@ -283,7 +283,7 @@ impl Walk {
                     // Not read, or changed between the two reads.
                     None => self.stack.push(item),
                     Some(Err(ErrorCode::NO_NODE)) => {}
-                    Some(Err(code)) => self.stack.push(Item::Ready(Step::Refused { path, code })),
+                    Some(Err(code)) => self.stack.push(Item::Ready(WalkStep::Refused { path, code })),
                     Some(Ok(znode)) => {
                         let is_deepest = self.extent.depth.is_some_and(|max| znode.depth() >= max);
                         let is_too_new = self.extent.created_until.is_some_and(|zxid| znode.stat.czxid > zxid);
@@ -293,7 +293,7 @@ impl Walk {
                         if znode.stat.num_children > 0 && !is_deepest {
                             self.stack.push(Item::Unlisted { path, children: znode.stat.num_children as usize });
                         }
-                        self.stack.push(Item::Ready(Step::Znode(znode)));
+                        self.stack.push(Item::Ready(WalkStep::Znode(znode)));
                     }
                 }
             }
@@ -332,7 +332,7 @@ impl Task {
             _ if is_refused && op == OpCode::GET_CHILDREN => self.names = Some(Err(reply.err)),
             _ if is_refused && op == OpCode::GET_ACL => self.acl = Some(Err(reply.err)),
             _ if is_refused => self.node = Some(Err(reply.err)),
-            OpCode::GET_CHILDREN => self.names = Some(Ok(Names::decode(reply.body)?)),
+            OpCode::GET_CHILDREN => self.names = Some(Ok(ChildNames::decode(reply.body)?)),
             OpCode::GET_ACL => self.acl = Some(Ok(acl_of(reply.body, last_acl)?)),
             OpCode::GET_DATA => {
                 let response = GetDataResponse::decode(&mut Reader::new(reply.body))?;
@@ -410,15 +410,15 @@ mod tests {
         }
     }
 
-    fn steps(session: &mut Session, root: &str, extent: Extent) -> Vec<Step> {
+    fn steps(session: &mut Session, root: &str, extent: Extent) -> Vec<WalkStep> {
         let mut walk = Walk::new(root, extent);
         std::iter::from_fn(|| walk.next(session).expect("a server")).collect()
     }
 
     fn paths(session: &mut Session, root: &str, extent: Extent) -> Vec<String> {
         let path = |step| match step {
-            Step::Znode(znode) => znode.path,
-            Step::Refused { path, code } => format!("{path} {}", code.name()),
+            WalkStep::Znode(znode) => znode.path,
+            WalkStep::Refused { path, code } => format!("{path} {}", code.name()),
         };
         steps(session, root, extent).into_iter().map(path).collect()
     }
@@ -443,7 +443,7 @@ mod tests {
                 let top = paths(session, "/", Extent { depth: Some(1), without_system: true, ..Extent::default() });
                 assert_eq!(top, ["/", "/base", "/based"]);
                 let all = steps(session, "/base", Extent { data: true, acl: true, ..Extent::default() });
-                let is_whole = |step: &Step| matches!(step, Step::Znode(znode) if znode.data == Some(full_path("/base", &znode.path).into()) && znode.acl == open_acl());
+                let is_whole = |step: &WalkStep| matches!(step, WalkStep::Znode(znode) if znode.data == Some(full_path("/base", &znode.path).into()) && znode.acl == open_acl());
                 assert!(all.len() == wanted.len() && all.iter().all(is_whole));
                 assert_eq!(paths(session, "/nosuch", Extent::default()), [""; 0]);
             },
@@ -471,8 +471,8 @@ mod tests {
         with_server(answer, |session| {
             let extent = Extent { data: true, acl: true, ..Extent::default() };
             let found = steps(session, "/", extent);
-            let changed = found.iter().find(|step| matches!(step, Step::Znode(znode) if znode.path == "/changed"));
-            assert!(matches!(changed, Some(Step::Znode(znode)) if znode.stat.aversion == 2), "{found:?}");
+            let changed = found.iter().find(|step| matches!(step, WalkStep::Znode(znode) if znode.path == "/changed"));
+            assert!(matches!(changed, Some(WalkStep::Znode(znode)) if znode.stat.aversion == 2), "{found:?}");
             assert_eq!(paths(session, "/", extent), ["/", "/changed", "/closed", "/closed NO_AUTH", "/emptied"]);
             assert_eq!(found.len(), 5);
         });

@@ -16,8 +16,8 @@ use paddock_proto::records::client::AddWatchRequest;
 use paddock_proto::records::data::Stat;
 use serde_json::{Map, json};
 
-use super::place::Place;
-use super::walk::{Extent, Step, Walk};
+use super::place::RemoteSubtree;
+use super::walk::{Extent, Walk, WalkStep};
 use crate::command::{Command, Kind, flag, flag_with, required};
 use crate::context::Context;
 use crate::failure::{At, Failure};
@@ -67,7 +67,7 @@ impl What {
 
 struct Follower<'a> {
     output: &'a mut Output,
-    place: Place,
+    place: RemoteSubtree,
     known: BTreeMap<String, Known>,
     /// Looks at the whole subtree so far.
     looks: u32,
@@ -82,7 +82,7 @@ struct Follower<'a> {
 
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let left = call.number("n")?.unwrap_or(u64::MAX);
-    let (place, with_values) = (Place::open(context, call, 0)?, call.has("values"));
+    let (place, with_values) = (RemoteSubtree::open(context, call, 0)?, call.has("values"));
     let mut follower = Follower { output, place, known: BTreeMap::new(), looks: 0, is_stale: true, is_lost: false, with_values, left };
     while follower.left > 0 {
         if context.interrupted.load(Ordering::Relaxed) {
@@ -90,7 +90,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
         }
         match follower.step() {
             Ok(()) => {}
-            Err(Failure::Session(SessionError::Expired(_))) => match Place::open(context, call, 0) {
+            Err(Failure::Session(SessionError::Expired(_))) => match RemoteSubtree::open(context, call, 0) {
                 Ok(place) => (follower.place, follower.is_stale) = (place, true),
                 Err(failure) => follower.lose(failure)?,
             },
@@ -159,8 +159,8 @@ impl Follower<'_> {
         let mut walk = Walk::new(&self.place.full_path(), extent);
         while let Some(step) = walk.next(&mut self.place.session)? {
             match step {
-                Step::Znode(znode) => self.see(self.place.named(&znode.path), &znode.stat, znode.data.as_deref())?,
-                Step::Refused { path, code } => self.output.note(Failure::Refused { code, path: self.place.named(&path) }.to_string()),
+                WalkStep::Znode(znode) => self.see(self.place.named(&znode.path), &znode.stat, znode.data.as_deref())?,
+                WalkStep::Refused { path, code } => self.output.note(Failure::Refused { code, path: self.place.named(&path) }.to_string()),
             }
         }
         if self.looks == 1 {

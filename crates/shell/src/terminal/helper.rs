@@ -38,9 +38,9 @@ impl LineHelper {
 }
 
 /// A hint that is only read: no key puts it into the line.
-pub struct Usage(String);
+pub struct UsageHint(String);
 
-impl Hint for Usage {
+impl Hint for UsageHint {
     fn display(&self) -> &str {
         &self.0
     }
@@ -68,11 +68,11 @@ impl Completer for LineHelper {
 }
 
 impl Hinter for LineHelper {
-    type Hint = Usage;
+    type Hint = UsageHint;
 
-    fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<Usage> {
+    fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<UsageHint> {
         // Without colours a hint would look as if it had been typed.
-        (self.has_colours && pos == line.len()).then(|| hint(line)).flatten().map(Usage)
+        (self.has_colours && pos == line.len()).then(|| hint(line)).flatten().map(UsageHint)
     }
 }
 

@@ -12,10 +12,10 @@ use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 
-use super::args::Plan;
+use super::args::RunPlan;
+use super::connection::{LoadConnection, Sent};
 use super::error::{BenchError, system};
 use super::interrupt;
-use super::link::{Link, Sent};
 
 /// Size of one read, in bytes.
 const READ_BYTES: usize = 256 << 10;
@@ -29,23 +29,23 @@ const OPENING_TIMEOUT: u64 = 10_000_000_000;
 /// Time to wait for the replies to closeSession at the end, in ns.
 const CLOSING_TIMEOUT: u64 = 10_000_000_000;
 
-/// Load generator of one workload: called for the events of each connection. All times are in ns of the fleet's clock.
+/// Load generator of one workload: called for the events of each connection. All times are in ns of the event loop's clock.
 pub trait Load {
     /// A session was opened or resumed.
-    fn opened(&mut self, link: &mut Link, now: u64);
+    fn opened(&mut self, connection: &mut LoadConnection, now: u64);
     /// A reply has arrived.
-    fn answered(&mut self, link: &mut Link, sent: Sent, reply: &Reply<'_>, now: u64);
+    fn answered(&mut self, connection: &mut LoadConnection, sent: Sent, reply: &Reply<'_>, now: u64);
     /// A request was lost with its connection.
-    fn lost(&mut self, link: &mut Link, sent: Sent, now: u64);
+    fn lost(&mut self, connection: &mut LoadConnection, sent: Sent, now: u64);
     /// A watch event has arrived.
-    fn told(&mut self, link: &mut Link, now: u64);
+    fn told(&mut self, connection: &mut LoadConnection, now: u64);
     /// The events of an open connection are handled: it may send.
-    fn refill(&mut self, link: &mut Link, now: u64);
+    fn refill(&mut self, connection: &mut LoadConnection, now: u64);
 }
 
 /// State shared by all connections.
 #[derive(Debug)]
-pub struct Wire {
+pub struct LoopContext {
     epoll: OwnedFd,
     base: Instant,
     addresses: Vec<SocketAddr>,
@@ -54,13 +54,13 @@ pub struct Wire {
     /// The buffer that every connection reads into.
     pub(super) scratch: Vec<u8>,
     /// Counters of the connections.
-    pub(super) counts: Counts,
+    pub(super) counts: ConnectionCounts,
     last_failure: String,
 }
 
 /// Counters that do not depend on the workload.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Counts {
+pub struct ConnectionCounts {
     /// Sessions opened or resumed.
     pub opened: u64,
     /// Sessions resumed.
@@ -71,8 +71,8 @@ pub struct Counts {
     pub disorder: u64,
 }
 
-impl Wire {
-    /// Now, in ns since the fleet was made.
+impl LoopContext {
+    /// Now, in ns since the event loop was made.
     #[must_use]
     pub fn now(&self) -> u64 {
         self.base.elapsed().as_nanos() as u64
@@ -113,76 +113,76 @@ impl Wire {
 }
 
 /// All connections of a run.
-pub struct Fleet {
-    wire: Wire,
-    links: Vec<Link>,
+pub struct EventLoop {
+    context: LoopContext,
+    connections: Vec<LoadConnection>,
     events: Vec<epoll::Event>,
     next_sweep: u64,
 }
 
-impl Fleet {
+impl EventLoop {
     /// Makes `count` closed connections, spread over the servers.
     ///
     /// # Errors
     /// When the system gives no epoll.
-    pub fn new(servers: &Servers, plan: &Plan, count: usize) -> Result<Self, BenchError> {
+    pub fn new(servers: &Servers, plan: &RunPlan, count: usize) -> Result<Self, BenchError> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(|error| system("epoll_create")(error.into()))?;
-        let wire = Wire {
+        let context = LoopContext {
             epoll,
             base: Instant::now(),
             addresses: servers.addresses.clone(),
             auth: plan.auth.clone(),
             scratch: vec![0; READ_BYTES],
-            counts: Counts::default(),
+            counts: ConnectionCounts::default(),
             last_failure: "none".to_owned(),
         };
-        let links = (0..count).map(|index| Link::new(index, index, plan.session_timeout_ms)).collect();
-        Ok(Self { wire, links, events: Vec::with_capacity(EVENTS_MAX), next_sweep: 0 })
+        let connections = (0..count).map(|index| LoadConnection::new(index, index, plan.session_timeout_ms)).collect();
+        Ok(Self { context, connections, events: Vec::with_capacity(EVENTS_MAX), next_sweep: 0 })
     }
 
-    /// Now, in ns since the fleet was made.
+    /// Now, in ns since the event loop was made.
     #[must_use]
     pub fn now(&self) -> u64 {
-        self.wire.now()
+        self.context.now()
     }
 
     /// The counters of the connections.
     #[must_use]
-    pub fn counts(&self) -> Counts {
-        self.wire.counts
+    pub fn counts(&self) -> ConnectionCounts {
+        self.context.counts
     }
 
     /// The connections.
     #[must_use]
-    pub fn links(&self) -> &[Link] {
-        &self.links
+    pub fn connections(&self) -> &[LoadConnection] {
+        &self.connections
     }
 
     /// Number of requests in flight.
     #[must_use]
     pub fn outstanding(&self) -> usize {
-        self.links.iter().map(Link::outstanding).sum()
+        self.connections.iter().map(LoadConnection::outstanding).sum()
     }
 
     /// The reason of the latest broken connection.
     #[must_use]
     pub fn last_failure(&self) -> &str {
-        &self.wire.last_failure
+        &self.context.last_failure
     }
 
     /// Lets the load send requests on a connection.
-    pub fn poke<L: Load>(&mut self, load: &mut L, index: usize, act: impl FnOnce(&mut Link, &mut L, u64)) {
-        let now = self.wire.now();
-        let link = &mut self.links[index];
-        act(link, load, now);
-        link.finish_turn(&mut self.wire, load, now);
+    pub fn poke<L: Load>(&mut self, load: &mut L, index: usize, act: impl FnOnce(&mut LoadConnection, &mut L, u64)) {
+        let now = self.context.now();
+        let connection = &mut self.connections[index];
+        act(connection, load, now);
+        connection.finish_turn(&mut self.context, load, now);
     }
 
     /// Begins to open a new session on a closed connection.
     pub fn open<L: Load>(&mut self, load: &mut L, index: usize) {
-        let now = self.wire.now();
-        self.links[index].reopen(now);
-        self.links[index].start(&mut self.wire, load, now);
+        let now = self.context.now();
+        self.connections[index].reopen(now);
+        self.connections[index].start(&mut self.context, load, now);
     }
 
     /// Opens all connections, `at_once` at a time, and waits for them.
@@ -192,14 +192,14 @@ impl Fleet {
     pub fn open_all<L: Load>(&mut self, load: &mut L, at_once: usize) -> Result<(), BenchError> {
         let (mut begun, mut opened, mut since) = (0, 0, self.now());
         loop {
-            let open = self.links.iter().filter(|link| link.is_open()).count();
-            if open == self.links.len() {
+            let open = self.connections.iter().filter(|connection| connection.is_open()).count();
+            if open == self.connections.len() {
                 return Ok(());
             }
             if open > opened {
                 (opened, since) = (open, self.now());
             }
-            while begun < self.links.len() && begun - open.min(begun) < at_once {
+            while begun < self.connections.len() && begun - open.min(begun) < at_once {
                 self.open(load, begun);
                 begun += 1;
             }
@@ -207,7 +207,7 @@ impl Fleet {
                 return Err(BenchError::Interrupted);
             }
             if self.now() - since > OPENING_TIMEOUT {
-                return Err(BenchError::NotAllOpen { open, wanted: self.links.len(), last: self.last_failure().to_owned() });
+                return Err(BenchError::NotAllOpen { open, wanted: self.connections.len(), last: self.last_failure().to_owned() });
             }
             self.turn(load, self.next_sweep)?;
         }
@@ -218,22 +218,22 @@ impl Fleet {
     /// # Errors
     /// When the system refuses to wait.
     pub fn turn<L: Load>(&mut self, load: &mut L, until: u64) -> Result<(), BenchError> {
-        let wait = until.min(self.next_sweep).saturating_sub(self.wire.now());
+        let wait = until.min(self.next_sweep).saturating_sub(self.context.now());
         let timeout = Timespec { tv_sec: (wait / 1_000_000_000) as i64, tv_nsec: (wait % 1_000_000_000) as i64 };
         self.events.clear();
-        match epoll::wait(&self.wire.epoll, spare_capacity(&mut self.events), Some(&timeout)) {
+        match epoll::wait(&self.context.epoll, spare_capacity(&mut self.events), Some(&timeout)) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(system("epoll_wait")(error.into())),
         }
         for event in &self.events {
             let (index, flags) = (event.data.u64() as usize, event.flags);
-            self.links[index].ready(&mut self.wire, load, flags);
+            self.connections[index].ready(&mut self.context, load, flags);
         }
-        let now = self.wire.now();
+        let now = self.context.now();
         if now >= self.next_sweep {
             self.next_sweep = now + SWEEP_EVERY;
-            for link in &mut self.links {
-                link.sweep(&mut self.wire, load, now);
+            for connection in &mut self.connections {
+                connection.sweep(&mut self.context, load, now);
             }
         }
         Ok(())
@@ -244,13 +244,13 @@ impl Fleet {
     /// # Errors
     /// When the system refuses to wait.
     pub fn close_all<L: Load>(&mut self, load: &mut L) -> Result<(), BenchError> {
-        for index in 0..self.links.len() {
-            if self.links[index].is_open() {
-                self.poke(load, index, |link, _, now| link.close(now));
+        for index in 0..self.connections.len() {
+            if self.connections[index].is_open() {
+                self.poke(load, index, |connection, _, now| connection.close(now));
             }
         }
         let deadline = self.now() + CLOSING_TIMEOUT;
-        while self.links.iter().any(|link| link.outstanding() > 0) && self.now() < deadline {
+        while self.connections.iter().any(|connection| connection.outstanding() > 0) && self.now() < deadline {
             self.turn(load, deadline)?;
         }
         Ok(())

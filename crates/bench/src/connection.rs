@@ -1,7 +1,7 @@
 //! Connection of the load generator: socket, session, requests in flight, and checks of the replies.
 //!
 //! ```text
-//! Idle ──open──► Connecting ──► Shaking ──► Open ──close──► Closing ──► Idle
+//! Idle ──open──► Connecting ─► Handshake ─► Open ──close──► Closing ──► Idle
 //!   ▲               │              │          │                │
 //!   └─────retry─────┴──────────────┴──lost────┴────────────────┘
 //! ```
@@ -17,8 +17,8 @@ use paddock_proto::ids::SessionId;
 use paddock_proto::reply::{NOTIFICATION_XID, PING_XID};
 use rustix::event::epoll::EventFlags;
 
-use super::fleet::{Load, Wire};
-use super::workload::Kind;
+use super::event_loop::{Load, LoopContext};
+use super::workload::OperationKind;
 
 /// Pause after all servers have refused, in ns; it doubles up to the maximum.
 const RETRY_PAUSE: u64 = 10_000_000;
@@ -31,26 +31,26 @@ const NEVER: u64 = u64::MAX;
 pub struct Sent {
     xid: i32,
     /// Its kind.
-    pub kind: Kind,
+    pub kind: OperationKind,
     /// When its latency begins, in ns of the run's clock.
     pub since: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Phase {
+enum SessionPhase {
     Idle,
     Connecting,
-    Shaking,
+    Handshake,
     Open,
     Closing,
 }
 
-/// One connection of the run. The fleet calls `ready` and `sweep`; a load calls `send` in its callbacks.
+/// One connection of the run. The event loop calls `ready` and `sweep`; a load calls `send` in its callbacks.
 #[derive(Debug)]
-pub struct Link {
-    /// Its number in the fleet.
+pub struct LoadConnection {
+    /// Its number in the event loop.
     pub index: usize,
-    phase: Phase,
+    phase: SessionPhase,
     socket: Option<TcpStream>,
     /// Which server is next or in use: an index into the addresses, taken modulo their number.
     server: usize,
@@ -71,12 +71,12 @@ pub struct Link {
     sent_at: u64,
 }
 
-impl Link {
+impl LoadConnection {
     /// A connection that stays closed until it is opened; its first server is number `server`.
     pub(super) fn new(index: usize, server: usize, session_timeout_ms: i32) -> Self {
         Self {
             index,
-            phase: Phase::Idle,
+            phase: SessionPhase::Idle,
             socket: None,
             server,
             ticket: Ticket::new(session_timeout_ms),
@@ -98,7 +98,7 @@ impl Link {
     /// Whether requests can be sent.
     #[must_use]
     pub fn is_open(&self) -> bool {
-        self.phase == Phase::Open
+        self.phase == SessionPhase::Open
     }
 
     /// Number of requests in flight.
@@ -114,7 +114,7 @@ impl Link {
     }
 
     /// Appends a request to the buffer, which is sent after the callbacks of this connection.
-    pub fn send(&mut self, request: &Request<'_>, kind: Kind, since: u64) {
+    pub fn send(&mut self, request: &Request<'_>, kind: OperationKind, since: u64) {
         self.xid = if self.xid == i32::MAX { 1 } else { self.xid + 1 };
         request.encode(self.xid, &mut self.out);
         self.outstanding.push_back(Sent { xid: self.xid, kind, since });
@@ -122,8 +122,8 @@ impl Link {
 
     /// Ends the session: sends closeSession, after whose reply the connection stays closed.
     pub fn close(&mut self, now: u64) {
-        self.send(&Request::CloseSession, Kind::Close, now);
-        self.phase = Phase::Closing;
+        self.send(&Request::CloseSession, OperationKind::Close, now);
+        self.phase = SessionPhase::Closing;
     }
 
     /// Prepares a new session, which opens at the next sweep or `start`.
@@ -134,85 +134,85 @@ impl Link {
     }
 
     /// Begins to connect.
-    pub(super) fn start<L: Load>(&mut self, wire: &mut Wire, load: &mut L, now: u64) {
+    pub(super) fn start<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, now: u64) {
         self.begun_at = now;
         self.retry_at = NEVER;
-        self.phase = Phase::Connecting;
-        match wire.connect(self.server, self.index) {
+        self.phase = SessionPhase::Connecting;
+        match context.connect(self.server, self.index) {
             Ok(socket) => {
                 self.socket = Some(socket);
                 self.wants_write = true;
             }
-            Err(error) => self.lose(wire, load, &error.to_string(), now),
+            Err(error) => self.lose(context, load, &error.to_string(), now),
         }
     }
 
     /// The socket can be read or written, or has failed.
-    pub(super) fn ready<L: Load>(&mut self, wire: &mut Wire, load: &mut L, flags: EventFlags) {
-        if self.phase == Phase::Connecting {
-            return self.connected(wire, load);
+    pub(super) fn ready<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, flags: EventFlags) {
+        if self.phase == SessionPhase::Connecting {
+            return self.connected(context, load);
         }
         if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
-            self.read(wire, load);
+            self.read(context, load);
         } else if flags.contains(EventFlags::OUT) {
-            let now = wire.now();
-            self.flush(wire, load, now);
+            let now = context.now();
+            self.flush(context, load, now);
         }
     }
 
-    fn connected<L: Load>(&mut self, wire: &mut Wire, load: &mut L) {
-        let now = wire.now();
+    fn connected<L: Load>(&mut self, context: &mut LoopContext, load: &mut L) {
+        let now = context.now();
         let failure = match self.socket.as_ref().map(TcpStream::take_error) {
             Some(Ok(Some(error)) | Err(error)) => Some(error),
             _ => None,
         };
         if let Some(error) = failure {
-            return self.lose(wire, load, &error.to_string(), now);
+            return self.lose(context, load, &error.to_string(), now);
         }
-        self.phase = Phase::Shaking;
+        self.phase = SessionPhase::Handshake;
         self.ticket.encode(&mut self.out);
-        for (scheme, credentials) in &wire.auth {
+        for (scheme, credentials) in &context.auth {
             Request::Auth(scheme, credentials).encode(AUTH_XID, &mut self.out);
         }
-        self.flush(wire, load, now);
+        self.flush(context, load, now);
     }
 
-    fn read<L: Load>(&mut self, wire: &mut Wire, load: &mut L) {
+    fn read<L: Load>(&mut self, context: &mut LoopContext, load: &mut L) {
         let Some(socket) = self.socket.as_mut() else { return };
-        let mut scratch = mem::take(&mut wire.scratch);
+        let mut scratch = mem::take(&mut context.scratch);
         let got = socket.read(&mut scratch);
         // Read after each socket, not once for all: the time a reply waited behind other connections is part of its latency.
-        let now = wire.now();
+        let now = context.now();
         let outcome = match got {
             Ok(0) => Err("the server closed the connection".to_owned()),
-            Ok(length) => self.take(wire, load, &scratch[..length], now),
+            Ok(length) => self.take(context, load, &scratch[..length], now),
             Err(error) if is_not_yet(&error) => Ok(()),
             Err(error) => Err(error.to_string()),
         };
-        wire.scratch = scratch;
+        context.scratch = scratch;
         match outcome {
-            Ok(()) => self.finish_turn(wire, load, now),
-            Err(why) => self.lose(wire, load, &why, now),
+            Ok(()) => self.finish_turn(context, load, now),
+            Err(why) => self.lose(context, load, &why, now),
         }
     }
 
     /// Lets the load send, and sends the buffer with one write call.
-    pub(super) fn finish_turn<L: Load>(&mut self, wire: &mut Wire, load: &mut L, now: u64) {
-        if self.phase == Phase::Open {
+    pub(super) fn finish_turn<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, now: u64) {
+        if self.phase == SessionPhase::Open {
             load.refill(self, now);
         }
-        self.flush(wire, load, now);
+        self.flush(context, load, now);
     }
 
-    fn take<L: Load>(&mut self, wire: &mut Wire, load: &mut L, bytes: &[u8], now: u64) -> Result<(), String> {
+    fn take<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, bytes: &[u8], now: u64) -> Result<(), String> {
         self.heard_at = now;
         if self.input.is_empty() {
-            let used = self.frames(wire, load, bytes, now)?;
+            let used = self.frames(context, load, bytes, now)?;
             self.input.extend_from_slice(&bytes[used..]);
         } else {
             let mut input = mem::take(&mut self.input);
             input.extend_from_slice(bytes);
-            let used = self.frames(wire, load, &input, now)?;
+            let used = self.frames(context, load, &input, now)?;
             input.drain(..used);
             self.input = input;
         }
@@ -220,36 +220,36 @@ impl Link {
     }
 
     /// Handles the whole frames at the beginning of `bytes`; returns their length.
-    fn frames<L: Load>(&mut self, wire: &mut Wire, load: &mut L, bytes: &[u8], now: u64) -> Result<usize, String> {
+    fn frames<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, bytes: &[u8], now: u64) -> Result<usize, String> {
         let mut used = 0;
         while let Some(frame) = frames::cut(&bytes[used..]).map_err(|length| format!("the server sent a frame of length {length}"))? {
             used += 4 + frame.len();
             match self.phase {
-                Phase::Shaking => self.shaken(wire, load, frame, now)?,
-                Phase::Open | Phase::Closing => self.frame(wire, load, frame, now)?,
-                Phase::Idle | Phase::Connecting => return Ok(bytes.len()),
+                SessionPhase::Handshake => self.shaken(context, load, frame, now)?,
+                SessionPhase::Open | SessionPhase::Closing => self.frame(context, load, frame, now)?,
+                SessionPhase::Idle | SessionPhase::Connecting => return Ok(bytes.len()),
             }
         }
         Ok(used)
     }
 
-    fn shaken<L: Load>(&mut self, wire: &mut Wire, load: &mut L, frame: &[u8], now: u64) -> Result<(), String> {
+    fn shaken<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, frame: &[u8], now: u64) -> Result<(), String> {
         let is_resumed = self.ticket.session != SessionId::NONE;
         let accepted = self.ticket.accept(frame).map_err(|error| format!("the answer to the handshake cannot be read: {error}"))?;
         let Some(timeout_ms) = accepted else {
-            wire.counts.expired += 1;
+            context.counts.expired += 1;
             return Err("the session is gone".to_owned());
         };
         self.timeout = u64::from(timeout_ms.unsigned_abs()) * 1_000_000;
-        self.phase = Phase::Open;
+        self.phase = SessionPhase::Open;
         self.failures = 0;
-        wire.counts.reconnects += u64::from(is_resumed);
-        wire.counts.opened += 1;
+        context.counts.reconnects += u64::from(is_resumed);
+        context.counts.opened += 1;
         load.opened(self, now);
         Ok(())
     }
 
-    fn frame<L: Load>(&mut self, wire: &mut Wire, load: &mut L, frame: &[u8], now: u64) -> Result<(), String> {
+    fn frame<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, frame: &[u8], now: u64) -> Result<(), String> {
         let reply = Reply::parse(frame).ok_or_else(|| format!("the server sent a frame of {} bytes", frame.len()))?;
         match reply.xid {
             PING_XID => return Ok(()),
@@ -262,37 +262,37 @@ impl Link {
             _ => {}
         }
         if reply.zxid < self.ticket.last_zxid {
-            wire.counts.disorder += 1;
+            context.counts.disorder += 1;
         } else {
             self.ticket.last_zxid = reply.zxid;
         }
-        let Some(sent) = self.match_reply(wire, reply.xid) else { return Ok(()) };
+        let Some(sent) = self.match_reply(context, reply.xid) else { return Ok(()) };
         load.answered(self, sent, &reply, now);
-        if sent.kind == Kind::Close {
+        if sent.kind == OperationKind::Close {
             self.disconnect();
         }
         Ok(())
     }
 
     /// The request that a reply belongs to. If it is not the oldest one, the reply is out of order.
-    fn match_reply(&mut self, wire: &mut Wire, xid: i32) -> Option<Sent> {
+    fn match_reply(&mut self, context: &mut LoopContext, xid: i32) -> Option<Sent> {
         match self.outstanding.front() {
             Some(first) if first.xid == xid => self.outstanding.pop_front(),
             _ => {
-                wire.counts.disorder += 1;
+                context.counts.disorder += 1;
                 let place = self.outstanding.iter().position(|sent| sent.xid == xid)?;
                 self.outstanding.remove(place)
             }
         }
     }
 
-    fn flush<L: Load>(&mut self, wire: &mut Wire, load: &mut L, now: u64) {
+    fn flush<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, now: u64) {
         let Some(socket) = self.socket.as_mut() else { return };
         if self.out_sent < self.out.len() {
             match socket.write(&self.out[self.out_sent..]) {
                 Ok(length) => self.out_sent += length,
                 Err(error) if is_not_yet(&error) => {}
-                Err(error) => return self.lose(wire, load, &error.to_string(), now),
+                Err(error) => return self.lose(context, load, &error.to_string(), now),
             }
             self.sent_at = now;
             if self.out_sent == self.out.len() {
@@ -303,8 +303,8 @@ impl Link {
         let wants_write = !self.out.is_empty();
         if wants_write != self.wants_write {
             self.wants_write = wants_write;
-            if let Err(error) = wire.set_interest(socket, self.index, wants_write) {
-                self.lose(wire, load, &error.to_string(), now);
+            if let Err(error) = context.set_interest(socket, self.index, wants_write) {
+                self.lose(context, load, &error.to_string(), now);
             }
         }
     }
@@ -312,20 +312,20 @@ impl Link {
     /// Closes the socket and clears the buffers.
     fn disconnect(&mut self) {
         self.socket = None;
-        self.phase = Phase::Idle;
+        self.phase = SessionPhase::Idle;
         self.out.clear();
         self.out_sent = 0;
         self.input.clear();
     }
 
     /// Handles a broken connection: requests in flight are lost, and the next server is tried unless the session was closing.
-    fn lose<L: Load>(&mut self, wire: &mut Wire, load: &mut L, why: &str, now: u64) {
-        let was_closing = self.phase == Phase::Closing;
-        wire.failed(self.server, why);
+    fn lose<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, why: &str, now: u64) {
+        let was_closing = self.phase == SessionPhase::Closing;
+        context.failed(self.server, why);
         self.disconnect();
         self.server = self.server.wrapping_add(1);
-        let round = self.failures / wire.server_count() as u32;
-        let ends_round = (self.failures + 1).is_multiple_of(wire.server_count() as u32);
+        let round = self.failures / context.server_count() as u32;
+        let ends_round = (self.failures + 1).is_multiple_of(context.server_count() as u32);
         self.failures += 1;
         let pause = if ends_round { (RETRY_PAUSE << round.min(10)).min(RETRY_PAUSE_MAX) } else { 0 };
         self.retry_at = if was_closing { NEVER } else { now + pause };
@@ -335,23 +335,23 @@ impl Link {
     }
 
     /// Handles timers: reconnects, handshake timeouts, pings, and connections without a reply.
-    pub(super) fn sweep<L: Load>(&mut self, wire: &mut Wire, load: &mut L, now: u64) {
+    pub(super) fn sweep<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, now: u64) {
         match self.phase {
-            Phase::Idle if self.retry_at <= now => self.start(wire, load, now),
-            Phase::Idle => {}
-            Phase::Connecting | Phase::Shaking => {
-                let timeout = u64::from(self.ticket.timeout_ms.unsigned_abs()) * 1_000_000 / wire.server_count() as u64;
+            SessionPhase::Idle if self.retry_at <= now => self.start(context, load, now),
+            SessionPhase::Idle => {}
+            SessionPhase::Connecting | SessionPhase::Handshake => {
+                let timeout = u64::from(self.ticket.timeout_ms.unsigned_abs()) * 1_000_000 / context.server_count() as u64;
                 if now.saturating_sub(self.begun_at) > timeout {
-                    self.lose(wire, load, "no answer to the handshake", now);
+                    self.lose(context, load, "no answer to the handshake", now);
                 }
             }
-            Phase::Open | Phase::Closing if now.saturating_sub(self.heard_at) > self.timeout / 3 * 2 => {
-                self.lose(wire, load, "silent for two thirds of the session timeout", now);
+            SessionPhase::Open | SessionPhase::Closing if now.saturating_sub(self.heard_at) > self.timeout / 3 * 2 => {
+                self.lose(context, load, "silent for two thirds of the session timeout", now);
             }
-            Phase::Open | Phase::Closing => {
+            SessionPhase::Open | SessionPhase::Closing => {
                 if now.saturating_sub(self.sent_at) > self.timeout / 3 {
                     Request::Ping.encode(PING_XID, &mut self.out);
-                    self.flush(wire, load, now);
+                    self.flush(context, load, now);
                 }
             }
         }

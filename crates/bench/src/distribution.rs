@@ -10,14 +10,14 @@ const EXPONENT_DEFAULT: f64 = 0.99;
 
 /// Distribution of the keys.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Spread {
+pub enum Distribution {
     /// All keys are equally likely.
     Uniform,
     /// Key number k has a frequency of about 1/k to this power, which is above 0 and below 1.
     Zipf(f64),
 }
 
-impl FromStr for Spread {
+impl FromStr for Distribution {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -33,7 +33,7 @@ impl FromStr for Spread {
     }
 }
 
-impl fmt::Display for Spread {
+impl fmt::Display for Distribution {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Uniform => write!(f, "uniform"),
@@ -63,10 +63,10 @@ impl Keys {
     /// # Panics
     /// When there is no key: the arguments demand at least one.
     #[must_use]
-    pub fn new(keys: u64, spread: Spread) -> Self {
+    pub fn new(keys: u64, spread: Distribution) -> Self {
         assert!(keys > 0, "a run has at least one key");
         let zipf = match spread {
-            Spread::Zipf(exponent) if keys > 2 => Some(Zipf::new(keys, exponent)),
+            Distribution::Zipf(exponent) if keys > 2 => Some(Zipf::new(keys, exponent)),
             _ => None,
         };
         Self { keys, zipf }
@@ -108,7 +108,7 @@ mod tests {
 
     const DRAWS: u64 = 200_000;
 
-    fn counts(keys: u64, spread: Spread) -> Vec<u64> {
+    fn counts(keys: u64, spread: Distribution) -> Vec<u64> {
         let (source, mut random) = (Keys::new(keys, spread), Rng::with_seed(7));
         let mut counts = vec![0; keys as usize];
         for _ in 0..DRAWS {
@@ -119,13 +119,13 @@ mod tests {
 
     #[test]
     fn uniform_uses_all_keys_alike() {
-        let counts = counts(100, Spread::Uniform);
+        let counts = counts(100, Distribution::Uniform);
         assert!(counts.iter().all(|count| (1_700..2_300).contains(count)), "{counts:?}");
     }
 
     #[test]
     fn zipf_uses_the_first_keys_most() {
-        let counts = counts(1_000, Spread::Zipf(0.99));
+        let counts = counts(1_000, Distribution::Zipf(0.99));
         let share = |count: u64| count as f64 / DRAWS as f64;
         let sum: f64 = (1..=1_000).map(|key| f64::from(key).powf(-0.99)).sum();
         assert!((share(counts[0]) - 1.0 / sum).abs() < 0.01, "{}", share(counts[0]));
@@ -137,16 +137,16 @@ mod tests {
     #[test]
     fn few_keys_are_all_drawn() {
         for keys in 1..=3 {
-            assert!(counts(keys, Spread::Zipf(0.5)).iter().all(|count| *count > 1_000));
+            assert!(counts(keys, Distribution::Zipf(0.5)).iter().all(|count| *count > 1_000));
         }
     }
 
     #[test]
     fn spreads_are_parsed() {
-        assert_eq!("zipf:0.5".parse(), Ok(Spread::Zipf(0.5)));
-        assert_eq!("uniform".parse(), Ok(Spread::Uniform));
+        assert_eq!("zipf:0.5".parse(), Ok(Distribution::Zipf(0.5)));
+        assert_eq!("uniform".parse(), Ok(Distribution::Uniform));
         for text in ["zipf:1", "zipf:0", "zipf:x", "normal", "uniform:1"] {
-            assert!(text.parse::<Spread>().is_err(), "{text}");
+            assert!(text.parse::<Distribution>().is_err(), "{text}");
         }
     }
 }

@@ -3,13 +3,13 @@
 
 /// When each operation is due, in ns of the run's clock.
 #[derive(Clone, Debug)]
-pub struct Pace {
+pub struct RateSchedule {
     start: u64,
     per_second: f64,
     taken: u64,
 }
 
-impl Pace {
+impl RateSchedule {
     /// A schedule of `per_second` operations a second; the first is due at `start`.
     #[must_use]
     pub fn new(start: u64, per_second: f64) -> Self {
@@ -46,25 +46,25 @@ mod tests {
 
     #[test]
     fn operations_are_evenly_spaced() {
-        let mut pace = Pace::new(100, 1_000.0);
-        assert_eq!(pace.take(99), None);
-        assert_eq!(pace.take(100), Some(100));
-        assert_eq!(pace.take(100), None);
-        assert_eq!((pace.next_due(), pace.due_count(1_000_099), pace.due_count(1_000_100)), (1_000_100, 0, 1));
+        let mut schedule = RateSchedule::new(100, 1_000.0);
+        assert_eq!(schedule.take(99), None);
+        assert_eq!(schedule.take(100), Some(100));
+        assert_eq!(schedule.take(100), None);
+        assert_eq!((schedule.next_due(), schedule.due_count(1_000_099), schedule.due_count(1_000_100)), (1_000_100, 0, 1));
     }
 
     #[test]
     fn after_a_stall_every_missed_operation_keeps_its_own_time() {
-        let mut pace = Pace::new(0, 1_000.0);
-        assert_eq!(pace.due_count(5_000_000), 6);
-        let due: Vec<u64> = std::iter::from_fn(|| pace.take(5_000_000)).collect();
+        let mut schedule = RateSchedule::new(0, 1_000.0);
+        assert_eq!(schedule.due_count(5_000_000), 6);
+        let due: Vec<u64> = std::iter::from_fn(|| schedule.take(5_000_000)).collect();
         assert_eq!(due, [0, 1_000_000, 2_000_000, 3_000_000, 4_000_000, 5_000_000]);
     }
 
     #[test]
     fn an_odd_rate_does_not_drift() {
-        let mut pace = Pace::new(0, 3.0);
-        let taken = std::iter::from_fn(|| pace.take(3_600_000_000_000)).count();
+        let mut schedule = RateSchedule::new(0, 3.0);
+        let taken = std::iter::from_fn(|| schedule.take(3_600_000_000_000)).count();
         assert_eq!(taken, 10_801, "three a second for an hour, and the one at its end");
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
 
-use super::silence::Silence;
-use super::workload::Kind;
+use super::pauses::Pauses;
+use super::workload::OperationKind;
 
 /// Significant digits of a recorded latency.
 const SIGNIFICANT_DIGITS: u8 = 3;
@@ -35,10 +35,10 @@ impl Row {
 
 /// The counts of one run, or of several after merging.
 #[derive(Clone, Debug, Default)]
-pub struct Tally {
-    rows: BTreeMap<Kind, Row>,
+pub struct RunStats {
+    rows: BTreeMap<OperationKind, Row>,
     /// Number of failed operations, by kind and code.
-    pub errors: BTreeMap<(Kind, i32), u64>,
+    pub errors: BTreeMap<(OperationKind, i32), u64>,
     /// Number of lost connections that were replaced.
     pub reconnects: u64,
     /// Number of sessions that had expired when their connection was replaced.
@@ -46,38 +46,38 @@ pub struct Tally {
     /// Number of replies out of order or to no request, and of zxids that went back.
     pub disorder: u64,
     /// Pauses without an acknowledged write.
-    pub silence: Silence,
+    pub silence: Pauses,
 }
 
-impl Tally {
+impl RunStats {
     /// Counts a success that took `latency` ns.
-    pub fn record(&mut self, kind: Kind, latency: u64) {
+    pub fn record(&mut self, kind: OperationKind, latency: u64) {
         self.row(kind).latencies.saturating_record(latency);
     }
 
     /// Counts a failure.
-    pub fn fail(&mut self, kind: Kind, code: i32) {
+    pub fn fail(&mut self, kind: OperationKind, code: i32) {
         *self.errors.entry((kind, code)).or_default() += 1;
     }
 
     /// Adds to the time in which operations of this kind were in flight, in ns.
-    pub fn add_active(&mut self, kind: Kind, time: u64) {
+    pub fn add_active(&mut self, kind: OperationKind, time: u64) {
         self.row(kind).active += time;
     }
 
-    fn row(&mut self, kind: Kind) -> &mut Row {
+    fn row(&mut self, kind: OperationKind) -> &mut Row {
         self.rows.entry(kind).or_insert_with(Row::new)
     }
 
     /// The rows that are not empty, in the order of the table.
-    pub fn rows(&self) -> impl Iterator<Item = (Kind, &Row)> {
-        self.rows.iter().filter(|(kind, row)| **kind != Kind::Aside && !row.latencies.is_empty()).map(|(kind, row)| (*kind, row))
+    pub fn rows(&self) -> impl Iterator<Item = (OperationKind, &Row)> {
+        self.rows.iter().filter(|(kind, row)| **kind != OperationKind::Aside && !row.latencies.is_empty()).map(|(kind, row)| (*kind, row))
     }
 
     /// Number of successful operations. The last event of a round is one of its events and not counted again.
     #[must_use]
     pub fn operations(&self) -> u64 {
-        self.rows().filter(|(kind, _)| *kind != Kind::Last).map(|(_, row)| row.latencies.len()).sum()
+        self.rows().filter(|(kind, _)| *kind != OperationKind::Last).map(|(_, row)| row.latencies.len()).sum()
     }
 
     /// Number of failed operations.
@@ -109,19 +109,19 @@ mod tests {
 
     #[test]
     fn merging_is_as_if_one_had_counted_all() {
-        let (mut left, mut right, mut both) = (Tally::default(), Tally::default(), Tally::default());
+        let (mut left, mut right, mut both) = (RunStats::default(), RunStats::default(), RunStats::default());
         for latency in 1..=1_000 {
             let side = if latency % 3 == 0 { &mut left } else { &mut right };
-            side.record(Kind::Get, latency * 1_000);
-            both.record(Kind::Get, latency * 1_000);
+            side.record(OperationKind::Get, latency * 1_000);
+            both.record(OperationKind::Get, latency * 1_000);
         }
-        right.record(Kind::Set, 3_600_000_000_000);
-        both.record(Kind::Set, 3_600_000_000_000);
-        right.fail(Kind::Set, -101);
-        left.fail(Kind::Set, -101);
+        right.record(OperationKind::Set, 3_600_000_000_000);
+        both.record(OperationKind::Set, 3_600_000_000_000);
+        right.fail(OperationKind::Set, -101);
+        left.fail(OperationKind::Set, -101);
         left.merge(&right);
-        let quantiles = |tally: &Tally| -> Vec<(Kind, u64, u64, u64)> {
-            tally
+        let quantiles = |stats: &RunStats| -> Vec<(OperationKind, u64, u64, u64)> {
+            stats
                 .rows()
                 .map(|(kind, row)| (kind, row.latencies.len(), row.latencies.value_at_quantile(0.99), row.latencies.max()))
                 .collect()
@@ -135,9 +135,9 @@ mod tests {
 
     #[test]
     fn what_is_done_aside_has_no_row() {
-        let mut tally = Tally::default();
-        tally.record(Kind::Aside, 1);
-        tally.add_active(Kind::Open, 5);
-        assert_eq!((tally.rows().count(), tally.operations()), (0, 0));
+        let mut stats = RunStats::default();
+        stats.record(OperationKind::Aside, 1);
+        stats.add_active(OperationKind::Open, 5);
+        assert_eq!((stats.rows().count(), stats.operations()), (0, 0));
     }
 }

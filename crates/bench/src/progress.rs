@@ -4,7 +4,7 @@ use hdrhistogram::Histogram;
 use paddock_console as console;
 
 use super::report::micros;
-use super::tally::{Tally, latencies};
+use super::stats::{RunStats, latencies};
 
 const SECOND: u64 = 1_000_000_000;
 /// Significant digits of a latency in the line.
@@ -12,7 +12,7 @@ const DIGITS: u8 = 2;
 
 /// Counts since the last line.
 #[derive(Debug)]
-pub struct Meter {
+pub struct ProgressLine {
     is_on: bool,
     began: Option<u64>,
     printed: u64,
@@ -20,7 +20,7 @@ pub struct Meter {
     failures: u64,
 }
 
-impl Meter {
+impl ProgressLine {
     /// A meter that prints, or one that does nothing.
     #[must_use]
     pub fn new(is_on: bool) -> Self {
@@ -35,14 +35,14 @@ impl Meter {
     }
 
     /// Prints a line when a second has passed since the last one.
-    pub fn tick(&mut self, now: u64, tally: &Tally) {
+    pub fn tick(&mut self, now: u64, stats: &RunStats) {
         let began = *self.began.get_or_insert(now);
         if !self.is_on || now < began + (self.printed + 1) * SECOND {
             return;
         }
         self.printed = (now - began) / SECOND;
         let quantile = |quantile| micros(self.latencies.value_at_quantile(quantile));
-        let failures = tally.failures() - self.failures;
+        let failures = stats.failures() - self.failures;
         console::message(format_args!(
             "{:4} s  {:9} ops/s  p50 {} us  p99 {} us  max {} us{}",
             self.printed,
@@ -52,7 +52,7 @@ impl Meter {
             quantile(1.0),
             if failures > 0 { format!("  {failures} errors") } else { String::new() },
         ));
-        self.failures = tally.failures();
+        self.failures = stats.failures();
         self.latencies.reset();
     }
 }

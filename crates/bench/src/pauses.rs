@@ -7,7 +7,7 @@ const LISTED_MAX: usize = 100;
 
 /// The pauses between acknowledged writes, over all connections together.
 #[derive(Clone, Debug, Default)]
-pub struct Silence {
+pub struct Pauses {
     last: Option<u64>,
     /// The longest pause, in ns.
     pub longest: u64,
@@ -15,7 +15,7 @@ pub struct Silence {
     pub pauses: Vec<(u64, u64)>,
 }
 
-impl Silence {
+impl Pauses {
     /// A write was acknowledged at `now`, or the measurement began or ended.
     pub fn heard(&mut self, now: u64) {
         let Some(last) = self.last.replace(now) else { return };
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn pauses_are_between_neighbours() {
-        let mut silence = Silence::default();
+        let mut silence = Pauses::default();
         for now in [10, 20, 100_000_020, 100_000_030] {
             silence.heard(now);
         }
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn the_list_is_bounded_and_keeps_the_longest() {
-        let mut silence = Silence::default();
+        let mut silence = Pauses::default();
         let mut now = 0;
         silence.heard(now);
         for pause in (0..300).map(|index| LISTED_MIN + index) {
