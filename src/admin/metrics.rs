@@ -3,7 +3,12 @@
 //! A stage that this server does not have keeps its name with value 0, so that dashboards and alert rules keep resolving.
 //! `mntr_names.txt` holds the order, taken from a standalone 3.9.6; it comes from Java's hash tables and means nothing.
 
-use super::summary::{Counter, Labelled, PercentileSummary, Summary};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use parking_lot::Mutex;
+
+use super::histogram::Histogram;
+use super::summary::{Counter, Gauge, Labelled, PercentileSummary, Summary};
 
 /// A struct of metrics of one kind whose fields are listed, in order, with their names.
 macro_rules! registry {
@@ -281,6 +286,10 @@ registry! {
         paddock_metric_labels_refused,
         /// Connections closed because their clients did not read their replies.
         paddock_slow_readers_closed,
+        /// Events that are missing from the audit log.
+        paddock_audit_events_dropped,
+        /// Reloads of the configuration that were refused.
+        paddock_reload_failures,
     }
 }
 
@@ -293,6 +302,46 @@ pub struct NamespaceMetrics {
     pub read: Labelled<Summary>,
     /// Bytes written: path and data of each write.
     pub write: Labelled<Summary>,
+}
+
+impl NamespaceMetrics {
+    /// The summaries with their names.
+    pub(super) fn summaries(&self) -> [(&'static str, &Labelled<Summary>); 2] {
+        [("read_per_namespace", &self.read), ("write_per_namespace", &self.write)]
+    }
+}
+
+/// Gauges of ZooKeeper that are counted, not read from the server. `srst` leaves them, as in Java.
+#[derive(Default, Debug)]
+pub struct Gauges {
+    /// TLS handshakes in progress.
+    pub outstanding_tls_handshake: Gauge,
+    /// Connections without a client certificate that came from this machine.
+    pub non_mtls_local_conn_count: Gauge,
+    /// Those that came from other machines.
+    pub non_mtls_remote_conn_count: Gauge,
+    /// Failed authentications.
+    pub auth_failed_count: Gauge,
+}
+
+/// Durations, recorded only if [`Metrics::is_exported`].
+#[derive(Default, Debug)]
+pub struct Histograms {
+    /// Write and fdatasync of a batch of txns.
+    pub fsync: Histogram,
+    /// Application of a batch of txns, with the wait for the tree's lock.
+    pub apply: Histogram,
+}
+
+/// Metrics of one key store or trust store.
+#[derive(Default, Debug)]
+pub(super) struct CertificateMetrics {
+    /// Seconds since 1970.
+    pub(super) not_after: Mutex<Option<i64>>,
+    pub(super) reloads: Counter,
+    pub(super) failures: Counter,
+    /// 1 if the last reload failed.
+    pub(super) failing: Gauge,
 }
 
 /// All metrics of one server.
@@ -308,9 +357,40 @@ pub struct Metrics {
     pub namespaces: NamespaceMetrics,
     /// Metrics that ZooKeeper does not have.
     pub own: OwnCounters,
+    /// Gauges that are counted.
+    pub gauges: Gauges,
+    /// Histograms.
+    pub histograms: Histograms,
+    pub(super) certificates: Labelled<CertificateMetrics>,
+    is_exported: AtomicBool,
 }
 
 impl Metrics {
+    /// Whether the server has a Prometheus page. Values that only this page shows are not recorded otherwise.
+    #[must_use]
+    pub fn is_exported(&self) -> bool {
+        self.is_exported.load(Relaxed)
+    }
+
+    /// Begins to record the values that only the Prometheus page shows.
+    pub fn set_exported(&self) {
+        self.is_exported.store(true, Relaxed);
+    }
+
+    /// Sets the time at which the first certificate of a store expires, in seconds since 1970.
+    pub fn set_certificate_expiry(&self, store: &str, not_after: i64) {
+        if let Some(store) = self.certificates.of(store) {
+            *store.not_after.lock() = Some(not_after);
+        }
+    }
+
+    /// Counts an attempt to load the changed files of a store.
+    pub fn record_certificate_reload(&self, store: &str, is_success: bool) {
+        let Some(store) = self.certificates.of(store) else { return };
+        store.failing.set(i64::from(!is_success));
+        if is_success { store.reloads.inc() } else { store.failures.inc() }
+    }
+
     /// Counts a write that exceeded the quota of a namespace.
     pub fn record_quota_exceeded(&self, namespace: &str) {
         match self.namespaces.quota_exceeded_error.of(namespace) {
@@ -319,7 +399,7 @@ impl Metrics {
         }
     }
 
-    /// Sets everything back to 0, as `srst` does; labels stay.
+    /// Sets counters and summaries back to 0, as `srst` does; labels stay.
     pub fn reset(&self) {
         self.counters.all().iter().for_each(|(_, metric)| metric.reset());
         self.own.all().iter().for_each(|(_, metric)| metric.reset());

@@ -1,151 +1,136 @@
-//! The word `mntr`: gauges read from the server now, then every metric.
+//! The word `mntr` and the command `monitor`: gauges read from the server now, then every metric.
 //!
 //! The order is that of a standalone ZooKeeper 3.9.6 (`MonitorCommand`, `DefaultMetricsProvider.dump`): gauges, labelled gauges,
 //! counters, labelled counters, summaries, summaries with percentiles, labelled summaries.
 
-use std::fmt::{self, Display, Write};
+use std::fmt::{self, Write};
+
+use serde_json::Value;
 
 use super::format::java_double;
-use super::process::{max_file_descriptors, open_file_descriptors};
-use super::summary::{Labelled, Summary, Values};
-use super::view::{EnsembleView, QuotaView, ServerView};
+use super::gauges::{self, Number};
+use super::metrics::Metrics;
+use super::own_metrics;
+use super::summary::{Percentiles, Summary, Values};
+use super::view::{LearnerView, ServerView};
 
 /// Writes `mntr`.
 ///
 /// # Errors
 /// Only those of `out`.
 pub(crate) fn write_mntr(out: &mut String, view: &dyn ServerView) -> fmt::Result {
-    line(out, "version", view.version())?;
-    line(out, "server_state", view.mode().name())?;
-    let ensemble = view.ensemble();
-    if let Some(ensemble) = &ensemble {
-        line(out, "peer_state", ensemble.peer_state)?;
-        if let Some(master) = ensemble.observer_master {
-            line(out, "observer_master_id", master)?;
+    Entries::of(view).write(out)
+}
+
+/// Names and values of the command `monitor`: those of `mntr`, without `zk_`.
+#[must_use]
+pub fn monitor_values(view: &dyn ServerView) -> Vec<(String, Value)> {
+    let Entries { texts, numbers } = Entries::of(view);
+    let numbers = numbers.into_iter().filter(|(name, _)| name != gauges::FOLLOWERS).map(|(name, number)| match number {
+        Number::Integer(value) => (name, value.into()),
+        Number::Double(value) => (name, value.into()),
+    });
+    texts.into_iter().map(|(name, text)| (name.to_owned(), text.into())).chain(numbers).collect()
+}
+
+/// Names and values, in their order.
+#[derive(Default)]
+struct Entries {
+    texts: Vec<(&'static str, String)>,
+    numbers: Vec<(String, Number)>,
+}
+
+impl Entries {
+    fn of(view: &dyn ServerView) -> Self {
+        let texts = vec![("version", view.version()), ("server_state", view.mode().name().to_owned())];
+        let mut entries = Self { texts, numbers: Vec::new() };
+        let (ensemble, quotas, learners) = (view.ensemble(), view.quotas(), view.learners());
+        if let Some(ensemble) = &ensemble {
+            entries.texts.push(("peer_state", ensemble.peer_state.to_owned()));
+            if let Some(master) = ensemble.observer_master {
+                entries.add(&["observer_master_id"], master.into());
+            }
+        }
+        entries.add_gauges(gauges::of_server(view));
+        if let Some(ensemble) = &ensemble {
+            entries.add_gauges(gauges::of_member(view, ensemble));
+        }
+        for (name, value) in gauges::OF_QUOTA {
+            quotas.iter().for_each(|quota| entries.add(&[&quota.namespace, name], value(quota).into()));
+        }
+        entries.add_registry(view.metrics(), &learners);
+        for family in own_metrics::families(view, &learners) {
+            for (label, value) in family.samples {
+                match family.label {
+                    Some(_) => entries.add(&["paddock", family.name, &label], value),
+                    None => entries.add(&["paddock", family.name], value),
+                }
+            }
+        }
+        entries
+    }
+
+    fn write(&self, out: &mut String) -> fmt::Result {
+        self.texts.iter().try_for_each(|(name, text)| writeln!(out, "zk_{name}\t{text}"))?;
+        self.numbers.iter().try_for_each(|(name, number)| match *number {
+            Number::Integer(value) => writeln!(out, "zk_{name}\t{value}"),
+            Number::Double(value) => writeln!(out, "zk_{name}\t{}", java_double(value)),
+        })
+    }
+
+    fn add(&mut self, name_parts: &[&str], value: Number) {
+        self.numbers.push((name_parts.join("_"), value));
+    }
+
+    fn add_gauges(&mut self, gauges: Vec<(&str, Number)>) {
+        gauges.into_iter().for_each(|(name, value)| self.add(&[name], value));
+    }
+
+    fn add_registry(&mut self, metrics: &Metrics, learners: &[LearnerView]) {
+        for (name, counter) in metrics.counters.all() {
+            self.add(&[name], counter.value().into());
+        }
+        for (label, counter) in metrics.namespaces.quota_exceeded_error.all() {
+            self.add(&[&label, "quota_exceeded_error_per_namespace"], counter.value().into());
+        }
+        for (name, summary) in metrics.summaries.all() {
+            self.add_summary(name, summary.values(), None);
+        }
+        for (name, summary) in metrics.percentile_summaries.all() {
+            self.add_summary(name, summary.values(), Some(summary.percentiles()));
+        }
+        for (name, set) in metrics.namespaces.summaries() {
+            set.all().iter().for_each(|(label, summary)| self.add_summary(&format!("{label}_{name}"), summary.values(), None));
+        }
+        for LearnerView { id, .. } in learners {
+            // A link queues bytes, not packets: these have no values.
+            let empty = Summary::default().values();
+            self.add_summary(&format!("{id}_learner_handler_qp_size"), empty, None);
+            self.add_summary(&format!("{id}_learner_handler_qp_time_ms"), empty, Some(Percentiles::default()));
+        }
+        for (name, counter) in metrics.own.all() {
+            self.add(&[name], counter.value().into());
         }
     }
-    write_gauges(out, view)?;
-    if let Some(ensemble) = &ensemble {
-        write_ensemble(out, view, ensemble)?;
-    }
-    write_quotas(out, &view.quotas())?;
-    write_metrics(out, view)?;
-    view.holdings().into_iter().try_for_each(|(name, value)| line(out, format_args!("paddock_{name}"), value))
-}
 
-fn line(out: &mut String, key: impl Display, value: impl Display) -> fmt::Result {
-    writeln!(out, "zk_{key}\t{value}")
-}
-
-/// Gauges of what this server does not do are 0: TLS, certificates, dropping of connections by chance.
-fn write_gauges(out: &mut String, view: &dyn ServerView) -> fmt::Result {
-    let (tree, sessions, stats) = (view.tree_stats(), view.session_counts(), view.stats());
-    let latency = stats.request_latency.values();
-    let (response_last, response_min, response_max) = stats.client_response_size.values();
-    line(out, "ephemerals_count", tree.ephemerals_count)?;
-    line(out, "num_alive_connections", view.connection_count())?;
-    line(out, "avg_latency", java_double(latency.average))?;
-    line(out, "outstanding_requests", view.outstanding_requests())?;
-    line(out, "znode_count", tree.node_count)?;
-    line(out, "global_sessions", sessions.global)?;
-    line(out, "non_mtls_remote_conn_count", 0)?;
-    line(out, "last_client_response_size", response_last)?;
-    line(out, "packets_sent", stats.packets_sent.value())?;
-    line(out, "packets_received", stats.packets_received.value())?;
-    line(out, "max_client_response_size", response_max)?;
-    line(out, "connection_drop_probability", java_double(0.0))?;
-    line(out, "watch_count", tree.watch_count)?;
-    line(out, "auth_failed_count", 0)?;
-    line(out, "min_latency", latency.min)?;
-    line(out, "max_file_descriptor_count", max_file_descriptors())?;
-    line(out, "approximate_data_size", tree.approximate_data_size)?;
-    line(out, "open_file_descriptor_count", open_file_descriptors())?;
-    line(out, "local_sessions", sessions.local)?;
-    line(out, "uptime", view.uptime_ms())?;
-    line(out, "max_latency", latency.max)?;
-    line(out, "outstanding_tls_handshake", 0)?;
-    line(out, "min_client_response_size", response_min)?;
-    line(out, "non_mtls_local_conn_count", 0)
-}
-
-fn write_ensemble(out: &mut String, view: &dyn ServerView, ensemble: &EnsembleView) -> fmt::Result {
-    line(out, "quorum_size", ensemble.quorum_size)?;
-    line(out, "paddock_last_election_ms", ensemble.election_ms)?;
-    if let Some(observers) = ensemble.synced_observers {
-        line(out, "synced_observers", observers)?;
-    }
-    let Some(leadership) = &ensemble.leadership else { return Ok(()) };
-    line(out, "learners", leadership.learners)?;
-    line(out, "followers", leadership.synced_followers + leadership.synced_non_voting_followers)?;
-    line(out, "synced_followers", leadership.synced_followers)?;
-    line(out, "synced_non_voting_followers", leadership.synced_non_voting_followers)?;
-    line(out, "synced_observers", leadership.synced_observers)?;
-    line(out, "pending_syncs", leadership.pending_syncs)?;
-    line(out, "leader_uptime", leadership.uptime_ms)?;
-    let Some(sizes) = view.proposal_sizes() else { return Ok(()) };
-    line(out, "last_proposal_size", sizes.last)?;
-    line(out, "max_proposal_size", sizes.max)?;
-    line(out, "min_proposal_size", sizes.min)
-}
-
-/// One gauge of a quota: its name and where its value is.
-type QuotaGauge = (&'static str, fn(&QuotaView) -> i64);
-
-fn write_quotas(out: &mut String, quotas: &[QuotaView]) -> fmt::Result {
-    let gauges: [QuotaGauge; 4] = [
-        ("quota_bytes_limit_per_namespace", |quota| quota.bytes_limit),
-        ("quota_count_usage_per_namespace", |quota| quota.count_usage),
-        ("quota_count_limit_per_namespace", |quota| quota.count_limit),
-        ("quota_bytes_usage_per_namespace", |quota| quota.bytes_usage),
-    ];
-    for (name, value) in gauges {
-        for quota in quotas {
-            line(out, format_args!("{}_{name}", quota.namespace), value(quota))?;
+    fn add_summary(&mut self, name: &str, values: Values, percentiles: Option<Percentiles>) {
+        self.add(&["avg", name], Number::Double(values.average));
+        self.add(&["min", name], values.min.into());
+        self.add(&["max", name], values.max.into());
+        self.add(&["cnt", name], values.count.into());
+        self.add(&["sum", name], values.sum.into());
+        if let Some(Percentiles { p50, p95, p99, p999 }) = percentiles {
+            for (percentile, value) in [("p50", p50), ("p95", p95), ("p99", p99), ("p999", p999)] {
+                self.add(&[percentile, name], value.into());
+            }
         }
     }
-    Ok(())
-}
-
-fn write_metrics(out: &mut String, view: &dyn ServerView) -> fmt::Result {
-    let metrics = view.metrics();
-    for (name, counter) in metrics.counters.all() {
-        line(out, name, counter.value())?;
-    }
-    for (label, counter) in metrics.namespaces.quota_exceeded_error.all() {
-        line(out, format_args!("{label}_quota_exceeded_error_per_namespace"), counter.value())?;
-    }
-    for (name, summary) in metrics.summaries.all() {
-        write_values(out, name, summary.values())?;
-    }
-    for (name, summary) in metrics.percentile_summaries.all() {
-        write_values(out, name, summary.values())?;
-        let percentiles = summary.percentiles();
-        line(out, format_args!("p50_{name}"), percentiles.p50)?;
-        line(out, format_args!("p95_{name}"), percentiles.p95)?;
-        line(out, format_args!("p99_{name}"), percentiles.p99)?;
-        line(out, format_args!("p999_{name}"), percentiles.p999)?;
-    }
-    write_labelled(out, "read_per_namespace", &metrics.namespaces.read)?;
-    write_labelled(out, "write_per_namespace", &metrics.namespaces.write)?;
-    metrics.own.all().into_iter().try_for_each(|(name, counter)| line(out, name, counter.value()))
-}
-
-fn write_labelled(out: &mut String, name: &str, set: &Labelled<Summary>) -> fmt::Result {
-    let all = set.all();
-    all.iter().try_for_each(|(label, summary)| write_values(out, format_args!("{label}_{name}"), summary.values()))
-}
-
-fn write_values(out: &mut String, name: impl Display, values: Values) -> fmt::Result {
-    line(out, format_args!("avg_{name}"), java_double(values.average))?;
-    line(out, format_args!("min_{name}"), values.min)?;
-    line(out, format_args!("max_{name}"), values.max)?;
-    line(out, format_args!("cnt_{name}"), values.count)?;
-    line(out, format_args!("sum_{name}"), values.sum)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::fake::FakeServer;
+    use super::super::view::EnsembleView;
     use super::*;
 
     /// Every key of a fresh standalone 3.9.6, in its order.
@@ -176,8 +161,9 @@ mod tests {
             observer_master: None,
             synced_observers: Some(2),
         };
-        let mut out = String::new();
-        write_ensemble(&mut out, &FakeServer::empty(), &follower).expect("a string takes everything");
+        let (mut entries, mut out) = (Entries::default(), String::new());
+        entries.add_gauges(gauges::of_member(&FakeServer::empty(), &follower));
+        entries.write(&mut out).expect("a string takes everything");
         assert_eq!(out, "zk_quorum_size\t3\nzk_paddock_last_election_ms\t5\nzk_synced_observers\t2\n");
     }
 

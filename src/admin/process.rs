@@ -1,5 +1,6 @@
-//! Numbers of this process that the operating system knows: descriptors and memory.
+//! Numbers of this process that the operating system knows: descriptors, memory and CPU time.
 
+use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
 
 /// Open file descriptors; -1 where the system does not tell.
@@ -11,6 +12,25 @@ pub(crate) fn open_file_descriptors() -> i64 {
 /// How many file descriptors this process may have; `i64::MAX` without a limit.
 pub(crate) fn max_file_descriptors() -> i64 {
     getrlimit(Resource::Nofile).current.map_or(i64::MAX, |limit| i64::try_from(limit).unwrap_or(i64::MAX))
+}
+
+/// Name, type and value of the metrics that every client library of Prometheus has. One that the system does not tell is NaN.
+pub(super) fn standard_metrics() -> [(&'static str, &'static str, f64); 6] {
+    let read = |file| std::fs::read_to_string(file).unwrap_or_default();
+    let number = |text: Option<&str>| text.and_then(|text| text.parse().ok()).unwrap_or(f64::NAN);
+    let (process, system) = (read("/proc/self/stat"), read("/proc/stat"));
+    // Numbered as in proc_pid_stat(5). The second field is a name in parentheses, which may hold spaces.
+    let field = |at: usize| number(process.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(at - 3)));
+    let booted = number(system.lines().find_map(|line| line.strip_prefix("btime ")));
+    let ticks = clock_ticks_per_second() as f64;
+    [
+        ("process_cpu_seconds_total", "counter", (field(14) + field(15)) / ticks),
+        ("process_start_time_seconds", "gauge", booted + field(22) / ticks),
+        ("process_open_fds", "gauge", open_file_descriptors() as f64),
+        ("process_max_fds", "gauge", max_file_descriptors() as f64),
+        ("process_virtual_memory_bytes", "gauge", field(23)),
+        ("process_resident_memory_bytes", "gauge", field(24) * page_size() as f64),
+    ]
 }
 
 /// A value in mebibytes from a file of `/proc` with lines like `VmRSS:  1234 kB`; 0 when it is not there.

@@ -1,10 +1,10 @@
-//! Lock-free counters and summaries.
+//! Lock-free counters, gauges and summaries.
 //!
 //! All orderings are relaxed: a reader may see a count that is one ahead of its sum.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 
@@ -36,6 +36,28 @@ impl Counter {
     /// Sets the sum back to 0.
     pub fn reset(&self) {
         self.0.store(0, Relaxed);
+    }
+}
+
+/// A number that may go up and down.
+#[derive(Default, Debug)]
+pub struct Gauge(AtomicI64);
+
+impl Gauge {
+    /// Adds `amount`, which may be negative.
+    pub fn add(&self, amount: i64) {
+        self.0.fetch_add(amount, Relaxed);
+    }
+
+    /// Replaces the value.
+    pub fn set(&self, value: i64) {
+        self.0.store(value, Relaxed);
+    }
+
+    /// The current value.
+    #[must_use]
+    pub fn value(&self) -> i64 {
+        self.0.load(Relaxed)
     }
 }
 
@@ -129,11 +151,13 @@ pub struct Summary {
     max: AtomicI64,
     count: AtomicU64,
     sum: AtomicI64,
+    /// For the median of the Prometheus page. Most summaries never get a value, and need none.
+    buckets: OnceLock<Box<[AtomicU64]>>,
 }
 
 impl Default for Summary {
     fn default() -> Self {
-        Self { min: i64::MAX.into(), max: i64::MIN.into(), count: 0.into(), sum: 0.into() }
+        Self { min: i64::MAX.into(), max: i64::MIN.into(), count: 0.into(), sum: 0.into(), buckets: OnceLock::new() }
     }
 }
 
@@ -143,9 +167,23 @@ impl Summary {
         self.widen(value, value);
         self.count.fetch_add(1, Relaxed);
         self.sum.fetch_add(value, Relaxed);
+        self.buckets.get_or_init(new_buckets)[bucket_of(value)].fetch_add(1, Relaxed);
     }
 
-    /// Adds all values of a batch.
+    /// Adds a batch to the distribution alone. Its single values are not known any more, so each counts as their mean.
+    pub fn record_distribution(&self, batch: &Batch) {
+        if let Some(mean) = batch.sum.checked_div(batch.count as i64) {
+            self.buckets.get_or_init(new_buckets)[bucket_of(mean)].fetch_add(batch.count, Relaxed);
+        }
+    }
+
+    /// The distribution of the values since the last reset.
+    #[must_use]
+    pub fn distribution(&self) -> Distribution {
+        self.buckets.get().map_or_else(Distribution::default, |buckets| Distribution::of(buckets, self.max.load(Relaxed)))
+    }
+
+    /// Adds all values of a batch, but not to the distribution.
     pub fn record_batch(&self, batch: &Batch) {
         if batch.is_empty() {
             return;
@@ -185,6 +223,7 @@ impl Summary {
         self.max.store(i64::MIN, Relaxed);
         self.count.store(0, Relaxed);
         self.sum.store(0, Relaxed);
+        self.buckets.get().into_iter().flatten().for_each(|bucket| bucket.store(0, Relaxed));
     }
 }
 
@@ -207,7 +246,7 @@ pub struct PercentileSummary {
 
 impl Default for PercentileSummary {
     fn default() -> Self {
-        Self { basic: Summary::default(), buckets: (0..BUCKETS).map(|_| AtomicU64::new(0)).collect() }
+        Self { basic: Summary::default(), buckets: new_buckets() }
     }
 }
 
@@ -242,6 +281,12 @@ impl PercentileSummary {
         self.basic.values()
     }
 
+    /// The distribution of the values since the last reset.
+    #[must_use]
+    pub fn distribution(&self) -> Distribution {
+        Distribution::of(&self.buckets, self.basic.max.load(Relaxed))
+    }
+
     /// The percentiles of all values since the last reset; 0 without values.
     #[must_use]
     pub fn percentiles(&self) -> Percentiles {
@@ -257,6 +302,52 @@ impl PercentileSummary {
         self.basic.reset();
         self.buckets.iter().for_each(|bucket| bucket.store(0, Relaxed));
     }
+}
+
+/// A copy of the buckets of a summary. Two of them give the quantiles of the time between.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Distribution {
+    /// Buckets that are not empty, ascending, with their counts.
+    counts: Vec<(usize, u64)>,
+    /// No value is above this.
+    max: i64,
+}
+
+impl Distribution {
+    fn of(buckets: &[AtomicU64], max: i64) -> Self {
+        let counts = buckets[..=bucket_of(max)].iter().map(|bucket| bucket.load(Relaxed)).enumerate();
+        Self { counts: counts.filter(|&(_, count)| count > 0).collect(), max: max.max(0) }
+    }
+
+    /// The values that came after an earlier copy; all of them if a count has fallen, as after a reset.
+    #[must_use]
+    pub fn since(&self, before: &Self) -> Self {
+        let mut recent = self.clone();
+        for (bucket, count) in &before.counts {
+            match recent.counts.binary_search_by_key(bucket, |&(bucket, _)| bucket) {
+                Ok(at) if recent.counts[at].1 >= *count => recent.counts[at].1 -= count,
+                _ => return self.clone(),
+            }
+        }
+        recent.counts.retain(|&(_, count)| count > 0);
+        recent
+    }
+
+    /// The smallest value that this share of all values does not exceed; `None` without values.
+    #[must_use]
+    pub fn quantile(&self, share: f64) -> Option<i64> {
+        let total: u64 = self.counts.iter().map(|(_, count)| count).sum();
+        let (rank, mut seen) = ((share * total as f64).ceil() as u64, 0);
+        let (bucket, _) = self.counts.iter().find(|(_, count)| {
+            seen += count;
+            seen >= rank
+        })?;
+        Some(self.max.min(largest_of(*bucket) as i64))
+    }
+}
+
+fn new_buckets() -> Box<[AtomicU64]> {
+    (0..BUCKETS).map(|_| AtomicU64::new(0)).collect()
 }
 
 /// The bucket of a value. Above `EXACT` the position of the highest bit chooses a group, the five bits below it the bucket.

@@ -233,6 +233,38 @@ pub struct LeadershipView {
     pub uptime_ms: i64,
 }
 
+/// A learner, as its leader or observer master sees it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LearnerView {
+    /// Its server id.
+    pub id: i64,
+    /// Whether it is an observer.
+    pub is_observer: bool,
+    /// Whether it has synchronized, and may serve.
+    pub is_synced: bool,
+    /// Proposals that it has not acked. `None` for an observer, which acks none, and during synchronization.
+    pub lag_txns: Option<u64>,
+    /// Time for which it has left a proposal or a PING unanswered.
+    pub lag_ms: i64,
+    /// Time since its last packet.
+    pub silence_ms: i64,
+    /// Bytes in the output queue of its link.
+    pub queued_bytes: u64,
+    /// The limit of that queue.
+    pub queue_bytes_max: u64,
+}
+
+/// A queue of the server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct QueueView {
+    /// Ends in the unit of length and limit.
+    pub name: &'static str,
+    /// Current length.
+    pub length: u64,
+    /// Length at which it is full.
+    pub limit: u64,
+}
+
 /// A member's view of its ensemble.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EnsembleView {
@@ -326,6 +358,16 @@ pub trait ServerView {
     /// The ensemble; `None` on a standalone server.
     fn ensemble(&self) -> Option<EnsembleView> {
         None
+    }
+
+    /// The learners of this leader or observer master, by id.
+    fn learners(&self) -> Vec<LearnerView> {
+        Vec::new()
+    }
+
+    /// The queues between the threads of the server, and to its leader. Those of clients are in [`Self::holdings`].
+    fn queues(&self) -> Vec<QueueView> {
+        Vec::new()
     }
 
     /// The environment of the process.

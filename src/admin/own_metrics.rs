@@ -1,0 +1,95 @@
+//! Metrics that ZooKeeper does not have, as `mntr`, `monitor` and Prometheus show them behind `paddock_`.
+
+use std::time::UNIX_EPOCH;
+
+use super::gauges::Number;
+use super::metrics::CertificateMetrics;
+use super::view::{LearnerView, Mode, QueueView, ServerView};
+
+/// The samples of one name.
+pub(super) struct Family {
+    /// Without `paddock_`. That of a counter ends in `_total`.
+    pub(super) name: &'static str,
+    pub(super) help: &'static str,
+    /// Name of the label; `None` if there is a single sample.
+    pub(super) label: Option<&'static str>,
+    /// Value of the label, and of the sample.
+    pub(super) samples: Vec<(String, Number)>,
+}
+
+/// All families but the histograms and the counters of the registry.
+pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<Family> {
+    let single = |name, help, value: u64| Family { name, help, label: None, samples: vec![(String::new(), value.into())] };
+    let holdings = view.holdings();
+    let mut all: Vec<_> = holdings.iter().map(|&(name, value)| single(name, "A limit, or its use.", value)).collect();
+    all.push(single("serving", "Whether this server serves clients.", view.is_serving().into()));
+    all.push(role(view));
+    all.extend(of_queues(view, &holdings));
+    all.extend(of_learners(learners));
+    all.extend(of_certificates(view));
+    all
+}
+
+fn role(view: &dyn ServerView) -> Family {
+    let current = match view.mode() {
+        // A member without a role has this mode too.
+        Mode::Follower if !view.is_serving() => "looking",
+        Mode::ReadOnly => "read_only",
+        mode => mode.name(),
+    };
+    let roles = ["standalone", "leader", "follower", "observer", "read_only", "looking"];
+    let samples = roles.iter().map(|&role| (role.to_owned(), u64::from(role == current).into())).collect();
+    Family { name: "role", help: "1 for the role of this server, 0 for the others.", label: Some("role"), samples }
+}
+
+fn of_queues(view: &dyn ServerView, holdings: &[(&str, u64)]) -> [Family; 2] {
+    let held = |wanted: &str| holdings.iter().find(|(name, _)| *name == wanted).map_or(0, |&(_, value)| value);
+    let mut queues = vec![
+        QueueView { name: "client_input_bytes", length: held("input_bytes"), limit: held("input_bytes_max") },
+        QueueView { name: "client_requests", length: view.outstanding_requests(), limit: held("outstanding_requests_max") },
+        QueueView { name: "client_request_bytes", length: held("request_bytes"), limit: held("request_bytes_max") },
+        QueueView { name: "client_output_bytes", length: held("output_bytes"), limit: held("output_bytes_max") },
+    ];
+    queues.extend(view.queues());
+    let family = |name, help, value: fn(&QueueView) -> u64| {
+        let samples = queues.iter().map(|queue| (queue.name.to_owned(), value(queue).into())).collect();
+        Family { name, help, label: Some("queue"), samples }
+    };
+    [
+        family("queue_length", "Length of a queue, in the unit that its name ends in.", |queue| queue.length),
+        family("queue_limit", "Length at which a queue is full.", |queue| queue.limit),
+    ]
+}
+
+fn of_learners(learners: &[LearnerView]) -> [Family; 5] {
+    let family = |name, help, value: fn(&LearnerView) -> Option<Number>| {
+        let samples = learners.iter().filter_map(|learner| Some((learner.id.to_string(), value(learner)?))).collect();
+        Family { name, help, label: Some("learner"), samples }
+    };
+    [
+        family("learner_synced", "Whether a learner has synchronized.", |learner| Some(u64::from(learner.is_synced).into())),
+        family("learner_lag_txns", "Proposals that a follower has not acknowledged.", |learner| learner.lag_txns.map(Number::from)),
+        family("learner_lag_seconds", "Time for which a learner has left a proposal or ping unanswered.", |learner| {
+            Some(Number::Double(learner.lag_ms as f64 / 1000.0))
+        }),
+        family("learner_queue_bytes", "Bytes queued for a learner.", |learner| Some(learner.queued_bytes.into())),
+        family("learner_queue_limit_bytes", "Queued bytes at which a learner is dropped.", |learner| Some(learner.queue_bytes_max.into())),
+    ]
+}
+
+fn of_certificates(view: &dyn ServerView) -> [Family; 4] {
+    let stores = view.metrics().certificates.all();
+    let family = |name, help, value: fn(&CertificateMetrics) -> Option<Number>| {
+        let samples = stores.iter().filter_map(|(label, store)| Some((label.to_string(), value(store)?))).collect();
+        Family { name, help, label: Some("store"), samples }
+    };
+    [
+        family("certificate_expiry_seconds", "Time until the first certificate of a store expires.", |store| {
+            let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as i64;
+            store.not_after.lock().map(|not_after| not_after.saturating_sub(now).into())
+        }),
+        family("certificate_reloads_total", "Changed files that were loaded.", |store| Some(store.reloads.value().into())),
+        family("certificate_reload_failures_total", "Changed files that were refused.", |store| Some(store.failures.value().into())),
+        family("certificate_reload_failing", "Whether the latest files were refused.", |store| Some(store.failing.value().into())),
+    ]
+}

@@ -1,0 +1,237 @@
+//! The Prometheus page, in text format 0.0.4.
+//!
+//! Names, types, labels and the form of lines are those of ZooKeeper's `PrometheusMetricsProvider`, since scripts read the page too: doubles
+//! everywhere, a comma after each label, counters without `_total`.
+
+use super::format::java_double;
+use super::gauges::{self, Number};
+use super::histogram::Histogram;
+use super::quantile_window::QuantileWindow;
+use super::summary::{Distribution, Summary, Values};
+use super::view::{LearnerView, Mode, ServerView};
+use super::{own_metrics, process};
+
+/// The media type of the page.
+pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+const MEDIAN: &[f64] = &[0.5];
+const PERCENTILES: &[f64] = &[0.5, 0.9, 0.99];
+
+/// The whole page. `prefix` goes before ZooKeeper's names; `process_` and `paddock_` are prefixes already.
+#[must_use]
+pub fn page(view: &dyn ServerView, window: &QuantileWindow, prefix: &str) -> String {
+    let mut page = Page { text: String::with_capacity(64 << 10), prefix, family: String::new() };
+    let learners = view.learners();
+    page.gauges(view);
+    page.counters(view);
+    page.summaries(view, window);
+    page.learner_summaries(&learners);
+    for (name, kind, value) in process::standard_metrics() {
+        page.single(name, kind, value);
+    }
+    page.own(view, &learners);
+    page.text
+}
+
+/// The samples of a page that have one of these names, with the comments of their families: the query parameter `name[]`.
+#[must_use]
+pub fn select(page: &str, names: &[&str]) -> String {
+    let (mut selected, mut comments) = (String::new(), String::new());
+    for line in page.split_inclusive('\n') {
+        if line.starts_with("# HELP") {
+            comments.clear();
+        }
+        if line.starts_with('#') {
+            comments.push_str(line);
+        } else if line.split(['{', ' ']).next().is_some_and(|name| names.contains(&name)) {
+            selected.extend([&std::mem::take(&mut comments), line]);
+        }
+    }
+    selected
+}
+
+struct Page<'a> {
+    text: String,
+    prefix: &'a str,
+    /// Full name of the family that is being written.
+    family: String,
+}
+
+impl Page<'_> {
+    fn gauges(&mut self, view: &dyn ServerView) {
+        let mut all = gauges::of_server(view);
+        if let Some(mut ensemble) = view.ensemble() {
+            // Unlike `mntr`, Java's page has this on every follower.
+            if view.mode() == Mode::Follower {
+                ensemble.synced_observers.get_or_insert(0);
+            }
+            all.extend(gauges::of_member(view, &ensemble));
+        }
+        for (name, value) in all.into_iter().filter(|(name, _)| *name != gauges::FOLLOWERS) {
+            self.single(name, "gauge", value.into());
+        }
+        let quotas = view.quotas();
+        for (name, value) in gauges::OF_QUOTA {
+            self.begin(name, "gauge", name);
+            quotas.iter().for_each(|quota| self.sample("", &[("key", &quota.namespace)], Number::from(value(quota)).into()));
+        }
+    }
+
+    fn counters(&mut self, view: &dyn ServerView) {
+        let metrics = view.metrics();
+        for (name, counter) in metrics.counters.all().into_iter().chain(metrics.own.all()) {
+            self.single(name, "counter", counter.value() as f64);
+        }
+        let name = "quota_exceeded_error_per_namespace";
+        self.begin(name, "counter", name);
+        for (label, counter) in metrics.namespaces.quota_exceeded_error.all() {
+            self.sample("", &[("key", &label)], counter.value() as f64);
+        }
+    }
+
+    fn summaries(&mut self, view: &dyn ServerView, window: &QuantileWindow) {
+        let metrics = view.metrics();
+        for (name, summary) in metrics.summaries.all() {
+            self.begin(name, "summary", name);
+            self.summary(&[], MEDIAN, &window.recent(name, "", summary.distribution()), summary.values());
+        }
+        for (name, summary) in metrics.percentile_summaries.all() {
+            self.begin(name, "summary", name);
+            self.summary(&[], PERCENTILES, &window.recent(name, "", summary.distribution()), summary.values());
+        }
+        for (name, set) in metrics.namespaces.summaries() {
+            self.begin(name, "summary", name);
+            for (label, summary) in set.all() {
+                self.summary(&[("key", &label)], MEDIAN, &window.recent(name, &label, summary.distribution()), summary.values());
+            }
+        }
+    }
+
+    /// These have no values: a link queues bytes, not packets, and one ack covers many proposals. `paddock_learner_*` replaces them.
+    fn learner_summaries(&mut self, learners: &[LearnerView]) {
+        for (name, quantiles) in [("learner_handler_qp_size", MEDIAN), ("learner_handler_qp_time_ms", PERCENTILES)] {
+            self.begin(name, "summary", name);
+            for learner in learners {
+                self.summary(&[("key", &learner.id.to_string())], quantiles, &Distribution::default(), Summary::default().values());
+            }
+        }
+        self.begin("ack_latency", "summary", "ack_latency");
+    }
+
+    fn own(&mut self, view: &dyn ServerView, learners: &[LearnerView]) {
+        self.begin("paddock_build_info", "gauge", "Always 1; the label is the version of Paddock.");
+        self.sample("", &[("version", env!("CARGO_PKG_VERSION"))], 1.0);
+        for family in own_metrics::families(view, learners) {
+            let kind = if family.name.ends_with("_total") { "counter" } else { "gauge" };
+            self.begin(&format!("paddock_{}", family.name), kind, family.help);
+            for (label, value) in family.samples {
+                self.sample("", family.label.map(|name| (name, label.as_str())).as_slice(), value.into());
+            }
+        }
+        let histograms = &view.metrics().histograms;
+        self.histogram("paddock_fsync_duration_seconds", "Time to write and sync a batch of txns.", &histograms.fsync);
+        self.histogram("paddock_apply_duration_seconds", "Time to apply a batch of committed txns.", &histograms.apply);
+    }
+
+    fn summary(&mut self, labels: &[(&str, &str)], quantiles: &[f64], recent: &Distribution, values: Values) {
+        for &quantile in quantiles {
+            let value = recent.quantile(quantile).map_or(f64::NAN, |value| value as f64);
+            self.sample("", &[labels, &[("quantile", &quantile.to_string())]].concat(), value);
+        }
+        self.sample("_count", labels, values.count as f64);
+        self.sample("_sum", labels, values.sum as f64);
+    }
+
+    fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
+        self.begin(name, "histogram", help);
+        // Taken from the last bucket, which it must equal although values are recorded meanwhile.
+        let mut total = 0;
+        for (bound, count) in histogram.cumulative() {
+            let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };
+            self.sample("_bucket", &[("le", &bound)], count as f64);
+            total = count;
+        }
+        self.sample("_count", &[], total as f64);
+        self.sample("_sum", &[], histogram.totals().1.as_secs_f64());
+    }
+
+    fn single(&mut self, name: &str, kind: &str, value: f64) {
+        self.begin(name, kind, name);
+        self.sample("", &[], value);
+    }
+
+    fn begin(&mut self, name: &str, kind: &str, help: &str) {
+        let has_prefix = name.starts_with("paddock_") || name.starts_with("process_");
+        self.family = [if has_prefix { "" } else { self.prefix }, name].concat();
+        self.text.extend(["# HELP ", &self.family, " ", help, "\n# TYPE ", &self.family, " ", kind, "\n"]);
+    }
+
+    fn sample(&mut self, suffix: &str, labels: &[(&str, &str)], value: f64) {
+        self.text.extend([&self.family, suffix]);
+        if !labels.is_empty() {
+            self.text.push('{');
+            for &(name, text) in labels {
+                let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+                self.text.extend([name, "=\"", &escaped, "\","]);
+            }
+            self.text.push('}');
+        }
+        self.text.extend([" ", &java_double(value), "\n"]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fake::FakeServer;
+    use super::*;
+
+    fn value(server: &FakeServer, window: &QuantileWindow, sample: &str) -> String {
+        let page = page(server, window, "");
+        page.lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' ')).expect(sample).to_owned()
+    }
+
+    #[test]
+    fn quantiles_forget_old_values_and_counts_do_not() {
+        let (server, mut window) = (FakeServer::empty(), QuantileWindow::default());
+        let (metrics, median) = (server.metrics(), "fsynctime{quantile=\"0.5\",}");
+        [1, 50, 50, 50, 9000].into_iter().for_each(|ms| metrics.summaries.fsynctime.record(ms));
+        (0..4).for_each(|_| window.advance(metrics));
+        metrics.summaries.fsynctime.record(2);
+        assert_eq!(value(&server, &window, median), "50.0");
+        window.advance(metrics);
+        assert_eq!(value(&server, &window, median), "2.0");
+        (0..4).for_each(|_| window.advance(metrics));
+        assert_eq!(value(&server, &window, median), "NaN");
+        assert_eq!(value(&server, &window, "fsynctime_count"), "6.0");
+        metrics.reset();
+        metrics.summaries.fsynctime.record(50);
+        assert_eq!(value(&server, &window, median), "50.0", "values from before a reset are not subtracted");
+    }
+
+    #[test]
+    fn a_label_cannot_forge_a_sample() {
+        let server = FakeServer::empty();
+        server.metrics().record_quota_exceeded("\\\"} 1\nforged");
+        let sample = r#"quota_exceeded_error_per_namespace{key="\\\"} 1\nforged",}"#;
+        assert_eq!(value(&server, &QuantileWindow::default(), sample), "1.0");
+    }
+
+    #[test]
+    fn a_failed_reload_shows_until_one_succeeds() {
+        let (server, window) = (FakeServer::empty(), QuantileWindow::default());
+        let shown = |name| value(&server, &window, &format!("paddock_certificate_{name}{{store=\"key\",}}"));
+        server.metrics().set_certificate_expiry("key", 1);
+        assert!(shown("expiry_seconds").starts_with('-'), "it expired in 1970");
+        server.metrics().record_certificate_reload("key", false);
+        assert_eq!(["reload_failing", "reload_failures_total", "reloads_total"].map(shown), ["1.0", "1.0", "0.0"]);
+        server.metrics().record_certificate_reload("key", true);
+        assert_eq!(["reload_failing", "reload_failures_total", "reloads_total"].map(shown), ["0.0", "1.0", "1.0"]);
+    }
+
+    #[test]
+    fn samples_are_selected_by_their_full_name() {
+        let page = page(&FakeServer::busy(), &QuantileWindow::default(), "zk_");
+        let expected = "# HELP zk_znode_count znode_count\n# TYPE zk_znode_count gauge\nzk_znode_count 9.0\n";
+        assert_eq!(select(&page, &["zk_znode_count", "zk_watch", "uptime"]), expected);
+    }
+}
