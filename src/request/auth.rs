@@ -78,6 +78,15 @@ impl AuthRules {
         }
     }
 
+    /// The name of the super user, if a client that was `granted` these identities gave it with a wrong password. No other password is
+    /// known to a server.
+    #[must_use]
+    pub fn failed_super_user(&self, granted: &[Identity]) -> Option<&str> {
+        let digest = self.super_digest.as_deref()?;
+        let (user, _) = digest.split_once(':')?;
+        granted.iter().any(|identity| identity.scheme == "digest" && user_name(identity) == user && identity.id != digest).then_some(user)
+    }
+
     fn digest_identities(&self, credentials: &[u8]) -> Vec<Identity> {
         let id = digest_id(self.digest_algorithm, credentials);
         let is_super = self.super_digest.as_ref() == Some(&id);

@@ -49,7 +49,8 @@ fn admit(stream: TcpStream, address: SocketAddr, context: &Arc<Context>) {
     }
     let (socket, reader) = Socket::new(stream);
     let established_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64);
-    let added = context.table.add(address.ip(), settings.connections_per_address_max, settings.connections_max, |id| {
+    let limits = context.limits.admission();
+    let added = context.table.add(address.ip(), limits.connections_per_address_max, limits.connections_max, |id| {
         Arc::new(Connection::new(id, address, socket, Arc::clone(context), established_ms))
     });
     match added {
@@ -59,7 +60,7 @@ fn admit(stream: TcpStream, address: SocketAddr, context: &Arc<Context>) {
         }
         None => {
             context.stats.count_rejected();
-            tracing::warn!(%address, max = settings.connections_per_address_max, "Too many connections");
+            tracing::warn!(%address, max = limits.connections_per_address_max, "Too many connections");
         }
     }
 }

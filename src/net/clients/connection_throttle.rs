@@ -42,6 +42,8 @@ pub(super) struct ConnectionThrottle {
 impl ConnectionThrottle {
     /// Takes tokens if there are enough. `chance` is random, from 0 to 1 (`BlueThrottle.checkLimit`).
     pub(super) fn take(&mut self, settings: &ThrottleSettings, weight: i64, now_ms: i64, chance: f64) -> bool {
+        // A reload may have made the bucket smaller.
+        self.missing = self.missing.min(settings.tokens);
         let elapsed_ms = now_ms - self.filled_ms;
         if elapsed_ms > settings.fill_time_ms {
             let refill = elapsed_ms.saturating_mul(settings.fill_count) / settings.fill_time_ms.max(1);

@@ -2,18 +2,20 @@
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::RwLockReadGuard;
 
 use super::connection_throttle::{ConnectionThrottle, ThrottleSettings};
+use super::limits::Limits;
 use super::memory_use::LargeRequests;
 use super::slow_requests::SlowRequests;
 use super::state_lock::assert_not_locked;
 use super::stats::ServerStats;
 use super::table::ConnectionTable;
 use crate::admin::FourLetterWords;
-use crate::ids::{ConnectionId, Zxid};
+use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::net::uptime::Uptime;
 use crate::replica::{Input, Shared};
 use crate::request::auth::AuthRules;
@@ -33,6 +35,9 @@ pub trait Inbox: Send + Sync {
 
     /// The first zxid of the epoch in which this server serves: it has all that was committed before. Zero if there is no epoch.
     fn epoch_began(&self) -> Zxid;
+
+    /// A client has failed to authenticate. The caller may hold any lock.
+    fn login_failed(&self, _ip: IpAddr, _session: Option<SessionId>, _scheme: &str, _user: Option<&str>, _reason: &str) {}
 }
 
 /// Settings of client connections.
@@ -90,8 +95,10 @@ pub struct Context {
     pub table: Arc<ConnectionTable>,
     /// Counters.
     pub stats: Arc<ServerStats>,
-    /// The configuration.
+    /// The configuration at the start.
     pub settings: NetSettings,
+    /// The part of it that a reload changes.
+    pub limits: Limits,
     /// The monotonic clock.
     pub clock: Uptime,
     pub(super) throttle: parking_lot::Mutex<ConnectionThrottle>,
@@ -116,7 +123,7 @@ impl Context {
     ) -> Self {
         let (throttle, large) = (parking_lot::Mutex::default(), LargeRequests::default());
         let (slow_requests, newest) = (SlowRequests::default(), parking_lot::Mutex::default());
-        Self { shared, inbox, words, table, stats, settings, clock, throttle, large, slow_requests, newest }
+        Self { shared, inbox, words, table, stats, limits: Limits::new(&settings), settings, clock, throttle, large, slow_requests, newest }
     }
 
     /// Passes inputs to the replica, which may call connections at once.
@@ -139,7 +146,7 @@ impl Context {
 
     /// Whether the connection throttle lets a handshake pass.
     pub(super) fn admits_session(&self, is_new: bool) -> bool {
-        let Some(settings) = &self.settings.connection_throttle else { return true };
+        let Some(settings) = &self.limits.admission().connection_throttle else { return true };
         let weight = if is_new { settings.new_session_weight } else { settings.renew_session_weight };
         self.throttle.lock().take(settings, weight, self.now_ms(), chance())
     }
@@ -162,17 +169,17 @@ impl Context {
 
     /// Whether unsent replies exceed their memory limit.
     pub(super) fn is_output_exceeded(&self) -> bool {
-        self.stats.output.bytes() > self.settings.output_bytes_max
+        self.stats.output.bytes() > self.limits.output_bytes_max.get()
     }
 
     /// Whether pending requests exceed their memory limit.
     pub(super) fn are_requests_exceeded(&self) -> bool {
-        self.stats.requests.bytes() > self.settings.request_bytes_max
+        self.stats.requests.bytes() > self.limits.request_bytes_max.get()
     }
 
     /// Whether incomplete frames exceed their memory limit.
     pub(super) fn is_input_exceeded(&self) -> bool {
-        self.stats.input.bytes() > self.settings.input_bytes_max
+        self.stats.input.bytes() > self.limits.input_bytes_max.get()
     }
 
     /// Closes the connections with the most unsent replies until the rest is within the memory limit. The caller holds no lock.

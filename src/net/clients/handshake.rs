@@ -73,8 +73,8 @@ impl Connection {
             self.close();
             return None;
         }
-        let settings = &self.context.settings;
-        let timeout_ms = request.timeout_ms.clamp(settings.session_timeout_ms_min, settings.session_timeout_ms_max);
+        let limits = self.context.limits.admission();
+        let timeout_ms = request.timeout_ms.clamp(limits.session_timeout_ms_min, limits.session_timeout_ms_max);
         let mut state = self.state.lock();
         state.phase = Phase::Connecting;
         state.read_only_byte = request.read_only.is_some();

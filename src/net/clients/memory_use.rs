@@ -48,12 +48,12 @@ pub(super) struct LargeRequests(AtomicUsize);
 impl Context {
     /// Whether a request of this size counts as large.
     pub(super) fn is_large(&self, bytes: usize) -> bool {
-        self.settings.large_request_bytes > 0 && bytes as i64 > self.settings.large_request_bytes
+        bytes > self.limits.large_request_bytes.get()
     }
 
     /// Counts a large request; false if its bytes exceed the limit with the others.
     pub(super) fn begin_large(&self, bytes: usize) -> bool {
-        if self.large.0.load(Relaxed) + bytes > self.settings.large_request_bytes_max {
+        if self.large.0.load(Relaxed) + bytes > self.limits.large_request_bytes_max.get() {
             return false;
         }
         self.large.0.fetch_add(bytes, Relaxed);

@@ -276,7 +276,7 @@ impl Connection {
 
     /// Whether the connection has reached its own limits, or has a pending write while the server has too many (`globalOutstandingLimit`).
     fn is_connection_busy(&self, state: &State) -> bool {
-        !state.has_room() || (state.pending_writes > 0 && self.context.stats.outstanding() > self.context.settings.outstanding_max)
+        !state.has_room() || (state.pending_writes > 0 && self.context.stats.outstanding() > self.context.limits.outstanding_max.get())
     }
 
     fn is_time_up(&self, turn: &Turn<'_>) -> bool {
@@ -298,6 +298,7 @@ impl Connection {
             return self.handle_immediate(state, xid, op, body);
         }
         if !self.satisfies_enforced_auth(state) {
+            self.login_failed(state, "none", None, "enforce.auth.schemes demands authentication");
             return self.queue_frame(state, xid, Zxid::ZERO, ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH, &[], true);
         }
         if state.session.as_ref().is_none_or(|session| session.is_closing()) {
@@ -370,22 +371,38 @@ impl Connection {
             return;
         };
         let verdict = self.context.settings.auth.authenticate(packet.scheme.as_deref(), packet.auth.as_deref(), self.address().ip());
+        let scheme = packet.scheme.as_deref().unwrap_or_default();
         let identities = match verdict {
-            Verdict::Granted(granted) => with_identities(&state.identities, granted),
-            Verdict::Refused => None,
+            Verdict::Granted(granted) => {
+                if let Some(user) = self.context.settings.auth.failed_super_user(&granted) {
+                    self.login_failed(state, scheme, Some(user), "wrong password of the super user");
+                }
+                with_identities(&state.identities, granted).ok_or("too many identities")
+            }
+            Verdict::Refused => Err("scheme or credentials not accepted"),
             Verdict::Closed => {
+                self.login_failed(state, scheme, None, "name of another ensemble");
                 tracing::warn!(address = %self.address(), "client expects an ensemble of another name: closing connection");
                 state.phase = Phase::Closed;
                 return;
             }
         };
         match identities {
-            Some(identities) => {
+            Ok(identities) => {
                 state.identities = identities;
                 self.queue_frame(state, xid, Zxid::ZERO, ErrorCode::OK, &[], false);
             }
-            None => self.queue_frame(state, xid, Zxid::ZERO, ErrorCode::AUTH_FAILED, &[], true),
+            Err(reason) => {
+                self.login_failed(state, scheme, None, reason);
+                self.queue_frame(state, xid, Zxid::ZERO, ErrorCode::AUTH_FAILED, &[], true);
+            }
         }
+    }
+
+    #[cold]
+    fn login_failed(&self, state: &State, scheme: &str, user: Option<&str>, reason: &str) {
+        let session = state.session.as_ref().map(|session| session.id());
+        self.context.inbox.login_failed(self.address().ip(), session, scheme, user, reason);
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn connect(quorum: Arc<QuorumLinks>, id: LinkId, leader: Server
             return;
         }
     };
-    let settings = &quorum.settings;
+    let settings = quorum.current_settings();
     let link = Arc::new(Link::new(id, socket, Arc::new(AtomicUsize::new(settings.queue_bytes_max))));
     if quorum.set_leader(&link) {
         // A task of its own: this one may be aborted while it connects.
@@ -40,7 +40,7 @@ pub(super) async fn connect(quorum: Arc<QuorumLinks>, id: LinkId, leader: Server
 
 /// Makes a few attempts, unless the leader cannot be reached at all: it may open its port a moment after it is elected.
 async fn dial_leader(quorum: &QuorumLinks, leader: ServerId, addresses: &[HostPort]) -> io::Result<(Socket, SocketReader)> {
-    let settings = &quorum.settings;
+    let settings = quorum.current_settings();
     let give_up_at = Instant::now() + Duration::from_millis(settings.leader_connect_timeout_ms);
     let mut pause = LEADER_DIAL_PAUSE;
     for _ in 1..LEADER_DIALS {

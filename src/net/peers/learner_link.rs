@@ -19,7 +19,7 @@ use crate::zab::{Input, Packet};
 
 /// Serves a connection until its end. The replica is informed with the first packet.
 pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: TcpStream, address: SocketAddr, pending: PendingHandshake) {
-    let settings = Arc::clone(&quorum.settings);
+    let settings = quorum.current_settings();
     let mut decoder = PacketDecoder::new(FIRST_PACKET_DATA_BYTES_MAX);
     let (socket, mut reader) = Socket::new(stream);
     let received = timeout(settings.silence_limit(), first_packet(&mut reader, &mut decoder)).await;

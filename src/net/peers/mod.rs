@@ -148,6 +148,19 @@ impl Peers {
         }
     }
 
+    /// Takes the time limits of new quorum links, and the limit on the queues of observers.
+    pub fn set_limits(&self, settings: &PeerSettings) {
+        self.quorum.set_limits(settings);
+    }
+
+    /// Breaks the link to a learner, which then connects again. It calls the replica: the caller holds no lock.
+    pub fn disconnect_learner(&self, id: LinkId) {
+        if let Some(link) = self.quorum.learner(id) {
+            link.reset();
+            self.quorum.lost_learner(id);
+        }
+    }
+
     /// Queues collected packets. A link whose output queue exceeds its limit is closed, and the replica is informed of its end.
     pub fn post(&self, outbox: &mut Outbox) {
         if !outbox.is_empty() {

@@ -29,6 +29,8 @@ const FIRST_LEARNER: u64 = 1 << 32;
 /// All quorum links of a server.
 pub(super) struct QuorumLinks {
     pub(super) settings: Arc<PeerSettings>,
+    /// Settings of the last reload: their time limits count for new links.
+    reloaded: Mutex<Arc<PeerSettings>>,
     pub(super) inbox: Arc<dyn PeerInbox>,
     pub(super) snapshots: Arc<dyn SnapshotFactory>,
     pub(super) election: Arc<ElectionLinks>,
@@ -97,6 +99,7 @@ impl QuorumLinks {
         let table = Table { members: settings.members.clone(), ..Table::default() };
         let (runtime, learner_queue_bytes_max) = (Handle::current(), Arc::new(AtomicUsize::new(settings.queue_bytes_max)));
         let quorum = Arc::new(Self {
+            reloaded: Mutex::new(Arc::clone(&settings)),
             settings,
             inbox,
             snapshots,
@@ -220,9 +223,20 @@ impl QuorumLinks {
         Arc::clone(&self.learner_queue_bytes_max)
     }
 
+    pub(super) fn current_settings(&self) -> Arc<PeerSettings> {
+        Arc::clone(&self.reloaded.lock())
+    }
+
+    pub(super) fn set_limits(&self, new: &PeerSettings) {
+        let &PeerSettings { leader_connect_timeout_ms, silence_limit_ms, observer_queue_bytes_max, .. } = new;
+        let settings = PeerSettings { leader_connect_timeout_ms, silence_limit_ms, observer_queue_bytes_max, ..(*self.settings).clone() };
+        *self.reloaded.lock() = Arc::new(settings);
+        self.share_queues(&self.table.lock());
+    }
+
     fn share_queues(&self, table: &Table) {
         let share = LEARNERS_QUEUE_BYTES_MAX / table.learners.len().max(1);
-        let settings = &self.settings;
+        let settings = self.current_settings();
         let limit =
             if table.open == Some(LearnerPort::ObserverMaster) { settings.observer_queue_bytes_max } else { settings.queue_bytes_max };
         self.learner_queue_bytes_max.store(share.min(limit), Relaxed);

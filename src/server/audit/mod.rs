@@ -1,0 +1,141 @@
+//! Events of a server for its audit log: start and stop, writes, failed logins, commands of operators.
+
+mod pending;
+mod write;
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, LazyLock};
+
+use paddock_audit::{AuditLog, Destination, Event, Format, LogFile, Outcome, User};
+use parking_lot::Mutex;
+
+use self::pending::PendingWrites;
+use crate::config::Settings;
+use crate::ids::{SessionId, Zxid};
+use crate::net::ServerStats;
+use crate::request::auth::user_name;
+use crate::tree::acl::Identity;
+
+/// The user of this process: its name, or its number if it has none.
+static PROCESS_USER: LazyLock<String> = LazyLock::new(|| {
+    let (id, users) = (rustix::process::getuid().as_raw().to_string(), std::fs::read_to_string("/etc/passwd").unwrap_or_default());
+    let entry = users.lines().find(|line| line.split(':').nth(2) == Some(&id));
+    entry.and_then(|line| line.split(':').next()).map_or(id, str::to_owned)
+});
+
+/// The audit log of a server. No event waits for the disk.
+pub(super) struct Audit {
+    log: AuditLog,
+    stats: Arc<ServerStats>,
+    pending: Mutex<PendingWrites>,
+}
+
+impl Audit {
+    pub(super) fn new(stats: Arc<ServerStats>) -> Self {
+        Self { log: AuditLog::default(), stats, pending: Mutex::default() }
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        self.log.is_on()
+    }
+
+    /// Opens the file anew, if the settings ask for an audit log. After an error all is as before.
+    pub(super) fn open(&self, settings: &Settings) -> io::Result<()> {
+        let logs = &settings.logs;
+        if !logs.audit_enabled {
+            return Ok(());
+        }
+        LazyLock::force(&PROCESS_USER);
+        let path = logs.audit_path(&settings.storage.data_dir);
+        let format = if logs.audit_is_json { Format::Json } else { Format::Text };
+        LogFile::open(Destination { path: path.clone(), bytes_max: logs.audit_file_bytes_max, backups: logs.audit_backups })
+            .and_then(|file| self.log.turn_on(file, format))
+            .map_err(|error| io::Error::other(format!("cannot open the audit log: {error}; set paddock.audit.file to a writable file")))?;
+        tracing::info!(file = ?path.unwrap_or_else(|| "-".into()), "ZooKeeper audit is enabled.");
+        Ok(())
+    }
+
+    /// Ends the log. No turn may be in progress.
+    pub(super) fn close(&self) {
+        self.abandon_writes();
+        self.log.turn_off();
+    }
+
+    pub(super) fn server_started(&self, is_success: bool) {
+        self.record_own(Event { operation: "serverStart", outcome: outcome(is_success), ..Event::default() });
+    }
+
+    /// Writes the last lines, and waits for the disk.
+    pub(super) fn server_stopped(&self) {
+        self.abandon_writes();
+        self.record_own(Event { operation: "serverStop", outcome: Outcome::Invoked, ..Event::default() });
+        self.log.finish();
+    }
+
+    pub(super) fn ephemeral_deleted(&self, session: SessionId, path: &str, zxid: Zxid) {
+        let (operation, fields) = ("ephemeralZNodeDeletionOnSessionCloseOrExpire", &[("znode", Some(path))]);
+        self.record_own(Event { session: Some(session), operation, fields, zxid: Some(zxid), ..Event::default() });
+    }
+
+    /// Records and counts refused credentials. `user` is the name that the client claimed.
+    pub(super) fn login_failed(&self, ip: IpAddr, session: Option<SessionId>, scheme: &str, user: Option<&str>, reason: &str) {
+        self.stats.metrics.gauges.auth_failed_count.add(1);
+        self.record(&Event {
+            session,
+            users: user.map(|name| User { scheme, name }).as_slice(),
+            ip: Some(&Identity::of_address(ip.to_canonical()).id),
+            operation: "login",
+            fields: &[("scheme", Some(scheme)), ("reason", Some(reason))],
+            outcome: Outcome::Failure,
+            ..Event::default()
+        });
+    }
+
+    /// Records a command of the AdminServer.
+    pub(super) fn command(&self, name: &str, ip: IpAddr, identities: &[Identity], is_success: bool) {
+        self.operation(name, Operator::Client(ip, identities), "", is_success);
+    }
+
+    /// Records what an operator did, and to what.
+    pub(super) fn operation(&self, operation: &str, operator: Operator<'_>, target: &str, is_success: bool) {
+        let fields = &[("target", Some(target).filter(|target| !target.is_empty()))];
+        let event = Event { operation, fields, outcome: outcome(is_success), ..Event::default() };
+        match operator {
+            Operator::Signal => self.record_own(event),
+            Operator::Client(ip, identities) => {
+                self.record(&Event { users: &users(identities), ip: Some(&Identity::of_address(ip.to_canonical()).id), ..event });
+            }
+        }
+    }
+
+    fn record_own(&self, event: Event<'_>) {
+        if self.is_on() {
+            self.record(&Event { users: &[User { scheme: "os", name: &PROCESS_USER }], ..event });
+        }
+    }
+
+    fn record(&self, event: &Event<'_>) {
+        if !self.log.record(event) {
+            self.stats.metrics.own.paddock_audit_events_dropped.inc();
+        }
+    }
+}
+
+/// Who gives a command.
+#[derive(Clone, Copy)]
+pub(super) enum Operator<'a> {
+    /// Somebody who may send signals to this process.
+    Signal,
+    /// A client of the AdminServer.
+    Client(IpAddr, &'a [Identity]),
+}
+
+fn outcome(is_success: bool) -> Outcome {
+    if is_success { Outcome::Success } else { Outcome::Failure }
+}
+
+/// The newest identity first, the address last. ZooKeeper's order is that of a hash table.
+fn users(identities: &[Identity]) -> Vec<User<'_>> {
+    identities.iter().rev().map(|identity| User { scheme: &identity.scheme, name: user_name(identity) }).collect()
+}

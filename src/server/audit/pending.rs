@@ -1,0 +1,91 @@
+//! Writes between their request and their reply. They are kept apart from the connections: a client that disconnects at once must not
+//! escape the audit log. A write that gets no reply is recorded as `invoked`.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::Audit;
+use super::write::AuditedWrite;
+use crate::ids::{ConnectionId, Zxid};
+use crate::replica::Input;
+use crate::tree::apply::Applied;
+
+/// How long the writes of a closed connection wait for their replies, ms. The replica drops some without a word.
+const CLOSED_WAIT_MS: i64 = 30_000;
+/// Bytes of all writes above which those of a closed connection do not wait. Open connections have limits of their own.
+const BYTES_MAX: usize = 32 << 20;
+
+#[derive(Default)]
+struct OfConnection {
+    /// In the order of the requests, which is that of the replies.
+    writes: VecDeque<AuditedWrite>,
+    closed_ms: Option<i64>,
+}
+
+/// The writes without a reply.
+#[derive(Default)]
+pub(super) struct PendingWrites {
+    connections: BTreeMap<ConnectionId, OfConnection>,
+    bytes: usize,
+}
+
+impl Audit {
+    /// Looks at the inputs of a turn before the replica gets them.
+    #[inline(never)]
+    pub(in crate::server) fn begin_turn(&self, inputs: &[Input], now_ms: i64) {
+        for input in inputs {
+            match input {
+                Input::Request(request) => {
+                    let (write, mut pending) = (AuditedWrite::new(request), self.pending.lock());
+                    pending.bytes += write.bytes();
+                    pending.connections.entry(request.connection).or_default().writes.push_back(write);
+                }
+                Input::Disconnected { connection, .. } => self.connection_closed(*connection, now_ms),
+                Input::Tick => self.abandon_if(&|of| of.closed_ms.is_some_and(|closed_ms| now_ms - closed_ms > CLOSED_WAIT_MS)),
+                _ => {}
+            }
+        }
+    }
+
+    /// Records the write that this reply is for. Those in front of it were dropped.
+    #[inline(never)]
+    pub(in crate::server) fn replied(&self, connection: ConnectionId, xid: i32, applied: &Applied<'_>, zxid: Zxid) {
+        let PendingWrites { connections, bytes } = &mut *self.pending.lock();
+        let Some(OfConnection { writes, .. }) = connections.get_mut(&connection) else { return };
+        let Some(last) = writes.iter().position(|write| write.xid == xid) else { return };
+        for (index, write) in writes.drain(..=last).enumerate() {
+            *bytes -= write.bytes();
+            write.record(self, (index == last).then_some((applied, zxid)));
+        }
+        if writes.is_empty() {
+            connections.remove(&connection);
+        }
+    }
+
+    /// From now on replies may be left out. A client that repeats an xid could then get the result of one write recorded for another.
+    pub(in crate::server) fn connection_closed(&self, connection: ConnectionId, now_ms: i64) {
+        let PendingWrites { connections, bytes } = &mut *self.pending.lock();
+        let Some(of) = connections.get_mut(&connection).filter(|of| of.closed_ms.is_none()) else { return };
+        of.closed_ms = Some(now_ms);
+        if *bytes > BYTES_MAX || !of.writes.iter().is_sorted_by(|one, next| one.xid < next.xid) {
+            self.abandon(of, bytes);
+            connections.remove(&connection);
+        }
+    }
+
+    /// No reply will come for any write. The next leader may still commit it.
+    pub(in crate::server) fn abandon_writes(&self) {
+        self.abandon_if(&|_| true);
+    }
+
+    fn abandon_if(&self, is_due: &dyn Fn(&OfConnection) -> bool) {
+        let PendingWrites { connections, bytes } = &mut *self.pending.lock();
+        connections.extract_if(.., |_, of| is_due(of)).for_each(|(_, of)| self.abandon(&of, bytes));
+    }
+
+    fn abandon(&self, of: &OfConnection, bytes: &mut usize) {
+        for write in &of.writes {
+            *bytes -= write.bytes();
+            write.record(self, None);
+        }
+    }
+}

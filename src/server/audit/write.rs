@@ -1,0 +1,126 @@
+//! Audit events of one write: what it asks for is taken from the request, and how it ended from the reply (`AuditHelper`).
+
+use std::sync::Arc;
+
+use paddock_audit::{Event, Outcome, shortened};
+
+use super::{Audit, users};
+use crate::ids::{SessionId, Zxid};
+use crate::notation;
+use crate::proto::error_code::ErrorCode;
+use crate::proto::op_code::OpCode;
+use crate::proto::records::data::Acl;
+use crate::replica::Request;
+use crate::request::decode::{Write, decode};
+use crate::request::reply::header_error;
+use crate::tree::acl::Identity;
+use crate::tree::apply::Applied;
+
+/// By the flags of a create (`CreateMode`).
+const ZNODE_TYPES: [&str; 7] =
+    ["persistent", "ephemeral", "persistent_sequential", "ephemeral_sequential", "container", "persistent_with_ttl", "persistent_sequential_with_ttl"];
+
+/// A write, or one operation of a multi.
+#[derive(Default)]
+struct Part {
+    /// `None` for what has no line.
+    operation: Option<&'static str>,
+    znode: Option<String>,
+    znode_type: Option<&'static str>,
+    acl: Option<String>,
+}
+
+impl Part {
+    fn new(write: &Write<'_>) -> Self {
+        let of = |op, path: Option<&str>| Self { operation: operation(op), znode: path.map(|path| shortened(path).into()), ..Self::default() };
+        match write {
+            Write::Create(op, create) => Self { znode_type: ZNODE_TYPES.get(create.flags as usize).copied(), ..of(*op, create.path.as_deref()) },
+            Write::Delete(delete) => of(OpCode::DELETE, delete.path.as_deref()),
+            Write::SetData(set) => of(OpCode::SET_DATA, set.path.as_deref()),
+            Write::SetAcl(set) => Self { acl: set.acl.as_deref().map(acl_text), ..of(OpCode::SET_ACL, set.path.as_deref()) },
+            Write::Reconfig(_) => of(OpCode::RECONFIG, None),
+            Write::Check(_) | Write::Multi(_) | Write::CloseSession => Self::default(),
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.znode.iter().chain(&self.acl).map(String::len).sum::<usize>()
+    }
+}
+
+fn operation(op: OpCode) -> Option<&'static str> {
+    Some(match op {
+        op if op.is_create() => "create",
+        OpCode::DELETE => "delete",
+        OpCode::SET_DATA => "setData",
+        OpCode::SET_ACL => "setAcl",
+        OpCode::MULTI => "multiOperation",
+        OpCode::RECONFIG => "reconfig",
+        _ => return None,
+    })
+}
+
+/// ZooKeeper puts nothing between the entries (`ZKUtil.aclToString`).
+fn acl_text(acl: &[Acl<'_>]) -> String {
+    let entry = |acl: &Acl<'_>| {
+        format!("{}:{}:{}", acl.id.scheme.as_deref().unwrap_or("null"), acl.id.id.as_deref().unwrap_or("null"), notation::perms(acl.perms))
+    };
+    shortened(&acl.iter().map(entry).collect::<String>()).into()
+}
+
+/// A request without its data.
+pub(super) struct AuditedWrite {
+    pub(super) xid: i32,
+    op: OpCode,
+    session: SessionId,
+    identities: Arc<[Identity]>,
+    parts: Vec<Part>,
+}
+
+impl AuditedWrite {
+    pub(super) fn new(request: &Request) -> Self {
+        let parts = match decode(request.op, &request.body) {
+            Ok(Write::Multi(writes)) => writes.iter().map(Part::new).collect(),
+            Ok(write) => vec![Part::new(&write)],
+            Err(_) => vec![Part { operation: operation(request.op), ..Part::default() }],
+        };
+        Self { xid: request.xid, op: request.op, session: request.session.id(), identities: Arc::clone(&request.identities), parts }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.parts.iter().map(Part::bytes).sum::<usize>()
+    }
+
+    /// Records its events. Without a reply nothing is known of its end.
+    pub(super) fn record(&self, audit: &Audit, reply: Option<(&Applied<'_>, Zxid)>) {
+        let results = match reply {
+            Some((Applied::Multi(results), _)) => results.as_slice(),
+            Some((result, _)) => std::slice::from_ref(result),
+            None => &[],
+        };
+        let error = results.iter().map(header_error).find(|&error| error != ErrorCode::OK);
+        let users = users(&self.identities);
+        let event = Event {
+            session: Some(self.session),
+            users: &users,
+            ip: self.identities.iter().find(|identity| identity.scheme == "ip").map(|identity| identity.id.as_str()),
+            outcome: reply.map_or(Outcome::Invoked, |_| super::outcome(error.is_none())),
+            zxid: reply.filter(|_| error.is_none()).map(|(_, zxid)| zxid),
+            error: error.map(ErrorCode::name),
+            ..Event::default()
+        };
+        if self.op == OpCode::MULTI && error.is_some() {
+            return audit.record(&Event { operation: "multiOperation", ..event });
+        }
+        for (index, part) in self.parts.iter().enumerate() {
+            let Some(operation) = part.operation else { continue };
+            let znode = match results.get(index) {
+                Some(Applied::Created { path, .. }) => Some(*path),
+                Some(Applied::Reconfigured { .. }) => Some("/zookeeper/config"),
+                _ => part.znode.as_deref(),
+            };
+            let fields = &[("znode", znode), ("znode_type", part.znode_type), ("acl", part.acl.as_deref())];
+            audit.record(&Event { operation, fields, ..event });
+        }
+    }
+}
