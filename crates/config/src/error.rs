@@ -122,10 +122,8 @@ pub enum Reason {
     /// A server that stands alone has no client port.
     #[error("a server without a client port is of no use: set clientPort, or a client port behind ';' in its server line")]
     NoClientPort,
-    /// Only a TLS client port.
-    #[error(
-        "this version does not serve TLS, so a server with secureClientPort and without clientPort would serve no client: set clientPort too"
-    )]
+    /// Only a TLS client port, which cannot be opened.
+    #[error("is not set, and secureClientPort stays closed, so no client would be served: give it a port and ssl.keyStore.location")]
     OnlySecurePort,
     /// The session clamps cross.
     #[error("minSessionTimeout {min_ms} ms is above maxSessionTimeout {max_ms} ms")]
@@ -145,7 +143,7 @@ pub enum Reason {
     #[error("enforce.auth.enabled is true, so enforce.auth.schemes must name at least one scheme")]
     NoEnforcedScheme,
     /// `enforce.auth.schemes` with a scheme that no provider serves.
-    #[error("scheme {scheme:?} has no authentication provider here; usable are digest, ip and world")]
+    #[error("scheme {scheme:?} has no authentication provider here; usable are digest, ip, world and x509")]
     UnknownScheme {
         /// The scheme, as written.
         scheme: String,

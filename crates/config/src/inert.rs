@@ -19,7 +19,7 @@ const GROUP_COMMIT: Group = tuning("has no effect here: all waiting txns are mad
 const NO_QUEUE: Group = tuning("has no effect here: a connection over the limit is not read, so no request grows old in a queue");
 const ALL_ADDRESSES: Group =
     tuning("has no effect here: all addresses of a server are tried at once, and unanswered data breaks a connection");
-const TLS: Group = service("has no effect: TLS is not served by this version, its port stays closed");
+const FIPS: Group = service("has no effect here: certificates are checked alike in both modes, and no cryptography is FIPS validated");
 const SASL: Group = service("has no effect: SASL is not served by this version; clients are told that it is not configured");
 const HTTP: Group =
     service("has no effect: the HTTP port of the AdminServer and of metrics is not served by this version and stays closed");
@@ -45,7 +45,8 @@ const TABLE: &[(Group, &[&str])] = &[
             "nio.directBufferBytes",
             "nio.shutdownTimeout",
             "netty.advancedFlowControl.enabled",
-            "netty.server.outstandingHandshake.limit",
+            "ssl.sslProvider",
+            "ssl.quorum.sslProvider",
             "netty.server.earlyDropSecureConnectionHandshakes",
             "watchManagerName",
             "watcherCleanThreadsNum",
@@ -106,22 +107,10 @@ const TABLE: &[(Group, &[&str])] = &[
             "learner.asyncSending",
             "forward_learner_requests_to_commit_processor_disabled",
             "follower.skipLearnerRequestToNextProcessor",
-            "portUnification",
-            "sslQuorumReloadCertFiles",
             "enableEagerACLCheck",
         ],
     ),
-    (
-        TLS,
-        &[
-            "secureClientPort",
-            "secureClientPortAddress",
-            "client.portUnification",
-            "client.certReload",
-            "fips-mode",
-            "X509AuthenticationProvider.superUser",
-        ],
-    ),
+    (FIPS, &["fips-mode"]),
     (
         SASL,
         &[
@@ -167,7 +156,7 @@ const TABLE: &[(Group, &[&str])] = &[
     (AUDIT, &["audit.impl.class"]),
 ];
 
-const PREFIXES: &[(&str, Group)] = &[("ssl.", TLS), ("authProvider", AUTH_PROVIDERS), ("metricsProvider.", HTTP), ("superUser.", SASL)];
+const PREFIXES: &[(&str, Group)] = &[("authProvider", AUTH_PROVIDERS), ("metricsProvider.", HTTP), ("superUser.", SASL)];
 
 /// The group of a key without an effect; `None` for any other key.
 pub(super) fn find(key: &str) -> Option<&'static Group> {
@@ -189,7 +178,7 @@ mod tests {
         let all: Vec<&str> = keys().collect();
         let distinct: std::collections::BTreeSet<&str> = all.iter().copied().collect();
         assert_eq!(all.len(), distinct.len());
-        assert_eq!(find("ssl.keyStore.location").map(|group| group.reason), Some(TLS.reason));
+        assert_eq!(find("superUser.1").map(|group| group.reason), Some(SASL.reason));
         assert!(find("snapCount").is_none());
     }
 }

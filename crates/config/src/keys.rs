@@ -9,7 +9,7 @@ use super::values::{
 
 /// Sets the key; `None` when it is not one of these.
 pub(super) fn set(settings: &mut Settings, key: &str, value: &str) -> Option<Outcome> {
-    let groups = [set_parser_key, set_peers, set_storage, set_limits, set_throttles, set_tree, set_auth, super::http::set];
+    let groups = [set_parser_key, set_peers, set_storage, set_limits, set_throttles, set_tree, set_auth, super::tls::set, super::http::set];
     groups.iter().find_map(|group| group(settings, key, value))
 }
 

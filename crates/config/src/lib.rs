@@ -16,6 +16,7 @@ mod rewrite;
 mod settings;
 mod spelling;
 mod text;
+mod tls;
 mod values;
 mod zoo_cfg;
 
@@ -28,4 +29,5 @@ pub use notice::{Level, Notice, Origin};
 pub use rewrite::with_dynamic_file;
 pub use settings::*;
 pub use text::as_typed;
+pub use tls::{ClientAuth, IdentitySource, SslSettings, StoreSettings, TlsSettings};
 pub use zoo_cfg::{Examined, Loaded, embedded, examine, from_arguments, load, remark};

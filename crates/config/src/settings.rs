@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::http::HttpSettings;
 use super::members::Members;
+use super::tls::TlsSettings;
 
 /// Shortest accepted `tickTime`-derived default: a session lives at least this many ticks (`minSessionTimeout`).
 const MIN_SESSION_TICKS: i32 = 2;
@@ -50,6 +51,8 @@ pub struct Settings {
     pub ensemble: EnsembleSettings,
     /// The links to other servers.
     pub peers: PeerLinkSettings,
+    /// TLS for clients and between servers.
+    pub tls: TlsSettings,
 }
 
 /// Files: where they are, when they roll, how they are written.
@@ -108,7 +111,7 @@ pub enum SnapshotCompression {
 pub struct NetworkSettings {
     /// `clientPort` (or the client part of the own `server.N` line), required. 0, a port of the system's choice, only without a file.
     pub client_port: u16,
-    /// Whether there is a client port: a member of an ensemble can do without.
+    /// Whether there is a plain client port: a member of an ensemble, or a server with `secureClientPort`, can do without.
     pub has_client_port: bool,
     /// `clientPortAddress`, default any address (`None`): name or address to bind to, without brackets.
     pub client_port_address: Option<String>,
@@ -414,6 +417,7 @@ impl Settings {
             http: HttpSettings::default(),
             ensemble: EnsembleSettings::default(),
             peers: PeerLinkSettings::default(),
+            tls: TlsSettings::default(),
         }
     }
 

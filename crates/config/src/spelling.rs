@@ -110,14 +110,17 @@ const EFFECTIVE: &[&str] = &[
     "quorum.auth.learnerRequireSasl",
     "quorum.auth.serverRequireSasl",
     "sessionRequireClientSASLAuth",
-    "sslQuorum",
 ];
 /// Keys beyond this length are not compared, bytes.
 const KEY_BYTES_MAX: usize = 64;
 
 /// Whether a server knows this key.
 pub(super) fn is_known(key: &str) -> bool {
-    EFFECTIVE.contains(&key) || super::http::KEYS.contains(&key) || inert::find(key).is_some() || Members::owns(key)
+    EFFECTIVE.contains(&key)
+        || super::tls::KEYS.contains(&key)
+        || super::http::KEYS.contains(&key)
+        || inert::find(key).is_some()
+        || Members::owns(key)
 }
 
 /// The key that a server knows and that is written nearly like this one.
@@ -137,8 +140,13 @@ pub(super) fn closest(key: &str) -> Option<String> {
         return Some(format!("server.{}", String::from_utf8_lossy(number)));
     }
     let allowed = (name.len() / 5).min(2);
-    let words =
-        EFFECTIVE.iter().copied().chain(super::http::KEYS.iter().copied()).chain(inert::keys()).map(|known| (letters_of(known), known));
+    let words = EFFECTIVE
+        .iter()
+        .copied()
+        .chain(super::http::KEYS.iter().copied())
+        .chain(super::tls::KEYS.iter().copied())
+        .chain(inert::keys())
+        .map(|known| (letters_of(known), known));
     let near = words.filter(|(letters, _)| letters.len().abs_diff(name.len()) <= allowed);
     let distances = near.map(|(letters, known)| (distance(&name, &letters), known));
     distances.min_by_key(|(distance, _)| *distance).filter(|(distance, _)| *distance <= allowed).map(|(_, known)| known.to_owned())

@@ -261,10 +261,16 @@ impl Builder {
         match keys::set(&mut self.settings, key, text) {
             Some(Ok(())) if key == "jute.maxbuffer" => self.take_max_buffer(origin),
             Some(Ok(())) => {}
-            Some(Err(Fault::Refuse(reason))) => self.refuse_value(key, value, reason),
-            Some(Err(Fault::Keep(reason))) => self.note(Level::Warn, origin, key, format!("{reason}; the default stands, as in ZooKeeper")),
-            Some(Err(Fault::Taken(remark))) => self.note(Level::Warn, origin, key, remark),
+            Some(Err(fault)) => self.take_fault(key, value, fault),
             None => self.take_other(key, value),
+        }
+    }
+
+    fn take_fault(&mut self, key: &str, value: &Value, fault: Fault) {
+        match fault {
+            Fault::Refuse(reason) => self.refuse_value(key, value, reason),
+            Fault::Keep(reason) => self.note(Level::Warn, &value.origin, key, format!("{reason}; the default stands, as in ZooKeeper")),
+            Fault::Taken(remark) => self.note(Level::Warn, &value.origin, key, remark),
         }
     }
 
@@ -338,7 +344,7 @@ impl Builder {
         match key {
             "electionAlg" if text != "3" => Some(Reason::NotOneOf { expected: "3" }),
             "peerType" if role(text).is_none() => Some(Reason::NotOneOf { expected: "participant or observer" }),
-            "syncEnabled" | "portUnification" => strict_bool(text).err(),
+            "syncEnabled" => strict_bool(text).err(),
             _ => None,
         }
     }
@@ -346,6 +352,7 @@ impl Builder {
     /// Checks what only the whole can show.
     fn complete(&mut self) {
         self.check_sessions();
+        self.check_tls();
         self.check_enforced_auth();
         self.check_members();
         self.check_presence();
@@ -393,7 +400,9 @@ impl Builder {
         if self.seen.contains_key("clientPort") || self.settings.network.client_port != 0 {
             return;
         }
-        if self.seen.contains_key("secureClientPort") {
+        if self.settings.tls.secure_client_port.is_some() {
+            self.settings.network.has_client_port = false;
+        } else if self.seen.contains_key("secureClientPort") {
             self.refuse(whole, "clientPort", Reason::OnlySecurePort);
         } else if self.settings.ensemble.is_member {
             self.settings.network.has_client_port = false;
@@ -421,6 +430,13 @@ impl Builder {
         }
     }
 
+    fn check_tls(&mut self) {
+        for (key, fault) in self.settings.tls.complete() {
+            let value = self.seen.get(key).cloned().unwrap_or_else(|| Value::new(self.whole.clone(), String::new()));
+            self.take_fault(key, &value, fault);
+        }
+    }
+
     fn check_enforced_auth(&mut self) {
         if !self.seen.get("enforce.auth.enabled").is_some_and(|value| value.text.eq_ignore_ascii_case("true")) {
             return;
@@ -428,11 +444,13 @@ impl Builder {
         let named = self.seen.get("enforce.auth.schemes").cloned();
         let named = named.unwrap_or_else(|| Value::new(self.whole.clone(), String::new()));
         let schemes: Vec<&str> = named.text.split(',').map(trim).filter(|scheme| !scheme.is_empty()).collect();
+        let is_served = |scheme: &str| SCHEMES.contains(&scheme) || (scheme == "x509" && self.settings.tls.serves_clients());
         if schemes.is_empty() {
             self.refuse(named.origin.clone(), "enforce.auth.schemes", Reason::NoEnforcedScheme);
-        } else if let Some(scheme) = schemes.iter().find(|scheme| !SCHEMES.contains(scheme)) {
+        } else if let Some(scheme) = schemes.iter().find(|scheme| !is_served(scheme)) {
             let reason = match *scheme {
-                "sasl" | "x509" => Reason::ProtectionMissing { what: "SASL or TLS authentication of clients" },
+                "sasl" => Reason::ProtectionMissing { what: "SASL authentication of clients" },
+                "x509" => Reason::Without { key: "a client port with TLS (secureClientPort, ssl.keyStore.location)" },
                 other => Reason::UnknownScheme { scheme: as_typed(other).into_owned() },
             };
             self.refuse_value("enforce.auth.schemes", &named, reason);
@@ -549,7 +567,6 @@ fn version_in_name(file: &Path) -> i64 {
 /// What such a key can demand and this server does not have.
 fn protection(key: &str) -> Option<&'static str> {
     Some(match key {
-        "sslQuorum" => "TLS between servers",
         "sessionRequireClientSASLAuth" => "SASL authentication of clients",
         "quorum.auth.serverRequireSasl" | "quorum.auth.learnerRequireSasl" => "SASL authentication between servers",
         _ => return None,

@@ -32,7 +32,7 @@ fn a_file_that_does_not_load_is_examined_all_the_same() {
     assert_eq!(examined.members.servers.len(), 2);
     assert_eq!(examined.values.get("sslQuorum").map(String::as_str), Some("true"));
     let reasons: Vec<_> = examined.problems.iter().map(|problem| &problem.reason).collect();
-    assert!(matches!(reasons[..], [Reason::ProtectionMissing { .. }, Reason::MyIdUnreadable { .. }]), "{reasons:?}");
+    assert!(matches!(reasons[..], [Reason::Without { .. }, Reason::MyIdUnreadable { .. }]), "{reasons:?}");
     assert!(examined.notices.iter().any(|notice| notice.key == "nio.numWorkerThreads"));
     assert!(examine(&folder.path().join("none"), &[]).is_err());
 }
@@ -64,7 +64,7 @@ fn whether_a_server_stands_alone_is_no_flag() {
 #[test]
 fn a_setting_without_its_effect_has_a_remark() {
     assert_eq!(remark("snapCount", "1000"), None);
-    assert!(remark("sslQuorum", "true").is_some_and(|text| text.contains("TLS between servers")));
+    assert!(remark("quorum.auth.serverRequireSasl", "true").is_some_and(|text| text.contains("SASL authentication between servers")));
     assert!(remark("nio.numWorkerThreads", "3").is_some_and(|text| text.contains("has no effect")));
 }
 
@@ -102,11 +102,11 @@ fn a_sample_file_loads() {
 
 /// What kazoo's harness gives to every server.
 #[test]
-fn keys_of_tls_and_sasl_are_warnings() {
+fn keys_of_tls_count_and_those_of_sasl_are_warnings() {
     let loaded = with("secureClientPort=2281\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
         ssl.keyStore.location=/k.jks\nssl.keyStore.password=x\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n")
         .expect("accepted");
-    assert_eq!(loaded.notices.len(), 5);
+    assert_eq!((loaded.notices.len(), loaded.settings.tls.secure_client_port), (2, Some(2281)));
     assert!(loaded.notices.iter().all(|notice| !notice.text.contains('x') || notice.key != "ssl.keyStore.password"));
 }
 

@@ -1,0 +1,377 @@
+//! Settings of TLS: which ports speak it, the keys behind `ssl.` and `ssl.quorum.`, and the x509 scheme. No store is opened here.
+
+use std::path::PathBuf;
+
+use super::error::Reason;
+use super::settings::Secret;
+use super::text::trim;
+use super::values::{Fault, Outcome, decode_u32, decode_u32_or_off, host, property_bool, strict, strict_bool};
+
+const CLIENT_PREFIX: &str = "ssl.";
+const QUORUM_PREFIX: &str = "ssl.quorum.";
+const HANDSHAKES_MAX_DEFAULT: u32 = 1024;
+const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
+
+macro_rules! key_names {
+    (whole: $($whole:literal),*; behind_both_prefixes: $($name:literal),*) => {
+        &[$($whole,)* $(concat!("ssl.", $name), concat!("ssl.quorum.", $name),)*]
+    };
+}
+
+/// All keys that [`set`] knows by name.
+pub(super) const KEYS: &[&str] = key_names!(
+    whole: "secureClientPort", "secureClientPortAddress", "client.portUnification", "client.certReload", "sslQuorum", "portUnification",
+        "sslQuorumReloadCertFiles", "ssl.authProvider", "X509AuthenticationProvider.superUser", "X509AuthenticationProvider.identity",
+        "netty.server.outstandingHandshake.limit", "paddock.certificateCheckIntervalMs";
+    behind_both_prefixes: "keyStore.location", "keyStore.password", "keyStore.passwordPath", "keyStore.type", "keyStore.keyLocation",
+        "trustStore.location", "trustStore.password", "trustStore.passwordPath", "trustStore.type", "protocol", "enabledProtocols",
+        "ciphersuites", "clientAuth", "hostnameVerification", "clientHostnameVerification", "allowReverseDnsLookup", "crl", "crl.location",
+        "ocsp", "handshakeDetectionTimeoutMillis", "context.supplier.class"
+);
+
+/// TLS on the ports for clients and for other servers.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TlsSettings {
+    /// `secureClientPort`, default none (also 0): a client port that speaks TLS only.
+    pub secure_client_port: Option<u16>,
+    /// `secureClientPortAddress`, default any address: name or address to bind to, without brackets.
+    pub secure_client_port_address: Option<String>,
+    /// `client.portUnification`, default false: `clientPort` takes TLS too.
+    pub client_port_unification: bool,
+    /// `sslQuorum`, default false: this server connects to others with TLS, and demands it of them.
+    pub ssl_quorum: bool,
+    /// `portUnification`, default false: other servers may connect with TLS or without.
+    pub quorum_port_unification: bool,
+    /// The keys behind `ssl.`.
+    pub client: SslSettings,
+    /// The keys behind `ssl.quorum.`.
+    pub quorum: SslSettings,
+    /// `netty.server.outstandingHandshake.limit`, default 1024 (also for 0 or less): handshakes of clients at once.
+    pub handshakes_max: u32,
+    /// `paddock.certificateCheckIntervalMs`, default 1000: time between two looks for changed stores.
+    pub check_interval_ms: u32,
+    /// Whether an `authProvider.` key names ZooKeeper's provider of the x509 scheme.
+    pub has_x509_provider: bool,
+    /// Whether `ssl.authProvider` names another scheme than x509.
+    pub has_custom_provider: bool,
+    /// `X509AuthenticationProvider.superUser`: the x509 id that passes every ACL.
+    pub super_user: Option<String>,
+    /// `X509AuthenticationProvider.identity`, default the subject.
+    pub identity: IdentitySource,
+}
+
+/// The keys behind one prefix.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SslSettings {
+    /// `ssl.` or `ssl.quorum.`.
+    pub prefix: &'static str,
+    /// `keyStore.*`: this server's certificate and key.
+    pub key_store: StoreSettings,
+    /// `keyStore.keyLocation`: a PEM key in a file of its own.
+    pub key_location: Option<PathBuf>,
+    /// `trustStore.*`: the accepted authorities.
+    pub trust_store: StoreSettings,
+    /// `protocol`.
+    pub protocol: Option<String>,
+    /// `enabledProtocols`.
+    pub enabled_protocols: Vec<String>,
+    /// `ciphersuites`.
+    pub cipher_suites: Vec<String>,
+    /// `clientAuth`, default need.
+    pub client_auth: ClientAuth,
+    /// `hostnameVerification`, default true: false turns off every check of host names.
+    pub hostname_verification: bool,
+    /// `clientHostnameVerification`, default true between servers only: the certificate of a connecting host must name that host.
+    pub client_hostname_verification: bool,
+    /// `crl`, default false: a revocation list is required.
+    pub crl: bool,
+    /// `crl.location`: a file with revocation lists.
+    pub crl_location: Option<PathBuf>,
+    /// `ocsp`, default false. A server that would have to use it does not start.
+    pub ocsp: bool,
+    /// `handshakeDetectionTimeoutMillis`, default 5000: a connection without a byte for this time counts as plain.
+    pub detection_timeout_ms: u32,
+    /// `client.certReload` or `sslQuorumReloadCertFiles`, default true (false in ZooKeeper): changed files are loaded by themselves.
+    pub reloads: bool,
+}
+
+/// A key store or a trust store. Empty values count as not set, as in ZooKeeper.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StoreSettings {
+    /// `location`.
+    pub location: Option<PathBuf>,
+    /// `password`.
+    pub password: Option<Secret>,
+    /// `passwordPath`, which wins over `password`.
+    pub password_path: Option<PathBuf>,
+    /// `type`, as written.
+    pub kind: Option<String>,
+}
+
+/// Whether a connecting host has to present a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientAuth {
+    /// It has to.
+    Need,
+    /// It may; one that it presents must be valid.
+    Want,
+    /// It is not asked.
+    None,
+}
+
+/// The part of a client's certificate that is its x509 id: the subject, or the first subject alternative name of a kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdentitySource {
+    /// The distinguished name of the subject, as in ZooKeeper.
+    Subject,
+    /// A DNS name.
+    Dns,
+    /// A URI, such as a SPIFFE id.
+    Uri,
+    /// An email address.
+    Email,
+    /// An IP address.
+    Ip,
+}
+
+impl Default for TlsSettings {
+    fn default() -> Self {
+        Self {
+            secure_client_port: None,
+            secure_client_port_address: None,
+            client_port_unification: false,
+            ssl_quorum: false,
+            quorum_port_unification: false,
+            client: SslSettings::new(CLIENT_PREFIX),
+            quorum: SslSettings::new(QUORUM_PREFIX),
+            handshakes_max: HANDSHAKES_MAX_DEFAULT,
+            check_interval_ms: 1000,
+            has_x509_provider: false,
+            has_custom_provider: false,
+            super_user: None,
+            identity: IdentitySource::Subject,
+        }
+    }
+}
+
+impl TlsSettings {
+    /// Whether a client port speaks TLS.
+    #[must_use]
+    pub fn serves_clients(&self) -> bool {
+        self.secure_client_port.is_some() || self.client_port_unification
+    }
+
+    /// Whether the ports of a member for other servers speak TLS.
+    #[must_use]
+    pub fn serves_peers(&self) -> bool {
+        self.ssl_quorum || self.quorum_port_unification
+    }
+
+    /// Whether ACLs may name the x509 scheme (`QuorumPeerConfig.configureSSLAuth`).
+    #[must_use]
+    pub fn has_x509_scheme(&self) -> bool {
+        self.has_x509_provider || self.serves_clients()
+    }
+
+    /// Checks the keys against each other. Without any key store, TLS that is only offered is turned off: ZooKeeper starts with such a file
+    /// and fails each handshake.
+    pub(super) fn complete(&mut self) -> Vec<(&'static str, Fault)> {
+        let mut faults = Vec::new();
+        let unused = |prefix: &str| Fault::Taken(format!("has no effect without {prefix}keyStore.location: no TLS is served there"));
+        if self.client.key_store.location.is_none() {
+            faults.extend(self.secure_client_port.take().map(|_| ("secureClientPort", unused(CLIENT_PREFIX))));
+            faults.extend(std::mem::take(&mut self.client_port_unification).then(|| ("client.portUnification", unused(CLIENT_PREFIX))));
+        }
+        if self.quorum.key_store.location.is_none() {
+            faults.extend(self.ssl_quorum.then(|| ("sslQuorum", Reason::Without { key: "ssl.quorum.keyStore.location" }.into())));
+            faults.extend(std::mem::take(&mut self.quorum_port_unification).then(|| ("portUnification", unused(QUORUM_PREFIX))));
+        }
+        let demands = [
+            ("ssl.ocsp", self.serves_clients() && self.client.ocsp, "OCSP; name a revocation list in ssl.crl.location instead"),
+            ("ssl.quorum.ocsp", self.serves_peers() && self.quorum.ocsp, "OCSP; name a revocation list in ssl.quorum.crl.location instead"),
+            (
+                "ssl.authProvider",
+                self.serves_clients() && self.has_custom_provider,
+                "a Java class that judges certificates; X509AuthenticationProvider.identity takes the id from a subject alternative name",
+            ),
+        ];
+        let demanded = demands.into_iter().filter(|(_, is_demanded, _)| *is_demanded);
+        faults.extend(demanded.map(|(key, _, what)| (key, Reason::ProtectionMissing { what }.into())));
+        faults
+    }
+
+    fn set(&mut self, key: &str, value: &str) -> Outcome {
+        match key {
+            "secureClientPort" => self.secure_client_port = Some(strict(value, 0, 65535)? as u16).filter(|port| *port > 0),
+            "secureClientPortAddress" => self.secure_client_port_address = unless_empty(host(value)),
+            "client.portUnification" => property_bool(&mut self.client_port_unification, value)?,
+            "client.certReload" => property_bool(&mut self.client.reloads, value)?,
+            "sslQuorum" => self.ssl_quorum = strict_bool(value)?,
+            "portUnification" => self.quorum_port_unification = strict_bool(value)?,
+            "sslQuorumReloadCertFiles" => property_bool(&mut self.quorum.reloads, value)?,
+            "ssl.authProvider" => self.has_custom_provider = value != "x509",
+            "X509AuthenticationProvider.superUser" => self.super_user = unless_empty(value),
+            "X509AuthenticationProvider.identity" => self.identity = identity_source(value)?,
+            "netty.server.outstandingHandshake.limit" => self.handshakes_max = decode_u32_or_off(value)?.unwrap_or(HANDSHAKES_MAX_DEFAULT),
+            "paddock.certificateCheckIntervalMs" => self.check_interval_ms = decode_u32(value, 1)?,
+            _ if key.starts_with(QUORUM_PREFIX) => self.quorum.set(&key[QUORUM_PREFIX.len()..], value)?,
+            _ => self.client.set(&key[CLIENT_PREFIX.len()..], value)?,
+        }
+        Ok(())
+    }
+}
+
+impl SslSettings {
+    fn new(prefix: &'static str) -> Self {
+        Self {
+            prefix,
+            key_store: StoreSettings::default(),
+            key_location: None,
+            trust_store: StoreSettings::default(),
+            protocol: None,
+            enabled_protocols: Vec::new(),
+            cipher_suites: Vec::new(),
+            client_auth: ClientAuth::Need,
+            hostname_verification: true,
+            client_hostname_verification: prefix == QUORUM_PREFIX,
+            crl: false,
+            crl_location: None,
+            ocsp: false,
+            detection_timeout_ms: 5000,
+            reloads: true,
+        }
+    }
+
+    /// Whether the certificate of a connecting host must name that host (`X509Util.isClientHostnameVerificationEnabled`).
+    #[must_use]
+    pub fn verifies_connecting_host(&self) -> bool {
+        self.hostname_verification && self.client_hostname_verification
+    }
+
+    fn set(&mut self, name: &str, value: &str) -> Outcome {
+        let store = if name.starts_with("keyStore.") { &mut self.key_store } else { &mut self.trust_store };
+        match name {
+            "keyStore.location" | "trustStore.location" => store.location = unless_empty(value),
+            "keyStore.password" | "trustStore.password" => store.password = unless_empty(value).map(Secret),
+            "keyStore.passwordPath" | "trustStore.passwordPath" => store.password_path = unless_empty(value),
+            "keyStore.type" | "trustStore.type" => store.kind = unless_empty(value),
+            "keyStore.keyLocation" => self.key_location = unless_empty(value),
+            "protocol" => self.protocol = unless_empty(value),
+            "enabledProtocols" => self.enabled_protocols = list(value),
+            "ciphersuites" => self.cipher_suites = list(value),
+            "clientAuth" => self.client_auth = client_auth(value)?,
+            "hostnameVerification" => property_bool(&mut self.hostname_verification, value)?,
+            "clientHostnameVerification" => property_bool(&mut self.client_hostname_verification, value)?,
+            "crl" => property_bool(&mut self.crl, value)?,
+            "crl.location" => self.crl_location = unless_empty(value),
+            "ocsp" => property_bool(&mut self.ocsp, value)?,
+            "handshakeDetectionTimeoutMillis" => self.detection_timeout_ms = decode_u32(value, 1)?,
+            "allowReverseDnsLookup" if value.eq_ignore_ascii_case("true") => {
+                let remark = "has no effect: names from reverse DNS are never trusted; a certificate must name the host of its server line";
+                return Err(Fault::Taken(remark.to_owned()));
+            }
+            "context.supplier.class" => {
+                return Err(Fault::Taken("has no effect: no Java class is loaded; the key store and the trust store count".to_owned()));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// Sets the key; `None` when it is not one of these.
+pub(super) fn set(settings: &mut super::Settings, key: &str, value: &str) -> Option<Outcome> {
+    if key.starts_with("authProvider.") && value == X509_PROVIDER {
+        settings.tls.has_x509_provider = true;
+        return Some(Ok(()));
+    }
+    KEYS.contains(&key).then(|| settings.tls.set(key, value))
+}
+
+fn unless_empty<'a, T: From<&'a str>>(value: &'a str) -> Option<T> {
+    (!value.is_empty()).then(|| value.into())
+}
+
+fn list(value: &str) -> Vec<String> {
+    value.split(',').map(trim).filter_map(unless_empty).collect()
+}
+
+fn client_auth(value: &str) -> Result<ClientAuth, Reason> {
+    match value.to_ascii_lowercase().as_str() {
+        "" | "need" => Ok(ClientAuth::Need),
+        "want" => Ok(ClientAuth::Want),
+        "none" => Ok(ClientAuth::None),
+        _ => Err(Reason::NotOneOf { expected: "need, want or none" }),
+    }
+}
+
+fn identity_source(value: &str) -> Result<IdentitySource, Reason> {
+    match value.to_ascii_lowercase().as_str() {
+        "subject" => Ok(IdentitySource::Subject),
+        "dns" => Ok(IdentitySource::Dns),
+        "uri" => Ok(IdentitySource::Uri),
+        "email" => Ok(IdentitySource::Email),
+        "ip" => Ok(IdentitySource::Ip),
+        _ => Err(Reason::NotOneOf { expected: "subject, dns, uri, email or ip" }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Examined, examine};
+
+    const SECURE: &str = "secureClientPort=2281\nssl.keyStore.location=/k.pem\n";
+
+    fn examined(lines: &str, flags: &str) -> Examined {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("zoo.cfg");
+        std::fs::write(&file, format!("dataDir=/d\n{lines}")).expect("writable");
+        examine(&file, &[("SERVER_JVMFLAGS".to_owned(), flags.to_owned())]).expect("readable")
+    }
+
+    #[test]
+    fn every_listed_key_changes_a_setting_or_has_a_remark() {
+        for key in KEYS {
+            let has_effect = |value: &str| {
+                let mut settings = TlsSettings::default();
+                settings.set(key, value).is_err() || settings != TlsSettings::default()
+            };
+            assert!(has_effect("true") || has_effect("false"), "{key}");
+        }
+    }
+
+    #[test]
+    fn the_prefixes_are_apart_and_flags_count() {
+        let flags =
+            "-Dzookeeper.ssl.quorum.keyStore.location=/q.jks -Dzookeeper.ssl.clientAuth=WANT -Dzookeeper.ssl.keyStore.password=hidden";
+        let found = examined(&format!("{SECURE}ssl.quorum.ciphersuites=A, B,\nssl.trustStore.location=\n"), flags);
+        assert!(found.problems.is_empty() && found.notices.is_empty(), "{found:?}");
+        assert!(!found.settings.network.has_client_port);
+        let TlsSettings { client, quorum, .. } = found.settings.tls;
+        assert!(!format!("{client:?}").contains("hidden"));
+        assert_eq!((client.verifies_connecting_host(), quorum.verifies_connecting_host()), (false, true));
+        assert_eq!((client.client_auth, quorum.client_auth), (ClientAuth::Want, ClientAuth::Need));
+        assert_eq!((client.trust_store.location, quorum.key_store.location), (None, Some("/q.jks".into())));
+        assert_eq!(quorum.cipher_suites, ["A", "B"]);
+    }
+
+    #[test]
+    fn a_port_without_a_key_store_stays_closed() {
+        let found = examined("clientPort=1\nsecureClientPort=2\nportUnification=true\nssl.keystore.location=/k\n", "");
+        assert!(found.problems.is_empty() && !found.settings.tls.serves_clients() && !found.settings.tls.serves_peers());
+        assert!(found.notices[0].text.contains("without ssl.keyStore.location"));
+        assert!(found.notices[2].text.ends_with("did you mean ssl.keyStore.location?"));
+    }
+
+    #[test]
+    fn demands_that_cannot_be_met_are_refused() {
+        for line in ["ssl.ocsp=true", "ssl.authProvider=own", "ssl.clientAuth=required", "sslQuorum=true"] {
+            let problems = examined(&format!("{SECURE}{line}"), "").problems;
+            assert!(matches!(&problems[..], [one] if one.to_string().contains(&format!("zoo.cfg:4: {line}: "))), "{problems:?}");
+        }
+        let enforced = "clientPort=1\nenforce.auth.enabled=true\nenforce.auth.schemes=x509\n";
+        assert_eq!(examined(enforced, "").problems.len(), 1);
+        assert_eq!(examined(&format!("{SECURE}{enforced}"), "").problems, []);
+    }
+}
