@@ -24,7 +24,7 @@ const SASL: Group = service("has no effect: SASL is not served by this version; 
 const HTTP: Group =
     service("has no effect: the HTTP port of the AdminServer and of metrics is not served by this version and stays closed");
 const AUTH_PROVIDERS: Group = service("has no effect: additional authentication providers are not served by this version");
-const AUDIT: Group = Group { level: Level::Info, reason: "has no effect: this version writes no audit log", is_service: true };
+const AUDIT: Group = tuning("has no effect: no Java class is loaded; paddock.audit.file and paddock.audit.format set up the audit log");
 
 const fn tuning(reason: &'static str) -> Group {
     Group { level: Level::Info, reason, is_service: false }

@@ -9,7 +9,18 @@ use super::values::{
 
 /// Sets the key; `None` when it is not one of these.
 pub(super) fn set(settings: &mut Settings, key: &str, value: &str) -> Option<Outcome> {
-    let groups = [set_parser_key, set_peers, set_storage, set_limits, set_throttles, set_tree, set_auth, super::tls::set, super::http::set];
+    let groups = [
+        set_parser_key,
+        set_peers,
+        set_storage,
+        set_limits,
+        set_throttles,
+        set_tree,
+        super::logs::set,
+        set_auth,
+        super::tls::set,
+        super::http::set,
+    ];
     groups.iter().find_map(|group| group(settings, key, value))
 }
 
@@ -128,13 +139,6 @@ fn set_limits(s: &mut Settings, key: &str, value: &str) -> Option<Outcome> {
         "4lw.commands.whitelist" => keep(&mut s.admin.four_letter_whitelist, Ok(value.to_owned())),
         "leaderServes" => leader_serves(&mut s.ensemble.leader_serves, value),
         "readonlymode.enabled" => property_bool(&mut s.ensemble.read_only_mode_enabled, value),
-        "audit.enable" => {
-            let mut wanted = false;
-            match property_bool(&mut wanted, value) {
-                Ok(()) if wanted => Err(Fault::Taken("has no effect: this version writes no audit log".to_owned())),
-                other => other,
-            }
-        }
         _ => return None,
     })
 }

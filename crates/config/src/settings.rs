@@ -8,6 +8,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::http::HttpSettings;
+use super::logs::LogSettings;
 use super::members::Members;
 use super::tls::TlsSettings;
 
@@ -45,6 +46,8 @@ pub struct Settings {
     pub auth: AuthSettings,
     /// The four-letter words.
     pub admin: AdminSettings,
+    /// The server's log and the audit log.
+    pub logs: LogSettings,
     /// The AdminServer.
     pub http: HttpSettings,
     /// Switches that concern the server as a member of an ensemble.
@@ -414,6 +417,7 @@ impl Settings {
             tree: TreeSettings::default(),
             auth: AuthSettings::default(),
             admin: AdminSettings::default(),
+            logs: LogSettings::default(),
             http: HttpSettings::default(),
             ensemble: EnsembleSettings::default(),
             peers: PeerLinkSettings::default(),

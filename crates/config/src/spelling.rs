@@ -4,7 +4,7 @@ use super::inert;
 use super::members::Members;
 
 /// Keys with an effect: those of `keys.rs`, and those that need the whole configuration.
-const EFFECTIVE: &[&str] = &[
+pub(super) const EFFECTIVE: &[&str] = &[
     "dataDir",
     "dataLogDir",
     "clientPort",
@@ -71,6 +71,11 @@ const EFFECTIVE: &[&str] = &[
     "4lw.commands.whitelist",
     "readonlymode.enabled",
     "audit.enable",
+    "paddock.audit.file",
+    "paddock.audit.format",
+    "paddock.audit.maxFileBytes",
+    "paddock.audit.maxBackups",
+    "paddock.logLevel",
     "request_throttle_max_requests",
     "requestThrottleLimit",
     "connection_throttle_tokens",

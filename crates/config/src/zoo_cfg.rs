@@ -8,6 +8,7 @@ use super::error::{ConfigError, Problem, Reason, Refusal};
 use super::members::{Members, Role};
 use super::notice::{Level, Notice, Origin};
 use super::properties::Entry;
+use super::reload::Values;
 use super::settings::Settings;
 use super::text::{as_typed, decode, is_invisible, trim};
 use super::values::{Fault, strict_bool};
@@ -28,6 +29,8 @@ pub struct Loaded {
     pub settings: Settings,
     /// What the operator should know, in the order of the lines.
     pub notices: Vec<Notice>,
+    /// What a reload compares.
+    pub values: Values,
 }
 
 /// Content of a file, whether a server starts with it or not.
@@ -386,7 +389,8 @@ impl Builder {
         self.sort();
         self.settings.ensemble.members = self.members;
         if self.problems.is_empty() {
-            Ok(Loaded { settings: self.settings, notices: self.notices })
+            let values = Values(self.seen.into_iter().map(|(key, value)| (key, value.text)).collect());
+            Ok(Loaded { settings: self.settings, notices: self.notices, values })
         } else {
             Err(ConfigError::Refused(Refusal { problems: self.problems, notices: self.notices }))
         }
@@ -553,7 +557,7 @@ fn role(text: &str) -> Option<Role> {
 }
 
 /// Whether a text names a secret, and so may contain one.
-fn may_be_secret(text: &str) -> bool {
+pub(super) fn may_be_secret(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     ["password", "passwd", "secret", "superdigest"].iter().any(|word| text.contains(word))
 }

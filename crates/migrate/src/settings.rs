@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn what_costs_clients_stops_it_and_the_rest_is_told() {
         let report = judged(
-            "nio.numWorkerThreads=3\nsecureClientPort=2281\naudit.enable=true\njaasLoginRenew=false\njute.maxbuffer=4194304\n",
+            "nio.numWorkerThreads=3\nsecureClientPort=2281\naudit.impl.class=a.B\njaasLoginRenew=false\njute.maxbuffer=4194304\n",
             None,
         )
         .to_string();
@@ -80,7 +80,7 @@ mod tests {
             ("fact", "nio.numWorkerThreads"),
             ("fact", "jaasLoginRenew"),
             ("stop", "secureClientPort"),
-            ("warn", "audit.enable"),
+            ("fact", "audit.impl.class"),
             ("warn", "jute.maxbuffer"),
             ("warn", "myid"),
         ] {

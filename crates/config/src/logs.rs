@@ -1,0 +1,86 @@
+//! Settings of the server's log and of the audit log.
+
+use std::path::{Path, PathBuf};
+
+use super::error::Reason;
+use super::settings::Settings;
+use super::text::as_typed;
+use super::values::{Fault, Outcome, parse_long, property_bool, strict};
+
+/// The name that ZooKeeper's `logback.xml` gives the audit log.
+const AUDIT_FILE_NAME: &str = "zookeeper_audit.log";
+/// A smaller `paddock.audit.maxFileBytes` was probably meant in another unit.
+const FILE_BYTES_MIN: i64 = 4096;
+/// Each rotation renames all backups.
+const BACKUPS_MAX: i32 = 1000;
+
+/// The server's log and the audit log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogSettings {
+    /// `paddock.logLevel`, in the form of `RUST_LOG`, which it overrides.
+    pub level: Option<String>,
+    /// `audit.enable`, default false.
+    pub audit_enabled: bool,
+    /// `paddock.audit.file`: see [`Self::audit_path`].
+    pub audit_file: Option<PathBuf>,
+    /// Whether `paddock.audit.format` is `json`; the default is `text`.
+    pub audit_is_json: bool,
+    /// `paddock.audit.maxFileBytes`, default 10 MiB; `None` (0) is no rotation.
+    pub audit_file_bytes_max: Option<u64>,
+    /// `paddock.audit.maxBackups`, default 10: rotated files that are kept.
+    pub audit_backups: u32,
+}
+
+impl Default for LogSettings {
+    fn default() -> Self {
+        Self {
+            level: None,
+            audit_enabled: false,
+            audit_file: None,
+            audit_is_json: false,
+            audit_file_bytes_max: Some(10 << 20),
+            audit_backups: 10,
+        }
+    }
+}
+
+impl LogSettings {
+    /// The file of the audit log: as configured, else in `dataDir`, the one directory that every server can write. `None` (`-`) is standard
+    /// output.
+    #[must_use]
+    pub fn audit_path(&self, data_dir: &Path) -> Option<PathBuf> {
+        Some(self.audit_file.clone().unwrap_or_else(|| data_dir.join(AUDIT_FILE_NAME))).filter(|path| path != Path::new("-"))
+    }
+}
+
+/// Sets the key; `None` when it is not one of these.
+pub(super) fn set(settings: &mut Settings, key: &str, value: &str) -> Option<Outcome> {
+    let logs = &mut settings.logs;
+    let text = || if value.is_empty() { Err(Reason::Empty) } else { Ok(as_typed(value).into_owned()) };
+    let taken = match key {
+        "audit.enable" => return Some(property_bool(&mut logs.audit_enabled, value)),
+        "paddock.logLevel" => text().map(|level| logs.level = Some(level)),
+        "paddock.audit.file" => text().map(|file| logs.audit_file = Some(file.into())),
+        "paddock.audit.format" => is_json(value).map(|is_json| logs.audit_is_json = is_json),
+        "paddock.audit.maxFileBytes" => file_bytes(value).map(|bytes| logs.audit_file_bytes_max = bytes),
+        "paddock.audit.maxBackups" => strict(value, 1, BACKUPS_MAX).map(|count| logs.audit_backups = count.unsigned_abs()),
+        _ => return None,
+    };
+    Some(taken.map_err(Fault::Refuse))
+}
+
+fn is_json(format: &str) -> Result<bool, Reason> {
+    match format.to_ascii_lowercase().as_str() {
+        "json" => Ok(true),
+        "text" => Ok(false),
+        _ => Err(Reason::NotOneOf { expected: "text or json" }),
+    }
+}
+
+fn file_bytes(value: &str) -> Result<Option<u64>, Reason> {
+    match parse_long(value) {
+        Ok(0) => Ok(None),
+        Ok(bytes) if bytes >= FILE_BYTES_MIN => Ok(Some(bytes.unsigned_abs())),
+        _ => Err(Reason::NotOneOf { expected: "a number of bytes from 4096, or 0 for no rotation" }),
+    }
+}
