@@ -38,7 +38,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs a server until SIGTERM or SIGINT.
+    /// Runs a server until SIGTERM or SIGINT. SIGHUP reloads its configuration.
     ///
     /// FILE is a zoo.cfg. Without it the server listens on port 2181 and keeps its data in ./data.
     /// `-Dzookeeper.KEY=VALUE` in the environment variables SERVER_JVMFLAGS, JVMFLAGS, KAFKA_OPTS and JAVA_TOOL_OPTIONS sets a key, as with
@@ -120,7 +120,8 @@ fn serve(arguments: &[String]) -> ExitCode {
     for notice in &loaded.notices {
         report(notice);
     }
-    let code = match server::run(loaded.settings) {
+    let file = if let [file] = arguments { Some(file.into()) } else { None };
+    let code = match server::run_reloadable(loaded, file) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(%error, "cannot run");
@@ -135,7 +136,10 @@ fn serve(arguments: &[String]) -> ExitCode {
 fn start_log() -> Option<server::WrongLevel> {
     let (filter, wrong) = server::log_filter(std::env::var_os("RUST_LOG").map(|value| value.to_string_lossy().into_owned()).as_deref());
     let log = tracing_subscriber::fmt::layer().with_ansi(std::io::stderr().is_terminal());
-    tracing_subscriber::registry().with(filter).with(log.with_writer(|| server::LogOutput).log_internal_errors(false)).init();
+    tracing_subscriber::registry()
+        .with(server::reloadable(filter))
+        .with(log.with_writer(|| server::LogOutput).log_internal_errors(false))
+        .init();
     wrong
 }
 

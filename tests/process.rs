@@ -113,7 +113,7 @@ fn while_it_reads_its_data() {
 fn signals_that_do_not_stop_it() {
     let signals = [
         (Signal::QUIT, "SIGQUIT: state of the server"),
-        (Signal::HUP, "SIGHUP: ignored"),
+        (Signal::HUP, "configuration reloaded"),
         (Signal::USR1, "SIGUSR1: ignored"),
         (Signal::USR2, "SIGUSR2: ignored"),
     ];

@@ -7,6 +7,8 @@ use std::fmt::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use parking_lot::Mutex;
+
 use super::connections::{Detail, write_connections};
 use super::dump::write_dump;
 use super::environment::write_environment;
@@ -30,23 +32,29 @@ pub trait FourLetterWords: Send + Sync {
 /// Answers from a view of the server, within a whitelist.
 pub struct CommandResponder<V> {
     view: Arc<V>,
-    whitelist: Whitelist,
+    whitelist: Mutex<Whitelist>,
 }
 
 impl<V: ServerView> CommandResponder<V> {
     /// The view may be shared with other interfaces for operators.
     pub fn new(view: Arc<V>, whitelist: Whitelist) -> Self {
-        Self { view, whitelist }
+        Self { view, whitelist: Mutex::new(whitelist) }
+    }
+
+    /// Replaces the whitelist.
+    pub fn set_whitelist(&self, whitelist: Whitelist) {
+        *self.whitelist.lock() = whitelist;
     }
 }
 
 impl<V: ServerView + Send + Sync> FourLetterWords for CommandResponder<V> {
     fn allows(&self, word: Word) -> bool {
-        self.whitelist.allows(word)
+        self.whitelist.lock().allows(word)
     }
 
     fn answer(&self, word: Word, argument: Option<[u8; 8]>) -> Vec<u8> {
-        answer(word, self.view.as_ref(), &self.whitelist, argument)
+        let whitelist = self.whitelist.lock().clone();
+        answer(word, self.view.as_ref(), &whitelist, argument)
     }
 }
 

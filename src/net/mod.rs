@@ -8,8 +8,8 @@ mod socket;
 mod uptime;
 
 pub use clients::{
-    Connection, ConnectionTable, Context, Direction, Done, DropSettings, IdleConnections, Inbox, Namespaces, NetSettings, ServerStats,
-    ThrottleSettings, namespace,
+    Connection, ConnectionTable, Context, Direction, Done, DropSettings, IdleConnections, Inbox, Limits, Namespaces, NetSettings,
+    ServerStats, ThrottleSettings, namespace,
 };
 pub use listener::{Listener, ReservedPort, reserve};
 pub use uptime::Uptime;

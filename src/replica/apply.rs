@@ -38,6 +38,10 @@ impl<E: Effects> Observer for Fire<'_, E> {
         }
     }
 
+    fn ephemeral_deleted(&mut self, session: SessionId, path: &str, zxid: Zxid) {
+        self.effects.ephemeral_deleted(session, path, zxid);
+    }
+
     fn written(&mut self, path: &str, data_bytes: usize) {
         self.effects.written(path, data_bytes);
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::ids::{ConnectionId, Zxid};
+use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::session::SessionCell;
 use crate::tree::acl::AclList;
 use crate::tree::apply::Applied;
@@ -43,6 +43,9 @@ pub trait Effects {
 
     /// Counts data written to a znode; 0 bytes for its deletion.
     fn written(&mut self, _path: &str, _data_bytes: usize) {}
+
+    /// An ephemeral was deleted because its session has ended.
+    fn ephemeral_deleted(&mut self, _session: SessionId, _path: &str, _zxid: Zxid) {}
 
     /// Counts a write that a quota refused.
     fn over_quota(&mut self, _path: &str) {}

@@ -17,7 +17,7 @@ use crate::request::prepare::WriteRules;
 use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
-use crate::zab::{Configuration, HistoryLimits, LearnerCounts, Membership, Output, Recovered, Settings, Timing, Zab};
+use crate::zab::{Configuration, HistoryLimits, LearnerCounts, LinkId, Membership, Output, Recovered, Settings, Timing, Zab};
 
 /// Settings of a replica.
 #[derive(Clone, Debug)]
@@ -124,6 +124,27 @@ impl Replica {
         }
         self.common.put_config(&mut tree, now);
         *self.shared.tree.write() = tree;
+    }
+
+    /// Changes the limit on new sessions, and whether quotas refuse writes.
+    pub fn set_limits(&mut self, sessions_max: usize, enforce_quota: bool) {
+        self.common.settings.sessions_max = sessions_max;
+        self.common.settings.rules.enforce_quota = enforce_quota;
+    }
+
+    /// See [`Zab::set_timing`].
+    pub fn set_timing(&mut self, timing: Timing) {
+        self.common.zab.set_timing(timing);
+    }
+
+    /// See [`Zab::prefer_master`].
+    pub fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
+        self.common.zab.prefer_master(master)
+    }
+
+    /// See [`Zab::learner_link`].
+    pub fn learner_link(&mut self, learner: ServerId) -> Option<LinkId> {
+        self.common.zab.learner_link(learner)
     }
 
     // Views.

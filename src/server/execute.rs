@@ -1,6 +1,7 @@
 //! Execution of the effects of one turn: a method for each.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use parking_lot::MutexGuard;
@@ -9,7 +10,7 @@ use super::command::Command;
 use super::ensemble::Ensemble;
 use super::node::Node;
 use crate::admin::Metrics;
-use crate::ids::{ConnectionId, Zxid};
+use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::net::peers::Outbox;
 use crate::net::{Connection, Done, Namespaces, namespace};
 use crate::proto::event::encode_event;
@@ -143,6 +144,7 @@ impl<'a> Execute<'a> {
 
     /// Ends the service of all clients, which then connect to another server.
     fn disconnect_clients(&mut self) {
+        self.node.audit.abandon_writes();
         for connection in self.node.table.all() {
             if connection.end_service() {
                 self.closed.push(connection);
@@ -214,6 +216,9 @@ impl Effects for Execute<'_> {
     }
 
     fn reply(&mut self, view: &mut View<'_>, connection: ConnectionId, xid: i32, applied: &Applied<'_>) {
+        if self.node.audit.is_on() {
+            self.node.audit.replied(connection, xid, applied, view.tree.last_zxid());
+        }
         let (now_ms, mut done) = (self.now_ms, std::mem::take(&mut self.done));
         self.with(connection, |connection| connection.complete_write(view, xid, applied, now_ms, &mut done));
         self.done = done;
@@ -237,6 +242,10 @@ impl Effects for Execute<'_> {
         self.written.record(&self.node.stats.metrics, path, path.len() + data_bytes);
     }
 
+    fn ephemeral_deleted(&mut self, session: SessionId, path: &str, zxid: Zxid) {
+        self.node.audit.ephemeral_deleted(session, path, zxid);
+    }
+
     fn over_quota(&mut self, path: &str) {
         if let Some(namespace) = namespace(path) {
             self.node.stats.metrics.record_quota_exceeded(namespace);
@@ -258,6 +267,7 @@ impl Effects for Execute<'_> {
     }
 
     fn close(&mut self, connection: ConnectionId) {
+        self.node.audit.connection_closed(connection, self.now_ms);
         if let Some(connection) = self.node.table.get(connection) {
             connection.close();
             self.closed.push(connection);
@@ -270,6 +280,9 @@ impl Effects for Execute<'_> {
     }
 
     fn digest_mismatch(&mut self, zxid: Zxid, expected: u64, got: u64) {
+        if self.node.ignores_digests.load(Relaxed) {
+            return;
+        }
         self.node.stats.count_digest_mismatch();
         tracing::error!(%zxid, expected, got, "digest mismatch");
     }

@@ -1,14 +1,19 @@
-//! Log levels that the environment variable `RUST_LOG` sets: `debug`, `off`, `paddock::zab=trace,info`.
+//! Log levels that the environment variable `RUST_LOG` or the key `paddock.logLevel` sets: `debug`, `off`, `paddock::zab=trace,info`.
 
 use std::fmt;
+use std::sync::OnceLock;
 
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::{Registry, reload};
 
 /// Level without `RUST_LOG`.
 const DEFAULT: LevelFilter = LevelFilter::INFO;
 /// First part of the target of every log line: the name of this crate.
 const OUR_TARGETS: &str = env!("CARGO_CRATE_NAME");
+
+/// The filter of the process, and its levels at the start.
+static FILTER: OnceLock<(reload::Handle<Targets, Registry>, Targets)> = OnceLock::new();
 
 /// A part of `RUST_LOG` that is neither a level nor a target.
 #[derive(Debug, PartialEq, Eq)]
@@ -32,6 +37,28 @@ pub fn log_filter(value: Option<&str>) -> (Targets, Option<WrongLevel>) {
     match parse(value.unwrap_or_default()) {
         Ok(targets) => (targets, None),
         Err(wrong) => (Targets::new().with_default(DEFAULT), Some(wrong)),
+    }
+}
+
+/// The filter of the process, which `paddock.logLevel` replaces.
+#[must_use]
+pub fn reloadable(targets: Targets) -> reload::Layer<Targets, Registry> {
+    let (layer, handle) = reload::Layer::new(targets.clone());
+    FILTER.get_or_init(|| (handle, targets));
+    layer
+}
+
+/// What `paddock.logLevel` asks for, if it is set.
+pub(super) fn configured_filter(level: Option<&str>) -> Result<Option<Targets>, String> {
+    let message = |WrongLevel { part }| format!("paddock.logLevel: {part:?} is no log level: write error, warn, info, debug, trace or off");
+    level.map(parse).transpose().map_err(message)
+}
+
+/// Replaces the filter of the process; `None` restores that of the start.
+pub(super) fn set_filter(targets: Option<Targets>) {
+    if let Some((handle, initial)) = FILTER.get() {
+        // It fails only if there is no log any more.
+        let _ = handle.reload(targets.unwrap_or_else(|| initial.clone()));
     }
 }
 

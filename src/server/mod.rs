@@ -1,5 +1,6 @@
 //! Server process: start, threads, timers and shutdown. Feeds the replica and carries out its effects, and decides nothing itself.
 
+mod audit;
 mod client_port;
 mod clock;
 mod command;
@@ -14,7 +15,9 @@ mod log_output;
 mod log_thread;
 mod node;
 mod open_files;
+mod operations;
 mod purge;
+mod reload;
 mod settings;
 mod signals;
 mod snapshots;
@@ -25,6 +28,6 @@ mod timers;
 mod view;
 
 pub use error::StartError;
-pub use log_filter::{WrongLevel, log_filter};
+pub use log_filter::{WrongLevel, log_filter, reloadable};
 pub use log_output::{LogOutput, finish_log};
-pub use start::run;
+pub use start::{run, run_reloadable};

@@ -1,11 +1,14 @@
 //! Replica of a server with its inbox. It has no thread of its own: the thread that submits work runs a turn, or leaves the work to the one
 //! that is in a turn already.
 
+use std::net::IpAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
+use super::audit::Audit;
 use super::clock::Clock;
 use super::command::Command;
 use super::ensemble::{Ensemble, LearnerSnapshot};
@@ -14,7 +17,7 @@ use super::execute::{Execute, Touched};
 use super::settings::SNAPSHOT_SLICE_BYTES;
 use crate::config::HostPort;
 use crate::database::{State, TreeWalk};
-use crate::ids::{ServerId, Zxid};
+use crate::ids::{ServerId, SessionId, Zxid};
 use crate::net::{Connection, ConnectionTable, Direction, Inbox, Namespaces, ServerStats};
 use crate::replica::{Input, Replica, Shared};
 use crate::session::SessionTable;
@@ -65,6 +68,9 @@ pub(super) struct Node {
     pub(super) shared: Arc<Shared>,
     pub(super) table: Arc<ConnectionTable>,
     pub(super) stats: Arc<ServerStats>,
+    pub(super) audit: Audit,
+    /// An operator has turned the reports of digest mismatches off.
+    pub(super) ignores_digests: AtomicBool,
     pub(super) clock: Clock,
     pub(super) log: Mutex<LogQueue>,
     pub(super) log_wakes: Condvar,
@@ -86,12 +92,15 @@ impl Node {
         event_writer: EventWriter<Arc<Connection>>,
         ensemble: Option<Ensemble>,
     ) -> Arc<Self> {
+        let stats = Arc::default();
         Arc::new_cyclic(|own| Self {
             replica: Mutex::new(replica),
             inbox: Mutex::default(),
             shared,
             table: Arc::default(),
-            stats: Arc::default(),
+            audit: Audit::new(Arc::clone(&stats)),
+            ignores_digests: AtomicBool::new(false),
+            stats,
             clock,
             log: Mutex::default(),
             log_wakes: Condvar::new(),
@@ -157,6 +166,9 @@ impl Node {
                 inputs.insert(0, Input::Zab(zab::Input::Tick));
             }
             let count = inputs.len();
+            if self.audit.is_on() {
+                self.audit.begin_turn(&inputs, now.monotonic_ms);
+            }
             let mut execute = Execute::new(self, now.monotonic_ms);
             replica.handle(now, inputs, &mut execute);
             let to_freeze = execute.finish(&mut touched);
@@ -220,6 +232,13 @@ impl Node {
         start
     }
 
+    /// Calls the replica between two turns. Inputs that are submitted meanwhile are handled afterwards.
+    pub(super) fn with_replica<T>(&self, call: impl FnOnce(&mut Replica) -> T) -> T {
+        let result = call(&mut self.replica.lock());
+        self.submit(Vec::new());
+        result
+    }
+
     /// Numbers of global and local sessions.
     pub(super) fn session_counts(&self) -> (usize, usize) {
         self.view_sessions(|global, local| (global.len(), local.map_or(0, SessionTable::len)))
@@ -264,6 +283,10 @@ impl Inbox for Node {
 
     fn awaits_leader(&self, now_ms: i64) -> bool {
         self.ensemble.as_ref().is_some_and(|ensemble| ensemble.status().awaits_leader(now_ms))
+    }
+
+    fn login_failed(&self, ip: IpAddr, session: Option<SessionId>, scheme: &str, user: Option<&str>, reason: &str) {
+        self.audit.login_failed(ip, session, scheme, user, reason);
     }
 
     fn epoch_began(&self) -> Zxid {

@@ -1,6 +1,7 @@
 //! Settings of each module, made from the configuration.
 
 use super::open_files;
+use crate::admin::Whitelist;
 use crate::config::{Settings, SnapshotCompression};
 use crate::database::DatabaseSettings;
 use crate::net::{DropSettings, NetSettings, ThrottleSettings};
@@ -28,6 +29,10 @@ pub(super) fn auth_rules(settings: &Settings) -> AuthRules {
         super_digest: settings.auth.super_digest.as_ref().map(|secret| secret.0.clone()),
         ensemble: settings.auth.ensemble_scheme.then(|| settings.auth.ensemble_names.clone()),
     }
+}
+
+pub(super) fn whitelist(settings: &Settings) -> Whitelist {
+    Whitelist::parse(&settings.admin.four_letter_whitelist, settings.ensemble.read_only_mode_enabled)
 }
 
 fn write_rules(settings: &Settings) -> WriteRules {

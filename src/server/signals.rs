@@ -1,13 +1,15 @@
-//! Signals of the process: SIGTERM and SIGINT stop the server, SIGQUIT logs its state, others are ignored.
+//! Signals of the process: SIGTERM and SIGINT stop the server, SIGHUP reloads it, SIGQUIT logs its state, others are ignored.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
 
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
+use super::audit::Operator;
 use super::log_output::finish_log;
+use super::reload::Reloader;
 use super::view::View;
 
 /// Listens for the signals from now on. While nothing subscribes to the returned sender, a signal ends the process at once: a start that
@@ -31,8 +33,23 @@ pub(super) fn stop_signals(runtime: &Runtime) -> io::Result<watch::Sender<()>> {
     Ok(stop)
 }
 
-/// Handles the signals that would end the process by default. `kill -3`, `jstack` and `jcmd` send SIGQUIT, after which a JVM goes on; SIGHUP
-/// comes when a terminal closes. `view` is set once the server opens its ports.
+/// Listens for SIGHUP from now on. One that comes during the start waits for [`reload_on`].
+pub(super) fn reload_signal(runtime: &Runtime) -> io::Result<Signal> {
+    let _context = runtime.enter();
+    signal(SignalKind::hangup())
+}
+
+/// Reloads at each signal. Those that come during a reload cause one more.
+pub(super) async fn reload_on(mut hangup: Signal, reloader: Arc<Reloader>) {
+    while hangup.recv().await.is_some() {
+        tracing::info!("SIGHUP: reloading");
+        let reloader = Arc::clone(&reloader);
+        let _ = tokio::task::spawn_blocking(move || reloader.reload(Operator::Signal)).await;
+    }
+}
+
+/// Handles the signals that would end the process by default. `kill -3`, `jstack` and `jcmd` send SIGQUIT, after which a JVM goes on.
+/// `view` is set once the server opens its ports.
 pub(super) fn handle_other_signals(runtime: &Runtime, view: Arc<OnceLock<Arc<View>>>) -> io::Result<()> {
     let _context = runtime.enter();
     let mut quit = signal(SignalKind::quit())?;
@@ -45,9 +62,7 @@ pub(super) fn handle_other_signals(runtime: &Runtime, view: Arc<OnceLock<Arc<Vie
             }
         }
     });
-    for (kind, name) in
-        [(SignalKind::hangup(), "SIGHUP"), (SignalKind::user_defined1(), "SIGUSR1"), (SignalKind::user_defined2(), "SIGUSR2")]
-    {
+    for (kind, name) in [(SignalKind::user_defined1(), "SIGUSR1"), (SignalKind::user_defined2(), "SIGUSR2")] {
         let mut ignored = signal(kind)?;
         runtime.spawn(async move {
             while ignored.recv().await.is_some() {

@@ -8,11 +8,14 @@
 //! ```
 
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
+use tokio::signal::unix::Signal;
 
 use super::clock::Clock;
 use super::ensemble::join::{self, server_id};
@@ -20,15 +23,17 @@ use super::ensemble::received_snapshots::ReceivedSnapshots;
 use super::ensemble::{ConfigFiles, Ensemble};
 use super::error::StartError;
 use super::event_writer::EventWriter;
+use super::log_filter::{configured_filter, set_filter};
 use super::log_output::finish_log;
 use super::log_thread::LogThread;
 use super::node::Node;
-use super::signals::{handle_other_signals, stop_signals};
+use super::reload::{Reloader, Source};
+use super::signals::{handle_other_signals, reload_on, reload_signal, stop_signals};
 use super::snapshots::Snapshots;
 use super::view::View;
 use super::{client_port, http, open_files, purge, settings, timers};
-use crate::admin::{CommandResponder, Whitelist};
-use crate::config::Settings;
+use crate::admin::CommandResponder;
+use crate::config::{Loaded, Settings, Values};
 use crate::database::{self, DatabaseSettings, Journal, RestoredDatabase};
 use crate::net::peers;
 use crate::net::{Connection, Context, Listener, ReservedPort};
@@ -44,10 +49,21 @@ const STANDALONE_SERVER_ID: u8 = 1;
 /// # Errors
 /// When it cannot start.
 pub fn run(settings: Settings) -> Result<(), StartError> {
+    run_reloadable(Loaded { settings, notices: Vec::new(), values: Values::default() }, None)
+}
+
+/// As [`run`], with the file that a reload reads.
+///
+/// # Errors
+/// When it cannot start.
+pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartError> {
+    let settings = loaded.settings.clone();
+    configured_filter(settings.logs.level.as_deref()).map_or_else(|wrong| tracing::warn!("{wrong}"), set_filter);
     let started = Instant::now();
     open_files::raise_limit();
     let runtime = start_runtime()?;
     let stop = stop_signals(&runtime)?;
+    let reload = (Source { running: loaded, file }, reload_signal(&runtime)?);
     let view = Arc::default();
     handle_other_signals(&runtime, Arc::clone(&view))?;
     let (port, data) = open(&settings)?;
@@ -56,10 +72,13 @@ pub fn run(settings: Settings) -> Result<(), StartError> {
     let mut stopped = stop.subscribe();
     let served = runtime.block_on(async {
         tokio::select! {
-            served = serve(&server, port, &settings, started, &view) => served,
+            served = serve(&server, port, &settings, started, &view, reload) => served,
             _ = stopped.changed() => Ok(()),
         }
     });
+    if served.is_err() {
+        server.node.audit.server_started(false);
+    }
     join::leave(&server.node);
     runtime.shutdown_background();
     server.stop();
@@ -275,20 +294,30 @@ async fn serve(
     settings: &Settings,
     started: Instant,
     signal_view: &OnceLock<Arc<View>>,
+    (source, hangup): (Source, Signal),
 ) -> Result<(), StartError> {
     let Server { node, data, received_snapshots, .. } = server;
+    node.audit.open(settings)?;
+    node.audit.server_started(true);
     let listener = port.map(|port| client_port::listen(port, &settings.network)).transpose()?;
     let view = signal_view.get_or_init(|| Arc::new(View::new(Arc::clone(node), settings, &data.directories, &data.fs)));
-    let whitelist = Whitelist::parse(&settings.admin.four_letter_whitelist, settings.ensemble.read_only_mode_enabled);
+    let words = Arc::new(CommandResponder::new(Arc::clone(view), settings::whitelist(settings)));
     let context = Arc::new(Context::new(
         Arc::clone(&node.shared),
         Arc::clone(node) as _,
-        Arc::new(CommandResponder::new(Arc::clone(view) as _, whitelist)),
+        Arc::clone(&words) as _,
         Arc::clone(&node.table),
         Arc::clone(&node.stats),
         settings::net(settings),
         node.clock.monotonic(),
     ));
+    let reloader = Arc::new(Reloader {
+        source: Mutex::new(source),
+        node: Arc::clone(node),
+        view: Arc::clone(view),
+        context: Arc::clone(&context),
+        words,
+    });
     let _http = http::start(node, view, &context, settings)?;
     // A member may learn at once that its client port has moved.
     let moves = node.client_port.subscribe();
@@ -296,6 +325,7 @@ async fn serve(
         join::join(node, ensemble, settings, Arc::clone(received_snapshots)).await?;
         tokio::spawn(timers::wake(Arc::clone(node)));
     }
+    tokio::spawn(reload_on(hangup, reloader));
     tokio::spawn(timers::tick(Arc::clone(node), i64::from(settings.session.tick_time_ms)));
     tokio::spawn(timers::sweep(Arc::clone(node), settings.tree.clone()));
     if let Some(hours) = settings.storage.autopurge_purge_interval_hours {
@@ -318,6 +348,7 @@ impl Server {
         if self.log_thread.join().is_err() {
             tracing::error!("the log thread ended in a panic");
         }
+        self.node.audit.server_stopped();
         tracing::info!("stopped");
     }
 }

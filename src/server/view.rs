@@ -1,8 +1,10 @@
 //! View of the running server for its operators: the data behind four-letter words and metrics.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::clock::wall_ms;
 use super::limits;
@@ -12,7 +14,7 @@ use crate::admin::view::{
     ProposalSizes, QuotaView, SessionCounts, SessionsView, TreeStats, WatchSummary,
 };
 use crate::admin::{Metrics, ResettableStats, ServerView};
-use crate::config::{EnsembleSettings, Settings};
+use crate::config::Settings;
 use crate::ids::{SessionId, Zxid};
 use crate::net::Connection;
 use crate::session::SessionTable;
@@ -23,15 +25,12 @@ use crate::zab::ServerState;
 /// A node as its operators see it.
 pub(super) struct View {
     node: Arc<Node>,
-    conf: ConfView,
-    limits: Vec<(&'static str, u64)>,
+    settings: Mutex<Arc<Settings>>,
     fs: Arc<dyn FileSystem>,
     snap_dir: PathBuf,
     log_dir: PathBuf,
     tick_time_ms: i64,
     started_ms: i64,
-    ensemble: EnsembleSettings,
-    observer_master_port: Option<u16>,
 }
 
 impl View {
@@ -39,16 +38,22 @@ impl View {
         let started_ms = node.clock.now().monotonic_ms;
         Self {
             node,
-            conf: conf(settings, directories),
-            limits: limits::view(settings),
+            settings: Mutex::new(Arc::new(settings.clone())),
             fs: Arc::clone(fs),
             snap_dir: directories.snap_dir().to_path_buf(),
             log_dir: directories.log_dir().to_path_buf(),
             tick_time_ms: i64::from(settings.session.tick_time_ms),
             started_ms,
-            ensemble: settings.ensemble.clone(),
-            observer_master_port: settings.peers.observer_master_port,
         }
+    }
+
+    /// The settings in force.
+    pub(super) fn settings(&self) -> Arc<Settings> {
+        Arc::clone(&self.settings.lock())
+    }
+
+    pub(super) fn set_settings(&self, settings: &Settings) {
+        *self.settings.lock() = Arc::new(settings.clone());
     }
 
     /// Logs role, position in the history, numbers of clients and lengths of queues.
@@ -92,13 +97,13 @@ impl View {
     }
 }
 
-fn conf(settings: &Settings, directories: &Directories) -> ConfView {
-    let absolute = |path: &std::path::Path| std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf()).display().to_string();
+fn conf(settings: &Settings, snap_dir: &Path, log_dir: &Path) -> ConfView {
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf()).display().to_string();
     ConfView {
         client_port: if settings.network.has_client_port { settings.network.client_port.into() } else { -1 },
         secure_client_port: -1,
-        data_dir: absolute(directories.snap_dir()),
-        data_log_dir: absolute(directories.log_dir()),
+        data_dir: absolute(snap_dir),
+        data_log_dir: absolute(log_dir),
         tick_time_ms: settings.session.tick_time_ms,
         max_client_cnxns: settings.network.max_client_cnxns.map_or(0, |max| max as i32),
         min_session_timeout_ms: settings.session.min_session_timeout_ms(),
@@ -113,7 +118,7 @@ impl ServerView for View {
     fn is_serving(&self) -> bool {
         let Some(ensemble) = self.node.ensemble.as_ref() else { return true };
         let status = ensemble.status();
-        status.serves() && (self.ensemble.leader_serves || status.serving != Some(ServerState::Leading))
+        status.serves() && (self.settings().ensemble.leader_serves || status.serving != Some(ServerState::Leading))
     }
 
     fn mode(&self) -> Mode {
@@ -259,9 +264,15 @@ impl ServerView for View {
     }
 
     fn config(&self) -> ConfView {
-        let lines = self.node.ensemble.as_ref().map(|ensemble| ensemble.members.conf_lines(&self.ensemble, self.observer_master_port));
+        let settings = self.settings();
+        let conf = conf(&settings, &self.snap_dir, &self.log_dir);
+        let lines = self
+            .node
+            .ensemble
+            .as_ref()
+            .map(|ensemble| ensemble.members.conf_lines(&settings.ensemble, settings.peers.observer_master_port));
         let moved = self.node.client_port.borrow().as_ref().map(|moved| i32::from(moved.port));
-        ConfView { ensemble_lines: lines.unwrap_or_default(), client_port: moved.unwrap_or(self.conf.client_port), ..self.conf.clone() }
+        ConfView { ensemble_lines: lines.unwrap_or_default(), client_port: moved.unwrap_or(conf.client_port), ..conf }
     }
 
     fn directory_sizes(&self) -> DirectorySizes {
@@ -303,7 +314,7 @@ impl ServerView for View {
             ("request_bytes", stats.requests.bytes()),
             ("watch_bytes", watch_bytes),
         ];
-        held.into_iter().map(|(name, bytes)| (name, bytes as u64)).chain(self.limits.iter().copied()).collect()
+        held.into_iter().map(|(name, bytes)| (name, bytes as u64)).chain(limits::view(&self.settings())).collect()
     }
 
     fn reset_connection_stats(&self) {

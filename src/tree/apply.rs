@@ -25,6 +25,9 @@ pub trait Observer {
 
     /// A znode was created, changed or deleted. `_data_bytes` is the size of the data written into it.
     fn written(&mut self, _path: &str, _data_bytes: usize) {}
+
+    /// An ephemeral was deleted because its session has ended.
+    fn ephemeral_deleted(&mut self, _session: SessionId, _path: &str, _zxid: Zxid) {}
 }
 
 /// No observer: replay at start.
@@ -210,12 +213,16 @@ impl DataTree {
         let zxid = Zxid(header.zxid);
         let listed = txn.and_then(|txn| txn.paths2_delete.as_ref());
         for path in listed.into_iter().flatten() {
-            self.apply_delete(zxid, zxid, text(path), observer);
+            if self.apply_delete(zxid, zxid, text(path), observer) == Applied::Deleted {
+                observer.ephemeral_deleted(SessionId(header.client_id), text(path), zxid);
+            }
         }
         let pzxid = listed.and_then(|_| self.history_before(zxid)).unwrap_or(zxid);
         let owned: BTreeSet<String> = self.ephemerals_of(SessionId(header.client_id));
         for path in &owned {
-            self.apply_delete(zxid, pzxid, path, observer);
+            if self.apply_delete(zxid, pzxid, path, observer) == Applied::Deleted {
+                observer.ephemeral_deleted(SessionId(header.client_id), path, zxid);
+            }
         }
         Applied::Session
     }

@@ -359,6 +359,15 @@ impl Core {
         next
     }
 
+    /// Makes a voting server the next master; false if it cannot be one.
+    pub(super) fn prefer_master(&mut self, master: ServerId) -> bool {
+        let is_possible = self.has_observer_masters && self.membership.is_participant(master);
+        if is_possible {
+            self.masters.prefer(master);
+        }
+        is_possible
+    }
+
     /// A number below `limit`; the same seed gives the same numbers.
     pub(super) fn chance(&mut self, limit: u64) -> u64 {
         // One step of splitmix64.

@@ -28,6 +28,12 @@ impl MasterRotation {
         }
         next
     }
+
+    /// Gives the next turn to this server.
+    pub(super) fn prefer(&mut self, master: ServerId) {
+        self.left.retain(|&sid| sid != master);
+        self.left.push_front(master);
+    }
 }
 
 fn shuffled(voters: &BTreeSet<ServerId>, mut chance: impl FnMut(u64) -> u64) -> Vec<ServerId> {

@@ -11,14 +11,17 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::LinkId;
 use super::core::{Core, Recovered, Settings};
 use super::election::{Elected, Election};
 use super::input::Input;
 use super::leader::{Leader, LeaderPhase, LearnerCounts};
 use super::learner::Learner;
+use super::learner_master::LearnerMaster;
 use super::membership::{Configuration, Membership};
 use super::notification::{Notification, ServerState, Vote};
 use super::output::{NetworkOp, Output, Reason, RoleChange};
+use super::timing::Timing;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Maximum age of a vote for a later round, ms, to count in the election that begins when this server loses its leader: its sender lost the
@@ -136,6 +139,27 @@ impl Zab {
             Role::Learning(learner) => Some(learner.wake_ms(&self.core)),
             Role::Stopped => None,
         }
+    }
+
+    /// Changes the time limits, from the next input on. They detect failures; no guarantee depends on them.
+    pub fn set_timing(&mut self, timing: Timing) {
+        self.core.timing = timing;
+    }
+
+    /// Has this observer try `master` first when its present link, which is returned, ends. `None` if it cannot observe through that server.
+    pub fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
+        let Role::Learning(learner) = &self.role else { return None };
+        (learner.is_observer() && master != learner.leader() && self.core.prefer_master(master)).then(|| learner.link())
+    }
+
+    /// The link to a learner of this leader, or to an observer of this follower.
+    pub fn learner_link(&mut self, sid: ServerId) -> Option<LinkId> {
+        let learners = match &mut self.role {
+            Role::Leading(leader) => leader.learners(),
+            Role::Learning(learner) => learner.observer_master()?.learners(),
+            _ => return None,
+        };
+        learners.iter().rfind(|(_, handler)| handler.sid == Some(sid)).map(|(&link, _)| link)
     }
 
     // Elections.

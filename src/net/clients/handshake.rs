@@ -4,6 +4,7 @@ use super::connection::{Connection, Phase};
 use crate::admin::recognise;
 use crate::ids::SessionId;
 use crate::proto::connect::ConnectRequest;
+use crate::proto::password;
 use crate::replica::Input;
 
 /// Result of looking for a four-letter word.
@@ -72,6 +73,10 @@ impl Connection {
             // The client may have resumed its session at another server, from which this request would take it.
             self.close();
             return None;
+        }
+        if !is_new && !password::matches(request.session, &request.password) {
+            // The replica refuses it.
+            self.context.inbox.login_failed(self.address().ip(), Some(request.session), "session", None, "wrong session password");
         }
         let limits = self.context.limits.admission();
         let timeout_ms = request.timeout_ms.clamp(limits.session_timeout_ms_min, limits.session_timeout_ms_max);

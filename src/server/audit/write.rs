@@ -17,8 +17,15 @@ use crate::tree::acl::Identity;
 use crate::tree::apply::Applied;
 
 /// By the flags of a create (`CreateMode`).
-const ZNODE_TYPES: [&str; 7] =
-    ["persistent", "ephemeral", "persistent_sequential", "ephemeral_sequential", "container", "persistent_with_ttl", "persistent_sequential_with_ttl"];
+const ZNODE_TYPES: [&str; 7] = [
+    "persistent",
+    "ephemeral",
+    "persistent_sequential",
+    "ephemeral_sequential",
+    "container",
+    "persistent_with_ttl",
+    "persistent_sequential_with_ttl",
+];
 
 /// A write, or one operation of a multi.
 #[derive(Default)]
@@ -32,9 +39,12 @@ struct Part {
 
 impl Part {
     fn new(write: &Write<'_>) -> Self {
-        let of = |op, path: Option<&str>| Self { operation: operation(op), znode: path.map(|path| shortened(path).into()), ..Self::default() };
+        let of =
+            |op, path: Option<&str>| Self { operation: operation(op), znode: path.map(|path| shortened(path).into()), ..Self::default() };
         match write {
-            Write::Create(op, create) => Self { znode_type: ZNODE_TYPES.get(create.flags as usize).copied(), ..of(*op, create.path.as_deref()) },
+            Write::Create(op, create) => {
+                Self { znode_type: ZNODE_TYPES.get(create.flags as usize).copied(), ..of(*op, create.path.as_deref()) }
+            }
             Write::Delete(delete) => of(OpCode::DELETE, delete.path.as_deref()),
             Write::SetData(set) => of(OpCode::SET_DATA, set.path.as_deref()),
             Write::SetAcl(set) => Self { acl: set.acl.as_deref().map(acl_text), ..of(OpCode::SET_ACL, set.path.as_deref()) },

@@ -44,7 +44,7 @@ pub(crate) fn zab_settings(settings: &Settings, seed: u64, succeeded: Option<Con
     }
 }
 
-fn timing(settings: &Settings) -> Timing {
+pub(crate) fn timing(settings: &Settings) -> Timing {
     let ensemble = &settings.ensemble;
     let connect_limit_ticks = settings.peers.connect_to_leader_limit_ticks.unwrap_or(ensemble.init_limit_ticks);
     Timing {

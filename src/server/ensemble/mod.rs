@@ -44,7 +44,7 @@ pub(crate) struct Ensemble {
     pub(crate) members: CurrentMembers,
     status: Mutex<Status>,
     /// Sizes of the txns logged since it began to serve.
-    proposals: SizeStats,
+    pub(super) proposals: SizeStats,
     /// Packets of the current turn for other servers. Locked during a turn.
     pub(crate) outbox: Mutex<Outbox>,
     /// Whether it serves observers while it is a follower.

@@ -1,0 +1,217 @@
+//! Bounded queue of lines, and the thread that writes them: no caller waits for the disk, and every lost event is reported.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use std::{io, mem, thread};
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use parking_lot::{Condvar, Mutex};
+
+use crate::event::{Event, Format, Outcome};
+use crate::file::LogFile;
+
+/// Bytes of queued lines from which events are dropped. The thread holds as many again.
+const QUEUE_BYTES_MAX: usize = 16 << 20;
+/// Pause after a write, in which the next batch gathers without waking the thread.
+const GATHER: Duration = Duration::from_millis(5);
+/// Pause after a failed write.
+const RETRY: Duration = Duration::from_millis(200);
+/// Time after which written lines are synced.
+const SYNC_DELAY: Duration = Duration::from_secs(1);
+/// Time between two messages about a fault that lasts.
+const REMINDER: Duration = Duration::from_secs(10);
+/// How long an ending process waits for its last lines.
+const LAST_LINES: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+struct Queue {
+    lines: String,
+    format: Format,
+    /// Looked up when the thread starts.
+    zone: Option<TimeZone>,
+    /// Events dropped behind `lines`.
+    dropped: u64,
+    drops_reported: Option<Instant>,
+    /// The file to go on with, and the bytes of `lines` that are meant for the one before it.
+    next_file: Option<(LogFile, usize)>,
+    /// Somebody waits until all lines are durable.
+    is_finishing: bool,
+}
+
+impl Queue {
+    fn push(&mut self, event: &Event<'_>) {
+        if let Some(zone) = &self.zone {
+            event.append(&mut self.lines, self.format, Timestamp::now(), zone);
+        }
+    }
+
+    /// Marks the place of the dropped events.
+    fn push_gap(&mut self) {
+        if self.dropped > 0 {
+            let count = mem::take(&mut self.dropped).to_string();
+            self.push(&Event {
+                operation: "eventsDropped",
+                fields: &[("count", Some(&count))],
+                outcome: Outcome::Failure,
+                ..Event::default()
+            });
+        }
+    }
+}
+
+#[derive(Default)]
+struct Shared {
+    queue: Mutex<Queue>,
+    work: Condvar,
+    finished: Condvar,
+}
+
+/// The audit log of a process. It is off at first.
+#[derive(Default)]
+pub struct AuditLog {
+    is_on: AtomicBool,
+    shared: Arc<Shared>,
+}
+
+impl AuditLog {
+    /// Whether events are written.
+    #[inline]
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.is_on.load(Relaxed)
+    }
+
+    /// Writes the events from now on to `file`.
+    ///
+    /// # Errors
+    /// When the thread cannot be started.
+    pub fn turn_on(&self, file: LogFile, format: Format) -> io::Result<()> {
+        let zone = TimeZone::system();
+        let mut queue = self.shared.queue.lock();
+        if queue.zone.is_none() {
+            let writer = Writer { shared: Arc::clone(&self.shared), file, sync_at: None };
+            thread::Builder::new().name("audit log".to_owned()).spawn(move || writer.run())?;
+        } else {
+            queue.next_file = Some((file, queue.lines.len()));
+            self.shared.work.notify_one();
+        }
+        (queue.zone, queue.format) = (Some(zone), format);
+        self.is_on.store(true, Relaxed);
+        Ok(())
+    }
+
+    /// Ignores the events from now on. Queued ones are still written.
+    pub fn turn_off(&self) {
+        self.is_on.store(false, Relaxed);
+    }
+
+    /// Queues an event if the log is on. False if the queue is full and it is dropped.
+    #[must_use]
+    pub fn record(&self, event: &Event<'_>) -> bool {
+        if !self.is_on() {
+            return true;
+        }
+        let mut queue = self.shared.queue.lock();
+        if queue.lines.len() >= QUEUE_BYTES_MAX {
+            queue.dropped += 1;
+            if is_reminder_due(&mut queue.drops_reported) {
+                tracing::error!(count = queue.dropped, "audit events are dropped: the disk of the audit log is too slow, or full");
+            }
+            return false;
+        }
+        queue.push(event);
+        drop(queue);
+        self.shared.work.notify_one();
+        true
+    }
+
+    /// Waits until all lines are durable, for a few seconds at most. Call it before the process ends.
+    pub fn finish(&self) {
+        let mut queue = self.shared.queue.lock();
+        queue.is_finishing = queue.zone.is_some();
+        self.shared.work.notify_one();
+        if self.shared.finished.wait_while_for(&mut queue, |queue| queue.is_finishing, LAST_LINES).timed_out() {
+            tracing::error!("the last audit events may be lost: the disk of the audit log is too slow, or full");
+        }
+    }
+}
+
+fn is_reminder_due(last: &mut Option<Instant>) -> bool {
+    let is_due = last.is_none_or(|last| last.elapsed() >= REMINDER);
+    if is_due {
+        *last = Some(Instant::now());
+    }
+    is_due
+}
+
+/// State of the thread.
+struct Writer {
+    shared: Arc<Shared>,
+    file: LogFile,
+    /// `None` while all written lines are synced.
+    sync_at: Option<Instant>,
+}
+
+impl Writer {
+    fn run(mut self) {
+        loop {
+            let mut queue = self.shared.queue.lock();
+            let is_idle = |queue: &mut Queue| queue.lines.is_empty() && queue.next_file.is_none() && !queue.is_finishing;
+            self.shared.work.wait_while_until(&mut queue, is_idle, self.sync_at.unwrap_or_else(|| Instant::now() + REMINDER));
+            queue.push_gap();
+            let (lines, next_file, is_finishing) = (mem::take(&mut queue.lines), queue.next_file.take(), queue.is_finishing);
+            drop(queue);
+            let written = next_file.map_or(0, |(file, bytes)| self.switch_to(file, &lines.as_bytes()[..bytes]));
+            self.write(&lines.as_bytes()[written..]);
+            if is_finishing || self.sync_at.is_some_and(|at| at <= Instant::now()) {
+                self.sync();
+            }
+            if is_finishing {
+                self.shared.queue.lock().is_finishing = false;
+                self.shared.finished.notify_all();
+            }
+            thread::sleep(GATHER);
+        }
+    }
+
+    /// Ends the present file with `last`. Returns the bytes that it took: the rest goes to the next one.
+    fn switch_to(&mut self, file: LogFile, last: &[u8]) -> usize {
+        let mut rest = last;
+        if self.file.write(&mut rest).is_ok() {
+            self.sync();
+        }
+        self.file = file;
+        last.len() - rest.len()
+    }
+
+    /// Tries until all lines are written, to another file if a reload names one.
+    fn write(&mut self, mut lines: &[u8]) {
+        if lines.is_empty() {
+            return;
+        }
+        let mut reported = None;
+        while let Err(error) = self.file.write(&mut lines) {
+            if is_reminder_due(&mut reported) {
+                tracing::error!(%error, "cannot write the audit log, events wait in memory: make room, or reload with another paddock.audit.file");
+            }
+            thread::sleep(RETRY);
+            let next_file = self.shared.queue.lock().next_file.take();
+            if let Some((file, _)) = next_file {
+                self.file = file;
+            }
+        }
+        if reported.is_some() {
+            tracing::info!("the audit log is written again");
+        }
+        self.sync_at.get_or_insert_with(|| Instant::now() + SYNC_DELAY);
+    }
+
+    fn sync(&mut self) {
+        self.sync_at = None;
+        if let Err(error) = self.file.sync() {
+            tracing::error!(%error, "cannot sync the audit log: its last lines may be lost");
+        }
+    }
+}

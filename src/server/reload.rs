@@ -1,0 +1,111 @@
+//! Reload of a running server: `zoo.cfg`, certificates and the file of the audit log. A configuration is taken whole or not at all.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::audit::Operator;
+use super::ensemble::join;
+use super::log_filter::{configured_filter, set_filter};
+use super::node::Node;
+use super::settings;
+use super::view::View;
+use crate::admin::CommandResponder;
+use crate::config::{self, Change, Changes, Level, Loaded, Settings};
+use crate::net::Context;
+use crate::net::peers::PeerSettings;
+
+/// The configuration in force, and where a newer one is read.
+pub(super) struct Source {
+    pub(super) running: Loaded,
+    pub(super) file: Option<PathBuf>,
+}
+
+/// Result of a reload.
+#[derive(Default)]
+pub(super) struct Report {
+    pub(super) changes: Changes,
+    /// What a start would warn of.
+    pub(super) warnings: Vec<String>,
+    pub(super) errors: Vec<String>,
+}
+
+/// The parts of a server that a reload changes.
+pub(super) struct Reloader {
+    /// Locked during a reload.
+    pub(super) source: Mutex<Source>,
+    pub(super) node: Arc<Node>,
+    pub(super) view: Arc<View>,
+    pub(super) context: Arc<Context>,
+    pub(super) words: Arc<CommandResponder<View>>,
+}
+
+impl Reloader {
+    /// Reloads, and logs the result. It waits for the disk and for locks.
+    pub(super) fn reload(&self, operator: Operator<'_>) -> Report {
+        let (mut source, node) = (self.source.lock(), &self.node);
+        let report = self.take(&mut source).unwrap_or_else(|errors| {
+            tracing::error!(?errors, "reload refused: nothing has changed");
+            Report { errors, ..Report::default() }
+        });
+        if !report.errors.is_empty() {
+            node.stats.metrics.own.paddock_reload_failures.inc();
+        }
+        let keys: Vec<&str> = report.changes.changed.iter().map(|change| change.key.as_str()).collect();
+        node.audit.operation("reload", operator, &keys.join(","), report.errors.is_empty());
+        // Only now, so that its last line tells who has turned it off.
+        if !source.running.settings.logs.audit_enabled {
+            node.with_replica(|_| node.audit.close());
+        }
+        report
+    }
+
+    fn take(&self, source: &mut Source) -> Result<Report, Vec<String>> {
+        let read = source.file.as_ref().map(|file| config::load(file, &config::environment())).transpose();
+        let new = read.map_err(|error| error.to_string().lines().map(str::to_owned).collect::<Vec<_>>())?;
+        let (next, changes) = source.running.reloaded(new.as_ref().unwrap_or(&source.running))?;
+        let filter = configured_filter(next.settings.logs.level.as_deref()).map_err(|error| vec![error])?;
+        // The last step that can fail is the first that changes something.
+        self.node.audit.open(&next.settings).map_err(|error| vec![error.to_string()])?;
+        set_filter(filter);
+        self.apply(&next.settings);
+        let warnings = next.notices.iter().filter(|notice| notice.level == Level::Warn).map(ToString::to_string).collect();
+        source.running = next;
+        let report = Report { changes, warnings, errors: Vec::new() };
+        log(&report);
+        Ok(report)
+    }
+
+    fn apply(&self, settings: &Settings) {
+        let node = &self.node;
+        self.context.limits.set(&settings::net(settings));
+        self.words.set_whitelist(settings::whitelist(settings));
+        node.with_replica(|replica| {
+            replica.set_limits(settings.limits.sessions_max as usize, settings.tree.enforce_quota);
+            if settings.ensemble.is_member {
+                replica.set_timing(join::timing(settings));
+            }
+            let _tree = node.shared.tree.read();
+            node.shared.watches.lock().set_limits(settings::watch_limits(settings));
+        });
+        if let Some(peers) = node.ensemble.as_ref().and_then(|ensemble| ensemble.peers.get()) {
+            peers.set_limits(&PeerSettings::new(settings, join::server_id(settings)));
+        }
+        self.view.set_settings(settings);
+    }
+}
+
+fn log(Report { changes, warnings, errors, .. }: &Report) {
+    for warning in warnings.iter().chain(errors) {
+        tracing::warn!(warning, "reload");
+    }
+    for Change { key, old, new } in &changes.changed {
+        tracing::info!(key, old, new, "reload: changed");
+    }
+    for Change { key, old, new } in &changes.needs_restart {
+        tracing::warn!(key, old, new, "reload: needs a restart");
+    }
+    let (changed, unchanged, needs_restart) = (changes.changed.len(), changes.unchanged.len(), changes.needs_restart.len());
+    tracing::info!(changed, unchanged, needs_restart, "configuration reloaded");
+}
