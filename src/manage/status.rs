@@ -21,6 +21,9 @@ pub struct Status {
     /// The server's zoo.cfg, for its client port; port 2181 of this machine without it.
     #[arg(value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Succeeds also if the server answers that it does not serve, as a member without a quorum does.
+    #[arg(long)]
+    live: bool,
 }
 
 /// Prints where the server is and its mode.
@@ -37,7 +40,7 @@ pub fn status(arguments: &Status) -> ExitCode {
         },
     };
     let found = format!("Client port found: {}. Client address: {}. Client SSL: false.", host.port, host.name);
-    match ask(&host) {
+    match ask(&host, arguments.live) {
         Ok(mode) => console::finish(format_args!("{found}\n{mode}\n"), ExitCode::SUCCESS),
         Err(why) => {
             console::message(format_args!("paddock: {host}: {why}"));
@@ -64,12 +67,13 @@ fn without_port(secure: Option<&String>) -> ExitCode {
 }
 
 /// The line with the mode.
-fn ask(host: &Host) -> Result<String, String> {
+fn ask(host: &Host, is_live_enough: bool) -> Result<String, String> {
     match words::ask(&host.resolve()?, "srvr") {
         Answer::Text(text) => {
             let mode = text.lines().find(|line| line.starts_with("Mode: "));
             mode.map(str::to_owned).ok_or_else(|| "its answer to srvr has no mode: no ZooKeeper-compatible server".to_owned())
         }
+        Answer::NotServing if is_live_enough => Ok("Running, but not serving.".to_owned()),
         Answer::NotServing => Err("it runs, but does not serve: a member without a quorum, or one that is starting".to_owned()),
         Answer::NotAllowed => Err("it runs, but its 4lw.commands.whitelist does not allow srvr".to_owned()),
         Answer::None(why) => Err(why),
