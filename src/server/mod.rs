@@ -14,6 +14,7 @@ mod log_filter;
 mod log_output;
 mod log_thread;
 mod node;
+mod notify;
 mod open_files;
 mod operations;
 mod purge;

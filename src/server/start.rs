@@ -31,7 +31,7 @@ use super::reload::{Reloader, Source};
 use super::signals::{handle_other_signals, reload_on, reload_signal, stop_signals};
 use super::snapshots::Snapshots;
 use super::view::View;
-use super::{client_port, http, open_files, purge, settings, timers};
+use super::{client_port, http, notify, open_files, purge, settings, timers};
 use crate::admin::CommandResponder;
 use crate::config::{Loaded, Settings, Values};
 use crate::database::{self, DatabaseSettings, Journal, RestoredDatabase};
@@ -79,6 +79,7 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
     if served.is_err() {
         server.node.audit.server_started(false);
     }
+    notify::stopping();
     join::leave(&server.node);
     runtime.shutdown_background();
     server.stop();
@@ -337,6 +338,7 @@ async fn serve(
     }
     let accept = move |listener: Listener| tokio::spawn(listener.accept(Arc::clone(&context)));
     tokio::spawn(client_port::serve(listener, settings.network.clone(), accept, moves));
+    notify::ready();
     std::future::pending().await
 }
 
