@@ -3,6 +3,8 @@
 //! Names, types, labels and the form of lines are those of ZooKeeper's `PrometheusMetricsProvider`, since scripts read the page too: doubles
 //! everywhere, a comma after each label, counters without `_total`.
 
+use std::collections::BTreeSet;
+
 use super::format::java_double;
 use super::gauges::{self, Number};
 use super::histogram::Histogram;
@@ -36,6 +38,7 @@ pub fn page(view: &dyn ServerView, window: &QuantileWindow, prefix: &str) -> Str
 /// The samples of a page that have one of these names, with the comments of their families: the query parameter `name[]`.
 #[must_use]
 pub fn select(page: &str, names: &[&str]) -> String {
+    let names: BTreeSet<&str> = names.iter().copied().collect();
     let (mut selected, mut comments) = (String::new(), String::new());
     for line in page.split_inclusive('\n') {
         if line.starts_with("# HELP") {
@@ -43,7 +46,7 @@ pub fn select(page: &str, names: &[&str]) -> String {
         }
         if line.starts_with('#') {
             comments.push_str(line);
-        } else if line.split(['{', ' ']).next().is_some_and(|name| names.contains(&name)) {
+        } else if line.split(['{', ' ']).next().is_some_and(|name| names.contains(name)) {
             selected.extend([&std::mem::take(&mut comments), line]);
         }
     }

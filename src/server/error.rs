@@ -29,6 +29,14 @@ pub enum StartError {
         /// The system's error.
         source: std::io::Error,
     },
+    /// The port of the Prometheus provider cannot be opened.
+    #[error("cannot serve metrics on {address}: {source}; change metricsProvider.httpHost or metricsProvider.httpPort")]
+    MetricsPort {
+        /// Host and port as configured.
+        address: String,
+        /// The cause.
+        source: std::io::Error,
+    },
     /// The runtime or a thread cannot start.
     #[error("cannot start: {0}")]
     System(#[from] std::io::Error),
@@ -45,7 +53,7 @@ impl StartError {
             Self::Storage(_) => 3,
             Self::AdminServer { .. } => 4,
             Self::Peers(PeersError::Bind { .. }) => 14,
-            Self::Listen { .. } | Self::System(_) | Self::Peers(_) => 1,
+            Self::Listen { .. } | Self::MetricsPort { .. } | Self::System(_) | Self::Peers(_) => 1,
         }
     }
 }

@@ -21,8 +21,7 @@ const ALL_ADDRESSES: Group =
     tuning("has no effect here: all addresses of a server are tried at once, and unanswered data breaks a connection");
 const FIPS: Group = service("has no effect here: certificates are checked alike in both modes, and no cryptography is FIPS validated");
 const SASL: Group = service("has no effect: SASL is not served by this version; clients are told that it is not configured");
-const HTTP: Group =
-    service("has no effect: the HTTP port of the AdminServer and of metrics is not served by this version and stays closed");
+const METRICS_TLS: Group = service("has no effect: the port for metrics has no TLS; the AdminServer serves /metrics over HTTPS");
 const AUTH_PROVIDERS: Group = service("has no effect: additional authentication providers are not served by this version");
 const AUDIT: Group = tuning("has no effect: no Java class is loaded; paddock.audit.file and paddock.audit.format set up the audit log");
 
@@ -40,6 +39,10 @@ const TABLE: &[(Group, &[&str])] = &[
         &[
             "serverCnxnFactory",
             "admin.httpVersion",
+            "metricsProvider.exportJvmInfo",
+            "metricsProvider.numWorkerThreads",
+            "metricsProvider.maxQueueSize",
+            "metricsProvider.workerShutdownTimeoutMs",
             "nio.numSelectorThreads",
             "nio.numWorkerThreads",
             "nio.directBufferBytes",
@@ -156,7 +159,12 @@ const TABLE: &[(Group, &[&str])] = &[
     (AUDIT, &["audit.impl.class"]),
 ];
 
-const PREFIXES: &[(&str, Group)] = &[("authProvider", AUTH_PROVIDERS), ("metricsProvider.", HTTP), ("superUser.", SASL)];
+const PREFIXES: &[(&str, Group)] = &[
+    ("authProvider", AUTH_PROVIDERS),
+    ("metricsProvider.ssl.", METRICS_TLS),
+    ("metricsProvider.httpsPort", METRICS_TLS),
+    ("superUser.", SASL),
+];
 
 /// The group of a key without an effect; `None` for any other key.
 pub(super) fn find(key: &str) -> Option<&'static Group> {

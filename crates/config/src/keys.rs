@@ -20,6 +20,7 @@ pub(super) fn set(settings: &mut Settings, key: &str, value: &str) -> Option<Out
         set_auth,
         super::tls::set,
         super::http::set,
+        super::metrics::set,
     ];
     groups.iter().find_map(|group| group(settings, key, value))
 }

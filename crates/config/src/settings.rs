@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use super::http::HttpSettings;
 use super::logs::LogSettings;
 use super::members::Members;
+use super::metrics::MetricsSettings;
 use super::tls::TlsSettings;
 
 /// Shortest accepted `tickTime`-derived default: a session lives at least this many ticks (`minSessionTimeout`).
@@ -50,6 +51,8 @@ pub struct Settings {
     pub logs: LogSettings,
     /// The AdminServer.
     pub http: HttpSettings,
+    /// The Prometheus page.
+    pub metrics: MetricsSettings,
     /// Switches that concern the server as a member of an ensemble.
     pub ensemble: EnsembleSettings,
     /// The links to other servers.
@@ -419,6 +422,7 @@ impl Settings {
             admin: AdminSettings::default(),
             logs: LogSettings::default(),
             http: HttpSettings::default(),
+            metrics: MetricsSettings::default(),
             ensemble: EnsembleSettings::default(),
             peers: PeerLinkSettings::default(),
             tls: TlsSettings::default(),

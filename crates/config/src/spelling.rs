@@ -124,6 +124,7 @@ pub(super) fn is_known(key: &str) -> bool {
     EFFECTIVE.contains(&key)
         || super::tls::KEYS.contains(&key)
         || super::http::KEYS.contains(&key)
+        || super::metrics::KEYS.contains(&key)
         || inert::find(key).is_some()
         || Members::owns(key)
 }
@@ -149,6 +150,7 @@ pub(super) fn closest(key: &str) -> Option<String> {
         .iter()
         .copied()
         .chain(super::http::KEYS.iter().copied())
+        .chain(super::metrics::KEYS.iter().copied())
         .chain(super::tls::KEYS.iter().copied())
         .chain(inert::keys())
         .map(|known| (letters_of(known), known));

@@ -1,7 +1,9 @@
 //! The server's HTTP ports: what is opened, and what the handlers may use.
 
+mod metrics;
 mod port;
 mod router;
+mod scrape_cache;
 
 use std::sync::Arc;
 
@@ -24,6 +26,7 @@ pub(super) struct Services {
     pub(super) settings: Settings,
     /// The runtime of the client connections.
     pub(super) clients: Handle,
+    exporter: metrics::Exporter,
 }
 
 /// Opens the ports. They are served until the result is dropped; without a port there is no thread.
@@ -39,12 +42,19 @@ pub(super) fn start(
         context: Arc::clone(context),
         settings: settings.clone(),
         clients: Handle::current(),
+        exporter: metrics::Exporter::default(),
     });
     let admin_port = port::open_admin(&services.settings)?;
-    if admin_port.is_none() {
+    let metrics_port = metrics::open_port(&services.settings)?;
+    if admin_port.is_none() && metrics_port.is_none() {
         return Ok(None);
     }
     let thread = HttpThread::start()?;
+    services.node.stats.metrics.set_exported();
+    thread.spawn(metrics::advance_window(Arc::clone(&services)));
+    if let Some((listener, options)) = metrics_port {
+        thread.serve(listener, options, metrics::handler(Arc::clone(&services)))?;
+    }
     if let Some((listener, options)) = admin_port {
         let router = Arc::new(Router::new(Arc::clone(&services), &thread));
         let handler = move |request| -> Reply {

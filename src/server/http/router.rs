@@ -17,6 +17,7 @@ impl Router {
 
     pub(super) async fn route(&self, request: Request) -> Response {
         match request.path.as_str() {
+            "/metrics" => super::metrics::page(&self.services, request).await,
             "/health/live" => Response::text(200, "live"),
             _ => Response::text(404, format_args!("no such path; the commands are listed at {}", self.services.settings.http.command_url)),
         }

@@ -1,0 +1,72 @@
+//! `GET /metrics`, on the AdminServer and on the port of the Prometheus provider.
+
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use paddock_http::{Handler, Method, Options, Reply, Request, Response};
+use parking_lot::Mutex;
+
+use super::scrape_cache::ScrapeCache;
+use super::{Services, port};
+use crate::admin::{QuantileWindow, prometheus};
+use crate::config::Settings;
+use crate::server::error::StartError;
+
+/// State of the page, which both ports share.
+#[derive(Default)]
+pub(super) struct Exporter {
+    cache: ScrapeCache,
+    window: Mutex<QuantileWindow>,
+}
+
+/// Opens the provider's port, if the configuration names that provider.
+pub(super) fn open_port(settings: &Settings) -> Result<Option<(TcpListener, Options)>, StartError> {
+    let metrics = &settings.metrics;
+    if !metrics.has_port {
+        return Ok(None);
+    }
+    let (host, port) = (metrics.address.as_deref().unwrap_or("0.0.0.0"), metrics.port);
+    let listener = port::bind(host, port).map_err(|source| StartError::MetricsPort { address: format!("{host}:{port}"), source })?;
+    tracing::info!(url = format!("http://{}/metrics", listener.local_addr()?), "serving metrics for Prometheus");
+    // Service discovery finds a server under names that it does not know.
+    let mut options = Options { probe_paths: &["/metrics"], ..port::options(settings) };
+    options.own_hosts.extend(metrics.address.clone());
+    Ok(Some((listener, options)))
+}
+
+/// The handler of the provider's port, which has no other path.
+pub(super) fn handler(services: Arc<Services>) -> Arc<dyn Handler> {
+    Arc::new(move |request: Request| -> Reply {
+        let services = Arc::clone(&services);
+        Box::pin(async move {
+            match request.path.as_str() {
+                "/metrics" => page(&services, request).await,
+                _ => Response::text(404, "no such path; the metrics are at /metrics"),
+            }
+        })
+    })
+}
+
+/// Answers with the page. Java's servlet takes `POST` too.
+pub(super) async fn page(services: &Arc<Services>, request: Request) -> Response {
+    if !matches!(request.method, Method::Get | Method::Post) {
+        return Response::method_not_allowed("GET, HEAD, POST");
+    }
+    let shared = Arc::clone(services);
+    let make = move || prometheus::page(shared.view.as_ref(), &shared.exporter.window.lock(), &shared.settings.metrics.prefix).into();
+    let mut page = services.exporter.cache.get(make).await;
+    let names: Vec<&str> = request.query_pairs().iter().filter(|(key, _)| key == "name[]").map(|(_, name)| name.as_str()).collect();
+    if !names.is_empty() {
+        page = prometheus::select(&String::from_utf8_lossy(&page), &names).into();
+    }
+    Response::new(200, prometheus::CONTENT_TYPE, page)
+}
+
+/// Moves the window of the quantiles for as long as the server runs.
+pub(super) async fn advance_window(services: Arc<Services>) {
+    loop {
+        tokio::time::sleep(QuantileWindow::STEP).await;
+        let services = Arc::clone(&services);
+        paddock_http::blocking(move || services.exporter.window.lock().advance(&services.node.stats.metrics)).await;
+    }
+}

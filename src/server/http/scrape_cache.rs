@@ -1,0 +1,69 @@
+//! Cache of a page of metrics that is used only when the page is requested very often.
+//!
+//! Making a page takes the locks of the tree and the replica. A token bucket limits how often that happens: scrapers and people get the
+//! values of the moment, and a flood gets the latest page again, which is at most [`INTERVAL`] old.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tokio::sync::Mutex;
+
+/// Time in which the bucket gains one token.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Tokens of a full bucket.
+const BURST: u32 = 20;
+
+#[derive(Default)]
+pub(super) struct ScrapeCache(Arc<Mutex<Latest>>);
+
+impl ScrapeCache {
+    /// A new page from `make`, which may block, or the latest one.
+    pub(super) async fn get(&self, make: impl FnOnce() -> Bytes + Send + 'static) -> Bytes {
+        let mut latest = Arc::clone(&self.0).lock_owned().await;
+        if !latest.has_token(Instant::now()) {
+            return latest.page.clone();
+        }
+        // The lock goes along, so that the page is kept and paid for even if the client has left.
+        let made = move || {
+            latest.page = make();
+            latest.take_token(Instant::now());
+            latest.page.clone()
+        };
+        paddock_http::blocking(made).await
+    }
+}
+
+#[derive(Default)]
+struct Latest {
+    page: Bytes,
+    /// When the bucket is full again.
+    full_at: Option<Instant>,
+}
+
+impl Latest {
+    fn has_token(&self, now: Instant) -> bool {
+        self.full_at.is_none_or(|full_at| full_at <= now + INTERVAL * (BURST - 1))
+    }
+
+    fn take_token(&mut self, now: Instant) {
+        self.full_at = Some(self.full_at.unwrap_or(now).max(now) + INTERVAL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_flood_gets_old_pages() {
+        let (start, mut latest) = (Instant::now(), Latest::default());
+        let mut is_new = |ms: &u64| {
+            let now = start + Duration::from_millis(*ms);
+            latest.has_token(now).then(|| latest.take_token(now)).is_some()
+        };
+        assert_eq!((0..2000).filter(&mut is_new).collect::<Vec<_>>(), (0..20).chain([500, 1000, 1500]).collect::<Vec<_>>());
+        assert!((2000..60_000).step_by(500).all(|ms| is_new(&ms)));
+        assert_eq!((900_000..900_100).filter(is_new).count(), 20, "a pause saves one burst");
+    }
+}
