@@ -17,7 +17,7 @@ SIDE_BY_SIDE ?=
 INSTRUCTIONS ?=
 
 .DEFAULT_GOAL := build
-.PHONY: run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
+.PHONY: packages packages-long run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
 	differential-long migration migration-large products
 
@@ -31,6 +31,14 @@ test: format lint lint-scripts unit docs build compat ## everything that has to 
 
 build: ## the server, target/release/paddock
 	$(CARGO) build --release --locked
+
+packages: ## image, Debian package, tarball and chart in target/packages; PACKAGES="tarball deb" for some
+ifeq ($(origin PADDOCK),command line)
+	packaging/build $(PADDOCK) target/packages $(PACKAGES)
+else
+	$(CARGO) build --profile dist --locked
+	packaging/build target/dist/paddock target/packages $(PACKAGES)
+endif
 
 help: ## this list
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z-]+:.*## / { printf "  %-22s %s\n", $$1, $$2 }' Makefile
@@ -126,6 +134,9 @@ migration: build ## moves an ensemble of Java servers to Paddock and back under 
 # The three Java servers have heaps of 3 GB; each member needs some 2 GB of disk.
 migration-large: build ## the same once with two million znodes and 10,000 sessions
 	compat-tests/migration/run --large
+
+packages-long: ## from a fresh clone: containers, the Debian package under systemd, the chart; as root
+	$(if $(filter file,$(origin PADDOCK)),env -u PADDOCK) compat-tests/packages/run --long
 
 products: build ## Kafka, HBase and Hadoop with their data in an ensemble, while servers are killed
 	compat-tests/products/run

@@ -28,6 +28,10 @@ if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
   # shellcheck source=/dev/null
   . "$ZOOCFGDIR/zookeeper-env.sh"
 fi
+# Where the image's entry point puts the file when the root file system is read-only.
+if [ -n "${ZOO_DATA_DIR:-}" ] && [ ! -e "$ZOOCFGDIR/zoo.cfg" ] && [ -f "$ZOO_DATA_DIR/conf/zoo.cfg" ]; then
+  : "${ZOOCFG:=$ZOO_DATA_DIR/conf/zoo.cfg}"
+fi
 case ${ZOOCFG:=zoo.cfg} in
   */*) ;;
   *) ZOOCFG=$ZOOCFGDIR/$ZOOCFG ;;

@@ -1,0 +1,79 @@
+#!/bin/sh
+# The entry point of the image: makes zoo.cfg and myid from the environment where they are missing, then runs the command.
+set -ef
+
+say() {
+  printf 'paddock: %s\n' "$1" >&2
+}
+
+configuration() {
+  printf '%s=%s\n' dataDir "$ZOO_DATA_DIR" dataLogDir "$ZOO_DATA_LOG_DIR" \
+    tickTime "$ZOO_TICK_TIME" initLimit "$ZOO_INIT_LIMIT" syncLimit "$ZOO_SYNC_LIMIT" \
+    autopurge.snapRetainCount "$ZOO_AUTOPURGE_SNAPRETAINCOUNT" autopurge.purgeInterval "$ZOO_AUTOPURGE_PURGEINTERVAL" \
+    maxClientCnxns "$ZOO_MAX_CLIENT_CNXNS" standaloneEnabled "$ZOO_STANDALONE_ENABLED" admin.enableServer "$ZOO_ADMINSERVER_ENABLED"
+  # shellcheck disable=SC2086 # Each word of the two lists is a line.
+  printf '%s\n' ${ZOO_SERVERS:-"server.1=localhost:2888:3888;2181"} \
+    ${ZOO_4LW_COMMANDS_WHITELIST:+"4lw.commands.whitelist=$ZOO_4LW_COMMANDS_WHITELIST"} $ZOO_CFG_EXTRA
+}
+
+# Standard input becomes the file, whole or not at all: the next start would keep half of it.
+write() {
+  cat >"$1.new"
+  mv -f "$1.new" "$1"
+}
+
+# For a read-only root file system; zkEnv.sh looks there too. The file outlives the container and reconfigurations rewrite it, so it is
+# replaced only when the variables have changed.
+configure_in_volume() {
+  file=$ZOO_DATA_DIR/conf/zoo.cfg
+  if [ ! -f "$file" ] || ! configuration | cmp -s - "$file.generated"; then
+    mkdir -p "$ZOO_DATA_DIR/conf"
+    configuration | write "$file"
+    configuration | write "$file.generated"
+  fi
+}
+
+# Only files of other users are touched, and no link is followed. Where that fails, as on NFS, they may be writable all the same.
+become_user() {
+  for folder in "$ZOO_DATA_DIR" "$ZOO_DATA_LOG_DIR" "$ZOO_LOG_DIR"; do
+    { mkdir -p "$folder" && find "$folder/" ! -user 1000 -exec chown -h 1000 {} +; } || say "cannot give $folder to user 1000"
+  done
+  exec setpriv --reuid 1000 --regid 1000 --clear-groups "$0" "$@"
+}
+
+case ${1##*/}:${2:-} in
+  zkServer.sh:* | paddock:server) is_server=true ;;
+  # A restore into a new volume must not leave the default myid in it.
+  paddock:*) exec "$@" ;;
+  *) is_server=false ;;
+esac
+
+if $is_server; then
+  [ "$(id -u)" != 0 ] || become_user "$@"
+  if ! mkdir -p "$ZOO_DATA_DIR" || [ ! -w "$ZOO_DATA_DIR" ]; then
+    say "user $(id -u) cannot write to $ZOO_DATA_DIR: give the volume to this user, or run the container as its owner"
+    exit 3
+  fi
+fi
+
+if [ -d "$ZOO_CONF_DIR/zoo.cfg" ]; then
+  say "$ZOO_CONF_DIR/zoo.cfg is a directory: the file that was to be mounted there does not exist on the host"
+  exit 2
+elif [ -f "$ZOO_CONF_DIR/zoo.cfg" ]; then
+  :
+elif [ -w "$ZOO_CONF_DIR" ]; then
+  configuration | write "$ZOO_CONF_DIR/zoo.cfg"
+elif $is_server; then
+  configure_in_volume
+fi
+
+myid=$ZOO_DATA_DIR/myid
+if [ -f "$myid" ]; then
+  [ -z "$ZOO_MY_ID" ] || [ "$ZOO_MY_ID" = "$(cat "$myid")" ] || say "ZOO_MY_ID has no effect: $myid exists, and says $(cat "$myid")"
+elif [ -w "$ZOO_DATA_DIR" ]; then
+  printf '%s\n' "${ZOO_MY_ID:-1}" | write "$myid"
+fi
+
+# A published port does not reach the loopback address. This variable has the lowest rank, so any other setting wins.
+export JAVA_TOOL_OPTIONS="-Dzookeeper.admin.serverAddress=0.0.0.0 $JAVA_TOOL_OPTIONS"
+exec "$@"

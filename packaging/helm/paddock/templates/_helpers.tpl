@@ -1,0 +1,87 @@
+{{/* 52 characters leave room for the suffixes of services, and for the revision in the labels of a pod. */}}
+{{- define "paddock.name" -}}
+{{- $chart := default .Chart.Name .Values.nameOverride -}}
+{{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name $chart) (contains $chart .Release.Name) -}}
+{{- default $name .Values.fullnameOverride | trunc 52 | trimSuffix "-" -}}
+{{- end }}
+
+{{- define "paddock.selector" -}}
+app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "paddock.labels" -}}
+{{ include "paddock.selector" . }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- define "paddock.image" -}}
+{{- with .Values.image -}}
+{{- with .registry }}{{ . }}/{{ end }}{{ .repository }}
+{{- if .digest }}@{{ .digest }}{{ else }}:{{ default $.Chart.AppVersion .tag }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{- define "paddock.domain" -}}
+{{ include "paddock.name" . }}-headless{{ with .Values.clusterDomain }}.{{ $.Release.Namespace }}.svc.{{ . }}{{ end }}
+{{- end }}
+
+{{/* The names of the ports for clients, with spaces between them. */}}
+{{- define "paddock.clientPorts" -}}
+{{- $names := list (ternary "" "client" .Values.service.disableBaseClientPort) (ternary "tls" "" .Values.tls.client.enabled) -}}
+{{- compact $names | join " " | required "service.disableBaseClientPort leaves no port for clients: set tls.client.enabled" -}}
+{{- end }}
+
+{{- define "paddock.configuration" -}}
+{{- $ports := .Values.containerPorts -}}
+dataDir=/data
+{{- with .Values.dataLogDir }}
+dataLogDir={{ . }}
+{{- end }}
+clientPort={{ $ports.client }}
+{{- if .Values.service.disableBaseClientPort }}
+clientPortAddress=127.0.0.1
+{{- end }}
+{{- range list "tickTime" "initLimit" "syncLimit" "maxClientCnxns" "maxSessionTimeout" "preAllocSize" }}
+{{ . }}={{ get $.Values . | int64 }}
+{{- end }}
+{{- with .Values.snapCount }}
+snapCount={{ int64 . }}
+{{- end }}
+autopurge.snapRetainCount={{ int64 .Values.autopurge.snapRetainCount }}
+autopurge.purgeInterval={{ int64 .Values.autopurge.purgeInterval }}
+4lw.commands.whitelist={{ .Values.fourlwCommandsWhitelist }}
+admin.serverAddress={{ ternary "0.0.0.0" "127.0.0.1" .Values.adminServer.expose }}
+admin.serverPort={{ $ports.adminServer }}
+standaloneEnabled=false
+quorumListenOnAllIPs={{ .Values.listenOnAllIPs }}
+electionPortBindRetry=0
+{{- range until (int .Values.replicaCount) }}
+server.{{ add . $.Values.minServerId }}={{ include "paddock.name" $ }}-{{ . }}.{{ include "paddock.domain" $ }}:{{ $ports.follower }}:{{ $ports.election }}
+{{- end }}
+{{- if .Values.metrics.enabled }}
+metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
+metricsProvider.httpHost=0.0.0.0
+metricsProvider.httpPort={{ $ports.metrics }}
+{{- end }}
+{{- if .Values.tls.client.enabled }}
+secureClientPort={{ $ports.tls }}
+{{- end }}
+{{- if .Values.tls.quorum.enabled }}
+sslQuorum=true
+{{- end }}
+{{- range $kind, $tls := .Values.tls }}
+{{- if $tls.enabled }}
+{{- $prefix := ternary "ssl" "ssl.quorum" (eq $kind "client") }}
+{{ $prefix }}.keyStore.location=/tls/{{ $kind }}/tls.crt
+{{ $prefix }}.keyStore.keyLocation=/tls/{{ $kind }}/tls.key
+{{ $prefix }}.trustStore.location=/tls/{{ $kind }}/ca.crt
+{{ $prefix }}.clientAuth={{ $tls.auth }}
+{{- end }}
+{{- end }}
+{{- with .Values.extraConfiguration }}
+{{ . }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,142 @@
+{{- $name := include "paddock.name" . }}
+{{- $ports := .Values.containerPorts }}
+{{- $sizes := dict "data" .Values.persistence.size }}
+{{- if .Values.dataLogDir }}{{ $_ := set $sizes "data-log" .Values.persistence.dataLogDir.size }}{{ end -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "paddock.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ $name }}-headless
+  replicas: {{ .Values.replicaCount }}
+  # The first pod is not ready without a second one.
+  podManagementPolicy: Parallel
+  updateStrategy: {{- toYaml .Values.updateStrategy | nindent 4 }}
+  selector:
+    matchLabels: {{- include "paddock.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- merge (include "paddock.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      {{- $annotations := dict "checksum/configuration" (include "paddock.configuration" . | sha256sum) }}
+      {{- if .Values.metrics.enabled }}
+      {{- $_ := merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" (toString $ports.metrics)) }}
+      {{- end }}
+      annotations: {{- mergeOverwrite $annotations .Values.podAnnotations | toYaml | nindent 8 }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      {{- with .Values.serviceAccount.name }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      {{- if .Values.podSecurityContext.enabled }}
+      securityContext: {{- omit .Values.podSecurityContext "enabled" | toYaml | nindent 8 }}
+      {{- end }}
+      {{- range $key := list "affinity" "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" "initContainers" }}
+      {{- with get $.Values $key }}
+      {{- dict $key . | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
+      {{- if and .Values.podAntiAffinityPreset (not .Values.affinity) }}
+      {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "paddock.selector" . | fromYaml)) }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.podAntiAffinityPreset "hard" }}
+          requiredDuringSchedulingIgnoredDuringExecution: {{- list $term | toYaml | nindent 12 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution: {{- list (dict "weight" 100 "podAffinityTerm" $term) | toYaml | nindent 12 }}
+          {{- end }}
+      {{- end }}
+      containers:
+        - name: paddock
+          image: {{ include "paddock.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command:
+            - sh
+            - -c
+            - export ZOO_MY_ID=$((${POD_NAME##*-} + {{ .Values.minServerId }})); exec /docker-entrypoint.sh zkServer.sh start-foreground
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: PADDOCK_SERVER, value: "127.0.0.1:{{ $ports.client }}"}
+            - {name: RUST_LOG, value: {{ lower .Values.logLevel | quote }}}
+            {{- with .Values.jvmFlags }}
+            - {name: JVMFLAGS, value: {{ quote . }}}
+            {{- end }}
+            {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            {{- range concat (include "paddock.clientPorts" . | splitList " ") (list "follower" "election") }}
+            - {name: {{ . }}, containerPort: {{ get $ports . }}}
+            {{- end }}
+            - {name: admin, containerPort: {{ $ports.adminServer }}}
+            {{- if .Values.metrics.enabled }}
+            - {name: metrics, containerPort: {{ $ports.metrics }}}
+            {{- end }}
+          # Probes ask from inside, so the AdminServer need not listen on the pod's address.
+          {{- range $key, $path := dict "startupProbe" "live" "livenessProbe" "live" "readinessProbe" "ready" }}
+          {{- $probe := get $.Values $key }}
+          {{- if $probe.enabled }}
+          {{ $key }}:
+            exec:
+              command: [wget, -q, -Y, "off", -O, "-", "http://127.0.0.1:{{ $ports.adminServer }}/health/{{ $path }}"]
+            {{- omit $probe "enabled" | toYaml | nindent 12 }}
+          {{- end }}
+          {{- end }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          {{- if .Values.containerSecurityContext.enabled }}
+          securityContext: {{- omit .Values.containerSecurityContext "enabled" | toYaml | nindent 12 }}
+          {{- end }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: configuration, mountPath: /conf, readOnly: true}
+            - {name: data, mountPath: /data}
+            {{- with .Values.dataLogDir }}
+            - {name: data-log, mountPath: {{ quote . }}}
+            {{- end }}
+            - {name: logs, mountPath: /logs}
+            - {name: tmp, mountPath: /tmp}
+            {{- range $kind, $tls := .Values.tls }}
+            {{- if $tls.enabled }}
+            - {name: tls-{{ $kind }}, mountPath: /tls/{{ $kind }}, readOnly: true}
+            {{- end }}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- with .Values.sidecars }}{{ toYaml . | nindent 8 }}{{ end }}
+      volumes:
+        - {name: configuration, configMap: {name: {{ $name }}}}
+        - {name: logs, emptyDir: {}}
+        - {name: tmp, emptyDir: {}}
+        {{- range $kind, $tls := .Values.tls }}
+        {{- if $tls.enabled }}
+        {{- $secret := required (printf "tls.%s.existingSecret must name a secret with tls.crt, tls.key and ca.crt" $kind) $tls.existingSecret }}
+        - {name: tls-{{ $kind }}, secret: {secretName: {{ quote $secret }}}}
+        {{- end }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+  {{- if not .Values.persistence.enabled }}
+        {{- range $volume, $_ := $sizes }}
+        - {name: {{ $volume }}, emptyDir: {}}
+        {{- end }}
+  {{- else }}
+  volumeClaimTemplates:
+    {{- range $volume, $size := $sizes }}
+    - metadata:
+        name: {{ $volume }}
+        {{- with $.Values.persistence.annotations }}
+        annotations: {{- toYaml . | nindent 10 }}
+        {{- end }}
+      spec:
+        accessModes: {{ toJson $.Values.persistence.accessModes }}
+        {{- with $.Values.persistence.storageClass }}
+        storageClassName: {{ ternary "" . (eq . "-") | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote $size }}
+    {{- end }}
+  {{- end }}
