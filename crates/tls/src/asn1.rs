@@ -1,0 +1,149 @@
+//! ASN.1 elements (X.690). The reader takes BER, which Bouncy Castle and NSS use for PKCS#12; the writer makes DER.
+
+use jiff::civil::DateTime;
+use jiff::tz::Offset;
+
+pub const BOOLEAN: u8 = 0x01;
+pub const INTEGER: u8 = 0x02;
+pub const BIT_STRING: u8 = 0x03;
+pub const OCTET_STRING: u8 = 0x04;
+pub const OID: u8 = 0x06;
+pub const SEQUENCE: u8 = 0x30;
+pub const SET: u8 = 0x31;
+/// The constructed tag `[0]`; add `n` for `[n]`.
+pub const CONTEXT: u8 = 0xa0;
+const UTC_TIME: u8 = 0x17;
+const GENERALIZED_TIME: u8 = 0x18;
+const CONSTRUCTED: u8 = 0x20;
+
+/// Nesting of indefinite lengths, which are followed by recursion.
+const DEPTH_MAX: usize = 16;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Element<'a> {
+    pub tag: u8,
+    pub content: &'a [u8],
+    /// Tag, length and content.
+    pub encoded: &'a [u8],
+}
+
+/// The elements that are still to be read. Methods return `None` for malformed input.
+#[derive(Clone, Copy, Debug)]
+pub struct Reader<'a>(pub &'a [u8]);
+
+impl<'a> Reader<'a> {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn any(&mut self) -> Option<Element<'a>> {
+        self.at_depth(0)
+    }
+
+    fn at_depth(&mut self, depth: usize) -> Option<Element<'a>> {
+        let (&[tag, length], rest) = self.0.split_first_chunk()?;
+        let (content, rest) = match length {
+            _ if tag & 0x1f == 0x1f => return None,
+            0..0x80 => rest.split_at_checked(length.into())?,
+            0x80 if tag & CONSTRUCTED != 0 && depth < DEPTH_MAX => {
+                let mut inner = Reader(rest);
+                while !inner.0.starts_with(&[0, 0]) {
+                    inner.at_depth(depth + 1)?;
+                }
+                (&rest[..rest.len() - inner.0.len()], &inner.0[2..])
+            }
+            0x81..=0x84 => {
+                let (digits, rest) = rest.split_at_checked((length & 0x7f).into())?;
+                rest.split_at_checked(digits.iter().fold(0, |sum, &digit| sum << 8 | usize::from(digit)))?
+            }
+            _ => return None,
+        };
+        let encoded = &self.0[..self.0.len() - rest.len()];
+        self.0 = rest;
+        Some(Element { tag, content, encoded })
+    }
+
+    /// The next element if it has `tag`. Otherwise nothing is consumed, which serves optional fields.
+    pub fn take(&mut self, tag: u8) -> Option<Element<'a>> {
+        if self.0.first() == Some(&tag) { self.any() } else { None }
+    }
+
+    pub fn content(&mut self, tag: u8) -> Option<&'a [u8]> {
+        Some(self.take(tag)?.content)
+    }
+
+    pub fn enter(&mut self, tag: u8) -> Option<Self> {
+        self.content(tag).map(Reader)
+    }
+
+    pub fn sequence(&mut self) -> Option<Self> {
+        self.enter(SEQUENCE)
+    }
+
+    /// A sequence that starts with an object identifier: the identifier in dotted form, and what follows it.
+    pub fn identified(&mut self) -> Option<(String, Self)> {
+        let mut inner = self.sequence()?;
+        let digits = inner.content(OID).filter(|digits| digits.len() <= 128 && digits.last().is_some_and(|last| *last < 0x80))?;
+        let mut text = String::new();
+        for arc in digits.split_inclusive(|digit| *digit < 0x80) {
+            let value = arc.iter().try_fold(0u128, |sum, digit| Some(sum.checked_mul(128)? | u128::from(digit & 0x7f)))?;
+            let first = (value / 40).min(2);
+            text += &if text.is_empty() { format!("{first}.{}", value - 40 * first) } else { format!(".{value}") };
+        }
+        Some((text, inner))
+    }
+
+    pub fn number(&mut self) -> Option<u32> {
+        self.content(INTEGER)?.iter().try_fold(0u32, |sum, &digit| Some(sum.checked_mul(256)? | u32::from(digit)))
+    }
+
+    /// An octet string under any tag, which BER may have cut into pieces.
+    pub fn octets(&mut self) -> Option<Vec<u8>> {
+        let element = self.any()?;
+        if element.tag & CONSTRUCTED == 0 {
+            return Some(element.content.to_vec());
+        }
+        let (mut pieces, mut bytes) = (Reader(element.content), Vec::new());
+        while !pieces.is_empty() {
+            bytes.extend(pieces.content(OCTET_STRING)?);
+        }
+        Some(bytes)
+    }
+
+    /// A time of RFC 5280, section 4.1.2.5, in Unix seconds.
+    pub fn time(&mut self) -> Option<i64> {
+        let text = match self.content(UTC_TIME) {
+            Some(short) => [if *short.first()? < b'5' { b"20" } else { b"19" }, short].concat(),
+            None => self.content(GENERALIZED_TIME)?.to_vec(),
+        };
+        let digits = text.strip_suffix(b"Z").filter(|digits| digits.len() == 14 && digits.iter().all(u8::is_ascii_digit))?;
+        let pair = |at: usize| ((digits[at] - b'0') * 10 + (digits[at + 1] - b'0')).cast_signed();
+        let time = DateTime::new(i16::from(pair(0)) * 100 + i16::from(pair(2)), pair(4), pair(6), pair(8), pair(10), pair(12), 0).ok()?;
+        // 9999-12-31, which stands for "never", is beyond jiff's last timestamp.
+        Some(Offset::UTC.to_timestamp(time).unwrap_or(jiff::Timestamp::MAX).as_second())
+    }
+}
+
+/// The element with `tag` whose content is `parts`.
+pub fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let content = parts.concat();
+    let mut bytes = vec![tag];
+    if let Ok(short @ 0..0x80) = u8::try_from(content.len()) {
+        bytes.push(short);
+    } else {
+        let digits: Vec<u8> = content.len().to_be_bytes().into_iter().skip_while(|&digit| digit == 0).collect();
+        bytes.push(0x80 | digits.len() as u8);
+        bytes.extend(digits);
+    }
+    bytes.extend(content);
+    bytes
+}
+
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    text.as_bytes().chunks(2).map(|pair| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok()).collect()
+}

@@ -1,0 +1,103 @@
+//! The files that options name, read at one time.
+
+use std::fs;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use crate::options::{Error, Options, Store};
+use crate::store::{Contents, Fault, ROUNDS_MAX};
+
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+#[derive(PartialEq, Eq)]
+pub struct File {
+    /// The key that names the file.
+    key: &'static str,
+    pub path: PathBuf,
+    bytes: Vec<u8>,
+    password: String,
+    password_key: String,
+}
+
+#[derive(PartialEq, Eq)]
+pub struct Files {
+    pub key_store: Option<File>,
+    pub key: Option<File>,
+    pub trust_store: Option<File>,
+    pub crl: Option<File>,
+}
+
+impl Files {
+    pub fn read(options: &Options) -> Result<Self, Error> {
+        let read = |key, store: Option<Store>| store.map(|store| File::read(options, key, store)).transpose();
+        let key = options.key_file.clone().map(|path| Store { path, ..options.key_store.clone().unwrap_or_default() });
+        Ok(Self {
+            key_store: read("keyStore.location", options.key_store.clone())?,
+            key: read("keyStore.keyLocation", key)?,
+            trust_store: read("trustStore.location", options.trust_store.clone())?,
+            crl: read("crl.location", options.crl_file.clone().map(|path| Store { path, ..Store::default() }))?,
+        })
+    }
+}
+
+impl File {
+    fn read(options: &Options, key: &'static str, store: Store) -> Result<Self, Error> {
+        let group = key.split('.').next().unwrap_or_default();
+        let kind = store.kind.unwrap_or_default();
+        if !["", "PEM", "JKS", "PKCS12", "P12"].contains(&kind.trim().to_ascii_uppercase().as_str()) {
+            let text = format!("the type {kind} is not supported; use PEM, PKCS12 or JKS: `keytool -importkeystore` converts a store");
+            return Err(options.file_error(&format!("{group}.type"), &store.path, &text));
+        }
+        let read = |key: &str, path: &Path| {
+            let text = |error| format!("cannot read the file: {error}; check the path, and that this user may read it");
+            read_bounded(path).map_err(|error| options.file_error(key, path, &text(error)))
+        };
+        let password_key = format!("{group}.password{}", if store.password_file.is_some() { "Path" } else { "" });
+        let password = match &store.password_file {
+            Some(path) => {
+                String::from_utf8_lossy(&read(&password_key, path)?).trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).into()
+            }
+            None => store.password.unwrap_or_default(),
+        };
+        Ok(Self { key, bytes: read(key, &store.path)?, path: store.path, password, password_key })
+    }
+
+    pub fn error(&self, options: &Options, text: &str) -> Error {
+        options.file_error(self.key, &self.path, text)
+    }
+
+    pub fn decode(&self, options: &Options) -> Result<Contents, Error> {
+        Contents::decode(&self.bytes, &self.password, ROUNDS_MAX).map_err(|fault| self.explain(options, &fault))
+    }
+
+    pub fn explain(&self, options: &Options, fault: &Fault) -> Error {
+        let password = options.name(&self.password_key);
+        let text = match fault {
+            Fault::Password | Fault::KeyPassword if self.password.is_empty() => format!("the file needs a password; set {password}"),
+            Fault::Password => format!("wrong password, or the file is damaged; check {password}"),
+            Fault::KeyPassword => format!("the key has another password than the store; set it to {password} with `keytool -keypasswd`"),
+            Fault::Empty => "the file is empty; write it again".to_owned(),
+            Fault::UnknownFormat => {
+                "the file is not PEM, PKCS#12 or JKS; check the path, or convert it with `keytool -importkeystore`".to_owned()
+            }
+            Fault::Damaged(what) => format!("{what} is damaged or cut short; copy or export the file again"),
+            Fault::Unsupported(what) => format!(
+                "{what} is not supported; write the file again with the defaults of `openssl pkcs8 -topk8`, `openssl pkcs12 -export` or \
+                 `keytool -importkeystore`"
+            ),
+        };
+        self.error(options, &text)
+    }
+}
+
+fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
+    // Opening a pipe would block.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut bytes = Vec::new();
+    if fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("it has over {} MiB", FILE_BYTES_MAX >> 20)));
+    }
+    Ok(bytes)
+}

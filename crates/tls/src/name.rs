@@ -1,0 +1,131 @@
+//! Distinguished names as Java's `X500Principal` writes and reads them. Stored `x509` ACLs are compared with this text.
+
+use crate::asn1::{Element, Reader, SET, from_hex, hex};
+
+const COMMON_NAME: &str = "2.5.4.3";
+
+/// RFC 2253, section 2.3. Other attributes, the e-mail address too, are written as object identifier and hex.
+const KEYWORDS: [(&str, &str); 9] = [
+    (COMMON_NAME, "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.9", "STREET"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+];
+
+/// Keywords that Java reads but does not write.
+const INPUT_KEYWORDS: [&str; 12] =
+    ["S", "T", "IP", "DNQ", "DNQUALIFIER", "SURNAME", "GIVENNAME", "INITIALS", "GENERATION", "EMAIL", "EMAILADDRESS", "SERIALNUMBER"];
+
+#[derive(Clone, Debug)]
+pub struct Name<'a> {
+    pub encoded: &'a [u8],
+    /// RFC 2253.
+    pub text: String,
+    /// The most specific one.
+    pub common_name: Option<String>,
+}
+
+impl<'a> Name<'a> {
+    pub fn parse(element: Element<'a>) -> Option<Self> {
+        let (mut sets, mut parts, mut common_name) = (Reader(element.content), Vec::new(), None);
+        while !sets.is_empty() {
+            let (mut set, mut attributes) = (sets.enter(SET)?, Vec::new());
+            while !set.is_empty() {
+                let (oid, mut rest) = set.identified()?;
+                let value = rest.any()?;
+                let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
+                attributes.push(match (keyword, string(value)) {
+                    (Some(keyword), Some(text)) => format!("{keyword}={}", escaped(&text)),
+                    _ => format!("{}=#{}", keyword.unwrap_or(&oid), hex(value.encoded)),
+                });
+                if oid == COMMON_NAME {
+                    common_name = string(value);
+                }
+            }
+            parts.push(attributes.join("+"));
+        }
+        parts.reverse();
+        Some(Self { encoded: element.encoded, text: parts.join(","), common_name })
+    }
+}
+
+/// The text of a string element. No byte is replaced, since that would give two names one identity.
+fn string(value: Element<'_>) -> Option<String> {
+    let utf8 = str::from_utf8(value.content).ok().map(str::to_owned);
+    match (value.tag, value.content.as_chunks()) {
+        // UTF8String, PrintableString, IA5String, GeneralString
+        (0x0c | 0x13 | 0x16 | 0x1b, _) => utf8,
+        // T61String, in practice Latin-1
+        (0x14, _) => utf8.or_else(|| Some(value.content.iter().copied().map(char::from).collect())),
+        // BMPString
+        (0x1e, (pairs, [])) => char::decode_utf16(pairs.iter().copied().map(u16::from_be_bytes)).map(Result::ok).collect(),
+        _ => None,
+    }
+}
+
+fn escaped(value: &str) -> String {
+    let inner = value.len() - value.trim_start_matches([' ', '\r']).len()..value.trim_end_matches([' ', '\r']).len();
+    let mut text = String::new();
+    for (at, c) in value.char_indices() {
+        match c {
+            '\0' => text.push_str("\\00"),
+            _ if ",=+<>#;\"\\".contains(c) || !inner.contains(&at) => text.extend(['\\', c]),
+            _ => text.push(c),
+        }
+    }
+    text
+}
+
+/// Whether `text` is a distinguished name of RFC 1779 or RFC 2253, which ZooKeeper demands of the id in an `x509` ACL.
+pub fn is_distinguished_name(text: &str) -> bool {
+    let mut rest = text;
+    while let Some(after) = rest.split_once('=').filter(|(keyword, _)| is_keyword(keyword)).and_then(|(_, value)| skip_value(value)) {
+        match after.strip_prefix(SEPARATORS) {
+            Some(next) => rest = next,
+            None => return after.is_empty(),
+        }
+    }
+    text.is_empty()
+}
+
+const SEPARATORS: [char; 3] = [',', ';', '+'];
+
+fn is_keyword(text: &str) -> bool {
+    let word = text.trim_matches(|c| c <= ' ').to_ascii_uppercase();
+    let arcs: Option<Vec<u128>> = word.strip_prefix("OID.").unwrap_or(&word).split('.').map(|arc| arc.parse().ok()).collect();
+    KEYWORDS.iter().any(|(_, known)| *known == word)
+        || INPUT_KEYWORDS.contains(&word.as_str())
+        || (!word.contains('+') && matches!(arcs.as_deref(), Some([0 | 1, 0..40, ..] | [2, _, ..])))
+}
+
+/// What follows the attribute value at the start of `text`.
+fn skip_value(text: &str) -> Option<&str> {
+    let text = text.trim_start_matches([' ', '\n']);
+    if let Some(digits) = text.strip_prefix('#') {
+        let (digits, rest) = digits.split_at(digits.find(SEPARATORS).unwrap_or(digits.len()));
+        let bytes = from_hex(digits)?;
+        return (Reader(&bytes).any()?.encoded == bytes).then_some(rest);
+    }
+    let quoted = text.starts_with('"');
+    let mut chars = text.char_indices().skip(quoted.into());
+    while let Some((at, c)) = chars.next() {
+        match c {
+            '\\' => match chars.next()?.1 {
+                first if first.is_ascii_hexdigit() && chars.next()?.1.is_ascii_hexdigit() => {}
+                special if ",=\n+<>#;\\\"".contains(special) || (special == ' ' && !quoted) => {}
+                _ => return None,
+            },
+            '"' if quoted => return Some(text[at + 1..].trim_start_matches([' ', '\n'])),
+            _ if quoted => {}
+            ',' | ';' | '+' => return Some(&text[at..]),
+            '"' | '<' | '>' => return None,
+            _ => {}
+        }
+    }
+    (!quoted).then_some("")
+}

@@ -1,0 +1,130 @@
+//! The options of one use of TLS, and the error that names one of them.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+/// Whether a server asks its clients for a certificate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClientAuth {
+    /// A client without a trusted certificate is refused.
+    #[default]
+    Need,
+    /// A client may come without a certificate, but not with an untrusted one.
+    Want,
+    /// The server does not ask.
+    None,
+}
+
+/// A key store or a trust store.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Store {
+    /// `location`.
+    pub path: PathBuf,
+    /// `password`.
+    pub password: Option<String>,
+    /// `passwordPath`; wins over `password`.
+    pub password_file: Option<PathBuf>,
+    /// `type`. It is only checked: the content decides, as Java too opens a PKCS#12 file that is declared as JKS.
+    pub kind: Option<String>,
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store").field("path", &self.path).field("password_file", &self.password_file).finish_non_exhaustive()
+    }
+}
+
+/// The keys under one prefix, such as `ssl.quorum.`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// What messages put before a key, or [`Options::FLAGS`].
+    pub prefix: String,
+    /// `keyStore.*`: the own certificate and its private key.
+    pub key_store: Option<Store>,
+    /// `trustStore.*`: the certificates that peers are checked against.
+    pub trust_store: Option<Store>,
+    /// `keyStore.keyLocation`: the private key, if it has a file of its own.
+    pub key_file: Option<PathBuf>,
+    /// `crl.location`: certificate revocation lists.
+    pub crl_file: Option<PathBuf>,
+    /// `crl`: having no revocation list is an error.
+    pub require_crl: bool,
+    /// `protocol`: the highest version.
+    pub protocol: Option<String>,
+    /// `enabledProtocols`; wins over `protocol` unless it is empty.
+    pub protocols: Vec<String>,
+    /// `ciphersuites`, by Java's names; empty for all.
+    pub cipher_suites: Vec<String>,
+    /// `clientAuth`.
+    pub client_auth: ClientAuth,
+    /// `hostnameVerification`.
+    pub verify_server_name: bool,
+}
+
+impl Options {
+    /// The prefix with which messages name the flags of Paddock's commands instead of keys.
+    pub const FLAGS: &str = "--tls-";
+
+    /// ZooKeeper's defaults, without stores.
+    pub fn new(prefix: &str) -> Self {
+        Self {
+            prefix: prefix.to_owned(),
+            key_store: None,
+            trust_store: None,
+            key_file: None,
+            crl_file: None,
+            require_crl: false,
+            protocol: None,
+            protocols: Vec::new(),
+            cipher_suites: Vec::new(),
+            client_auth: ClientAuth::Need,
+            verify_server_name: true,
+        }
+    }
+
+    /// `key` as the user writes it.
+    pub(crate) fn name(&self, key: &str) -> String {
+        let rest = match key {
+            _ if self.prefix != Self::FLAGS => key,
+            "keyStore.location" => "cert",
+            "keyStore.keyLocation" => "key",
+            "keyStore.password" => "password",
+            "keyStore.passwordPath" => "password-file",
+            "trustStore.location" => "ca",
+            "trustStore.password" => "ca-password",
+            "trustStore.passwordPath" => "ca-password-file",
+            "crl.location" => "crl",
+            _ => return format!("zookeeper.ssl.{key}"),
+        };
+        format!("{}{rest}", self.prefix)
+    }
+
+    pub(crate) fn error(&self, key: &str, text: &str) -> Error {
+        Error { message: one_line(&format!("{}: {text}", self.name(key))), temporary: false }
+    }
+
+    pub(crate) fn file_error(&self, key: &str, path: &Path, text: &str) -> Error {
+        self.error(key, &format!("{}: {text}", path.display()))
+    }
+}
+
+/// `text` with its control characters escaped: names in certificates are chosen by others, and end in the log.
+pub(crate) fn one_line(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
+}
+
+/// Why options cannot be used: one line with key, file, cause and remedy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error {
+    message: String,
+    /// The same files may work later.
+    pub(crate) temporary: bool,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Error {}

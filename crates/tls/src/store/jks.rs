@@ -1,0 +1,78 @@
+//! Java's JKS stores.
+//!
+//! All numbers are big endian: magic, version, count, the entries, then a SHA-1 digest of the password and all that. An entry is a tag, an
+//! alias, a time, and either an encrypted key with its chain or one trusted certificate.
+
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+
+use super::password::Password;
+use super::{Contents, Fault, Intact};
+use crate::asn1::{OCTET_STRING, Reader};
+
+const KEY_ENTRY: usize = 1;
+const CERTIFICATE_ENTRY: usize = 2;
+const DIGEST_BYTES: usize = 20;
+const DIGEST_SALT: &[u8] = b"Mighty Aphrodite";
+const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
+
+struct Input<'a>(&'a [u8]);
+
+impl<'a> Input<'a> {
+    fn bytes(&mut self, count: usize) -> Result<&'a [u8], Fault> {
+        self.0.split_off(..count).intact()
+    }
+
+    fn number(&mut self, width: usize) -> Result<usize, Fault> {
+        Ok(self.bytes(width)?.iter().fold(0, |sum, &digit| sum << 8 | usize::from(digit)))
+    }
+
+    /// Bytes behind a length of `width` bytes.
+    fn counted(&mut self, width: usize) -> Result<&'a [u8], Fault> {
+        let count = self.number(width)?;
+        self.bytes(count)
+    }
+}
+
+pub fn decode(bytes: &[u8], password: &Password<'_>, contents: &mut Contents) -> Result<(), Fault> {
+    let password = password.utf16();
+    let mut input = Input(bytes);
+    let (_magic, version) = (input.bytes(4)?, input.number(4)?);
+    if !matches!(version, 1 | 2) {
+        return Err(Fault::Unsupported(format!("version {version} of JKS")));
+    }
+    for _ in 0..input.number(4)? {
+        let (tag, _alias, _time) = (input.number(4)?, input.counted(2)?, input.bytes(8)?);
+        let certificates = match tag {
+            KEY_ENTRY => {
+                contents.keys.push(decrypt_key(input.counted(4)?, &password));
+                input.number(4)?
+            }
+            CERTIFICATE_ENTRY => 1,
+            _ => return None.intact(),
+        };
+        for index in 0..certificates {
+            if version == 2 {
+                let _type = input.counted(2)?;
+            }
+            contents.add_certificate(input.counted(4)?, index == 0)?;
+        }
+    }
+    let expected = sha1(&[&password, DIGEST_SALT, &bytes[..bytes.len() - input.0.len()]]);
+    // Certificates are not encrypted, and keytool too reads them without a password.
+    if input.bytes(DIGEST_BYTES)? == expected || password.is_empty() { Ok(()) } else { Err(Fault::Password) }
+}
+
+/// The key lies between a salt and a digest. Each block of the key stream is the digest of the password and the block before.
+fn decrypt_key(der: &[u8], password: &[u8]) -> Result<Vec<u8>, Fault> {
+    let mut fields = Reader(der).sequence().intact()?;
+    fields.identified().filter(|(oid, _)| oid == KEY_PROTECTOR).intact()?;
+    let (salt, rest) = fields.content(OCTET_STRING).intact()?.split_at_checked(DIGEST_BYTES).intact()?;
+    let (encrypted, check) = rest.split_last_chunk::<DIGEST_BYTES>().intact()?;
+    let stream = std::iter::successors(Some(salt.to_vec()), |block| Some(sha1(&[password, block]))).skip(1).flatten();
+    let key: Vec<u8> = encrypted.iter().zip(stream).map(|(byte, mask)| byte ^ mask).collect();
+    if sha1(&[password, &key]) == check { Ok(key) } else { Err(Fault::KeyPassword) }
+}
+
+fn sha1(parts: &[&[u8]]) -> Vec<u8> {
+    digest(&SHA1_FOR_LEGACY_USE_ONLY, &parts.concat()).as_ref().to_vec()
+}

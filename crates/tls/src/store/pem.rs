@@ -1,0 +1,36 @@
+//! PEM files (RFC 7468). Like ZooKeeper's reader, this one ignores text between blocks and all white space in them.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::password::Password;
+use super::{Contents, Fault};
+use crate::asn1::Reader;
+use crate::crl::Crl;
+
+pub fn decode(bytes: &[u8], password: &mut Password<'_>, contents: &mut Contents) -> Result<(), Fault> {
+    // Without its zero bytes, the UTF-16 that PowerShell writes is ASCII.
+    let text = String::from_utf8_lossy(bytes).replace('\0', "").replace('\u{a0}', " ");
+    let mut blocks = text.split("-----BEGIN ").skip(1).zip(1..).peekable();
+    blocks.peek().ok_or(Fault::UnknownFormat)?;
+    for (block, number) in blocks {
+        let damaged = || Fault::Damaged(format!("PEM block {number}"));
+        let (label, rest) = block.split_once("-----").ok_or_else(damaged)?;
+        let (body, _) = rest.split_once("-----END ").filter(|(_, after)| !after.contains("-----END ")).ok_or_else(damaged)?;
+        let (headers, data): (Vec<_>, Vec<_>) = body.split(['\r', '\n']).partition(|line| line.contains(':'));
+        let der = STANDARD.decode(data.concat().split_whitespace().collect::<String>()).map_err(|_| damaged())?;
+        match label {
+            "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" => contents.add_certificate(&der, true)?,
+            "X509 CRL" => contents.crls.push(Crl::parse(&der).ok_or_else(damaged)?),
+            "ENCRYPTED PRIVATE KEY" => contents.keys.push(password.decrypt_key(Reader(&der))),
+            _ if label.ends_with("PRIVATE KEY") => {
+                contents.keys.push(match headers.iter().find_map(|line| line.trim().strip_prefix("DEK-Info:")) {
+                    Some(info) => password.decrypt_traditional(info.trim(), der),
+                    None => Ok(der),
+                });
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,143 @@
+//! Which peers are accepted, and with which versions and suites.
+
+use super::*;
+
+/// Presents `key_store` to a side with the options `judge`: as client and as server, in both versions.
+#[track_caller]
+fn assert_judged(folder: &Folder, key_store: &str, judge: &Options, expected: &str) {
+    for version in ["TLSv1.2", "TLSv1.3"] {
+        let peer = Options { protocols: vec![version.to_owned()], ..folder.options(key_store, "ca.crt") };
+        assert_outcome(key_store, handshake(&load(judge), &peer), expected);
+        assert_outcome(key_store, handshake(&load(&peer), judge), expected);
+    }
+}
+
+#[test]
+fn what_java_accepts_is_accepted() {
+    let folder = Folder::new(
+        "issue v1 ca localhost; issue as-ca ca localhost basicConstraints=critical,CA:TRUE; root localhost
+         issue policy ca localhost certificatePolicies=critical,1.2.3
+         issue middle ca middle basicConstraints=CA:TRUE; issue below middle localhost
+         openssl req -new -key ca.key -subj /CN=ca | openssl x509 -req -signkey ca.key -out v1-ca.crt",
+    );
+    for key_store in ["good.pem", "v1.pem", "as-ca.pem", "policy.pem", "below.pem"] {
+        assert_judged(&folder, key_store, &folder.options("good.pem", "ca.crt"), "accepted");
+    }
+    for (key_store, trust_store) in [
+        ("below.pem", "middle.crt"),
+        ("v1.pem", "v1-ca.crt"),
+        ("localhost.pem", "localhost.crt"),
+        ("rsa.jks", "trust.jks"),
+        ("rsa.jks", "trust.p12"),
+        ("rsa.jks", "rsa.der"),
+        ("rsa.jks", "key-password.jks"),
+        ("ec.p12", "ec.p12"),
+    ] {
+        let expected = if trust_store == "key-password.jks" { "unknown CA" } else { "accepted" };
+        assert_judged(&folder, key_store, &folder.options("good.pem", trust_store), expected);
+    }
+}
+
+#[test]
+fn leniency_gives_no_trust() {
+    let folder = Folder::new(
+        "root other; issue foreign other localhost; root twin -subj /CN=ca; issue forged twin localhost
+         cat forged.key forged.crt >forged.pem; issue v1 ca v1; issue by-v1 v1 localhost; issue by-leaf good localhost
+         issue mail ca localhost extendedKeyUsage=emailProtection; issue cipher ca localhost keyUsage=keyEncipherment
+         issue critical ca localhost 1.2.3=critical,ASN1:NULL
+         issue bound ca bound basicConstraints=CA:TRUE 'nameConstraints=critical,permitted;DNS:example.org'; issue outside bound localhost
+         openssl pkcs12 -export -in v1.pem -passout pass:changeit -out chain.p12
+         SIGN=-sha1; issue sha1 ca localhost",
+    );
+    for (key_store, trust_store, expected) in [
+        ("foreign.pem", "ca.crt", "unknown CA"),
+        ("forged.pem", "ca.crt", "bad signature"),
+        ("by-leaf.pem", "good.crt", "unknown CA"),
+        ("by-v1.pem", "v1.crt", "unknown CA"),
+        ("good.pem", "chain.p12", "unknown CA"),
+        ("mail.pem", "ca.crt", "not for this use"),
+        ("cipher.pem", "ca.crt", "not for this use"),
+        ("critical.pem", "ca.crt", "UnsupportedCriticalExtension"),
+        ("outside.pem", "ca.crt", "NameConstraintViolation"),
+        ("sha1.pem", "ca.crt", "such as SHA-1"),
+    ] {
+        assert_judged(&folder, key_store, &folder.options("good.pem", trust_store), expected);
+    }
+}
+
+#[test]
+fn a_certificate_is_refused_if_it_is_changed_expired_or_issued_by_a_leaf() {
+    let folder = Folder::new("issue v1 ca alice; issue by-v1 v1 x; issue by-leaf good x; SIGN='-days -1'; issue old ca old");
+    let [ca, v1, old, good] = ["ca.crt", "v1.crt", "old.crt", "good.crt"].map(|name| folder.certificate(name));
+    let algorithms = suites::choose(&Options::new(""), &mut Vec::new()).expect("defaults").0.signature_verification_algorithms;
+    let trust = trust::Trust::new(&[&ca, &old].map(|der| Certificate::parse(der).expect("decodes")), Vec::new(), algorithms);
+    let chain = [v1.clone().into(), good.into()];
+    let now = rustls::pki_types::UnixTime::now();
+    let accepts =
+        |der: &[u8]| Certificate::parse(der).is_some_and(|peer| trust.verify(&peer, &chain, webpki::KeyUsage::client_auth(), now).is_ok());
+    assert!(accepts(&v1));
+    for name in ["old.crt", "by-v1.crt", "by-leaf.crt"] {
+        assert!(!accepts(&folder.certificate(name)), "{name}");
+    }
+    for at in 0..v1.len() {
+        let mut changed = v1.clone();
+        changed[at] ^= 1;
+        assert!(!accepts(&changed), "byte {at}");
+    }
+}
+
+#[test]
+fn a_revoked_certificate_is_refused_anywhere_in_the_chain() {
+    let folder = Folder::new(
+        "issue gone ca localhost; revoke ca gone; openssl crl -in gone.crl -outform DER -out gone.der; cat ca.crt gone.crl >both
+         issue middle ca middle basicConstraints=CA:TRUE; issue below middle localhost; revoke ca middle",
+    );
+    for (key_store, trust_store, crl, expected) in [
+        ("good.pem", "ca.crt", "gone.crl", "accepted"),
+        ("gone.pem", "ca.crt", "gone.der", "is revoked"),
+        ("gone.pem", "gone.crt", "gone.crl", "is revoked"),
+        ("gone.pem", "both", "middle.crl", "is revoked"),
+        ("below.pem", "ca.crt", "middle.crl", "is revoked"),
+        ("below.pem", "middle.crt", "middle.crl", "unknown CA"),
+    ] {
+        assert_judged(
+            &folder,
+            key_store,
+            &Options { crl_file: Some(folder.path(crl)), ..folder.options("good.pem", trust_store) },
+            expected,
+        );
+    }
+}
+
+#[test]
+fn client_certificates_are_needed_wanted_or_not_asked_for() {
+    let folder = Folder::new("");
+    let good = folder.options("good.pem", "ca.crt");
+    for (client_auth, without, foreign) in [
+        (ClientAuth::Need, "sent no certificate", "unknown CA"),
+        (ClientAuth::Want, "accepted", "unknown CA"),
+        (ClientAuth::None, "accepted", "accepted"),
+    ] {
+        let server = load(&Options { client_auth, ..good.clone() });
+        assert_outcome("without", handshake(&server, &Options { key_store: None, ..good.clone() }), without);
+        assert_outcome("foreign", handshake(&server, &folder.options("rsa.jks", "ca.crt")), foreign);
+    }
+}
+
+#[test]
+fn versions_and_suites_go_by_javas_names() {
+    const CBC: &str = "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA";
+    const GCM: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
+    let folder = Folder::new("");
+    let good = folder.options("good.pem", "ca.crt");
+    let with = |names: &[&str]| Options { cipher_suites: names.iter().map(|&name| name.to_owned()).collect(), ..good.clone() };
+    let agreed = |server: &Options| handshake(&load(server), &good).expect("agrees").negotiated_cipher_suite().expect("has one");
+    assert!(agreed(&good).tls13().is_some());
+    assert!(agreed(&Options { protocol: Some("TLSv1.2".to_owned()), ..good.clone() }).tls13().is_none());
+    assert_eq!(agreed(&with(&[CBC, GCM])).suite().as_str(), Some(GCM));
+    assert!(load(&with(&[CBC, GCM])).warnings()[0].starts_with(&format!("ssl.ciphersuites: not offered: {CBC}; choose from TLS_AES")));
+    assert_outcome("CBC", Tls::load(with(&[CBC])), "ssl.ciphersuites: not offered");
+    assert_outcome("RSA", Tls::load(with(&["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"])), "no suite fits the ECDSA key");
+    assert_outcome("1.1", Tls::load(Options { protocols: vec!["TLSv1.1".to_owned()], ..good.clone() }), "use TLSv1.3 or TLSv1.2");
+    assert_outcome("apart", handshake(&load(&with(&[GCM])), &with(&["TLS_AES_128_GCM_SHA256"])), "in common");
+}
