@@ -160,8 +160,8 @@ impl<'a> Reader<'a> {
     /// As for [`Self::read_buffer`].
     #[inline]
     pub fn read_ustring(&mut self) -> Result<Option<Cow<'a, str>>, DecodeError> {
-        let decode = if self.is_written_by_server { text::decode_written } else { text::decode_lenient };
-        self.read_buffer().map(|bytes| bytes.map(decode))
+        let Some(bytes) = self.read_buffer()? else { return Ok(None) };
+        Ok(Some(if self.is_written_by_server { text::decode_written(bytes) } else { text::decode_lenient(bytes) }))
     }
 
     /// A vector, whose elements `read_element` decodes one by one. `None` is null (count −1); any other negative count is an empty vector,

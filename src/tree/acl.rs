@@ -287,11 +287,10 @@ impl AclTable {
 
     /// As [`Self::intern`], from records. Allocates nothing for the list that was interned last.
     pub fn intern_records(&mut self, records: &[Acl<'_>]) -> AclId {
-        let id = match self.by_id.get(&self.last).filter(|interned| interned.list.is_of(records)) {
-            Some(_) => {
-                let id = AclId(self.last);
-                self.add_use(id);
-                id
+        let id = match self.by_id.get_mut(&self.last).filter(|interned| interned.list.is_of(records)) {
+            Some(interned) => {
+                interned.use_count += 1;
+                AclId(self.last)
             }
             None => self.intern(records.iter().map(AclEntry::from_record).collect()),
         };

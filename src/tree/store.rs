@@ -182,7 +182,9 @@ impl Store {
         self.data_size += (new.path.len() + data.len()) as u64;
         self.link_child(parent, id, name.len());
         self.by_path.insert(hash, id, hash_in(&self.nodes));
-        self.put_stat(NodeId(id), &new.stat);
+        if new.stat != StatFields::created(new.stat.czxid, new.stat.ctime, 0) {
+            self.put_stat(NodeId(id), &new.stat);
+        }
         NodeId(id)
     }
 

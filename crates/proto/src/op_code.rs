@@ -22,6 +22,7 @@ macro_rules! op_codes {
 
             /// The kind of a request with this code.
             #[must_use]
+            #[inline]
             pub fn kind(self) -> OpKind {
                 match self {
                     $(Self::$name => OpKind::$kind,)*

@@ -14,6 +14,7 @@ const OPEN: &[u8; 27] = b"\0\0\0\x01\0\0\0\x1f\0\0\0\x05world\0\0\0\x06anyone";
 ///
 /// # Errors
 /// When the bytes are not an ACL.
+#[inline]
 pub fn decode<'a>(reader: &mut Reader<'a>) -> Result<Option<Vec<Acl<'a>>>, DecodeError> {
     if !reader.rest().starts_with(OPEN) {
         return Decode::decode(reader);

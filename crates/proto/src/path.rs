@@ -9,17 +9,24 @@ pub fn is_valid(path: &str) -> bool {
     path.len() == 1 || is_plain(path.as_bytes()) || path[1..].split('/').all(is_valid_name)
 }
 
-/// Whether a path is of the usual form: printable ASCII without a dot, between single slashes. Every create and every write checks this, so
-/// it reads each byte once.
+/// Whether a path that begins with a slash is of the usual form: printable ASCII, and no name that is empty or begins with a dot. Every
+/// write checks this, so it takes eight bytes at a time, without branches, which the compiler turns into vector instructions.
 fn is_plain(path: &[u8]) -> bool {
-    let mut before = 0;
-    for &byte in path {
-        if !matches!(byte, b' '..=b'~') || byte == b'.' || (byte == b'/' && before == b'/') {
+    const STEP: usize = 8;
+    let is_odd = |before: u8, byte: u8| (byte.wrapping_sub(b' ') > b'~' - b' ') | ((before == b'/') & ((byte == b'/') | (byte == b'.')));
+    let has_odd = |part: &[u8]| part.iter().zip(&part[1..]).fold(false, |found, (&before, &byte)| found | is_odd(before, byte));
+    if path.ends_with(b"/") {
+        return false;
+    }
+    let Some(last) = path.last_chunk::<{ STEP + 1 }>() else { return !has_odd(path) };
+    let mut rest = path;
+    while let Some(part) = rest.first_chunk::<{ STEP + 1 }>() {
+        if has_odd(part) {
             return false;
         }
-        before = byte;
+        rest = &rest[STEP..];
     }
-    before != b'/'
+    !has_odd(last)
 }
 
 fn is_valid_name(name: &str) -> bool {
@@ -39,6 +46,16 @@ mod tests {
     fn valid_paths() {
         for path in ["/", "/a", "/a/b c", "/~", "/a/b/c", "/\u{e4}/b", "/...", "/.x", "/x.", "/\u{d7ff}", "/\u{f900}", "/\u{ffef}"] {
             assert!(is_valid(path), "{path:?}");
+        }
+    }
+
+    #[test]
+    fn the_fast_check_agrees_with_the_rules_at_every_position() {
+        for part in ["/", "//", "/./", "/../", "/.", "/..", ".", "\u{1f}", " ", "~", "\u{7f}", "\u{e4}", "\u{9f}"] {
+            for (before, behind) in (0..20).flat_map(|before| (0..20).map(move |behind| (before, behind))) {
+                let path = format!("/{}{part}{}", "a".repeat(before), "b".repeat(behind));
+                assert_eq!(is_valid(&path), path[1..].split('/').all(is_valid_name), "{path:?}");
+            }
         }
     }
 

@@ -79,6 +79,7 @@ impl<'a> Txn<'a> {
 }
 
 impl<'a> Body<'a> {
+    #[inline(always)]
     fn decode(op: OpCode, reader: &mut Reader<'a>) -> Result<Self, TxnError> {
         Ok(match op {
             OpCode::CREATE | OpCode::CREATE2 => Self::Create(decode_create(reader)?),

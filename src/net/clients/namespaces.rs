@@ -49,19 +49,22 @@ impl Namespaces {
 
     /// Counts bytes at a path. The root is in no namespace.
     pub fn record(&mut self, metrics: &Metrics, path: &str, bytes: usize) {
+        match &mut self.current {
+            Some(current) if is_in(path, &current.name) => current.sizes.record(bytes as i64),
+            _ => self.record_in_other(metrics, path, bytes),
+        }
+    }
+
+    #[cold]
+    fn record_in_other(&mut self, metrics: &Metrics, path: &str, bytes: usize) {
         let Some(name) = namespace(path) else { return };
         if name.len() > LABEL_BYTES_MAX {
             metrics.own.paddock_metric_labels_refused.inc();
             return;
         }
-        if self.current.as_ref().is_none_or(|current| *current.name != *name) {
-            self.flush(metrics);
-            let summary = self.direction.set(metrics).of(name);
-            self.current = Some(Box::new(Current { name: name.into(), summary, sizes: Batch::default() }));
-        }
-        if let Some(current) = &mut self.current {
-            current.sizes.record(bytes as i64);
-        }
+        self.flush(metrics);
+        let summary = self.direction.set(metrics).of(name);
+        self.current.insert(Box::new(Current { name: name.into(), summary, sizes: Batch::default() })).sizes.record(bytes as i64);
     }
 
     /// Updates the metric.
@@ -73,6 +76,11 @@ impl Namespaces {
             None => metrics.own.paddock_metric_labels_refused.add(sizes.count()),
         }
     }
+}
+
+fn is_in(path: &str, namespace: &str) -> bool {
+    let rest = path.strip_prefix('/').and_then(|below| below.strip_prefix(namespace));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// The namespace of a path; the root is in none.
@@ -93,6 +101,10 @@ mod tests {
         assert_eq!(namespace("/app/a/b"), Some("app"));
         assert_eq!(namespace("/app"), Some("app"));
         assert_eq!(namespace("/"), None);
+        assert_eq!(
+            ["/app", "/app/a", "/apple", "/ap", "app", "/"].map(|path| is_in(path, "app")),
+            [true, true, false, false, false, false]
+        );
         assert_eq!(namespace(""), None);
     }
 
