@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The modules of the crate from top to bottom: imports point down this list only.
+/// The modules of the library, and the crates that it exports as modules, from top to bottom: imports point down this list only.
 const MODULES: [&str; 20] = [
     "main", "shell", "offline", "manage", "migrate", "backup", "bench", "client", "server", "net", "admin", "database", "storage",
     "replica", "zab", "request", "session", "tree", "proto", "config",
@@ -30,20 +30,8 @@ const BANNED_IN_PURE_MODULES: [(&str, &str); 11] = [
 const FILE_LINES_MAX: usize = 1_000;
 const FUNCTION_LINES_MAX: usize = 70;
 
-/// Modules of the server that clients may not import.
-const CLIENT_FORBIDDEN: [&str; 11] = [
-    "crate::server",
-    "crate::net",
-    "crate::admin",
-    "crate::database",
-    "crate::storage",
-    "crate::replica",
-    "crate::zab",
-    "crate::request",
-    "crate::session",
-    "crate::tree",
-    "crate::config",
-];
+/// Crates that must work with any ZooKeeper-compatible server, and so know neither this server nor its configuration.
+const CLIENT_CRATES: [&str; 3] = ["bench", "client", "shell"];
 
 /// Imports that do not follow the list, each with its reason.
 const ALLOWED: [(&str, &str, &str); 0] = [];
@@ -54,7 +42,7 @@ struct Source {
 }
 
 impl Source {
-    /// The module of a file below `src`; `None` for the crate root and `ids.rs`.
+    /// The module of a file below `src`; `None` for the crate root.
     fn module(&self) -> Option<String> {
         let below = self.path.strip_prefix("src").ok()?;
         let first = below.components().next()?.as_os_str().to_str()?;
@@ -132,10 +120,6 @@ fn modules_do_not_import_forbidden_ones() {
                 "records::txn",
             ],
             Some("tree") => &["crate::session", "crate::config"],
-            // They must work with any server, so they may not depend on this one.
-            Some("bench" | "client" | "shell") => &CLIENT_FORBIDDEN,
-            // It may use the configuration of the server, and nothing else.
-            Some("migrate") => &CLIENT_FORBIDDEN[..CLIENT_FORBIDDEN.len() - 1],
             _ => &[],
         };
         for name in forbidden.iter().filter(|name| source.product().contains(**name)) {
@@ -143,6 +127,19 @@ fn modules_do_not_import_forbidden_ones() {
         }
     }
     assert_none(&complaints);
+}
+
+/// Cargo refuses a dependency on the server, which would be a cycle, but not one of tests.
+#[test]
+fn crates_know_nothing_of_the_server() {
+    for entry in fs::read_dir("crates").expect("the folder is there") {
+        let folder = entry.expect("readable").path();
+        let manifest = fs::read_to_string(folder.join("Cargo.toml")).expect("a crate has a manifest");
+        let depends_on = |name: &str| manifest.lines().any(|line| line.split([' ', '.']).next() == Some(name));
+        assert!(!depends_on("paddock"), "{} depends on the server", folder.display());
+        let is_client = CLIENT_CRATES.iter().any(|name| folder.ends_with(name));
+        assert!(!(is_client && depends_on("paddock-config")), "{} depends on the configuration", folder.display());
+    }
 }
 
 #[test]
