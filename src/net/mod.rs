@@ -5,11 +5,13 @@ mod listener;
 mod output;
 pub mod peers;
 mod socket;
+mod tls;
 mod uptime;
 
 pub use clients::{
-    Connection, ConnectionTable, Context, Direction, Done, DropSettings, IdleConnections, Inbox, Limits, Namespaces, NetSettings,
-    ServerStats, ThrottleSettings, namespace,
+    ClientTls, Connection, ConnectionTable, Context, Direction, Done, DropSettings, IdleConnections, Inbox, Limits, Namespaces,
+    NetSettings, ServerStats, ThrottleSettings, namespace,
 };
 pub use listener::{Listener, ReservedPort, reserve};
+pub use tls::Incoming;
 pub use uptime::Uptime;

@@ -1,14 +1,7 @@
 //! Socket of one connection, to a client or to another server: writes an output queue without blocking, reads, closes.
 //!
-//! All bytes between this server and other hosts pass this file, so TLS belongs here:
-//!
-//! * **Handshake**: an async function of both halves, before the first frame and within the same time limit. Its callers are the tasks that
-//!   call [`Socket::new`], and for clients `connection_task::serve_until_end`, before its loop. On a port for TLS and plain connections the
-//!   first byte decides: 22 begins a TLS record, but neither a frame nor a four-letter word.
-//! * **Encryption**: in [`Socket::write`] and `write_all`. One thread writes at a time, so records leave in the order of their encryption. The rest of an
-//!   incomplete write returns to the front of the queue ([`Output::written`]) and is encrypted already.
-//! * **Decryption**: in `poll_read` of [`SocketReader`].
-//! * **End**: `end_output` sends close_notify first. `is_at_end` looks at the raw socket, where a close_notify hides the end.
+//! All bytes between this server and other hosts pass this file. After [`Socket::encrypt`] they pass `tls/session.rs` too; queues and
+//! callers see plain bytes either way.
 //!
 //! Writing and reading need no task of their own: an event loop can call both when the socket is ready.
 
@@ -16,11 +9,13 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::net::Shutdown;
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
@@ -28,17 +23,20 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
 use super::output::Output;
+use super::tls::{Decrypter, Session};
 
 /// The half that any thread may write to.
 #[derive(Debug)]
 pub(super) struct Socket {
     half: OwnedWriteHalf,
+    tls: OnceLock<Arc<Session>>,
 }
 
 /// The half that the connection's task reads from.
 #[derive(Debug)]
 pub(super) struct SocketReader {
     half: OwnedReadHalf,
+    tls: Option<Box<Decrypter>>,
 }
 
 impl Socket {
@@ -47,14 +45,38 @@ impl Socket {
         // It fails on a broken connection only, which the reader finds out.
         let _ = stream.set_nodelay(true);
         let (reader, writer) = stream.into_split();
-        (Self { half: writer }, SocketReader { half: reader })
+        (Self { half: writer, tls: OnceLock::new() }, SocketReader { half: reader, tls: None })
+    }
+
+    /// Both halves use the result of a TLS handshake from here on. Nothing was read or written through them before.
+    pub(super) fn encrypt(&self, reader: &mut SocketReader, decrypter: Decrypter) {
+        assert!(self.tls.set(decrypter.session()).is_ok(), "a connection has one handshake");
+        reader.tls = Some(Box::new(decrypter));
+    }
+
+    /// Whether the connection uses TLS.
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.tls.get().is_some()
+    }
+
+    /// The verified certificate of the other end, in DER.
+    pub(super) fn peer_certificate(&self) -> Option<Vec<u8>> {
+        self.tls.get()?.peer_certificate()
+    }
+
+    #[inline]
+    fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self.tls.get() {
+            None => self.half.try_write(bytes),
+            Some(session) => session.try_write(self.stream(), bytes),
+        }
     }
 
     /// Writes `next`, which [`Output::begin_write`] gave, and the queue behind it, until the socket is full. `written` is called after each
     /// write, under the lock of the state that holds the queue.
     pub(super) fn write<S: AsMut<Output>>(&self, state: &Mutex<S>, mut next: Option<Bytes>, mut written: impl FnMut(&mut S)) {
         while let Some(bytes) = next {
-            let result = self.half.try_write(&bytes);
+            let result = self.try_write(&bytes);
             let state = &mut *state.lock();
             next = state.as_mut().written(bytes, &result);
             written(state);
@@ -65,7 +87,7 @@ impl Socket {
     /// one call as far as the socket has space.
     pub(super) async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
-            match self.half.try_write(bytes) {
+            match self.try_write(bytes) {
                 Ok(written) => bytes = &bytes[written..],
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.writable().await?,
                 Err(error) => return Err(error),
@@ -79,13 +101,20 @@ impl Socket {
         self.half.writable().await
     }
 
-    /// Whether the other end has closed the connection and all that it sent was read.
+    /// Whether the other end has closed the connection and all that it sent was read. With TLS unread bytes do not count: they may be its
+    /// close_notify.
     pub(super) fn is_at_end(&self) -> bool {
+        if self.is_encrypted() {
+            return poll(&mut [PollFd::new(self.stream(), PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1);
+        }
         matches!(SockRef::from(self.stream()).peek(&mut [MaybeUninit::uninit()]), Ok(0))
     }
 
     /// Tells the other end that nothing more will be sent. It may still send: see [`SocketReader::drain`].
     pub(super) fn end_output(&self) {
+        if let Some(session) = self.tls.get() {
+            session.end_output(self.stream());
+        }
         let _ = SockRef::from(self.stream()).shutdown(Shutdown::Write);
     }
 
@@ -109,7 +138,7 @@ impl SocketReader {
                 // On the stack of this call: the task of a connection stays small.
                 let mut bytes = [MaybeUninit::uninit(); 4096];
                 let mut buffer = ReadBuf::uninit(&mut bytes);
-                let read = ready!(Pin::new(&mut self).poll_read(context, &mut buffer));
+                let read = ready!(Pin::new(&mut self.half).poll_read(context, &mut buffer));
                 if read.is_err() || buffer.filled().is_empty() {
                     return Poll::Ready(());
                 }
@@ -121,6 +150,10 @@ impl SocketReader {
 
 impl AsyncRead for SocketReader {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.half).poll_read(context, buffer)
+        let Self { half, tls } = &mut *self;
+        match tls {
+            None => Pin::new(half).poll_read(context, buffer),
+            Some(decrypter) => decrypter.poll_read(half, context, buffer),
+        }
     }
 }

@@ -5,9 +5,10 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use paddock_tls::{AltName, Certificate};
 use sha1::Digest as _;
 
-use crate::config::DigestAlgorithm;
+use crate::config::{DigestAlgorithm, IdentitySource};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::limits::ACL_ENTRIES_MAX;
 use crate::proto::records::data::{Acl, Id};
@@ -24,6 +25,17 @@ pub struct AuthRules {
     pub super_digest: Option<String>,
     /// The names that the ensemble scheme accepts, or all names; the outer `None` disables the scheme.
     pub ensemble: Option<Option<BTreeSet<String>>>,
+    /// The x509 scheme, if it is enabled.
+    pub x509: Option<X509Rules>,
+}
+
+/// Settings of the x509 scheme.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct X509Rules {
+    /// The part of a certificate that is its id.
+    pub identity: IdentitySource,
+    /// The id of the super user.
+    pub super_user: Option<String>,
 }
 
 /// Result of an auth packet.
@@ -39,7 +51,7 @@ pub enum Verdict {
 
 impl Default for AuthRules {
     fn default() -> Self {
-        Self { digest_enabled: true, digest_algorithm: DigestAlgorithm::Sha1, super_digest: None, ensemble: None }
+        Self { digest_enabled: true, digest_algorithm: DigestAlgorithm::Sha1, super_digest: None, ensemble: None, x509: None }
     }
 }
 
@@ -85,6 +97,31 @@ impl AuthRules {
         let digest = self.super_digest.as_deref()?;
         let (user, _) = digest.split_once(':')?;
         granted.iter().any(|identity| identity.scheme == "digest" && user_name(identity) == user && identity.id != digest).then_some(user)
+    }
+
+    /// As [`Self::authenticate`], for a client that holds these identities. An auth packet of the x509 scheme only confirms the certificate of
+    /// the handshake: its content counts for nothing.
+    #[must_use]
+    pub fn authenticate_holder(&self, held: &[Identity], scheme: Option<&str>, auth: Option<&[u8]>, address: IpAddr) -> Verdict {
+        let is_confirmed = scheme == Some("x509") && held.iter().any(|identity| identity.scheme == "x509");
+        if is_confirmed { Verdict::Granted(Vec::new()) } else { self.authenticate(scheme, auth, address) }
+    }
+
+    /// The identities of a client with this verified certificate, in DER. None if the scheme is off, or the certificate lacks the name.
+    #[must_use]
+    pub fn certificate_identities(&self, certificate: &[u8]) -> Vec<Identity> {
+        let (Some(rules), Some(certificate)) = (&self.x509, Certificate::parse(certificate)) else { return Vec::new() };
+        let first = |kind| certificate.alt_names(kind).into_iter().next();
+        let id = match rules.identity {
+            IdentitySource::Subject => Some(certificate.subject()),
+            IdentitySource::Dns => first(AltName::Dns),
+            IdentitySource::Uri => first(AltName::Uri),
+            IdentitySource::Email => first(AltName::Email),
+            IdentitySource::Ip => first(AltName::Ip),
+        };
+        let Some(id) = id else { return Vec::new() };
+        let as_super = (rules.super_user.as_ref() == Some(&id)).then(|| Identity::new("super", &id));
+        as_super.into_iter().chain([Identity::new("x509", &id)]).collect()
     }
 
     fn digest_identities(&self, credentials: &[u8]) -> Vec<Identity> {
@@ -136,7 +173,7 @@ impl AuthRules {
             return Err(ErrorCode::INVALID_ACL);
         }
         let Some(id) = entry.id.id.as_deref() else { return Err(ErrorCode::MARSHALLING_ERROR) };
-        if !is_valid_id(scheme, id) {
+        if !self.is_valid_id(scheme, id) {
             return Err(ErrorCode::INVALID_ACL);
         }
         fixed.push(entry);
@@ -144,20 +181,22 @@ impl AuthRules {
     }
 
     fn is_authenticated(&self, identity: &Identity) -> bool {
-        identity.scheme == "digest" && self.digest_enabled
+        identity.scheme != "ip" && self.provides(&identity.scheme)
     }
 
     fn provides(&self, scheme: &str) -> bool {
-        scheme == "ip" || scheme == "digest" && self.digest_enabled
+        scheme == "ip" || (scheme == "digest" && self.digest_enabled) || (scheme == "x509" && self.x509.is_some())
     }
-}
 
-fn is_valid_id(scheme: &str, id: &str) -> bool {
-    match scheme {
-        "world" => id == "anyone",
-        "digest" => is_valid_digest(id),
-        "ip" => parse_ip_pattern(id).is_some(),
-        _ => false,
+    fn is_valid_id(&self, scheme: &str, id: &str) -> bool {
+        match scheme {
+            "world" => id == "anyone",
+            "digest" => is_valid_digest(id),
+            "ip" => parse_ip_pattern(id).is_some(),
+            "x509" if self.x509.as_ref().is_some_and(|rules| rules.identity != IdentitySource::Subject) => !id.is_empty(),
+            "x509" => paddock_tls::is_distinguished_name(id),
+            _ => false,
+        }
     }
 }
 

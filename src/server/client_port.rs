@@ -1,16 +1,75 @@
-//! The client port. A reconfiguration may move it; open connections stay open.
+//! The client ports, plain and secure. A reconfiguration may move the plain one; open connections stay open.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Instant;
 
+use paddock_tls::Tls;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::error::StartError;
-use crate::config::{HostPort, NetworkSettings};
-use crate::net::{self, Listener, ReservedPort};
+use crate::config::{HostPort, NetworkSettings, Settings};
+use crate::net::{self, ClientTls, Context, Incoming, Listener, ReservedPort};
 
 /// The host that stands for all addresses of the machine.
 const ANY_HOST: &str = "0.0.0.0";
+
+/// `clientPort` and `secureClientPort`, as far as they are configured: reserved first, then listening.
+pub(super) struct ClientPorts<P> {
+    plain: Option<P>,
+    secure: Option<P>,
+}
+
+impl ClientPorts<ReservedPort> {
+    /// Reserves the ports.
+    pub(super) fn reserve(settings: &Settings) -> Result<Self, StartError> {
+        let reserved = |network: &NetworkSettings| network.has_client_port.then(|| reserve(network)).transpose();
+        Ok(Self { plain: reserved(&settings.network)?, secure: reserved(&secure_network(settings))? })
+    }
+
+    /// Listens on them.
+    pub(super) fn listen(self, settings: &Settings) -> Result<ClientPorts<Listener>, StartError> {
+        let plain = self.plain.map(|port| listen(port, &settings.network)).transpose()?;
+        Ok(ClientPorts { plain, secure: self.secure.map(|port| listen(port, &secure_network(settings))).transpose()? })
+    }
+}
+
+impl ClientPorts<Listener> {
+    /// Starts the tasks that accept clients. `stores` are those of `ssl.`; `moves` has the addresses that the plain port moves to.
+    pub(super) fn accept(
+        self,
+        settings: &Settings,
+        context: Arc<Context>,
+        stores: Option<Arc<Tls>>,
+        moves: watch::Receiver<Option<HostPort>>,
+        started: Instant,
+    ) -> std::io::Result<()> {
+        let took_ms = started.elapsed().as_millis() as u64;
+        let tls = stores.map(|stores| Arc::new(ClientTls::new(stores, &settings.tls)));
+        if let Some(listener) = &self.plain {
+            tracing::info!(address = %listener.address()?, took_ms, "binding to port: serving clients");
+        }
+        if let (Some(listener), Some(tls)) = (self.secure, &tls) {
+            tracing::info!(address = %listener.address()?, took_ms, "binding to port: serving clients with TLS");
+            tokio::spawn(listener.accept_with(Arc::clone(&context), Some((Arc::clone(tls), Incoming::Tls))));
+        }
+        let tls = tls.map(|tls| (tls, if settings.tls.client_port_unification { Incoming::Unified } else { Incoming::Plain }));
+        let accept = move |listener: Listener| tokio::spawn(listener.accept_with(Arc::clone(&context), tls.clone()));
+        tokio::spawn(serve(self.plain, settings.network.clone(), accept, moves));
+        Ok(())
+    }
+}
+
+/// The settings of the secure port: those of the plain one, at another address.
+fn secure_network(settings: &Settings) -> NetworkSettings {
+    NetworkSettings {
+        client_port: settings.tls.secure_client_port.unwrap_or_default(),
+        has_client_port: settings.tls.secure_client_port.is_some(),
+        client_port_address: settings.tls.secure_client_port_address.clone(),
+        ..settings.network.clone()
+    }
+}
 
 fn client_address(network: &NetworkSettings) -> Result<SocketAddr, std::io::Error> {
     let port = network.client_port;
@@ -45,7 +104,7 @@ fn without_needless_zone(host: &str) -> &str {
 ///
 /// # Errors
 /// When it cannot be bound.
-pub(super) fn reserve(network: &NetworkSettings) -> Result<ReservedPort, StartError> {
+fn reserve(network: &NetworkSettings) -> Result<ReservedPort, StartError> {
     client_address(network).and_then(net::reserve).map_err(|source| failed(network, source))
 }
 
@@ -53,7 +112,7 @@ pub(super) fn reserve(network: &NetworkSettings) -> Result<ReservedPort, StartEr
 ///
 /// # Errors
 /// As the system reports them.
-pub(super) fn listen(port: ReservedPort, network: &NetworkSettings) -> Result<Listener, StartError> {
+fn listen(port: ReservedPort, network: &NetworkSettings) -> Result<Listener, StartError> {
     let backlog = network.client_port_listen_backlog.map_or(-1, |backlog| backlog as i32);
     port.listen(backlog).map_err(|source| failed(network, source))
 }
@@ -90,7 +149,7 @@ async fn replace(former: Option<&mut JoinHandle<()>>, network: &NetworkSettings)
 
 /// Accepts clients at the last address in `moves`, with tasks that `accept` starts. If an address cannot be bound, clients are still
 /// accepted at the previous one. Without a listener none are accepted before the first move.
-pub(super) async fn serve(
+async fn serve(
     listener: Option<Listener>,
     mut network: NetworkSettings,
     accept: impl Fn(Listener) -> JoinHandle<()>,
@@ -130,7 +189,6 @@ pub(super) async fn serve(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Settings;
 
     #[test]
     fn a_name_stands_for_its_first_address_of_ipv4() {

@@ -37,6 +37,9 @@ pub enum StartError {
         /// The cause.
         source: std::io::Error,
     },
+    /// A key store or trust store cannot be used.
+    #[error(transparent)]
+    Tls(#[from] paddock_tls::Error),
     /// The runtime or a thread cannot start.
     #[error("cannot start: {0}")]
     System(#[from] std::io::Error),
@@ -50,6 +53,7 @@ impl StartError {
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
+            Self::Tls(_) => 2,
             Self::Storage(_) => 3,
             Self::AdminServer { .. } => 4,
             Self::Peers(PeersError::Bind { .. }) => 14,

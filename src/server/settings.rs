@@ -7,7 +7,7 @@ use crate::database::DatabaseSettings;
 use crate::net::{DropSettings, NetSettings, ThrottleSettings};
 use crate::proto::limits::{WATCH_BYTES_PER_CONNECTION_MAX, WATCHES_PER_CONNECTION_MAX};
 use crate::replica::{LocalSessions, ReplicaSettings};
-use crate::request::auth::AuthRules;
+use crate::request::auth::{AuthRules, X509Rules};
 use crate::request::prepare::WriteRules;
 use crate::request::size_limits::{SizeLimits, Sizes};
 use crate::storage::{Compression, TxnLogOptions};
@@ -28,6 +28,10 @@ pub(super) fn auth_rules(settings: &Settings) -> AuthRules {
         digest_algorithm: settings.auth.digest_algorithm,
         super_digest: settings.auth.super_digest.as_ref().map(|secret| secret.0.clone()),
         ensemble: settings.auth.ensemble_scheme.then(|| settings.auth.ensemble_names.clone()),
+        x509: settings
+            .tls
+            .has_x509_scheme()
+            .then(|| X509Rules { identity: settings.tls.identity, super_user: settings.tls.super_user.clone() }),
     }
 }
 

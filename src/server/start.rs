@@ -1,7 +1,7 @@
 //! Start and stop of a server, and its end when the disk fails.
 //!
 //! ```text
-//! open      client port and data directories, reserved for this process
+//! open      key stores; client ports and data directories, reserved for this process
 //! recover   tree, sessions and epochs from disk
 //! assemble  node, first snapshot, log thread
 //! serve     ports for other servers, timers, client port; until a signal stops it
@@ -11,12 +11,14 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::Signal;
 
+use super::certificates::Certificates;
+use super::client_port::ClientPorts;
 use super::clock::Clock;
 use super::ensemble::join::{self, server_id};
 use super::ensemble::received_snapshots::ReceivedSnapshots;
@@ -31,12 +33,12 @@ use super::reload::{Reloader, Source};
 use super::signals::{handle_other_signals, reload_on, reload_signal, stop_signals};
 use super::snapshots::Snapshots;
 use super::view::View;
-use super::{client_port, http, notify, open_files, purge, settings, timers};
+use super::{http, notify, open_files, purge, settings, timers};
 use crate::admin::CommandResponder;
 use crate::config::{Loaded, Settings, Values};
 use crate::database::{self, DatabaseSettings, Journal, RestoredDatabase};
 use crate::net::peers;
-use crate::net::{Connection, Context, Listener, ReservedPort};
+use crate::net::{Connection, Context, ReservedPort};
 use crate::replica::{Replica, Shared};
 use crate::storage::{Directories, FileSystem, RealFileSystem, RecoveryReport, StorageError, directory};
 use crate::zab;
@@ -66,13 +68,14 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
     let reload = (Source { running: loaded, file }, reload_signal(&runtime)?);
     let view = Arc::default();
     handle_other_signals(&runtime, Arc::clone(&view))?;
-    let (port, data) = open(&settings)?;
+    let certificates = Arc::new(Certificates::load(&settings)?);
+    let (ports, data) = open(&settings)?;
     let recovered = recover(&data, &settings, started)?;
     let server = assemble(data, recovered, &settings, runtime.handle(), started)?;
     let mut stopped = stop.subscribe();
     let served = runtime.block_on(async {
         tokio::select! {
-            served = serve(&server, port, &settings, started, &view, reload) => served,
+            served = serve(&server, ports, &certificates, &settings, started, &view, reload) => served,
             _ = stopped.changed() => Ok(()),
         }
     });
@@ -111,12 +114,12 @@ struct Server {
 }
 
 /// Reserves the client port before the data is touched: a process that listens there, perhaps a ZooKeeper server, may be using the data.
-fn open(settings: &Settings) -> Result<(Option<ReservedPort>, Data), StartError> {
-    let port = settings.network.has_client_port.then(|| client_port::reserve(&settings.network)).transpose()?;
+fn open(settings: &Settings) -> Result<(ClientPorts<ReservedPort>, Data), StartError> {
+    let ports = ClientPorts::reserve(settings)?;
     let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
     let storage = &settings.storage;
     let directories = Directories::open(&fs, &storage.data_dir, &storage.data_log_dir, storage.datadir_autocreate)?;
-    Ok((port, Data { fs, directories: Arc::new(directories), settings: Arc::new(settings::database(settings)) }))
+    Ok((ports, Data { fs, directories: Arc::new(directories), settings: Arc::new(settings::database(settings)) }))
 }
 
 fn recover(data: &Data, settings: &Settings, started: Instant) -> Result<Recovered, StartError> {
@@ -291,7 +294,8 @@ fn fatal(error: &dyn Display) -> ! {
 /// Opens the ports and serves until the returned future is dropped.
 async fn serve(
     server: &Server,
-    port: Option<ReservedPort>,
+    ports: ClientPorts<ReservedPort>,
+    certificates: &Arc<Certificates>,
     settings: &Settings,
     started: Instant,
     signal_view: &OnceLock<Arc<View>>,
@@ -300,7 +304,8 @@ async fn serve(
     let Server { node, data, received_snapshots, .. } = server;
     node.audit.open(settings)?;
     node.audit.server_started(true);
-    let listener = port.map(|port| client_port::listen(port, &settings.network)).transpose()?;
+    let ports = ports.listen(settings)?;
+    certificates.watch(node, Duration::from_millis(settings.tls.check_interval_ms.into()))?;
     let view = signal_view.get_or_init(|| Arc::new(View::new(Arc::clone(node), settings, &data.directories, &data.fs)));
     let words = Arc::new(CommandResponder::new(Arc::clone(view), settings::whitelist(settings)));
     let context = Arc::new(Context::new(
@@ -323,7 +328,7 @@ async fn serve(
     // A member may learn at once that its client port has moved.
     let moves = node.client_port.subscribe();
     if let (Some(ensemble), Some(received_snapshots)) = (&node.ensemble, received_snapshots) {
-        join::join(node, ensemble, settings, Arc::clone(received_snapshots)).await?;
+        join::join(node, ensemble, settings, Arc::clone(received_snapshots), certificates.quorum()).await?;
         tokio::spawn(timers::wake(Arc::clone(node)));
     }
     tokio::spawn(reload_on(hangup, reloader));
@@ -333,11 +338,7 @@ async fn serve(
         let retain = settings.storage.autopurge_snap_retain_count as usize;
         tokio::spawn(purge::run(Arc::clone(&data.fs), Arc::clone(&data.directories), retain, hours));
     }
-    if let Some(listener) = &listener {
-        tracing::info!(address = %listener.address()?, took_ms = started.elapsed().as_millis() as u64, "binding to port: serving clients");
-    }
-    let accept = move |listener: Listener| tokio::spawn(listener.accept(Arc::clone(&context)));
-    tokio::spawn(client_port::serve(listener, settings.network.clone(), accept, moves));
+    ports.accept(settings, context, certificates.client(), moves, started)?;
     notify::ready();
     std::future::pending().await
 }

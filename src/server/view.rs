@@ -101,7 +101,7 @@ fn conf(settings: &Settings, snap_dir: &Path, log_dir: &Path) -> ConfView {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf()).display().to_string();
     ConfView {
         client_port: if settings.network.has_client_port { settings.network.client_port.into() } else { -1 },
-        secure_client_port: -1,
+        secure_client_port: settings.tls.secure_client_port.map_or(-1, i32::from),
         data_dir: absolute(snap_dir),
         data_log_dir: absolute(log_dir),
         tick_time_ms: settings.session.tick_time_ms,

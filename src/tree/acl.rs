@@ -108,8 +108,8 @@ impl AclEntry {
 pub struct AclList {
     entries: Vec<AclEntry>,
     world_perms: i32,
-    /// The entries of the digest scheme, by the hash of their id.
-    digests: Box<[(u64, u32)]>,
+    /// The entries of the schemes digest and x509, whose ids match by equality, by the hash of their id.
+    by_id: Box<[(u64, u32)]>,
     networks: Box<[Network]>,
 }
 
@@ -127,15 +127,15 @@ impl AclList {
     pub fn new(entries: Vec<AclEntry>) -> Self {
         let world = entries.iter().filter(|entry| entry.who.scheme == "world" && entry.who.id == "anyone");
         let world_perms = world.fold(0, |all, entry| all | entry.perms);
-        let of_digest = (0..).zip(&entries).filter(|(_, entry)| entry.who.scheme == "digest");
-        let mut digests: Box<[(u64, u32)]> = of_digest.map(|(at, entry)| (hash_of(&entry.who.id), at)).collect();
-        digests.sort_unstable();
+        let exact = (0..).zip(&entries).filter(|(_, entry)| matches!(entry.who.scheme.as_str(), "digest" | "x509"));
+        let mut by_id: Box<[(u64, u32)]> = exact.map(|(at, entry)| (hash_of(&entry.who.id), at)).collect();
+        by_id.sort_unstable();
         let network = |entry: &AclEntry| {
             let (address, bits) = parse_ip_pattern(&entry.who.id)?;
             Some(Network { perms: entry.perms, address, bits })
         };
         let networks = entries.iter().filter(|entry| entry.who.scheme == "ip").filter_map(network).collect();
-        Self { entries, world_perms, digests, networks }
+        Self { entries, world_perms, by_id, networks }
     }
 
     fn is_of(&self, records: &[Acl<'_>]) -> bool {
@@ -157,20 +157,20 @@ impl AclList {
     fn allows_one(&self, wanted: i32, identity: &Identity) -> bool {
         match identity.scheme.as_str() {
             "super" => true,
-            "digest" => self.allows_digest(wanted, &identity.id),
+            "digest" | "x509" => self.allows_equal(wanted, identity),
             "ip" if !self.networks.is_empty() => identity.id.parse().is_ok_and(|address| self.allows_address(wanted, address)),
             _ => false,
         }
     }
 
-    fn allows_digest(&self, wanted: i32, id: &str) -> bool {
-        if self.digests.is_empty() {
+    fn allows_equal(&self, wanted: i32, identity: &Identity) -> bool {
+        if self.by_id.is_empty() {
             return false;
         }
-        let hash = hash_of(id);
-        let first = self.digests.partition_point(|&(other, _)| other < hash);
-        let same_hash = self.digests[first..].iter().take_while(|&&(other, _)| other == hash);
-        same_hash.map(|&(_, at)| &self.entries[at as usize]).any(|entry| entry.perms & wanted != 0 && entry.who.id == id)
+        let hash = hash_of(&identity.id);
+        let first = self.by_id.partition_point(|&(other, _)| other < hash);
+        let same_hash = self.by_id[first..].iter().take_while(|&&(other, _)| other == hash);
+        same_hash.map(|&(_, at)| &self.entries[at as usize]).any(|entry| entry.perms & wanted != 0 && entry.who == *identity)
     }
 
     fn allows_address(&self, wanted: i32, address: IpAddr) -> bool {

@@ -11,8 +11,10 @@ use tokio::net::TcpStream;
 use super::connection::Connection;
 use super::connection_task;
 use super::context::Context;
+use super::tls::ClientTls;
 use crate::net::listener::Listener;
 use crate::net::socket::Socket;
+use crate::net::tls::Incoming;
 
 /// Pause after an accept that failed for want of resources.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -20,9 +22,14 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 impl Listener {
     /// Accepts connections until the task is aborted.
     pub async fn accept(self, context: Arc<Context>) {
+        self.accept_with(context, None).await;
+    }
+
+    /// The same for a server that may have TLS, with the kind of connections that this port takes.
+    pub async fn accept_with(self, context: Arc<Context>, tls: Option<(Arc<ClientTls>, Incoming)>) {
         loop {
             match self.socket.accept().await {
-                Ok((stream, address)) => admit(stream, canonical(address), &context),
+                Ok((stream, address)) => admit(stream, canonical(address), &context, tls.as_ref()),
                 Err(error) => {
                     tracing::warn!(%error, "accept failed");
                     tokio::time::sleep(ACCEPT_RETRY).await;
@@ -37,7 +44,7 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-fn admit(stream: TcpStream, address: SocketAddr, context: &Arc<Context>) {
+fn admit(stream: TcpStream, address: SocketAddr, context: &Arc<Context>, tls: Option<&(Arc<ClientTls>, Incoming)>) {
     let settings = &context.settings;
     if stream.as_raw_fd() >= settings.own_descriptors_from {
         context.stats.count_rejected();
@@ -56,7 +63,10 @@ fn admit(stream: TcpStream, address: SocketAddr, context: &Arc<Context>) {
     match added {
         Some(connection) => {
             context.accepted(connection.id());
-            tokio::spawn(connection_task::serve(connection, reader));
+            match tls {
+                None => tokio::spawn(connection_task::serve(connection, reader)),
+                Some((tls, incoming)) => tokio::spawn(Arc::clone(tls).begin(*incoming, connection, reader)),
+            };
         }
         None => {
             context.stats.count_rejected();

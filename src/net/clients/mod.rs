@@ -6,6 +6,7 @@ mod connection_task;
 mod connection_throttle;
 mod context;
 mod handshake;
+mod handshake_slots;
 mod idle_connections;
 mod limits;
 mod memory_use;
@@ -17,6 +18,7 @@ mod stats;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tls;
 
 pub use connection::Connection;
 pub use connection_throttle::{DropSettings, ThrottleSettings};
@@ -26,3 +28,4 @@ pub use limits::Limits;
 pub use namespaces::{Direction, Namespaces, namespace};
 pub use stats::{Done, ServerStats};
 pub use table::ConnectionTable;
+pub use tls::ClientTls;

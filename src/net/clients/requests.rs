@@ -370,7 +370,12 @@ impl Connection {
             state.phase = Phase::Closed;
             return;
         };
-        let verdict = self.context.settings.auth.authenticate(packet.scheme.as_deref(), packet.auth.as_deref(), self.address().ip());
+        let verdict = self.context.settings.auth.authenticate_holder(
+            &state.identities,
+            packet.scheme.as_deref(),
+            packet.auth.as_deref(),
+            self.address().ip(),
+        );
         let scheme = packet.scheme.as_deref().unwrap_or_default();
         let identities = match verdict {
             Verdict::Granted(granted) => {
@@ -407,7 +412,7 @@ impl Connection {
 }
 
 /// All identities, each once; `None` if they exceed a limit.
-fn with_identities(old: &Arc<[Identity]>, granted: Vec<Identity>) -> Option<Arc<[Identity]>> {
+pub(super) fn with_identities(old: &Arc<[Identity]>, granted: Vec<Identity>) -> Option<Arc<[Identity]>> {
     if granted.iter().all(|identity| old.contains(identity)) {
         return Some(Arc::clone(old));
     }

@@ -15,6 +15,7 @@ use super::election_links::ElectionLinks;
 use super::endpoints::dial;
 use super::limits::{CALL_BACK_WAIT, DIAL_PAUSE, DIAL_SPACING};
 use super::peer::Peer;
+use super::tls;
 
 /// Outcome of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,13 +132,16 @@ async fn attempt(election: &Arc<ElectionLinks>, peer: &Arc<Peer>) -> Outcome {
 
 async fn try_dial(election: &Arc<ElectionLinks>, peer: &Arc<Peer>, addresses: &[crate::config::HostPort]) -> io::Result<Outcome> {
     let limit = election.settings.connect_timeout();
-    let (socket, reader) = dial(&election.names, addresses, limit).await?;
+    let (socket, reader) = dial(&election.names, addresses, election.settings.outgoing_tls(), limit).await?;
     // The peer may have connected meanwhile. A greeting would make it close that connection.
     if peer.state.lock().link.is_some() {
         return Ok(Outcome::Linked);
     }
     timeout(limit, socket.write_all(&election.greeting())).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
     if peer.sid > election.settings.server_id {
+        if socket.is_encrypted() {
+            tokio::spawn(tls::end(socket, reader));
+        }
         return Ok(Outcome::Asked);
     }
     election.link(peer, socket, reader, BytesMut::new());

@@ -1,6 +1,7 @@
 //! Tasks of one connection between election ports: one receives the greeting, the other exchanges votes.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use super::handshake::Greeting;
 use super::limits::RESOURCE_PAUSE;
 use super::peer::{ElectionLink, Peer};
 use super::pending_handshakes::PendingHandshake;
+use super::tls;
 use crate::net::output::Output;
 use crate::net::socket::{Socket, SocketReader};
 
@@ -23,16 +25,17 @@ use crate::net::socket::{Socket, SocketReader};
 const READ_BYTES: usize = 4 << 10;
 
 /// Receives the greeting of a server that has connected.
-pub(super) async fn receive_greeting(election: Arc<ElectionLinks>, stream: TcpStream, pending: PendingHandshake) {
+pub(super) async fn receive_greeting(election: Arc<ElectionLinks>, stream: TcpStream, address: SocketAddr, pending: PendingHandshake) {
     let limit = Duration::from_millis(election.settings.handshake_timeout_ms);
-    let (mut bytes, (socket, mut reader)) = (BytesMut::new(), Socket::new(stream));
+    let Some((socket, mut reader)) = tls::accept(&election, stream, address, limit).await else { return };
+    let mut bytes = BytesMut::new();
     let greeting = timeout(limit, read_greeting(&mut reader, &mut bytes)).await;
     match greeting.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(greeting) => election.greeted((socket, reader), greeting, bytes),
         // A check whether the port is open sends nothing.
         Err(error) if bytes.is_empty() => tracing::debug!(%error, "a connection to the election port without a greeting"),
         Err(error) => {
-            tracing::info!(address = ?socket.stream().peer_addr().ok(), %error, "no valid greeting on the election port: closing")
+            tracing::info!(%address, %error, "no valid greeting on the election port: closing")
         }
     }
     drop(pending);

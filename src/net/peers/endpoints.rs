@@ -16,26 +16,32 @@ use super::names::{Names, Resolved};
 use crate::config::HostPort;
 use crate::net::listener::bind;
 use crate::net::socket::{Socket, SocketReader};
+use crate::net::tls::TlsEndpoint;
 
 /// Connects to all addresses of a server at once and returns the first connection that is established. Addresses that are looked up meanwhile
-/// are added.
+/// are added. With `tls` a connection is established once its handshake is complete.
 ///
 /// # Errors
 /// The last failure, when all known addresses failed; or a timeout.
-pub(super) async fn dial(names: &Arc<Names>, addresses: &[HostPort], limit: Duration) -> io::Result<(Socket, SocketReader)> {
-    let connected = timeout(limit, connect_to_any(names, &addresses[..addresses.len().min(DIALED_ADDRESSES_MAX)])).await;
-    let stream = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
-    Ok(Socket::new(stream))
+pub(super) async fn dial(
+    names: &Arc<Names>,
+    addresses: &[HostPort],
+    tls: Option<&Arc<TlsEndpoint>>,
+    limit: Duration,
+) -> io::Result<(Socket, SocketReader)> {
+    let connected = timeout(limit, connect_to_any(names, &addresses[..addresses.len().min(DIALED_ADDRESSES_MAX)], tls)).await;
+    connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn connect_to_any(names: &Arc<Names>, addresses: &[HostPort]) -> io::Result<TcpStream> {
+async fn connect_to_any(names: &Arc<Names>, addresses: &[HostPort], tls: Option<&Arc<TlsEndpoint>>) -> io::Result<(Socket, SocketReader)> {
     let (mut search, mut attempts, mut tried) = (names.search(addresses), JoinSet::new(), BTreeSet::new());
     let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "no address is configured");
     loop {
         let found = search.found();
-        for address in found.addresses.into_iter().flat_map(|(_, addresses)| addresses) {
-            if tried.insert(address) {
-                attempts.spawn(connect(address));
+        for (HostPort { host, .. }, addresses) in found.addresses {
+            // Of two names for one address, a certificate may have only one.
+            for address in addresses.into_iter().filter(|address| tried.insert((*address, tls.map(|_| host.clone())))) {
+                attempts.spawn(connect(address, host.clone(), tls.cloned()));
             }
         }
         // A server that refuses for the moment is dialed again soon: that must not wait for a look-up that hangs.
@@ -45,7 +51,7 @@ async fn connect_to_any(names: &Arc<Names>, addresses: &[HostPort]) -> io::Resul
         }
         tokio::select! {
             Some(attempt) = attempts.join_next() => match attempt.unwrap_or_else(|error| Err(io::Error::other(error))) {
-                Ok(stream) => return Ok(stream),
+                Ok(connected) => return Ok(connected),
                 Err(error) => failure = error,
             },
             () = search.more(), if found.is_pending => {}
@@ -53,13 +59,18 @@ async fn connect_to_any(names: &Arc<Names>, addresses: &[HostPort]) -> io::Resul
     }
 }
 
-async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+async fn connect(address: SocketAddr, host: String, tls: Option<Arc<TlsEndpoint>>) -> io::Result<(Socket, SocketReader)> {
     let stream = TcpStream::connect(address).await?;
     // A connection to a closed port of this machine can get that port as its own and connect to itself.
     if stream.local_addr()? == stream.peer_addr()? {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
-    Ok(stream)
+    let (socket, mut reader) = Socket::new(stream);
+    if let Some(endpoint) = tls {
+        let handshake = endpoint.connect(socket.stream(), &host).await;
+        socket.encrypt(&mut reader, handshake.inspect_err(|error| _ = endpoint.report(address, error))?);
+    }
+    Ok((socket, reader))
 }
 
 /// Listens on those of the addresses that can be bound: a server with several stays reachable over the others. With `on_all_ips` only the
@@ -148,16 +159,16 @@ mod tests {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         let addresses = [at("127.0.0.1", 1), at("no.such.name.invalid", 1), at("localhost", port)];
-        let (socket, _reader) = dial(&names(), &addresses, LIMIT).await.expect("one answers");
+        let (socket, _reader) = dial(&names(), &addresses, None, LIMIT).await.expect("one answers");
         assert_eq!(socket.stream().peer_addr().expect("connected").port(), port);
         assert!(socket.stream().nodelay().expect("an option"));
     }
 
     #[tokio::test]
     async fn a_refusal_is_returned_at_once() {
-        let error = dial(&names(), &[at("127.0.0.1", 1)], LIMIT).await.expect_err("nobody listens there");
+        let error = dial(&names(), &[at("127.0.0.1", 1)], None, LIMIT).await.expect_err("nobody listens there");
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
-        assert_eq!(dial(&names(), &[], LIMIT).await.expect_err("no address").kind(), io::ErrorKind::AddrNotAvailable);
+        assert_eq!(dial(&names(), &[], None, LIMIT).await.expect_err("no address").kind(), io::ErrorKind::AddrNotAvailable);
     }
 
     #[tokio::test]
@@ -182,6 +193,6 @@ mod tests {
         let listeners =
             listen(&names(), &[at("not.of.this.machine.invalid", free), at("another.invalid", free)], true).await.expect("bound");
         assert_eq!(listeners.len(), 1);
-        dial(&names(), &[at("127.0.0.1", free)], LIMIT).await.expect("reached by IPv4");
+        dial(&names(), &[at("127.0.0.1", free)], None, LIMIT).await.expect("reached by IPv4");
     }
 }

@@ -44,14 +44,14 @@ async fn dial_leader(quorum: &QuorumLinks, leader: ServerId, addresses: &[HostPo
     let give_up_at = Instant::now() + Duration::from_millis(settings.leader_connect_timeout_ms);
     let mut pause = LEADER_DIAL_PAUSE;
     for _ in 1..LEADER_DIALS {
-        let result = dial(&quorum.election.names, addresses, give_up_at - Instant::now()).await;
+        let result = dial(&quorum.election.names, addresses, settings.outgoing_tls(), give_up_at - Instant::now()).await;
         if result.is_ok() || quorum.election.is_unreachable(leader) || Instant::now() + pause >= give_up_at {
             return result;
         }
         sleep(pause).await;
         pause = (pause * 2).min(Duration::from_millis(settings.leader_connect_pause_ms));
     }
-    dial(&quorum.election.names, addresses, give_up_at - Instant::now()).await
+    dial(&quorum.election.names, addresses, settings.outgoing_tls(), give_up_at - Instant::now()).await
 }
 
 async fn serve(quorum: Arc<QuorumLinks>, link: Arc<Link>, leader: ServerId, mut reading: PacketReader) {

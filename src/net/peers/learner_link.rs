@@ -14,14 +14,15 @@ use super::packet_reader::{PacketReader, Step, inbox_room};
 use super::pending_handshakes::PendingHandshake;
 use super::quorum_link::Link;
 use super::quorum_links::{LearnerPort, QuorumLinks};
-use crate::net::socket::{Socket, SocketReader};
+use super::tls;
+use crate::net::socket::SocketReader;
 use crate::zab::{Input, Packet};
 
 /// Serves a connection until its end. The replica is informed with the first packet.
 pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: TcpStream, address: SocketAddr, pending: PendingHandshake) {
     let settings = quorum.current_settings();
     let mut decoder = PacketDecoder::new(FIRST_PACKET_DATA_BYTES_MAX);
-    let (socket, mut reader) = Socket::new(stream);
+    let Some((socket, mut reader)) = tls::accept(&quorum.election, stream, address, settings.silence_limit()).await else { return };
     let received = timeout(settings.silence_limit(), first_packet(&mut reader, &mut decoder)).await;
     drop(pending);
     let first = match received.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
@@ -36,12 +37,13 @@ pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: T
         }
     };
     decoder.set_limit(settings.data_bytes_max_of(&first));
+    let tls = socket.is_encrypted();
     let added = quorum.add_learner(port, |id| {
         let link = Link::new(id, socket, quorum.learner_queue());
         (Arc::new(link), PacketReader::new(reader, decoder, settings.silence_limit()))
     });
     let Some((link, mut reading)) = added else { return };
-    tracing::info!(%address, ?port, link = link.id.0, "a learner connected");
+    tracing::info!(%address, ?port, link = link.id.0, tls, "a learner connected");
     quorum.inbox.submit(vec![Input::LearnerConnected(link.id), Input::LearnerPacket(link.id, first)]);
     let result = exchange(&quorum, &link, &mut reading).await;
     if let Err(error) = &result {

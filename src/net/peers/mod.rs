@@ -20,6 +20,7 @@ mod election_links;
 mod endpoints;
 mod frame;
 mod handshake;
+mod host_check;
 mod leader_link;
 mod learner_link;
 pub mod limits;
@@ -33,6 +34,7 @@ mod quorum_link;
 mod quorum_links;
 mod settings;
 mod snapshot;
+mod tls;
 
 use std::io;
 use std::net::SocketAddr;
@@ -47,9 +49,11 @@ pub use decoder::PacketDecoder;
 pub use driver::{PeerInbox, SnapshotFactory, SnapshotSink, SnapshotSource};
 pub use frame::{Notifications, notification_frame, take_notifications};
 pub use handshake::{ANONYMOUS, Greeting, GreetingError};
+pub(super) use host_check::HostCheck;
 pub use names::{Resolver, SystemResolver};
 pub use outbox::Outbox;
 pub use settings::{Addresses, PeerSettings, data_bytes_max};
+pub use tls::PeerTls;
 
 use self::election_links::ElectionLinks;
 use self::limits::BIND_PAUSE;
@@ -233,9 +237,9 @@ fn election_port(settings: &PeerSettings, addresses: Vec<HostPort>, bound: Vec<T
     let rules =
         PortRules { name: "election", on_all_ips: settings.listens_on_all_ips, retry: BIND_PAUSE, names: Arc::clone(&election.names) };
     let (pending, weak) = (Arc::new(PendingHandshakes::default()), Arc::downgrade(election));
-    let accept = Arc::new(move |stream: TcpStream, _: SocketAddr| {
+    let accept = Arc::new(move |stream: TcpStream, address: SocketAddr| {
         let Some(election) = weak.upgrade() else { return };
-        pending.spawn(|entry| election_link::receive_greeting(election, stream, entry));
+        pending.spawn(|entry| election_link::receive_greeting(election, stream, address, entry));
     });
     Port::new(rules, addresses, bound, accept)
 }

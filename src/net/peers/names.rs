@@ -103,6 +103,11 @@ impl Names {
         self.refresh();
     }
 
+    /// The hosts of the configuration that are names.
+    pub(super) fn member_hosts(&self) -> BTreeSet<String> {
+        self.table.lock().members.clone()
+    }
+
     /// Looks up the hosts of the configuration again from time to time: the name servers may be down when an address is needed.
     pub(super) fn keep_fresh(self: &Arc<Self>) {
         let names = Arc::downgrade(self);

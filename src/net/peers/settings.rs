@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use super::limits::{LINK_QUEUE_BYTES_MAX, MEMBER_PACKET_DATA_BYTES_MIN, OBSERVER_HISTORY_BYTES_MAX};
 use super::names::{Resolver, SystemResolver};
+use super::tls::PeerTls;
 use crate::config::{HostPort, LimitSettings, MemberAddress, Settings};
 use crate::ids::ServerId;
+use crate::net::tls::TlsEndpoint;
 use crate::zab::Packet;
 
 /// Addresses of all servers of a configuration, including this one.
@@ -51,10 +53,12 @@ pub struct PeerSettings {
     pub observer_queue_bytes_max: usize,
     /// Resolver of the names of servers.
     pub resolver: Arc<dyn Resolver>,
+    /// TLS, with `sslQuorum` or `portUnification`.
+    pub tls: Option<PeerTls>,
 }
 
 impl PeerSettings {
-    /// Settings of the server with this id.
+    /// Settings of the server with this id. The caller loads the stores and sets `tls`.
     #[must_use]
     pub fn new(settings: &Settings, server_id: ServerId) -> Self {
         let (ensemble, peers) = (&settings.ensemble, &settings.peers);
@@ -79,6 +83,7 @@ impl PeerSettings {
             observer_master_port: peers.observer_master_port,
             observer_queue_bytes_max: peers.observer_queue_bytes_max as usize + OBSERVER_HISTORY_BYTES_MAX,
             resolver: Arc::new(SystemResolver),
+            tls: None,
         }
     }
 
@@ -87,6 +92,11 @@ impl PeerSettings {
         let (Packet::FollowerInfo(info) | Packet::ObserverInfo(info)) = first else { return self.outsider_data_bytes_max };
         let is_member = info.sid.is_some_and(|sid| self.members.contains_key(&sid));
         if is_member { self.data_bytes_max } else { self.outsider_data_bytes_max }
+    }
+
+    /// The endpoint for connections that this server makes, if they use TLS.
+    pub(super) fn outgoing_tls(&self) -> Option<&Arc<TlsEndpoint>> {
+        self.tls.as_ref()?.outgoing()
     }
 
     pub(super) fn connect_timeout(&self) -> Duration {

@@ -1,0 +1,90 @@
+//! TLS on client ports: the handshake in front of a connection's task, and the identities that its certificate gives.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use paddock_tls::{Tls, rustls};
+use tokio::time::sleep;
+
+use super::connection::{Connection, Phase};
+use super::connection_task;
+use super::handshake_slots::HandshakeSlots;
+use super::requests::with_identities;
+use crate::config::TlsSettings;
+use crate::net::peers::HostCheck;
+use crate::net::socket::SocketReader;
+use crate::net::tls::{Incoming, TlsEndpoint};
+
+/// What the client ports of a server with TLS share.
+pub struct ClientTls {
+    endpoint: TlsEndpoint,
+    slots: HandshakeSlots,
+    hosts: HostCheck,
+}
+
+impl ClientTls {
+    /// TLS with the stores of `ssl.`.
+    #[must_use]
+    pub fn new(stores: Arc<Tls>, settings: &TlsSettings) -> Self {
+        let slots = HandshakeSlots::new(settings.handshakes_max as usize);
+        Self { endpoint: TlsEndpoint::new(stores, &settings.client), slots, hosts: HostCheck::for_clients() }
+    }
+
+    /// Begins a connection, then starts its task, which also ends one that has failed. It is in the table already, so the limits on
+    /// connections count it during its handshake.
+    pub(super) async fn begin(self: Arc<Self>, incoming: Incoming, connection: Arc<Connection>, mut reader: SocketReader) {
+        let result = tokio::select! {
+            result = self.handshake(incoming, &connection, &mut reader) => result,
+            () = sleep(Duration::from_millis(connection.context.settings.sessionless_timeout_ms)) => Err(io::ErrorKind::TimedOut.into()),
+            () = closed(&connection) => Ok(()),
+        };
+        if let Err(error) = result {
+            self.report(&connection, &error);
+            connection.state.lock().begin_closing();
+        }
+        tokio::spawn(connection_task::serve(connection, reader));
+    }
+
+    async fn handshake(&self, incoming: Incoming, connection: &Connection, reader: &mut SocketReader) -> io::Result<()> {
+        let (socket, address, metrics) = (&connection.socket, connection.address().ip(), &connection.context.stats.metrics);
+        if !self.endpoint.detect(socket.stream(), incoming).await? {
+            let gauges = &metrics.gauges;
+            let plain = if address.is_loopback() { &gauges.non_mtls_local_conn_count } else { &gauges.non_mtls_remote_conn_count };
+            plain.add(1);
+            return Ok(());
+        }
+        socket.encrypt(reader, self.slots.run(metrics, self.endpoint.accept(socket.stream())).await?);
+        let Some(certificate) = socket.peer_certificate() else { return Ok(()) };
+        if self.endpoint.verifies_connecting_host {
+            self.hosts.verify(&certificate, address).await?;
+        }
+        let refusal = |cause| io::Error::new(io::ErrorKind::PermissionDenied, cause);
+        let granted = connection.context.settings.auth.certificate_identities(&certificate);
+        if granted.is_empty() {
+            return Err(refusal("its certificate lacks the name that X509AuthenticationProvider.identity asks for"));
+        }
+        let mut state = connection.state.lock();
+        state.identities = with_identities(&state.identities, granted).ok_or_else(|| refusal("the name in its certificate is too long"))?;
+        Ok(())
+    }
+
+    fn report(&self, connection: &Connection, error: &io::Error) {
+        if !self.endpoint.report(connection.address(), error) {
+            return;
+        }
+        connection.context.stats.metrics.counters.unsuccessful_handshake.inc();
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+        let is_certificate = matches!(cause, Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented));
+        if is_certificate || error.kind() == io::ErrorKind::PermissionDenied {
+            connection.context.inbox.login_failed(connection.address().ip(), None, "x509", None, &paddock_tls::explain(error));
+        }
+    }
+}
+
+/// Waits until another thread closes the connection.
+async fn closed(connection: &Connection) {
+    while connection.state.lock().phase != Phase::Closed {
+        connection.wake.notified().await;
+    }
+}

@@ -1,0 +1,78 @@
+//! TLS on the election, quorum and observer master ports.
+//!
+//! | `sslQuorum` | `portUnification` | connects with | accepts |
+//! |---|---|---|---|
+//! | false | true | plain | both |
+//! | true | true | TLS | both |
+//! | true | false | TLS | TLS |
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use paddock_tls::Tls;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::election_links::ElectionLinks;
+use super::host_check::HostCheck;
+use super::limits::CLOSE_WAIT;
+use crate::config::TlsSettings;
+use crate::net::socket::{Socket, SocketReader};
+use crate::net::tls::{Incoming, TlsEndpoint};
+
+/// TLS of the links to other servers.
+#[derive(Clone, Debug)]
+pub struct PeerTls {
+    endpoint: Arc<TlsEndpoint>,
+    incoming: Incoming,
+    connects_with_tls: bool,
+}
+
+impl PeerTls {
+    /// TLS with the stores of `ssl.quorum.`.
+    #[must_use]
+    pub fn new(stores: Arc<Tls>, settings: &TlsSettings) -> Self {
+        let incoming = if settings.quorum_port_unification { Incoming::Unified } else { Incoming::Tls };
+        Self { endpoint: Arc::new(TlsEndpoint::new(stores, &settings.quorum)), incoming, connects_with_tls: settings.ssl_quorum }
+    }
+
+    /// The endpoint for connections that this server makes, if they use TLS.
+    pub(super) fn outgoing(&self) -> Option<&Arc<TlsEndpoint>> {
+        self.connects_with_tls.then_some(&self.endpoint)
+    }
+}
+
+/// The socket of an accepted connection, after its TLS handshake if it has one. `None` if that fails or takes longer than `limit`.
+pub(super) async fn accept(
+    election: &ElectionLinks,
+    stream: TcpStream,
+    address: SocketAddr,
+    limit: Duration,
+) -> Option<(Socket, SocketReader)> {
+    let (socket, mut reader) = Socket::new(stream);
+    let Some(PeerTls { endpoint, incoming, .. }) = &election.settings.tls else { return Some((socket, reader)) };
+    let handshake = async {
+        if endpoint.detect(socket.stream(), *incoming).await? {
+            socket.encrypt(&mut reader, endpoint.accept(socket.stream()).await?);
+        }
+        match socket.peer_certificate().filter(|_| endpoint.verifies_connecting_host) {
+            Some(certificate) => HostCheck(Arc::clone(&election.names)).verify(&certificate, address.ip()).await,
+            None => Ok(()),
+        }
+    };
+    let Err(error) = timeout(limit, handshake).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) else {
+        return Some((socket, reader));
+    };
+    endpoint.report(address, &error);
+    end(socket, reader).await;
+    None
+}
+
+/// Ends a connection whose last bytes must arrive. With TLS the other end may still send, tickets for instance, and a socket that is closed
+/// with unread input resets the connection.
+pub(super) async fn end(socket: Socket, reader: SocketReader) {
+    socket.end_output();
+    reader.drain(CLOSE_WAIT).await;
+}

@@ -1,0 +1,159 @@
+//! Key stores and trust stores of a running server: loaded before any port opens, and again when their files change.
+//!
+//! Files are polled. Notifications would miss a store on a network file system, or behind a link that Kubernetes swaps.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use paddock_tls::{Options, Refresh, Store, Tls};
+
+use super::node::Node;
+use crate::admin::Metrics;
+use crate::config::{ClientAuth, Settings, SslSettings, StoreSettings};
+
+/// The stores of all ports with TLS.
+#[derive(Debug, Default)]
+pub(crate) struct Certificates {
+    all: Vec<PortStores>,
+}
+
+/// The stores of one kind of port.
+#[derive(Debug)]
+struct PortStores {
+    /// "client", "quorum" or "admin", in the log and in metrics.
+    ports: &'static str,
+    tls: Arc<Tls>,
+    /// Whether changed files are loaded without a request.
+    is_polled: bool,
+}
+
+impl Certificates {
+    /// Loads the stores of those ports that use TLS.
+    ///
+    /// # Errors
+    /// The first store that cannot be used.
+    pub(crate) fn load(settings: &Settings) -> Result<Self, paddock_tls::Error> {
+        let (tls, http) = (&settings.tls, &settings.http);
+        // The AdminServer has the stores of the quorum ports, as in ZooKeeper. It needs a trust store only to check clients.
+        let admin =
+            SslSettings { client_auth: if http.need_client_auth { ClientAuth::Need } else { ClientAuth::None }, ..tls.quorum.clone() };
+        let kinds = [
+            ("client", &tls.client, tls.serves_clients()),
+            ("quorum", &tls.quorum, tls.serves_peers() && settings.ensemble.is_member),
+            ("admin", &admin, http.enabled && (http.force_https || http.port_unification)),
+        ];
+        let mut all = Vec::new();
+        for (ports, ssl, _) in kinds.into_iter().filter(|(_, _, is_used)| *is_used) {
+            let stores = PortStores { ports, tls: Arc::new(Tls::load(tls_options(ssl))?), is_polled: ssl.reloads };
+            stores.log("certificates loaded");
+            all.push(stores);
+        }
+        Ok(Self { all })
+    }
+
+    /// The stores of the client ports.
+    pub(crate) fn client(&self) -> Option<Arc<Tls>> {
+        self.find("client")
+    }
+
+    /// The stores of the ports for other servers.
+    pub(crate) fn quorum(&self) -> Option<Arc<Tls>> {
+        self.find("quorum")
+    }
+
+    /// The stores of the AdminServer.
+    pub(crate) fn admin(&self) -> Option<Arc<Tls>> {
+        self.find("admin")
+    }
+
+    fn find(&self, ports: &str) -> Option<Arc<Tls>> {
+        self.all.iter().find(|stores| stores.ports == ports).map(|stores| Arc::clone(&stores.tls))
+    }
+
+    /// Loads changed files now, also where that does not happen by itself. Blocks. A store has failed for as long as its files are broken.
+    pub(crate) fn refresh(&self, metrics: &Metrics) -> Vec<(&'static str, Refresh)> {
+        self.all.iter().map(|stores| (stores.ports, stores.refresh(metrics))).collect()
+    }
+
+    /// Publishes when the certificates expire, and starts the thread that looks for changed files.
+    pub(super) fn watch(self: &Arc<Self>, node: &Arc<Node>, interval: Duration) -> io::Result<()> {
+        self.all.iter().for_each(|stores| stores.publish(&node.stats.metrics, None));
+        if !self.all.iter().any(|stores| stores.is_polled) {
+            return Ok(());
+        }
+        let (certificates, stats) = (Arc::downgrade(self), Arc::clone(&node.stats));
+        let poll = move || {
+            while let Some(certificates) = certificates.upgrade() {
+                std::thread::sleep(interval);
+                for stores in certificates.all.iter().filter(|stores| stores.is_polled) {
+                    stores.refresh(&stats.metrics);
+                }
+            }
+        };
+        std::thread::Builder::new().name("certificates".to_owned()).spawn(poll).map(drop)
+    }
+}
+
+impl PortStores {
+    fn refresh(&self, metrics: &Metrics) -> Refresh {
+        match self.tls.refresh() {
+            Refresh::Failed(error) => {
+                tracing::error!(ports = self.ports, %error, "changed certificates cannot be used: the old ones stay in use");
+                self.publish(metrics, Some(false));
+                Refresh::Failed(error)
+            }
+            Refresh::Unchanged => self.tls.failure().map_or(Refresh::Unchanged, Refresh::Failed),
+            Refresh::Renewed => {
+                self.log("certificates renewed");
+                self.publish(metrics, Some(true));
+                Refresh::Renewed
+            }
+        }
+    }
+
+    fn log(&self, event: &str) {
+        if let Some(own) = self.tls.expiries().iter().find(|expiry| expiry.store == "key") {
+            tracing::info!(ports = self.ports, file = ?own.file, subject = own.subject, serial = own.serial, "{event}");
+        }
+        for warning in self.tls.warnings() {
+            tracing::warn!(ports = self.ports, "{warning}");
+        }
+    }
+
+    /// For each store the first expiry of anything in it, and the outcome of a reload: the stores are taken or refused together.
+    fn publish(&self, metrics: &Metrics, is_reloaded: Option<bool>) {
+        let mut expiries = self.tls.expiries();
+        expiries.sort_by_key(|expiry| (expiry.store, expiry.not_after));
+        expiries.dedup_by_key(|expiry| expiry.store);
+        for expiry in expiries {
+            let label = format!("{}_{}", self.ports, expiry.store);
+            metrics.set_certificate_expiry(&label, expiry.not_after);
+            if let Some(is_success) = is_reloaded {
+                metrics.record_certificate_reload(&label, is_success);
+            }
+        }
+    }
+}
+
+/// The keys behind one prefix as the crate `paddock_tls` takes them.
+pub(crate) fn tls_options(ssl: &SslSettings) -> Options {
+    let mut options = Options::new(ssl.prefix);
+    (options.key_store, options.trust_store) = (store(&ssl.key_store), store(&ssl.trust_store));
+    options.key_file = ssl.key_location.clone();
+    (options.crl_file, options.require_crl) = (ssl.crl_location.clone(), ssl.crl);
+    (options.protocol, options.protocols) = (ssl.protocol.clone(), ssl.enabled_protocols.clone());
+    options.cipher_suites = ssl.cipher_suites.clone();
+    options.verify_server_name = ssl.hostname_verification;
+    options.client_auth = match ssl.client_auth {
+        ClientAuth::Need => paddock_tls::ClientAuth::Need,
+        ClientAuth::Want => paddock_tls::ClientAuth::Want,
+        ClientAuth::None => paddock_tls::ClientAuth::None,
+    };
+    options
+}
+
+fn store(settings: &StoreSettings) -> Option<Store> {
+    let StoreSettings { location, password, password_path, kind } = settings.clone();
+    Some(Store { path: location?, password: password.map(|secret| secret.0), password_file: password_path, kind })
+}
