@@ -91,6 +91,13 @@ pub fn environment() -> Vec<(String, String)> {
     std::env::vars_os().map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned())).collect()
 }
 
+/// The properties that ZooKeeper's scripts give to a client, as (name, value); a later one wins.
+#[must_use]
+pub fn client_properties(environment: &[(String, String)]) -> Vec<(String, String)> {
+    let values = ["CLIENT_JVMFLAGS", "JVMFLAGS"].into_iter().filter_map(|variable| environment.iter().find(|(name, _)| name == variable));
+    values.flat_map(|(_, flags)| properties(flags, true)).collect()
+}
+
 /// Reads the properties of all variables in `environment`.
 pub(super) fn read(environment: &[(String, String)]) -> Flags {
     let (mut found, mut fallbacks) = (Flags::default(), Vec::new());
