@@ -48,6 +48,7 @@ pub(super) const OF_QUOTA: [QuotaGauge; 4] = [
 /// The gauges of every server, in the order of `mntr`.
 pub(super) fn of_server(view: &dyn ServerView) -> Vec<(&'static str, Number)> {
     let (tree, sessions, stats, kept) = (view.tree_stats(), view.session_counts(), view.stats(), &view.metrics().gauges);
+    let drop_probability = *kept.connection_drop_probability.lock();
     let latency = stats.request_latency.values();
     let (response_last, response_min, response_max) = stats.client_response_size.values();
     vec![
@@ -62,8 +63,7 @@ pub(super) fn of_server(view: &dyn ServerView) -> Vec<(&'static str, Number)> {
         ("packets_sent", stats.packets_sent.value().into()),
         ("packets_received", stats.packets_received.value().into()),
         ("max_client_response_size", response_max.into()),
-        // No connection is dropped by chance.
-        ("connection_drop_probability", Number::Double(0.0)),
+        ("connection_drop_probability", Number::Double(drop_probability)),
         ("watch_count", tree.watch_count.into()),
         ("auth_failed_count", kept.auth_failed_count.value().into()),
         ("min_latency", latency.min.into()),

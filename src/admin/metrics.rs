@@ -322,6 +322,8 @@ pub struct Gauges {
     pub non_mtls_remote_conn_count: Gauge,
     /// Failed authentications.
     pub auth_failed_count: Gauge,
+    /// Probability with which the connection throttle dropped the latest handshake.
+    pub connection_drop_probability: Mutex<f64>,
 }
 
 /// Durations, recorded only if [`Metrics::is_exported`].

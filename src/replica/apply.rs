@@ -49,6 +49,7 @@ impl<E: Effects> Observer for Fire<'_, E> {
 
 impl Replica {
     pub(super) fn apply_all(&mut self, shared: &Shared, payloads: &[Bytes], now: Now, effects: &mut impl Effects) {
+        effects.batch_began(payloads, now.wall_ms);
         let mut tree = shared.tree.write();
         let mut watches = shared.watches.lock();
         let mut slice_bytes = 0;
@@ -64,6 +65,7 @@ impl Replica {
         if let Role::Leading(leading) = &mut self.role {
             leading.overlay.applied(tree.last_zxid(), tree.digest());
         }
+        effects.batch_ended();
     }
 
     fn apply_one(&mut self, tree: &mut DataTree, watches: &mut WatchTable, txn: &Txn<'_>, now: Now, effects: &mut impl Effects) {

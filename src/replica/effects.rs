@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::session::SessionCell;
 use crate::tree::acl::AclList;
@@ -40,6 +42,12 @@ pub trait Effects {
 
     /// Sends a watch event to the watchers that `acl` allows to read the znode.
     fn event(&mut self, watchers: &[Watcher], zxid: Zxid, event: EventType, path: &str, acl: &AclList);
+
+    /// A batch of txns is about to be applied, at this time of the wall clock.
+    fn batch_began(&mut self, _txns: &[Bytes], _wall_ms: i64) {}
+
+    /// The batch is applied.
+    fn batch_ended(&mut self) {}
 
     /// Counts data written to a znode; 0 bytes for its deletion.
     fn written(&mut self, _path: &str, _data_bytes: usize) {}

@@ -17,7 +17,9 @@ use crate::request::prepare::WriteRules;
 use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
-use crate::zab::{Configuration, HistoryLimits, LearnerCounts, LinkId, Membership, Output, Recovered, Settings, Timing, Zab};
+use crate::zab::{
+    Configuration, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, Output, Recovered, Settings, Timing, Zab,
+};
 
 /// Settings of a replica.
 #[derive(Clone, Debug)]
@@ -179,6 +181,18 @@ impl Replica {
     #[must_use]
     pub fn learner_counts(&self) -> LearnerCounts {
         self.common.zab.learner_counts()
+    }
+
+    /// The progress of each learner of this leader, or of each observer of this follower.
+    #[must_use]
+    pub fn learner_progress(&self) -> Vec<LearnerProgress> {
+        self.common.zab.learner_progress()
+    }
+
+    /// Bytes of the txns that are proposed and not applied.
+    #[must_use]
+    pub fn uncommitted_bytes(&self) -> usize {
+        self.common.zab.uncommitted_bytes()
     }
 
     /// Of an observer: the server that it observes through.

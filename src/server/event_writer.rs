@@ -1,5 +1,7 @@
 //! Thread that flushes watch events to the sockets of many watchers, so that the thread that ran the turn can go on with the log or a link.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicIsize, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::{io, thread};
 
@@ -13,6 +15,8 @@ const QUEUED_TURNS_MAX: usize = 8;
 /// Flushes events to watchers (`W`): a few at once, many on its own thread, turn by turn.
 pub(super) struct EventWriter<W> {
     turns: SyncSender<Vec<W>>,
+    /// Turns in the queue. Briefly negative if one is taken before it is counted.
+    length: Arc<AtomicIsize>,
     flush: fn(&W),
 }
 
@@ -20,16 +24,26 @@ impl<W: Send + 'static> EventWriter<W> {
     /// Starts the thread, which ends when this is dropped. `flush` must not block for long.
     pub(super) fn start(flush: fn(&W)) -> io::Result<Self> {
         let (turns, queued) = sync_channel::<Vec<W>>(QUEUED_TURNS_MAX);
-        thread::Builder::new()
-            .name("event writer".to_owned())
-            .spawn(move || queued.iter().for_each(|watchers| watchers.iter().for_each(flush)))?;
-        Ok(Self { turns, flush })
+        let length = Arc::new(AtomicIsize::new(0));
+        let shared = Arc::clone(&length);
+        thread::Builder::new().name("event writer".to_owned()).spawn(move || {
+            for watchers in queued {
+                shared.fetch_sub(1, Relaxed);
+                watchers.iter().for_each(flush);
+            }
+        })?;
+        Ok(Self { turns, length, flush })
+    }
+
+    /// Length and limit of the queue, in turns.
+    pub(super) fn queue(&self) -> (usize, usize) {
+        (usize::try_from(self.length.load(Relaxed)).unwrap_or(0), QUEUED_TURNS_MAX)
     }
 
     /// Flushes to the watchers of one turn, or queues them.
     pub(super) fn write(&self, watchers: Vec<W>) {
         let rest = match watchers.len() > WRITTEN_IN_TURN_MAX {
-            true => self.turns.try_send(watchers),
+            true => self.turns.try_send(watchers).map(|()| self.length.fetch_add(1, Relaxed)),
             false => Err(TrySendError::Full(watchers)),
         };
         if let Err(TrySendError::Full(watchers) | TrySendError::Disconnected(watchers)) = rest {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use parking_lot::MutexGuard;
 
 use super::command::Command;
@@ -19,7 +20,7 @@ use crate::session::SessionCell;
 use crate::tree::acl::AclList;
 use crate::tree::apply::Applied;
 use crate::tree::watch::{EventType, Watcher};
-use crate::zab::{ConfigurationChange, LearnerOp, LinkId, NetworkOp, Packet, RoleChange, StorageOp};
+use crate::zab::{ConfigurationChange, LearnerOp, LinkId, NetworkOp, Packet, RoleChange, SessionPacket, SessionPacketKind, StorageOp};
 
 /// Work of a follower for its observers in a turn.
 #[derive(Default)]
@@ -72,6 +73,8 @@ pub(super) struct Execute<'a> {
     now_ms: i64,
     done: Done,
     observed: Observed,
+    /// When the application of the current batch began, if it is timed.
+    batch_began: Option<Instant>,
     written: MutexGuard<'a, Namespaces>,
     /// Packets for other servers; `None` on a standalone server.
     outbox: Option<MutexGuard<'a, Outbox>>,
@@ -90,6 +93,7 @@ impl<'a> Execute<'a> {
             now_ms,
             done: Done::default(),
             observed: Observed::default(),
+            batch_began: None,
             written: node.written.lock(),
             outbox: node.ensemble.as_ref().map(|ensemble| ensemble.outbox.lock()),
         }
@@ -117,10 +121,13 @@ impl<'a> Execute<'a> {
     }
 
     fn count_logged(&mut self, ensemble: &Ensemble) {
-        let logged = || self.commands.iter().filter_map(Command::appended).map(|(_, payload)| payload.len());
-        ensemble.logged(logged());
+        let logged = || self.commands.iter().filter_map(Command::appended).map(|(_, payload)| payload);
+        let Some(oldest) = logged().next() else { return };
+        let mut count = 0;
+        ensemble.logged(logged().map(|payload| payload.len()).inspect(|_| count += 1));
+        ensemble.count_proposals(&self.node.stats.metrics, oldest, count);
         if ensemble.serves_observers() {
-            self.observed.proposals = logged().count() as u64;
+            self.observed.proposals = count;
         }
     }
 
@@ -180,6 +187,14 @@ impl Effects for Execute<'_> {
                 self.observed.commits += 1;
                 self.observed.committing += began.elapsed();
             }
+            NetworkOp::ToLearner(link, packet @ (Packet::Diff { .. } | Packet::Trunc { .. })) => {
+                self.node.stats.metrics.counters.diff_count.inc();
+                self.send(ensemble, link, &packet);
+            }
+            NetworkOp::ToLearner(link, packet @ Packet::Session(SessionPacket { kind: SessionPacketKind::Revalidate, .. })) => {
+                self.node.stats.metrics.counters.revalidate_count.inc();
+                self.send(ensemble, link, &packet);
+            }
             NetworkOp::ToLearner(link, packet) | NetworkOp::ToLeader(link, packet) => self.send(ensemble, link, &packet),
             on_links => {
                 self.post(ensemble);
@@ -194,7 +209,10 @@ impl Effects for Execute<'_> {
         match op {
             LearnerOp::ReadHistory { link, after, is_optional } => ensemble.read_history(self.node.handle(), link, after, is_optional),
             LearnerOp::TakeSnapshot(link) => self.to_freeze.push(link),
-            LearnerOp::StreamSnapshot(link) => ensemble.stream_snapshot(link),
+            LearnerOp::StreamSnapshot(link) => {
+                self.node.stats.metrics.counters.snap_count.inc();
+                ensemble.stream_snapshot(link);
+            }
         }
     }
 
@@ -236,6 +254,20 @@ impl Effects for Execute<'_> {
             }
         }
         self.node.stats.add_sent(sent);
+    }
+
+    fn batch_began(&mut self, txns: &[Bytes], wall_ms: i64) {
+        let (metrics, Some(oldest)) = (&self.node.stats.metrics, txns.first()) else { return };
+        if let Some(ensemble) = &self.node.ensemble {
+            ensemble.count_commits(metrics, oldest, txns.len() as u64, wall_ms);
+        }
+        self.batch_began = metrics.is_exported().then(Instant::now);
+    }
+
+    fn batch_ended(&mut self) {
+        if let Some(began) = self.batch_began.take() {
+            self.node.stats.metrics.histograms.apply.record(began.elapsed());
+        }
     }
 
     fn written(&mut self, path: &str, data_bytes: usize) {

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,6 +16,7 @@ const RETRY: Duration = Duration::from_millis(10);
 
 static LINES: OnceLock<SyncSender<Line>> = OnceLock::new();
 static LOST: AtomicU64 = AtomicU64::new(0);
+static QUEUED: AtomicUsize = AtomicUsize::new(0);
 
 enum Line {
     Text(Vec<u8>),
@@ -29,7 +30,9 @@ pub struct LogOutput;
 
 impl Write for LogOutput {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        QUEUED.fetch_add(1, Relaxed);
         if LINES.get_or_init(start).try_send(Line::Text(line.to_vec())).is_err() {
+            QUEUED.fetch_sub(1, Relaxed);
             LOST.fetch_add(1, Relaxed);
         }
         Ok(line.len())
@@ -38,6 +41,11 @@ impl Write for LogOutput {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Length and limit of the queue, in lines.
+pub(super) fn queue() -> (usize, usize) {
+    (QUEUED.load(Relaxed), LINES_MAX)
 }
 
 fn start() -> SyncSender<Line> {
@@ -52,7 +60,10 @@ fn write_all(lines: &Receiver<Line>) {
     let mut output = io::stderr();
     while let Ok(line) = lines.recv() {
         let _ = match line {
-            Line::Text(text) => output.write_all(&text),
+            Line::Text(text) => {
+                QUEUED.fetch_sub(1, Relaxed);
+                output.write_all(&text)
+            }
             Line::Mark(waits) => waits.send(()).map_err(io::Error::other),
         };
         let lost = LOST.swap(0, Relaxed);

@@ -76,9 +76,13 @@ impl LogThread {
 
     fn append(&mut self, appends: &[Command], since_ms: i64) -> Result<(), StorageError> {
         let node = &self.node;
-        let (started, started_ms) = (Instant::now(), node.clock.now().monotonic_ms);
+        let (started, started_ms) = (Instant::now(), node.clock.monotonic().now_ms());
         let written = self.journal.write(appends.iter().filter_map(Command::appended), || node.shared.tree.read().snapshot_bytes())?;
-        let took_ms = started.elapsed().as_millis() as u64;
+        let took = started.elapsed();
+        let took_ms = took.as_millis() as u64;
+        if node.stats.metrics.is_exported() {
+            node.stats.metrics.histograms.fsync.record(took);
+        }
         node.stats.add_flush(appends.len(), started_ms - since_ms, took_ms as i64);
         if took_ms > self.warning_threshold_ms {
             tracing::warn!(took_ms, "fsync-ing the write ahead log took long, which will adversely affect operation latency");

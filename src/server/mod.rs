@@ -1,6 +1,7 @@
 //! Server process: start, threads, timers and shutdown. Feeds the replica and carries out its effects, and decides nothing itself.
 
 mod audit;
+mod backlog;
 mod certificates;
 mod client_port;
 mod clock;

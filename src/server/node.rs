@@ -25,7 +25,7 @@ use crate::tree::snapshot_walk::SnapshotStart;
 use crate::zab::{self, LearnerCounts, LinkId};
 
 /// Bytes queued for the log thread above which peers are not read. Clients have limits of their own.
-const LOG_QUEUE_BYTES_MAX: usize = 64 << 20;
+pub(super) const LOG_QUEUE_BYTES_MAX: usize = 64 << 20;
 
 /// Queue of the log thread.
 #[derive(Default)]
@@ -80,7 +80,7 @@ pub(super) struct Node {
     pub(super) ensemble: Option<Ensemble>,
     /// The client address that the last reconfiguration gave this server.
     pub(super) client_port: watch::Sender<Option<HostPort>>,
-    event_writer: EventWriter<Arc<Connection>>,
+    pub(super) event_writer: EventWriter<Arc<Connection>>,
     own: Weak<Self>,
 }
 
@@ -178,7 +178,7 @@ impl Node {
                 ensemble.end_turn();
             }
             to_freeze.into_iter().for_each(|link| self.freeze(replica, link));
-            self.stats.add_turn(count, self.clock.now().monotonic_ms - now.monotonic_ms);
+            self.stats.add_turn(count, self.clock.monotonic().now_ms() - now.monotonic_ms);
         }
     }
 
@@ -246,29 +246,24 @@ impl Node {
 
     /// Reads the tables of global and local sessions.
     pub(super) fn view_sessions<T>(&self, read: impl FnOnce(&SessionTable, Option<&SessionTable>) -> T) -> T {
-        let replica = self.replica.lock();
-        let seen = read(replica.sessions(), replica.local_sessions());
-        drop(replica);
+        self.view_replica(|replica| read(replica.sessions(), replica.local_sessions()))
+    }
+
+    /// Reads the replica, then runs the turns that other threads left meanwhile.
+    pub(super) fn view_replica<T>(&self, read: impl FnOnce(&Replica) -> T) -> T {
+        let seen = read(&self.replica.lock());
         self.submit(Vec::new());
         seen
     }
 
     /// The server that this observer is connected to, and the observers connected to this follower.
     pub(super) fn observers(&self) -> (Option<ServerId>, Option<LearnerCounts>) {
-        let replica = self.replica.lock();
-        let observers = (replica.learner_master(), replica.observer_counts());
-        drop(replica);
-        self.submit(Vec::new());
-        observers
+        self.view_replica(|replica| (replica.learner_master(), replica.observer_counts()))
     }
 
     /// The learners of this leader, and the number of pending syncs.
     pub(super) fn leadership(&self) -> (LearnerCounts, usize) {
-        let replica = self.replica.lock();
-        let leadership = (replica.learner_counts(), replica.pending_sync_count());
-        drop(replica);
-        self.submit(Vec::new());
-        leadership
+        self.view_replica(|replica| (replica.learner_counts(), replica.pending_sync_count()))
     }
 }
 

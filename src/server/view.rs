@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::backlog;
 use super::clock::wall_ms;
 use super::limits;
 use super::node::Node;
 use crate::admin::view::{
-    ConfView, ConnectionExpiryView, ConnectionView, DirectorySizes, EnsembleView, ExpiryBucket, GlobalSessionsView, LeadershipView, Mode,
-    ProposalSizes, QuotaView, SessionCounts, SessionsView, TreeStats, WatchSummary,
+    ConfView, ConnectionExpiryView, ConnectionView, DirectorySizes, EnsembleView, ExpiryBucket, GlobalSessionsView, LeadershipView,
+    LearnerView, Mode, ProposalSizes, QueueView, QuotaView, SessionCounts, SessionsView, TreeStats, WatchSummary,
 };
 use crate::admin::{Metrics, ResettableStats, ServerView};
 use crate::config::Settings;
@@ -156,6 +157,14 @@ impl ServerView for View {
             observer_master: master.map(|master| master.0),
             synced_observers: observers.map(|counts| counts.synced_observers as u64),
         })
+    }
+
+    fn learners(&self) -> Vec<LearnerView> {
+        backlog::learners(&self.node)
+    }
+
+    fn queues(&self) -> Vec<QueueView> {
+        backlog::queues(&self.node)
     }
 
     fn proposal_sizes(&self) -> Option<ProposalSizes> {

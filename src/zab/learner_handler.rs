@@ -73,13 +73,13 @@ pub(super) struct LearnerHandler {
     /// Commits that wait for these answers, and the packets behind them.
     held: VecDeque<(Zxid, Packet)>,
     /// A proposal whose ack is watched, and since when that is due: the sign of a slow disk.
-    due: Option<(Zxid, i64)>,
+    pub(super) due: Option<(Zxid, i64)>,
     pub(super) heard_ms: i64,
     /// PINGs since UPTODATE: each is answered, in order.
     pub(super) ping_count: u64,
     pub(super) pong_count: u64,
     /// Some of the PINGs that are not answered: the number of each, and when it was sent.
-    unanswered: VecDeque<(u64, i64)>,
+    pub(super) unanswered: VecDeque<(u64, i64)>,
     /// The time from which it may serve.
     pub(super) serves_since_ms: i64,
     /// It followed this leader at this time or later: when the UPTODATE or PING that it answered last was sent. The time at which an answer

@@ -15,7 +15,7 @@ use crate::ids::Zxid;
 /// proposing while a snapshot is installed.
 pub(super) const HELD_BYTES_MAX: usize = 256 << 20;
 /// Maximum bytes of txns that a leader may propose without committing any. Leaders have far fewer requests in flight.
-pub(super) const UNCOMMITTED_BYTES_MAX: usize = 512 << 20;
+pub(crate) const UNCOMMITTED_BYTES_MAX: usize = 512 << 20;
 
 impl Learner {
     pub(super) fn truncate(&mut self, to: Zxid, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {

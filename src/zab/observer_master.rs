@@ -26,7 +26,7 @@ use crate::ids::{Epoch, ServerId, Zxid};
 pub(super) struct ObserverMaster {
     epoch: Epoch,
     now_ms: i64,
-    observers: BTreeMap<LinkId, LearnerHandler>,
+    pub(super) observers: BTreeMap<LinkId, LearnerHandler>,
     pinged_ms: i64,
 }
 

@@ -18,6 +18,7 @@ use super::input::Input;
 use super::leader::{Leader, LeaderPhase, LearnerCounts};
 use super::learner::Learner;
 use super::learner_master::LearnerMaster;
+use super::learner_progress::LearnerProgress;
 use super::membership::{Configuration, Membership};
 use super::notification::{Notification, ServerState, Vote};
 use super::output::{NetworkOp, Output, Reason, RoleChange};
@@ -444,6 +445,23 @@ impl Zab {
             Role::Leading(leader) => leader.learner_counts(&self.core),
             _ => LearnerCounts::default(),
         }
+    }
+
+    /// The progress of each learner of this leader, or of each observer of this follower.
+    #[must_use]
+    pub fn learner_progress(&self) -> Vec<LearnerProgress> {
+        let handlers = match &self.role {
+            Role::Leading(leader) => Some(&leader.learners),
+            Role::Learning(learner) => learner.observer_master.as_ref().map(|master| &master.observers),
+            _ => None,
+        };
+        handlers.into_iter().flatten().filter_map(|(_, handler)| handler.progress()).collect()
+    }
+
+    /// Bytes of the txns that are proposed and not delivered.
+    #[must_use]
+    pub fn uncommitted_bytes(&self) -> usize {
+        self.core.history.undelivered_bytes()
     }
 
     /// The observers of this follower; `None` unless it serves such.

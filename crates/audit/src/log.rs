@@ -127,6 +127,12 @@ impl AuditLog {
         true
     }
 
+    /// Length and limit of the queue, bytes.
+    #[must_use]
+    pub fn queue(&self) -> (usize, usize) {
+        (self.shared.queue.lock().lines.len(), QUEUE_BYTES_MAX)
+    }
+
     /// Waits until all lines are durable, for a few seconds at most. Call it before the process ends.
     pub fn finish(&self) {
         let mut queue = self.shared.queue.lock();

@@ -33,9 +33,9 @@ pub struct DropSettings {
 /// How full the bucket is, and how probable a random drop.
 #[derive(Debug, Default)]
 pub(super) struct ConnectionThrottle {
-    missing: i64,
+    pub(super) missing: i64,
     filled_ms: i64,
-    drop_probability: f64,
+    pub(super) drop_probability: f64,
     moved_ms: i64,
 }
 

@@ -148,7 +148,11 @@ impl Context {
     pub(super) fn admits_session(&self, is_new: bool) -> bool {
         let Some(settings) = &self.limits.admission().connection_throttle else { return true };
         let weight = if is_new { settings.new_session_weight } else { settings.renew_session_weight };
-        self.throttle.lock().take(settings, weight, self.now_ms(), chance())
+        let (mut throttle, metrics) = (self.throttle.lock(), &self.stats.metrics);
+        let is_admitted = throttle.take(settings, weight, self.now_ms(), chance());
+        metrics.summaries.connection_token_deficit.record(throttle.missing);
+        *metrics.gauges.connection_drop_probability.lock() = throttle.drop_probability;
+        is_admitted
     }
 
     /// A connection was accepted. The one accepted `sockets_before_handshake_max` earlier is closed if it has sent no handshake: a client

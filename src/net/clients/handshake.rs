@@ -88,6 +88,7 @@ impl Connection {
         Some(if is_new {
             Input::OpenSession { connection, timeout_ms, takes_read_only }
         } else {
+            self.context.stats.metrics.counters.connection_revalidate_count.inc();
             Input::ResumeSession { connection, session: request.session, password: request.password, timeout_ms, takes_read_only }
         })
     }

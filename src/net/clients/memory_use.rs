@@ -54,6 +54,7 @@ impl Context {
     /// Counts a large request; false if its bytes exceed the limit with the others.
     pub(super) fn begin_large(&self, bytes: usize) -> bool {
         if self.large.0.load(Relaxed) + bytes > self.limits.large_request_bytes_max.get() {
+            self.stats.metrics.counters.large_requests_rejected.inc();
             return false;
         }
         self.large.0.fetch_add(bytes, Relaxed);

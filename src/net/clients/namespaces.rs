@@ -72,7 +72,12 @@ impl Namespaces {
         let Some(current) = &mut self.current else { return };
         let sizes = std::mem::take(&mut current.sizes);
         match &current.summary {
-            Some(summary) => summary.record_batch(&sizes),
+            Some(summary) => {
+                summary.record_batch(&sizes);
+                if metrics.is_exported() {
+                    summary.record_distribution(&sizes);
+                }
+            }
             None => metrics.own.paddock_metric_labels_refused.add(sizes.count()),
         }
     }

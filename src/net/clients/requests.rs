@@ -377,6 +377,10 @@ impl Connection {
             self.address().ip(),
         );
         let scheme = packet.scheme.as_deref().unwrap_or_default();
+        if scheme == "ensemble" {
+            let has_names = matches!(self.context.settings.auth.ensemble, Some(Some(_)));
+            self.context.stats.count_ensemble_auth(&verdict, has_names && packet.auth.as_deref().is_some_and(|name| !name.is_empty()));
+        }
         let identities = match verdict {
             Verdict::Granted(granted) => {
                 if let Some(user) = self.context.settings.auth.failed_super_user(&granted) {

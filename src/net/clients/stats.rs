@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use super::memory_use::MemoryUse;
 use crate::admin::summary::{Batch, Runs};
 use crate::admin::{Metrics, ResettableStats};
+use crate::request::auth::Verdict;
 use crate::tree::watch::EventType;
 
 /// Packets, latencies, metrics, requests in progress and memory use.
@@ -163,6 +164,17 @@ impl ServerStats {
     /// Counts a connection refused by a limit.
     pub fn count_rejected(&self) {
         self.metrics.counters.connection_rejected.inc();
+    }
+
+    /// Counts an `auth` of the scheme `ensemble`. Names are compared only if both the client and the server have one.
+    pub(super) fn count_ensemble_auth(&self, verdict: &Verdict, is_compared: bool) {
+        let counters = &self.metrics.counters;
+        match verdict {
+            Verdict::Granted(_) if is_compared => counters.ensemble_auth_success.inc(),
+            Verdict::Granted(_) => counters.ensemble_auth_skip.inc(),
+            Verdict::Closed => counters.ensemble_auth_fail.inc(),
+            Verdict::Refused => {}
+        }
     }
 
     /// Counts an expired session.

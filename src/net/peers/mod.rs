@@ -184,6 +184,18 @@ impl Peers {
         self.quorum.stream_snapshot(link, source);
     }
 
+    /// Length and limit of the output queue to a learner, bytes; `None` if the link has ended.
+    #[must_use]
+    pub fn learner_queue(&self, link: LinkId) -> Option<(usize, usize)> {
+        Some(self.quorum.learner(link)?.queue())
+    }
+
+    /// Length and limit of the output queue to the leader, bytes; `None` without a link.
+    #[must_use]
+    pub fn leader_queue(&self) -> Option<(usize, usize)> {
+        Some(self.quorum.leader()?.queue())
+    }
+
     /// Waits until the output queue of a learner is short enough for more of a history, or its link has ended.
     pub async fn room(&self, link: LinkId) {
         if let Some(link) = self.quorum.learner(link) {

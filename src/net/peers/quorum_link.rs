@@ -120,6 +120,11 @@ impl Link {
         });
     }
 
+    /// Length and limit of the output queue, bytes.
+    pub(super) fn queue(&self) -> (usize, usize) {
+        (self.state.lock().queued_bytes(), self.queue_bytes_max.load(Relaxed))
+    }
+
     fn woken(&self) {
         self.wake.notify_one();
         self.has_room.notify_waiters();

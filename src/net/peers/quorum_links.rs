@@ -282,6 +282,11 @@ impl QuorumLinks {
 
     // The leader.
 
+    pub(super) fn leader(&self) -> Option<Arc<Link>> {
+        let table = self.table.lock();
+        table.link(table.leader.as_ref()?.0).cloned()
+    }
+
     /// Connects to the leader, and closes the link to an earlier one.
     pub(super) fn connect_leader(self: &Arc<Self>, id: LinkId, leader: ServerId) {
         self.connect(id, leader, quorum_addresses);

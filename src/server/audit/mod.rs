@@ -40,6 +40,11 @@ impl Audit {
         self.log.is_on()
     }
 
+    /// Length and limit of the queue, bytes.
+    pub(super) fn queue(&self) -> (usize, usize) {
+        self.log.queue()
+    }
+
     /// Opens the file anew, if the settings ask for an audit log. After an error all is as before.
     pub(super) fn open(&self, settings: &Settings) -> io::Result<()> {
         let logs = &settings.logs;

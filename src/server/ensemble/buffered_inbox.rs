@@ -10,7 +10,7 @@ use crate::server::node::Node;
 use crate::zab;
 
 /// Number of inputs queued for the replica above which links are not read.
-const INBOX_INPUTS_MAX: usize = 20_000;
+pub(crate) const INBOX_INPUTS_MAX: usize = 20_000;
 
 /// The inbox of one node.
 pub(super) struct BufferedInbox {

@@ -6,6 +6,7 @@ mod config_files;
 pub(crate) mod join;
 mod learner_snapshot;
 mod members;
+mod metrics;
 pub(crate) mod received_snapshots;
 mod status;
 mod wake;
@@ -17,6 +18,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
+pub(crate) use self::buffered_inbox::INBOX_INPUTS_MAX;
 pub(crate) use self::config_files::ConfigFiles;
 pub(crate) use self::learner_snapshot::LearnerSnapshot;
 use self::members::CurrentMembers;
@@ -184,6 +186,7 @@ impl Ensemble {
         if status.serving.is_some() {
             status.leader_lost_ms = status.since_ms;
         }
+        metrics::count_role_change(&node.stats.metrics, &status, change);
         match change {
             RoleChange::Looking { reason } => {
                 let Status { election_ms, leader_lost_ms, .. } = *status;

@@ -1,0 +1,70 @@
+//! Progress of a learner as its master sees it, for metrics.
+
+use super::input::LinkId;
+use super::learner_handler::{LearnerHandler, Stage};
+use crate::ids::{ServerId, Zxid};
+
+/// How far a learner has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LearnerProgress {
+    /// The learner.
+    pub sid: ServerId,
+    /// Its link.
+    pub link: LinkId,
+    /// Whether it is an observer.
+    pub is_observer: bool,
+    /// Whether it was told that it may serve.
+    pub is_synced: bool,
+    /// Proposals that it has not acked; `None` unless it is a follower that serves.
+    pub unacked: Option<u32>,
+    /// Since when an ack or the answer to a PING is due.
+    pub due_since_ms: Option<i64>,
+    /// When its last packet came.
+    pub heard_ms: i64,
+}
+
+impl LearnerHandler {
+    /// `None` until it has introduced itself.
+    pub(super) fn progress(&self) -> Option<LearnerProgress> {
+        let due = self.due.filter(|_| self.is_in_sync());
+        let counter = |zxid: Zxid| if zxid.epoch() == self.sent.epoch() { zxid.counter() } else { 0 };
+        let unacked = due.map_or(0, |(watched, _)| {
+            // Before its first ack it has what came before the first proposal.
+            let has = if counter(self.acked) > 0 { counter(self.acked) } else { counter(watched).saturating_sub(1) };
+            self.sent.counter().saturating_sub(has)
+        });
+        let ping_ms = self.unanswered.front().map(|&(_, sent_ms)| sent_ms);
+        Some(LearnerProgress {
+            sid: self.sid?,
+            link: self.link,
+            is_observer: self.is_observer,
+            is_synced: self.stage == Stage::Synced,
+            unacked: self.is_in_sync().then_some(unacked),
+            due_since_ms: due.map(|(_, since_ms)| since_ms).into_iter().chain(ping_ms).min(),
+            heard_ms: self.heard_ms,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::Epoch;
+
+    #[test]
+    fn the_history_of_a_late_follower_is_no_lag() {
+        let zxid = |counter| Zxid::new(Epoch(2), counter);
+        let lag = |handler: &LearnerHandler| handler.progress().and_then(|progress| Some((progress.unacked?, progress.due_since_ms)));
+        let mut handler = LearnerHandler::new(LinkId(1), 0);
+        (handler.sid, handler.stage, handler.sent) = (Some(ServerId(1)), Stage::Synced, zxid(500));
+        assert_eq!(lag(&handler), Some((0, None)));
+        (501..=503).for_each(|counter| handler.proposed(zxid(counter), 7));
+        assert_eq!(lag(&handler), Some((3, Some(7))));
+        handler.pinged(8);
+        handler.ack(zxid(501), 9);
+        assert_eq!(lag(&handler), Some((2, Some(8))));
+        handler.ack(zxid(503), 10);
+        handler.ponged();
+        assert_eq!(lag(&handler), Some((0, None)));
+    }
+}
