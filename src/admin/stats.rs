@@ -179,7 +179,7 @@ impl ConnectionStats {
     #[must_use]
     pub fn view(&self, address: SocketAddr, interest_ops: u32, queued: u64, session: Option<(SessionId, i32)>) -> ConnectionView {
         let session = session.map(|(session_id, timeout_ms)| self.session_view(session_id, timeout_ms));
-        ConnectionView { address, interest_ops, queued, received: self.received, sent: self.sent, session }
+        ConnectionView { is_secure: false, address, interest_ops, queued, received: self.received, sent: self.sent, session }
     }
 
     fn session_view(&self, session_id: SessionId, timeout_ms: i32) -> ConnectionSessionView {

@@ -55,6 +55,8 @@ pub struct TreeStats {
 /// A connection, as `stat` and `cons` show it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConnectionView {
+    /// Whether it came through `secureClientPort`.
+    pub is_secure: bool,
     /// The client's end.
     pub address: SocketAddr,
     /// The operations that the server waits for, with the numbers of Java's selector: 1 to read, 4 to write, 0 for a connection that sent a

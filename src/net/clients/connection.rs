@@ -72,6 +72,8 @@ pub(super) struct State {
     pub(super) session: Option<Arc<SessionCell>>,
     pub(super) identities: Arc<[Identity]>,
     pub(super) read_only_byte: bool,
+    /// It came through `secureClientPort`.
+    pub(super) is_secure: bool,
     pub(super) stats: ConnectionStats,
     /// The task waits until pending requests are done or replies are written. The thread that does the last of them wakes it.
     pub(super) is_paused: bool,
@@ -111,6 +113,7 @@ impl Connection {
             session: None,
             identities: Arc::new([Identity::of_address(address.ip())]),
             read_only_byte: false,
+            is_secure: false,
             stats: ConnectionStats::new(established_ms),
             is_paused: false,
             heard_ms: 0,
@@ -148,7 +151,7 @@ impl Connection {
         let state = self.state.lock();
         let interest_ops = if state.phase == Phase::AwaitingConnect { 0 } else { 1 };
         let session = state.session.as_ref().map(|session| (session.id(), session.timeout_ms()));
-        state.stats.view(self.address, interest_ops, state.pending.len() as u64, session)
+        ConnectionView { is_secure: state.is_secure, ..state.stats.view(self.address, interest_ops, state.pending.len() as u64, session) }
     }
 
     /// Resets its figures (`crst`).

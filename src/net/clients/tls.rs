@@ -34,6 +34,7 @@ impl ClientTls {
     /// Begins a connection, then starts its task, which also ends one that has failed. It is in the table already, so the limits on
     /// connections count it during its handshake.
     pub(super) async fn begin(self: Arc<Self>, incoming: Incoming, connection: Arc<Connection>, mut reader: SocketReader) {
+        connection.state.lock().is_secure = incoming == Incoming::Tls;
         let result = tokio::select! {
             result = self.handshake(incoming, &connection, &mut reader) => result,
             () = sleep(Duration::from_millis(connection.context.settings.sessionless_timeout_ms)) => Err(io::ErrorKind::TimedOut.into()),
