@@ -19,6 +19,12 @@ impl Environment {
         Self { entries }
     }
 
+    /// Names and values.
+    #[must_use]
+    pub fn entries(&self) -> &[(&'static str, String)] {
+        &self.entries
+    }
+
     /// The environment of this process (`org.apache.zookeeper.Environment.list`). Memory: free is what the system could still
     /// give, max what the machine has, total what this process holds.
     #[must_use]

@@ -1,5 +1,6 @@
 //! Ordered changes of the durable history: appended txns, epochs, truncations, and received snapshots that replace everything.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use super::restore::State;
 use super::settings::DatabaseSettings;
 use super::snapshot_due::SnapshotDue;
+use super::upload::keep_files;
 use crate::ids::{Epoch, Zxid};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::{
@@ -164,6 +166,26 @@ impl Journal {
             self.store_current_epoch(zxid.epoch())?;
         }
         Ok(Ok(target.finish()))
+    }
+
+    /// Replaces the whole durable history by a restored snapshot whose znodes are of epochs up to `epoch`, which is accepted first. Returns
+    /// the folder in which the old files are kept. If they cannot be, nothing is changed, and the inner error says why.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    pub(crate) fn restore(&mut self, restored: ReceivedSnapshot, epoch: Epoch) -> Result<Result<PathBuf, StorageError>, StorageError> {
+        self.log.settle()?;
+        let (files, zxid) = (Arc::clone(&self.files), restored.zxid());
+        let _files = files.lock()?;
+        let kept = keep_files(self.fs.as_ref(), &self.options, zxid);
+        if kept.is_ok() {
+            if epoch_file::read(self.fs.as_ref(), &self.options.snap_dir, ACCEPTED_EPOCH)?.is_some_and(|accepted| accepted < epoch.0) {
+                self.store_accepted_epoch(epoch)?;
+            }
+            restored.install(&self.options)?;
+            self.log.reset(zxid);
+        }
+        Ok(kept)
     }
 
     /// An empty state.

@@ -8,9 +8,11 @@ mod restore;
 mod settings;
 mod snapshot_due;
 mod snapshot_job;
+mod upload;
 
 pub use journal::{Journal, Truncated, Written};
 pub use restore::{RestoredDatabase, State, inspect, restore};
 pub use settings::DatabaseSettings;
 pub use snapshot_job::SnapshotJob;
 pub(crate) use snapshot_job::TreeWalk;
+pub(crate) use upload::Upload;

@@ -12,13 +12,14 @@ use super::leading::Leading;
 use super::local_sessions::LocalSessions;
 use super::role::Role;
 use super::shared::Shared;
-use crate::ids::{ServerId, SessionId, Zxid};
+use crate::ids::{Epoch, ServerId, SessionId, Zxid};
 use crate::request::prepare::WriteRules;
 use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
 use crate::zab::{
-    Configuration, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, Output, Recovered, Settings, Timing, Zab,
+    Configuration, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Output, Recovered, RestorePoint,
+    Settings, Timing, Zab,
 };
 
 /// Settings of a replica.
@@ -149,7 +150,49 @@ impl Replica {
         self.common.zab.learner_link(learner)
     }
 
+    /// See [`Zab::restore_point`].
+    ///
+    /// # Errors
+    /// Why no snapshot can be restored here.
+    pub fn restore_point(&self) -> Result<RestorePoint, &'static str> {
+        self.common.zab.restore_point()
+    }
+
+    /// Takes over a restored tree that is durable, ends all sessions, and returns the old tree. All clients are disconnected already. A
+    /// member gives up its leadership ([`Zab::restored`]); `accepted` is `None` on a standalone server.
+    pub fn restored(&mut self, tree: DataTree, accepted: Option<Epoch>, now: Now) -> DataTree {
+        // Requests of these sessions may still be on their way to the inbox.
+        self.common.sessions.cells().for_each(|cell| cell.set_closing());
+        self.common.sessions.clear();
+        let zxid = tree.last_zxid();
+        let old = std::mem::replace(&mut *self.shared.tree.write(), tree);
+        match accepted {
+            Some(accepted) => {
+                self.role = Role::Idle { looking_since_ms: None };
+                self.common.zab.restored(zxid, accepted, now.monotonic_ms, &mut self.common.outputs);
+            }
+            None => *self = Self::standalone(self.common.settings.clone(), Arc::clone(&self.shared), &[], now),
+        }
+        old
+    }
+
+    /// See [`Zab::observer_traffic`].
+    pub fn observer_traffic(&mut self) -> Vec<ObserverTraffic> {
+        self.common.zab.observer_traffic()
+    }
+
+    /// See [`Zab::reset_observer_traffic`].
+    pub fn reset_observer_traffic(&mut self) {
+        self.common.zab.reset_observer_traffic();
+    }
+
     // Views.
+
+    /// Of the leader of an ensemble: the newest time at which a quorum surely followed it, ms of the monotonic clock.
+    #[must_use]
+    pub fn leadership_confirmed_ms(&self) -> Option<i64> {
+        self.common.zab.heard_of_ms().filter(|_| matches!(self.role, Role::Leading(_)))
+    }
 
     /// The sessions that the ensemble knows.
     #[must_use]

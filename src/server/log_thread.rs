@@ -1,12 +1,14 @@
 //! The log thread: carries out the queued disk operations in their order. Consecutive appends share one write and one fdatasync.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use super::command::Command;
 use super::ensemble::ConfigFiles;
 use super::ensemble::received_snapshots::ReceivedSnapshots;
 use super::node::Node;
+use super::restore::Prepared;
 use super::snapshots::Snapshots;
 use crate::database::{Journal, Truncated};
 use crate::ids::Zxid;
@@ -37,9 +39,10 @@ impl LogThread {
     /// Any error of the disk. It is final.
     pub(super) fn run(&mut self) -> Result<(), StorageError> {
         let mut mark_synced = Instant::now();
-        while let Some((commands, since_ms)) = next_commands(&self.node) {
-            for run in commands.chunk_by(|one, next| one.is_append() && next.is_append()) {
-                self.carry_out(run, since_ms)?;
+        while let Some((commands, since_ms, restore)) = next_commands(&self.node) {
+            self.carry_out_all(&commands, since_ms)?;
+            if let Some(prepared) = restore {
+                self.restore(prepared)?;
             }
             if commands.is_empty() || mark_synced.elapsed() >= MARK_INTERVAL {
                 self.journal.sync_mark()?;
@@ -47,6 +50,26 @@ impl LogThread {
             }
         }
         self.journal.close()
+    }
+
+    fn carry_out_all(&mut self, commands: &[Command], since_ms: i64) -> Result<(), StorageError> {
+        commands.chunk_by(|one, next| one.is_append() && next.is_append()).try_for_each(|run| self.carry_out(run, since_ms))
+    }
+
+    /// Replaces history and state by an operator's snapshot, between two turns of the replica.
+    fn restore(&mut self, prepared: Box<Prepared>) -> Result<(), StorageError> {
+        let (paused, node) = (self.snapshots.pause(), Arc::clone(&self.node));
+        node.with_replica(|replica| {
+            // Followers may have committed what is queued here, so it belongs to the data that is kept. Only a learner queues commands
+            // that need the replica.
+            if replica.restore_point().is_ok() {
+                let commands = node.log.lock().take();
+                self.carry_out_all(&commands, node.clock.now().monotonic_ms)?;
+            }
+            prepared.replace(&node, replica, &mut self.journal)
+        })?;
+        drop(paused);
+        Ok(())
     }
 
     /// Carries out consecutive appends, or one other command. `since_ms` is when the first command of the queue came.
@@ -85,6 +108,7 @@ impl LogThread {
         }
         node.stats.add_flush(appends.len(), started_ms - since_ms, took_ms as i64);
         if took_ms > self.warning_threshold_ms {
+            node.slow_fsync_count.fetch_add(1, Relaxed);
             tracing::warn!(took_ms, "fsync-ing the write ahead log took long, which will adversely affect operation latency");
         }
         if let Some(written) = written {
@@ -143,9 +167,9 @@ impl LogThread {
     }
 }
 
-/// Takes all queued commands, and the time at which the first one came. Returns no command after [`MARK_INTERVAL`] without one, and `None`
-/// when the node stops.
-fn next_commands(node: &Node) -> Option<(Vec<Command>, i64)> {
+/// Takes all queued commands, the time at which the first one came, and a restore. Returns no command after [`MARK_INTERVAL`] without
+/// one, and `None` when the node stops.
+fn next_commands(node: &Node) -> Option<(Vec<Command>, i64, Option<Box<Prepared>>)> {
     let mut queue = node.log.lock();
     while queue.is_empty() {
         if queue.is_stopping {
@@ -159,5 +183,5 @@ fn next_commands(node: &Node) -> Option<(Vec<Command>, i64)> {
         }
     }
     let since_ms = queue.since_ms;
-    Some((queue.take(), since_ms))
+    Some((queue.take(), since_ms, queue.restore.take()))
 }

@@ -21,6 +21,7 @@ mod open_files;
 mod operations;
 mod purge;
 mod reload;
+mod restore;
 mod settings;
 mod signals;
 mod snapshots;

@@ -2,7 +2,7 @@
 //! that is in a turn already.
 
 use std::net::IpAddr;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Condvar, Mutex};
@@ -14,13 +14,15 @@ use super::command::Command;
 use super::ensemble::{Ensemble, LearnerSnapshot};
 use super::event_writer::EventWriter;
 use super::execute::{Execute, Touched};
+use super::restore::Prepared;
 use super::settings::SNAPSHOT_SLICE_BYTES;
 use crate::config::HostPort;
 use crate::database::{State, TreeWalk};
-use crate::ids::{ServerId, SessionId, Zxid};
+use crate::ids::{Epoch, ServerId, SessionId, Zxid};
 use crate::net::{Connection, ConnectionTable, Direction, Inbox, Namespaces, ServerStats};
 use crate::replica::{Input, Replica, Shared};
 use crate::session::SessionTable;
+use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
 use crate::zab::{self, LearnerCounts, LinkId};
 
@@ -37,6 +39,8 @@ pub(super) struct LogQueue {
     pub(super) since_ms: i64,
     pub(super) is_idle: bool,
     pub(super) is_stopping: bool,
+    /// It is carried out between two batches.
+    pub(super) restore: Option<Box<Prepared>>,
 }
 
 impl LogQueue {
@@ -47,7 +51,7 @@ impl LogQueue {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.waiting.is_empty() && self.restore.is_none()
     }
 
     /// Number of commands, and bytes of the txns in them.
@@ -81,6 +85,10 @@ pub(super) struct Node {
     /// The client address that the last reconfiguration gave this server.
     pub(super) client_port: watch::Sender<Option<HostPort>>,
     pub(super) event_writer: EventWriter<Arc<Connection>>,
+    /// How often the applied state was replaced as a whole.
+    pub(super) reload_count: AtomicU64,
+    /// Syncs of the log that took longer than `fsync.warningthresholdms`.
+    pub(super) slow_fsync_count: AtomicU64,
     own: Weak<Self>,
 }
 
@@ -108,6 +116,8 @@ impl Node {
             ensemble,
             client_port: watch::Sender::new(None),
             event_writer,
+            reload_count: AtomicU64::new(0),
+            slow_fsync_count: AtomicU64::new(0),
             own: own.clone(),
         })
     }
@@ -221,8 +231,20 @@ impl Node {
     /// Gives the replica a state read back from disk. Inputs submitted after this call see it.
     pub(super) fn reload(&self, state: State) {
         let now = self.clock.now();
+        self.reload_count.fetch_add(1, SeqCst);
         self.replica.lock().reload(state, now);
         self.submit(Vec::new());
+    }
+
+    /// Disconnects all clients and gives the locked replica a restored tree, with znodes of epochs up to `epoch`. Returns the old tree.
+    pub(super) fn restore(&self, replica: &mut Replica, tree: DataTree, epoch: Epoch) -> DataTree {
+        self.reload_count.fetch_add(1, SeqCst);
+        self.table.all().iter().filter(|connection| connection.end_service()).for_each(|connection| connection.leave());
+        let old = replica.restored(tree, self.ensemble.as_ref().map(|_| epoch), self.clock.now());
+        let mut inbox = self.inbox.lock();
+        inbox.retain(|input| !matches!(input, Input::Request(_) | Input::Reap { .. } | Input::Zab(zab::Input::Persisted(_))));
+        inbox.insert(0, Input::Zab(zab::Input::Tick));
+        old
     }
 
     /// Begins a snapshot of the applied state, and appends its head to `out`.

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex};
 
 use super::node::Node;
 use crate::database::{DatabaseSettings, SnapshotJob};
 use crate::ids::Zxid;
-use crate::storage::{Directories, FileSystem, StorageError};
+use crate::storage::{Directories, FileSystem, StorageError, list_snapshots};
 
 /// State of the thread.
 #[derive(Debug, Default)]
@@ -29,9 +29,9 @@ struct Work {
 /// Starts and stops the thread.
 #[derive(Clone)]
 pub(super) struct Snapshots {
-    fs: Arc<dyn FileSystem>,
-    directories: Arc<Directories>,
-    settings: Arc<DatabaseSettings>,
+    pub(super) fs: Arc<dyn FileSystem>,
+    pub(super) directories: Arc<Directories>,
+    pub(super) settings: Arc<DatabaseSettings>,
     work: Arc<Mutex<Work>>,
     ended: Arc<Condvar>,
 }
@@ -96,7 +96,7 @@ impl Snapshots {
         }
         let (node, snapshots) = (Arc::clone(node), self.clone());
         let work = move || {
-            snapshots.run(&node);
+            let _logged = snapshots.run(&node);
             snapshots.end();
         };
         if let Err(error) = thread::Builder::new().name("snapshot".to_owned()).spawn(work) {
@@ -105,14 +105,38 @@ impl Snapshots {
         }
     }
 
+    /// Takes a snapshot on this thread, after one that is in progress; `None` if none is allowed, or it was cancelled.
+    pub(super) fn take(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
+        {
+            let mut work = self.work.lock();
+            self.ended.wait_while(&mut work, |work| work.is_running);
+            if !work.is_allowed || work.is_paused {
+                return Ok(None);
+            }
+            work.is_running = true;
+        }
+        let written = self.run(node);
+        self.end();
+        written
+    }
+
+    /// The zxid of the newest snapshot on disk, and its time in seconds since 1970.
+    pub(super) fn newest(&self) -> Option<(Zxid, i64)> {
+        let dir = self.directories.snap_dir();
+        let newest = list_snapshots(self.fs.as_ref(), dir).ok()?.into_iter().max_by_key(|snapshot| snapshot.zxid)?;
+        let modified = dir.join(newest.name).metadata().and_then(|file| file.modified()).ok()?;
+        Some((newest.zxid, modified.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64))
+    }
+
     fn end(&self) {
         self.work.lock().is_running = false;
         self.ended.notify_all();
     }
 
-    fn run(&self, node: &Node) {
+    fn run(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
         let started = Instant::now();
-        match self.write(node) {
+        let written = self.write(node);
+        match &written {
             Ok(Some((zxid, path))) => {
                 let took_ms = started.elapsed().as_millis() as u64;
                 node.stats.add_snapshot(took_ms);
@@ -124,6 +148,7 @@ impl Snapshots {
                 tracing::error!(%error, "snapshot failed: the server goes on, but its next start replays a longer log");
             }
         }
+        written
     }
 
     /// Writes a snapshot of the applied state; `None` if it was cancelled.

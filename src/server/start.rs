@@ -109,6 +109,7 @@ struct Recovered {
 struct Server {
     node: Arc<Node>,
     data: Data,
+    snapshots: Snapshots,
     log_thread: JoinHandle<()>,
     received_snapshots: Option<Arc<ReceivedSnapshots>>,
 }
@@ -196,12 +197,12 @@ fn assemble(
     let log_thread = start_log_thread(LogThread {
         node: Arc::clone(&node),
         journal,
-        snapshots,
+        snapshots: snapshots.clone(),
         received_snapshots: received_snapshots.clone(),
         config_files,
         warning_threshold_ms: settings.storage.fsync_warning_threshold_ms,
     })?;
-    Ok(Server { node, data, log_thread, received_snapshots })
+    Ok(Server { node, data, snapshots, log_thread, received_snapshots })
 }
 
 fn new_node(
@@ -324,7 +325,7 @@ async fn serve(
         context: Arc::clone(&context),
         words,
     });
-    let _http = http::start(node, view, &context, settings)?;
+    let _http = http::start(node, &server.snapshots, view, &context, settings)?;
     // A member may learn at once that its client port has moved.
     let moves = node.client_port.subscribe();
     if let (Some(ensemble), Some(received_snapshots)) = (&node.ensemble, received_snapshots) {

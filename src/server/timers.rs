@@ -1,6 +1,7 @@
 //! Timers: session expiry, removal of containers and TTL znodes, ticks of the ordering core.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -52,11 +53,13 @@ pub(super) async fn sweep(node: Arc<Node>, settings: TreeSettings) {
     timer.tick().await;
     loop {
         timer.tick().await;
+        let reload_count = node.reload_count.load(SeqCst);
         let (due, seen) = {
             let tree = node.shared.tree.read();
             (tree.reapable(node.clock.now().wall_ms, never_used_ms, most), tree.last_zxid())
         };
-        for path in due {
+        // After a restore the paths name other znodes.
+        for path in due.into_iter().take_while(|_| node.reload_count.load(SeqCst) == reload_count) {
             node.submit(vec![Input::Reap { path, seen }]);
             sleep(gap).await;
         }

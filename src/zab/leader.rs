@@ -367,6 +367,7 @@ impl Leader {
     fn packet(&mut self, link: LinkId, packet: Packet, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         let Some(handler) = self.learners.get_mut(&link) else { return Ok(()) };
         handler.heard_ms = self.now_ms;
+        handler.packets.count_received(&packet);
         match (packet, handler.stage) {
             (Packet::FollowerInfo(info), Stage::Connected) => self.introduced(link, info, false, core, outputs),
             (Packet::ObserverInfo(info), Stage::Connected) => self.introduced(link, info, true, core, outputs),

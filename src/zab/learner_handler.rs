@@ -20,6 +20,7 @@ use super::input::LinkId;
 use super::output::{CloseReason, NetworkOp, Output};
 use super::packet::{Introduction, Packet, SessionPacket, SessionPacketKind};
 use super::reconfiguration::inform_and_activate;
+use super::traffic::PacketCounts;
 use crate::ids::{ServerId, Zxid};
 
 /// How far a learner has come.
@@ -71,7 +72,7 @@ pub(super) struct LearnerHandler {
     /// With `keeps_order`: for each of its unanswered syncs, the newest proposal before it.
     syncs: VecDeque<Zxid>,
     /// Commits that wait for these answers, and the packets behind them.
-    held: VecDeque<(Zxid, Packet)>,
+    pub(super) held: VecDeque<(Zxid, Packet)>,
     /// A proposal whose ack is watched, and since when that is due: the sign of a slow disk.
     pub(super) due: Option<(Zxid, i64)>,
     pub(super) heard_ms: i64,
@@ -85,6 +86,7 @@ pub(super) struct LearnerHandler {
     /// It followed this leader at this time or later: when the UPTODATE or PING that it answered last was sent. The time at which an answer
     /// arrives proves nothing, since that may have been in flight for long.
     pub(super) followed_ms: i64,
+    pub(super) packets: PacketCounts,
 }
 
 /// PINGs closer together than this, ms, are recorded as one.
@@ -112,6 +114,7 @@ impl LearnerHandler {
             unanswered: VecDeque::new(),
             serves_since_ms: now_ms,
             followed_ms: now_ms,
+            packets: PacketCounts::default(),
         }
     }
 
@@ -151,6 +154,7 @@ impl LearnerHandler {
     }
 
     pub(super) fn send(&self, packet: Packet, outputs: &mut Vec<Output>) {
+        self.packets.sent.update(|count| count + 1);
         outputs.push(Output::Network(NetworkOp::ToLearner(self.link, packet)));
     }
 

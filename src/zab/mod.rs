@@ -43,9 +43,11 @@ mod packet;
 mod ping_answers;
 mod quorum;
 mod reconfiguration;
+mod restore_point;
 mod sync_confirmation;
 mod synchronization;
 mod timing;
+mod traffic;
 #[allow(clippy::module_inception)]
 mod zab;
 
@@ -62,6 +64,8 @@ pub use notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notification, Not
 pub use output::{CloseReason, ConfigurationChange, LearnerOp, NetworkOp, Output, Reason, RoleChange, StorageOp, SyncMode};
 pub use packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
 pub use quorum::QuorumVerifier;
+pub use restore_point::RestorePoint;
 pub use synchronization::{Offer, Plan, choose};
 pub use timing::Timing;
+pub use traffic::{ObserverTraffic, PacketCounts};
 pub use zab::Zab;

@@ -59,6 +59,7 @@ impl ObserverMaster {
     fn packet(&mut self, link: LinkId, packet: Packet, core: &mut Core, outputs: &mut Vec<Output>) {
         let Some(handler) = self.observers.get_mut(&link) else { return };
         handler.heard_ms = self.now_ms;
+        handler.packets.count_received(&packet);
         match (packet, handler.stage) {
             (Packet::ObserverInfo(info), Stage::Connected) => self.introduced(link, &info, core, outputs),
             (Packet::AckEpoch { last_zxid, .. }, Stage::Promising) => {

@@ -53,6 +53,8 @@ pub enum Reason {
         /// The next leader.
         designated: Option<ServerId>,
     },
+    /// An operator has restored a snapshot on this leader.
+    Restored,
 }
 
 /// A change of role, for the replica and for the log. Durations in ms.

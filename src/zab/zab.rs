@@ -17,12 +17,15 @@ use super::election::{Elected, Election};
 use super::input::Input;
 use super::leader::{Leader, LeaderPhase, LearnerCounts};
 use super::learner::Learner;
+use super::learner_handler::LearnerHandler;
 use super::learner_master::LearnerMaster;
 use super::learner_progress::LearnerProgress;
 use super::membership::{Configuration, Membership};
 use super::notification::{Notification, ServerState, Vote};
 use super::output::{NetworkOp, Output, Reason, RoleChange};
+use super::restore_point::RestorePoint;
 use super::timing::Timing;
+use super::traffic::{ObserverTraffic, PacketCounts};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Maximum age of a vote for a later round, ms, to count in the election that begins when this server loses its leader: its sender lost the
@@ -155,12 +158,52 @@ impl Zab {
 
     /// The link to a learner of this leader, or to an observer of this follower.
     pub fn learner_link(&mut self, sid: ServerId) -> Option<LinkId> {
-        let learners = match &mut self.role {
-            Role::Leading(leader) => leader.learners(),
-            Role::Learning(learner) => learner.observer_master()?.learners(),
-            _ => return None,
-        };
-        learners.iter().rfind(|(_, handler)| handler.sid == Some(sid)).map(|(&link, _)| link)
+        self.handlers()?.iter().rfind(|(_, handler)| handler.sid == Some(sid)).map(|(&link, _)| link)
+    }
+
+    fn handlers(&mut self) -> Option<&mut BTreeMap<LinkId, LearnerHandler>> {
+        match &mut self.role {
+            Role::Leading(leader) => Some(leader.learners()),
+            Role::Learning(learner) => Some(learner.observer_master()?.learners()),
+            _ => None,
+        }
+    }
+
+    /// The observers that serve through this leader or follower.
+    pub fn observer_traffic(&mut self) -> Vec<ObserverTraffic> {
+        self.handlers().map(|handlers| handlers.values().filter_map(ObserverTraffic::of).collect()).unwrap_or_default()
+    }
+
+    /// Sets their counts of packets to 0.
+    pub fn reset_observer_traffic(&mut self) {
+        self.handlers().into_iter().flat_map(BTreeMap::values_mut).for_each(|handler| handler.packets = PacketCounts::default());
+    }
+
+    /// The place that a restored snapshot would take now.
+    ///
+    /// # Errors
+    /// Why none can be restored here.
+    pub fn restore_point(&self) -> Result<RestorePoint, &'static str> {
+        match &self.role {
+            Role::Leading(leader) if self.is_serving() && self.reaches_only_paddock() => {
+                RestorePoint::new(&self.core, leader.last_proposed)
+            }
+            // A Java server keeps its old log beside a received snapshot, and as a leader might send that log to a member that was away.
+            Role::Leading(_) if self.is_serving() => {
+                Err("every member must be a Paddock server that this leader has seen; start the missing ones, or use `paddock restore`")
+            }
+            _ => Err("send the snapshot to the leader alone, which restores all members"),
+        }
+    }
+
+    /// Ends this leadership: a snapshot at the zxid of its [`RestorePoint`] has replaced the durable history, and `accepted` is durably
+    /// accepted. No write may be in flight. The election begins with the next input.
+    pub fn restored(&mut self, zxid: Zxid, accepted: Epoch, now_ms: i64, outputs: &mut Vec<Output>) {
+        assert!(zxid > self.core.history.last() && zxid.epoch() == self.core.current_epoch, "{zxid} is the last proposal of this leader");
+        self.look(Reason::Restored, now_ms, outputs);
+        self.core.history.replace(zxid);
+        self.core.persisted = zxid;
+        self.core.accepted_epoch = self.core.accepted_epoch.max(accepted);
     }
 
     // Elections.

@@ -203,6 +203,12 @@ impl Peers {
         }
     }
 
+    /// The address of a learner, and the bytes in its output queue.
+    #[must_use]
+    pub fn learner_link(&self, link: LinkId) -> Option<(std::net::SocketAddr, usize)> {
+        self.quorum.learner(link)?.peer()
+    }
+
     /// Changes the members of the ensemble: connects to new ones, and closes connections to removed ones.
     pub fn set_members(&self, members: &Addresses) {
         self.election.names.set_members(hosts(members));

@@ -125,6 +125,11 @@ impl Link {
         (self.state.lock().queued_bytes(), self.queue_bytes_max.load(Relaxed))
     }
 
+    /// The other end, and the bytes that are queued for it.
+    pub(super) fn peer(&self) -> Option<(std::net::SocketAddr, usize)> {
+        Some((self.socket.stream().peer_addr().ok()?, self.state.lock().queued_bytes()))
+    }
+
     fn woken(&self) {
         self.wake.notify_one();
         self.has_room.notify_waiters();

@@ -41,6 +41,11 @@ impl CurrentMembers {
         moved
     }
 
+    /// A copy of them.
+    pub(crate) fn current(&self) -> Members {
+        self.current.lock().0.clone()
+    }
+
     /// The number of participants.
     pub(crate) fn quorum_size(&self) -> u64 {
         self.current.lock().0.count(Role::Participant) as u64

@@ -199,7 +199,7 @@ impl Ensemble {
             }
             RoleChange::Discovered { epoch: Epoch(epoch), took_ms } => tracing::info!(epoch, took_ms, "epoch discovered"),
             RoleChange::Serving { state, leader, epoch, mode, took_ms } => {
-                (status.serving, status.epoch) = (Some(state), epoch);
+                (status.serving, status.leader, status.epoch) = (Some(state), Some(leader), epoch);
                 self.proposals.reset();
                 tracing::info!(?state, %leader, %epoch, ?mode, took_ms, "synchronized: serving clients");
             }

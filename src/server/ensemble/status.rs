@@ -1,6 +1,6 @@
 //! Role of a member, as operators and handshakes see it.
 
-use crate::ids::Epoch;
+use crate::ids::{Epoch, ServerId};
 use crate::zab::ServerState;
 
 /// Time without a leader after which handshakes no longer wait for one, ms. Most elections are over by then; a client that is sent away
@@ -12,6 +12,8 @@ const LEADER_AWAITED_MS: i64 = 500;
 pub(crate) struct Status {
     /// The role in which it serves; `None` while it does not serve.
     pub(crate) serving: Option<ServerState>,
+    /// The leader under which it serves.
+    pub(crate) leader: Option<ServerId>,
     /// The epoch in which it serves; 0 while it does not.
     pub(crate) epoch: Epoch,
     /// Time of the last change, ms of the monotonic clock.

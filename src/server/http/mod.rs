@@ -1,9 +1,16 @@
 //! The server's HTTP ports: what is opened, and what the handlers may use.
 
+mod authorization;
+mod commands;
+mod ensemble_reports;
+mod health;
+mod json;
 mod metrics;
 mod port;
+mod reports;
 mod router;
 mod scrape_cache;
+mod transfer;
 
 use std::sync::Arc;
 
@@ -13,6 +20,7 @@ use tokio::runtime::Handle;
 use self::router::Router;
 use super::error::StartError;
 use super::node::Node;
+use super::snapshots::Snapshots;
 use super::view::View;
 use crate::config::Settings;
 use crate::net::Context;
@@ -26,12 +34,14 @@ pub(super) struct Services {
     pub(super) settings: Settings,
     /// The runtime of the client connections.
     pub(super) clients: Handle,
+    snapshots: Snapshots,
     exporter: metrics::Exporter,
 }
 
 /// Opens the ports. They are served until the result is dropped; without a port there is no thread.
 pub(super) fn start(
     node: &Arc<Node>,
+    snapshots: &Snapshots,
     view: &Arc<View>,
     context: &Arc<Context>,
     settings: &Settings,
@@ -41,6 +51,7 @@ pub(super) fn start(
         view: Arc::clone(view),
         context: Arc::clone(context),
         settings: settings.clone(),
+        snapshots: snapshots.clone(),
         clients: Handle::current(),
         exporter: metrics::Exporter::default(),
     });

@@ -5,21 +5,23 @@ use std::sync::Arc;
 use paddock_http::{HttpThread, Request, Response};
 
 use super::Services;
+use super::commands::Commands;
 
 pub(super) struct Router {
     services: Arc<Services>,
+    commands: Commands,
 }
 
 impl Router {
     pub(super) fn new(services: Arc<Services>, _thread: &HttpThread) -> Self {
-        Self { services }
+        Self { commands: Commands::new(Arc::clone(&services)), services }
     }
 
     pub(super) async fn route(&self, request: Request) -> Response {
         match request.path.as_str() {
             "/metrics" => super::metrics::page(&self.services, request).await,
-            "/health/live" => Response::text(200, "live"),
-            _ => Response::text(404, format_args!("no such path; the commands are listed at {}", self.services.settings.http.command_url)),
+            "/health/live" | "/health/ready" | "/leader" => super::health::probe(&self.services, &request),
+            _ => self.commands.route(request).await,
         }
     }
 }

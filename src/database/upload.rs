@@ -1,0 +1,109 @@
+//! A snapshot that an operator sent for a restore: checked, loaded and written again; and the copy of the files that it replaces.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::settings::DatabaseSettings;
+use crate::ids::Zxid;
+use crate::proto::records::data::StatPersisted;
+use crate::storage::{
+    Directories, FileSystem, IoContext, ReceiveError, ReceivedSnapshot, RecoveryOptions, SnapshotAclEntry, SnapshotReceiver,
+    SnapshotVisitor, StorageError, compression_of, list_logs, list_snapshots, put_signature, read_snapshot,
+};
+use crate::tree::data_tree::DataTree;
+use crate::tree::snapshot_walk::Walked;
+
+/// The tree of a snapshot, without its sessions.
+pub(crate) struct Upload {
+    pub(crate) tree: DataTree,
+    /// The newest txn that the snapshot shows.
+    pub(crate) last_zxid: Zxid,
+}
+
+/// Finds the newest zxid of all znodes: snapshots before ZooKeeper 3.9 do not tell their own.
+struct Newest(i64);
+
+impl SnapshotVisitor for Newest {
+    fn session(&mut self, _: i64, _: i32) {}
+
+    fn acl(&mut self, _: i64, _: Vec<SnapshotAclEntry>) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, stat: StatPersisted) -> Result<(), String> {
+        self.0 = self.0.max(stat.czxid).max(stat.mzxid).max(stat.pzxid);
+        Ok(())
+    }
+}
+
+impl Upload {
+    /// Checks the whole file before it takes memory for the tree.
+    pub(crate) fn load(fs: &Arc<dyn FileSystem>, path: &Path, settings: &DatabaseSettings, seed: u64) -> Result<Self, String> {
+        let explain = |error| match error {
+            StorageError::SnapshotDamaged { reason, .. } => {
+                format!("the body is not a whole snapshot ({reason}); send a snapshot file unchanged, as with curl --data-binary @FILE")
+            }
+            other => other.to_string(),
+        };
+        let (compression, mut newest) = (compression_of(fs.as_ref(), path).map_err(explain)?, Newest(0));
+        let sections = read_snapshot(fs.as_ref(), path, compression, &mut newest).map_err(explain)?;
+        let last_zxid = sections.last_zxid.unwrap_or_default().max(Zxid(newest.0));
+        let mut target = settings.empty_state(seed);
+        target.reset(true);
+        read_snapshot(fs.as_ref(), path, compression, &mut target).map_err(explain)?;
+        target.snapshot_loaded(last_zxid, None);
+        let (mut tree, _) = target.finish();
+        tree.set_fuzzy(false);
+        tree.find("/").ok_or("the snapshot has no root znode")?;
+        Ok(Self { tree, last_zxid })
+    }
+
+    /// Writes the tree as a follower would receive it, and so under the same limit on a field.
+    pub(crate) fn write(
+        &mut self,
+        fs: &Arc<dyn FileSystem>,
+        directories: &Directories,
+        settings: &DatabaseSettings,
+        field_bytes_max: u32,
+    ) -> Result<ReceivedSnapshot, String> {
+        let mut slice = Vec::new();
+        let start = self.tree.begin_snapshot(&[], &mut slice);
+        let mut receiver = SnapshotReceiver::new(Arc::clone(fs), directories.snap_dir(), start.zxid, settings.compression, field_bytes_max)
+            .map_err(|error| error.to_string())?;
+        let mut has_more = true;
+        while has_more {
+            has_more = self.tree.continue_snapshot(&start.walk, settings.slice_bytes, &mut slice) == Walked::More;
+            if !has_more {
+                put_signature(&mut slice);
+            }
+            receiver.write(&slice).map_err(|error| match error {
+                ReceiveError::Malformed { reason, .. } => format!("the snapshot needs a larger jute.maxbuffer: {reason}"),
+                ReceiveError::Storage(error) => error.to_string(),
+            })?;
+            slice.clear();
+        }
+        drop(self.tree.end_snapshot(&start.walk));
+        receiver.finish().ok_or_else(|| "the snapshot was not written to its end".to_owned())
+    }
+}
+
+/// Makes snapshots and log durable in a folder beside each `version-2`, which is a data directory itself. Returns that of the snapshots.
+pub(super) fn keep_files(fs: &dyn FileSystem, options: &RecoveryOptions, restored_at: Zxid) -> Result<PathBuf, StorageError> {
+    let folder = format!("version-2.before-restore.{:x}", restored_at.0);
+    let snapshots: Vec<String> = list_snapshots(fs, &options.snap_dir)?.into_iter().map(|snapshot| snapshot.name).collect();
+    let logs = list_logs(fs, &options.log_dir)?.into_iter().map(|(_, name)| name).collect();
+    for (dir, names) in [(&options.snap_dir, snapshots), (&options.log_dir, logs)] {
+        let kept = dir.with_file_name(&folder).join("version-2");
+        std::fs::create_dir_all(&kept).context("create", &kept)?;
+        for (from, to) in names.iter().map(|name| (dir.join(name), kept.join(name))) {
+            // An interrupted restore may have left a link here, and a copy onto that would empty the original.
+            if fs.exists(&to).context("look for", &to)? {
+                fs.remove(&to).context("remove", &to)?;
+            }
+            let copy = |_| std::fs::copy(&from, &to).and_then(|_| std::fs::File::open(&to)?.sync_all());
+            fs.link(&from, &to).or_else(copy).context("copy", &from)?;
+        }
+        kept.ancestors().take(3).try_for_each(|dir| fs.sync_dir(dir).context("sync", dir))?;
+    }
+    Ok(options.snap_dir.with_file_name(folder))
+}

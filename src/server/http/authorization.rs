@@ -1,0 +1,76 @@
+//! The header `Authorization`: the identities that it proves, and whether they may administer the server.
+
+use std::net::IpAddr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use paddock_http::Request;
+
+use super::Services;
+use crate::request::auth::Verdict;
+use crate::tree::acl::{Identity, perms};
+
+/// Why a request is not carried out. The texts are those that scripts know from ZooKeeper.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Refusal {
+    pub(super) status: u16,
+    pub(super) reason: &'static str,
+}
+
+const MISSING: Refusal = Refusal { status: 401, reason: "Auth info is missing for the command" };
+const NOT_AUTHENTICATED: Refusal = Refusal { status: 401, reason: "Not authenticated" };
+const NOT_AUTHORIZED: Refusal = Refusal { status: 403, reason: "Not authorized" };
+
+/// The identities of `digest USER:PASSWORD`, `Basic ...` (the same, as `curl -u` sends it), `ip` or `x509`.
+pub(super) fn identities(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
+    let header = request.header("authorization").ok_or(MISSING)?;
+    let (scheme, credentials) = header.split_once(' ').map_or((header, None), |(scheme, rest)| (scheme, Some(rest.as_bytes())));
+    let (rules, peer) = (&services.context.settings.auth, request.peer.ip());
+    let (scheme, verdict) = match scheme {
+        "digest" => (scheme, rules.authenticate(Some(scheme), credentials, peer)),
+        "ip" => {
+            (scheme, client_address(services, request).map_or(Verdict::Refused, |address| rules.authenticate(Some(scheme), None, address)))
+        }
+        _ if scheme.eq_ignore_ascii_case("basic") => {
+            let decoded = credentials.and_then(|encoded| STANDARD.decode(encoded).ok());
+            ("digest", rules.authenticate(Some("digest"), decoded.as_deref(), peer))
+        }
+        // It is not logged: it may be a password without its scheme.
+        _ => ("unknown", Verdict::Refused),
+    };
+    match verdict {
+        Verdict::Granted(identities) if !identities.is_empty() => Ok(identities),
+        _ => Err(refuse(services, request, scheme, None, NOT_AUTHENTICATED)),
+    }
+}
+
+/// The identities, if they have every permission on `/`. One permission is not enough (CVE-2025-58457).
+pub(super) fn require_root(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
+    let identities = identities(services, request)?;
+    let is_allowed = services.context.settings.skip_acl || {
+        let tree = services.node.shared.tree.read();
+        // While a member's state is replaced, an empty tree with an open root stands in for it.
+        let stands_in = tree.last_zxid().0 == 0 && !super::commands::has_role(services);
+        let each = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
+        identities.iter().any(|who| who.scheme == "super")
+            || (!stands_in && tree.find("/").is_some_and(|root| each.iter().all(|&wanted| tree.acl(root).allows(wanted, &identities))))
+    };
+    if is_allowed {
+        return Ok(identities);
+    }
+    let who = &identities[0];
+    Err(refuse(services, request, &who.scheme, Some(crate::request::auth::user_name(who)), NOT_AUTHORIZED))
+}
+
+fn refuse(services: &Services, request: &Request, scheme: &str, user: Option<&str>, refusal: Refusal) -> Refusal {
+    services.node.audit.login_failed(request.peer.ip(), None, scheme, user, refusal.reason);
+    refusal
+}
+
+/// Anybody can write `X-Forwarded-For` (CVE-2024-51504). It counts only behind a trusted proxy, and then only its last entry, the proxy's.
+fn client_address(services: &Services, request: &Request) -> Option<IpAddr> {
+    match request.header("x-forwarded-for").filter(|_| services.settings.http.trusts_forwarded_for) {
+        Some(list) => list.rsplit(',').next()?.trim().parse().ok(),
+        None => Some(request.peer.ip()),
+    }
+}

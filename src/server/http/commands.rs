@@ -1,0 +1,158 @@
+//! The commands of the AdminServer: their table, and what all of them check and answer.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use paddock_http::{Method, Request, Response, blocking};
+use tokio::sync::Semaphore;
+
+use super::json::{Fields, Json, fields};
+use super::transfer::Transfers;
+use super::{Services, ensemble_reports, reports};
+use Action::{Change, Report, Slow};
+
+pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
+/// Commands that answer while the server has no role.
+const ALWAYS: [&str; 6] = ["environment", "get_trace_mask", "monitor", "set_trace_mask", "system_properties", "zabstate"];
+/// After a slow command the next one waits this many times as long as that took, so they hold locks for a small part of the time.
+const REST_FACTOR: u32 = 4;
+
+#[derive(Clone, Copy)]
+enum Action {
+    /// Reads a few numbers.
+    Report(fn(&Services) -> Fields),
+    /// Reads the disk, or walks all sessions, connections or watches (CVE-2017-5637).
+    Slow(fn(&Services) -> Fields),
+    /// Changes statistics, by `GET` as in ZooKeeper.
+    Change(fn(&Services, &Request) -> Fields),
+    Snapshot,
+    Restore,
+}
+
+/// The names of each command, the primary one first; sorted by that.
+const COMMANDS: &[(&[&str], Action)] = &[
+    (&["configuration", "conf", "config"], Report(reports::configuration)),
+    (&["connection_stat_reset", "crst"], Change(reports::reset_connection_stats)),
+    (&["connections", "cons"], Slow(reports::connections)),
+    (&["dirs"], Slow(reports::dirs)),
+    (&["dump"], Slow(reports::dump)),
+    (&["environment", "env", "envi"], Slow(reports::environment)),
+    (&["get_trace_mask", "gtmk"], Report(reports::trace_mask)),
+    (&["hash"], Slow(reports::hash)),
+    (&["initial_configuration", "icfg"], Report(reports::initial_configuration)),
+    (&["is_read_only", "isro"], Report(reports::is_read_only)),
+    (&["last_snapshot", "lsnp"], Slow(reports::last_snapshot)),
+    (&["leader", "lead"], Report(ensemble_reports::leader)),
+    (&["monitor", "mntr"], Report(reports::monitor)),
+    (&["observer_connection_stat_reset", "orst"], Change(ensemble_reports::reset_observer_stats)),
+    (&["observers", "obsr"], Report(ensemble_reports::observers)),
+    (&["restore", "rest"], Action::Restore),
+    (&["ruok"], Report(|_| Fields::new())),
+    (&["server_stats", "srvr"], Slow(reports::server_stats)),
+    (&["set_trace_mask", "stmk"], Change(reports::set_trace_mask)),
+    (&["snapshot", "snap"], Action::Snapshot),
+    (&["stat_reset", "srst"], Change(reports::reset_stats)),
+    (&["stats", "stat"], Slow(reports::stats)),
+    (&["system_properties", "sysp"], Slow(reports::system_properties)),
+    (&["voting_view"], Report(ensemble_reports::voting_view)),
+    (&["watch_summary", "wchs"], Slow(reports::watch_summary)),
+    (&["watches", "wchc"], Slow(reports::watches)),
+    (&["watches_by_path", "wchp"], Slow(reports::watches_by_path)),
+    (&["zabstate"], Report(ensemble_reports::zab_state)),
+];
+
+/// Everything below `admin.commandURL`.
+pub(super) struct Commands {
+    services: Arc<Services>,
+    slow_turn: Arc<Semaphore>,
+    transfers: Transfers,
+}
+
+/// The command that a path names; empty for their list.
+pub(super) fn name_in<'a>(services: &Services, path: &'a str) -> Option<&'a str> {
+    let rest = path.strip_prefix(&services.settings.http.command_url)?;
+    if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
+}
+
+/// Whether commands are answered. They are on a leader that takes no clients, too.
+pub(super) fn has_role(services: &Services) -> bool {
+    services.node.ensemble.as_ref().is_none_or(|ensemble| ensemble.status().serves())
+}
+
+/// The answer of a command: its fields, `command`, and `error` unless that is among them.
+pub(super) fn answer(command: &str, mut fields: Fields) -> Response {
+    let has_error = fields.iter().any(|(key, _)| key == "error");
+    fields.extend(fields! { "command": command, "error": None }.into_iter().take(if has_error { 1 } else { 2 }));
+    respond(200, fields)
+}
+
+/// The answer to a command that was not carried out.
+pub(super) fn failure(status: u16, command: &str, error: &str) -> Response {
+    respond(status, fields! { "command": command, "error": error })
+}
+
+pub(super) fn respond(status: u16, fields: Fields) -> Response {
+    Response::new(status, "application/json", Json::Object(fields).to_bytes())
+}
+
+impl Commands {
+    pub(super) fn new(services: Arc<Services>) -> Self {
+        Self { slow_turn: Arc::new(Semaphore::new(1)), transfers: Transfers::new(Arc::clone(&services)), services }
+    }
+
+    pub(super) async fn route(&self, request: Request) -> Response {
+        let (services, base) = (&self.services, &self.services.settings.http.command_url);
+        let name = match name_in(services, &request.path) {
+            None => return Response::text(404, format_args!("no such path; the commands are listed at {base}/")),
+            Some("") => return index(base),
+            Some(name) => name,
+        };
+        let Some(&(names, action)) = COMMANDS.iter().find(|(names, _)| names.contains(&name)) else {
+            return failure(200, name, &format!("Unknown command: {name}"));
+        };
+        let (allowed, is_allowed) = match action {
+            Report(_) | Slow(_) => ("GET, HEAD", request.method == Method::Get),
+            Change(_) | Action::Snapshot => ("GET", request.method == Method::Get && !request.is_head),
+            Action::Restore => ("POST", request.method == Method::Post),
+        };
+        if !is_allowed {
+            return failure(405, name, &format!("this command takes {allowed}")).with_header("allow", allowed);
+        }
+        let is_transfer = matches!(action, Action::Snapshot | Action::Restore);
+        if !has_role(services) && !ALWAYS.contains(&names[0]) {
+            // With 200 a script would keep this text as its backup.
+            return failure(if is_transfer { 503 } else { 200 }, name, NOT_SERVING);
+        }
+        match action {
+            Report(report) => answer(names[0], report(services)),
+            Slow(report) => self.slow(names[0], report).await,
+            _ if request.may_be_cross_site() => failure(403, name, &format!("in a browser, follow the link at {base}/")),
+            Change(change) => answer(names[0], change(services, &request)),
+            Action::Snapshot => self.transfers.snapshot(&request).await,
+            Action::Restore => self.transfers.restore(request).await,
+        }
+    }
+
+    async fn slow(&self, name: &'static str, report: fn(&Services) -> Fields) -> Response {
+        let (turn, services) = (Arc::clone(&self.slow_turn).acquire_owned().await, Arc::clone(&self.services));
+        blocking(move || {
+            let started = Instant::now();
+            let fields = report(&services);
+            let rest = (started.elapsed() * REST_FACTOR).min(Duration::from_secs(2));
+            let response = answer(name, fields);
+            tokio::spawn(async move {
+                tokio::time::sleep(rest).await;
+                drop(turn);
+            });
+            response
+        })
+        .await
+    }
+}
+
+fn index(base: &str) -> Response {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
+    let base: String = base.bytes().map(|byte| if plain(byte) { char::from(byte).into() } else { format!("%{byte:02X}") }).collect();
+    let links: String = COMMANDS.iter().map(|(names, _)| format!("<a href=\"{base}/{0}\">{0}</a>\n<br/>\n", names[0])).collect();
+    Response::new(200, "text/html; charset=utf-8", links)
+}

@@ -1,0 +1,120 @@
+//! Fields of the commands about the ensemble, with ZooKeeper's keys and types.
+
+use paddock_http::Request;
+
+use super::Services;
+use super::json::{Fields, Json, fields};
+use super::reports::socket_text;
+use crate::admin::ServerView;
+use crate::config::{HostPort, Member, MemberAddress, Role};
+use crate::ids::ServerId;
+use crate::replica::Replica;
+use crate::server::ensemble::Ensemble;
+use crate::zab::ServerState;
+
+/// The leader's id and its hosts.
+pub(super) fn current_leader(ensemble: &Ensemble) -> Option<(ServerId, String)> {
+    let (leader, members) = (ensemble.status().leader?, ensemble.members.current());
+    let addresses = members.servers.get(&leader).map_or(&[][..], |member| &member.addresses);
+    Some((leader, addresses.iter().map(|address| address.host.as_str()).collect::<Vec<_>>().join("|")))
+}
+
+pub(super) fn leader(services: &Services) -> Fields {
+    match services.node.ensemble.as_ref().and_then(current_leader) {
+        Some((ServerId(id), hosts)) => {
+            fields! { "is_leader": id == services.settings.ensemble.server_id, "leader_id": id, "leader_ip": hosts }
+        }
+        None => fields! { "error": "server is not initialized" },
+    }
+}
+
+fn addresses(member: Option<&Member>, port: fn(&MemberAddress) -> u16) -> Vec<HostPort> {
+    member.iter().flat_map(|member| &member.addresses).map(|address| HostPort { host: address.host.clone(), port: port(address) }).collect()
+}
+
+fn texts(addresses: &[HostPort]) -> Json {
+    Json::array(addresses.iter().map(ToString::to_string))
+}
+
+/// A server knows its own client address also where its `server.N` line has none.
+fn client_address(Services { settings, .. }: &Services, id: ServerId, member: Option<&Member>) -> Option<String> {
+    let network = &settings.network;
+    let own = (id.0 == settings.ensemble.server_id && network.has_client_port)
+        .then(|| HostPort { host: network.client_port_address.as_deref().unwrap_or("0.0.0.0").to_owned(), port: network.client_port });
+    member.and_then(|member| member.client_address.clone()).or(own).map(|address| address.to_string())
+}
+
+pub(super) fn voting_view(services: &Services) -> Fields {
+    let members = services.node.ensemble.as_ref().map(|ensemble| ensemble.members.current()).unwrap_or_default();
+    let voters = members.servers.iter().filter(|(_, member)| member.role == Role::Participant).map(|(&id, member)| {
+        let voter = fields! {
+            "server_addresses": texts(&addresses(Some(member), |address| address.quorum_port)),
+            "election_addresses": texts(&addresses(Some(member), |address| address.election_port)),
+            "client_address": client_address(services, id, Some(member)).unwrap_or_default(),
+            "learner_type": "participant",
+        };
+        (id.0, voter)
+    });
+    fields! { "current_config": Json::object(voters) }
+}
+
+/// The getters of Java's `MultipleAddresses`. They are this server's own addresses, so all count as reachable.
+fn address_set(all: &[HostPort]) -> Fields {
+    let first = || all.first().map(ToString::to_string);
+    fields! {
+        "empty": all.is_empty(),
+        "all_addresses": texts(all),
+        "wildcard_addresses": Json::array(all.iter().map(|address| format!("0.0.0.0:{}", address.port))),
+        "all_ports": Json::array(all.iter().map(|address| address.port)),
+        "all_host_strings": Json::array(all.iter().map(|address| address.host.as_str())),
+        "reachable_address": first(),
+        "all_reachable_addresses": texts(all),
+        "all_reachable_addresses_or_all": texts(all),
+        "reachable_or_one": first(),
+        "one": first(),
+    }
+}
+
+pub(super) fn zab_state(services: &Services) -> Fields {
+    let Some(ensemble) = &services.node.ensemble else { return fields! { "voting": false, "zabstate": "" } };
+    let (id, status, members) = (ServerId(services.settings.ensemble.server_id), ensemble.status(), ensemble.members.current());
+    let (own, zxid) = (members.servers.get(&id), services.view.tree_stats().last_zxid.max(status.epoch.zxid()));
+    fields! {
+        "myid": id.0,
+        "is_leader": status.serving == Some(ServerState::Leading),
+        "quorum_address": address_set(&addresses(own, |address| address.quorum_port)),
+        "election_address": address_set(&addresses(own, |address| address.election_port)),
+        "client_address": client_address(services, id, own),
+        "voting": own.is_some_and(|own| own.role == Role::Participant),
+        "last_zxid": zxid.to_string(),
+        "zab_epoch": zxid.epoch().0,
+        "zab_counter": zxid.counter(),
+        "zabstate": status.name().split_once(" - ").map_or("election", |(_, phase)| phase),
+    }
+}
+
+pub(super) fn observers(Services { node, .. }: &Services) -> Fields {
+    let peers = node.ensemble.as_ref().and_then(|ensemble| ensemble.peers.get());
+    let observers = node.with_replica(Replica::observer_traffic).into_iter().filter_map(|observer| {
+        let (address, queued_bytes) = peers?.learner_link(observer.link)?;
+        let now = node.clock.now();
+        Some(Json::Object(fields! {
+            "remote_socket_address": format!("/{}", socket_text(address)),
+            "sid": observer.id.0,
+            "established": now.wall_ms - (now.monotonic_ms - observer.serves_since_ms),
+            "queued_packets": observer.held_count,
+            "queued_packets_size": queued_bytes,
+            "packets_received": observer.packets.received,
+            "packets_sent": observer.packets.sent.get(),
+            "requests": observer.packets.requests,
+            "last_zxid": observer.last_zxid.0,
+        }))
+    });
+    let observers: Vec<Json> = observers.collect();
+    fields! { "synced_observers": observers.len(), "observers": Json::Array(observers) }
+}
+
+pub(super) fn reset_observer_stats(services: &Services, _: &Request) -> Fields {
+    services.node.with_replica(Replica::reset_observer_traffic);
+    Fields::new()
+}

@@ -1,0 +1,46 @@
+//! Probes for load balancers and Kubernetes: 200 or 503, and a line that says why.
+
+use paddock_http::{Method, Request, Response};
+
+use super::Services;
+use crate::admin::ServerView;
+use crate::admin::view::Mode;
+
+/// Age up to which a quorum's confirmation counts. With pings every half tick, that of a healthy leader is at most one tick old.
+const CONFIRMED_TICKS: i64 = 2;
+
+/// Answers `/health/live`, `/health/ready` and `/leader`. HAProxy asks with `OPTIONS` by default.
+pub(super) fn probe(services: &Services, request: &Request) -> Response {
+    let verdict = match request.path.as_str() {
+        _ if !matches!(request.method, Method::Get | Method::Other) => return Response::method_not_allowed("GET, HEAD, OPTIONS"),
+        "/health/ready" => ready(services, request.query("readonly").is_some_and(|value| value != "false")),
+        "/leader" => leader(services),
+        _ => Ok("live"),
+    };
+    verdict.map_or_else(|reason| Response::text(503, reason), |word| Response::text(200, word))
+}
+
+fn ready(Services { node, view, .. }: &Services, takes_read_only: bool) -> Result<&'static str, &'static str> {
+    // A process that was suspended has not noticed yet that its role is over.
+    let is_current = node.is_current(node.clock.now().monotonic_ms);
+    let conf = view.config();
+    match view.mode() {
+        _ if conf.client_port < 0 && conf.secure_client_port < 0 => Err("not ready: this server has no client port"),
+        Mode::ReadOnly if !takes_read_only => Err("not ready: there is no leader, and only read-only clients are served"),
+        _ if is_current && view.is_serving() => Ok("ready"),
+        Mode::Leader if is_current => Err("not ready: this server leads, and leaderServes=no"),
+        _ => Err("not ready: this server is not synchronized with a leader"),
+    }
+}
+
+fn leader(Services { node, view, settings, .. }: &Services) -> Result<&'static str, &'static str> {
+    match view.mode() {
+        Mode::Standalone => Ok("standalone"),
+        Mode::Leader => {
+            let confirmed_ms = node.with_replica(|replica| replica.leadership_confirmed_ms());
+            let oldest_ms = node.clock.now().monotonic_ms - CONFIRMED_TICKS * i64::from(settings.session.tick_time_ms);
+            if confirmed_ms >= Some(oldest_ms) { Ok("leader") } else { Err("not the leader: no quorum has confirmed it lately") }
+        }
+        _ => Err("not the leader"),
+    }
+}

@@ -1,0 +1,177 @@
+//! The commands `snapshot` and `restore`: who may, how often, and the bytes between socket and disk.
+
+use std::fs::File;
+use std::io::Write;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use paddock_http::{Request, Response, blocking};
+use tempfile::NamedTempFile;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use super::Services;
+use super::authorization::require_root;
+use super::commands::{NOT_SERVING, answer, failure, respond};
+use super::ensemble_reports::current_leader;
+use super::json::{Fields, fields};
+use crate::admin::summary::Counter;
+use crate::server::restore::{self, RestoreError};
+use crate::tree::acl::Identity;
+
+/// An upload may take this part of the free disk space: it is written twice more, and the log must not run out of room.
+const UPLOAD_DISK_DIVISOR: u64 = 4;
+
+/// One command with its rate limit.
+struct Limited {
+    name: &'static str,
+    is_enabled: bool,
+    interval: Duration,
+    /// Time of the last success. Locked while the command runs.
+    last: Arc<Mutex<Option<Instant>>>,
+}
+
+/// The permission to run a command now.
+struct Turn {
+    name: &'static str,
+    last: OwnedMutexGuard<Option<Instant>>,
+    address: std::net::IpAddr,
+    identities: Vec<Identity>,
+}
+
+impl Limited {
+    fn admit(&self, services: &Services, request: &Request, limited_count: &Counter) -> Result<Turn, Response> {
+        let name = self.name;
+        let identities = require_root(services, request).map_err(|refusal| failure(refusal.status, name, refusal.reason))?;
+        if !self.is_enabled {
+            return Err(failure(503, name, &format!("switched off by admin.{name}.enabled=false")));
+        }
+        if !services.settings.storage.serialize_last_processed_zxid {
+            return Err(failure(500, name, "this command needs serializeLastProcessedZxid.enabled=true"));
+        }
+        let last = Arc::clone(&self.last).try_lock_owned().ok();
+        let wait = last.as_ref().and_then(|last| self.interval.checked_sub((**last)?.elapsed()));
+        match last {
+            Some(last) if wait.is_none() => Ok(Turn { name, last, address: request.peer.ip(), identities }),
+            _ => {
+                limited_count.inc();
+                let seconds = wait.unwrap_or_default().as_secs() + 1;
+                Err(respond(429, fields! { "command": name, "error": None }).with_header("retry-after", seconds.to_string()))
+            }
+        }
+    }
+}
+
+impl Turn {
+    /// Only a success counts for the rate limit: who sent the wrong file need not wait five minutes.
+    fn end(mut self, services: &Services, response: Response) -> Response {
+        let is_success = response.status == 200;
+        if is_success {
+            *self.last = Some(Instant::now());
+        }
+        services.node.audit.command(self.name, self.address, &self.identities, is_success);
+        response
+    }
+}
+
+pub(super) struct Transfers {
+    services: Arc<Services>,
+    snapshots: Limited,
+    restores: Limited,
+}
+
+impl Transfers {
+    pub(super) fn new(services: Arc<Services>) -> Self {
+        let http = &services.settings.http;
+        let limited = |name, is_enabled, interval| Limited { name, is_enabled, interval, last: Arc::default() };
+        Self {
+            // For snapshots ZooKeeper takes the number as microseconds, and backup scripts rely on that.
+            snapshots: limited("snapshot", http.snapshot_enabled, Duration::from_micros(http.rate_limit_interval_ms.into())),
+            restores: limited("restore", http.restore_enabled, Duration::from_millis(http.rate_limit_interval_ms.into())),
+            services,
+        }
+    }
+
+    pub(super) async fn snapshot(&self, request: &Request) -> Response {
+        let services = Arc::clone(&self.services);
+        let is_streaming = request.query("streaming").is_none_or(|value| value.eq_ignore_ascii_case("true"));
+        match self.snapshots.admit(&services, request, &services.node.stats.metrics.counters.snapshot_rate_limited_count) {
+            Ok(turn) => blocking(move || turn.end(&services, take_snapshot(&services, is_streaming))).await,
+            Err(refusal) => refusal,
+        }
+    }
+
+    pub(super) async fn restore(&self, mut request: Request) -> Response {
+        let services = Arc::clone(&self.services);
+        let turn = match self.restores.admit(&services, &request, &services.node.stats.metrics.counters.restore_rate_limited_count) {
+            Ok(turn) => turn,
+            Err(refusal) => return refusal,
+        };
+        match receive(&services, &mut request).await {
+            // From here on it runs to its end, also if the client leaves.
+            Ok(upload) => blocking(move || turn.end(&services, restore_from(&services, &upload))).await,
+            Err(refusal) => turn.end(&services, refusal),
+        }
+    }
+}
+
+fn take_snapshot(services: &Services, is_streaming: bool) -> Response {
+    let (zxid, path) = match services.snapshots.take(&services.node) {
+        Ok(Some(written)) => written,
+        Ok(None) => return failure(503, "snapshot", NOT_SERVING),
+        Err(error) => return failure(500, "snapshot", &error.to_string()),
+    };
+    let (bytes, file) = match File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file))) {
+        Ok(opened) => opened,
+        Err(error) => return failure(500, "snapshot", &format!("cannot read {}: {error}", path.display())),
+    };
+    let response = match is_streaming {
+        true => Response::stream(200, "application/octet-stream", bytes, Box::new(file)),
+        false => answer("snapshot", Fields::new()),
+    };
+    response.with_header("last_zxid", zxid.to_string()).with_header("snapshot_size", bytes.to_string())
+}
+
+/// Writes the body to a file, under a name that a start after a crash removes.
+async fn receive(services: &Services, request: &mut Request) -> Result<NamedTempFile, Response> {
+    restore::check(&services.node).map_err(|error| restore_failure(services, &error))?;
+    let dir = services.snapshots.directories.snap_dir();
+    let failed = |error: std::io::Error| failure(500, "restore", &format!("cannot write into {}: {error}", dir.display()));
+    let disk = rustix::fs::statvfs(dir).map_err(|error| failed(error.into()))?;
+    let bytes_max = disk.f_bavail.saturating_mul(disk.f_frsize) / UPLOAD_DISK_DIVISOR;
+    let too_large = || failure(413, "restore", &format!("{} has room for a snapshot of {bytes_max} bytes; free some space", dir.display()));
+    if request.header("content-length").and_then(|length| length.parse().ok()) > Some(bytes_max) {
+        return Err(too_large());
+    }
+    let mut file = tempfile::Builder::new().prefix("paddock-snapshot-upload.").suffix(".tmp").tempfile_in(dir).map_err(failed)?;
+    let mut bytes = 0;
+    while let Some(chunk) = request.chunk().await? {
+        bytes += chunk.len() as u64;
+        if bytes > bytes_max {
+            return Err(too_large());
+        }
+        file = blocking(move || file.write_all(&chunk).map(|()| file)).await.map_err(failed)?;
+    }
+    if bytes == 0 { Err(failure(400, "restore", "the body must be a snapshot, as with curl --data-binary @FILE")) } else { Ok(file) }
+}
+
+fn restore_from(services: &Services, upload: &NamedTempFile) -> Response {
+    let started = Instant::now();
+    match restore::run(&services.node, &services.snapshots, &services.settings, upload.path()) {
+        Ok((zxid, kept)) => {
+            services.node.stats.metrics.summaries.restore_time.record(started.elapsed().as_millis() as i64);
+            answer("restore", fields! { "last_zxid": zxid.0 }).with_header("previous_data", kept.display().to_string())
+        }
+        Err(error) => restore_failure(services, &error),
+    }
+}
+
+fn restore_failure(services: &Services, error: &RestoreError) -> Response {
+    services.node.stats.metrics.counters.restore_error_count.inc();
+    tracing::warn!(error = error.to_string(), "restore failed");
+    match (error, services.node.ensemble.as_ref().and_then(current_leader)) {
+        (RestoreError::Refused(_), Some((id, host))) => failure(409, "restore", &format!("{error}. The leader is server {id} at {host}")),
+        (RestoreError::Refused(_), None) => failure(409, "restore", &error.to_string()),
+        (RestoreError::Unconfirmed { .. }, _) => failure(503, "restore", &error.to_string()),
+        _ => failure(500, "restore", &error.to_string()),
+    }
+}

@@ -1,0 +1,131 @@
+//! Restore of a snapshot into a running standalone server, or through its leader into an ensemble.
+//!
+//! ```text
+//! prepare   while clients are served: check and load the file, write it again under a zxid above the whole history
+//! replace   on the log thread, with the replica locked: keep the old files, install the new one, disconnect everybody
+//! confirm   a leader waits until a quorum has taken the snapshot from it
+//! ```
+//! To the ensemble a restore is the last proposal of the leader's epoch, logged by the leader alone. The next election commits it, as the
+//! longest history, or drops it. So a crash at any moment leaves all members with the old state or all with the new one. The leader first
+//! accepts the epoch of the snapshot: whoever serves the restored znodes does so with zxids above theirs.
+//!
+//! All sessions end. A client that kept its session would not learn that the data went back, and would rely on its watches and locks.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::mpsc::{Sender, channel};
+use std::time::{Duration, Instant};
+
+use thiserror::Error;
+
+use super::node::Node;
+use super::snapshots::Snapshots;
+use crate::config::Settings;
+use crate::database::{Journal, Upload};
+use crate::ids::{Epoch, Zxid};
+use crate::net::peers;
+use crate::replica::Replica;
+use crate::storage::{ReceivedSnapshot, StorageError};
+use crate::tree::data_tree::DataTree;
+use crate::zab::RestorePoint;
+
+/// A snapshot of a later epoch would leave too few for elections.
+const EPOCH_MAX: Epoch = Epoch(Epoch::LAST.0 / 2);
+const CONFIRM_POLL: Duration = Duration::from_millis(20);
+
+#[derive(Debug, Error)]
+pub(super) enum RestoreError {
+    #[error("nothing was changed: {0}")]
+    Refused(&'static str),
+    #[error("nothing was changed: {0}")]
+    Failed(String),
+    #[error(
+        "no quorum has confirmed the restore: the ensemble has either the old data or the restored. Repeat it when there is a leader. \
+         The old data is kept in {}", kept.display()
+    )]
+    Unconfirmed { kept: PathBuf },
+}
+
+/// A prepared restore, queued for the log thread.
+pub(super) struct Prepared {
+    point: RestorePoint,
+    /// The newest epoch in the snapshot.
+    epoch: Epoch,
+    file: ReceivedSnapshot,
+    tree: DataTree,
+    done: Sender<Result<Replaced, RestoreError>>,
+}
+
+struct Replaced {
+    kept: PathBuf,
+    /// Freed by the caller: the log thread is needed for the election.
+    _old_tree: DataTree,
+    reload_count: u64,
+}
+
+/// Whether this server can restore now.
+pub(super) fn check(node: &Node) -> Result<RestorePoint, RestoreError> {
+    node.with_replica(|replica| replica.restore_point()).map_err(RestoreError::Refused)
+}
+
+/// Restores a file, and blocks until that is durable on a quorum. Returns the last zxid in it, and the folder of the old data.
+pub(super) fn run(node: &Node, snapshots: &Snapshots, settings: &Settings, path: &Path) -> Result<(Zxid, PathBuf), RestoreError> {
+    let mut upload = Upload::load(&snapshots.fs, path, &snapshots.settings, fastrand::u64(..)).map_err(RestoreError::Failed)?;
+    let (point, last) = (check(node)?, upload.last_zxid);
+    if last.epoch() > EPOCH_MAX {
+        return Err(RestoreError::Failed(format!("the snapshot ends in {last}, and too few zxids would be left after it")));
+    }
+    // The snapshot may be of another ensemble, whose members must not become ours.
+    upload.tree.put_config(&point.configuration.text, Zxid(point.configuration.version), node.clock.now().wall_ms);
+    upload.tree.set_last_zxid(point.zxid(last.epoch()));
+    let field_bytes_max = u32::try_from(peers::data_bytes_max(&settings.limits)).unwrap_or(u32::MAX);
+    let file = upload.write(&snapshots.fs, &snapshots.directories, &snapshots.settings, field_bytes_max).map_err(RestoreError::Failed)?;
+    let (done, result) = channel();
+    node.log.lock().restore = Some(Box::new(Prepared { point, epoch: last.epoch(), file, tree: upload.tree, done }));
+    node.log_wakes.notify_one();
+    let Replaced { kept, reload_count, .. } = result.recv().map_err(|_| RestoreError::Failed("the server is stopping".to_owned()))??;
+    if !is_confirmed(node, settings, reload_count) {
+        return Err(RestoreError::Unconfirmed { kept });
+    }
+    Ok((last, kept))
+}
+
+/// Whether this server comes to serve the state that it has now, and not one from another leader.
+fn is_confirmed(node: &Node, settings: &Settings, reload_count: u64) -> bool {
+    let ticks = settings.ensemble.init_limit_ticks.saturating_add(settings.ensemble.sync_limit_ticks);
+    let (started, limit) = (Instant::now(), Duration::from_millis(settings.session.tick_time_ms.unsigned_abs().into()) * ticks);
+    while !node.with_replica(|replica| replica.is_serving()) {
+        if started.elapsed() > limit {
+            return false;
+        }
+        std::thread::sleep(CONFIRM_POLL);
+    }
+    node.reload_count.load(SeqCst) == reload_count
+}
+
+impl Prepared {
+    /// Replaces history and state. Everything that the replica has ordered is on disk. Its followers hear nothing meanwhile, so they begin no
+    /// election before this server can vote.
+    ///
+    /// # Errors
+    /// When the disk fails during the installation. That is final, and the next start finds the old state or the new one.
+    pub(super) fn replace(self: Box<Self>, node: &Node, replica: &mut Replica, journal: &mut Journal) -> Result<(), StorageError> {
+        let Self { point, epoch, file, tree, done } = *self;
+        let zxid = file.zxid();
+        if replica.restore_point().as_ref() != Ok(&point) {
+            let _ = done.send(Err(RestoreError::Refused("the leader or the members changed meanwhile; try again")));
+            return Ok(());
+        }
+        let installed = journal.restore(file, epoch).inspect_err(|_| {
+            // The process ends. Until then the caller must not be told that nothing was changed.
+            std::mem::forget(done.clone());
+        })?;
+        let replaced = installed.map(|kept| {
+            tracing::warn!(%zxid, kept = %kept.display(), "a snapshot has replaced all data, and all sessions have ended");
+            let old_tree = node.restore(replica, tree, epoch);
+            Replaced { kept, _old_tree: old_tree, reload_count: node.reload_count.load(SeqCst) }
+        });
+        let _ = done.send(replaced.map_err(|error| RestoreError::Failed(format!("the old data cannot be kept: {error}"))));
+        Ok(())
+    }
+}

@@ -1,0 +1,36 @@
+//! The place in the history that a restored snapshot takes.
+
+use super::core::Core;
+use super::membership::Configuration;
+use crate::ids::{Epoch, Zxid};
+
+/// Counter of a restore in its epoch. It is chosen while proposals go on, so it lies above all that can be expected.
+const COUNTER: u32 = 0xffff_0000;
+
+/// What a restore depends on. It must be the same when the restore is prepared and when it is carried out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestorePoint {
+    epoch: Epoch,
+    is_standalone: bool,
+    /// The members.
+    pub configuration: Configuration,
+}
+
+impl RestorePoint {
+    /// Of a leader that broadcasts.
+    pub(super) fn new(core: &Core, last_proposed: Zxid) -> Result<Self, &'static str> {
+        if core.membership.is_changing() {
+            return Err("a reconfiguration is in progress; try again");
+        }
+        if !core.is_standalone && last_proposed.counter() >= COUNTER - 1 {
+            return Err("the zxids of this epoch are nearly used up; restart the leader and try again");
+        }
+        Ok(Self { epoch: last_proposed.epoch(), is_standalone: core.is_standalone, configuration: core.membership.committed().clone() })
+    }
+
+    /// The zxid under which a snapshot that ends in the epoch `of_snapshot` is installed. A leader may use its own epoch only.
+    #[must_use]
+    pub fn zxid(&self, of_snapshot: Epoch) -> Zxid {
+        if self.is_standalone { self.epoch.max(of_snapshot).next().zxid() } else { Zxid::new(self.epoch, COUNTER) }
+    }
+}

@@ -1,0 +1,56 @@
+//! Counts of the packets of each learner, for the command `observers`.
+
+use std::cell::Cell;
+
+use super::input::LinkId;
+use super::learner_handler::{LearnerHandler, Stage};
+use super::packet::{Packet, SessionPacketKind};
+use crate::ids::{ServerId, Zxid};
+
+/// Packets of one learner. No decision depends on them.
+#[derive(Clone, Debug, Default)]
+pub struct PacketCounts {
+    /// From it.
+    pub received: u64,
+    /// To it.
+    pub sent: Cell<u64>,
+    /// Requests that it forwarded.
+    pub requests: u64,
+}
+
+impl PacketCounts {
+    pub(super) fn count_received(&mut self, packet: &Packet) {
+        self.received += 1;
+        self.requests += u64::from(matches!(packet, Packet::Session(packet) if packet.kind == SessionPacketKind::Request));
+    }
+}
+
+/// An observer that serves, as its leader or observer master sees it.
+#[derive(Clone, Debug)]
+pub struct ObserverTraffic {
+    /// Its link.
+    pub link: LinkId,
+    /// Its id.
+    pub id: ServerId,
+    /// Since when it serves, ms of the monotonic clock.
+    pub serves_since_ms: i64,
+    /// The newest txn that it was sent.
+    pub last_zxid: Zxid,
+    /// Packets that wait for the answer to a sync.
+    pub held_count: usize,
+    /// Packets so far.
+    pub packets: PacketCounts,
+}
+
+impl ObserverTraffic {
+    pub(super) fn of(handler: &LearnerHandler) -> Option<Self> {
+        Some(Self {
+            id: handler.sid.filter(|_| handler.is_observer && handler.stage == Stage::Synced)?,
+            link: handler.link,
+            serves_since_ms: handler.serves_since_ms,
+            last_zxid: handler.sent.max(handler.told),
+            held_count: handler.held.len(),
+            packets: handler.packets.clone(),
+        })
+    }
+}
