@@ -17,6 +17,8 @@ use super::state::State;
 use super::{Failure, Origin, Result};
 use crate::client::servers::{self, Host};
 use crate::client::socket::Socket;
+use crate::client::tls_args::TlsArguments;
+use crate::client::transport::Transport;
 use crate::ids::Zxid;
 use crate::storage::Compression;
 
@@ -41,15 +43,19 @@ pub(super) struct Address {
     host: Host,
     /// `admin.commandURL`.
     path: String,
+    transport: Transport,
 }
 
 impl Address {
-    pub(super) fn parse(url: &str) -> Result<Self> {
+    pub(super) fn parse(url: &str, tls: &TlsArguments) -> Result<Self> {
         let wrong = |why: &str| Failure::Arguments(format!("--admin-server {url}: {why}; it looks like http://zk1:8080"));
-        if url.starts_with("https://") {
-            return Err(wrong("HTTPS is not supported. Run `paddock backup --config FILE` on the machine of the server"));
-        }
-        let rest = url.strip_prefix("http://").unwrap_or(url);
+        let (is_tls, rest) = match url.split_once("://") {
+            Some(("https", rest)) => (true, rest),
+            Some(("http", _)) if tls.is_on() => return Err(wrong("options of TLS are set, so use https://, or --tls=false")),
+            Some(("http", rest)) => (false, rest),
+            _ => (tls.is_on(), url),
+        };
+        let transport = TlsArguments { tls: Some(is_tls), ..tls.clone() }.transport().map_err(Failure::Arguments)?;
         let (host, path) = rest.find('/').map_or((rest, ""), |slash| rest.split_at(slash));
         if host.contains(',') || path.contains(|c: char| c.is_control() || c == ' ') {
             return Err(wrong("it is not the address of one server"));
@@ -58,13 +64,13 @@ impl Address {
         let host = if has_port { host.to_owned() } else { format!("{host}:8080") };
         let host = servers::parse(&host).map_err(|error| wrong(&error.why))?.0.remove(0);
         let path = path.trim_end_matches('/');
-        Ok(Self { host, path: if path.is_empty() { DEFAULT_PATH.to_owned() } else { path.to_owned() } })
+        Ok(Self { host, transport, path: if path.is_empty() { DEFAULT_PATH.to_owned() } else { path.to_owned() } })
     }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "http://{}{}", self.host, self.path)
+        write!(f, "{}://{}{}", if self.transport.is_tls() { "https" } else { "http" }, self.host, self.path)
     }
 }
 
@@ -184,13 +190,12 @@ struct Exchange {
 
 impl Exchange {
     fn open(address: &Address) -> io::Result<Self> {
-        let addresses = address.host.resolve().map_err(io::Error::other)?;
-        let mut socket = Socket::connect(&addresses, Instant::now() + CONNECT_TIMEOUT)?;
+        let mut socket = Socket::open(&address.host, &address.transport, Instant::now() + CONNECT_TIMEOUT)?;
         let authorization = std::env::var(AUTHORIZATION).unwrap_or_else(|_| DEFAULT_AUTHORIZATION.to_owned());
         if authorization.contains(char::is_control) {
             return Err(io::Error::other(format!("{AUTHORIZATION} contains a control character")));
         }
-        let Address { host, path } = address;
+        let Address { host, path, .. } = address;
         let request = format!("GET {path}/snapshot?streaming=true HTTP/1.0\r\nHost: {host}\r\nAuthorization: {authorization}\r\n\r\n");
         socket.send(request.as_bytes(), Instant::now() + CONNECT_TIMEOUT)?;
         Ok(Self { socket, input: Vec::new() })
@@ -219,11 +224,12 @@ mod tests {
 
     #[test]
     fn addresses() {
-        let text = |url: &str| Address::parse(url).map(|address| address.to_string()).unwrap_or_else(|error| error.to_string());
+        let tls = TlsArguments { tls: Some(false), tls_ca: Some("crates/tls/fixtures/rsa.der".into()), ..TlsArguments::default() };
+        let text = |url: &str| Address::parse(url, &tls).map(|address| address.to_string()).unwrap_or_else(|error| error.to_string());
         assert_eq!(text("http://zk1"), "http://zk1:8080/commands");
         assert_eq!(text("zk1:9090/admin/"), "http://zk1:9090/admin");
         assert_eq!(text("http://[::1]/"), "http://[::1]:8080/commands");
-        assert!(text("https://zk1").contains("HTTPS is not supported"));
+        assert_eq!(text("https://zk1"), "https://zk1:8080/commands");
         assert!(text("http://zk1:x").contains("is not a port") && text("a,b").contains("one server"));
     }
 

@@ -10,6 +10,8 @@ use super::leader::Ensemble;
 use super::state::Form;
 use super::{Failure, Result};
 use crate::client::servers;
+use crate::client::tls_args::TlsArguments;
+use crate::client::transport::Transport;
 use crate::config;
 use crate::storage::RecoveryOptions;
 
@@ -29,6 +31,8 @@ Each backup is a folder of its own in FOLDER. It appears when it is complete and
 ZooKeeper can start. `paddock restore` puts it back.
 
 A standalone server without an AdminServer can only be backed up on its own machine, by --config or --data-dir.
+
+With --server, the options of TLS apply to client and quorum ports alike. Where these differ, use --quorum.
 
 Exit codes: 0 done, 1 failed, 2 wrong arguments.";
 
@@ -67,6 +71,9 @@ pub struct Arguments {
     /// Prints the result as JSON.
     #[arg(long)]
     pub json: bool,
+    /// Options of TLS.
+    #[command(flatten)]
+    pub tls: TlsArguments,
 }
 
 const RESTORE_EXAMPLES: &str = "\
@@ -164,7 +171,7 @@ impl Directories {
 /// Where the data comes from.
 pub(super) enum Source {
     Directory(Directories),
-    Ensemble(Ensemble),
+    Ensemble(Ensemble, Transport),
     AdminServer(Address),
 }
 
@@ -185,7 +192,7 @@ impl fmt::Display for Source {
                 let path = std::path::absolute(&directories.data_dir).unwrap_or_else(|_| directories.data_dir.clone());
                 write!(f, "data directory {}", path.display())
             }
-            Self::Ensemble(ensemble) => write!(f, "ensemble {ensemble}"),
+            Self::Ensemble(ensemble, _) => write!(f, "ensemble {ensemble}"),
             Self::AdminServer(address) => write!(f, "AdminServer {address}"),
         }
     }
@@ -200,10 +207,11 @@ impl Arguments {
         if let Some(directories) = Directories::given(self.config.as_deref(), self.data_dir.as_deref(), self.data_log_dir.as_deref())? {
             return Ok(Source::Directory(directories));
         }
+        let transport = || self.tls.transport().map_err(Failure::Arguments);
         Ok(match (&self.server, &self.quorum, &self.admin_server) {
-            (Some(servers), ..) => Source::Ensemble(Ensemble::Clients(hosts(servers)?)),
-            (_, Some(quorum), _) => Source::Ensemble(Ensemble::Quorum(hosts(quorum)?)),
-            (_, _, Some(url)) => Source::AdminServer(Address::parse(url)?),
+            (Some(servers), ..) => Source::Ensemble(Ensemble::Clients(hosts(servers)?), transport()?),
+            (_, Some(quorum), _) => Source::Ensemble(Ensemble::Quorum(hosts(quorum)?), transport()?),
+            (_, _, Some(url)) => Source::AdminServer(Address::parse(url, &self.tls)?),
             _ => return Err(Failure::Arguments("no source is given".to_owned())),
         })
     }

@@ -26,6 +26,7 @@ use super::{Failure, Origin, Result};
 use crate::client::servers::Host;
 use crate::client::session::{Options, Session, SessionError};
 use crate::client::socket::Socket;
+use crate::client::transport::Transport;
 use crate::config::{Members, Role};
 use crate::console;
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -68,10 +69,10 @@ impl fmt::Display for Ensemble {
 }
 
 /// Receives the state of an ensemble.
-pub(super) fn receive(ensemble: &Ensemble, partial: &Partial) -> Result<Origin> {
+pub(super) fn receive(ensemble: &Ensemble, transport: &Transport, partial: &Partial) -> Result<Origin> {
     let mut attempt = 1;
     let epoch = loop {
-        let received = quorum_addresses(ensemble).and_then(|hosts| receive_once(&hosts, partial));
+        let received = quorum_addresses(ensemble, transport).and_then(|hosts| receive_once(&hosts, transport, partial));
         match received {
             Err(Failure::Unavailable(_)) if attempt < ATTEMPTS => {
                 thread::sleep(PAUSE);
@@ -85,12 +86,12 @@ pub(super) fn receive(ensemble: &Ensemble, partial: &Partial) -> Result<Origin> 
     Ok(Origin { state, epochs, notes: Vec::new() })
 }
 
-fn quorum_addresses(ensemble: &Ensemble) -> Result<Vec<Host>> {
+fn quorum_addresses(ensemble: &Ensemble, transport: &Transport) -> Result<Vec<Host>> {
     let clients = match ensemble {
         Ensemble::Quorum(hosts) => return Ok(hosts.clone()),
         Ensemble::Clients(hosts) => hosts,
     };
-    let options = Options { deadline: Some(Instant::now() + SESSION_TIMEOUT), ..Options::default() };
+    let options = Options { deadline: Some(Instant::now() + SESSION_TIMEOUT), transport: transport.clone(), ..Options::default() };
     let unavailable = |error: SessionError| Failure::Unavailable(error.to_string());
     let mut session = Session::open(clients, options).map_err(unavailable)?;
     let server = session.server();
@@ -120,12 +121,12 @@ fn voters(text: &str, asked: Option<&str>) -> Vec<Host> {
 }
 
 /// Returns the epoch of the leader. What it sent is in the directory for received data.
-fn receive_once(hosts: &[Host], partial: &Partial) -> Result<Epoch> {
+fn receive_once(hosts: &[Host], transport: &Transport, partial: &Partial) -> Result<Epoch> {
     let mut silent = Vec::new();
     let mut leader: Option<(Epoch, Link)> = None;
     // A server that was separated from the others may still believe that it leads: the later epoch counts.
     for host in hosts {
-        match Link::open(host) {
+        match Link::open(host, transport) {
             Ok(found) if leader.as_ref().is_none_or(|(epoch, _)| found.0 > *epoch) => leader = Some(found),
             Ok(_) => {}
             Err(error) => silent.push(format!("{host}: {error}")),
@@ -151,9 +152,8 @@ struct Link {
 
 impl Link {
     /// Connects and introduces itself as an observer. Returns the epoch of the leader too.
-    fn open(host: &Host) -> io::Result<(Epoch, Self)> {
-        let addresses = host.resolve().map_err(io::Error::other)?;
-        let socket = Socket::connect(&addresses, Instant::now() + CONNECT_TIMEOUT)?;
+    fn open(host: &Host, transport: &Transport) -> io::Result<(Epoch, Self)> {
+        let socket = Socket::open(host, transport, Instant::now() + CONNECT_TIMEOUT)?;
         let mut link = Self { name: host.to_string(), socket, input: Vec::new(), start: 0 };
         // A negative id is that of no member.
         let sid = Some(ServerId(-1 - i64::from(fastrand::u32(..))));

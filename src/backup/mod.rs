@@ -134,7 +134,7 @@ fn back_up(arguments: &Arguments) -> Result<Report> {
     console::status(format_args!("reading {source}"));
     let origin = match &source {
         Source::Directory(directory) => data_dir::read(directory)?,
-        Source::Ensemble(addresses) => leader::receive(addresses, &partial)?,
+        Source::Ensemble(addresses, transport) => leader::receive(addresses, transport, &partial)?,
         Source::AdminServer(address) => admin_server::fetch(address, &partial)?,
     };
     let mut summary = origin.state.summary();

@@ -65,6 +65,7 @@ impl Place {
             admin_server: None,
             keep,
             history: 3,
+            tls: Default::default(),
             json: false,
         })
     }

@@ -2,16 +2,22 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use clap::Args;
+use paddock_tls::Options;
 
 use super::examine;
 use crate::client::servers::Host;
+use crate::client::socket::Socket;
+use crate::client::tls_args::TlsArguments;
+use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
-use crate::config::NetworkSettings;
+use crate::config::{Examined, NetworkSettings};
 use crate::console;
 
 const DEFAULT_PORT: u16 = 2181;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Prints the mode of a running server: standalone, leader, follower or observer.
 ///
@@ -24,23 +30,31 @@ pub struct Status {
     /// Succeeds also if the server answers that it does not serve, as a member without a quorum does.
     #[arg(long)]
     live: bool,
+    #[command(flatten)]
+    tls: TlsArguments,
 }
 
 /// Prints where the server is and its mode.
 #[must_use]
 pub fn status(arguments: &Status) -> ExitCode {
-    let host = match &arguments.config {
-        None => Host { name: "localhost".to_owned(), port: DEFAULT_PORT },
-        Some(file) => match examine(file) {
-            Err(code) => return code,
-            Ok(examined) => match client_port(&examined.settings.network) {
-                Some(host) => host,
-                None => return without_port(examined.values.get("secureClientPort")),
-            },
-        },
+    let examined = match arguments.config.as_deref().map(examine).transpose() {
+        Ok(examined) => examined,
+        Err(code) => return code,
     };
-    let found = format!("Client port found: {}. Client address: {}. Client SSL: false.", host.port, host.name);
-    match ask(&host, arguments.live) {
+    let wants_tls = arguments.tls.is_on();
+    let port = examined.as_ref().map_or(Some((local(None, DEFAULT_PORT), wants_tls)), |examined| choose_port(examined, wants_tls));
+    let Some((host, is_tls)) = port else { return without_port() };
+    let found = format!("Client port found: {}. Client address: {}. Client SSL: {is_tls}.", host.port, host.name);
+    let mode = if is_tls {
+        ask_with_tls(&host, arguments, examined.as_ref()).or_else(|why| {
+            // A health check may have no certificate that the server accepts.
+            let is_live = arguments.live && Socket::open(&host, &Transport::default(), Instant::now() + CONNECT_TIMEOUT).is_ok();
+            if is_live { Ok("Running; its mode is unknown.".to_owned()) } else { Err(why) }
+        })
+    } else {
+        ask(&host, &Transport::default(), arguments.live)
+    };
+    match mode {
         Ok(mode) => console::finish(format_args!("{found}\n{mode}\n"), ExitCode::SUCCESS),
         Err(why) => {
             console::message(format_args!("paddock: {host}: {why}"));
@@ -49,26 +63,48 @@ pub fn status(arguments: &Status) -> ExitCode {
     }
 }
 
-/// The address at which clients of this machine reach the server.
-fn client_port(network: &NetworkSettings) -> Option<Host> {
-    let name = network.client_port_address.as_deref().filter(|name| !matches!(*name, "0.0.0.0" | "::" | "0:0:0:0:0:0:0:0"));
-    let has_port = network.has_client_port && network.client_port != 0;
-    has_port.then(|| Host { name: name.unwrap_or("localhost").to_owned(), port: network.client_port })
+/// The port to ask, and whether with TLS. As with zkServer.sh, the plain port comes first.
+fn choose_port(examined: &Examined, wants_tls: bool) -> Option<(Host, bool)> {
+    let tls = &examined.settings.tls;
+    let plain = client_port(&examined.settings.network).map(|host| (host, wants_tls && tls.client_port_unification));
+    let secure = tls.secure_client_port.map(|port| (local(tls.secure_client_port_address.as_deref(), port), true));
+    if wants_tls { secure.or(plain) } else { plain.or(secure) }
 }
 
-fn without_port(secure: Option<&String>) -> ExitCode {
-    let why = match secure {
-        Some(port) => format!("only the port for TLS, {port}, is configured, and this command does not use TLS"),
-        None => "no client port is configured".to_owned(),
-    };
-    console::message(format_args!("paddock: {why}"));
+fn client_port(network: &NetworkSettings) -> Option<Host> {
+    let has_port = network.has_client_port && network.client_port != 0;
+    has_port.then(|| local(network.client_port_address.as_deref(), network.client_port))
+}
+
+/// Where clients of this machine reach a port that is bound to `address`.
+fn local(address: Option<&str>, port: u16) -> Host {
+    let name = address.filter(|name| !matches!(*name, "0.0.0.0" | "::" | "0:0:0:0:0:0:0:0"));
+    Host { name: name.unwrap_or("localhost").to_owned(), port }
+}
+
+fn without_port() -> ExitCode {
+    console::message("paddock: no client port is configured");
     let text = "Unable to find either secure or unsecure client port in any configs. Terminating.\n";
     console::finish(text, ExitCode::FAILURE)
 }
 
+/// Asks with a client's stores if options or JVM flags name any, else with the server's own.
+fn ask_with_tls(host: &Host, arguments: &Status, examined: Option<&Examined>) -> Result<String, String> {
+    let properties = paddock_properties::flags::client_properties();
+    // The host is mostly localhost, which certificates rarely name; and the question is no secret.
+    let tls = TlsArguments { tls: Some(true), tls_any_host: true, ..arguments.tls.clone() };
+    let has_stores =
+        tls.tls_ca.is_some() || tls.tls_cert.is_some() || Options::from_properties("zookeeper.ssl.", &properties).trust_store.is_some();
+    let Some(examined) = examined.filter(|_| !has_stores) else { return ask(host, &tls.transport_with(&properties)?, arguments.live) };
+    let own = Options { verify_server_name: false, ..Options::from_properties("ssl.", &examined.values) };
+    let attempt = |options: &Options| ask(host, &Transport::tls(options).map_err(|error| error.to_string())?, arguments.live);
+    // The trust store is for clients, and need not have the CA of the server.
+    attempt(&own).or_else(|why| attempt(&Options { trust_store: own.key_store.clone(), ..own }).map_err(|_| why))
+}
+
 /// The line with the mode.
-fn ask(host: &Host, is_live_enough: bool) -> Result<String, String> {
-    match words::ask(&host.resolve()?, "srvr") {
+fn ask(host: &Host, transport: &Transport, is_live_enough: bool) -> Result<String, String> {
+    match words::ask_host(host, transport, "srvr") {
         Answer::Text(text) => {
             let mode = text.lines().find(|line| line.starts_with("Mode: "));
             mode.map(str::to_owned).ok_or_else(|| "its answer to srvr has no mode: no ZooKeeper-compatible server".to_owned())

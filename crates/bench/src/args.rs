@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
+use paddock_client::tls_args::TlsArguments;
+use paddock_client::transport::Transport;
 
 use super::distribution::Distribution;
 use super::error::BenchError;
@@ -41,7 +43,6 @@ EXAMPLES
 
 Everything happens below one znode /paddock-bench-XXXXXXXX (below the chroot, if there is one), which is removed at the end, also
 after Ctrl-C. Ctrl-C prints the result so far; a second one ends at once and leaves the znodes.
-Connections are plain TCP; TLS comes later.
 
 Exit codes: 0 done, 1 failed (nothing to measure, or replies out of order), 2 wrong arguments.";
 
@@ -105,6 +106,9 @@ pub struct Arguments {
     /// Prints a progress line each second to standard error, even if that is no terminal.
     #[arg(long)]
     pub progress: bool,
+    /// Options of TLS.
+    #[command(flatten)]
+    pub tls: TlsArguments,
 }
 
 /// The arguments of one run, checked, with their defaults.
@@ -134,6 +138,8 @@ pub struct RunPlan {
     pub session_timeout_ms: i32,
     /// Schemes and credentials.
     pub auth: Vec<(String, String)>,
+    /// Plain TCP or TLS.
+    pub transport: Transport,
     /// Server processes on this machine.
     pub pids: Vec<u32>,
     /// Seed of the random choices.
@@ -188,6 +194,7 @@ impl RunPlan {
             warm_up: arguments.warm_up.as_nanos() as u64,
             session_timeout_ms: i32::try_from(arguments.session_timeout.as_millis()).unwrap_or(i32::MAX),
             auth: arguments.auth.iter().map(|text| parse_auth(text)).collect::<Result<_, _>>()?,
+            transport: arguments.tls.transport().map_err(|why| bad("TLS", &why))?,
             pids: arguments.pids.clone(),
             seed: arguments.seed.unwrap_or_else(|| fastrand::u64(..)),
             progress,

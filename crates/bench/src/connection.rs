@@ -9,9 +9,9 @@
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::mem;
-use std::net::TcpStream;
 
 use paddock_client::frames::{self, AUTH_XID, Reply, Request, Ticket};
+use paddock_client::transport::Stream;
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::ids::SessionId;
 use paddock_proto::reply::{NOTIFICATION_XID, PING_XID};
@@ -51,7 +51,7 @@ pub struct LoadConnection {
     /// Its number in the event loop.
     pub index: usize,
     phase: SessionPhase,
-    socket: Option<TcpStream>,
+    socket: Option<Stream>,
     /// Which server is next or in use: an index into the addresses, taken modulo their number.
     server: usize,
     ticket: Ticket,
@@ -162,7 +162,7 @@ impl LoadConnection {
 
     fn connected<L: Load>(&mut self, context: &mut LoopContext, load: &mut L) {
         let now = context.now();
-        let failure = match self.socket.as_ref().map(TcpStream::take_error) {
+        let failure = match self.socket.as_ref().map(|socket| socket.tcp().take_error()) {
             Some(Ok(Some(error)) | Err(error)) => Some(error),
             _ => None,
         };
@@ -300,10 +300,13 @@ impl LoadConnection {
                 self.out_sent = 0;
             }
         }
-        let wants_write = !self.out.is_empty();
+        if let Some(error) = socket.flush().err().filter(|error| !is_not_yet(error)) {
+            return self.lose(context, load, &error.to_string(), now);
+        }
+        let wants_write = !self.out.is_empty() || socket.wants_flush();
         if wants_write != self.wants_write {
             self.wants_write = wants_write;
-            if let Err(error) = context.set_interest(socket, self.index, wants_write) {
+            if let Err(error) = context.set_interest(socket.tcp(), self.index, wants_write) {
                 self.lose(context, load, &error.to_string(), now);
             }
         }

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use paddock_client::frames::Reply;
 use paddock_client::servers::Servers;
+use paddock_client::transport::{Stream, Transport};
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
@@ -49,6 +50,8 @@ pub struct LoopContext {
     epoll: OwnedFd,
     base: Instant,
     addresses: Vec<SocketAddr>,
+    names: Vec<String>,
+    transport: Transport,
     /// Schemes and credentials for each connection.
     pub(super) auth: Vec<(String, String)>,
     /// The buffer that every connection reads into.
@@ -87,7 +90,7 @@ impl LoopContext {
     }
 
     /// Begins to connect to server number `server`; the socket becomes writable when it is connected or has failed.
-    pub(super) fn connect(&self, server: usize, index: usize) -> io::Result<TcpStream> {
+    pub(super) fn connect(&self, server: usize, index: usize) -> io::Result<Stream> {
         let address = self.address(server);
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
@@ -97,7 +100,7 @@ impl LoopContext {
             _ => {}
         }
         epoll::add(&self.epoll, &socket, epoll::EventData::new_u64(index as u64), epoll::EventFlags::IN | epoll::EventFlags::OUT)?;
-        Ok(socket.into())
+        self.transport.stream(socket.into(), &self.names[server % self.names.len()])
     }
 
     /// Turns events for a writable socket on or off.
@@ -131,6 +134,8 @@ impl EventLoop {
             epoll,
             base: Instant::now(),
             addresses: servers.addresses.clone(),
+            names: servers.names.clone(),
+            transport: plan.transport.clone(),
             auth: plan.auth.clone(),
             scratch: vec![0; READ_BYTES],
             counts: ConnectionCounts::default(),

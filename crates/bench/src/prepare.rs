@@ -26,7 +26,12 @@ const REMOVE_PAUSE: Duration = Duration::from_millis(500);
 /// # Errors
 /// When no server gives one.
 pub fn open(servers: &Servers, plan: &RunPlan) -> Result<Session, SessionError> {
-    let options = Options { session_timeout_ms: plan.session_timeout_ms, auth: plan.auth.clone(), ..Options::default() };
+    let options = Options {
+        session_timeout_ms: plan.session_timeout_ms,
+        auth: plan.auth.clone(),
+        transport: plan.transport.clone(),
+        ..Options::default()
+    };
     Session::open(&servers.hosts, options)
 }
 

@@ -10,5 +10,7 @@ pub mod requests;
 pub mod servers;
 pub mod session;
 pub mod socket;
+pub mod tls_args;
+pub mod transport;
 pub mod watches;
 pub mod words;

@@ -60,6 +60,8 @@ pub struct Servers {
     pub hosts: Vec<Host>,
     /// Every address of every name, in the order given.
     pub addresses: Vec<SocketAddr>,
+    /// For each address the name that it came from, which the server's certificate must have.
+    pub names: Vec<String>,
     /// The chroot without a slash at its end; empty when there is none.
     pub chroot: String,
 }
@@ -71,14 +73,15 @@ impl Servers {
     /// When a part is empty, a port is not a number, a name does not resolve, or the chroot is not a path.
     pub fn resolve(text: &str) -> Result<Self, BadServers> {
         let (hosts, chroot) = parse(text)?;
-        let mut addresses = Vec::new();
+        let (mut addresses, mut names) = (Vec::new(), Vec::new());
         for host in &hosts {
             addresses.extend(host.resolve().map_err(|why| bad(text, &why))?);
+            names.resize(addresses.len(), host.name.clone());
         }
         if addresses.is_empty() {
             return Err(bad(text, "no name has an address"));
         }
-        Ok(Self { text: text.to_owned(), hosts, addresses, chroot })
+        Ok(Self { text: text.to_owned(), hosts, addresses, names, chroot })
     }
 }
 

@@ -11,7 +11,7 @@
 //! * Watches end with their connection. `Event::Missed` then says that they have to be set again, after another look at their znodes;
 //!   `Options::restore_watches` does it instead.
 //!
-//! TLS belongs into `socket.rs`. SASL, which takes several messages (op 102), belongs into `Session::authenticate_all`, which runs on every
+//! SASL, which takes several messages (op 102), belongs into `Session::authenticate_all`, which runs on every
 //! new connection before any other request.
 
 use std::borrow::Cow;
@@ -38,6 +38,7 @@ use super::event::{Event, Events, below};
 use super::frames::{self, AUTH_XID, Reply, Request, Ticket};
 use super::servers::Host;
 use super::socket::Socket;
+use super::transport::Transport;
 use super::watches::Kind;
 
 /// Time for one server to accept a TCP connection: a host that is down does not refuse, it is silent.
@@ -72,6 +73,8 @@ pub struct Options {
     pub chroot: String,
     /// Ends the call that waits for an answer when it is set, e.g. by Ctrl-C. The connection is given up then: the answer may still come.
     pub interrupted: Option<Arc<AtomicBool>>,
+    /// Plain TCP or TLS.
+    pub transport: Transport,
 }
 
 impl Default for Options {
@@ -87,6 +90,7 @@ impl Default for Options {
             restore_watches: false,
             chroot: String::new(),
             interrupted: None,
+            transport: Transport::default(),
         }
     }
 }
@@ -552,8 +556,8 @@ impl Session {
             match self.attempt(&host, Instant::now() + share) {
                 Err(error @ (SessionError::Expired(_) | SessionError::AuthFailed { .. })) => return Err(error),
                 // A server that accepted and then failed says more than one that is not there.
-                Err(error) if failure.is_none() || !matches!(error, SessionError::CannotConnect { .. }) => failure = Some(error),
-                Err(_) => {}
+                Err(SessionError::CannotConnect { source, .. }) if failure.is_some() && !is_of_tls(&source) => {}
+                Err(error) => failure = Some(error),
                 connected => return connected,
             }
         }
@@ -563,9 +567,7 @@ impl Session {
     /// Connects to one server, opens or resumes the session, and authenticates.
     fn attempt(&mut self, host: &Host, deadline: Instant) -> Result<Connection, SessionError> {
         let accepts_until = deadline.min(Instant::now() + ACCEPT_TIMEOUT);
-        // Looked up each time: a server that moved has a new address.
-        let addresses = host.resolve().map_err(io::Error::other);
-        let socket = addresses.and_then(|addresses| Socket::connect(&addresses, accepts_until));
+        let socket = Socket::open(host, &self.options.transport, accepts_until);
         let mut socket = socket.map_err(|source| self.unreachable(&host.to_string(), source))?;
         if let Some(interrupted) = &self.options.interrupted {
             socket.end_when(Arc::clone(interrupted));
@@ -574,6 +576,9 @@ impl Session {
         let mut out = Vec::new();
         self.ticket.encode_for(self.options.read_only, &mut out);
         let frame = match connection.shake_hands(&out, deadline) {
+            Err(SessionError::ConnectionLost { source, .. }) if is_of_tls(&source) => {
+                return Err(self.unreachable(&host.to_string(), source));
+            }
             Err(SessionError::ConnectionLost { server, source }) => {
                 return Err(SessionError::NoSession { server, why: source.to_string() });
             }
@@ -633,6 +638,10 @@ impl Session {
         let servers = self.hosts.iter().map(Host::to_string).collect::<Vec<_>>().join(",");
         SessionError::CannotConnect { servers, last: last.to_owned(), source }
     }
+}
+
+fn is_of_tls(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::InvalidData
 }
 
 fn unreadable(server: &str, error: &DecodeError) -> SessionError {

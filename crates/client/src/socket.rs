@@ -1,13 +1,13 @@
-//! TCP connection to a server. Every call has a deadline, and what is read has a bound.
-//!
-//! TLS belongs into this file: `Socket` would hold either a TCP stream or a TLS stream over one. Sessions and four-letter words see bytes
-//! only.
+//! Blocking connection to a server, plain or with TLS. Every call has a deadline, and what is read has a bound.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+
+use super::servers::Host;
+use super::transport::{Stream, Transport};
 
 /// Bytes read with one call.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -19,7 +19,7 @@ const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// An open connection.
 #[derive(Debug)]
 pub struct Socket {
-    stream: TcpStream,
+    stream: Stream,
     peer: SocketAddr,
     interrupted: Option<Arc<AtomicBool>>,
 }
@@ -30,12 +30,24 @@ impl Socket {
     /// # Errors
     /// Why the last address did not, or that there is none.
     pub fn connect(addresses: &[SocketAddr], deadline: Instant) -> io::Result<Self> {
+        Self::connect_as(addresses, "", &Transport::default(), deadline)
+    }
+
+    /// Connects to the first address of `host` that accepts. The name is looked up each time: a server that moved has a new address.
+    ///
+    /// # Errors
+    /// As for `connect`. A failed TLS handshake is an error of the first `receive`.
+    pub fn open(host: &Host, transport: &Transport, deadline: Instant) -> io::Result<Self> {
+        Self::connect_as(&host.resolve().map_err(io::Error::other)?, &host.name, transport, deadline)
+    }
+
+    fn connect_as(addresses: &[SocketAddr], name: &str, transport: &Transport, deadline: Instant) -> io::Result<Self> {
         let mut failure = io::Error::other("the name has no address");
         for address in addresses {
             match TcpStream::connect_timeout(address, left(deadline)?) {
                 Ok(stream) => {
                     stream.set_nodelay(true)?;
-                    return Ok(Self { stream, peer: *address, interrupted: None });
+                    return Ok(Self { stream: transport.stream(stream, name)?, peer: *address, interrupted: None });
                 }
                 Err(error) => failure = error,
             }
@@ -54,7 +66,7 @@ impl Socket {
     /// # Errors
     /// When the process has no file descriptor left.
     pub fn handle(&self) -> io::Result<TcpStream> {
-        self.stream.try_clone()
+        self.stream.tcp().try_clone()
     }
 
     /// Ends a read that waits when `interrupted` is set, unless the answer comes soon.
@@ -68,12 +80,23 @@ impl Socket {
     /// When the server does not take them before the deadline, or the connection breaks.
     pub fn send(&mut self, mut bytes: &[u8], deadline: Instant) -> io::Result<()> {
         while !bytes.is_empty() {
-            self.stream.set_write_timeout(Some(left(deadline)?))?;
+            self.stream.tcp().set_write_timeout(Some(left(deadline)?))?;
             match self.stream.write(bytes) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => bytes = &bytes[count..],
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(in_time(error)),
+            }
+        }
+        self.flush(deadline)
+    }
+
+    fn flush(&mut self, deadline: Instant) -> io::Result<()> {
+        while self.stream.wants_flush() {
+            self.stream.tcp().set_write_timeout(Some(left(deadline)?))?;
+            match self.stream.flush() {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                outcome => outcome.map_err(in_time)?,
             }
         }
         Ok(())
@@ -98,6 +121,7 @@ impl Socket {
     fn read(&mut self, chunk: &mut [u8], deadline: Instant) -> io::Result<usize> {
         let mut interrupted_at: Option<Instant> = None;
         loop {
+            self.flush(deadline)?;
             let (mut time, interrupted) = (left(deadline)?, self.interrupted.as_ref());
             if let Some(interrupted) = interrupted {
                 if interrupted.load(Ordering::Relaxed) && interrupted_at.get_or_insert_with(Instant::now).elapsed() >= INTERRUPT_TIMEOUT {
@@ -105,7 +129,7 @@ impl Socket {
                 }
                 time = time.min(INTERRUPT_PERIOD);
             }
-            self.stream.set_read_timeout(Some(time))?;
+            self.stream.tcp().set_read_timeout(Some(time))?;
             match self.stream.read(chunk) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock && interrupted.is_some() => {}

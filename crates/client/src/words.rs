@@ -4,7 +4,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use super::servers::Host;
 use super::socket::Socket;
+use super::transport::Transport;
 
 /// Time limit of one word, from the connection to the end of the answer.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -27,15 +29,24 @@ pub enum Answer {
 /// Sends a word and reads the answer.
 #[must_use]
 pub fn ask(addresses: &[SocketAddr], word: &str) -> Answer {
-    match exchange(addresses, word) {
+    answer(word, &|deadline| Socket::connect(addresses, deadline))
+}
+
+/// Like [`ask`], by the name of the host and over any transport.
+#[must_use]
+pub fn ask_host(host: &Host, transport: &Transport, word: &str) -> Answer {
+    answer(word, &|deadline| Socket::open(host, transport, deadline))
+}
+
+fn answer(word: &str, connect: &dyn Fn(Instant) -> io::Result<Socket>) -> Answer {
+    let deadline = Instant::now() + TIMEOUT;
+    match connect(deadline).and_then(|socket| exchange(socket, word, deadline)) {
         Ok(bytes) => classify(&bytes),
         Err(error) => Answer::None(error.to_string()),
     }
 }
 
-fn exchange(addresses: &[SocketAddr], word: &str) -> io::Result<Vec<u8>> {
-    let deadline = Instant::now() + TIMEOUT;
-    let mut socket = Socket::connect(addresses, deadline)?;
+fn exchange(mut socket: Socket, word: &str, deadline: Instant) -> io::Result<Vec<u8>> {
     socket.send(word.as_bytes(), deadline)?;
     let mut answer = Vec::new();
     while socket.receive(&mut answer, ANSWER_BYTES_MAX, deadline)? {}

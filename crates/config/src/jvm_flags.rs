@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use paddock_properties::flags::properties;
+
 /// The variables: a property of a later one wins. `JAVA_TOOL_OPTIONS` and `JDK_JAVA_OPTIONS` stand before the command line that the scripts
 /// make, `_JAVA_OPTIONS` behind it.
 const VARIABLES: [Variable; 6] = [
@@ -91,13 +93,6 @@ pub fn environment() -> Vec<(String, String)> {
     std::env::vars_os().map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned())).collect()
 }
 
-/// The properties that ZooKeeper's scripts give to a client, as (name, value); a later one wins.
-#[must_use]
-pub fn client_properties(environment: &[(String, String)]) -> Vec<(String, String)> {
-    let values = ["CLIENT_JVMFLAGS", "JVMFLAGS"].into_iter().filter_map(|variable| environment.iter().find(|(name, _)| name == variable));
-    values.flat_map(|(_, flags)| properties(flags, true)).collect()
-}
-
 /// Reads the properties of all variables in `environment`.
 pub(super) fn read(environment: &[(String, String)]) -> Flags {
     let (mut found, mut fallbacks) = (Flags::default(), Vec::new());
@@ -156,36 +151,6 @@ fn meaning(property: &str) -> Meaning<'_> {
     }
 }
 
-/// The properties of one variable's value, as (name, value). Other flags of a JVM mean nothing here.
-fn properties(flags: &str, has_escapes: bool) -> Vec<(String, String)> {
-    let words = split(flags, has_escapes);
-    let defined = words.iter().filter_map(|word| word.strip_prefix("-D"));
-    defined.map(|word| word.split_once('=').unwrap_or((word, ""))).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
-}
-
-/// Words between blanks. Quotes of both kinds hold together; with escapes a backslash takes the next character as it is.
-fn split(text: &str, has_escapes: bool) -> Vec<String> {
-    let mut words = Vec::new();
-    let mut word: Option<String> = None;
-    let mut quote = None;
-    let mut characters = text.chars();
-    while let Some(c) = characters.next() {
-        match (c, quote) {
-            (c, Some(open)) if c == open => quote = None,
-            ('\\', None | Some('"')) if has_escapes => word.get_or_insert_default().extend(characters.next()),
-            (c, Some(_)) => word.get_or_insert_default().push(c),
-            ('"' | '\'', None) => {
-                quote = Some(c);
-                word.get_or_insert_default();
-            }
-            (c, None) if c.is_ascii_whitespace() => words.extend(word.take()),
-            (c, None) => word.get_or_insert_default().push(c),
-        }
-    }
-    words.extend(word);
-    words
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,17 +158,6 @@ mod tests {
     fn read_from(variables: &[(&str, &str)]) -> Flags {
         let owned: Vec<_> = variables.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
         read(&owned)
-    }
-
-    #[test]
-    fn flags_are_split_as_a_shell_does() {
-        let flags = r#"-Xmx1g -Dzookeeper.snapCount=7 '-Dzookeeper.superUser=a b' -Da.b="c d" -Dflag"#;
-        let expected = [("zookeeper.snapCount", "7"), ("zookeeper.superUser", "a b"), ("a.b", "c d"), ("flag", "")];
-        assert_eq!(properties(flags, true), expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        assert_eq!(
-            (split("\\", true), split(r"a\ b", true), split(r"a\ b", false)),
-            (vec![String::new()], vec!["a b".to_owned()], vec!["a\\".to_owned(), "b".to_owned()])
-        );
     }
 
     #[test]

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use paddock_client::servers::{self, Host};
+use paddock_client::tls_args::TlsArguments;
+use paddock_client::transport::Transport;
 
 /// Maximum number of servers.
 const SERVERS_MAX: usize = 64;
@@ -81,6 +83,9 @@ pub struct Common {
     /// Prints the result as JSON.
     #[arg(long)]
     pub json: bool,
+    /// Options of TLS.
+    #[command(flatten)]
+    pub tls: TlsArguments,
 }
 
 /// The arguments, checked.
@@ -88,7 +93,9 @@ pub struct Common {
 pub struct Plan {
     /// The members as given.
     pub hosts: Vec<Host>,
-    /// The connection string, for the commands that are printed.
+    /// Plain TCP or TLS.
+    pub transport: Transport,
+    /// The connection string and the options of TLS, for the commands that are printed.
     pub servers: String,
     /// The configuration file as it is named in the commands that are printed.
     pub config: String,
@@ -119,7 +126,14 @@ impl Plan {
         }
         let config = common.config.as_ref().map_or_else(|| "/path/to/zoo.cfg".to_owned(), |file| file.display().to_string());
         let timeout = Duration::from_secs(common.timeout);
-        Ok(Self { hosts, servers: common.servers.clone(), config, target: common.to, timeout })
+        Ok(Self {
+            hosts,
+            transport: common.tls.transport()?,
+            servers: common.servers.clone() + &common.tls.command_line(),
+            config,
+            target: common.to,
+            timeout,
+        })
     }
 }
 
@@ -128,7 +142,14 @@ mod tests {
     use super::*;
 
     fn plan(servers: &str, timeout: u64) -> Result<Plan, String> {
-        Plan::new(&Common { servers: servers.to_owned(), config: None, to: Target::Paddock, timeout, json: false })
+        Plan::new(&Common {
+            servers: servers.to_owned(),
+            config: None,
+            to: Target::Paddock,
+            timeout,
+            json: false,
+            tls: TlsArguments::default(),
+        })
     }
 
     #[test]

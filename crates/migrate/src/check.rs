@@ -11,7 +11,7 @@ use super::survey::Survey;
 
 const BYTES_PER_MB: i64 = 1_000_000;
 /// Schemes of which a client always has an identity on both servers.
-const SCHEMES_SERVED: [&str; 5] = ["world", "digest", "ip", "auth", "super"];
+const SCHEMES_SERVED: [&str; 6] = ["world", "digest", "ip", "x509", "auth", "super"];
 
 /// Reports on the ensemble as a whole.
 pub fn judge(survey: &Survey, target: Target, report: &mut Report) {
@@ -108,8 +108,9 @@ fn judge_features(survey: &Survey, target: Target, report: &mut Report) {
     }
     for member in &survey.members {
         let port = member.conf.as_ref().and_then(|conf| conf.number("secureClientPort")).filter(|port| *port > 0);
-        if let Some((port, remark)) = port.and_then(|port| Some((port, config::remark("secureClientPort", &port.to_string())?))) {
-            report.add(Level::Stop, &member.name(), format!("secureClientPort={port} {remark}: its clients would be cut off"));
+        if let Some(port) = port {
+            let text = format!("secureClientPort={port} speaks TLS: --config on that member checks that Paddock can use its stores");
+            report.add(Level::Fact, &member.name(), text);
         }
     }
     for scheme in survey.acl_schemes.iter().filter(|scheme| !SCHEMES_SERVED.contains(&scheme.as_str())) {
@@ -199,7 +200,7 @@ mod tests {
         survey.acl_schemes.insert("sasl".to_owned());
         survey.membership.as_mut().expect("known").version = 5;
         let report = judged(&survey, Target::Paddock);
-        assert_has(&report, "stop  server 1 (zk1:2181): secureClientPort=2281 ");
+        assert_has(&report, "fact  server 1 (zk1:2181): secureClientPort=2281 ");
         assert_has(&report, "stop  acl: znodes near the root belong to scheme \"sasl\"");
         assert_has(&report, "warn  ensemble: its members were changed at run time");
         assert!(judged(&survey, Target::Java).is_go(), "Java serves all of it");

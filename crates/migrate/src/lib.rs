@@ -63,7 +63,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn check_all(plan: &Plan, common: &Common) -> Report {
-    let survey = survey::take(&plan.hosts, plan.timeout);
+    let survey = survey::take(&plan.hosts, &plan.transport, plan.timeout);
     let mut report = Report::default();
     check::judge(&survey, plan.target, &mut report);
     if let Some(file) = &common.config {
@@ -88,15 +88,15 @@ fn verify_one(plan: &Plan, common: &Common, name: &str) -> Result<Report, String
 }
 
 fn look_at(plan: &Plan, common: &Common, name: &str, timeout: Duration) -> Result<Report, String> {
-    let mut survey = survey::take(&plan.hosts, timeout);
+    let mut survey = survey::take(&plan.hosts, &plan.transport, timeout);
     let mut report = Report::default();
     let Some(index) = find(&survey.members, name)? else {
         health::judge(&survey, &mut report);
         report.add(Level::Stop, name, "no server that answers is this member");
         return Ok(report);
     };
-    let trial = survey::try_out(&plan.hosts[index], timeout);
-    survey.compare(&plan.hosts, index);
+    let trial = survey::try_out(&plan.hosts[index], &plan.transport, timeout);
+    survey.compare(&plan.hosts, &plan.transport, index);
     verify::judge(&survey, index, &trial, plan.target, &mut report);
     if let Some(file) = &common.config {
         settings::judge(file, &paddock_config::environment(), survey.membership.as_ref(), &mut report);

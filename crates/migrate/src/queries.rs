@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use paddock_client::servers::Host;
 use paddock_client::session::{Options, Session, SessionError};
+use paddock_client::transport::Transport;
 
 /// Session timeout asked for: short, since a session that cannot be closed lasts as long.
 const SESSION_TIMEOUT_MS: i32 = 15_000;
@@ -19,11 +20,12 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 ///
 /// # Errors
 /// When the server gives none.
-pub fn open(host: &Host, timeout: Duration) -> Result<Session, SessionError> {
+pub fn open(host: &Host, transport: &Transport, timeout: Duration) -> Result<Session, SessionError> {
     let options = Options {
         session_timeout_ms: SESSION_TIMEOUT_MS,
         deadline: Some(Instant::now() + timeout),
         frame_bytes_max: FRAME_BYTES_MAX,
+        transport: transport.clone(),
         ..Options::default()
     };
     Session::open(std::slice::from_ref(host), options)

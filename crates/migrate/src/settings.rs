@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use paddock_config::{self as config, Examined, Notice, Problem, Reason};
+use paddock_tls::{Options, Tls};
 
 use super::finding::{Level, Report};
 use super::membership::Membership;
@@ -14,7 +15,10 @@ const STOPS: [(&str, &str); 2] = [("secureClientPort", ""), ("localSessionsEnabl
 /// Reads the file as the server would, and reports on each setting. `environment` holds the variables of the process.
 pub fn judge(file: &Path, environment: &[(String, String)], membership: Option<&Membership>, report: &mut Report) {
     match config::examine(file, environment) {
-        Ok(examined) => judge_examined(&examined, membership, report),
+        Ok(examined) => {
+            judge_examined(&examined, membership, report);
+            judge_stores(&examined, report);
+        }
         Err(error) => report.add(Level::Stop, ABOUT, error.to_string()),
     }
 }
@@ -32,6 +36,24 @@ fn judge_examined(examined: &Examined, membership: Option<&Membership>, report: 
     }
     if examined.problems.is_empty() && examined.notices.is_empty() {
         report.add(Level::Good, ABOUT, "every setting has its effect in Paddock");
+    }
+}
+
+/// Opens the stores as the server would: Java takes some that Paddock does not, such as one with an expired certificate.
+fn judge_stores(examined: &Examined, report: &mut Report) {
+    let tls = &examined.settings.tls;
+    for (prefix, is_used) in [("ssl.", tls.serves_clients()), ("ssl.quorum.", tls.ssl_quorum || tls.quorum_port_unification)] {
+        let options = Options::from_properties(prefix, &examined.values);
+        let Some(store) = options.key_store.as_ref().filter(|_| is_used) else { continue };
+        // The check may run on any machine.
+        let level = if store.path.exists() { Level::Stop } else { Level::Caution };
+        match Tls::load(options) {
+            Ok(loaded) => {
+                report.add(Level::Good, ABOUT, format!("Paddock can use the stores of {prefix}*"));
+                loaded.warnings().into_iter().for_each(|warning| report.add(Level::Caution, ABOUT, warning));
+            }
+            Err(error) => report.add(level, ABOUT, error.to_string()),
+        }
     }
 }
 
@@ -88,6 +110,15 @@ mod tests {
             assert!(is_told, "{word} {part} in {report}");
         }
         assert!(!judged("sslQuorum=true\n", None).is_go());
+    }
+
+    #[test]
+    fn stores_are_opened() {
+        let store = concat!(env!("CARGO_MANIFEST_DIR"), "/../tls/fixtures/rsa.jks");
+        let lines = format!("secureClientPort=2281\nssl.clientAuth=none\nssl.keyStore.location={store}\nssl.keyStore.password=");
+        assert!(judged(&format!("{lines}changeit"), None).is_go());
+        let report = judged(&format!("{lines}wrong"), None);
+        assert!(!report.is_go() && report.to_string().contains("rsa.jks: wrong password"), "{report}");
     }
 
     #[test]

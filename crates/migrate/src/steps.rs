@@ -79,7 +79,14 @@ mod tests {
     use super::*;
 
     fn plan(target: Target) -> Plan {
-        Plan { hosts: Vec::new(), servers: "zk1,zk2,zk3".to_owned(), config: "/c".to_owned(), target, timeout: Duration::ZERO }
+        Plan {
+            hosts: Vec::new(),
+            transport: Default::default(),
+            servers: "zk1,zk2,zk3".to_owned(),
+            config: "/c".to_owned(),
+            target,
+            timeout: Duration::ZERO,
+        }
     }
 
     #[test]

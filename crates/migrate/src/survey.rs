@@ -1,12 +1,12 @@
 //! Collection of facts about every server, by four-letter words and by a session without credentials.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use paddock_client::servers::Host;
 use paddock_client::session::SessionError;
+use paddock_client::transport::Transport;
 use paddock_client::words::{self, Answer};
 use paddock_proto::ids::{ServerId, SessionId, Zxid};
 
@@ -78,39 +78,28 @@ pub struct Trial {
 
 /// Asks all servers. The members get `timeout` to reach the zxid of the leader.
 #[must_use]
-pub fn take(hosts: &[Host], timeout: Duration) -> Survey {
-    let mut survey = Survey { members: hosts.iter().map(meet).collect(), ..Survey::default() };
-    survey.read_config(hosts);
+pub fn take(hosts: &[Host], transport: &Transport, timeout: Duration) -> Survey {
+    let mut survey = Survey { members: hosts.iter().map(|host| meet(host, transport)).collect(), ..Survey::default() };
+    survey.read_config(hosts, transport);
     survey.name_members();
-    survey.pace = measure(hosts, &survey.members, timeout);
+    survey.pace = measure(hosts, transport, &survey.members, timeout);
     survey
 }
 
-fn addresses(host: &Host) -> Vec<SocketAddr> {
-    host.resolve().unwrap_or_default()
-}
-
 /// Sends all words to one server, up to the first without an answer.
-fn meet(host: &Host) -> Member {
+fn meet(host: &Host, transport: &Transport) -> Member {
     let mut member = Member::new(host.to_string());
-    let addresses = match host.resolve() {
-        Ok(addresses) => addresses,
-        Err(why) => {
-            member.silence = Some(why);
-            return member;
-        }
-    };
     for word in WORDS {
-        member.take(word, words::ask(&addresses, word));
+        member.take(word, words::ask_host(host, transport, word));
         if member.silence.is_some() {
             break;
         }
     }
     if member.status.is_none() && member.silence.is_none() && !member.is_without_role {
-        member.take("stat", words::ask(&addresses, "stat"));
+        member.take("stat", words::ask_host(host, transport, "stat"));
     }
     if member.id.is_none() && !member.is_without_role {
-        let opened = queries::open(host, SESSION_TIMEOUT);
+        let opened = queries::open(host, transport, SESSION_TIMEOUT);
         member.has_given_session = Some(opened.is_ok());
         if let Ok(session) = opened {
             member.id = id_in_session(session.id());
@@ -128,9 +117,9 @@ fn id_in_session(session: SessionId) -> Option<ServerId> {
 
 /// Opens a session, syncs, reads, and closes it: the ensemble has to commit two txns for that.
 #[must_use]
-pub fn try_out(host: &Host, timeout: Duration) -> Trial {
+pub fn try_out(host: &Host, transport: &Transport, timeout: Duration) -> Trial {
     let trial = || -> Result<(), SessionError> {
-        let mut session = queries::open(host, timeout.max(SESSION_TIMEOUT))?;
+        let mut session = queries::open(host, transport, timeout.max(SESSION_TIMEOUT))?;
         session.sync("/")?;
         session.children("/", false)?;
         session.close()
@@ -138,17 +127,17 @@ pub fn try_out(host: &Host, timeout: Duration) -> Trial {
     Trial { problem: trial().err().map(|error| error.to_string()) }
 }
 
-fn status(host: &Host) -> Option<Status> {
-    match words::ask(&addresses(host), "srvr") {
+fn status(host: &Host, transport: &Transport) -> Option<Status> {
+    match words::ask_host(host, transport, "srvr") {
         Answer::Text(text) => Status::parse(&text),
         _ => None,
     }
 }
 
 /// Asks the leader for its zxid, then the others until they have it.
-fn measure(hosts: &[Host], members: &[Member], timeout: Duration) -> Option<Pace> {
+fn measure(hosts: &[Host], transport: &Transport, members: &[Member], timeout: Duration) -> Option<Pace> {
     let leader = members.iter().position(Member::leads)?;
-    let zxid = status(&hosts[leader])?.zxid?;
+    let zxid = status(&hosts[leader], transport)?.zxid?;
     let deadline = Instant::now() + timeout;
     let mut lags: Vec<Lag> = members.iter().map(|member| Lag::Behind(member.zxid())).collect();
     lags[leader] = Lag::None;
@@ -156,7 +145,7 @@ fn measure(hosts: &[Host], members: &[Member], timeout: Duration) -> Option<Pace
         for (lag, (host, _)) in
             lags.iter_mut().zip(hosts.iter().zip(members)).filter(|(lag, (_, member))| **lag != Lag::None && member.serves())
         {
-            let reached = status(host).and_then(|status| status.zxid);
+            let reached = status(host, transport).and_then(|status| status.zxid);
             *lag = if reached.is_some_and(|reached| reached >= zxid) { Lag::None } else { Lag::Behind(reached) };
         }
         let is_done = lags.iter().zip(members).all(|(lag, member)| *lag == Lag::None || !member.serves());
@@ -169,10 +158,10 @@ fn measure(hosts: &[Host], members: &[Member], timeout: Duration) -> Option<Pace
 
 impl Survey {
     /// Configuration and ACLs, from the first server that gives a session.
-    fn read_config(&mut self, hosts: &[Host]) {
+    fn read_config(&mut self, hosts: &[Host], transport: &Transport) {
         let serving = hosts.iter().zip(&self.members).filter(|(_, member)| member.serves() || member.has_given_session == Some(true));
         for host in serving.map(|(host, _)| host) {
-            match read(host) {
+            match read(host, transport) {
                 Ok((text, schemes)) => {
                     self.membership = Membership::parse(&text);
                     self.acl_schemes = schemes;
@@ -195,15 +184,15 @@ impl Survey {
     }
 
     /// Compares the trees of the leader and of this member: digests, and sizes at the same zxid.
-    pub fn compare(&mut self, hosts: &[Host], index: usize) {
+    pub fn compare(&mut self, hosts: &[Host], transport: &Transport, index: usize) {
         let Some(leader) = self.pace.as_ref().map(|pace| pace.leader).filter(|leader| *leader != index) else { return };
         for each in [leader, index] {
-            if let Answer::Text(text) = words::ask(&addresses(&hosts[each]), "hash") {
+            if let Answer::Text(text) = words::ask_host(&hosts[each], transport, "hash") {
                 self.members[each].digests = digests(&text);
             }
         }
         for _ in 0..TWIN_TRIES {
-            self.twins = twins(&hosts[leader], &hosts[index]);
+            self.twins = twins(&hosts[leader], &hosts[index], transport);
             if self.twins.is_some() {
                 return;
             }
@@ -219,15 +208,15 @@ impl Survey {
 }
 
 /// The sizes of both trees, if nothing was written meanwhile.
-fn twins(leader: &Host, member: &Host) -> Option<Twins> {
-    let (before, own, after) = (status(leader)?, status(member)?, status(leader)?);
+fn twins(leader: &Host, member: &Host, transport: &Transport) -> Option<Twins> {
+    let (before, own, after) = (status(leader, transport)?, status(member, transport)?, status(leader, transport)?);
     let is_quiet = before.zxid == own.zxid && own.zxid == after.zxid && before.node_count == after.node_count;
     let twins = Twins { zxid: own.zxid?, leader_nodes: before.node_count?, member_nodes: own.node_count? };
     is_quiet.then_some(twins)
 }
 
-fn read(host: &Host) -> Result<(String, BTreeSet<String>), SessionError> {
-    let mut session = queries::open(host, SESSION_TIMEOUT)?;
+fn read(host: &Host, transport: &Transport) -> Result<(String, BTreeSet<String>), SessionError> {
+    let mut session = queries::open(host, transport, SESSION_TIMEOUT)?;
     let text = queries::configuration(&mut session)?;
     let schemes = queries::acl_schemes(&mut session)?;
     // A session that cannot be closed ends by its timeout.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::ArgAction::SetTrue;
 use clap::builder::BoolishValueParser;
 use clap::{Args, Command};
+use paddock_client::tls_args::TlsArguments;
 
 use super::output::Format;
 
@@ -16,6 +17,7 @@ EXAMPLES
   paddock cli --server zk1,zk2:2182/app get -s /config   all paths below /app
   paddock cli --output json stat / | jq .numChildren     JSON for other programs
   paddock cli set /app/key --file key.pem                a value from a file; - is standard input
+  paddock cli --server zk1:2281 --tls-ca ca.pem --tls-cert alice.pem    with TLS
   paddock cli word srvr                                  the state of each server
   echo 'create /a 1' | paddock cli                       commands from standard input, one a line
   PADDOCK_AUTH=digest:alice:secret paddock cli get /a    without the password in the list of processes
@@ -50,6 +52,9 @@ pub struct Arguments {
     /// Format of results.
     #[arg(long, env = "PADDOCK_OUTPUT", value_enum, value_name = "FORMAT", default_value_t = Format::Text)]
     pub output: Format,
+    /// Options of TLS.
+    #[command(flatten)]
+    pub tls: TlsArguments,
     /// A command with its arguments. Without it, commands are read from standard input.
     #[arg(value_name = "COMMAND", trailing_var_arg = true)]
     pub command: Vec<String>,
@@ -66,7 +71,7 @@ pub fn with_two_dashes(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsS
     while let Some(word) = arguments.get(at).and_then(|word| word.to_str()).filter(|word| word.starts_with('-')) {
         let name = word.trim_start_matches('-');
         let option = known.get_arguments().find(|option| option.get_long() == Some(name));
-        let takes_value = option.is_some_and(|option| option.get_action().takes_values());
+        let takes_value = option.is_some_and(|option| option.get_action().takes_values() && !option.is_require_equals_set());
         if option.is_some() && !word.starts_with("--") {
             arguments[at] = format!("--{name}").into();
         }
@@ -113,6 +118,7 @@ mod tests {
         assert!(parse("-server -r ls /").is_err(), "a forgotten value");
         assert!(parse("-nonsense ls /").is_err());
         assert!(parse("-timeout x").is_err());
+        assert_eq!(parse("--tls -server zk3 ls").expect("are arguments").server, "zk3");
     }
 
     #[test]

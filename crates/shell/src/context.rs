@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use paddock_client::event::{Change, Event};
 use paddock_client::servers;
 use paddock_client::session::{Options, Session, SessionError};
+use paddock_client::transport::Transport;
 use paddock_console as console;
 use parking_lot::{Condvar, MappedMutexGuard, Mutex, MutexGuard};
 
@@ -128,9 +129,11 @@ impl Context {
             interrupted: Some(Arc::clone(&interrupted)),
             ..Options::default()
         };
+        let mut java = paddock_properties::flags::client_properties();
         if let Some(file) = &arguments.client_configuration {
-            properties::apply(file, &mut options)?;
+            java.extend(properties::apply(file, &mut options)?);
         }
+        options.transport = arguments.tls.transport_with(&java).map_err(Failure::Message)?;
         servers::parse(&arguments.server).map_err(|error| Failure::Message(error.to_string()))?;
         let link = Link {
             server: arguments.server.clone(),
@@ -193,6 +196,12 @@ impl Context {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// Plain TCP or TLS.
+    #[must_use]
+    pub fn transport(&self) -> Transport {
+        self.shared.link.lock().options.transport.clone()
     }
 
     /// A session of its own with another server, with the credentials and timeouts of this shell: for commands between two servers.

@@ -80,7 +80,7 @@ pub struct Builder<'a> {
     provider: Arc<CryptoProvider>,
     versions: Versions,
     key: Option<Arc<CertifiedKey>>,
-    trust: Arc<Trust>,
+    pub trust: Arc<Trust>,
     pub report: Report,
 }
 

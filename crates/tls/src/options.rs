@@ -1,5 +1,6 @@
 //! The options of one use of TLS, and the error that names one of them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -79,6 +80,35 @@ impl Options {
             cipher_suites: Vec::new(),
             client_auth: ClientAuth::Need,
             verify_server_name: true,
+        }
+    }
+
+    /// The options behind `prefix` among Java's `properties`. As in ZooKeeper, an empty value counts as none.
+    pub fn from_properties(prefix: &str, properties: &BTreeMap<String, String>) -> Self {
+        let get =
+            |key: &str| properties.get(&format!("{prefix}{key}")).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
+        let is = |key, word| get(key).is_some_and(|value| value.eq_ignore_ascii_case(word));
+        let list = |key| get(key).map(|names| names.split(',').map(str::to_owned).collect()).unwrap_or_default();
+        let store = |name: &str| {
+            let [path, password, file, kind] = ["location", "password", "passwordPath", "type"].map(|key| get(&format!("{name}.{key}")));
+            Some(Store { path: path?.into(), password, password_file: file.map(PathBuf::from), kind })
+        };
+        Self {
+            prefix: prefix.to_owned(),
+            key_store: store("keyStore"),
+            trust_store: store("trustStore"),
+            key_file: get("keyStore.keyLocation").map(PathBuf::from),
+            crl_file: get("crl.location").map(PathBuf::from),
+            require_crl: is("crl", "true"),
+            protocol: get("protocol"),
+            protocols: list("enabledProtocols"),
+            cipher_suites: list("ciphersuites"),
+            client_auth: match get("clientAuth").unwrap_or_default().to_ascii_lowercase().as_str() {
+                "none" => ClientAuth::None,
+                "want" => ClientAuth::Want,
+                _ => ClientAuth::Need,
+            },
+            verify_server_name: !is("hostnameVerification", "false"),
         }
     }
 

@@ -4,11 +4,14 @@ use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use rustls::pki_types::UnixTime;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, ServerConfig};
 
 use crate::configs::{Builder, Expiry, Report};
 use crate::files::Files;
 use crate::options::{ClientAuth, Error, Options};
+use crate::verifier::ClientVerifier;
 
 /// What [`Tls::refresh`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +29,7 @@ struct Current {
     want: Arc<ServerConfig>,
     none: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
+    verifier: ClientVerifier,
     report: Report,
     failure: Option<Error>,
 }
@@ -38,6 +42,7 @@ impl Current {
             want: builder.server(ClientAuth::Want)?,
             none: builder.server(ClientAuth::None)?,
             client: builder.client()?,
+            verifier: ClientVerifier { trust: builder.trust, mandatory: true },
             report: builder.report,
             failure: None,
         })
@@ -88,6 +93,13 @@ impl Tls {
     /// The configuration for a connection to another server that is opened now.
     pub fn client(&self) -> Arc<ClientConfig> {
         self.current.lock().client.clone()
+    }
+
+    /// Whether a client with this chain, its own certificate first, would be trusted now. That it has the key must be known from a handshake.
+    pub fn trusts_client(&self, chain: &[Vec<u8>]) -> bool {
+        let verifier = self.current.lock().verifier.clone();
+        let chain: Vec<_> = chain.iter().map(|der| der.as_slice().into()).collect();
+        chain.split_first().is_some_and(|(own, issuers)| verifier.verify_client_cert(own, issuers, UnixTime::now()).is_ok())
     }
 
     /// Reads the files again, blocking. Contents are compared, since times and inodes miss swapped links and copies that keep the time.

@@ -65,7 +65,7 @@ impl ServerCertVerifier for ServerVerifier {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ClientVerifier {
     pub trust: Arc<Trust>,
     pub mandatory: bool,

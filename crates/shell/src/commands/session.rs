@@ -108,8 +108,8 @@ fn word(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failu
     let (hosts, _) = servers::parse(&context.server()).map_err(|error| Failure::Message(error.to_string()))?;
     let mut failures = Vec::new();
     for host in &hosts {
-        let why = match host.resolve().map(|addresses| words::ask(&addresses, word)) {
-            Ok(Answer::Text(text)) => {
+        let why = match words::ask_host(host, &context.transport(), word) {
+            Answer::Text(text) => {
                 if hosts.len() > 1 {
                     output.line(format!("{host}:"))?;
                 }
@@ -117,9 +117,9 @@ fn word(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failu
                 output.item(|| json!({ "server": host.to_string(), "answer": text }))?;
                 continue;
             }
-            Ok(Answer::NotAllowed) => format!("{word} is not in its 4lw.commands.whitelist"),
-            Ok(Answer::NotServing) => "it is not currently serving requests".to_owned(),
-            Ok(Answer::None(why)) | Err(why) => why,
+            Answer::NotAllowed => format!("{word} is not in its 4lw.commands.whitelist"),
+            Answer::NotServing => "it is not currently serving requests".to_owned(),
+            Answer::None(why) => why,
         };
         failures.push(format!("{host}: {why}"));
     }

@@ -68,13 +68,10 @@ fn leniency_gives_no_trust() {
 #[test]
 fn a_certificate_is_refused_if_it_is_changed_expired_or_issued_by_a_leaf() {
     let folder = Folder::new("issue v1 ca alice; issue by-v1 v1 x; issue by-leaf good x; SIGN='-days -1'; issue old ca old");
-    let [ca, v1, old, good] = ["ca.crt", "v1.crt", "old.crt", "good.crt"].map(|name| folder.certificate(name));
-    let algorithms = suites::choose(&Options::new(""), &mut Vec::new()).expect("defaults").0.signature_verification_algorithms;
-    let trust = trust::Trust::new(&[&ca, &old].map(|der| Certificate::parse(der).expect("decodes")), Vec::new(), algorithms);
-    let chain = [v1.clone().into(), good.into()];
-    let now = rustls::pki_types::UnixTime::now();
-    let accepts =
-        |der: &[u8]| Certificate::parse(der).is_some_and(|peer| trust.verify(&peer, &chain, webpki::KeyUsage::client_auth(), now).is_ok());
+    folder.run("cat ca.crt old.crt >trusted");
+    let (server, v1, good) = (load(&folder.options("good.pem", "trusted")), folder.certificate("v1.crt"), folder.certificate("good.crt"));
+    let accepts = |der: &[u8]| server.trusts_client(&[der.to_vec(), v1.clone(), good.clone()]);
+    assert!(!server.trusts_client(&[]));
     assert!(accepts(&v1));
     for name in ["old.crt", "by-v1.crt", "by-leaf.crt"] {
         assert!(!accepts(&folder.certificate(name)), "{name}");

@@ -43,7 +43,7 @@ struct LogicalLine {
 }
 
 /// The text with every character beyond ASCII as an escape: it is read back as it is, in every encoding.
-pub(super) fn escape(text: &str) -> String {
+pub fn escape(text: &str) -> String {
     text.encode_utf16().map(|unit| if unit < 128 { char::from(unit as u8).to_string() } else { format!("\\u{unit:04x}") }).collect()
 }
 

@@ -1,0 +1,119 @@
+//! The `--tls` options that all client commands share, and the properties of ZooKeeper's client that mean the same.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use paddock_tls::{Options, Store};
+
+use super::transport::Transport;
+
+const HEADING: &str = "TLS";
+
+// No doc comment: clap would show it as the description of each command.
+#[allow(missing_docs)]
+#[derive(Args, Clone, Default)]
+pub struct TlsArguments {
+    /// Connects with TLS. --tls-ca and --tls-cert imply it.
+    #[arg(long, env = "PADDOCK_TLS", help_heading = HEADING, value_name = "BOOL", value_parser = BoolishValueParser::new())]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    pub tls: Option<bool>,
+    /// The CAs to trust: PEM, PKCS#12 or JKS [default: the system's].
+    #[arg(long, env = "PADDOCK_TLS_CA", help_heading = HEADING, value_name = "FILE")]
+    pub tls_ca: Option<PathBuf>,
+    /// The client certificate and its key: PEM, PKCS#12 or JKS.
+    #[arg(long, env = "PADDOCK_TLS_CERT", help_heading = HEADING, value_name = "FILE")]
+    pub tls_cert: Option<PathBuf>,
+    /// The key, if it is not in the file of --tls-cert.
+    #[arg(long, env = "PADDOCK_TLS_KEY", help_heading = HEADING, value_name = "FILE")]
+    pub tls_key: Option<PathBuf>,
+    /// The password of --tls-cert and --tls-key. Other users can read a command line: prefer the variable or a file.
+    #[arg(long, env = "PADDOCK_TLS_PASSWORD", hide_env_values = true, help_heading = HEADING, value_name = "TEXT")]
+    pub tls_password: Option<String>,
+    /// A file with that password.
+    #[arg(long, env = "PADDOCK_TLS_PASSWORD_FILE", help_heading = HEADING, value_name = "FILE")]
+    pub tls_password_file: Option<PathBuf>,
+    /// The password of --tls-ca.
+    #[arg(long, env = "PADDOCK_TLS_CA_PASSWORD", hide_env_values = true, help_heading = HEADING, value_name = "TEXT")]
+    pub tls_ca_password: Option<String>,
+    /// A file with that password.
+    #[arg(long, env = "PADDOCK_TLS_CA_PASSWORD_FILE", help_heading = HEADING, value_name = "FILE")]
+    pub tls_ca_password_file: Option<PathBuf>,
+    /// Certificate revocation lists: PEM or DER.
+    #[arg(long, env = "PADDOCK_TLS_CRL", help_heading = HEADING, value_name = "FILE")]
+    pub tls_crl: Option<PathBuf>,
+    /// Accepts a trusted certificate that does not name the server's host.
+    #[arg(long, env = "PADDOCK_TLS_ANY_HOST", help_heading = HEADING, value_parser = BoolishValueParser::new())]
+    pub tls_any_host: bool,
+}
+
+/// Without passwords.
+impl fmt::Debug for TlsArguments {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TlsArguments").field("tls", &self.tls).field("files", &self.files()).finish_non_exhaustive()
+    }
+}
+
+impl TlsArguments {
+    fn files(&self) -> Vec<(&str, &PathBuf)> {
+        let stores = [("ca", &self.tls_ca), ("cert", &self.tls_cert), ("key", &self.tls_key), ("crl", &self.tls_crl)];
+        let passwords = [("password-file", &self.tls_password_file), ("ca-password-file", &self.tls_ca_password_file)];
+        stores.into_iter().chain(passwords).filter_map(|(flag, path)| Some((flag, path.as_ref()?))).collect()
+    }
+
+    /// Whether the options ask for TLS. Whoever gives any of them does not expect plain text.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.tls.unwrap_or(!self.files().is_empty() || self.tls_any_host)
+    }
+
+    /// The options without passwords, for a command that is printed: quoted for a shell, each behind a blank.
+    #[must_use]
+    pub fn command_line(&self) -> String {
+        let mut line = self.tls.map(|is_on| format!(" --tls={is_on}")).unwrap_or_default();
+        line.extend(self.files().iter().map(|(flag, path)| format!(" --tls-{flag} '{}'", path.to_string_lossy().replace('\'', r"'\''"))));
+        line + if self.tls_any_host { " --tls-any-host" } else { "" }
+    }
+
+    /// The transport that the options ask for.
+    ///
+    /// # Errors
+    /// When a store cannot be used.
+    pub fn transport(&self) -> Result<Transport, String> {
+        self.transport_with(&BTreeMap::new())
+    }
+
+    /// The same, with `zookeeper.client.secure` and `zookeeper.ssl.*` among `properties` for what the options leave open.
+    ///
+    /// # Errors
+    /// When a store or a property cannot be used.
+    pub fn transport_with(&self, properties: &BTreeMap<String, String>) -> Result<Transport, String> {
+        let is_true = |key| properties.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        if !self.tls.unwrap_or(self.is_on() || is_true("zookeeper.client.secure")) {
+            return Ok(Transport::default());
+        } else if is_true("zookeeper.ssl.ocsp") {
+            return Err("zookeeper.ssl.ocsp: OCSP is not supported; remove it, and give the CA's revocation list with --tls-crl".to_owned());
+        }
+        let mut options = Options::from_properties("zookeeper.ssl.", properties);
+        replace(&mut options.key_store, &self.tls_cert, &self.tls_password, &self.tls_password_file);
+        replace(&mut options.trust_store, &self.tls_ca, &self.tls_ca_password, &self.tls_ca_password_file);
+        options.key_file = self.tls_key.clone().or(options.key_file.filter(|_| self.tls_cert.is_none()));
+        options.crl_file = self.tls_crl.clone().or(options.crl_file);
+        options.verify_server_name &= !self.tls_any_host;
+        if !self.files().is_empty() || !is_true("zookeeper.client.secure") {
+            Options::FLAGS.clone_into(&mut options.prefix);
+        }
+        Transport::tls(&options).map_err(|error| error.to_string())
+    }
+}
+
+fn replace(store: &mut Option<Store>, path: &Option<PathBuf>, password: &Option<String>, password_file: &Option<PathBuf>) {
+    if let Some(path) = path {
+        *store = Some(Store { path: path.clone(), ..Store::default() });
+    }
+    if let Some(store) = store.as_mut().filter(|_| password.is_some() || password_file.is_some()) {
+        (store.password, store.password_file) = (password.clone(), password_file.clone());
+    }
+}

@@ -1,0 +1,4 @@
+//! Java's properties, from files and from JVM flags: the syntax that the settings of ZooKeeper's servers and clients share.
+
+pub mod file;
+pub mod flags;
