@@ -42,7 +42,7 @@ struct Entries {
 
 impl Entries {
     fn of(view: &dyn ServerView) -> Self {
-        let texts = vec![("version", view.version()), ("server_state", view.mode().name().to_owned())];
+        let texts = vec![("version", view.version()), ("server_state", own_metrics::role_name(view).to_owned())];
         let mut entries = Self { texts, numbers: Vec::new() };
         let (ensemble, quotas, learners) = (view.ensemble(), view.quotas(), view.learners());
         if let Some(ensemble) = &ensemble {

@@ -30,13 +30,18 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     all
 }
 
-fn role(view: &dyn ServerView) -> Family {
-    let current = match view.mode() {
+/// The name of the server's mode, or `looking`.
+pub(super) fn role_name(view: &dyn ServerView) -> &'static str {
+    match view.mode() {
         // A member without a role has this mode too.
         Mode::Follower if !view.is_serving() => "looking",
-        Mode::ReadOnly => "read_only",
         mode => mode.name(),
-    };
+    }
+}
+
+fn role(view: &dyn ServerView) -> Family {
+    // In `mntr` the label is part of a name.
+    let current = role_name(view).replace('-', "_");
     let roles = ["standalone", "leader", "follower", "observer", "read_only", "looking"];
     let samples = roles.iter().map(|&role| (role.to_owned(), u64::from(role == current).into())).collect();
     Family { name: "role", help: "1 for the role of this server, 0 for the others.", label: Some("role"), samples }

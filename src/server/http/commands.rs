@@ -7,6 +7,7 @@ use paddock_http::{Method, Request, Response, blocking};
 use tokio::sync::Semaphore;
 
 use super::json::{Fields, Json, fields};
+use super::scrape_cache::ScrapeCache;
 use super::transfer::Transfers;
 use super::{Services, ensemble_reports, reports};
 use Action::{Change, Report, Slow};
@@ -25,6 +26,7 @@ enum Action {
     Slow(fn(&Services) -> Fields),
     /// Changes statistics, by `GET` as in ZooKeeper.
     Change(fn(&Services, &Request) -> Fields),
+    Monitor,
     Snapshot,
     Restore,
 }
@@ -43,7 +45,7 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["is_read_only", "isro"], Report(reports::is_read_only)),
     (&["last_snapshot", "lsnp"], Slow(reports::last_snapshot)),
     (&["leader", "lead"], Report(ensemble_reports::leader)),
-    (&["monitor", "mntr"], Report(reports::monitor)),
+    (&["monitor", "mntr"], Action::Monitor),
     (&["observer_connection_stat_reset", "orst"], Change(ensemble_reports::reset_observer_stats)),
     (&["observers", "obsr"], Report(ensemble_reports::observers)),
     (&["restore", "rest"], Action::Restore),
@@ -66,6 +68,7 @@ pub(super) struct Commands {
     services: Arc<Services>,
     slow_turn: Arc<Semaphore>,
     transfers: Transfers,
+    monitor: ScrapeCache,
 }
 
 /// The command that a path names; empty for their list.
@@ -97,7 +100,12 @@ pub(super) fn respond(status: u16, fields: Fields) -> Response {
 
 impl Commands {
     pub(super) fn new(services: Arc<Services>) -> Self {
-        Self { slow_turn: Arc::new(Semaphore::new(1)), transfers: Transfers::new(Arc::clone(&services)), services }
+        Self {
+            slow_turn: Arc::new(Semaphore::new(1)),
+            monitor: ScrapeCache::default(),
+            transfers: Transfers::new(Arc::clone(&services)),
+            services,
+        }
     }
 
     pub(super) async fn route(&self, request: Request) -> Response {
@@ -111,7 +119,7 @@ impl Commands {
             return failure(200, name, &format!("Unknown command: {name}"));
         };
         let (allowed, is_allowed) = match action {
-            Report(_) | Slow(_) => ("GET, HEAD", request.method == Method::Get),
+            Report(_) | Slow(_) | Action::Monitor => ("GET, HEAD", request.method == Method::Get),
             Change(_) | Action::Snapshot => ("GET", request.method == Method::Get && !request.is_head),
             Action::Restore => ("POST", request.method == Method::Post),
         };
@@ -125,12 +133,23 @@ impl Commands {
         }
         match action {
             Report(report) => answer(names[0], report(services)),
+            Action::Monitor => self.monitor().await,
             Slow(report) => self.slow(names[0], report).await,
             _ if request.may_be_cross_site() => failure(403, name, &format!("in a browser, follow the link at {base}/")),
             Change(change) => answer(names[0], change(services, &request)),
             Action::Snapshot => self.transfers.snapshot(&request).await,
             Action::Restore => self.transfers.restore(request).await,
         }
+    }
+
+    async fn monitor(&self) -> Response {
+        let services = Arc::clone(&self.services);
+        let make = move || {
+            let mut fields = reports::monitor(&services);
+            fields.extend(fields! { "command": "monitor", "error": None });
+            Json::Object(fields).to_bytes().into()
+        };
+        Response::new(200, "application/json", self.monitor.get(make).await)
     }
 
     async fn slow(&self, name: &'static str, report: fn(&Services) -> Fields) -> Response {
