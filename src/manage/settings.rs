@@ -8,8 +8,9 @@ use clap::Args;
 use super::{INVALID_INVOCATION, examine};
 use crate::config::{Examined, Level, as_typed};
 use crate::console;
+use crate::server::Certificates;
 
-/// Checks a zoo.cfg without starting a server, or prints one of its settings.
+/// Checks a zoo.cfg and its key stores without starting a server, or prints one of its settings.
 ///
 /// Exit codes: 0 a server starts with it, 2 it does not. With KEY: 0 printed, 1 not set.
 #[derive(Args, Clone, Debug)]
@@ -46,5 +47,6 @@ fn check(examined: &Examined) -> ExitCode {
     for problem in &examined.problems {
         console::message(problem);
     }
-    if examined.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(INVALID_INVOCATION) }
+    let is_usable = examined.problems.is_empty() && Certificates::load(&examined.settings).map_err(console::message).is_ok();
+    if is_usable { ExitCode::SUCCESS } else { ExitCode::from(INVALID_INVOCATION) }
 }

@@ -130,6 +130,11 @@ impl Socket {
 }
 
 impl SocketReader {
+    /// Whether more may wait behind the read that went into `buffer`. A full buffer of records decrypts to less than a full buffer.
+    pub(super) fn may_have_more(&self, buffer: &ReadBuf<'_>) -> bool {
+        buffer.remaining() == 0 || self.tls.as_ref().is_some_and(|decrypter| decrypter.has_more)
+    }
+
     /// Drops what the other end still sends, until it closes too or `limit` is over. Closed with unread input, a connection is reset, and the
     /// other end may lose the last bytes that were sent to it.
     pub(super) async fn drain(mut self, limit: Duration) {

@@ -31,6 +31,7 @@ mod testing;
 mod timers;
 mod view;
 
+pub(crate) use certificates::Certificates;
 pub use error::StartError;
 pub use log_filter::{WrongLevel, log_filter, reloadable};
 pub use log_output::{LogOutput, finish_log};

@@ -155,7 +155,7 @@ async fn read(connection: &Arc<Connection>, reader: &mut SocketReader, kept: &mu
             }
             let next = take(connection, kept, buffer.filled());
             // The socket may hold more than one buffer: others have their turn first.
-            let is_full = buffer.remaining() == 0 && next == Wait::Input;
+            let is_full = reader.may_have_more(&buffer) && next == Wait::Input;
             Poll::Ready(Some(if is_full { Wait::Turn } else { next }))
         })
     })

@@ -76,6 +76,8 @@ pub(in crate::net) struct Decrypter {
     session: Arc<Session>,
     /// Decrypted bytes that the caller's buffer had no space for.
     overflow: BytesMut,
+    /// The last read took as many bytes from the socket as it could.
+    pub(in crate::net) has_more: bool,
     /// How the input has ended. It is told after the bytes in front of the end.
     end: Option<io::Result<()>>,
 }
@@ -85,7 +87,7 @@ impl Decrypter {
     pub(super) fn new(mut connection: Connection) -> Self {
         connection.set_buffer_limit(None);
         let session = Arc::new(Session { state: Mutex::new(State { connection, encrypted_bytes: 0 }) });
-        let mut decrypter = Self { session, overflow: BytesMut::new(), end: None };
+        let mut decrypter = Self { session, overflow: BytesMut::new(), has_more: false, end: None };
         // Data may have come together with the end of the handshake.
         decrypter.decrypt(&[], &mut ReadBuf::new(&mut []));
         decrypter
@@ -122,6 +124,7 @@ impl Decrypter {
                     Ok(()) if !records.filled().is_empty() => self.decrypt(records.filled(), buffer),
                     end => self.end = Some(end),
                 }
+                self.has_more = records.remaining() == 0;
                 Poll::Ready(())
             }));
         }
