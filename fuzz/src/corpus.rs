@@ -50,6 +50,7 @@ pub fn seeds() -> Vec<Seed> {
             .map(|(index, (which, text))| ("texts", format!("{which}-{index}"), [&[which], text.as_bytes()].concat())),
     );
     seeds.extend(peers().into_iter().enumerate().map(|(index, bytes)| ("peers", format!("{index}"), bytes)));
+    seeds.extend(crate::handshake::seeds().into_iter().enumerate().map(|(index, bytes)| ("handshake", format!("{index}"), bytes)));
     for (target, length) in [("replica", 900), ("server", 400)] {
         seeds.extend((0..24).map(|seed| (target, format!("{seed}"), noise(seed, length))));
     }

@@ -7,6 +7,7 @@ pub mod check;
 pub mod choices;
 pub mod config;
 pub mod corpus;
+pub mod handshake;
 pub mod log;
 pub mod memory_fs;
 pub mod peers;
@@ -24,7 +25,7 @@ pub mod txns;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// Every target.
-pub const TARGETS: [Target; 11] = [
+pub const TARGETS: [Target; 12] = [
     ("records", records::run),
     ("requests", requests::run),
     ("txns", txns::run),
@@ -36,4 +37,5 @@ pub const TARGETS: [Target; 11] = [
     ("peers", peers::run),
     ("replica", replica::run),
     ("server", server::run),
+    ("handshake", handshake::run),
 ];

@@ -9,12 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use jute::Encode;
 use paddock::admin::{FourLetterWords, Word};
+use paddock::config::IdentitySource;
 use paddock::ids::{ConnectionId, Zxid};
-use paddock::net::{Connection, ConnectionTable, Context, Done, Inbox, NetSettings, ServerStats, Uptime, reserve};
+use paddock::net::{ClientTls, Connection, ConnectionTable, Context, Done, Inbox, Incoming, NetSettings, ServerStats, Uptime, reserve};
 use paddock::proto::event::encode_event;
 use paddock::proto::records::client as records;
 use paddock::replica::{Effects, Input, LocalSessions, Now, Replica, ReplicaSettings, Shared, View};
-use paddock::request::auth::AuthRules;
+use paddock::request::auth::{AuthRules, X509Rules};
 use paddock::request::prepare::WriteRules;
 use paddock::session::SessionCell;
 use paddock::tree::acl::AclList;
@@ -33,7 +34,7 @@ use crate::choices::Choices;
 use crate::restore::{self, RULES, SEED};
 
 /// Time limit of any answer, generous enough for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 /// Wait for an answer to bytes that may not have one.
 const MOMENT: Duration = Duration::from_millis(1);
 /// The limit on frames: low, so that inputs reach it.
@@ -186,7 +187,7 @@ fn settings() -> NetSettings {
         large_request_bytes_max: 100_000,
         keep_alive: false,
         enforced_schemes: None,
-        auth: AuthRules::default(),
+        auth: AuthRules { x509: Some(X509Rules { identity: IdentitySource::Subject, super_user: None }), ..AuthRules::default() },
         skip_acl: false,
         sockets_before_handshake_max: 6,
         input_bytes_max: 10_000,
@@ -198,6 +199,14 @@ fn settings() -> NetSettings {
 
 /// The bytes encode the actions of the clients.
 pub fn run(data: &[u8]) {
+    with_server(None, async |address| {
+        scenario(address, &mut Choices::new(data)).await;
+        Client::open(address).await.expect("a new client is served").settle().await.expect("and answered");
+    });
+}
+
+/// Runs `clients` with the address of a new server, then checks its tree and its log.
+pub(crate) fn with_server(tls: Option<(Arc<ClientTls>, Incoming)>, clients: impl AsyncFnOnce(SocketAddr)) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime starts");
     let shared = Arc::new(Shared::new(DataTree::new(SEED, RULES, true), SEED));
     let rules = WriteRules { close_session_txn: true, ..WriteRules::default() };
@@ -228,9 +237,8 @@ pub fn run(data: &[u8]) {
         let (inbox, words) = (Arc::clone(&bench) as _, Arc::clone(&bench) as _);
         let context =
             Context::new(Arc::clone(&shared), inbox, words, Arc::clone(&table), Arc::clone(&bench.stats), settings(), bench.clock);
-        tokio::spawn(listener.accept(Arc::new(context)));
-        scenario(address, &mut Choices::new(data)).await;
-        Client::open(address).await.expect("a new client is served").settle().await.expect("and answered");
+        tokio::spawn(listener.accept_with(Arc::new(context), tls));
+        clients(address).await;
     });
     drop(runtime);
     // The tasks were dropped before they ended: connections, their context and the table hold references to each other.
