@@ -81,9 +81,10 @@ pub(super) fn reset_statistic(node: &Node, name: &str) -> Result<(), Refused> {
     match name {
         "latency" => node.stats.server.request_latency.reset(),
         "proposals" => node.ensemble.iter().for_each(|ensemble| ensemble.proposals.reset()),
+        "slow_fsyncs" => node.slow_fsync_count.store(0, Relaxed),
         "auth_failed" => gauges.auth_failed_count.set(0),
         "non_mtls" => [&gauges.non_mtls_local_conn_count, &gauges.non_mtls_remote_conn_count].iter().for_each(|count| count.set(0)),
-        _ => return Err(Refused::Malformed("latency, proposals, auth_failed or non_mtls")),
+        _ => return Err(Refused::Malformed("latency, proposals, slow_fsyncs, auth_failed or non_mtls")),
     }
     Ok(())
 }

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use paddock_tls::Refresh;
 use parking_lot::Mutex;
 
 use super::audit::Operator;
+use super::certificates::Certificates;
 use super::ensemble::join;
 use super::log_filter::{configured_filter, set_filter};
 use super::node::Node;
@@ -28,6 +30,8 @@ pub(super) struct Report {
     pub(super) changes: Changes,
     /// What a start would warn of.
     pub(super) warnings: Vec<String>,
+    /// By the use of the certificates: `client`, `quorum` or `admin`.
+    pub(super) certificates: Vec<(&'static str, Refresh)>,
     pub(super) errors: Vec<String>,
 }
 
@@ -39,6 +43,7 @@ pub(super) struct Reloader {
     pub(super) view: Arc<View>,
     pub(super) context: Arc<Context>,
     pub(super) words: Arc<CommandResponder<View>>,
+    pub(super) certificates: Arc<Certificates>,
 }
 
 impl Reloader {
@@ -72,7 +77,12 @@ impl Reloader {
         self.apply(&next.settings);
         let warnings = next.notices.iter().filter(|notice| notice.level == Level::Warn).map(ToString::to_string).collect();
         source.running = next;
-        let report = Report { changes, warnings, errors: Vec::new() };
+        let certificates = self.certificates.refresh(&self.node.stats.metrics);
+        let errors = certificates.iter().filter_map(|(name, refresh)| match refresh {
+            Refresh::Failed(error) => Some(format!("the old {name} certificates stay in use: {error}")),
+            Refresh::Renewed | Refresh::Unchanged => None,
+        });
+        let report = Report { changes, warnings, errors: errors.collect(), certificates };
         log(&report);
         Ok(report)
     }

@@ -324,8 +324,9 @@ async fn serve(
         view: Arc::clone(view),
         context: Arc::clone(&context),
         words,
+        certificates: Arc::clone(certificates),
     });
-    let _http = http::start(node, &server.snapshots, view, &context, settings)?;
+    let _http = http::start(node, &server.snapshots, view, &context, &reloader, settings)?;
     // A member may learn at once that its client port has moved.
     let moves = node.client_port.subscribe();
     if let (Some(ensemble), Some(received_snapshots)) = (&node.ensemble, received_snapshots) {

@@ -30,14 +30,14 @@ pub trait Inbox: Send + Sync {
     /// have gone on without it. Connections may be closed then. The caller holds no lock.
     fn is_current(&self, now_ms: i64) -> bool;
 
+    /// A client has failed to authenticate. The caller may hold any lock.
+    fn login_failed(&self, _ip: IpAddr, _session: Option<SessionId>, _scheme: &str, _user: Option<&str>, _reason: &str) {}
+
     /// Whether an election is in progress at `now_ms` that should soon end: a handshake waits until then.
     fn awaits_leader(&self, now_ms: i64) -> bool;
 
     /// The first zxid of the epoch in which this server serves: it has all that was committed before. Zero if there is no epoch.
     fn epoch_began(&self) -> Zxid;
-
-    /// A client has failed to authenticate. The caller may hold any lock.
-    fn login_failed(&self, _ip: IpAddr, _session: Option<SessionId>, _scheme: &str, _user: Option<&str>, _reason: &str) {}
 }
 
 /// Settings of client connections.

@@ -39,7 +39,12 @@ pub(super) fn identities(services: &Services, request: &Request) -> Result<Vec<I
         _ => ("unknown", Verdict::Refused),
     };
     match verdict {
-        Verdict::Granted(identities) if !identities.is_empty() => Ok(identities),
+        Verdict::Granted(identities) if !identities.is_empty() => {
+            if let Some(user) = rules.failed_super_user(&identities) {
+                services.node.audit.login_failed(peer, None, scheme, Some(user), "wrong password of the super user");
+            }
+            Ok(identities)
+        }
         _ => Err(refuse(services, request, scheme, None, NOT_AUTHENTICATED)),
     }
 }
@@ -57,6 +62,10 @@ pub(super) fn require_root(services: &Services, request: &Request) -> Result<Vec
     };
     if is_allowed {
         return Ok(identities);
+    }
+    if services.context.settings.auth.failed_super_user(&identities).is_some() {
+        // It is in the audit log already.
+        return Err(NOT_AUTHORIZED);
     }
     let who = &identities[0];
     Err(refuse(services, request, &who.scheme, Some(crate::request::auth::user_name(who)), NOT_AUTHORIZED))

@@ -2,6 +2,7 @@
 
 mod authorization;
 mod commands;
+mod control;
 mod ensemble_reports;
 mod health;
 mod json;
@@ -20,6 +21,7 @@ use tokio::runtime::Handle;
 use self::router::Router;
 use super::error::StartError;
 use super::node::Node;
+use super::reload::Reloader;
 use super::snapshots::Snapshots;
 use super::view::View;
 use crate::config::Settings;
@@ -35,6 +37,7 @@ pub(super) struct Services {
     /// The runtime of the client connections.
     pub(super) clients: Handle,
     snapshots: Snapshots,
+    reloader: Arc<Reloader>,
     exporter: metrics::Exporter,
 }
 
@@ -44,6 +47,7 @@ pub(super) fn start(
     snapshots: &Snapshots,
     view: &Arc<View>,
     context: &Arc<Context>,
+    reloader: &Arc<Reloader>,
     settings: &Settings,
 ) -> Result<Option<HttpThread>, StartError> {
     let services = Arc::new(Services {
@@ -52,6 +56,7 @@ pub(super) fn start(
         context: Arc::clone(context),
         settings: settings.clone(),
         snapshots: snapshots.clone(),
+        reloader: Arc::clone(reloader),
         clients: Handle::current(),
         exporter: metrics::Exporter::default(),
     });

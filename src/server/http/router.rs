@@ -6,6 +6,7 @@ use paddock_http::{HttpThread, Request, Response};
 
 use super::Services;
 use super::commands::Commands;
+use super::control::Control;
 
 pub(super) struct Router {
     services: Arc<Services>,
@@ -21,7 +22,10 @@ impl Router {
         match request.path.as_str() {
             "/metrics" => super::metrics::page(&self.services, request).await,
             "/health/live" | "/health/ready" | "/leader" => super::health::probe(&self.services, &request),
-            _ => self.commands.route(request).await,
+            path => match Control::at(&self.services, path) {
+                Some(control) => control.run(Arc::clone(&self.services), request).await,
+                None => self.commands.route(request).await,
+            },
         }
     }
 }
