@@ -1,0 +1,229 @@
+# Tests of alerts.yml: promtool test rules alerts.test.yml
+# Each alert must fire for the instance "bad" and not for "good".
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="zk",instance="bad"}', values: '0x30'}
+      - {series: 'up{job="zk",instance="good"}', values: '1x30'}
+      - {series: 'paddock_build_info{job="zk",instance="bad"}', values: '1'}
+      - {series: 'paddock_build_info{job="zk",instance="good"}', values: '1'}
+      - {series: 'up{job="other",instance="good"}', values: '0x30'}
+    alert_rule_test:
+      - alertname: PaddockDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zk, instance: bad}
+            exp_annotations:
+              summary: bad does not answer scrapes.
+              description: Check the process and the end of its log. Without a majority of its voters the ensemble stops.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_role{role="looking",job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'paddock_role{role="looking",job="zk",instance="good"}', values: '0x19 1 0'}
+      - {series: 'paddock_role{role="follower",job="zk",instance="bad"}', values: '0x30'}
+      - {series: 'paddock_role{role="follower",job="zk",instance="good"}', values: '1x30'}
+    alert_rule_test:
+      - alertname: PaddockNoLeader
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zk, instance: bad}
+            exp_annotations:
+              summary: bad has no leader and takes no writes.
+              description: Check that a majority of the voters runs, and that they reach the quorum and election ports of each other.
+  - interval: 1m
+    input_series:
+      - {series: 'synced_followers{job="zk",instance="bad"}', values: '2x30'}
+      - {series: 'synced_followers{job="zk",instance="good"}', values: '2x30'}
+      - {series: 'synced_non_voting_followers{job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'synced_non_voting_followers{job="zk",instance="good"}', values: '0x30'}
+      - {series: 'quorum_size{job="zk",instance="bad"}', values: '3x30'}
+      - {series: 'quorum_size{job="zk",instance="good"}', values: '3x30'}
+    alert_rule_test:
+      - alertname: PaddockVoterMissing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: Not all voters follow the leader bad.
+              description: The ensemble tolerates fewer failures. Do not restart another member until the missing one is back.
+  - interval: 1m
+    input_series:
+      - {series: 'zk_looking_count{job="zk",instance="bad"}', values: '0+1x30'}
+      - {series: 'zk_looking_count{job="zk",instance="good"}', values: '0x14 1x15'}
+    alert_rule_test:
+      - alertname: PaddockFrequentElections
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: bad lost its leader more than four times in 15 minutes.
+              description: The LOOKING lines of the log give the reason. Check the network, the disks and syncLimit.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_learner_lag_seconds{job="zk",instance="bad",learner="2"}', values: '2x30'}
+      - {series: 'paddock_learner_lag_seconds{job="zk",instance="good",learner="2"}', values: '0.1x30'}
+    alert_rule_test:
+      - alertname: PaddockLearnerLagging
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad, learner: 2}
+            exp_annotations:
+              summary: Server 2 is more than a second behind bad.
+              description: Its clients read old data, and it is dropped at syncLimit. Check its disk and its link.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_fsync_duration_seconds_bucket{le="0.5",job="zk",instance="bad"}', values: '0+90x30'}
+      - {series: 'paddock_fsync_duration_seconds_bucket{le="0.5",job="zk",instance="good"}', values: '0+100x30'}
+      - {series: 'paddock_fsync_duration_seconds_bucket{le="1",job="zk",instance="bad"}', values: '0+100x30'}
+      - {series: 'paddock_fsync_duration_seconds_bucket{le="1",job="zk",instance="good"}', values: '0+100x30'}
+      - {series: 'paddock_fsync_duration_seconds_bucket{le="+Inf",job="zk",instance="bad"}', values: '0+100x30'}
+      - {series: 'paddock_fsync_duration_seconds_bucket{le="+Inf",job="zk",instance="good"}', values: '0+100x30'}
+    alert_rule_test:
+      - alertname: PaddockSlowFsync
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: 1 % of the fsyncs of bad take more than 0.5 s.
+              description: Every write waits for the disk. Give dataLogDir a device of its own.
+  - interval: 1m
+    input_series:
+      - {series: 'updatelatency_sum{job="zk",instance="bad"}', values: '0+2000x30'}
+      - {series: 'updatelatency_sum{job="zk",instance="good"}', values: '0+50x30'}
+      - {series: 'updatelatency_count{job="zk",instance="bad"}', values: '0+10x30'}
+      - {series: 'updatelatency_count{job="zk",instance="good"}', values: '0+10x30'}
+    alert_rule_test:
+      - alertname: PaddockSlowWrites
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: Writes through bad take more than 100 ms on average.
+              description: Look at the fsync times of the leader and its followers, and at the queues.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_queue_length{job="zk",instance="bad",queue="client_requests"}', values: '900x30'}
+      - {series: 'paddock_queue_length{job="zk",instance="good",queue="client_requests"}', values: '700x30'}
+      - {series: 'paddock_queue_limit{job="zk",instance="bad",queue="client_requests"}', values: '1000x30'}
+      - {series: 'paddock_queue_limit{job="zk",instance="good",queue="client_requests"}', values: '1000x30'}
+    alert_rule_test:
+      - alertname: PaddockQueueNearlyFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad, queue: client_requests}
+            exp_annotations:
+              summary: The queue client_requests of bad is more than 80 % full.
+              description: At its limit the senders are slowed down or disconnected. Reduce the load, or find what drains it too slowly.
+  - interval: 1m
+    input_series:
+      - {series: 'connection_rejected{job="zk",instance="bad"}', values: '0+1x30'}
+      - {series: 'connection_rejected{job="zk",instance="good"}', values: '0x14 1x15'}
+    alert_rule_test:
+      - alertname: PaddockConnectionsRejected
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: bad keeps rejecting connections.
+              description: Look for a client that leaks connections, or raise maxClientCnxns, maxCnxns or the connection throttle.
+  - interval: 1m
+    input_series:
+      - {series: 'process_open_fds{job="zk",instance="bad"}', values: '900x30'}
+      - {series: 'process_open_fds{job="zk",instance="good"}', values: '100x30'}
+      - {series: 'process_max_fds{job="zk",instance="bad"}', values: '1024x30'}
+      - {series: 'process_max_fds{job="zk",instance="good"}', values: '1024x30'}
+      - {series: 'paddock_build_info{job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'paddock_build_info{job="zk",instance="good"}', values: '1x30'}
+    alert_rule_test:
+      - alertname: PaddockFileDescriptorsLow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: bad uses more than 80 % of its file descriptors.
+              description: Raise the hard limit of open files, or set maxCnxns.
+  - interval: 1m
+    input_series:
+      - {series: 'digest_mismatches_count{job="zk",instance="bad"}', values: '0x14 1x15'}
+      - {series: 'digest_mismatches_count{job="zk",instance="good"}', values: '0x30'}
+    alert_rule_test:
+      - alertname: PaddockDigestMismatch
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zk, instance: bad}
+            exp_annotations:
+              summary: The tree of bad differs from that of its leader.
+              description: Stop this server, keep a copy of its files, and compare its snapshot with that of another member.
+  - interval: 1m
+    input_series:
+      - {series: 'snapshot_error_count{job="zk",instance="bad"}', values: '0x14 1x15'}
+      - {series: 'snapshot_error_count{job="zk",instance="good"}', values: '1x30'}
+    alert_rule_test:
+      - alertname: PaddockSnapshotFailed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: bad could not write a snapshot.
+              description: Check the free space of dataDir. The log of the server has the error.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_certificate_expiry_seconds{job="zk",instance="bad",store="key"}', values: '1000000x30'}
+      - {series: 'paddock_certificate_expiry_seconds{job="zk",instance="good",store="key"}', values: '2000000x30'}
+    alert_rule_test:
+      - alertname: PaddockCertificateExpiresSoon
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad, store: key}
+            exp_annotations:
+              summary: A certificate in key of bad expires within 14 days.
+              description: Replace the file. The server loads it without a restart.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_certificate_expiry_seconds{job="zk",instance="bad",store="key"}', values: '600-60x30'}
+      - {series: 'paddock_certificate_expiry_seconds{job="zk",instance="good",store="key"}', values: '60x30'}
+    alert_rule_test:
+      - alertname: PaddockCertificateExpired
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zk, instance: bad, store: key}
+            exp_annotations:
+              summary: A certificate in key of bad has expired.
+              description: Handshakes that depend on it fail. Replace the file.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_certificate_reload_failing{job="zk",instance="bad",store="key"}', values: '1x30'}
+      - {series: 'paddock_certificate_reload_failing{job="zk",instance="good",store="key"}', values: '1x10 0x20'}
+    alert_rule_test:
+      - alertname: PaddockCertificateReloadFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad, store: key}
+            exp_annotations:
+              summary: bad cannot load the new files of key.
+              description: The old certificates stay in use, but a restart would fail. The log of the server has the cause.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_reload_failures{job="zk",instance="bad"}', values: '0x14 1x15'}
+      - {series: 'paddock_reload_failures{job="zk",instance="good"}', values: '1x30'}
+    alert_rule_test:
+      - alertname: PaddockReloadFailed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: bad refused to reload its configuration.
+              description: The old settings stay in force. Correct the file before the next restart.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_audit_events_dropped{job="zk",instance="bad"}', values: '0x14 1x15'}
+      - {series: 'paddock_audit_events_dropped{job="zk",instance="good"}', values: '1x30'}
+    alert_rule_test:
+      - alertname: PaddockAuditEventsDropped
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: Events are missing from the audit log of bad.
+              description: Check the free space and the speed of the disk that holds the audit log.

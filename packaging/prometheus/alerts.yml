@@ -1,0 +1,118 @@
+# Alert rules for Paddock. Name this file in rule_files of prometheus.yml.
+# ZooKeeper's metrics are selected by the end of their names, so that the rules hold with any metricsProvider.prefix.
+groups:
+  - name: paddock
+    rules:
+      - alert: PaddockDown
+        expr: 'up == 0 and on (job) max_over_time(paddock_build_info[1d])'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} does not answer scrapes.'
+          description: Check the process and the end of its log. Without a majority of its voters the ensemble stops.
+      - alert: PaddockNoLeader
+        expr: 'sum without (role) (paddock_role{role=~"looking|read_only"}) > 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has no leader and takes no writes.'
+          description: Check that a majority of the voters runs, and that they reach the quorum and election ports of each other.
+      - alert: PaddockVoterMissing
+        expr: '{__name__=~"(.+_)?synced_followers"} - {__name__=~"(.+_)?synced_non_voting_followers"} + 1 < {__name__=~"(.+_)?quorum_size"}'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Not all voters follow the leader {{ $labels.instance }}.'
+          description: The ensemble tolerates fewer failures. Do not restart another member until the missing one is back.
+      - alert: PaddockFrequentElections
+        expr: 'increase({__name__=~"(.+_)?looking_count"}[15m]) > 4'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} lost its leader more than four times in 15 minutes.'
+          description: The LOOKING lines of the log give the reason. Check the network, the disks and syncLimit.
+      - alert: PaddockLearnerLagging
+        expr: 'paddock_learner_lag_seconds > 1'
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Server {{ $labels.learner }} is more than a second behind {{ $labels.instance }}.'
+          description: Its clients read old data, and it is dropped at syncLimit. Check its disk and its link.
+      - alert: PaddockSlowFsync
+        expr: 'histogram_quantile(0.99, rate(paddock_fsync_duration_seconds_bucket[5m])) > 0.5'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '1 % of the fsyncs of {{ $labels.instance }} take more than 0.5 s.'
+          description: Every write waits for the disk. Give dataLogDir a device of its own.
+      - alert: PaddockSlowWrites
+        expr: 'rate({__name__=~"(.+_)?updatelatency_sum"}[5m]) / rate({__name__=~"(.+_)?updatelatency_count"}[5m]) > 100'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Writes through {{ $labels.instance }} take more than 100 ms on average.'
+          description: Look at the fsync times of the leader and its followers, and at the queues.
+      - alert: PaddockQueueNearlyFull
+        expr: 'paddock_queue_length / (paddock_queue_limit > 0) > 0.8'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The queue {{ $labels.queue }} of {{ $labels.instance }} is more than 80 % full.'
+          description: At its limit the senders are slowed down or disconnected. Reduce the load, or find what drains it too slowly.
+      - alert: PaddockConnectionsRejected
+        expr: 'increase({__name__=~"(.+_)?connection_rejected"}[5m]) > 0'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} keeps rejecting connections.'
+          description: Look for a client that leaks connections, or raise maxClientCnxns, maxCnxns or the connection throttle.
+      - alert: PaddockFileDescriptorsLow
+        expr: 'process_open_fds / process_max_fds > 0.8 and on (job, instance) paddock_build_info'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} uses more than 80 % of its file descriptors.'
+          description: Raise the hard limit of open files, or set maxCnxns.
+      - alert: PaddockDigestMismatch
+        expr: '{__name__=~"(.+_)?digest_mismatches_count"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'The tree of {{ $labels.instance }} differs from that of its leader.'
+          description: Stop this server, keep a copy of its files, and compare its snapshot with that of another member.
+      - alert: PaddockSnapshotFailed
+        expr: 'increase({__name__=~"(.+_)?snapshot_error_count"}[1h]) > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} could not write a snapshot.'
+          description: Check the free space of dataDir. The log of the server has the error.
+      - alert: PaddockCertificateExpiresSoon
+        expr: 'paddock_certificate_expiry_seconds < 14 * 86400 > 0'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A certificate in {{ $labels.store }} of {{ $labels.instance }} expires within 14 days.'
+          description: Replace the file. The server loads it without a restart.
+      - alert: PaddockCertificateExpired
+        expr: 'paddock_certificate_expiry_seconds <= 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'A certificate in {{ $labels.store }} of {{ $labels.instance }} has expired.'
+          description: Handshakes that depend on it fail. Replace the file.
+      - alert: PaddockCertificateReloadFailing
+        expr: 'paddock_certificate_reload_failing == 1'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot load the new files of {{ $labels.store }}.'
+          description: The old certificates stay in use, but a restart would fail. The log of the server has the cause.
+      - alert: PaddockReloadFailed
+        expr: 'increase(paddock_reload_failures[1h]) > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} refused to reload its configuration.'
+          description: The old settings stay in force. Correct the file before the next restart.
+      - alert: PaddockAuditEventsDropped
+        expr: 'increase(paddock_audit_events_dropped[1h]) > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: 'Events are missing from the audit log of {{ $labels.instance }}.'
+          description: Check the free space and the speed of the disk that holds the audit log.
