@@ -19,7 +19,7 @@ INSTRUCTIONS ?=
 .DEFAULT_GOAL := build
 .PHONY: packages packages-long run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
-	differential-long migration migration-large products
+	differential-long metrics-long migration migration-large products
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -127,6 +127,9 @@ hostile: build ## attacks by clients, larger than in make test; HOSTILE=--table 
 
 differential-long: build ## a million random requests to Java and Paddock, compared; half an hour
 	compat-tests/differential/run --long
+
+metrics-long: build ## Telegraf's input on `mntr` of Java and Paddock; minutes to build
+	compat-tests/metrics/run --long
 
 migration: build ## moves an ensemble of Java servers to Paddock and back under load, ROUNDS (20) times
 	compat-tests/migration/run --rounds $(ROUNDS)
