@@ -66,7 +66,8 @@ impl LogThread {
                 let commands = node.log.lock().take();
                 self.carry_out_all(&commands, node.clock.now().monotonic_ms)?;
             }
-            prepared.replace(&node, replica, &mut self.journal)
+            prepared.replace(&node, replica, &mut self.journal);
+            Ok::<(), StorageError>(())
         })?;
         drop(paused);
         Ok(())

@@ -20,12 +20,13 @@ use thiserror::Error;
 
 use super::node::Node;
 use super::snapshots::Snapshots;
+use super::start::fatal;
 use crate::config::Settings;
 use crate::database::{Journal, Upload};
 use crate::ids::{Epoch, Zxid};
 use crate::net::peers;
 use crate::replica::Replica;
-use crate::storage::{ReceivedSnapshot, StorageError};
+use crate::storage::ReceivedSnapshot;
 use crate::tree::data_tree::DataTree;
 use crate::zab::RestorePoint;
 
@@ -107,25 +108,20 @@ impl Prepared {
     /// Replaces history and state. Everything that the replica has ordered is on disk. Its followers hear nothing meanwhile, so they begin no
     /// election before this server can vote.
     ///
-    /// # Errors
-    /// When the disk fails during the installation. That is final, and the next start finds the old state or the new one.
-    pub(super) fn replace(self: Box<Self>, node: &Node, replica: &mut Replica, journal: &mut Journal) -> Result<(), StorageError> {
+    /// A disk that fails during the installation ends the process here, before the replica can acknowledge more of the old history.
+    pub(super) fn replace(self: Box<Self>, node: &Node, replica: &mut Replica, journal: &mut Journal) {
         let Self { point, epoch, file, tree, done } = *self;
         let zxid = file.zxid();
         if replica.restore_point().as_ref() != Ok(&point) {
             let _ = done.send(Err(RestoreError::Refused("the leader or the members changed meanwhile; try again")));
-            return Ok(());
+            return;
         }
-        let installed = journal.restore(file, epoch).inspect_err(|_| {
-            // The process ends. Until then the caller must not be told that nothing was changed.
-            std::mem::forget(done.clone());
-        })?;
+        let installed = journal.restore(file, epoch).unwrap_or_else(|error| fatal(&error));
         let replaced = installed.map(|kept| {
             tracing::warn!(%zxid, kept = %kept.display(), "a snapshot has replaced all data, and all sessions have ended");
             let old_tree = node.restore(replica, tree, epoch);
             Replaced { kept, _old_tree: old_tree, reload_count: node.reload_count.load(SeqCst) }
         });
         let _ = done.send(replaced.map_err(|error| RestoreError::Failed(format!("the old data cannot be kept: {error}"))));
-        Ok(())
     }
 }

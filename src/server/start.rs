@@ -286,7 +286,7 @@ fn start_log_thread(mut log_thread: LogThread) -> Result<JoinHandle<()>, std::io
 
 /// Ends the process after a failure of the disk: nothing more may be acknowledged. The next start writes the records beyond the synced mark
 /// again, since the kernel may return bytes that never reached the disk.
-fn fatal(error: &dyn Display) -> ! {
+pub(super) fn fatal(error: &dyn Display) -> ! {
     tracing::error!(%error, "Severe unrecoverable error, exiting");
     finish_log();
     std::process::exit(1);
@@ -326,7 +326,7 @@ async fn serve(
         words,
         certificates: Arc::clone(certificates),
     });
-    let _http = http::start(node, &server.snapshots, view, &context, &reloader, settings)?;
+    let _http = http::start(node, &server.snapshots, certificates, view, &context, &reloader, settings)?;
     // A member may learn at once that its client port has moved.
     let moves = node.client_port.subscribe();
     if let (Some(ensemble), Some(received_snapshots)) = (&node.ensemble, received_snapshots) {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use crate::listener::{IdleSince, Port};
 use crate::response::Content;
 use crate::socket::Socket;
-use crate::{Accepted, Request, Response, budget};
+use crate::{Request, Response, budget, tls};
 
 /// Request line and headers. Jetty allows 8 KiB; paths of znodes and cookies of single sign-on can be longer.
 const HEAD_BYTES_MAX: usize = 32 << 10;
@@ -40,10 +40,12 @@ pub(crate) async fn serve(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, 
 async fn converse(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_since: IdleSince) -> io::Result<()> {
     let idle_timeout = port.options.idle_timeout;
     socket.set_nodelay(true)?;
-    let Accepted { stream, is_secure, certificates } = match &port.options.acceptor {
-        Some(acceptor) => timeout(idle_timeout, acceptor.accept(socket)).await??,
-        None => Accepted::plain(socket),
+    let (stream, chain) = match &port.options.https {
+        Some(https) => timeout(idle_timeout, tls::accept(https.as_ref(), socket)).await??,
+        None => (Box::new(socket) as _, None),
     };
+    let (is_secure, certificates) = (chain.is_some(), chain.unwrap_or_default());
+    let is_admitted = is_secure || port.options.https.as_ref().is_none_or(|https| https.admit_plain());
     let socket = TokioIo::new(Socket::new(stream, Arc::clone(&idle_since), idle_timeout));
     let service = hyper::service::service_fn(move |request| {
         *idle_since.lock() = None;
@@ -51,6 +53,7 @@ async fn converse(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_sin
         let request = Request::new(request, peer, is_secure, Arc::clone(&certificates), idle_timeout);
         async move {
             let response = match request.and_then(|request| port.guard.admit(request)) {
+                _ if !is_admitted => Response::text(400, "this port takes only HTTPS").with_header("connection", "close"),
                 Ok(request) => port.handler.handle(request).await,
                 Err(refusal) => refusal,
             };

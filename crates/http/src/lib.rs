@@ -9,14 +9,18 @@ mod listener;
 mod request;
 mod response;
 mod socket;
+#[cfg(test)]
+mod tests;
 mod thread;
+mod tls;
 
 use std::pin::Pin;
 
-pub use listener::{Accepted, Accepting, Acceptor, Options, Stream};
+pub use listener::Options;
 pub use request::{Method, Request};
 pub use response::Response;
 pub use thread::{HttpThread, blocking};
+pub use tls::Https;
 
 /// A response in the making. It is dropped when the client goes away.
 pub type Reply = Pin<Box<dyn Future<Output = Response> + Send>>;

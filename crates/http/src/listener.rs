@@ -1,18 +1,15 @@
 //! A port: its options, and the bound on its connections.
 
-use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::guard::Guard;
-use crate::{Handler, connection};
+use crate::{Handler, Https, connection};
 
 /// Pause after a failed accept: the process is probably out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -30,8 +27,8 @@ pub struct Options {
     pub probe_paths: &'static [&'static str],
     /// Open connections; one more closes another.
     pub connections_max: usize,
-    /// What a new connection passes first, for TLS.
-    pub acceptor: Option<Arc<dyn Acceptor>>,
+    /// `None` on a port without TLS.
+    pub https: Option<Arc<dyn Https>>,
 }
 
 impl Default for Options {
@@ -42,40 +39,9 @@ impl Default for Options {
             own_hosts: Vec::new(),
             probe_paths: &[],
             connections_max: 512,
-            acceptor: None,
+            https: None,
         }
     }
-}
-
-/// The bytes of a connection.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-/// A connection that is ready for HTTP.
-pub struct Accepted {
-    /// Its plain text.
-    pub stream: Box<dyn Stream>,
-    /// Whether it is encrypted.
-    pub is_secure: bool,
-    /// The verified chain of the client, in DER.
-    pub certificates: Arc<[Vec<u8>]>,
-}
-
-impl Accepted {
-    /// A connection without TLS.
-    pub fn plain(socket: TcpStream) -> Self {
-        Self { stream: Box::new(socket), is_secure: false, certificates: Arc::default() }
-    }
-}
-
-/// A handshake under way.
-pub type Accepting = Pin<Box<dyn Future<Output = io::Result<Accepted>> + Send>>;
-
-/// Makes the handshake of new connections.
-pub trait Acceptor: Send + Sync {
-    /// Begins one.
-    fn accept(&self, socket: TcpStream) -> Accepting;
 }
 
 /// What the connections of a port share.

@@ -8,11 +8,15 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use crate::Stream;
 use crate::listener::IdleSince;
 
 /// How long one direction of a connection outlives the other.
 const LINGER: Duration = Duration::from_secs(2);
+
+/// The bytes of a connection, with TLS or without.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 type Timer = Option<Pin<Box<Sleep>>>;
 

@@ -31,6 +31,7 @@ pub(super) fn identities(services: &Services, request: &Request) -> Result<Vec<I
         "ip" => {
             (scheme, client_address(services, request).map_or(Verdict::Refused, |address| rules.authenticate(Some(scheme), None, address)))
         }
+        "x509" => (scheme, Verdict::Granted(certificate_identities(services, request))),
         _ if scheme.eq_ignore_ascii_case("basic") => {
             let decoded = credentials.and_then(|encoded| STANDARD.decode(encoded).ok());
             ("digest", rules.authenticate(Some("digest"), decoded.as_deref(), peer))
@@ -46,6 +47,17 @@ pub(super) fn identities(services: &Services, request: &Request) -> Result<Vec<I
             Ok(identities)
         }
         _ => Err(refuse(services, request, scheme, None, NOT_AUTHENTICATED)),
+    }
+}
+
+/// The identities of the client's certificate. The handshake has checked it against the trust store for servers, but names in ACLs are
+/// those of the one for clients.
+pub(super) fn certificate_identities(services: &Services, request: &Request) -> Vec<Identity> {
+    match (request.certificates.first(), services.certificates.client()) {
+        (Some(own), Some(stores)) if stores.trusts_client(&request.certificates) => {
+            services.context.settings.auth.certificate_identities(own)
+        }
+        _ => Vec::new(),
     }
 }
 

@@ -19,6 +19,7 @@ use paddock_http::{HttpThread, Reply};
 use tokio::runtime::Handle;
 
 use self::router::Router;
+use super::certificates::Certificates;
 use super::error::StartError;
 use super::node::Node;
 use super::reload::Reloader;
@@ -37,6 +38,7 @@ pub(super) struct Services {
     /// The runtime of the client connections.
     pub(super) clients: Handle,
     snapshots: Snapshots,
+    certificates: Arc<Certificates>,
     reloader: Arc<Reloader>,
     exporter: metrics::Exporter,
 }
@@ -45,6 +47,7 @@ pub(super) struct Services {
 pub(super) fn start(
     node: &Arc<Node>,
     snapshots: &Snapshots,
+    certificates: &Arc<Certificates>,
     view: &Arc<View>,
     context: &Arc<Context>,
     reloader: &Arc<Reloader>,
@@ -56,11 +59,12 @@ pub(super) fn start(
         context: Arc::clone(context),
         settings: settings.clone(),
         snapshots: snapshots.clone(),
+        certificates: Arc::clone(certificates),
         reloader: Arc::clone(reloader),
         clients: Handle::current(),
         exporter: metrics::Exporter::default(),
     });
-    let admin_port = port::open_admin(&services.settings)?;
+    let admin_port = port::open_admin(&services)?;
     let metrics_port = metrics::open_port(&services.settings)?;
     if admin_port.is_none() && metrics_port.is_none() {
         return Ok(None);

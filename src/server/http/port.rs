@@ -2,10 +2,13 @@
 
 use std::io;
 use std::net::TcpListener;
+use std::sync::Arc;
 use std::time::Duration;
 
-use paddock_http::Options;
+use paddock_http::{Https, Options};
+use paddock_tls::{Tls, rustls};
 
+use super::Services;
 use crate::config::{HttpSettings, Settings};
 use crate::net;
 use crate::server::client_port::resolve;
@@ -31,12 +34,13 @@ pub(super) fn options(settings: &Settings) -> Options {
 }
 
 /// Opens the port of the AdminServer; `None` if it is switched off, or if its default port is taken, as with several servers on a host.
-pub(super) fn open_admin(settings: &Settings) -> Result<Option<(TcpListener, Options)>, StartError> {
+pub(super) fn open_admin(Services { settings, certificates, node, .. }: &Services) -> Result<Option<(TcpListener, Options)>, StartError> {
     let http = &settings.http;
-    if !http.enabled || http.force_https {
+    if !http.enabled {
         return Ok(None);
     }
-    let options = options(settings);
+    let https = certificates.admin().map(|stores| AdminTls { stores, is_forced: http.force_https, stats: Arc::clone(&node.stats) });
+    let options = Options { https: https.map(|https| Arc::new(https) as _), ..options(settings) };
     let (host, port) = (http.address.as_deref().unwrap_or("127.0.0.1"), http.port.unwrap_or(HttpSettings::DEFAULT_PORT));
     let listener = match bind(host, port) {
         Ok(listener) => listener,
@@ -53,4 +57,26 @@ pub(super) fn open_admin(settings: &Settings) -> Result<Option<(TcpListener, Opt
         None => tracing::info!(url, "Started AdminServer on loopback only; for other hosts set admin.serverAddress"),
     }
     Ok(Some((listener, options)))
+}
+
+struct AdminTls {
+    stores: Arc<Tls>,
+    /// `admin.forceHttps`.
+    is_forced: bool,
+    stats: Arc<net::ServerStats>,
+}
+
+impl Https for AdminTls {
+    fn config(&self) -> Arc<rustls::ServerConfig> {
+        self.stores.server()
+    }
+
+    fn admit_plain(&self) -> bool {
+        self.stats.metrics.counters.insecure_admin_count.add(u64::from(!self.is_forced));
+        !self.is_forced
+    }
+
+    fn handshake_failed(&self) {
+        self.stats.metrics.counters.unsuccessful_handshake.inc();
+    }
 }

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::Services;
 use super::authorization::require_root;
-use super::commands::{NOT_SERVING, answer, failure, respond};
+use super::commands::{NOT_SERVING, answer, failure, name_in, respond};
 use super::ensemble_reports::current_leader;
 use super::json::{Fields, fields};
 use crate::admin::summary::Counter;
@@ -41,7 +41,8 @@ struct Turn {
 impl Limited {
     fn admit(&self, services: &Services, request: &Request, limited_count: &Counter) -> Result<Turn, Response> {
         let name = self.name;
-        let identities = require_root(services, request).map_err(|refusal| failure(refusal.status, name, refusal.reason))?;
+        let as_asked = name_in(services, &request.path).unwrap_or(name);
+        let identities = require_root(services, request).map_err(|refusal| failure(refusal.status, as_asked, refusal.reason))?;
         if !self.is_enabled {
             return Err(failure(503, name, &format!("switched off by admin.{name}.enabled=false")));
         }
