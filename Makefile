@@ -19,7 +19,7 @@ INSTRUCTIONS ?=
 .DEFAULT_GOAL := build
 .PHONY: packages packages-long run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
-	differential-long metrics-long migration migration-large products
+	differential-long metrics-long migration migration-large tls products
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -124,6 +124,9 @@ soak: build ## 2,000 sessions for SOAK_SECONDS (1800): memory and open files sta
 
 hostile: build ## attacks by clients, larger than in make test; HOSTILE=--table compares with ZooKeeper
 	compat-tests/hostile/run $(HOSTILE)
+
+tls: build ## TLS in every composition of ZooKeeper and Paddock, with rolling restarts; four minutes
+	compat-tests/tls/run --long
 
 differential-long: build ## a million random requests to Java and Paddock, compared; half an hour
 	compat-tests/differential/run --long

@@ -1,0 +1,107 @@
+"""Certificates that change while the server runs."""
+import http.client
+import itertools
+import re
+import signal
+import ssl
+import time
+
+import certificates
+import servers
+from secured import PATIENCE, Client, answer, connect, wait_for, wait_for_log
+from sessions_at_work import Load
+
+RENEWALS = 1000
+OFTEN = {"paddock.certificateCheckIntervalMs": "2"}
+DAY = 86400
+
+
+def replace(path, text):
+    new = path.with_suffix(".new")
+    new.write_text(text)
+    new.replace(path)
+
+
+def presents(site, port, leaf):
+    with connect(port, site.alice) as link:
+        return link.getpeercert(binary_form=True) == ssl.PEM_cert_to_DER_cert(leaf.certificate.read_text())
+
+
+def metric(port, name, store="client_key"):
+    link = http.client.HTTPConnection(servers.HOST, port, timeout=PATIENCE)
+    link.request("GET", "/metrics")
+    page = link.getresponse().read().decode()
+    link.close()
+    return float(re.search(rf'^paddock_certificate_{name}{{store="{store}",?}} (\S+)', page, re.MULTILINE)[1])
+
+
+def broken_files_leave_the_old_ones_in_use(site):
+    port = servers.free_port()
+    server = site.server({"admin.enableServer": "true", "admin.serverAddress": servers.HOST, "admin.serverPort": str(port)}).start()
+    assert all(29 * DAY < metric(port, "expiry_seconds", store) <= 30 * DAY for store in ("client_key", "client_trust"))
+    new, old = site.ca.issue("new"), site.ca.issue("old", expired=True)
+    broken = [new.pem.read_text()[:400], site.leaf.key.read_text() + new.certificate.read_text(), old.pem.read_text()]
+    for count, text in enumerate(broken, 1):
+        replace(site.leaf.pem, text)
+        wait_for(lambda count=count: metric(port, "reload_failures_total") == count, "a refusal")
+        assert metric(port, "reload_failing") == 1 and presents(site, server.secure_port, site.leaf)
+    replace(site.leaf.pem, new.pem.read_text())
+    began = time.monotonic()
+    wait_for(lambda: presents(site, server.secure_port, new), "the new certificate")
+    print(f"       renewed after {time.monotonic() - began:.1f} s with default settings")
+    wait_for(lambda: metric(port, "reload_failing") == 0, "the end of the failure")
+    wait_for_log(server, "certificates renewed")
+    assert server.log_text().count("the old ones stay in use") == len(broken)
+
+
+def a_revocation_and_a_new_authority_count_without_a_restart(site):
+    bob, other = site.ca.issue("bob"), certificates.Authority(site.folder, "other")
+    contexts = [site.alice, certificates.context(site.ca, bob), certificates.context(site.ca, other.issue("carol"))]
+    server = site.server({**OFTEN, "ssl.crl.location": str(site.ca.crl())}).start()
+
+    def served():
+        return [bool(answer(server.secure_port, context)) for context in contexts]
+
+    assert served() == [True, True, False]
+    site.ca.revoke(bob)
+    site.ca.crl()
+    wait_for(lambda: served() == [True, False, False], "the revocation")
+    replace(site.ca.pem, site.ca.pem.read_text() + other.pem.read_text())
+    wait_for(lambda: served() == [True, False, True], "the new authority")
+
+
+def without_polling_a_signal_renews(site):
+    server, new = site.server({**OFTEN, "client.certReload": "false"}).start(), site.ca.issue("new")
+    replace(site.leaf.pem, new.pem.read_text())
+    assert all(presents(site, server.secure_port, site.leaf) for _ in range(50))
+    server.process.send_signal(signal.SIGHUP)
+    wait_for(lambda: presents(site, server.secure_port, new), "the new certificate")
+
+
+def a_thousand_renewals_under_load(site):
+    """All members share the key store. Each renewal is seen on the leader's client port and quorum port before the next one."""
+    ensemble = site.ensemble("PPP", {**OFTEN, "client.portUnification": "true"}).start()
+    sid = ensemble.leader(PATIENCE)
+    leader, leaves = ensemble.servers[sid], [site.ca.issue(f"renewed-{number}") for number in range(5)]
+    with Load(ensemble, site.alice) as load:
+        for leaf in itertools.islice(itertools.cycle(leaves), RENEWALS):
+            replace(site.leaf.pem, leaf.pem.read_text())
+            deadline = time.monotonic() + PATIENCE
+            time.sleep(0.003)
+            for port in (leader.port, ensemble.ports[sid][0]):
+                while not presents(site, port, leaf):
+                    assert time.monotonic() < deadline, "no renewal"
+    # A follower that loses its link to the leader closes the connections of its clients.
+    assert load.connections_lost == 0
+    wait_for(lambda: leader.log_text().count("certificates renewed") == 2 * RENEWALS, "a log line for each")
+    follower = ensemble.servers[ensemble.followers()[0]].restart(seconds=PATIENCE)
+    Client(follower.port, site.alice).close()
+    print(f"       {RENEWALS} renewals, {load.writes} acknowledged writes, no connection dropped")
+
+
+CASES = [
+    (broken_files_leave_the_old_ones_in_use,),
+    (a_revocation_and_a_new_authority_count_without_a_restart,),
+    (without_polling_a_signal_renews,),
+    (a_thousand_renewals_under_load,),
+]
