@@ -17,6 +17,7 @@ pub mod requests;
 pub mod restore;
 pub mod server;
 pub mod snapshot;
+pub mod stores;
 pub mod stream;
 pub mod texts;
 pub mod txns;
@@ -25,7 +26,7 @@ pub mod txns;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// Every target.
-pub const TARGETS: [Target; 12] = [
+pub const TARGETS: [Target; 16] = [
     ("records", records::run),
     ("requests", requests::run),
     ("txns", txns::run),
@@ -34,6 +35,10 @@ pub const TARGETS: [Target; 12] = [
     ("stream", stream::run),
     ("config", config::run),
     ("texts", texts::run),
+    ("pem", stores::store),
+    ("pkcs12", stores::store),
+    ("jks", stores::store),
+    ("certificate", stores::certificate),
     ("peers", peers::run),
     ("replica", replica::run),
     ("server", server::run),
