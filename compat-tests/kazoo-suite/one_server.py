@@ -5,15 +5,18 @@ whole cluster away after each test class. This module answers those calls with `
 that not a line of the suite is changed. Which kind of server runs is KAZOO_SUITE_KIND, where its
 files lie is KAZOO_SUITE_DIR.
 """
+import functools
 import itertools
 import os
 import pathlib
 import shutil
 import sys
+import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 
-from servers import Server  # noqa: E402  (the path is set up one line above)
+import certificates  # noqa: E402  (the path is set up one line above)
+from servers import HOST, Server, free_port  # noqa: E402
 
 SYSTEM_PROPERTY_PREFIX = "-Dzookeeper."
 
@@ -30,6 +33,15 @@ JVM_OPTIONS = ["file.encoding=UTF-8"]
 numbers = itertools.count(1)
 
 
+@functools.cache
+def stores():
+    """A CA, and the certificates of server and client. As in the suite's own harness, every server has a secure port."""
+    folder = pathlib.Path(os.environ["KAZOO_SUITE_DIR"])
+    folder.mkdir(parents=True, exist_ok=True)
+    ca = certificates.Authority(tempfile.mkdtemp(dir=folder))
+    return ca, ca.issue("server"), ca.issue("client")
+
+
 class ManagedServer:
     """One server under the names the suite calls: run, stop, reset, destroy."""
 
@@ -37,7 +49,10 @@ class ManagedServer:
         kind = os.environ["KAZOO_SUITE_KIND"]
         options = JVM_OPTIONS if kind == "java" else ()
         folder = pathlib.Path(os.environ["KAZOO_SUITE_DIR"]) / f"server-{next(numbers)}"
-        self._server = Server(kind, folder, settings=settings, properties=options)
+        (ca, own, _), port = stores(), free_port()
+        self.secure_address = f"{HOST}:{port}"
+        secure = {"secureClientPort": port, "secureClientPortAddress": HOST, **certificates.settings(own, ca)}
+        self._server = Server(kind, folder, settings=settings | secure, properties=options)
 
     @property
     def address(self):
@@ -121,6 +136,10 @@ class ZookeeperCluster:
     def reset(self):
         for server in self._servers:
             server.reset()
+
+    def get_ssl_client_configuration(self):
+        ca, _, client = stores()
+        return {"client_key": client.key.read_bytes(), "client_cert": client.certificate.read_bytes(), "ca_cert": ca.pem.read_bytes()}
 
     def get_logs(self):
         return [line for server in self._servers for line in server.log_lines()]
