@@ -126,8 +126,9 @@ pub enum MemberError {
 
 impl Members {
     /// The members of these lines, for tests.
-    #[cfg(test)]
-    pub(crate) fn of_lines(lines: &[(&str, &str)]) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_lines(lines: &[(&str, &str)]) -> Self {
         let mut members = Self::default();
         lines.iter().for_each(|(key, value)| members.add(key, value, true).expect("a member line"));
         members
