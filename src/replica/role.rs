@@ -63,23 +63,35 @@ impl Replica {
     /// Closes sessions that are unknown and own ephemerals, as Java servers leave them behind. A Java leader removes such ephemerals from its
     /// own tree alone (ZOOKEEPER-5010); here a txn closes the session, which a learner requests from its leader.
     pub(super) fn close_orphans(&mut self, now: Now) {
-        let (tree, effects) = (self.shared.tree.read(), &mut ());
+        let tree = self.shared.tree.read();
         let unknown = tree.ephemeral_owners().filter(|&session| self.common.sessions.get(session).is_none());
         let (of_ttl, orphans): (Vec<SessionId>, Vec<SessionId>) = unknown.partition(|session| is_ttl_owner(session.0));
         if !of_ttl.is_empty() {
             // A Java server without the flag deletes them.
             tracing::warn!("there are TTL znodes, but extendedTypesEnabled is not set: they are kept and do not expire");
         }
+        drop(tree);
         for session in orphans {
             tracing::warn!(%session, "closing an unknown session that owns ephemerals");
-            match &mut self.role {
-                Role::Leading(leading) => {
-                    let step = &mut Step::new(now, &tree, &self.shared, effects);
-                    Leader { leading, common: &mut self.common, step }.propose_close(session);
-                }
-                Role::Learning(_) => self.common.forward(&Forwarded::close(session), now),
-                Role::Idle { .. } | Role::ReadOnly(_) => {}
+            self.close_unknown(session, now);
+        }
+    }
+
+    /// Causes a txn that changes nothing, so that the history ends in the present epoch. It goes out with the next turn.
+    pub fn write_empty_txn(&mut self, now: Now) {
+        let unused = self.common.sessions.allocate();
+        self.close_unknown(unused, now);
+    }
+
+    fn close_unknown(&mut self, session: SessionId, now: Now) {
+        let (tree, effects) = (self.shared.tree.read(), &mut ());
+        match &mut self.role {
+            Role::Leading(leading) => {
+                let step = &mut Step::new(now, &tree, &self.shared, effects);
+                Leader { leading, common: &mut self.common, step }.propose_close(session);
             }
+            Role::Learning(_) => self.common.forward(&Forwarded::close(session), now),
+            Role::Idle { .. } | Role::ReadOnly(_) => {}
         }
     }
 }

@@ -25,7 +25,7 @@ use crate::config::Settings;
 use crate::database::{Journal, Upload};
 use crate::ids::{Epoch, Zxid};
 use crate::net::peers;
-use crate::replica::Replica;
+use crate::replica::{Input, Replica};
 use crate::storage::ReceivedSnapshot;
 use crate::tree::data_tree::DataTree;
 use crate::zab::RestorePoint;
@@ -78,30 +78,37 @@ pub(super) fn run(node: &Node, snapshots: &Snapshots, settings: &Settings, path:
     }
     // The snapshot may be of another ensemble, whose members must not become ours.
     upload.tree.put_config(&point.configuration.text, Zxid(point.configuration.version), node.clock.now().wall_ms);
-    upload.tree.set_last_zxid(point.zxid(last.epoch()));
+    let zxid = point.zxid(last.epoch());
+    upload.tree.set_last_zxid(zxid);
     let field_bytes_max = u32::try_from(peers::data_bytes_max(&settings.limits)).unwrap_or(u32::MAX);
     let file = upload.write(&snapshots.fs, &snapshots.directories, &snapshots.settings, field_bytes_max).map_err(RestoreError::Failed)?;
     let (done, result) = channel();
     node.log.lock().restore = Some(Box::new(Prepared { point, epoch: last.epoch(), file, tree: upload.tree, done }));
     node.log_wakes.notify_one();
     let Replaced { kept, reload_count, .. } = result.recv().map_err(|_| RestoreError::Failed("the server is stopping".to_owned()))??;
-    if !is_confirmed(node, settings, reload_count) {
+    if node.ensemble.is_some() && !is_confirmed(node, settings, zxid, reload_count) {
         return Err(RestoreError::Unconfirmed { kept });
     }
     Ok((last, kept))
 }
 
 /// Whether this server comes to serve the state that it has now, and not one from another leader.
-fn is_confirmed(node: &Node, settings: &Settings, reload_count: u64) -> bool {
+fn is_confirmed(node: &Node, settings: &Settings, zxid: Zxid, reload_count: u64) -> bool {
     let ticks = settings.ensemble.init_limit_ticks.saturating_add(settings.ensemble.sync_limit_ticks);
     let (started, limit) = (Instant::now(), Duration::from_millis(settings.session.tick_time_ms.unsigned_abs().into()) * ticks);
-    while !node.with_replica(|replica| replica.is_serving()) {
-        if started.elapsed() > limit {
-            return false;
+    let wait_until = |is_reached: &dyn Fn() -> bool| {
+        while !is_reached() && started.elapsed() < limit {
+            std::thread::sleep(CONFIRM_POLL);
         }
-        std::thread::sleep(CONFIRM_POLL);
+        is_reached()
+    };
+    if !wait_until(&|| node.with_replica(|replica| replica.is_serving())) {
+        return false;
     }
-    node.reload_count.load(SeqCst) == reload_count
+    // Until the first txn of the new epoch, a backup would end in a zxid below those of its znodes.
+    node.with_replica(|replica| replica.write_empty_txn(node.clock.now()));
+    node.submit(vec![Input::Tick]);
+    wait_until(&|| node.shared.tree.read().last_zxid() != zxid) && node.reload_count.load(SeqCst) == reload_count
 }
 
 impl Prepared {
