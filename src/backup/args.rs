@@ -24,7 +24,7 @@ EXAMPLES
     paddock backup --config /etc/zookeeper/zoo.cfg --keep 7 /var/backups/zookeeper
   From anywhere, an ensemble:
     paddock backup --server zk1:2181,zk2:2181,zk3:2181 /var/backups/zookeeper
-  From anywhere, a standalone ZooKeeper 3.9 with its AdminServer:
+  From anywhere, a standalone Paddock or ZooKeeper 3.9 with its AdminServer:
     paddock backup --admin-server http://zk1:8080 /var/backups/zookeeper
 
 Each backup is a folder of its own in FOLDER. It appears when it is complete and verified, and is a data directory from which Paddock and
@@ -58,7 +58,7 @@ pub struct Arguments {
     /// Source: the ensemble with these quorum addresses, where those in its configuration cannot be reached from here.
     #[arg(long, value_name = "HOST:PORT,…")]
     pub quorum: Option<String>,
-    /// Source: the AdminServer of a ZooKeeper 3.9, by its command `snapshot`.
+    /// Source: the AdminServer of Paddock or ZooKeeper 3.9, by its command `snapshot`.
     #[arg(long, value_name = "URL")]
     pub admin_server: Option<String>,
     /// Removes all but the N newest backups of the folder after a success.

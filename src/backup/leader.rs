@@ -102,7 +102,7 @@ fn quorum_addresses(ensemble: &Ensemble, transport: &Transport) -> Result<Vec<Ho
     if hosts.is_empty() {
         return Err(Failure::Arguments(format!(
             "{ensemble} is a standalone server, which sends its data to no other server. Run `paddock backup --config FILE` on its machine; \
-             or, if it is a ZooKeeper 3.9 with an AdminServer, use --admin-server http://HOST:8080"
+             or, if it is Paddock or ZooKeeper 3.9 with an AdminServer, use --admin-server http://HOST:8080"
         )));
     }
     Ok(hosts)

@@ -118,7 +118,7 @@ impl Written {
         if is_in_file {
             self.lines.push_str(&format!("{key}={}\n", value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")));
         }
-        if !super::jvm_flags::is_parser_key(key) {
+        if !super::jvm_flags::is_parser_key(key) || super::Members::owns(key) {
             self.properties.insert(key.to_owned(), value.to_owned());
         }
     }

@@ -34,6 +34,9 @@ fn judge_examined(examined: &Examined, membership: Option<&Membership>, report: 
         let texts = [&examined.members, &membership.members].map(|members| members.text(0).replace('\n', " "));
         report.add(Level::Caution, ABOUT, format!("names other members than /zookeeper/config: {} against {}", texts[0], texts[1]));
     }
+    if examined.settings.http.enabled && examined.settings.http.address.is_none() {
+        report.add(Level::Fact, ABOUT, "the AdminServer will listen on loopback only; admin.serverAddress=0.0.0.0 keeps it reachable");
+    }
     if examined.problems.is_empty() && examined.notices.is_empty() {
         report.add(Level::Good, ABOUT, "every setting has its effect in Paddock");
     }
