@@ -1,6 +1,7 @@
 //! Table of sessions, with their connections and their expiry (docs/protocol/client.md §2.5).
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use super::cell::{Owner, SessionCell};
@@ -184,6 +185,12 @@ impl SessionTable {
     /// The sessions for a snapshot: those whose createSession is applied, with the timeout of that txn.
     pub fn iter(&self) -> impl Iterator<Item = (SessionId, i32)> {
         self.sessions.iter().filter(|(_, entry)| entry.is_created).map(|(&id, entry)| (id, entry.cell.created_timeout_ms()))
+    }
+
+    /// The sessions with a higher id than `after`, each with its timeout in ms and its connection.
+    pub fn iter_after(&self, after: Option<SessionId>) -> impl Iterator<Item = (SessionId, i32, Option<ConnectionId>)> {
+        let later = self.sessions.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        later.map(|(&id, entry)| (id, entry.cell.timeout_ms(), entry.connection))
     }
 
     /// The sessions that have a connection here.

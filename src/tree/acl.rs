@@ -372,6 +372,11 @@ impl AclTable {
         self.by_id.iter().map(|(&id, interned)| (AclId(id), &interned.list))
     }
 
+    /// The lists from an id on, with their ids.
+    pub fn iter_from(&self, first: u32) -> impl Iterator<Item = (u32, &Arc<AclList>)> {
+        self.by_id.range(first..).map(|(&id, interned)| (id, &interned.list))
+    }
+
     /// The number of znodes with each list.
     pub(super) fn use_counts(&self) -> impl Iterator<Item = (AclId, u64)> {
         self.by_id.iter().map(|(&id, interned)| (AclId(id), interned.use_count))

@@ -9,6 +9,7 @@ pub mod path;
 mod path_arena;
 mod path_table;
 pub mod quota;
+pub mod scan;
 mod slab;
 pub mod snapshot_walk;
 pub mod stat;

@@ -430,6 +430,11 @@ impl Store {
         })
     }
 
+    /// Whether a slot holds a znode.
+    pub(super) fn contains(&self, id: NodeId) -> bool {
+        self.nodes.get(id.0).is_some()
+    }
+
     /// The slots that hold no znode.
     pub fn vacant_slots(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.nodes.vacant().map(NodeId)

@@ -388,6 +388,18 @@ impl WatchTable {
         std::str::from_utf8(self.arena.get(watched.path)).expect("it was a string")
     }
 
+    /// The watches behind a position, each with its position, path and modes. The table may have changed since that position was returned.
+    pub fn iter_after(&self, after: Option<(Watcher, u32)>) -> impl Iterator<Item = ((Watcher, u32), &str, u8)> {
+        let (first_watcher, first_id) = after.map_or((0, 0), |(watcher, id)| (watcher, id + 1));
+        self.by_watcher.range(first_watcher..).flat_map(move |(&watcher, held)| {
+            let first = if watcher == first_watcher { first_id } else { 0 };
+            held.ids.range(first..).filter_map(move |&id| {
+                let watched = self.paths.get(id)?;
+                Some(((watcher, id), self.path(watched), watched.watchers.modes(&self.crowds, watcher)))
+            })
+        })
+    }
+
     /// The data table: each connection with the paths it watches.
     pub fn data_watches(&self) -> impl Iterator<Item = (Watcher, Vec<&str>)> {
         self.by_watcher.iter().filter_map(|(&watcher, held)| {

@@ -1,0 +1,49 @@
+//! Scan of all znodes in short steps, between which the tree may change: for searches and long lists that must not hold up writes.
+//!
+//! It follows the slots of the store, so a znode that exists all the time is seen exactly once, unless the whole tree is replaced.
+
+use super::data_tree::DataTree;
+use super::store::NodeId;
+
+/// Work of one step. A unit is a look at one entry, or at `BYTES_PER_UNIT` of its text.
+pub const STEP_UNITS: usize = 8192;
+/// Bytes of a name or path that count as one unit.
+pub const BYTES_PER_UNIT: usize = 16;
+
+impl DataTree {
+    /// Visits the znodes from slot `from` on, each with its parent; `visit` returns the units of its work. Returns the slot for the next
+    /// step, or `None` at the end.
+    pub fn scan(&self, from: u32, visit: &mut dyn FnMut(NodeId, NodeId) -> usize) -> Option<u32> {
+        let mut units = 0;
+        for id in (from..self.store.slot_count()).map(NodeId) {
+            if units >= STEP_UNITS {
+                return Some(id.0);
+            }
+            let parent = self.store.contains(id).then(|| self.store.parent(id)).flatten();
+            units += 1 + parent.map_or(0, |parent| visit(id, parent));
+        }
+        None
+    }
+
+    /// The children, newest first.
+    pub fn child_ids(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
+        self.store.children(id)
+    }
+
+    /// The parent, its parent and so on.
+    pub fn ancestors(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
+        std::iter::successors(self.store.parent(id), |&id| self.store.parent(id))
+    }
+
+    /// The last name of the path.
+    #[must_use]
+    pub fn name(&self, id: NodeId) -> &str {
+        self.store.name(id)
+    }
+
+    /// The path; empty for the root.
+    #[must_use]
+    pub fn path(&self, id: NodeId) -> String {
+        self.store.path(id)
+    }
+}
