@@ -29,7 +29,7 @@ impl Listener {
     pub async fn accept_with(self, context: Arc<Context>, tls: Option<(Arc<ClientTls>, Incoming)>) {
         loop {
             match self.socket.accept().await {
-                Ok((stream, address)) => admit(stream, canonical(address), &context, tls.as_ref()),
+                Ok((stream, address)) => _ = admit(stream, canonical(address), &context, tls.as_ref()),
                 Err(error) => {
                     tracing::warn!(%error, "accept failed");
                     tokio::time::sleep(ACCEPT_RETRY).await;
@@ -44,12 +44,18 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-fn admit(stream: TcpStream, address: SocketAddr, context: &Arc<Context>, tls: Option<&(Arc<ClientTls>, Incoming)>) {
+/// Starts to serve a connection; `None` if a limit is reached.
+pub(super) fn admit(
+    stream: TcpStream,
+    address: SocketAddr,
+    context: &Arc<Context>,
+    tls: Option<&(Arc<ClientTls>, Incoming)>,
+) -> Option<Arc<Connection>> {
     let settings = &context.settings;
     if stream.as_raw_fd() >= settings.own_descriptors_from {
         context.stats.count_rejected();
         tracing::warn!(%address, "Too many open files: connection closed, the last descriptors are reserved for the log and for other servers");
-        return;
+        return None;
     }
     if settings.keep_alive {
         let _ = SockRef::from(&stream).set_keepalive(true);
@@ -60,7 +66,7 @@ fn admit(stream: TcpStream, address: SocketAddr, context: &Arc<Context>, tls: Op
     let added = context.table.add(address.ip(), limits.connections_per_address_max, limits.connections_max, |id| {
         Arc::new(Connection::new(id, address, socket, Arc::clone(context), established_ms))
     });
-    match added {
+    match added.clone() {
         Some(connection) => {
             context.accepted(connection.id());
             match tls {
@@ -73,4 +79,5 @@ fn admit(stream: TcpStream, address: SocketAddr, context: &Arc<Context>, tls: Op
             tracing::warn!(%address, max = limits.connections_per_address_max, "Too many connections");
         }
     }
+    added
 }

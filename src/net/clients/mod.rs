@@ -8,6 +8,7 @@ mod context;
 mod handshake;
 mod handshake_slots;
 mod idle_connections;
+mod in_process;
 mod limits;
 mod memory_use;
 mod namespaces;

@@ -12,6 +12,7 @@ mod reports;
 mod router;
 mod scrape_cache;
 mod transfer;
+mod web;
 
 use std::sync::Arc;
 

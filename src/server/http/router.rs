@@ -7,21 +7,24 @@ use paddock_http::{HttpThread, Request, Response};
 use super::Services;
 use super::commands::Commands;
 use super::control::Control;
+use super::web::Web;
 
 pub(super) struct Router {
     services: Arc<Services>,
     commands: Commands,
+    web: Web,
 }
 
 impl Router {
-    pub(super) fn new(services: Arc<Services>, _thread: &HttpThread) -> Self {
-        Self { commands: Commands::new(Arc::clone(&services)), services }
+    pub(super) fn new(services: Arc<Services>, thread: &HttpThread) -> Self {
+        Self { web: Web::new(&services, thread), commands: Commands::new(Arc::clone(&services)), services }
     }
 
     pub(super) async fn route(&self, request: Request) -> Response {
         match request.path.as_str() {
             "/metrics" => super::metrics::page(&self.services, request).await,
             "/health/live" | "/health/ready" | "/leader" => super::health::probe(&self.services, &request),
+            path if Web::owns(path) => self.web.answer(request).await,
             path => match Control::at(&self.services, path) {
                 Some(control) => control.run(Arc::clone(&self.services), request).await,
                 None => self.commands.route(request).await,

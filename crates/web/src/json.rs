@@ -1,0 +1,106 @@
+//! JSON forms of data, stats and ACLs. Zxids and session ids are hexadecimal strings, since many readers of JSON round 64-bit numbers.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use paddock_console::notation::{acl_entry, parse_perms};
+use paddock_http::Response;
+use paddock_proto::ids::Zxid;
+use paddock_proto::records::data::{Acl, Id, Stat};
+use serde_json::{Value, json};
+
+use crate::Error;
+use crate::error::quoted;
+use crate::parameters::Parameters;
+
+/// Values in one body. Parsed, each takes up to a hundred times the bytes of its text.
+const VALUES_MAX: usize = 50_000;
+
+pub(crate) fn hex(number: i64) -> String {
+    format!("{number:#x}")
+}
+
+/// An object, with the zxid of the state that it describes.
+pub(crate) fn response(status: u16, mut body: Value, zxid: Zxid) -> Response {
+    body["zxid"] = hex(zxid.0).into();
+    Response::json(status, &body).with_header("X-Zxid", hex(zxid.0))
+}
+
+pub(crate) fn znode(path: &str, stat: &Stat) -> Value {
+    json!({"path": path, "stat": {
+        "czxid": hex(stat.czxid),
+        "mzxid": hex(stat.mzxid),
+        "pzxid": hex(stat.pzxid),
+        "ctime": stat.ctime,
+        "mtime": stat.mtime,
+        "version": stat.version,
+        "cversion": stat.cversion,
+        "aversion": stat.aversion,
+        "ephemeralOwner": hex(stat.ephemeral_owner),
+        "dataLength": stat.data_length,
+        "numChildren": stat.num_children,
+    }})
+}
+
+pub(crate) fn acl(entries: &[Acl<'_>]) -> Value {
+    entries.iter().map(|entry| acl_entry(entry.perms, entry.id.scheme.as_deref(), entry.id.id.as_deref())).collect()
+}
+
+pub(crate) fn parse(body: &[u8]) -> Result<Value, Error> {
+    if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
+        return Err(Error::bad_request("the body is UTF-16; send it as UTF-8"));
+    }
+    if value_count(body) > VALUES_MAX {
+        return Err(Error::new(413, "TOO_LARGE", &format!("the body has more than {VALUES_MAX} JSON values; split the request")));
+    }
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    serde_json::from_slice(body).map_err(|error| Error::bad_request(&format!("the body is not JSON in UTF-8: {error}")))
+}
+
+/// Counts the opening brackets and commas outside of strings.
+fn value_count(text: &[u8]) -> usize {
+    let (mut count, mut is_in_string, mut bytes) = (0, false, text.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => _ = bytes.next(),
+            b'[' | b'{' | b',' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
+/// The value in `data` or `base64`; `None` is null.
+pub(crate) fn parse_data(object: &Parameters) -> Result<Option<Vec<u8>>, Error> {
+    match (object.0.get("data"), object.text("base64")?) {
+        (Some(Value::Null), None) => Ok(None),
+        (Some(_), None) => Ok(object.text("data")?.map(Vec::from)),
+        // The `base64` command breaks lines.
+        (None, Some(text)) => match STANDARD.decode(text.replace(['\r', '\n'], "")) {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(error) => Err(Error::bad_request(&format!("base64 cannot be decoded: {error}"))),
+        },
+        _ => Err(Error::bad_request("give the value as either data or base64")),
+    }
+}
+
+/// Schemes and ids are left to the server to check.
+pub(crate) fn parse_acl(list: &Value) -> Result<Vec<Acl<'static>>, Error> {
+    let entry = |text: &str| {
+        let (scheme, rest) = text.split_once(':')?;
+        let (id, letters) = rest.rsplit_once(':')?;
+        let perms = letters.parse().ok().or_else(|| parse_perms(letters).ok())?;
+        // In a query a plus sign stands for a space, which the hash of a password cannot contain.
+        let id = match id.split_once(':') {
+            Some((user, hash)) if scheme == "digest" => format!("{user}:{}", hash.replace(' ', "+")),
+            _ => id.to_owned(),
+        };
+        Some(Acl { perms, id: Id { scheme: Some(scheme.to_owned().into()), id: Some(id.into()) } })
+    };
+    let no_list = || Error::bad_request(r#"acl must be a list of strings, such as ["world:anyone:r"]"#);
+    let checked = |value: &Value| {
+        let text = value.as_str().ok_or_else(no_list)?;
+        entry(text).ok_or_else(|| Error::bad_request(&format!("ACL entry {} must look like world:anyone:cdrwa", quoted(text))))
+    };
+    list.as_array().ok_or_else(no_list)?.iter().map(checked).collect()
+}

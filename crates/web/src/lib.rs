@@ -1,0 +1,53 @@
+//! The web page of a server, and znodes over HTTP (docs/web-page.md, docs/http-data.md).
+//!
+//! A request for a znode becomes a request of the client protocol, on a connection with the address and the identities of the HTTP caller.
+//! So it passes the same checks as that of any client, and this crate decides nothing about permissions.
+
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
+mod api;
+mod document;
+mod error;
+mod history;
+mod json;
+mod operation;
+mod parameters;
+mod pool;
+mod reads;
+mod selection;
+mod session;
+mod writes;
+
+use std::net::IpAddr;
+use std::os::unix::net::UnixStream;
+use std::pin::Pin;
+
+pub use api::Api;
+pub use document::document;
+pub use error::Error;
+pub use history::{History, Reading, SAMPLE_INTERVAL, Total};
+pub use selection::Selection;
+
+/// The result of work that another thread may do.
+pub type Pending<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
+
+/// The sender of a request, and its access to the server.
+pub trait Caller: Send + Sync {
+    /// Its address and its identities. Callers with equal keys have equal permissions.
+    fn key(&self) -> (IpAddr, Vec<String>);
+
+    /// Opens a client connection with its address and identities. The socket does not block.
+    ///
+    /// # Errors
+    /// When the server takes no more connections.
+    fn connect(&self) -> Result<UnixStream, Error>;
+
+    /// Offers the children of a znode to `selection`, if the caller may read it. The client protocol can only list all children at once.
+    fn children(&self, path: &str, selection: Selection) -> Pending<Selection>;
+
+    /// The permission bits that it has on a znode, to show which actions are possible.
+    fn permissions(&self, path: &str) -> Pending<i32>;
+
+    /// Largest request of a client, `jute.maxbuffer`.
+    fn request_bytes_max(&self) -> usize;
+}

@@ -1,0 +1,141 @@
+//! Writes as requests of the client protocol, alone or in a multi, and their results as JSON.
+
+use jute::{Decode, Encode, Reader};
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::{Create2Response, CreateRequest, DeleteRequest, MultiHeader, SetDataRequest};
+use paddock_proto::records::data::Stat;
+use serde_json::{Value, json};
+
+use crate::error::quoted;
+use crate::parameters::Parameters;
+use crate::session::Session;
+use crate::{Error, json};
+
+/// Longest TTL, ms: it has 40 bits in the owner of a znode.
+const TTL_MS_MAX: i64 = (1 << 40) - 1;
+
+pub(crate) struct Operation {
+    op: OpCode,
+    path: String,
+    body: Vec<u8>,
+}
+
+pub(crate) fn check_path(path: &str) -> Result<(), Error> {
+    if paddock_proto::path::is_valid(path) {
+        return Ok(());
+    }
+    let rule = "it begins with a slash, does not end with one, and has no empty name, no . or .., no control character and no emoji";
+    Err(Error::bad_request(&format!("{} is not the path of a znode: {rule}", quoted(path))))
+}
+
+impl Operation {
+    /// Takes `sequential`, `container`, `ttl` and `acl` from the parameters.
+    pub(crate) fn create(path: &str, data: Option<&[u8]>, parameters: &Parameters) -> Result<Self, Error> {
+        let (is_sequential, ttl_ms) = (parameters.flag("sequential")?, parameters.number("ttl", 1..=TTL_MS_MAX)?);
+        check_path(&format!("{path}{}", if is_sequential { "0" } else { "" }))?;
+        // The flags are those of `CreateMode`.
+        let (op, flags) = match (parameters.flag("container")?, is_sequential, ttl_ms) {
+            (false, false, None) => (OpCode::CREATE2, 0),
+            (false, true, None) => (OpCode::CREATE2, 2),
+            (true, false, None) => (OpCode::CREATE_CONTAINER, 4),
+            (false, false, Some(_)) => (OpCode::CREATE_TTL, 5),
+            (false, true, Some(_)) => (OpCode::CREATE_TTL, 6),
+            (true, ..) => return Err(Error::bad_request("a container cannot be sequential or have a ttl")),
+        };
+        let acl = json::parse_acl(parameters.0.get("acl").unwrap_or(&json!(["world:anyone:cdrwa"])))?;
+        let mut body = CreateRequest { path: Some(path.into()), data: data.map(Into::into), acl: Some(acl), flags }.to_vec();
+        if let Some(ttl_ms) = ttl_ms {
+            ttl_ms.encode(&mut body);
+        }
+        Ok(Self { op, path: path.to_owned(), body })
+    }
+
+    pub(crate) fn set(path: &str, data: Option<&[u8]>, version: i32) -> Result<Self, Error> {
+        check_path(path)?;
+        let body = SetDataRequest { path: Some(path.into()), data: data.map(Into::into), version }.to_vec();
+        Ok(Self { op: OpCode::SET_DATA, path: path.to_owned(), body })
+    }
+
+    pub(crate) fn delete(path: &str, version: i32) -> Result<Self, Error> {
+        check_path(path)?;
+        Ok(Self { op: OpCode::DELETE, path: path.to_owned(), body: DeleteRequest { path: Some(path.into()), version }.to_vec() })
+    }
+
+    fn of_json(value: Value) -> Result<Self, Error> {
+        let object = Parameters::of_json(value)?;
+        let path = object.text("path")?.ok_or_else(|| Error::bad_request("path is missing"))?;
+        match object.text("op")? {
+            Some("create") => {
+                object.only(&["op", "path", "data", "base64", "acl", "sequential", "container", "ttl"])?;
+                let has_value = object.0.contains_key("data") || object.0.contains_key("base64");
+                let data = if has_value { json::parse_data(&object)? } else { Some(Vec::new()) };
+                Self::create(path, data.as_deref(), &object)
+            }
+            Some("set") => {
+                object.only(&["op", "path", "data", "base64", "version"])?;
+                Self::set(path, json::parse_data(&object)?.as_deref(), object.version()?)
+            }
+            Some(name @ ("delete" | "check")) => {
+                object.only(&["op", "path", "version"])?;
+                // Both have the same record.
+                let op = if name == "check" { OpCode::CHECK } else { OpCode::DELETE };
+                Ok(Self { op, ..Self::delete(path, object.version()?)? })
+            }
+            _ => Err(Error::bad_request("op must be create, set, delete or check")),
+        }
+    }
+
+    /// The operations in the body of a multi.
+    pub(crate) fn parse_list(body: &[u8]) -> Result<Vec<Self>, Error> {
+        let Value::Array(list) = json::parse(body)? else {
+            return Err(Error::bad_request(r#"the body must be a list of operations, such as [{"op": "delete", "path": "/a"}]"#));
+        };
+        list.into_iter().enumerate().map(|(index, value)| Self::of_json(value).map_err(|error| at(index, error))).collect()
+    }
+
+    pub(crate) async fn execute(&self, session: &mut Session) -> Result<Value, Error> {
+        let reply = session.call(self.op, &self.path, &self.body).await?;
+        self.result(self.op, &mut Reader::new(&reply))
+    }
+
+    fn result(&self, op: OpCode, reader: &mut Reader<'_>) -> Result<Value, Error> {
+        Ok(match op {
+            OpCode::CREATE => json!({"path": Option::<std::borrow::Cow<'_, str>>::decode(reader)?.as_deref()}),
+            _ if op.is_create() => {
+                let created = Create2Response::decode(reader)?;
+                json::znode(&created.path.unwrap_or_default(), &created.stat)
+            }
+            OpCode::SET_DATA => json::znode(&self.path, &Stat::decode(reader)?),
+            _ => json!({"path": self.path}),
+        })
+    }
+}
+
+fn at(index: usize, mut error: Error) -> Error {
+    error.index = Some(index);
+    error
+}
+
+/// Executes all operations or none.
+pub(crate) async fn multi(session: &mut Session, operations: &[Operation]) -> Result<Vec<Value>, Error> {
+    let mut body = Vec::new();
+    for operation in operations {
+        MultiHeader { type_: operation.op.0, done: false, err: -1 }.encode(&mut body);
+        body.extend_from_slice(&operation.body);
+    }
+    MultiHeader { type_: -1, done: true, err: -1 }.encode(&mut body);
+    let reply = session.call(OpCode::MULTI, operations.first().map_or("/", |first| &first.path), &body).await?;
+    let (mut reader, mut results) = (Reader::new(&reply), Vec::new());
+    for (index, operation) in operations.iter().enumerate() {
+        match OpCode(MultiHeader::decode(&mut reader)?.type_) {
+            // The operations before the one that failed have the code 0.
+            OpCode::ERROR => match ErrorCode(reader.read_int()?) {
+                ErrorCode::OK => {}
+                code => return Err(at(index, Error::refused(code, &operation.path))),
+            },
+            op => results.push(operation.result(op, &mut reader)?),
+        }
+    }
+    Ok(results)
+}

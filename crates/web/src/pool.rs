@@ -1,0 +1,65 @@
+//! Idle sessions, kept for the next request of the same caller: opening and closing a session are a txn each.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::task::AbortHandle;
+
+use crate::session::Session;
+use crate::{Caller, Error};
+
+/// Idle sessions in total.
+const IDLE_MAX: usize = 64;
+/// Idle sessions of one address. They count towards its `maxClientCnxns`.
+const IDLE_PER_ADDRESS_MAX: usize = 4;
+
+struct Idle {
+    key: (IpAddr, Vec<String>),
+    session: Session,
+    /// The task that closes the session before it could expire.
+    timer: AbortHandle,
+}
+
+/// The idle sessions, oldest first.
+#[derive(Default)]
+pub(crate) struct Pool(Arc<Mutex<Vec<Idle>>>);
+
+impl Pool {
+    /// A session with the caller's address and identities, for this request alone.
+    pub(crate) async fn take(&self, caller: &dyn Caller) -> Result<Session, Error> {
+        let key = caller.key();
+        while let Some(session) = self.take_idle(&key) {
+            if session.is_reusable() {
+                return Ok(session);
+            }
+        }
+        Session::open(caller).await
+    }
+
+    fn take_idle(&self, key: &(IpAddr, Vec<String>)) -> Option<Session> {
+        let mut all = self.0.lock();
+        let position = all.iter().rposition(|idle| idle.key == *key)?;
+        let idle = all.remove(position);
+        idle.timer.abort();
+        Some(idle.session)
+    }
+
+    /// Keeps a session that has had the reply to its last request, and has no watch.
+    pub(crate) fn put(&self, caller: &dyn Caller, session: Session) {
+        if !session.is_reusable() {
+            return;
+        }
+        let (key, mut all) = (caller.key(), self.0.lock());
+        let of_address = all.iter().enumerate().filter(|(_, idle)| idle.key.0 == key.0).nth_back(IDLE_PER_ADDRESS_MAX - 1);
+        if let Some(oldest) = of_address.map(|(position, _)| position).or((all.len() == IDLE_MAX).then_some(0)) {
+            all.remove(oldest).timer.abort();
+        }
+        let (pool, end) = (Arc::clone(&self.0), session.ping_due);
+        let timer = tokio::spawn(async move {
+            tokio::time::sleep_until(end).await;
+            pool.lock().retain(|idle| idle.timer.id() != tokio::task::id());
+        });
+        all.push(Idle { key, session, timer: timer.abort_handle() });
+    }
+}

@@ -1,0 +1,148 @@
+//! Requests that read znodes, at once or after a change.
+
+use std::time::Duration;
+
+use jute::{Decode, Encode, Reader};
+use paddock_console::notation;
+use paddock_http::Response;
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::{AddWatchRequest, GetAclRequest, GetAclResponse, GetDataResponse, RemoveWatchesRequest, SyncRequest};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::api::Call;
+use crate::operation::check_path;
+use crate::{Error, Selection, json};
+
+const WAIT_SECONDS_DEFAULT: i64 = 60;
+const WAIT_SECONDS_MAX: i64 = 600;
+/// Missing ancestors that a wait looks at.
+const ANCESTORS_MAX: usize = 32;
+/// Names in one response.
+const CHILDREN_MAX: i64 = 10_000;
+/// `AddWatchMode.PERSISTENT`: it fires for the znode and its list of children, and can be set on a missing znode.
+const PERSISTENT_WATCH: i32 = 0;
+/// `WatcherType.Any`.
+const ANY_WATCH: i32 = 3;
+
+fn parent(path: &str) -> Option<&str> {
+    path.rfind('/').filter(|_| path != "/").map(|slash| &path[..slash.max(1)])
+}
+
+fn add_data(znode: &mut Value, data: Option<&[u8]>) {
+    if let Value::Object(object) = znode {
+        notation::add_data(object, data);
+    }
+}
+
+impl Call<'_> {
+    pub(crate) async fn get(&mut self) -> Result<Response, Error> {
+        let (of_children, is_raw) = (self.parameters.flag("children")?, self.parameters.flag("raw")?);
+        let for_lists: &[&str] = if of_children { &["after", "limit", "contains"] } else { &[] };
+        self.parameters.only(&[&["raw", "children", "sync", "stale", "wait", "timeout"], for_lists].concat())?;
+        check_path(self.path)?;
+        let seconds = self.parameters.number("timeout", 0..=WAIT_SECONDS_MAX)?.unwrap_or(WAIT_SECONDS_DEFAULT);
+        if self.parameters.flag("sync")? {
+            self.session.call(OpCode::SYNC, self.path, &SyncRequest { path: Some(self.path.into()) }.to_vec()).await?;
+        }
+        if let Some(zxid) = self.parameters.number("wait", 0..=i64::MAX)? {
+            self.wait(zxid, of_children, Instant::now() + Duration::from_secs(seconds.unsigned_abs())).await?;
+        }
+        let result = if of_children { self.children(is_raw).await } else { self.data(is_raw).await };
+        result.map_err(|mut error| {
+            error.zxid = error.is(ErrorCode::NO_NODE).then_some(self.session.zxid);
+            error
+        })
+    }
+
+    async fn data(&mut self, is_raw: bool) -> Result<Response, Error> {
+        let reply = self.session.read(OpCode::GET_DATA, self.path).await?;
+        let GetDataResponse { data, stat } = Decode::decode(&mut Reader::new(&reply))?;
+        let response = if is_raw {
+            self.raw("application/octet-stream", data.unwrap_or_default().into_owned())
+        } else {
+            let mut znode = json::znode(self.path, &stat);
+            add_data(&mut znode, data.as_deref());
+            json::response(200, znode, self.session.zxid)
+        };
+        Ok(response.with_header("X-Version", stat.version.to_string()))
+    }
+
+    fn raw(&self, content_type: &'static str, body: Vec<u8>) -> Response {
+        Response::new(200, content_type, body).with_header("X-Zxid", json::hex(self.session.zxid.0))
+    }
+
+    /// The names are read after the zxid, so a caller that waits with it misses no change.
+    async fn children(&mut self, is_raw: bool) -> Result<Response, Error> {
+        let limit = self.parameters.number("limit", 1..=CHILDREN_MAX)?;
+        let (contains, after) = (self.parameters.text("contains")?, self.parameters.text("after")?);
+        let selection = Selection::new(contains.unwrap_or_default(), after.unwrap_or_default(), limit.unwrap_or(CHILDREN_MAX) as usize);
+        let stat = self.session.stat(self.path).await?;
+        let page = self.caller.children(self.path, selection).await?;
+        if !is_raw {
+            let mut znode = json::znode(self.path, &stat);
+            znode["more"] = page.has_more().into();
+            znode["children"] = page.names.into_keys().collect();
+            return Ok(json::response(200, znode, self.session.zxid));
+        }
+        // Lines cannot say that the list is incomplete.
+        if page.has_more() && limit.is_none() {
+            return Err(Error::bad_request(&format!("{} names do not fit into one response; page with limit and after", page.count)));
+        }
+        Ok(self.raw("text/plain; charset=utf-8", page.names.into_keys().map(|name| name + "\n").collect::<String>().into()))
+    }
+
+    /// Waits until the znode has changed after `zxid`, or until the deadline.
+    async fn wait(&mut self, zxid: i64, of_children: bool, deadline: Instant) -> Result<(), Error> {
+        let add = AddWatchRequest { path: Some(self.path.into()), mode: PERSISTENT_WATCH };
+        self.session.call(OpCode::ADD_WATCH, self.path, &add.to_vec()).await?;
+        while self.last_change(of_children).await.is_some_and(|last| last <= zxid) && self.session.event(deadline).await? {}
+        let remove = RemoveWatchesRequest { path: add.path, type_: ANY_WATCH };
+        self.session.call(OpCode::REMOVE_WATCHES, self.path, &remove.to_vec()).await.map(drop)
+    }
+
+    /// The latest zxid at which the znode can have changed; `None` if it cannot be read. A deletion leaves no trace but the `pzxid` of the
+    /// nearest ancestor that exists.
+    async fn last_change(&mut self, of_children: bool) -> Option<i64> {
+        match self.session.stat(self.path).await {
+            Ok(stat) => return Some(if of_children { stat.pzxid } else { stat.mzxid }),
+            Err(error) if error.is(ErrorCode::NO_NODE) => {}
+            Err(_) => return None,
+        }
+        let (missing_at, mut path) = (self.session.zxid.0, self.path);
+        for _ in 0..ANCESTORS_MAX {
+            let Some(ancestor) = parent(path) else { break };
+            match self.session.stat(ancestor).await {
+                Ok(stat) => return Some(stat.pzxid.min(missing_at)),
+                Err(error) if error.is(ErrorCode::NO_NODE) => path = ancestor,
+                Err(_) => break,
+            }
+        }
+        Some(missing_at)
+    }
+
+    pub(crate) async fn acl(&mut self) -> Result<(u16, Value), Error> {
+        self.parameters.only(&["stale"])?;
+        Ok((200, self.stat_and_acl().await?))
+    }
+
+    async fn stat_and_acl(&mut self) -> Result<Value, Error> {
+        check_path(self.path)?;
+        let reply = self.session.call(OpCode::GET_ACL, self.path, &GetAclRequest { path: Some(self.path.into()) }.to_vec()).await?;
+        let GetAclResponse { acl, stat } = Decode::decode(&mut Reader::new(&reply))?;
+        let mut znode = json::znode(self.path, &stat);
+        znode["acl"] = json::acl(&acl.unwrap_or_default());
+        Ok(znode)
+    }
+
+    /// Stat and ACL, and the caller's permissions: what the web page polls.
+    pub(crate) async fn details(&mut self) -> Result<(u16, Value), Error> {
+        let mut znode = self.stat_and_acl().await?;
+        znode["permissions"] = notation::perms(self.caller.permissions(self.path).await?).into();
+        if let Some(parent) = parent(self.path) {
+            znode["parentPermissions"] = notation::perms(self.caller.permissions(parent).await?).into();
+        }
+        Ok((200, znode))
+    }
+}

@@ -1,0 +1,82 @@
+//! One page of a long list of names: the first in alphabetical order, chosen in bounded memory from names in any order.
+
+use std::collections::BTreeMap;
+
+/// Bytes of the names on one page. A single name may be longer.
+const BYTES_MAX: usize = 1 << 20;
+
+/// The first names behind `after`.
+#[derive(Debug, Default)]
+pub struct Selection {
+    contains: String,
+    after: String,
+    limit: usize,
+    bytes: usize,
+    /// The smallest name that did not fit: taking a larger one would leave a gap.
+    ceiling: Option<String>,
+    /// Each name with its number of children.
+    pub(crate) names: BTreeMap<String, u32>,
+    /// Number of all names offered.
+    pub(crate) count: u64,
+}
+
+impl Selection {
+    /// An empty page for at most `limit` names.
+    #[must_use]
+    pub fn new(contains: &str, after: &str, limit: usize) -> Self {
+        Self { contains: contains.to_owned(), after: after.to_owned(), limit, ..Self::default() }
+    }
+
+    /// Whether a name contains the text that is searched for.
+    #[must_use]
+    pub fn matches(&self, name: &str) -> bool {
+        name.contains(&self.contains)
+    }
+
+    /// Counts a name, and keeps it if it belongs on the page.
+    pub fn offer(&mut self, name: &str, child_count: u32) {
+        self.count += 1;
+        if name <= self.after.as_str() || self.ceiling.as_deref().is_some_and(|ceiling| name >= ceiling) {
+            return;
+        }
+        if self.names.insert(name.to_owned(), child_count).is_none() {
+            self.bytes += name.len();
+        }
+        while self.names.len() > self.limit || (self.bytes > BYTES_MAX && self.names.len() > 1) {
+            self.ceiling = self.names.pop_last().map(|(name, _)| name);
+            self.bytes -= self.ceiling.as_ref().map_or(0, String::len);
+        }
+    }
+
+    pub(crate) fn has_more(&self) -> bool {
+        self.ceiling.is_some()
+    }
+
+    /// The page as the web page takes it.
+    #[must_use]
+    pub fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({"rows": self.names.iter().collect::<Vec<_>>(), "count": self.count, "more": self.has_more()})
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_have_every_name_once_and_in_order() {
+        let name = |number: usize| format!("{number:03}{}", "x".repeat(if number % 10 == 3 { BYTES_MAX } else { 0 }));
+        let names: Vec<String> = (0..50).map(|number| name(number * 37 % 50)).collect();
+        let mut seen: Vec<String> = Vec::new();
+        loop {
+            let mut page = Selection::new("", seen.last().map_or("", String::as_str), 7);
+            names.iter().for_each(|name| page.offer(name, 0));
+            assert!(page.count == 50 && page.names.len() <= 7 && (page.bytes <= BYTES_MAX || page.names.len() == 1));
+            seen.extend(page.names.keys().cloned());
+            if !page.has_more() {
+                break;
+            }
+        }
+        assert!(seen == (0..50).map(name).collect::<Vec<_>>());
+    }
+}

@@ -1,0 +1,133 @@
+//! Requests that change znodes: PUT, POST and DELETE.
+
+use jute::{Decode, Encode, Reader};
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::SetAclRequest;
+use paddock_proto::records::data::Stat;
+use serde_json::{Value, json};
+
+use crate::api::Call;
+use crate::error::quoted;
+use crate::operation::{self, Operation, check_path};
+use crate::parameters::Parameters;
+use crate::{Error, Selection, json};
+
+/// Znodes that one recursive delete removes.
+const SUBTREE_ZNODES_MAX: usize = 10_000;
+/// Depth of a path whose parents are created: each is a txn.
+const PARENTS_MAX: usize = 100;
+
+/// Status and body of the response.
+type Written = Result<(u16, Value), Error>;
+
+impl Call<'_> {
+    /// The body as it is, or with `json` the value in an object like the one that GET returns.
+    fn value(&self, body: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        if !self.parameters.flag("json")? {
+            return Ok(Some(body.to_vec()));
+        }
+        let object = Parameters::of_json(json::parse(body)?)?;
+        object.only(&["data", "base64", "path", "stat", "zxid"])?;
+        json::parse_data(&object)
+    }
+
+    /// Sets the value. Without a version a missing znode is created.
+    pub(crate) async fn put(&mut self, body: &[u8]) -> Written {
+        self.parameters.only(&["version", "parents", "json"])?;
+        let data = self.value(body)?;
+        let set = Operation::set(self.path, data.as_deref(), self.parameters.version()?)?;
+        match set.execute(self.session).await {
+            Err(error) if error.is(ErrorCode::NO_NODE) && !self.parameters.0.contains_key("version") => {}
+            result => return Ok((200, result?)),
+        }
+        match self.create(data.as_deref()).await {
+            // Another client has created it in between.
+            Err(error) if error.is(ErrorCode::NODE_EXISTS) => Ok((200, set.execute(self.session).await?)),
+            result => result,
+        }
+    }
+
+    pub(crate) async fn post(&mut self, body: &[u8]) -> Written {
+        self.parameters.only(&["sequential", "container", "ttl", "acl", "parents", "json"])?;
+        let data = self.value(body)?;
+        self.create(data.as_deref()).await
+    }
+
+    async fn create(&mut self, data: Option<&[u8]>) -> Written {
+        let (create, with_parents) = (Operation::create(self.path, data, self.parameters)?, self.parameters.flag("parents")?);
+        match create.execute(self.session).await {
+            Err(error) if error.is(ErrorCode::NO_NODE) && with_parents => self.create_parents().await?,
+            result => return Ok((201, result?)),
+        }
+        Ok((201, create.execute(self.session).await?))
+    }
+
+    /// They get the ACL of the new znode: below an open parent anybody could replace it.
+    async fn create_parents(&mut self) -> Result<(), Error> {
+        let ends: Vec<usize> = self.path.match_indices('/').skip(1).map(|(end, _)| end).collect();
+        if ends.len() > PARENTS_MAX {
+            return Err(Error::bad_request(&format!("the path has {} parents; at most {PARENTS_MAX} are created", ends.len())));
+        }
+        let acl = Parameters(self.parameters.0.clone().into_iter().filter(|(name, _)| name == "acl").collect());
+        for end in ends {
+            let parent = &self.path[..end];
+            if self.session.stat(parent).await.is_err_and(|error| error.is(ErrorCode::NO_NODE)) {
+                match Operation::create(parent, Some(&[]), &acl)?.execute(self.session).await {
+                    Err(error) if !error.is(ErrorCode::NODE_EXISTS) => return Err(error),
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn delete(&mut self) -> Written {
+        self.parameters.only(&["version", "recursive"])?;
+        let delete = Operation::delete(self.path, self.parameters.version()?)?;
+        // The server refuses to delete the root.
+        if !self.parameters.flag("recursive")? || self.path == "/" {
+            return Ok((200, delete.execute(self.session).await?));
+        }
+        let below = self.descendants().await?;
+        let all = below.iter().rev().map(|path| Operation::delete(path, -1)).chain([Ok(delete)]).collect::<Result<Vec<_>, _>>()?;
+        operation::multi(self.session, &all).await?;
+        Ok((200, json!({"path": self.path, "deleted": all.len()})))
+    }
+
+    /// The paths below the znode, each behind its parent.
+    async fn descendants(&mut self) -> Result<Vec<String>, Error> {
+        self.session.stat(self.path).await?;
+        let (mut found, mut bytes, mut parents) = (Vec::new(), 0, vec![self.path.to_owned()]);
+        while let Some(parent) = parents.pop() {
+            let children = self.caller.children(&parent, Selection::new("", "", SUBTREE_ZNODES_MAX - found.len())).await?;
+            bytes += children.names.keys().map(|name| parent.len() + 1 + name.len()).sum::<usize>();
+            if children.has_more() || bytes > self.caller.request_bytes_max() {
+                let limit = format!("{SUBTREE_ZNODES_MAX} znodes, with paths that fit into jute.maxbuffer");
+                let message = format!("{}: one request deletes at most {limit}; use deleteall of paddock cli", quoted(self.path));
+                return Err(Error::new(413, "TOO_LARGE", &message));
+            }
+            for (name, child_count) in children.names {
+                let path = format!("{parent}/{name}");
+                parents.extend((child_count > 0).then(|| path.clone()));
+                found.push(path);
+            }
+        }
+        Ok(found)
+    }
+
+    pub(crate) async fn put_acl(&mut self, body: &[u8]) -> Written {
+        self.parameters.only(&["version"])?;
+        check_path(self.path)?;
+        let acl = json::parse_acl(&json::parse(body)?)?;
+        let request = SetAclRequest { path: Some(self.path.into()), acl: Some(acl), version: self.parameters.version()? };
+        let reply = self.session.call(OpCode::SET_ACL, self.path, &request.to_vec()).await?;
+        Ok((200, json::znode(self.path, &Stat::decode(&mut Reader::new(&reply))?)))
+    }
+
+    pub(crate) async fn multi(&mut self, body: &[u8]) -> Written {
+        self.parameters.only(&[])?;
+        let results = operation::multi(self.session, &Operation::parse_list(body)?).await?;
+        Ok((200, Value::from_iter([("results", results)])))
+    }
+}

@@ -1,0 +1,144 @@
+//! Who may be a client over HTTP, and who may edit on the web page. What a client may do is up to the ACLs.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use paddock_http::Request;
+use paddock_web::Error;
+use serde_json::{Value, json};
+
+use super::caller::HttpCaller;
+use super::{Services, steps};
+use crate::config::{ClientAuth, Settings};
+use crate::proto::limits::AUTH_BYTES_PER_CONNECTION_MAX;
+use crate::request::auth::user_name;
+use crate::server::http::authorization;
+use crate::tree::acl::Identity;
+use crate::tree::scan::STEP_UNITS;
+
+/// How a request has come.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Transport {
+    Plain,
+    Tls,
+    TlsWithCertificate,
+}
+
+/// The sender of a request with its identities, if a client port would take it too.
+pub(super) fn admit(services: &Arc<Services>, request: &Request) -> Result<HttpCaller, Error> {
+    let (address, certified) = (request.peer, authorization::certificate_identities(services, request));
+    let transport = match request.is_secure {
+        false => Transport::Plain,
+        true if certified.is_empty() => Transport::Tls,
+        true => Transport::TlsWithCertificate,
+    };
+    check_ports(&services.settings, address.ip(), transport).map_err(|reason| Error::new(403, "NOT_A_CLIENT", reason))?;
+    let mut identities = [vec![Identity::of_address(address.ip())], certified].concat();
+    if request.header("authorization").is_some() {
+        let message = "the login was refused; use Basic, \"digest USER:PASSWORD\", or a certificate that ssl.trustStore accepts";
+        let mut granted = authorization::identities(services, request).map_err(|_| Error::new(401, "AUTH_FAILED", message))?;
+        granted.retain(|identity| identity.scheme != "ip" && !identities.contains(identity));
+        identities.extend(granted);
+    }
+    if identities.iter().map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>() > AUTH_BYTES_PER_CONNECTION_MAX {
+        return Err(Error::new(401, "AUTH_FAILED", "the name of the user is too long"));
+    }
+    Ok(HttpCaller { services: Arc::clone(services), address, identities: identities.into() })
+}
+
+/// The page is on by default, so it must not show the tree to those whom the client ports keep out. Who enables data over HTTP has chosen
+/// another address for clients, but not weaker security.
+fn check_ports(Settings { network, tls, http, .. }: &Settings, peer: IpAddr, transport: Transport) -> Result<(), &'static str> {
+    let is_local = |host: &str| host.parse().map_or(host.eq_ignore_ascii_case("localhost"), |address: IpAddr| address.is_loopback());
+    let reaches = |host: &Option<String>| peer.is_loopback() || !host.as_deref().is_some_and(is_local);
+    if network.has_client_port && reaches(&network.client_port_address) {
+        return Ok(());
+    }
+    let has_secure_port = tls.secure_client_port.is_some();
+    if has_secure_port && tls.client.client_auth == ClientAuth::Need && transport < Transport::TlsWithCertificate {
+        Err("this server serves only clients with a certificate; use HTTPS with one that ssl.trustStore accepts")
+    } else if has_secure_port && transport < Transport::Tls {
+        Err("this server serves clients only over TLS; use HTTPS")
+    } else if http.data_enabled || (has_secure_port && reaches(&tls.secure_client_port_address)) {
+        Ok(())
+    } else {
+        Err("this server has no client port for your address; admin.data.enabled=true opens its znodes to HTTP anyway")
+    }
+}
+
+/// The identity of the password, or else that of the certificate.
+fn logged_in(caller: &HttpCaller) -> Result<&Identity, Error> {
+    let identity = caller.identities.iter().rfind(|identity| !matches!(identity.scheme.as_str(), "ip" | "super"));
+    identity.ok_or_else(|| Error::new(401, "LOGIN_REQUIRED", "the page is read-only; log in to edit"))
+}
+
+/// The digest scheme gives an identity for any password. It proves something only if an ACL or the configuration names it.
+async fn is_known(caller: &HttpCaller) -> Result<bool, Error> {
+    let identity = logged_in(caller)?;
+    if identity.scheme != "digest" || caller.identities.iter().any(|identity| identity.scheme == "super") {
+        return Ok(true);
+    }
+    let (shared, wanted) = (Arc::clone(&caller.services.node.shared), identity.clone());
+    let step = move |is_named: &mut bool, from| {
+        let (tree, mut units) = (shared.tree.read(), 0);
+        for (id, list) in tree.acls().iter_from(from) {
+            if *is_named || units >= STEP_UNITS {
+                return Ok((!*is_named).then_some(id));
+            }
+            *is_named = list.entries().iter().any(|entry| entry.who == wanted);
+            units += 1 + list.entries().len();
+        }
+        Ok(None)
+    };
+    let is_named = steps::repeat(false, Box::new(step)).await?;
+    if !is_named {
+        caller.services.node.audit.login_failed(
+            caller.address.ip(),
+            None,
+            "digest",
+            Some(user_name(identity)),
+            "no ACL names this identity",
+        );
+    }
+    Ok(is_named)
+}
+
+/// Without this check a made-up password would open every open znode to HTTP, although data over HTTP is off.
+pub(super) async fn require_editor(caller: &HttpCaller) -> Result<(), Error> {
+    logged_in(caller)?;
+    if caller.services.settings.http.data_enabled || is_known(caller).await? {
+        return Ok(());
+    }
+    Err(Error::new(403, "UNKNOWN_IDENTITY", "no ACL and no superDigest names this user with this password"))
+}
+
+/// What the page shows about a login.
+pub(super) async fn login(caller: HttpCaller) -> Result<Value, Error> {
+    let is_known = is_known(&caller).await?;
+    let may_edit = is_known || caller.services.settings.http.data_enabled;
+    Ok(json!({"user": user_name(logged_in(&caller)?), "isKnown": is_known, "mayEdit": may_edit}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_host_needs_what_the_client_ports_demand_of_it() {
+        let admitted = |settings: &Settings| {
+            [Transport::Plain, Transport::Tls, Transport::TlsWithCertificate]
+                .map(|by| check_ports(settings, [192, 0, 2, 1].into(), by).is_ok())
+        };
+        let mut settings = Settings::embedded_default(std::path::Path::new("data"));
+        settings.network.client_port_address = None;
+        assert_eq!(admitted(&settings), [true; 3]);
+        settings.network.client_port_address = Some("localhost".to_owned());
+        assert_eq!(admitted(&settings), [false; 3]);
+        settings.http.data_enabled = true;
+        assert_eq!(admitted(&settings), [true; 3]);
+        settings.tls.secure_client_port = Some(2281);
+        assert_eq!(admitted(&settings), [false, false, true]);
+        settings.tls.client.client_auth = ClientAuth::Want;
+        assert_eq!(admitted(&settings), [false, true, true]);
+    }
+}

@@ -1,0 +1,62 @@
+//! The sender of an HTTP request, as a client of this server.
+
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use paddock_http::blocking;
+use paddock_web::{Caller, Error, Pending, Selection};
+
+use super::{Services, search};
+use crate::tree::acl::{Identity, perms};
+use crate::tree::data_tree::DataTree;
+use crate::tree::store::NodeId;
+
+#[derive(Clone)]
+pub(super) struct HttpCaller {
+    pub(super) services: Arc<Services>,
+    pub(super) address: SocketAddr,
+    /// The first is that of the address.
+    pub(super) identities: Arc<[Identity]>,
+}
+
+impl HttpCaller {
+    pub(super) fn may(&self, wanted: i32, tree: &DataTree, id: NodeId) -> bool {
+        self.services.context.settings.skip_acl || tree.acl(id).allows(wanted, &self.identities)
+    }
+
+    /// Whether it could learn the path of a znode by listing children from the root down.
+    pub(super) fn may_discover(&self, tree: &DataTree, id: NodeId) -> bool {
+        tree.ancestors(id).all(|ancestor| self.may(perms::READ, tree, ancestor))
+    }
+}
+
+impl Caller for HttpCaller {
+    fn key(&self) -> (IpAddr, Vec<String>) {
+        (self.address.ip(), self.identities.iter().map(|identity| format!("{}:{}", identity.scheme, identity.id)).collect())
+    }
+
+    fn connect(&self) -> Result<UnixStream, Error> {
+        let _runtime = self.services.clients.enter();
+        let connected = self.services.context.connect_in_process(self.address, Arc::clone(&self.identities));
+        connected.map_err(|error| Error::new(429, "TOO_MANY_CONNECTIONS", &format!("each request needs a client connection: {error}")))
+    }
+
+    fn children(&self, path: &str, selection: Selection) -> Pending<Selection> {
+        let children = search::children(self.clone(), path.to_owned(), selection);
+        Box::pin(async { Ok(children.await?.0) })
+    }
+
+    fn permissions(&self, path: &str) -> Pending<i32> {
+        let (caller, path) = (self.clone(), path.to_owned());
+        Box::pin(blocking(move || {
+            let tree = caller.services.node.shared.tree.read();
+            let all = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
+            Ok(tree.find(&path).map_or(0, |id| all.into_iter().filter(|&bit| caller.may(bit, &tree, id)).sum()))
+        }))
+    }
+
+    fn request_bytes_max(&self) -> usize {
+        self.services.context.settings.frame_bytes_max
+    }
+}

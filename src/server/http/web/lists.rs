@@ -1,0 +1,125 @@
+//! Sessions, connections and watches for the web page: the first rows that contain a text, and the number of all that do.
+
+use std::collections::BTreeMap;
+
+use paddock_web::Error;
+use serde_json::{Value, json};
+
+use super::caller::HttpCaller;
+use super::{ROWS_MAX, steps};
+use crate::admin::ServerView;
+use crate::tree::acl::perms;
+use crate::tree::data_tree::DataTree;
+use crate::tree::scan::STEP_UNITS;
+use crate::tree::watch::modes;
+
+const WATCH_KINDS: [(u8, &str); 4] =
+    [(modes::DATA, "data"), (modes::CHILD, "children"), (modes::PERSISTENT, "persistent"), (modes::RECURSIVE, "recursive")];
+/// A longer path of a watch is cut.
+const PATH_BYTES_MAX: usize = 1024;
+
+#[derive(Default)]
+struct Rows {
+    first: Vec<Value>,
+    count: u64,
+}
+
+impl Rows {
+    fn add(&mut self, row: &dyn Fn() -> Value) {
+        self.count += 1;
+        if self.first.len() < ROWS_MAX {
+            self.first.push(row());
+        }
+    }
+
+    fn into_json(self) -> Value {
+        Value::from_iter([("rows", Value::Array(self.first)), ("count", self.count.into())])
+    }
+}
+
+pub(super) async fn connections(caller: HttpCaller, text: String) -> Result<Value, Error> {
+    let step = move |rows: &mut Rows, _| {
+        for connection in caller.services.view.connections() {
+            let session = connection.session.as_ref();
+            let (address, id) = (connection.address.to_string(), session.map(|session| session.session_id.to_string()));
+            if address.contains(&text) || id.as_ref().is_some_and(|id| id.contains(&text)) {
+                rows.add(&|| {
+                    json!({
+                        "address": address,
+                        "session": id,
+                        "received": connection.received,
+                        "sent": connection.sent,
+                        "queued": connection.queued,
+                        "sinceMs": session.map(|session| session.established_epoch_ms),
+                        "lastOperation": session.map(|session| session.last_operation).filter(|&name| name != "null"),
+                        "meanMs": session.map(|session| session.avg_latency_ms),
+                        "maxMs": session.map(|session| session.max_latency_ms),
+                    })
+                });
+            }
+        }
+        Ok(None)
+    };
+    steps::repeat(Rows::default(), Box::new(step)).await.map(Rows::into_json)
+}
+
+pub(super) async fn sessions(caller: HttpCaller, text: String) -> Result<Value, Error> {
+    let (mut is_local, mut after) = (false, None);
+    let step = move |rows: &mut Rows, _| {
+        let node = &caller.services.node;
+        let batch: Vec<_> = node.view_sessions(|global, local| {
+            let table = if is_local { local } else { Some(global) };
+            table.map(|table| table.iter_after(after).take(STEP_UNITS / 4).collect()).unwrap_or_default()
+        });
+        for &(session, timeout_ms, connection) in &batch {
+            let address = connection.and_then(|id| node.table.get(id)).map(|connection| connection.address().to_string());
+            let id = session.to_string();
+            if id.contains(&text) || address.as_ref().is_some_and(|address| address.contains(&text)) {
+                rows.add(&|| {
+                    let has_ephemerals = node.shared.tree.read().ephemeral_bytes_of(session) > 0;
+                    json!({"id": id, "timeoutMs": timeout_ms, "isLocal": is_local, "address": address, "hasEphemerals": has_ephemerals})
+                });
+            }
+        }
+        after = batch.last().map(|&(session, ..)| session);
+        let is_done = batch.is_empty() && std::mem::replace(&mut is_local, true);
+        Ok((!is_done).then_some(0))
+    };
+    steps::repeat(Rows::default(), Box::new(step)).await.map(Rows::into_json)
+}
+
+/// Whether the caller may read every ancestor that exists. The watched znode itself may be missing.
+fn is_visible(caller: &HttpCaller, tree: &DataTree, path: &str) -> bool {
+    path.match_indices('/').map_while(|(end, _)| tree.find(&path[..end])).all(|id| caller.may(perms::READ, tree, id))
+}
+
+pub(super) async fn watches(caller: HttpCaller, text: String) -> Result<Value, Error> {
+    let mut after = None;
+    let step = move |rows: &mut Rows, _| {
+        let node = &caller.services.node;
+        let (mut batch, mut units) = (BTreeMap::<_, Vec<_>>::new(), 0);
+        let tree = node.shared.tree.read();
+        for (position, path, modes) in node.shared.watches.lock().iter_after(after) {
+            let path = &path[..path.floor_char_boundary(PATH_BYTES_MAX)];
+            if is_visible(&caller, &tree, path) {
+                batch.entry(position.0).or_default().push((path.to_owned(), modes));
+            }
+            (after, units) = (Some(position), units + 1 + path.len() / 2);
+            if units >= STEP_UNITS {
+                break;
+            }
+        }
+        drop(tree);
+        for (slot, watched) in batch {
+            let Some(connection) = node.table.in_slot(slot) else { continue };
+            let (address, session) = (connection.address().to_string(), connection.session().map(|session| session.id().to_string()));
+            let is_wanted = address.contains(&text) || session.as_ref().is_some_and(|id| id.contains(&text));
+            for (path, modes) in watched.iter().filter(|(path, _)| is_wanted || path.contains(&text)) {
+                let kinds = || Value::from_iter(WATCH_KINDS.iter().filter(|(bit, _)| modes & bit != 0).map(|&(_, name)| name));
+                rows.add(&|| json!({"path": path, "kinds": kinds(), "session": session, "address": address}));
+            }
+        }
+        Ok((units >= STEP_UNITS).then_some(0))
+    };
+    steps::repeat(Rows::default(), Box::new(step)).await.map(Rows::into_json)
+}

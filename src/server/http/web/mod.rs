@@ -1,0 +1,96 @@
+//! Routes of the web page and of znodes over HTTP: the server's side of the crate `paddock_web`.
+
+mod access;
+mod caller;
+mod lists;
+mod search;
+mod status;
+mod steps;
+
+use std::sync::Arc;
+
+use paddock_http::{HttpThread, Method, Request, Response, blocking};
+use paddock_web::{Api, Error, Pending, Selection};
+use serde_json::Value;
+
+use self::caller::HttpCaller;
+use self::status::StatusSource;
+use super::Services;
+
+/// Rows of a list in one response to the page.
+const ROWS_MAX: usize = 200;
+
+pub(super) struct Web {
+    services: Arc<Services>,
+    api: Api,
+    /// `None` if the page is off.
+    status: Option<Arc<StatusSource>>,
+}
+
+impl Web {
+    pub(super) fn new(services: &Arc<Services>, thread: &HttpThread) -> Self {
+        let status = services.settings.http.page_enabled.then(|| StatusSource::start(services, thread));
+        Self { services: Arc::clone(services), api: Api::default(), status }
+    }
+
+    pub(super) fn owns(path: &str) -> bool {
+        path == "/" || path.starts_with("/page/") || path.starts_with("/v1/")
+    }
+
+    pub(super) async fn answer(&self, request: Request) -> Response {
+        if !request.path.starts_with("/v1/") {
+            // No challenge: the browser would show a login dialog of its own, and keep the password.
+            return self.page(request).await.unwrap_or_else(Error::response);
+        }
+        match self.data(request).await.unwrap_or_else(Error::response) {
+            response if response.status == 401 => response.with_header("WWW-Authenticate", r#"Basic realm="Paddock", charset="UTF-8""#),
+            response => response,
+        }
+    }
+
+    async fn data(&self, request: Request) -> Result<Response, Error> {
+        if !self.services.settings.http.data_enabled {
+            return Err(Error::new(403, "DISABLED", "data over HTTP is off; set admin.data.enabled=true"));
+        }
+        let caller = access::admit(&self.services, &request)?;
+        self.api.answer(&caller, request).await
+    }
+
+    async fn page(&self, request: Request) -> Result<Response, Error> {
+        let status = self.status.clone().ok_or_else(|| Error::new(404, "DISABLED", "the web page is off; set admin.page.enabled=true"))?;
+        let resource = request.path.split('/').nth(2).unwrap_or_default().to_owned();
+        if matches!(resource.as_str(), "data" | "acl" | "znode") {
+            let caller = access::admit(&self.services, &request)?;
+            if request.method != Method::Get {
+                access::require_editor(&caller).await?;
+            }
+            return self.api.answer(&caller, request).await;
+        }
+        let [path, text, after] = ["path", "text", "after"].map(|name| request.query(name).unwrap_or_default().to_owned());
+        if request.method != Method::Get {
+            return Ok(Response::method_not_allowed("GET, HEAD"));
+        } else if request.path == "/" {
+            return Ok(paddock_web::document());
+        } else if resource == "status" {
+            return Ok(blocking(move || Response::json(200, &status.to_json(after.parse().unwrap_or(0)))).await);
+        }
+        let caller = access::admit(&self.services, &request)?;
+        let work: Pending<Value> = match (resource.as_str(), caller.clone()) {
+            ("login", caller) => Box::pin(access::login(caller)),
+            ("children", caller) => Box::pin(children(caller, path, Selection::new(&text, &after, ROWS_MAX))),
+            ("find", caller) => Box::pin(search::find(caller, text)),
+            ("sessions", caller) => Box::pin(lists::sessions(caller, text)),
+            ("connections", caller) => Box::pin(lists::connections(caller, text)),
+            ("watches", caller) => Box::pin(lists::watches(caller, text)),
+            _ => return Err(Error::new(404, "UNKNOWN_URL", "the page has no such resource; reload it")),
+        };
+        self.api.if_served(&caller, work).await
+    }
+}
+
+async fn children(caller: HttpCaller, path: String, selection: Selection) -> Result<Value, Error> {
+    let (selection, total) = search::children(caller, path, selection).await?;
+    let mut page = selection.to_json();
+    page["total"] = total.into();
+    Ok(page)
+}

@@ -1,0 +1,63 @@
+//! Reads of the tree that the client protocol lacks: one page of children, and a search by name or owner.
+
+use paddock_web::{Error, Selection};
+use serde_json::Value;
+
+use super::caller::HttpCaller;
+use super::{ROWS_MAX, steps};
+use crate::proto::error_code::ErrorCode;
+use crate::tree::acl::perms;
+use crate::tree::data_tree::DataTree;
+use crate::tree::scan::BYTES_PER_UNIT;
+use crate::tree::store::NodeId;
+
+/// 0 for a znode whose stat the caller may not read.
+fn child_count(caller: &HttpCaller, tree: &DataTree, id: NodeId) -> u32 {
+    Some(tree.child_count(id)).filter(|&count| count > 0 && caller.may(perms::READ, tree, id)).unwrap_or(0)
+}
+
+/// A page of children, and the number of all of them. Each step checks the ACL anew.
+pub(super) async fn children(caller: HttpCaller, path: String, selection: Selection) -> Result<(Selection, u32), Error> {
+    let step = move |(selection, total): &mut (Selection, u32), from| {
+        let tree = caller.services.node.shared.tree.read();
+        let listed = tree.find(&path).ok_or_else(|| Error::refused(ErrorCode::NO_NODE, &path))?;
+        if !caller.may(perms::READ, &tree, listed) {
+            return Err(Error::refused(ErrorCode::NO_AUTH, &path));
+        }
+        *total = tree.child_count(listed);
+        let mut offer = |id| {
+            let name = tree.name(id);
+            if selection.matches(name) {
+                selection.offer(name, child_count(&caller, &tree, id));
+            }
+            1 + name.len() / BYTES_PER_UNIT
+        };
+        if from == 0 && !tree.has_long_list(listed) {
+            tree.child_ids(listed).for_each(|id| _ = offer(id));
+            return Ok(None);
+        }
+        Ok(tree.scan(from, &mut |id, parent| if parent == listed { offer(id) } else { 0 }))
+    };
+    steps::repeat((selection, 0), Box::new(step)).await
+}
+
+/// The znodes whose name contains `text`, or whose owner it is.
+pub(super) async fn find(caller: HttpCaller, text: String) -> Result<Value, Error> {
+    let owner = text.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok()).filter(|&owner| owner != 0);
+    let step = move |selection: &mut Selection, from| {
+        let tree = caller.services.node.shared.tree.read();
+        Ok(tree.scan(from, &mut |id, _| {
+            let (name, may_read) = (tree.name(id), || caller.may(perms::READ, &tree, id));
+            if !(selection.matches(name) || owner.is_some_and(|owner| tree.stat(id).ephemeral_owner == owner as i64 && may_read())) {
+                return name.len() / BYTES_PER_UNIT;
+            }
+            let path = tree.path(id);
+            if caller.may_discover(&tree, id) {
+                selection.offer(&path, child_count(&caller, &tree, id));
+            }
+            // A path of this length has at most so many ancestors.
+            path.len() / 2
+        }))
+    };
+    Ok(steps::repeat(Selection::new(&text, "", ROWS_MAX), Box::new(step)).await?.to_json())
+}

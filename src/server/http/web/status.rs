@@ -1,0 +1,116 @@
+//! Status of the server and its ensemble for the web page, with the samples of the last hour.
+
+use std::sync::Arc;
+
+use paddock_http::{HttpThread, blocking};
+use paddock_web::{History, Reading, SAMPLE_INTERVAL, Total};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::Services;
+use crate::admin::ServerView;
+use crate::admin::summary::{Distribution, Values};
+use crate::config::{HostPort, Role};
+use crate::server::clock::wall_ms;
+use crate::server::ensemble::Ensemble;
+
+pub(super) struct StatusSource {
+    services: Arc<Services>,
+    history: Mutex<History>,
+    /// Ms since 1970. The page recognizes a restart by it.
+    started_ms: i64,
+}
+
+impl StatusSource {
+    /// Starts to take samples.
+    pub(super) fn start(services: &Arc<Services>, thread: &HttpThread) -> Arc<Self> {
+        let started_ms = wall_ms() - services.view.uptime_ms();
+        let source = Arc::new(Self { services: Arc::clone(services), history: Mutex::default(), started_ms });
+        let sampled = Arc::clone(&source);
+        thread.spawn(async move {
+            let mut latencies = <[Distribution; 2]>::default();
+            loop {
+                let source = Arc::clone(&sampled);
+                latencies = blocking(move || source.sample(&latencies)).await;
+                tokio::time::sleep(SAMPLE_INTERVAL).await;
+            }
+        });
+        source
+    }
+
+    /// Takes and returns the latencies of all reads and of all writes so far.
+    fn sample(&self, before: &[Distribution; 2]) -> [Distribution; 2] {
+        let view = &self.services.view;
+        let (metrics, tree, sessions) = (view.metrics(), view.tree_stats(), view.session_counts());
+        let (reads, writes) = (&metrics.percentile_summaries.readlatency, &metrics.percentile_summaries.updatelatency);
+        let now = [reads.distribution(), writes.distribution()];
+        let total = |values: Values| Total { count: values.count, sum_ms: values.sum };
+        let (fsync_count, fsync_time) = metrics.histograms.fsync.totals();
+        self.history.lock().push(Reading {
+            uptime_ms: view.uptime_ms(),
+            reads: total(reads.values()),
+            writes: total(writes.values()),
+            fsyncs: Total { count: fsync_count, sum_ms: fsync_time.as_millis() as i64 },
+            read_p99_ms: now[0].since(&before[0]).quantile(0.99),
+            write_p99_ms: now[1].since(&before[1]).quantile(0.99),
+            connections: view.connection_count(),
+            sessions: sessions.global + sessions.local,
+            znodes: tree.node_count,
+            watches: tree.watch_count,
+        });
+        now
+    }
+
+    /// The status, with the samples after an uptime.
+    pub(super) fn to_json(&self, after_ms: i64) -> Value {
+        let (view, ensemble) = (&self.services.view, self.services.node.ensemble.as_ref());
+        let (tree, sessions) = (view.tree_stats(), view.session_counts());
+        let mode = match ensemble.map(Ensemble::status).filter(|status| !status.serves()) {
+            Some(status) if status.synchronizing.is_some() => "synchronizing",
+            Some(_) => "looking",
+            None => view.mode().name(),
+        };
+        let mut status = json!({
+            "version": env!("CARGO_PKG_VERSION"),
+            "mode": mode,
+            "startedMs": self.started_ms,
+            "uptimeMs": view.uptime_ms(),
+            "zxid": tree.last_zxid.to_string(),
+            "znodes": tree.node_count,
+            "ephemerals": tree.ephemerals_count,
+            "dataBytes": tree.approximate_data_size,
+            "watches": tree.watch_count,
+            "sessions": sessions.global + sessions.local,
+            "connections": view.connection_count(),
+            "outstanding": view.outstanding_requests(),
+            "ensemble": ensemble.map(|ensemble| self.ensemble(ensemble)),
+        });
+        status["samples"] = self.history.lock().samples_after(after_ms);
+        status
+    }
+
+    fn ensemble(&self, ensemble: &Ensemble) -> Value {
+        let Services { node, view, settings, .. } = &*self.services;
+        let (status, learners) = (ensemble.status(), view.learners());
+        let members = ensemble.members.current().servers.into_iter().map(|(id, member)| {
+            let address = member.addresses.first().map(|first| HostPort { host: first.host.clone(), port: first.quorum_port }.to_string());
+            let learner = learners.iter().find(|learner| learner.id == id.0).map(|learner| {
+                json!({
+                    "isSynced": learner.is_synced,
+                    "lagTxns": learner.lag_txns,
+                    "silenceMs": learner.silence_ms,
+                    "queuedBytes": learner.queued_bytes,
+                })
+            });
+            json!({"id": id.0, "address": address, "isObserver": member.role == Role::Observer, "learner": learner})
+        });
+        json!({
+            "id": settings.ensemble.server_id,
+            "leader": status.serving.and(status.leader).map(|leader| leader.0),
+            "epoch": status.epoch.0,
+            "electionMs": status.election_ms,
+            "roleMs": node.clock.now().monotonic_ms - status.since_ms,
+            "members": Value::from_iter(members),
+        })
+    }
+}

@@ -1,0 +1,43 @@
+//! Long reads of the server's state in short steps, which together use at most half of one core, however many requests there are.
+
+use std::time::{Duration, Instant};
+
+use paddock_http::blocking;
+use paddock_web::Error;
+use tokio::sync::Mutex;
+
+/// Shortest pause: timers have a resolution of a millisecond.
+const PAUSE_MIN: Duration = Duration::from_millis(4);
+/// Longest pause: a step that took longer has mostly waited for a lock.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Held during a step: the time worked since the last pause.
+static WORKED: Mutex<Duration> = Mutex::const_new(Duration::ZERO);
+
+/// Runs one step on another thread, when it is its turn.
+async fn once<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
+    let mut worked = WORKED.lock().await;
+    if *worked >= PAUSE_MIN {
+        tokio::time::sleep(PAUSE_MAX.min(*worked)).await;
+        *worked = Duration::ZERO;
+    }
+    blocking(move || {
+        let began = Instant::now();
+        let result = step();
+        *worked += began.elapsed();
+        result
+    })
+    .await
+}
+
+/// Takes the state and a position, at first 0, and returns the next position, or `None` at the end.
+type Step<T> = Box<dyn FnMut(&mut T, u32) -> Result<Option<u32>, Error> + Send>;
+
+/// Repeats a step until its end, or until the caller goes away.
+pub(super) async fn repeat<T: Send + 'static>(mut state: T, mut step: Step<T>) -> Result<T, Error> {
+    let mut next = Ok(Some(0));
+    while let Some(position) = next? {
+        (next, state, step) = once(move || (step(&mut state, position), state, step)).await;
+    }
+    Ok(state)
+}
