@@ -66,7 +66,9 @@ start() {
   [ ! -s "$out" ] || mv -f "$out" "$out.1"
   # In a session of its own the signals of this terminal do not reach it.
   own_session=$(command -v setsid)
-  nohup ${own_session:+"$own_session"} "$PADDOCK" server "$ZOOCFG" >"$out" 2>&1 </dev/null &
+  # The image has no nohup.
+  no_hangup=$(command -v nohup)
+  ${no_hangup:+"$no_hangup"} ${own_session:+"$own_session"} "$PADDOCK" server "$ZOOCFG" >"$out" 2>&1 </dev/null &
   pid=$!
   printf %s "$pid" >"$ZOOPIDFILE"
   # Until it serves, but not longer than a second: a member of an ensemble may wait for the others, and much data takes a while to load.

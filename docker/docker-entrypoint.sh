@@ -38,8 +38,19 @@ become_user() {
   for folder in "$ZOO_DATA_DIR" "$ZOO_DATA_LOG_DIR" "$ZOO_LOG_DIR"; do
     { mkdir -p "$folder" && find "$folder/" ! -user 1000 -exec chown -h 1000 {} +; } || say "cannot give $folder to user 1000"
   done
+  if ! setpriv --reuid 1000 --regid 1000 --clear-groups true; then
+    say "cannot change from root to user 1000: run the container with --user 1000"
+    exit 1
+  fi
   exec setpriv --reuid 1000 --regid 1000 --clear-groups "$0" "$@"
 }
+
+# `docker run IMAGE --help` and `docker run IMAGE backup …` mean the program.
+case $1 in
+  */*) ;;
+  *) command -v -- "$1" >/dev/null || set -- paddock "$@" ;;
+esac
+[ "$*" != "paddock server" ] || set -- zkServer.sh start-foreground
 
 case ${1##*/}:${2:-} in
   zkServer.sh:* | paddock:server) is_server=true ;;
@@ -50,6 +61,9 @@ esac
 
 if $is_server; then
   [ "$(id -u)" != 0 ] || become_user "$@"
+  for name in ZOO_SERVER_ID ZOO_ENABLE_AUTH ZOO_TLS_CLIENT_ENABLE ZOO_TLS_QUORUM_ENABLE ZOOKEEPER_SERVER_ID ZOOKEEPER_SERVERS; do
+    ! env | grep -q "^$name=" || say "$name has no effect: this image takes the variables of the official one, not Bitnami's or Confluent's"
+  done
   if ! mkdir -p "$ZOO_DATA_DIR" || [ ! -w "$ZOO_DATA_DIR" ]; then
     say "user $(id -u) cannot write to $ZOO_DATA_DIR: give the volume to this user, or run the container as its owner"
     exit 3
