@@ -1,0 +1,68 @@
+"""Tarball, Debian package and unit, without installing them."""
+import os
+import re
+import socket
+
+import debian
+import servers
+import stage
+from commands import WAIT_SECONDS, run
+
+
+def build(folder):
+    stage.need("dpkg-deb", "objdump", "strip")
+    run(stage.ROOT / "packaging/build", stage.paddock_binary(), folder, "tarball", "deb", "chart")
+    assert run("sha256sum", "-c", "SHA256SUMS", cwd=folder).count(": OK") == 3
+    run("dpkg-deb", "-R", next(folder.glob("*.deb")), folder / "deb")
+    run("md5sum", "-c", "DEBIAN/md5sums", cwd=folder / "deb")
+    assert "/etc/paddock/zoo.cfg\n" in (folder / "deb/DEBIAN/conffiles").read_text()
+    for name in ("bin/zkCli.sh", "share/man/man1/paddock-server.1.gz", "share/bash-completion/completions/paddock"):
+        assert (folder / "deb/usr" / name).stat().st_size
+
+
+def tarball_serves(folder):
+    run("tar", "-xzf", next(folder.glob("*.tar.gz")), cwd=folder)
+    root, port = next(folder.glob("paddock-*/")), servers.free_port()
+    sample = (root / "conf/zoo_sample.cfg").read_text().replace("/var/lib/paddock", str(root / "data"))
+    (root / "conf/zoo.cfg").write_text(sample.replace("=2181", f"={port}") + "admin.enableServer=false\n")
+    environment = {"PATH": "/usr/bin:/bin"}
+    try:
+        run(root / "bin/zkServer.sh", "start", env=environment)
+        assert "[zookeeper]" in run(root / "bin/zkCli.sh", "-server", f"{servers.HOST}:{port}", "ls", "/", env=environment)
+    finally:
+        run(root / "bin/zkServer.sh", "stop", env=environment)
+
+
+def unit_is_valid_and_hardened(folder):
+    analyze, environment = "/usr/bin/systemd-analyze", None
+    if not os.path.exists(analyze):
+        root = debian.unpacked("systemd", "systemd", "libsystemd-shared", "libapparmor1", "libip4tc2", "libkmod2")
+        analyze, environment = f"{root}{analyze}", debian.environment(root)
+        environment["LD_LIBRARY_PATH"] += f":{next(root.glob('usr/lib/*/systemd'))}"
+        environment["SYSTEMD_UNIT_PATH"] = f"{root}/lib/systemd/system:"
+    unit = folder / "paddock.service"
+    text = (folder / "deb/lib/systemd/system/paddock.service").read_text()
+    unit.write_text(re.sub(r"(Exec\w+=)paddock", rf"\1{folder}/deb/usr/bin/paddock", text))
+    said = run(analyze, "verify", "--man=no", unit, env=environment)
+    assert "paddock" not in said, said
+    # Of 100; a unit without any hardening has 96.
+    run(analyze, "security", "--offline=true", "--threshold=20", unit, env=environment)
+
+
+def lone_member_is_ready_and_live(folder):
+    members = {f"server.{number}": f"{servers.HOST}:{servers.free_port()}:{servers.free_port()}" for number in (1, 2, 3)}
+    server = servers.Server("paddock", folder, {"initLimit": 5, "syncLimit": 2, **members})
+    server.data_dir.mkdir()
+    (server.data_dir / "myid").write_text("1")
+    status = [stage.paddock_binary(), "status", server.config_path]
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"\0paddock-test-{server.port}")
+        manager.settimeout(WAIT_SECONDS)
+        server.prefix = ["env", f"NOTIFY_SOCKET=@paddock-test-{server.port}"]
+        server.launch()
+        assert manager.recv(100) == b"READY=1"
+        run(*status, "--live")
+        run(*status, code=1)
+        assert server.stop() == 0
+        assert manager.recv(100) == b"STOPPING=1"
+    run(*status, "--live", code=1)

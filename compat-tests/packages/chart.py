@@ -1,0 +1,76 @@
+"""The Helm chart and the manifests as text: schemas, values, and the zoo.cfg in them."""
+import os
+import pathlib
+
+import installs
+import stage
+from commands import run
+
+CHART = stage.ROOT / "packaging/helm/paddock"
+MANIFESTS = stage.ROOT / "packaging/kubernetes"
+ALL_VALUES = pathlib.Path(__file__).with_name("all-values.yaml")
+VERSIONS = ("1.35", "1.36", "1.37")
+VALIDATOR = "kubernetes-validate==1.37.0"
+
+
+def objects(text):
+    installs.python_packages(VALIDATOR)
+    import yaml
+
+    return [item for item in yaml.safe_load_all(text) if item]
+
+
+def of_kind(items, kind):
+    return next(item for item in items if item["kind"] == kind)
+
+
+def template(*arguments, code=0):
+    return run(installs.helm(), "template", "paddock", CHART, *arguments, code=code)
+
+
+def manifests_are_current(folder):
+    folder.mkdir()
+    run(MANIFESTS / "render", folder, env={**os.environ, "PATH": f"{installs.helm().parent}:{os.environ['PATH']}"})
+    for file in MANIFESTS.glob("*.yaml"):
+        assert objects(file.read_text()) == objects((folder / file.name).read_text()), "run packaging/kubernetes/render"
+    version = run(stage.paddock_binary(), "--version").split()[1]
+    (description,) = objects((CHART / "Chart.yaml").read_text())
+    assert description["version"] == description["appVersion"] == version
+
+
+def schemas():
+    run(installs.helm(), "lint", "--strict", CHART)
+    texts = [file.read_text() for file in MANIFESTS.glob("*.yaml")]
+    texts += [template("-f", ALL_VALUES), template("--set", "replicaCount=1,persistence.enabled=false,dataLogDir=/log")]
+    # A custom resource has no schema in Kubernetes.
+    items = {repr(item): item for text in texts for item in objects(text) if item["kind"] != "ServiceMonitor"}.values()
+    import kubernetes_validate
+
+    for version in VERSIONS:
+        for item in items:
+            assert kubernetes_validate.validate(item, version, strict=True) == version
+    wrong = of_kind(items, "StatefulSet")
+    wrong["spec"]["template"]["spec"]["containers"][0]["readynessProbe"] = {}
+    try:
+        kubernetes_validate.validate(wrong, VERSIONS[-1], strict=True)
+    except kubernetes_validate.ValidationError:
+        return
+    raise AssertionError("the schemas accept a misspelled field")
+
+
+def values_reach_the_server(folder):
+    folder.mkdir()
+    text = of_kind(objects(template("-f", ALL_VALUES, "--namespace", "shop")), "ConfigMap")["data"]["zoo.cfg"]
+    (folder / "zoo.cfg").write_text(text.replace("=/data\n", f"={folder}\n"))
+    (folder / "myid").write_text("15")
+    check = [stage.paddock_binary(), "config", folder / "zoo.cfg"]
+    run(*check)
+    for key, value in {"snapCount": "10000000", "maxSessionTimeout": "3600000", "globalOutstandingLimit": "500", "clientPort": "12181",
+                       "server.15": "paddock-4.paddock-headless.shop.svc.cluster.local:2888:3888"}.items():
+        assert run(*check, key).strip() == value
+
+
+def bad_values_are_refused():
+    for value, named in {"auth.client.enabled=true": "auth", "tls.quorum.enabled=true": "tls.quorum.existingSecret",
+                         "service.disableBaseClientPort=true": "tls.client.enabled", "tickTime=2s": "tickTime"}.items():
+        assert named in template("--set", value, code=1)

@@ -1,0 +1,25 @@
+"""The messages that docs/troubleshooting.md quotes are those of the source."""
+import re
+
+import stage
+
+
+def source():
+    """Without tests and comments, and with continued strings joined."""
+    files = [file for pattern in ("src/**/*.rs", "crates/*/src/**/*.rs", "docker/*.sh") for file in stage.ROOT.glob(pattern)]
+    text = "".join(file.read_text().split("\nmod tests {")[0] for file in files if "test" not in file.stem)
+    return re.sub(r"\\\n\s*|^\s*//.*", "", text, flags=re.MULTILINE)
+
+
+def quoted_messages_exist():
+    cells = re.findall(r"^\| (`.*?`) \|", (stage.ROOT / "docs/troubleshooting.md").read_text(), re.MULTILINE)
+    messages = [message for cell in cells for message in re.findall("`(.*?)`", cell)]
+    text = source()
+    missing = [message for message in messages if not re.search(".*".join(map(re.escape, message.split("…"))), text)]
+    assert messages and not missing, missing
+
+
+def pages_are_reachable():
+    readme = (stage.ROOT / "README.md").read_text()
+    missing = [page.name for page in (stage.ROOT / "docs").glob("*.md") if f"(docs/{page.name})" not in readme]
+    assert not missing, missing
