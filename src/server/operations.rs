@@ -94,3 +94,21 @@ pub(super) fn disable_digest(node: &Node, _: &str) -> Result<(), Refused> {
     node.ignores_digests.store(true, Relaxed);
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::Zxid;
+    use crate::replica::Effects;
+    use crate::server::execute::Execute;
+    use crate::server::testing::TestNode;
+
+    #[tokio::test]
+    async fn mismatches_count_until_the_digest_is_disabled() {
+        let TestNode { node, dir: _dir, .. } = TestNode::member(&tokio::runtime::Handle::current());
+        Execute::new(&node, 0).digest_mismatch(Zxid(1), 1, 2);
+        assert!(disable_digest(&node, "").is_ok());
+        Execute::new(&node, 0).digest_mismatch(Zxid(2), 1, 2);
+        assert_eq!(node.stats.metrics.counters.digest_mismatches_count.value(), 1);
+    }
+}

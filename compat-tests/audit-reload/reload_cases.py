@@ -1,0 +1,220 @@
+"""Cases of the reload, and of the commands that stand for JMX operations."""
+import contextlib
+import json
+import os
+import re
+import signal
+import socket
+import subprocess
+import zipfile
+
+import certificates
+import deps
+import stage
+import zkwire as zk
+from members import Ensemble
+from operating import (
+    AUDITED,
+    SECONDS,
+    SUPER,
+    command,
+    connect,
+    digest,
+    edit,
+    events,
+    hang_up,
+    metric,
+    paddock,
+    refused,
+    request,
+    until,
+    with_http,
+)
+from servers import four_letter, free_port
+
+PAGE = stage.ROOT / "docs" / "reload.md"
+QUOTA_EXCEEDED = -125
+
+
+def limits_take_effect(folder):
+    with paddock(folder) as server, connect(server) as client:
+        for key in ("maxClientCnxns", "maxCnxns", "paddock.maxSessions"):
+            hang_up(server, {key: 1})
+            assert refused(connect, server) == "closed", key
+            hang_up(server, {key: None})
+            connect(server).close()
+        hang_up(server, {"maxSessionTimeout": 29000, "largeRequestThreshold": 100, "largeRequestMaxBytes": 200,
+                         "connection_throttle_tokens": 1, "connection_throttle_fill_count": 0})
+        limited = connect(server)
+        assert limited.timeout_ms == 29000 and "maxSessionTimeout=29000" in four_letter(server, "conf")
+        assert refused(limited.create, "/large", bytes(300)) == refused(connect, server) == "closed"
+        assert metric(server, r"\w*large_request_bytes_max") == 200
+        client.create("/still-connected")
+
+
+def whitelist_quota_and_log_level(folder):
+    def logs_bad_handshake():
+        before = server.log_text().count("undecodable handshake")
+        with socket.create_connection((server.host, server.port), SECONDS) as link:
+            link.sendall(zk.buffer("x"))
+            link.recv(1)
+        hang_up(server, {})
+        return server.log_text().count("undecodable handshake") > before
+
+    with paddock(folder) as server, connect(server) as client:
+        client.create("/q")
+        client.create("/zookeeper/quota/q")
+        client.create("/zookeeper/quota/q/zookeeper_limits", b"count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=1")
+        client.create("/zookeeper/quota/q/zookeeper_stats", b"count=0,bytes=0")
+        client.create("/q/a")
+        hang_up(server, {"enforceQuota": "true", "4lw.commands.whitelist": "mntr", "paddock.logLevel": "debug"})
+        assert refused(client.create, "/q/b") == QUOTA_EXCEEDED
+        assert "not in the whitelist" in four_letter(server, "ruok") and logs_bad_handshake()
+        hang_up(server, {"enforceQuota": None, "4lw.commands.whitelist": "ruok", "paddock.logLevel": None})
+        client.create("/q/b")
+        assert four_letter(server, "ruok") == "imok" and not logs_bad_handshake()
+
+
+def answer_lists_keys_and_no_secret(folder):
+    key = "DigestAuthenticationProvider.superDigest"
+    with paddock(folder) as server:
+        edit(server, {"maxCnxns": 9, "tickTime": 1000, key: digest("super:new"), "superDigets": digest("super:new")})
+        assert request(server, "GET", "/commands/reload")[0] == 405
+        assert request(server, "POST", "/commands/reload", login=None)[0] == 401
+        answer = command(server, "reload")
+        assert answer["changed"] == [{"key": "maxCnxns", "old": None, "new": "9"}], answer
+        assert answer["needs_restart"] == [{"key": key, "old": "***", "new": "***"}, {"key": "tickTime", "old": "2000", "new": "1000"}]
+        assert "dataDir" in answer["unchanged"] and answer["no_effect"] == ["superDigets"] and answer["error"] is None
+        again = command(server, "reload")
+        assert (again["changed"], again["needs_restart"]) == ([], answer["needs_restart"])
+        assert "tickTime=2000" in four_letter(server, "conf")
+        server.stop()
+        assert not any(digest(login) in json.dumps(answer) + server.log_text() for login in (SUPER, "super:new"))
+
+
+def bad_file_changes_nothing(folder):
+    bad = {"clientPort": "x", "maxCnxns": "1O", "enforceQuota": "ture", "paddock.logLevel": "loud", "paddock.audit.file": folder,
+           "minSessionTimeout": 10**6, "dataDir": None}
+    with paddock(folder) as server:
+        good = {**server.settings, "maxClientCnxns": 77}
+        for key, value in bad.items():
+            server.settings = dict(good)
+            edit(server, {key: value})
+            answer = command(server, "reload", 400)
+            assert key in answer["error"] and not answer["changed"], answer
+        server.config_path.unlink()
+        os.kill(server.pid, signal.SIGHUP)
+        until(lambda: len(events(server, operation="reload", result="failure")) == len(bad) + 1, "all refusals")
+        assert "maxClientCnxns=0\n" in four_letter(server, "conf") and metric(server, "paddock_reload_failures") == len(bad) + 1
+
+
+def certificates_are_renewed(folder):
+    def name_of_server():
+        link = socket.create_connection((server.host, port), SECONDS)
+        with certificates.context(authority, new).wrap_socket(link, server_hostname="localhost") as secure:
+            return dict(part[0] for part in secure.getpeercert()["subject"])["commonName"]
+
+    folder.mkdir()
+    authority, port = certificates.Authority(folder), free_port()
+    old, new = authority.issue("old"), authority.issue("new")
+    settings = {"secureClientPort": port, "secureClientPortAddress": "127.0.0.1", "client.certReload": "false"}
+    with paddock(folder / "server", {**settings, **certificates.settings(old, authority)}) as server:
+        assert command(server, "reload")["certificates"] == {"client": "unchanged"}
+        old.pem.write_text("broken")
+        assert command(server, "reload", 400)["certificates"] == {"client": "failed"} and name_of_server() == "old"
+        old.pem.write_bytes(new.pem.read_bytes())
+        assert command(server, "reload")["certificates"] == {"client": "renewed"} and name_of_server() == "new"
+
+
+def operate_on_sessions(server):
+    client, witness = connect(server, timeout_ms=10**6), connect(server, timeout_ms=10**6)
+    client.create("/e", flags=zk.EPHEMERAL)
+    session = hex(client.session[0])
+    command(server, f"reset_connection?session={session}")
+    assert f"recved=0,sent=0,sid={session}" in four_letter(server, "cons")
+    command(server, f"terminate_connection?session={client.session[0]}")
+    assert refused(client.receive) == "closed"
+    client = connect(server, timeout_ms=10**6, session=client.session)
+    assert client.ephemerals() == ["/e"]
+    command(server, f"terminate_session?session={session}")
+    assert refused(client.receive) == "closed"
+    until(lambda: "e" not in witness.children("/"), "the end of the session")
+    until(lambda: events(server, operation="terminate_session", target=session, result="success"), "its audit line")
+    witness.close()
+
+
+def operations_of_one_server(folder):
+    with paddock(folder, {"maxSessionTimeout": 10**6}) as server:
+        operate_on_sessions(server)
+        refused(connect(server).auth, "unknown", "")
+        assert metric(server, "auth_failed_count") == 1
+        command(server, "reset_statistic?name=auth_failed")
+        assert metric(server, "auth_failed_count") == 0
+        for name in ("terminate_session", "terminate_session?session=0xg", "reset_statistic?name=x", "terminate_learner?id="):
+            assert "must be" in command(server, name, 400)["error"]
+        for name in ("terminate_session?session=1", "terminate_learner?id=1", "set_learner_master?id=1"):
+            command(server, name, 404)
+            assert request(server, "POST", f"/commands/{name}", login=None)[0] == 401
+
+
+class Observed(Ensemble):
+    """Server 4 observes through followers. Each has an address of its own, since the port for observers is the same."""
+
+    def lines(self, _sid):
+        members = {f"server.{sid}": f"127.0.0.{sid}:{quorum}:{election}" for sid, (quorum, election) in self.ports.items()}
+        return {**members, "server.4": members["server.4"] + ":observer", **with_http()}
+
+
+def operations_of_an_ensemble(folder):
+    settings = {**AUDITED, "observerMasterPort": free_port(), "syncLimit": 1000, "initLimit": 1000, "maxSessionTimeout": 10**6}
+    ensemble = Observed("paddock", folder, 4, settings).start()
+    with contextlib.ExitStack() as stack:
+        members = {sid: stack.enter_context(server) for sid, server in ensemble.servers.items()}
+        leader, (one, other, _) = members[ensemble.leader()], ensemble.followers()
+        operate_on_sessions(members[one])
+        assert metric(leader, "max_proposal_size") > 0
+        command(leader, "reset_statistic?name=proposals")
+        assert metric(leader, "max_proposal_size") == -1
+        for sid in (one, other, one):
+            command(members[4], f"set_learner_master?id={sid}")
+            until(lambda sid=sid: metric(members[4], "observer_master_id") == sid, "the other master")
+        command(members[4], f"set_learner_master?id={ensemble.leader()}", 404)
+        for master, sid in ((members[one], 4), (leader, other)):
+            client = connect(members[sid], timeout_ms=10**6)
+            command(master, f"terminate_learner?id={sid}")
+            assert refused(client.receive) == "closed"
+            ensemble.wait_all_serving(SECONDS)
+        until(lambda: metric(leader, "synced_followers") == 2, "both followers")
+        os.kill(members[other].pid, signal.SIGSTOP)
+        hang_up(leader, {"syncLimit": 4})
+        until(lambda: metric(leader, "synced_followers") != 2, "the timeout, long before 1000 ticks")
+
+
+def page_has_every_jmx_method_and_key(_folder):
+    stage.need("javap")
+    jar = deps.java_server(deps.DEFAULT_VERSION) / f"zookeeper-{deps.DEFAULT_VERSION}.jar"
+    with zipfile.ZipFile(jar) as archive:
+        beans = [name.removesuffix(".class") for name in archive.namelist() if name.endswith("MXBean.class")]
+    methods = re.findall(r"abstract \S+ (?!get|is)(\w+)\(", subprocess.check_output(["javap", "-cp", jar, *beans], text=True))
+    source = (stage.ROOT / "crates/config/src/reload.rs").read_text()
+    keys = re.findall(r'"(.+?)"', re.search(r"const RELOADABLE_KEYS.*?;", source, re.DOTALL)[0])
+    keys = [re.sub(r"^(connection).*", r"\1_throttle_*", re.sub(r"(paddock\.audit\.).*", r"\1*", key)) for key in keys]
+    missing = [name for name in methods + keys if f"`{name}`" not in PAGE.read_text()]
+    assert len(methods) > 40 and len(keys) > 40 and not missing, missing
+
+
+def commands_of_the_page(folder):
+    stage.need("curl")
+    with paddock(folder) as server:
+        script = "".join(re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL))
+        script = script.replace(":8080", f":{server.settings['admin.serverPort']}")
+        client = connect(server)
+        names = {"PID": str(server.pid), "LOGIN": SUPER, "SESSION": hex(client.session[0]), "no_proxy": "*"}
+        subprocess.run(["sh", "-ec", script], env={**os.environ, **names}, check=True, stdout=subprocess.DEVNULL, timeout=SECONDS)
+        until(lambda: len(events(server, operation="reload")) == 2, "both reloads")
+        assert refused(client.receive) == "closed"
+
+
+CASES = (limits_take_effect, whitelist_quota_and_log_level, answer_lists_keys_and_no_secret, bad_file_changes_nothing,
+         certificates_are_renewed, operations_of_one_server, operations_of_an_ensemble, page_has_every_jmx_method_and_key,
+         commands_of_the_page)
