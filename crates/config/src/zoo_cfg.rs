@@ -225,8 +225,7 @@ impl Builder {
         let of_flag = |flag: jvm_flags::Flag| (flag.key, Value::new(Origin::Flag { variable: flag.variable }, flag.text));
         let all = others.into_iter().map(of_flag).chain(given).chain(winners.into_iter().map(of_flag)).collect();
         let all = self.last_of_each(all);
-        let is = |key: &str, word: &str| all.iter().any(|(name, value)| name == key && value.text.eq_ignore_ascii_case(word));
-        self.multi_address = is("multiAddress.enabled", "true");
+        self.multi_address = all.iter().any(|(key, value)| key == "multiAddress.enabled" && value.text.eq_ignore_ascii_case("true"));
         self.has_dynamic_file = all.iter().any(|(key, _)| key == "dynamicConfigFile");
         for (key, value) in all {
             self.take(&key, &value);
