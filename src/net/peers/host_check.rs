@@ -8,7 +8,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use paddock_tls::{AltName, Certificate};
+use tokio::time::{Instant, timeout_at};
 
+use super::limits::LOOK_UP_PAUSE;
 use super::names::{Names, SystemResolver};
 use crate::config::HostPort;
 
@@ -27,20 +29,8 @@ impl HostCheck {
     /// Passes if the verified `certificate` has the address, or a name that resolves to it.
     pub(in crate::net) async fn verify(&self, certificate: &[u8], address: IpAddr) -> io::Result<()> {
         let certificate = Certificate::parse(certificate).ok_or_else(|| io::Error::other("its certificate cannot be parsed"))?;
-        if certificate.is_for_host(&address.to_string()) {
+        if certificate.is_for_host(&address.to_string()) || self.resolves_to(&self.hosts_of(&certificate), address).await {
             return Ok(());
-        }
-        let hosts = self.hosts_of(&certificate);
-        let mut search = self.0.search(&hosts);
-        loop {
-            let found = search.found();
-            if found.addresses.iter().flat_map(|(_, addresses)| addresses).any(|known| known.ip().to_canonical() == address) {
-                return Ok(());
-            }
-            if !found.is_pending {
-                break;
-            }
-            search.more().await;
         }
         let cause = format!(
             "the certificate of {} has neither the address {address} nor a name that resolves to it: add one as a subject alternative name, \
@@ -50,6 +40,25 @@ impl HostCheck {
         Err(io::Error::new(io::ErrorKind::PermissionDenied, cause))
     }
 
+    /// Whether one of the hosts has the address. An answer may be older than a host's move, so the search is repeated: once, and for as long
+    /// as a look-up hangs. The caller limits the time.
+    async fn resolves_to(&self, hosts: &[HostPort], address: IpAddr) -> bool {
+        let mut is_repeated = false;
+        let (mut search, mut repeat_at) = (self.0.search(hosts), Instant::now() + LOOK_UP_PAUSE);
+        loop {
+            let found = search.found();
+            if found.addresses.iter().flat_map(|(_, addresses)| addresses).any(|known| known.ip().to_canonical() == address) {
+                return true;
+            }
+            if is_repeated && !found.is_pending {
+                return false;
+            }
+            if timeout_at(repeat_at, search.more()).await.is_err() {
+                (search, repeat_at, is_repeated) = (self.0.search(hosts), Instant::now() + LOOK_UP_PAUSE, true);
+            }
+        }
+    }
+
     /// The names that the certificate is valid for. A wildcard stands for the members that it matches.
     fn hosts_of(&self, certificate: &Certificate<'_>) -> Vec<HostPort> {
         let subject = certificate.subject();
@@ -57,5 +66,39 @@ impl HostCheck {
         let own = certificate.alt_names(AltName::Dns).into_iter().chain(common_names).filter(|name| !name.contains('*')).take(NAMES_MAX);
         let names = self.0.member_hosts().into_iter().chain(own);
         names.filter(|host| certificate.is_for_host(host)).map(|host| HostPort { host, port: 0 }).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+    use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
+    use std::time::Duration;
+
+    use super::super::names::Resolver;
+    use super::*;
+
+    /// The name "moved" is 127.0.0.1 at first, then 127.0.0.2. No other look-up ends.
+    #[derive(Debug, Default)]
+    struct Moving(AtomicU8);
+
+    impl Resolver for Moving {
+        fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+            if host == "moved" {
+                return Ok(vec![([127, 0, 0, 1 + self.0.swap(1, SeqCst)], 0).into()]);
+            }
+            loop {
+                std::thread::park();
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_host_that_moved_is_found_while_another_look_up_hangs() {
+        let check = HostCheck(Names::new(Arc::new(Moving::default())));
+        let hosts = ["moved", "hanging"].map(|host| HostPort { host: host.to_owned(), port: 0 });
+        let deadline = Instant::now() + Duration::from_secs(60);
+        assert_eq!(timeout_at(deadline, check.resolves_to(&hosts, [127, 0, 0, 2].into())).await, Ok(true));
+        assert_eq!(timeout_at(deadline, check.resolves_to(&hosts[..1], [127, 0, 0, 3].into())).await, Ok(false));
     }
 }
