@@ -57,7 +57,7 @@ function openDialog(title, action, fields, submit) {
 function useAccount(next) {
   account = next;
   listing.path = null;
-  show(byId("login"), account.user === undefined ? "Log in" : `Log out ${account.user}`);
+  show(byId("login"), account.user === undefined ? "Log in" : ["Log out", element("span", {}, ` ${account.user}`)]);
   route();
 }
 
@@ -74,7 +74,8 @@ byId("login").onclick = () => {
     if (!user.value && location.protocol !== "https:") throw new Error("Enter a user.");
     const authorization = user.value ? `Basic ${btoa(String.fromCharCode(...utf8(`${user.value}:${password.value}`)))}` : "x509";
     const login = await request("login", {}, { authorization });
-    if (!login.isKnown) warn(`No ACL and no superDigest names this user with this password.${login.mayEdit ? "" : " You could not edit."}`);
+    const remedy = login.mayEdit ? "" : " To edit with it, add it to an ACL or set admin.data.enabled=true.";
+    if (!login.isKnown) warn(`No ACL and no superDigest names this user with this password.${remedy}`);
     useAccount({ ...login, authorization });
   });
 };

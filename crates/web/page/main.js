@@ -78,7 +78,7 @@ function shortcut(key) {
     },
     e: action("edit"),
     n: action("create"),
-    ArrowDown: isTree && document.activeElement === document.body && (() => byId("children").querySelector("[tabindex='0']")?.focus()),
+    ArrowDown: isTree && document.activeElement.matches("body, header *") && (() => byId("children").querySelector("[tabindex='0']")?.focus()),
   }[key];
 }
 

@@ -1,7 +1,7 @@
 // The tree: one page of children beside the value, stat and ACL of a znode. Beside a znode without children are its siblings.
 
 const PERMISSIONS = { c: "create", d: "delete", r: "read", w: "write", a: "admin" };
-/** A longer list of children that changes is fetched again only after this time. */
+/** A longer list of children is fetched again only after this time. */
 const LONG_LIST_POLL_MS = 30_000;
 const tree = { path: "/", znode: null, value: null, format: null, loader: new Loader() };
 /** `cursors` has the last name of each page before the one that is shown. */
@@ -12,9 +12,10 @@ const nameOf = (path) => path.split("/").at(-1) || "/";
 function openTree(path) {
   Object.assign(tree, { path, znode: null, value: null, format: null });
   const names = path.split("/").filter(Boolean);
-  show(byId("crumbs"), pathLink("/", "root"), names.map((name, index) => ["/", pathLink(`/${names.slice(0, index + 1).join("/")}`, name)]));
+  show(byId("crumbs"), pathLink("/"), names.map((name, index) => [index ? "/" : "", pathLink(`/${names.slice(0, index + 1).join("/")}`, name)]));
   // It still shows the znode before.
   byId("znode").inert = true;
+  byId("value").scrollTop = 0;
   loadZnode();
 }
 
@@ -91,7 +92,7 @@ function showValue() {
 function listChildren(path) {
   if (path !== listing.path) {
     Object.assign(listing, { path, page: null });
-    byId("filter").value = "";
+    Object.assign(byId("filter"), { value: "", placeholder: `Filter children of ${nameOf(path)}` });
     turnPage([]);
   } else if (!listing.loader.isBusy) {
     if (listing.page) showChildren();
@@ -101,7 +102,7 @@ function listChildren(path) {
 
 function turnPage(cursors) {
   listing.cursors = cursors;
-  byId("children").scrollTop = 0;
+  Object.assign(byId("children"), { scrollTop: 0, ariaBusy: true });
   show(byId("child-count"), "Loading…");
   loadChildren();
 }
@@ -131,6 +132,7 @@ function showChildren() {
   const stop = links.find((link) => link.getAttribute("aria-current") === "true") ?? links[0] ?? up[0];
   stop?.setAttribute("tabindex", 0);
   show(box, up, links);
+  box.ariaBusy = null;
   if (hadFocus && !box.contains(document.activeElement)) box.querySelector("[tabindex='0']")?.focus();
   show(byId("child-count"), error?.message ?? `${byId("filter").value ? `${number(count)} of ` : ""}${counted(total, "child", "children")}`);
   const hidden = !more && !cursors.length;

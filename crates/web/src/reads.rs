@@ -9,6 +9,7 @@ use paddock_proto::error_code::ErrorCode;
 use paddock_proto::op_code::OpCode;
 use paddock_proto::records::client::{AddWatchRequest, GetAclRequest, GetAclResponse, GetDataResponse, RemoveWatchesRequest, SyncRequest};
 use serde_json::Value;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::api::Call;
@@ -17,6 +18,8 @@ use crate::{Error, Selection, json};
 
 const WAIT_SECONDS_DEFAULT: i64 = 60;
 const WAIT_SECONDS_MAX: i64 = 600;
+/// Waiting requests: half of the connections of the port, so that probes and scrapes find room.
+const WAITS_MAX: usize = 256;
 /// Missing ancestors that a wait looks at.
 const ANCESTORS_MAX: usize = 32;
 /// Names in one response.
@@ -43,11 +46,14 @@ impl Call<'_> {
         self.parameters.only(&[&["raw", "children", "sync", "stale", "wait", "timeout"], for_lists].concat())?;
         check_path(self.path)?;
         let seconds = self.parameters.number("timeout", 0..=WAIT_SECONDS_MAX)?.unwrap_or(WAIT_SECONDS_DEFAULT);
-        if self.parameters.flag("sync")? {
-            self.session.call(OpCode::SYNC, self.path, &SyncRequest { path: Some(self.path.into()) }.to_vec()).await?;
-        }
+        let mut needs_sync = self.parameters.flag("sync")?;
         if let Some(zxid) = self.parameters.number("wait", 0..=i64::MAX)? {
             self.wait(zxid, of_children, Instant::now() + Duration::from_secs(seconds.unsigned_abs())).await?;
+            // The caller has seen a newer state on another member, and must not go back in time.
+            needs_sync |= self.session.zxid.0 < zxid;
+        }
+        if needs_sync {
+            self.session.call(OpCode::SYNC, self.path, &SyncRequest { path: Some(self.path.into()) }.to_vec()).await?;
         }
         let result = if of_children { self.children(is_raw).await } else { self.data(is_raw).await };
         result.map_err(|mut error| {
@@ -80,6 +86,8 @@ impl Call<'_> {
         let selection = Selection::new(contains.unwrap_or_default(), after.unwrap_or_default(), limit.unwrap_or(CHILDREN_MAX) as usize);
         let stat = self.session.stat(self.path).await?;
         let page = self.caller.children(self.path, selection).await?;
+        // A member closes its connections before it replaces its tree, which would have left gaps in the page.
+        self.session.ping().await?;
         if !is_raw {
             let mut znode = json::znode(self.path, &stat);
             znode["more"] = page.has_more().into();
@@ -95,6 +103,10 @@ impl Call<'_> {
 
     /// Waits until the znode has changed after `zxid`, or until the deadline.
     async fn wait(&mut self, zxid: i64, of_children: bool, deadline: Instant) -> Result<(), Error> {
+        static WAITS: Semaphore = Semaphore::const_new(WAITS_MAX);
+        let Ok(_place) = WAITS.try_acquire() else {
+            return Err(Error::new(429, "TOO_MANY_WAITS", &format!("{WAITS_MAX} requests are waiting on this server; ask another one")));
+        };
         let add = AddWatchRequest { path: Some(self.path.into()), mode: PERSISTENT_WATCH };
         self.session.call(OpCode::ADD_WATCH, self.path, &add.to_vec()).await?;
         while self.last_change(of_children).await.is_some_and(|last| last <= zxid) && self.session.event(deadline).await? {}

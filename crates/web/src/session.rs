@@ -134,8 +134,12 @@ impl Session {
         Ok(Stat::decode(&mut Reader::new(&self.read(OpCode::EXISTS, path).await?))?)
     }
 
+    /// Keeps `zxid`: a ping reads nothing.
     pub(crate) async fn ping(&mut self) -> Result<(), Error> {
-        self.call(OpCode::PING, "/", &[]).await.map(drop)
+        let zxid = self.zxid;
+        self.call(OpCode::PING, "/", &[]).await?;
+        self.zxid = zxid;
+        Ok(())
     }
 
     /// Waits until a watch has fired since the last call. False at the deadline.

@@ -32,14 +32,22 @@ impl Call<'_> {
         json::parse_data(&object)
     }
 
+    async fn is_missing(&mut self, path: &str) -> bool {
+        self.session.stat(path).await.is_err_and(|error| error.is(ErrorCode::NO_NODE))
+    }
+
     /// Sets the value. Without a version a missing znode is created.
     pub(crate) async fn put(&mut self, body: &[u8]) -> Written {
         self.parameters.only(&["version", "parents", "json"])?;
         let data = self.value(body)?;
         let set = Operation::set(self.path, data.as_deref(), self.parameters.version()?)?;
-        match set.execute(self.session).await {
-            Err(error) if error.is(ErrorCode::NO_NODE) && !self.parameters.0.contains_key("version") => {}
-            result => return Ok((200, result?)),
+        let may_create = !self.parameters.0.contains_key("version");
+        // A set that fails would be a txn, and a failure in the audit log.
+        if !(may_create && self.is_missing(self.path).await) {
+            match set.execute(self.session).await {
+                Err(error) if error.is(ErrorCode::NO_NODE) && may_create => {}
+                result => return Ok((200, result?)),
+            }
         }
         match self.create(data.as_deref()).await {
             // Another client has created it in between.
@@ -56,9 +64,8 @@ impl Call<'_> {
 
     async fn create(&mut self, data: Option<&[u8]>) -> Written {
         let (create, with_parents) = (Operation::create(self.path, data, self.parameters)?, self.parameters.flag("parents")?);
-        match create.execute(self.session).await {
-            Err(error) if error.is(ErrorCode::NO_NODE) && with_parents => self.create_parents().await?,
-            result => return Ok((201, result?)),
+        if with_parents {
+            self.create_parents().await?;
         }
         Ok((201, create.execute(self.session).await?))
     }
@@ -72,7 +79,7 @@ impl Call<'_> {
         let acl = Parameters(self.parameters.0.clone().into_iter().filter(|(name, _)| name == "acl").collect());
         for end in ends {
             let parent = &self.path[..end];
-            if self.session.stat(parent).await.is_err_and(|error| error.is(ErrorCode::NO_NODE)) {
+            if self.is_missing(parent).await {
                 match Operation::create(parent, Some(&[]), &acl)?.execute(self.session).await {
                     Err(error) if !error.is(ErrorCode::NODE_EXISTS) => return Err(error),
                     _ => {}

@@ -18,16 +18,16 @@ use crate::config::HostPort;
 const NAMES_MAX: usize = 16;
 
 /// Checks hosts with one table of names.
-pub(in crate::net) struct HostCheck(pub(super) Arc<Names>);
+pub(crate) struct HostCheck(pub(super) Arc<Names>);
 
 impl HostCheck {
     /// A check for clients. Their names do not share a table, or threads, with those of servers.
-    pub(in crate::net) fn for_clients() -> Self {
+    pub(crate) fn for_clients() -> Self {
         Self(Names::new(Arc::new(SystemResolver)))
     }
 
     /// Passes if the verified `certificate` has the address, or a name that resolves to it.
-    pub(in crate::net) async fn verify(&self, certificate: &[u8], address: IpAddr) -> io::Result<()> {
+    pub(crate) async fn verify(&self, certificate: &[u8], address: IpAddr) -> io::Result<()> {
         let certificate = Certificate::parse(certificate).ok_or_else(|| io::Error::other("its certificate cannot be parsed"))?;
         if certificate.is_for_host(&address.to_string()) || self.resolves_to(&self.hosts_of(&certificate), address).await {
             return Ok(());

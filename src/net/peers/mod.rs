@@ -49,7 +49,7 @@ pub use decoder::PacketDecoder;
 pub use driver::{PeerInbox, SnapshotFactory, SnapshotSink, SnapshotSource};
 pub use frame::{Notifications, notification_frame, take_notifications};
 pub use handshake::{ANONYMOUS, Greeting, GreetingError};
-pub(super) use host_check::HostCheck;
+pub(crate) use host_check::HostCheck;
 pub use names::{Resolver, SystemResolver};
 pub use outbox::Outbox;
 pub use settings::{Addresses, PeerSettings, data_bytes_max};

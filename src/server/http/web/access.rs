@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::caller::HttpCaller;
 use super::{Services, steps};
 use crate::config::{ClientAuth, Settings};
+use crate::net::peers::HostCheck;
 use crate::proto::limits::AUTH_BYTES_PER_CONNECTION_MAX;
 use crate::request::auth::user_name;
 use crate::server::http::authorization;
@@ -25,8 +26,11 @@ enum Transport {
 }
 
 /// The sender of a request with its identities, if a client port would take it too.
-pub(super) fn admit(services: &Arc<Services>, request: &Request) -> Result<HttpCaller, Error> {
+pub(super) async fn admit(services: &Arc<Services>, hosts: Option<&HostCheck>, request: &Request) -> Result<HttpCaller, Error> {
     let (address, certified) = (request.peer, authorization::certificate_identities(services, request));
+    if let Some((hosts, certificate)) = hosts.zip(request.certificates.first()).filter(|_| !certified.is_empty()) {
+        hosts.verify(certificate, address.ip()).await.map_err(|error| Error::new(403, "NOT_A_CLIENT", &error.to_string()))?;
+    }
     let transport = match request.is_secure {
         false => Transport::Plain,
         true if certified.is_empty() => Transport::Tls,

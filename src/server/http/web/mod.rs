@@ -16,6 +16,7 @@ use serde_json::Value;
 use self::caller::HttpCaller;
 use self::status::StatusSource;
 use super::Services;
+use crate::net::peers::HostCheck;
 
 /// Rows of a list in one response to the page.
 const ROWS_MAX: usize = 200;
@@ -23,6 +24,8 @@ const ROWS_MAX: usize = 200;
 pub(super) struct Web {
     services: Arc<Services>,
     api: Api,
+    /// With `ssl.clientHostnameVerification`.
+    hosts: Option<HostCheck>,
     /// `None` if the page is off.
     status: Option<Arc<StatusSource>>,
 }
@@ -30,7 +33,8 @@ pub(super) struct Web {
 impl Web {
     pub(super) fn new(services: &Arc<Services>, thread: &HttpThread) -> Self {
         let status = services.settings.http.page_enabled.then(|| StatusSource::start(services, thread));
-        Self { services: Arc::clone(services), api: Api::default(), status }
+        let hosts = services.settings.tls.client.verifies_connecting_host().then(HostCheck::for_clients);
+        Self { services: Arc::clone(services), api: Api::default(), hosts, status }
     }
 
     pub(super) fn owns(path: &str) -> bool {
@@ -52,7 +56,7 @@ impl Web {
         if !self.services.settings.http.data_enabled {
             return Err(Error::new(403, "DISABLED", "data over HTTP is off; set admin.data.enabled=true"));
         }
-        let caller = access::admit(&self.services, &request)?;
+        let caller = access::admit(&self.services, self.hosts.as_ref(), &request).await?;
         self.api.answer(&caller, request).await
     }
 
@@ -60,7 +64,7 @@ impl Web {
         let status = self.status.clone().ok_or_else(|| Error::new(404, "DISABLED", "the web page is off; set admin.page.enabled=true"))?;
         let resource = request.path.split('/').nth(2).unwrap_or_default().to_owned();
         if matches!(resource.as_str(), "data" | "acl" | "znode") {
-            let caller = access::admit(&self.services, &request)?;
+            let caller = access::admit(&self.services, self.hosts.as_ref(), &request).await?;
             if request.method != Method::Get {
                 access::require_editor(&caller).await?;
             }
@@ -74,7 +78,7 @@ impl Web {
         } else if resource == "status" {
             return Ok(blocking(move || Response::json(200, &status.to_json(after.parse().unwrap_or(0)))).await);
         }
-        let caller = access::admit(&self.services, &request)?;
+        let caller = access::admit(&self.services, self.hosts.as_ref(), &request).await?;
         let work: Pending<Value> = match (resource.as_str(), caller.clone()) {
             ("login", caller) => Box::pin(access::login(caller)),
             ("children", caller) => Box::pin(children(caller, path, Selection::new(&text, &after, ROWS_MAX))),
