@@ -87,6 +87,7 @@ async function request(resource, query = {}, { authorization = account.authoriza
   }
   if (response.ok) return JSON.parse(text);
   const failure = response.headers.get("Content-Type")?.includes("json") ? JSON.parse(text) : {};
+  if (failure.error === "LOGIN_REQUIRED" && authorization === account.authorization) account.isRefused = true;
   const message = failure.message ?? `${response.status}: ${text.slice(0, 300)}`;
   throw Object.assign(new Error(message[0].toUpperCase() + message.slice(1)), { code: failure.error });
 }

@@ -41,6 +41,8 @@ async function poll() {
   document.body.classList.toggle("offline", !status);
   if (!status) return;
   showOverview();
+  // Each further request would open a session that the server refuses.
+  if (account.isRefused) return;
   if (!byId("list").hidden) pollList(status);
   if (!byId("tree").hidden && !tree.loader.isBusy) loadZnode();
 }

@@ -32,8 +32,13 @@ impl Call<'_> {
         json::parse_data(&object)
     }
 
-    async fn is_missing(&mut self, path: &str) -> bool {
-        self.session.stat(path).await.is_err_and(|error| error.is(ErrorCode::NO_NODE))
+    async fn is_missing(&mut self, path: &str) -> Result<bool, Error> {
+        match self.session.stat(path).await {
+            Err(error) if error.is(ErrorCode::NO_NODE) => Ok(true),
+            // An ACL may allow writing but not reading.
+            Err(error) if !error.is(ErrorCode::NO_AUTH) => Err(error),
+            _ => Ok(false),
+        }
     }
 
     /// Sets the value. Without a version a missing znode is created.
@@ -43,7 +48,7 @@ impl Call<'_> {
         let set = Operation::set(self.path, data.as_deref(), self.parameters.version()?)?;
         let may_create = !self.parameters.0.contains_key("version");
         // A set that fails would be a txn, and a failure in the audit log.
-        if !(may_create && self.is_missing(self.path).await) {
+        if !(may_create && self.is_missing(self.path).await?) {
             match set.execute(self.session).await {
                 Err(error) if error.is(ErrorCode::NO_NODE) && may_create => {}
                 result => return Ok((200, result?)),
@@ -79,7 +84,7 @@ impl Call<'_> {
         let acl = Parameters(self.parameters.0.clone().into_iter().filter(|(name, _)| name == "acl").collect());
         for end in ends {
             let parent = &self.path[..end];
-            if self.is_missing(parent).await {
+            if self.is_missing(parent).await? {
                 match Operation::create(parent, Some(&[]), &acl)?.execute(self.session).await {
                     Err(error) if !error.is(ErrorCode::NODE_EXISTS) => return Err(error),
                     _ => {}
