@@ -16,8 +16,6 @@ use super::watches::SET_WATCHES_XID;
 
 /// Minimum time for a read: what has arrived is taken even when the deadline has passed.
 const READ_TIMEOUT_MIN: Duration = Duration::from_millis(1);
-/// The first bytes of a TLS alert.
-const TLS_ALERT: [u8; 2] = [0x15, 3];
 
 /// A connection to one server. After an error it cannot be used any more.
 #[derive(Debug)]
@@ -177,9 +175,6 @@ impl Connection {
                     return Ok(Some(start..self.used));
                 }
                 Ok(None) => {}
-                Err(_) if self.session_timeout.is_none() && self.input.starts_with(&TLS_ALERT) => {
-                    return Err(self.lost(io::Error::new(io::ErrorKind::InvalidData, "the port speaks TLS; give --tls or --tls-ca")));
-                }
                 Err(length) => {
                     return Err(self.garbage(format!("a frame of length {length}, where at most {} are allowed", self.frame_bytes_max)));
                 }

@@ -238,8 +238,8 @@ mod tests {
     #[test]
     fn who_is_not_there_is_known_by_its_silence() {
         let host = Host { name: "127.0.0.1".to_owned(), port: 1 };
-        let survey = take(std::slice::from_ref(&host), Duration::ZERO);
+        let survey = take(std::slice::from_ref(&host), &Transport::default(), Duration::ZERO);
         assert!(survey.members[0].silence.is_some() && survey.pace.is_none() && survey.membership.is_none());
-        assert!(try_out(&host, Duration::ZERO).problem.is_some());
+        assert!(try_out(&host, &Transport::default(), Duration::ZERO).problem.is_some());
     }
 }

@@ -1,5 +1,7 @@
 //! Which peers are accepted, and with which versions and suites.
 
+use rustls::sign::SingleCertAndKey;
+
 use super::*;
 
 /// Presents `key_store` to a side with the options `judge`: as client and as server, in both versions.
@@ -80,6 +82,24 @@ fn a_certificate_is_refused_if_it_is_changed_expired_or_issued_by_a_leaf() {
         let mut changed = v1.clone();
         changed[at] ^= 1;
         assert!(!accepts(&changed), "byte {at}");
+    }
+}
+
+#[test]
+fn a_certificate_is_useless_without_its_key() {
+    let folder = Folder::new("");
+    let other = folder.options("ca.pem", "ca.crt");
+    let store = files::Files::read(&other).ok().and_then(|files| files.key_store).expect("is read");
+    let mut mismatch = key::choose(&other, &store, None, jiff::Timestamp::now().as_second()).expect("a key");
+    mismatch.cert = vec![folder.certificate("good.crt").into()];
+    let mismatch = Arc::new(SingleCertAndKey::from(mismatch));
+    for version in ["TLSv1.2", "TLSv1.3"] {
+        let good = load(&Options { protocols: vec![version.to_owned()], ..folder.options("good.pem", "ca.crt") });
+        let (mut server, mut client) = (Arc::unwrap_or_clone(good.server()), Arc::unwrap_or_clone(good.client()));
+        server.cert_resolver = mismatch.clone();
+        client.client_auth_cert_resolver = mismatch.clone();
+        assert_outcome(version, handshake_of(good.server(), client.into()), "bad signature");
+        assert_outcome(version, handshake_of(server.into(), good.client()), "bad signature");
     }
 }
 

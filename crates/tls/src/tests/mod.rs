@@ -6,9 +6,10 @@ mod store_tests;
 
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Arc;
 use std::{fs, io};
 
-use rustls::{ClientConnection, Connection, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
 use crate::*;
 
@@ -61,8 +62,12 @@ impl Folder {
 
 /// The client's side of a finished handshake with localhost, or the first complaint of either side.
 fn handshake(server: &Tls, client: &Options) -> Result<Connection, String> {
-    let client = ClientConnection::new(client_config(client).expect("loads"), server_name("localhost").expect("a name"));
-    let mut sides: [Connection; 2] = [client.expect("a client").into(), ServerConnection::new(server.server()).expect("a server").into()];
+    handshake_of(server.server(), client_config(client).expect("loads"))
+}
+
+fn handshake_of(server: Arc<ServerConfig>, client: Arc<ClientConfig>) -> Result<Connection, String> {
+    let client = ClientConnection::new(client, server_name("localhost").expect("a name"));
+    let mut sides: [Connection; 2] = [client.expect("a client").into(), ServerConnection::new(server).expect("a server").into()];
     for (from, to) in [(0, 1), (1, 0)].repeat(3) {
         let mut bytes = Vec::new();
         sides[from].write_tls(&mut bytes).expect("is written");
