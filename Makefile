@@ -19,7 +19,7 @@ INSTRUCTIONS ?=
 .DEFAULT_GOAL := build
 .PHONY: packages packages-long run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
-	differential-long metrics-long migration migration-large tls products
+	differential-long metrics-long migration migration-large tls tls-clients side-by-side-tls products
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -79,6 +79,9 @@ bench: ## criterion benches of single parts; BENCH="--bench tree look-up" runs s
 side-by-side: build ## one server beside ZooKeeper, into docs/performance.md; SIDE_BY_SIDE=--help
 	benches/side-by-side $(SIDE_BY_SIDE)
 
+side-by-side-tls: build ## one server beside ZooKeeper through mutual TLS; SIDE_BY_SIDE=--help
+	benches/tls $(SIDE_BY_SIDE)
+
 side-by-side-ensemble: build ## three servers beside ZooKeeper, an observer, a follower that catches up; SIDE_BY_SIDE=--help
 	benches/ensemble $(SIDE_BY_SIDE)
 
@@ -127,6 +130,9 @@ hostile: build ## attacks by clients, larger than in make test; HOSTILE=--table 
 
 tls: build ## TLS in every composition of ZooKeeper and Paddock, with rolling restarts; four minutes
 	compat-tests/tls/run --long
+
+tls-clients: build ## six clients through TLS against nine setups of ZooKeeper and Paddock; a minute
+	compat-tests/tls-clients/run --long
 
 differential-long: build ## a million random requests to Java and Paddock, compared; half an hour
 	compat-tests/differential/run --long
