@@ -53,6 +53,7 @@ enum Command {
     },
     /// Measures the throughput and latency of a ZooKeeper-compatible ensemble.
     Bench(Box<bench::Arguments>),
+    Agent(paddock_agent::Arguments),
     Backup(backup::Arguments),
     Restore(backup::RestoreArguments),
     /// Checks an ensemble before and during its migration from ZooKeeper to Paddock.
@@ -78,6 +79,7 @@ fn main() -> ExitCode {
     match Arguments::parse_from(shell::with_two_dashes(std::env::args_os())).command {
         Command::Server { arguments } => serve(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
+        Command::Agent(arguments) => paddock_agent::run(&arguments),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Restore(arguments) => backup::run_restore(&arguments),
         Command::Migrate(arguments) => migrate::run(&arguments),

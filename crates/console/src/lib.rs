@@ -4,6 +4,7 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod notation;
+pub mod systemd;
 pub mod times;
 
 use std::fmt::Display;

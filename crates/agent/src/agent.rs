@@ -1,0 +1,123 @@
+//! The state that the threads of a running agent share.
+
+use std::collections::BTreeMap;
+use std::os::unix::net::UnixDatagram;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::clock::Moment;
+use crate::config::Config;
+use crate::names::one_line;
+use crate::role::Seat;
+use crate::slot::Slot;
+use crate::view::View;
+
+/// Writes a line to the log, which is standard error.
+pub fn log(text: impl std::fmt::Display) {
+    let text = text.to_string().replace(char::is_control, " ");
+    paddock_console::message(format_args!("{} {text}", paddock_console::times::utc(Moment::now().unix_ms())));
+}
+
+/// A running agent.
+pub struct Agent {
+    /// It never changes: a reload replaces the process.
+    pub config: Config,
+    /// The roles that this host can hold.
+    pub(crate) seats: BTreeMap<String, Seat>,
+    pub(crate) reads_hosts: AtomicBool,
+    pub(crate) may_serve: Mutex<Slot>,
+    is_leaving: AtomicBool,
+    is_stopping: AtomicBool,
+    view: Mutex<Arc<View>>,
+    problems: Mutex<BTreeMap<String, String>>,
+    listeners: Mutex<Vec<Box<dyn Fn() + Send>>>,
+    bell: UnixDatagram,
+}
+
+impl Agent {
+    /// `bell` wakes the session's thread and does not block.
+    pub(crate) fn new(config: Config, seats: BTreeMap<String, Seat>, may_serve: Slot, bell: UnixDatagram) -> Self {
+        let (reads_hosts, is_leaving, is_stopping, view, problems, listeners) = Default::default();
+        Self { config, seats, may_serve: Mutex::new(may_serve), reads_hosts, is_leaving, is_stopping, view, problems, listeners, bell }
+    }
+
+    /// The newest view. It may be stale: see [`View::is_fresh`].
+    pub fn view(&self) -> Arc<View> {
+        Arc::clone(&self.view.lock())
+    }
+
+    /// Makes views include the hosts.
+    pub fn read_hosts(&self) {
+        self.reads_hosts.store(true, Ordering::Relaxed);
+    }
+
+    /// Calls `listener` when holders, states or hosts change, and when the view becomes fresh, but not when it becomes stale.
+    /// It runs on the session's thread and must not block.
+    pub fn on_change(&self, listener: Box<dyn Fn() + Send>) {
+        self.listeners.lock().push(listener);
+    }
+
+    pub(crate) fn publish(&self, view: View) {
+        let (view, now) = (Arc::new(view), Moment::now());
+        let old = std::mem::replace(&mut *self.view.lock(), Arc::clone(&view));
+        let is_changed = old.is_fresh(now) != view.is_fresh(now)
+            || old.hosts != view.hosts
+            || old.roles.keys().ne(view.roles.keys())
+            || old.roles.values().zip(view.roles.values()).any(|(old, new)| new.differs(old));
+        if is_changed {
+            self.listeners.lock().iter().for_each(|listener| listener());
+        }
+        if is_changed || old.lease != view.lease {
+            self.seats.values().for_each(Seat::wake);
+        }
+    }
+
+    /// Sets or clears the problem of one part. It is logged once, and shown by `status`, `/state` and `/metrics`.
+    pub fn set_problem(&self, part: &str, problem: Option<String>) {
+        let short = problem.as_deref().map(one_line);
+        let old = match &short {
+            Some(text) => self.problems.lock().insert(part.to_owned(), text.clone()),
+            None => self.problems.lock().remove(part),
+        };
+        if old != short {
+            log(format_args!("{part}: {}", problem.as_deref().unwrap_or("works again")));
+            self.wake();
+        }
+    }
+
+    pub(crate) fn problems(&self) -> Vec<String> {
+        self.problems.lock().iter().map(|(part, text)| format!("{part}: {text}")).collect()
+    }
+
+    /// Whether the process is about to end or to be replaced. Threads then kill their programs and return.
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::SeqCst)
+    }
+
+    /// Begins to give all roles back.
+    pub(crate) fn leave(&self) {
+        self.is_leaving.store(true, Ordering::SeqCst);
+        for seat in self.seats.values() {
+            seat.state.lock().machine.resign();
+            seat.wake();
+        }
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_leaving.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+        self.listeners.lock().iter().for_each(|listener| listener());
+        self.seats.values().for_each(Seat::wake);
+        self.wake();
+    }
+
+    /// Makes the session's thread look for something to write.
+    pub(crate) fn wake(&self) {
+        let _ = self.bell.send(&[0]);
+    }
+}

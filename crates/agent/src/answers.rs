@@ -1,0 +1,104 @@
+//! Whether this host may serve. Each answer reads the clock itself, so none depends on a timer.
+
+use std::path::Path;
+
+use serde_json::{Map, Value, json};
+
+use crate::agent::Agent;
+use crate::clock::Moment;
+use crate::config::Serve;
+use crate::records::{Candidate, Condition};
+use crate::role_config::{Recipe, Role};
+use crate::slot::Slot;
+use crate::view::View;
+
+/// The name of the file for `paddock agent may-serve`.
+pub(crate) const FILE: &str = "may-serve";
+
+/// Until when the answer is yes, or why it is no.
+pub(crate) type Answer = Result<Moment, String>;
+
+pub(crate) fn fresh(agent: &Agent, view: &View) -> Answer {
+    match view.lease {
+        _ if agent.is_leaving() => Err("the agent stops".to_owned()),
+        None => Err("starting: the quorum has not answered yet".to_owned()),
+        Some(lease) if lease.covers(Moment::now()) => Ok(lease.off_at()),
+        Some(_) => Err("cut off: the quorum does not answer".to_owned()),
+    }
+}
+
+pub(crate) fn serve(agent: &Agent, serve: &Serve) -> Answer {
+    let view = agent.view();
+    let until = fresh(agent, &view)?;
+    for role in &serve.needs {
+        let holder = view.holder(role)?;
+        if serve.same_site && holder.site != agent.config.site {
+            return Err(format!("role {role} is active in another site, on {}", holder.host));
+        }
+    }
+    Ok(until)
+}
+
+/// This host's state in a role, if it takes part.
+pub(crate) fn own_report(agent: &Agent, view: &View, role: &str) -> Option<Candidate> {
+    match &agent.config.roles.get(role)?.recipe {
+        Recipe::Patroni { member } => view.roles.get(role)?.candidates.get(member.as_ref().unwrap_or(&agent.config.name)).cloned(),
+        _ => Some(agent.seats.get(role)?.state.lock().report.clone()),
+    }
+}
+
+fn describe(report: Option<Candidate>) -> String {
+    let Some(report) = report else { return "this host is no candidate".to_owned() };
+    format!("this host is {}{}", report.state.word(), report.reason.map(|why| format!(": {why}")).unwrap_or_default())
+}
+
+pub(crate) fn writable(agent: &Agent, role: &str) -> Answer {
+    let machine = agent.seats.get(role).map(|seat| seat.state.lock().machine.clone());
+    if let Some((_, lease)) = machine.as_ref().filter(|machine| machine.is_on(Moment::now())).and_then(|machine| machine.lease()) {
+        return Ok(lease.off_at());
+    }
+    let view = agent.view();
+    let until = fresh(agent, &view)?;
+    match own_report(agent, &view, role) {
+        Some(Candidate { state: Condition::Active, .. }) if machine.is_none() => Ok(until),
+        Some(Candidate { state: Condition::Active, .. }) => Err("this host's lease has ended".to_owned()),
+        report => Err(describe(report)),
+    }
+}
+
+pub(crate) fn readable(agent: &Agent, role: &str) -> Answer {
+    writable(agent, role).or_else(|why| {
+        let view = agent.view();
+        let until = fresh(agent, &view)?;
+        let report = own_report(agent, &view, role).filter(|report| report.state == Condition::Standby).ok_or(why)?;
+        let is_close = |role: &Role| !role.has_data() || report.lag.is_some_and(|lag| lag <= role.max_lag);
+        // The report of a process that has just woken may be of an earlier term.
+        let is_current = view.holder(role)?.number == report.term || !agent.seats.contains_key(role);
+        let is_good = is_current && agent.config.roles.get(role).is_some_and(is_close);
+        if is_good { Ok(until) } else { Err("this standby does not replicate, or lags more than max_lag".to_owned()) }
+    })
+}
+
+/// Writes all answers with their deadlines, so that the file of a killed agent says no.
+pub(crate) fn save(agent: &Agent) {
+    let slot = agent.may_serve.lock();
+    let serves = agent.config.serves.iter().map(|(name, needs)| (name, serve(agent, needs)));
+    let all = serves.chain(agent.config.roles.keys().map(|name| (name, writable(agent, name))));
+    let all: Map<_, _> = all.map(|(name, answer)| (name.clone(), answer.map_or_else(Value::from, |until| json!(until.0)))).collect();
+    agent.set_problem(FILE, slot.write(&all.into()).err());
+}
+
+/// The saved answer for a service or a role.
+pub(crate) fn load(run_dir: &Path, name: &str) -> Answer {
+    let path = run_dir.join(FILE);
+    let all = Slot::read(&path).ok_or_else(|| format!("cannot read {}; is the agent running?", path.display()))?;
+    match &all[name] {
+        Value::Null => Err(format!("the agent has no [serve.{name}] and no [role.{name}]")),
+        Value::String(why) => Err(why.clone()),
+        until => until
+            .as_u64()
+            .map(Moment)
+            .filter(|until| Moment::now() < *until)
+            .ok_or_else(|| "the agent is cut off or does not run".to_owned()),
+    }
+}

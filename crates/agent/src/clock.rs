@@ -1,0 +1,55 @@
+//! The clock of all deadlines. Nobody can set it, it goes on while the machine sleeps, and all processes of one boot share it.
+
+use std::ops::Add;
+use std::time::{Duration, SystemTime};
+
+use rustix::time::{ClockId, clock_gettime};
+
+#[cfg(target_os = "linux")]
+const CLOCK: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const CLOCK: ClockId = ClockId::Monotonic;
+
+/// Milliseconds since the machine started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Moment(pub u64);
+
+impl Moment {
+    /// Reads the clock.
+    pub fn now() -> Self {
+        let time = clock_gettime(CLOCK);
+        Self(time.tv_sec as u64 * 1000 + time.tv_nsec as u64 / 1_000_000)
+    }
+
+    /// The time from `earlier` to this moment, or zero.
+    pub fn since(self, earlier: Self) -> Duration {
+        Duration::from_millis(self.0.saturating_sub(earlier.0))
+    }
+
+    /// The time from now to this moment, or zero.
+    pub fn remaining(self) -> Duration {
+        self.since(Self::now())
+    }
+
+    /// This moment on today's wall clock, in ms since 1970. For display only.
+    pub fn unix_ms(self) -> i64 {
+        let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+        wall + self.0 as i64 - Self::now().0 as i64
+    }
+}
+
+impl Add<Duration> for Moment {
+    type Output = Self;
+
+    fn add(self, time: Duration) -> Self {
+        Self(self.0.saturating_add(time.as_millis() as u64))
+    }
+}
+
+/// Parses a time such as `500ms`, `1.5s`, `2m` or `1h`, of a year at most.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let units = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("min", 60.0), ("h", 3600.0), ("d", 86_400.0)];
+    let seconds = units.iter().find_map(|(unit, factor)| Some(text.trim().strip_suffix(unit)?.trim().parse::<f64>().ok()? * factor));
+    let time = seconds.filter(|seconds| (0.0..=366.0 * 86_400.0).contains(seconds)).map(|seconds| (seconds * 1000.0).round() as u64);
+    time.map(Duration::from_millis).ok_or_else(|| format!("{text:?} is not a time; write a number and a unit, such as 500ms, 6s or 2m"))
+}

@@ -1,0 +1,179 @@
+//! The command line of `paddock agent`.
+
+pub(crate) mod check;
+mod requests;
+mod status;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use paddock_client::session::SessionError;
+use serde_json::json;
+
+use crate::clock::parse_duration;
+use crate::config::{self, Config};
+use crate::section::Section;
+use crate::service::mariadb::{self, MariaDb};
+use crate::{answers, daemon, ensemble, guard, names};
+use requests::Operator;
+
+/// Runs beside the applications of a host: holds roles, and tells who is master and whether the host may serve.
+///
+/// Without a command it runs until SIGTERM, which gives its roles back. SIGHUP reloads the configuration. After SIGUSR2 it ends and
+/// leaves its roles to the next start.
+///
+/// Exit codes: 0 done or yes, 1 failed or no, 2 bad arguments or configuration.
+#[derive(Args, Debug)]
+pub struct Arguments {
+    /// The configuration.
+    #[arg(long, short, global = true, env = "PADDOCK_AGENT_CONFIG", value_name = "FILE", default_value = "/etc/paddock/agent.toml")]
+    config: PathBuf,
+    /// Prints the result as JSON.
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Args, Debug)]
+struct Target {
+    /// The name of the role.
+    #[arg(value_parser = names::name)]
+    role: String,
+}
+
+#[derive(Subcommand, Debug)]
+enum Command {
+    /// Shows all roles and hosts.
+    Status,
+    /// Hands a role to a standby, without loss.
+    Switch {
+        #[command(flatten)]
+        target: Target,
+        /// The new holder [default: the standby that lags least].
+        #[arg(long, value_name = "HOST", value_parser = names::name)]
+        to: Option<String>,
+        /// How long to wait for the result.
+        #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+        wait: Duration,
+    },
+    /// Gives a free role to this host although it may lack transactions.
+    Promote {
+        #[command(flatten)]
+        target: Target,
+        /// Confirms that what only the last holder has is given up.
+        #[arg(long, required = true)]
+        accept_loss: bool,
+    },
+    /// Replaces this host's data with the holder's.
+    Rebuild(Target),
+    /// Keeps other hosts from taking a role. Its holder still turns off without a quorum.
+    Pause(Target),
+    /// Ends a pause.
+    Resume(Target),
+    /// Exits with 0 if this host may serve, else with 1.
+    MayServe {
+        /// A service of this host, or a role that it must hold.
+        #[arg(value_parser = names::name)]
+        name: String,
+    },
+    /// Checks a configuration.
+    Check {
+        /// The file [default: that of --config].
+        file: Option<PathBuf>,
+    },
+    /// Prepares this host's MariaDB. Run it first where the data is.
+    Setup {
+        #[command(flatten)]
+        target: Target,
+        /// Fills this database from its peer although it has tables. They are kept in a dump.
+        #[arg(long)]
+        replace_data: bool,
+    },
+    /// Prints the statements of a recipe.
+    Hooks {
+        /// The recipe.
+        #[arg(value_parser = ["mariadb"])]
+        recipe: String,
+    },
+    /// Turns this host's services off when their leases end, unless an agent renews them.
+    Fence,
+    #[command(hide = true)]
+    Guard { role: String, id: u32 },
+}
+
+pub(crate) enum Failure {
+    /// The configuration is wrong.
+    Invalid(String),
+    Other(String),
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self::Other(why)
+    }
+}
+
+impl From<std::io::Error> for Failure {
+    fn from(error: std::io::Error) -> Self {
+        Self::Other(error.to_string())
+    }
+}
+
+impl From<SessionError> for Failure {
+    fn from(error: SessionError) -> Self {
+        Self::Other(ensemble::explain(&error))
+    }
+}
+
+/// Runs the agent or one of its commands.
+pub fn run(arguments: &Arguments) -> ExitCode {
+    let (why, code) = match execute(arguments) {
+        Ok(text) => return paddock_console::finish(text, ExitCode::SUCCESS),
+        Err(Failure::Invalid(why)) => (why, ExitCode::from(2)),
+        Err(Failure::Other(why)) => (why, ExitCode::FAILURE),
+    };
+    if arguments.json {
+        return paddock_console::finish(format!("{}\n", json!({ "ok": false, "reason": why })), code);
+    }
+    paddock_console::message(format_args!("paddock agent: {why}"));
+    code
+}
+
+fn execute(arguments: &Arguments) -> Result<String, Failure> {
+    let file = &arguments.config;
+    let config = || Config::load(file).map_err(Failure::Invalid);
+    let Some(command) = &arguments.command else {
+        return daemon::run(check::load(file).map_err(Failure::Invalid)?).map(|()| String::new());
+    };
+    let result = match command {
+        Command::Status => return status::run(file, arguments.json),
+        Command::Hooks { .. } => return Ok(mariadb::STATEMENTS.to_owned()),
+        Command::Guard { role, id } => guard::run(file, role, *id).map(|()| String::new())?,
+        Command::Fence => guard::run_once(file).map(|()| String::new())?,
+        Command::Switch { target, to, wait } => Operator::open(config()?, &target.role)?.switch(to.as_deref(), *wait)?,
+        Command::Promote { target, .. } => Operator::open(config()?, &target.role)?.accept_loss()?,
+        Command::Rebuild(target) => Operator::open(config()?, &target.role)?.rebuild()?,
+        Command::Pause(target) => Operator::open(config()?, &target.role)?.pause(true)?,
+        Command::Resume(target) => Operator::open(config()?, &target.role)?.pause(false)?,
+        Command::MayServe { name } => answers::load(&run_dir(file).map_err(Failure::Invalid)?, name).map(|_| String::new())?,
+        Command::Check { file: given } => check::run(given.as_ref().unwrap_or(file)).map_err(Failure::Invalid)?,
+        Command::Setup { target, replace_data } => {
+            let config = config()?;
+            let role = config
+                .roles
+                .get(&target.role)
+                .ok_or_else(|| Failure::Invalid(format!("{} has no [role.{}]", file.display(), target.role)))?;
+            MariaDb::new(role, &config.dir).map_err(Failure::Invalid)?.setup(*replace_data)?
+        }
+    };
+    let text = if arguments.json { json!({ "ok": true, "result": result }).to_string() } else { result };
+    Ok(if text.is_empty() { text } else { text + "\n" })
+}
+
+/// Reads no other key and no secret, so that any user can ask.
+fn run_dir(file: &Path) -> Result<PathBuf, String> {
+    config::run_dir(&Section::recover(file, &config::read_text(file)?))
+}

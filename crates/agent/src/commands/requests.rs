@@ -1,0 +1,158 @@
+//! The commands that change a role. They leave a request in a znode and wait until the agents have carried it out.
+
+use std::time::Duration;
+
+use paddock_client::session::{Session, SessionError};
+use paddock_proto::error_code::ErrorCode;
+
+use super::Failure;
+use crate::clock::Moment;
+use crate::config::Config;
+use crate::ensemble::{ANY_VERSION, EPHEMERAL, PERSISTENT, unless};
+use crate::reader::Reader;
+use crate::records::{Action, Candidate, Condition, Request};
+use crate::role_config::Recipe;
+use crate::view::RoleView;
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct Operator {
+    config: Config,
+    /// Closed at the end, which withdraws the request.
+    session: Option<Session>,
+    name: String,
+    path: String,
+    /// The last read.
+    role: RoleView,
+}
+
+impl Drop for Operator {
+    fn drop(&mut self) {
+        let _ = self.session.take().map(Session::close);
+    }
+}
+
+impl Operator {
+    pub fn open(config: Config, name: &str) -> Result<Self, Failure> {
+        let configured = config.roles.get(name);
+        if configured.is_some_and(|role| matches!(role.recipe, Recipe::Patroni { .. })) {
+            return Err(format!("Patroni manages role {name}; use patronictl").into());
+        }
+        let path = configured.map_or_else(|| format!("{}/roles/{name}", config.root), |role| role.path.clone());
+        let session = Some(config.ensemble.open(None, config.ensemble.patient_options())?);
+        let mut operator = Self { config, session, name: name.to_owned(), path, role: RoleView::default() };
+        operator.wait(Duration::ZERO, &|_| true)?;
+        Ok(operator)
+    }
+
+    fn session(&mut self) -> &mut Session {
+        self.session.as_mut().expect("open until the end")
+    }
+
+    /// Reads the role until `is_done`, or until the time is over.
+    fn wait(&mut self, limit: Duration, is_done: &dyn Fn(&RoleView) -> bool) -> Result<bool, Failure> {
+        let (deadline, session) = (Moment::now() + limit, self.session.as_mut().expect("open until the end"));
+        loop {
+            let role = match Reader::default().roles(session, &self.config.root, &self.config.roles) {
+                Err(SessionError::ConnectionLost { .. }) if Moment::now() < deadline => continue,
+                roles => roles?.remove(&self.name),
+            };
+            self.role = role.ok_or_else(|| format!("no agent has the role {}; `paddock agent status` lists the roles", self.name))?.0;
+            if let Some(why) = &self.role.unknown {
+                return Err(why.clone().into());
+            } else if is_done(&self.role) || Moment::now() >= deadline {
+                return Ok(is_done(&self.role));
+            }
+            // The next read tells of a lost connection.
+            let _ = session.wait(LOOK_INTERVAL);
+        }
+    }
+
+    /// Gives the id of the request.
+    fn ask(&mut self, action: Action, host: &str) -> Result<u64, Failure> {
+        if !self.role.candidates.contains_key(host) {
+            return Err(self.failure(&format!("{host} is no candidate, or its agent does not run")));
+        }
+        let request = Request { action, host: host.to_owned(), term: self.role.number(), id: fastrand::u32(1..).into() };
+        let (path, acl) = (format!("{}/request", self.path), self.config.ensemble.acl());
+        let created =
+            unless(ErrorCode::NODE_EXISTS, self.session().create(&path, Some(request.json().to_string().as_bytes()), &acl, EPHEMERAL))?;
+        Ok(created
+            .map(|_| request.id)
+            .ok_or_else(|| format!("{path} exists: another command is at work on this role; wait for its end"))?)
+    }
+
+    fn failure(&self, what: &str) -> Failure {
+        let line = |(host, report): (&String, &Candidate)| {
+            format!("\n  {host} is {}{}", report.state.word(), report.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default())
+        };
+        format!("role {}: {what}{}", self.name, self.role.candidates.iter().map(line).collect::<String>()).into()
+    }
+
+    fn hand_to(&mut self, action: Action, host: &str, limit: Duration) -> Result<String, Failure> {
+        let before = self.role.number();
+        self.ask(action, host)?;
+        self.wait(limit, &|role| role.active().is_some_and(|term| term.number != before))?;
+        match self.role.active() {
+            Some(term) if term.host == host => Ok(format!("{host} holds role {} in term {}", self.name, term.number)),
+            _ => Err(self.failure(&format!("{host} has not taken over"))),
+        }
+    }
+
+    pub fn switch(&mut self, to: Option<&str>, limit: Duration) -> Result<String, Failure> {
+        match self.role.active() {
+            None => return Err(self.failure("it has no active holder")),
+            Some(term) if Some(term.host.as_str()) == to => return Ok(format!("{} holds role {} already", term.host, self.name)),
+            Some(_) if self.role.is_paused => return Err(self.failure("it is paused; resume it first")),
+            Some(_) if to.is_some_and(|host| !self.role.candidates.contains_key(host)) => {
+                return Err(self.failure("--to names no candidate"));
+            }
+            Some(_) => {}
+        }
+        let best = |role: &RoleView| {
+            let holder = &role.active()?.host;
+            let ready =
+                role.candidates.iter().filter(|(host, report)| report.is_ready() && *host != holder && to.is_none_or(|to| to == *host));
+            ready.min_by_key(|(_, report)| report.lag).map(|(host, _)| host.clone())
+        };
+        // Just after a switch the old holder is not in step yet.
+        self.wait(limit.min(self.config.ensemble.timeout), &|role| best(role).is_some())?;
+        let host = best(&self.role).ok_or_else(|| self.failure("no such standby is ready"))?;
+        self.hand_to(Action::Switch, &host, limit)
+    }
+
+    pub fn accept_loss(&mut self) -> Result<String, Failure> {
+        if self.role.token.is_some() {
+            return Err(self.failure("it has a holder; use `paddock agent switch`"));
+        }
+        let hooks = self.config.roles.get(&self.name).map_or(Duration::ZERO, |role| role.hook_timeout);
+        self.hand_to(Action::AcceptLoss, &self.config.name.clone(), (self.config.ensemble.timeout + hooks) * 2)
+    }
+
+    pub fn rebuild(&mut self) -> Result<String, Failure> {
+        let host = self.config.name.clone();
+        if self.role.active().is_none_or(|term| term.host == host) {
+            return Err(self.failure("a rebuild needs another host as the active holder"));
+        }
+        let id = self.ask(Action::Rebuild, &host)?;
+        let is_running = |role: &RoleView| role.candidates.get(&host).is_some_and(|own| own.state == Condition::Rebuilding);
+        let has_run = |role: &RoleView| role.candidates.get(&host).is_some_and(|own| own.rebuilt == id);
+        self.wait(self.config.ensemble.timeout * 5, &|role| is_running(role) || has_run(role))?;
+        // The agent limits the time.
+        while !self.wait(self.config.ensemble.timeout, &|role| !is_running(role))? {}
+        if has_run(&self.role) && self.role.candidates[&host].state == Condition::Standby {
+            return Ok(format!("{host} is rebuilt"));
+        }
+        Err(self.failure(&format!("{host} was not rebuilt")))
+    }
+
+    pub fn pause(&mut self, is_paused: bool) -> Result<String, Failure> {
+        let (path, acl) = (format!("{}/paused", self.path), self.config.ensemble.acl());
+        if is_paused {
+            unless(ErrorCode::NODE_EXISTS, self.session().create(&path, Some(b""), &acl, PERSISTENT))?;
+            return Ok(format!("role {0} is paused: no other host takes it until `paddock agent resume {0}`", self.name));
+        }
+        unless(ErrorCode::NO_NODE, self.session().delete(&path, ANY_VERSION))?;
+        Ok(format!("role {} fails over again", self.name))
+    }
+}

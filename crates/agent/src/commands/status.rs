@@ -1,0 +1,77 @@
+//! `paddock agent status`: all roles and hosts, as the ensemble has them.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use paddock_console::times::Times;
+
+use super::Failure;
+use crate::config;
+use crate::reader::Reader;
+use crate::records::Candidate;
+use crate::section::Section;
+use crate::view::{RoleView, View};
+
+/// It takes what it can from a broken file, since it must show that a reload has failed.
+pub(super) fn run(file: &Path, is_json: bool) -> Result<String, Failure> {
+    let text = config::read_text(file).map_err(Failure::Invalid)?;
+    let top = Section::recover(file, &text);
+    let (ensemble, root) = (config::ensemble(&top).map_err(Failure::Invalid)?, config::root(&top).map_err(Failure::Invalid)?);
+    let session = ensemble.open(None, ensemble.patient_options());
+    let mut session = session.map_err(|error| format!("this host is cut off: {error}. The agent's /state has what it knew last"))?;
+    let mut reader = Reader::default();
+    let roles = reader.roles(&mut session, &root, &config::roles(&top).unwrap_or_default())?;
+    let roles = roles.into_iter().map(|(name, (role, _))| (name, role)).collect();
+    let view = View { lease: None, roles, hosts: reader.hosts(&mut session, &root)? };
+    let _ = session.close();
+    Ok(if is_json { format!("{:#}\n", view.json()) } else { lines(&view).join("\n") + "\n" })
+}
+
+fn headline(role: &RoleView) -> String {
+    match (&role.unknown, &role.term, role.token) {
+        (Some(why), ..) => format!("unknown: {why}"),
+        (_, None, _) => "no holder yet".to_owned(),
+        (_, Some(term), None) => format!("term {}  no holder; the last was {}", term.number, term.host),
+        (_, Some(term), Some(token)) => {
+            let address = term.address.as_ref().map(|address| format!(" ({address})")).unwrap_or_default();
+            let (since, remark) = (Times::local().own(term.since_ms as i64), if term.is_active { "" } else { "  not active" });
+            format!("term {}  holder {}{address} since {since}  token {token}{remark}", term.number, term.host)
+        }
+    }
+}
+
+fn details(report: &Candidate) -> String {
+    let parts = [
+        report.site.as_ref().map(|site| format!("site {site}")),
+        Some(report.position.as_str()).filter(|text| !text.is_empty()).map(|text| format!("position {text}")),
+        report.lag.map(|lag| format!("{:.1} s behind", lag.as_secs_f64())),
+        report.reason.as_ref().map(|why| format!("not ready: {why}")),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("  ")
+}
+
+fn lines(view: &View) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (name, role) in &view.roles {
+        lines.push(format!("role {name}  {}{}", headline(role), if role.is_paused { "  paused" } else { "" }));
+        let width = role.candidates.keys().map(String::len).max().unwrap_or(0);
+        for (host, report) in &role.candidates {
+            lines.push(format!("  {host:width$}  {:10}  {}", report.state.word(), details(report)).trim_end().to_owned());
+        }
+    }
+    let hosts = || view.hosts.iter().filter_map(|(name, report)| Some((name.as_str(), report.as_ref().ok()?)));
+    for serve in hosts().flat_map(|(_, report)| report.serves.keys()).collect::<BTreeSet<_>>() {
+        let part = |word, is_on| {
+            let names: Vec<&str> = hosts().filter(|(_, report)| report.serves.get(serve) == Some(&is_on)).map(|(name, _)| name).collect();
+            if names.is_empty() { String::new() } else { format!("  {word}: {}", names.join(" ")) }
+        };
+        lines.push(format!("serve {serve}{}{}", part("on", true), part("off", false)));
+    }
+    let names: Vec<&str> = view.hosts.keys().map(String::as_str).collect();
+    lines.push(if names.is_empty() { "no agent is connected".to_owned() } else { format!("hosts  {}", names.join(" ")) });
+    for (name, report) in &view.hosts {
+        let problems = report.as_ref().map_or_else(std::slice::from_ref, |report| &report.problems);
+        lines.extend(problems.iter().map(|problem| format!("problem on {name}: {problem}")));
+    }
+    lines
+}

@@ -1,0 +1,211 @@
+//! The agent's configuration file.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use paddock_client::servers;
+use paddock_client::tls_args::TlsArguments;
+use paddock_client::transport::Transport;
+
+use crate::ensemble::Ensemble;
+use crate::names;
+use crate::records::TIMEOUTS;
+use crate::role_config::Role;
+use crate::section::Section;
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+const KEYS: &[&str] = &[
+    "servers",
+    "session_timeout",
+    "name",
+    "site",
+    "addresses",
+    "listen",
+    "dir",
+    "run_dir",
+    "root",
+    "proof",
+    "auth_file",
+    "tls",
+    "role",
+    "serve",
+];
+
+/// A `[serve.NAME]`.
+#[derive(Clone, Debug)]
+pub struct Serve {
+    /// Roles that must have an active holder.
+    pub needs: Vec<String>,
+    /// Whether those holders must be in this host's site.
+    pub same_site: bool,
+}
+
+/// A checked configuration.
+pub struct Config {
+    /// The file.
+    pub file: PathBuf,
+    /// Its content.
+    pub text: String,
+    /// The servers.
+    pub ensemble: Ensemble,
+    /// This host's name.
+    pub name: String,
+    /// This host's site.
+    pub site: Option<String>,
+    /// This host's addresses; if empty, the one from which it reaches the servers.
+    pub addresses: Vec<IpAddr>,
+    /// The HTTP port.
+    pub listen: SocketAddr,
+    /// For files that outlast a boot.
+    pub dir: PathBuf,
+    /// For the session and the leases.
+    pub run_dir: PathBuf,
+    /// The znode above `roles` and `hosts`.
+    pub root: String,
+    /// Whether each proof is a write, whatever the servers are.
+    pub always_writes: bool,
+    /// The `[role.NAME]` tables.
+    pub roles: BTreeMap<String, Role>,
+    /// The `[serve.NAME]` tables.
+    pub serves: BTreeMap<String, Serve>,
+}
+
+/// Reads a small text file, without a byte order mark.
+pub fn read_text(file: &Path) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(file).and_then(|opened| opened.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| format!("cannot read {}: {error}", file.display()))? as u64 > FILE_BYTES_MAX {
+        return Err(format!("{} has more than {FILE_BYTES_MAX} bytes", file.display()));
+    }
+    let text = String::from_utf8(bytes).map_err(|_| format!("{} is not UTF-8; save it in that encoding", file.display()))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+impl Config {
+    /// Reads and checks a file.
+    pub fn load(file: &Path) -> Result<Self, String> {
+        let text = read_text(file)?;
+        let top = Section::parse(file, &text)?;
+        top.allow(KEYS)?;
+        let ensemble = ensemble(&top)?;
+        let listen = |text: &str| text.parse().map_err(|_| format!("{text:?} is not an IP address and a port, such as 0.0.0.0:8123"));
+        let ip = |text: &String| text.parse().map_err(|_| top.error("addresses", format!("{text:?} is not an IP address")));
+        Ok(Self {
+            name: host_name(&top)?,
+            site: top.parsed("site", names::name)?,
+            addresses: top.strings("addresses")?.unwrap_or_default().iter().map(ip).collect::<Result<_, _>>()?,
+            listen: top.parsed("listen", listen)?.unwrap_or(([127, 0, 0, 1], 8123).into()),
+            dir: top.path("dir")?.unwrap_or("/var/lib/paddock-agent".into()),
+            run_dir: run_dir(&top)?,
+            root: root(&top)?,
+            always_writes: top.choice("proof", &["auto", "write"])? == Some("write"),
+            roles: roles(&top)?,
+            serves: serves(&top)?,
+            ensemble,
+            file: file.to_owned(),
+            text: text.clone(),
+        })
+    }
+
+    /// The message for a key of the top table that turns out to be wrong later.
+    pub fn error(&self, key: &str, why: &str) -> String {
+        Section::parse(&self.file, &self.text).map_or_else(|error| error, |top| top.error(key, why))
+    }
+
+    /// Refuses a session timeout that the servers have changed.
+    pub(crate) fn check_timeout(&self, granted: Duration) -> Result<(), String> {
+        let asked = self.ensemble.timeout;
+        let (word, key) = if asked < granted { ("shorter", "minSessionTimeout") } else { ("longer", "maxSessionTimeout") };
+        let why = format!("{asked:?} is {word} than the ensemble allows; write \"{granted:?}\", or change {key} on the servers");
+        if asked == granted { Ok(()) } else { Err(self.error("session_timeout", &why)) }
+    }
+
+    /// All that must be the same for a new process to go on with the session and the terms of the old one.
+    pub(crate) fn identity(&self) -> String {
+        let roles: Vec<String> = self.roles.values().filter(|role| role.is_candidate()).map(Role::identity).collect();
+        let (site, timeout) = (self.site.as_deref().unwrap_or_default(), self.ensemble.timeout.as_millis());
+        format!("{} {site} {timeout} {}{} {}", self.name, self.ensemble.chroot, self.root, roles.join(" "))
+    }
+}
+
+pub(crate) fn host_name(top: &Section<'_>) -> Result<String, String> {
+    let own = || names::name(rustix::system::uname().nodename().to_string_lossy().split('.').next().unwrap_or_default());
+    top.parsed("name", names::name)?.map_or_else(own, Ok).map_err(|why| top.error("name", format!("set it, since the host's is {why}")))
+}
+
+pub(crate) fn run_dir(top: &Section<'_>) -> Result<PathBuf, String> {
+    Ok(top.path("run_dir")?.or(top.path("dir")?).unwrap_or("/run/paddock-agent".into()))
+}
+
+pub(crate) fn root(top: &Section<'_>) -> Result<String, String> {
+    Ok(top.parsed("root", names::znode)?.unwrap_or("/paddock".to_owned()))
+}
+
+fn timeout(top: &Section<'_>) -> Result<Duration, String> {
+    let timeout = top.duration("session_timeout")?.unwrap_or(Duration::from_secs(6));
+    if TIMEOUTS.contains(&timeout) { Ok(timeout) } else { Err(top.error("session_timeout", "must be between 1s and 10m")) }
+}
+
+pub(crate) fn ensemble(top: &Section<'_>) -> Result<Ensemble, String> {
+    let servers = top.parsed("servers", |text| servers::parse(text).map_err(|error| error.to_string()))?;
+    let (hosts, chroot) = servers.ok_or_else(|| top.error("servers", "missing; write servers = \"zk1,zk2,zk3\" above the first table"))?;
+    let mut auth = Vec::new();
+    if let Some(file) = top.path("auth_file")? {
+        let text = read_text(&file).map_err(|why| top.error("auth_file", why))?;
+        let credentials = text.trim().strip_prefix("digest:").filter(|rest| rest.contains(':') && !rest.contains('\n'));
+        let credentials = credentials.ok_or_else(|| top.error("auth_file", "the file must have one line, digest:USER:PASSWORD"))?;
+        auth.push(("digest".to_owned(), credentials.to_owned()));
+    }
+    Ok(Ensemble { hosts, chroot, timeout: timeout(top)?, auth, transport: transport(top)? })
+}
+
+fn transport(top: &Section<'_>) -> Result<Transport, String> {
+    let Some(tls) = top.table("tls")? else { return Ok(Transport::default()) };
+    tls.allow(&["ca", "cert", "key", "crl", "password_file", "ca_password_file"])?;
+    let arguments = TlsArguments {
+        tls: Some(true),
+        tls_ca: tls.path("ca")?,
+        tls_cert: tls.path("cert")?,
+        tls_key: tls.path("key")?,
+        tls_crl: tls.path("crl")?,
+        tls_password_file: tls.path("password_file")?,
+        tls_ca_password_file: tls.path("ca_password_file")?,
+        ..TlsArguments::default()
+    };
+    arguments.transport().map_err(|why| top.error("tls", why.replace("--tls-", "tls.")))
+}
+
+pub(crate) fn roles(top: &Section<'_>) -> Result<BTreeMap<String, Role>, String> {
+    let mut roles = BTreeMap::<String, Role>::new();
+    for (name, section) in top.named_tables("role")? {
+        let role = Role::parse(&name, &section, &root(top)?, timeout(top)?)?;
+        let (own, is_below) = (&role.path, |a: &str, b: &str| Path::new(a).starts_with(b));
+        if let Some(other) = roles.values().find(|other| is_below(own, &other.path) || is_below(&other.path, own)) {
+            return Err(section.error("path", format!("role {} uses {} already; give each role a path of its own", other.name, other.path)));
+        } else if role.prefer.is_some() && !top.has("site") {
+            return Err(section.error("prefer", "it names a site, so this host needs the key site"));
+        }
+        roles.insert(name, role);
+    }
+    Ok(roles)
+}
+
+fn serves(top: &Section<'_>) -> Result<BTreeMap<String, Serve>, String> {
+    let mut serves = BTreeMap::new();
+    for (name, section) in top.named_tables("serve")? {
+        section.allow(&["needs", "same_site"])?;
+        let serve = Serve { needs: section.strings("needs")?.unwrap_or_default(), same_site: section.boolean("same_site")? == Some(true) };
+        if let Some(why) = serve.needs.iter().find_map(|role| names::name(role).err()) {
+            return Err(section.error("needs", why));
+        } else if serve.same_site && (!top.has("site") || serve.needs.is_empty()) {
+            return Err(section.error("same_site", "it needs the key site, and a role in needs"));
+        } else if top.table("role")?.is_some_and(|roles| roles.has(&name)) {
+            return Err(top.error("serve", format!("{name} is also the name of a role, and may-serve takes both; rename one")));
+        }
+        serves.insert(name, serve);
+    }
+    Ok(serves)
+}

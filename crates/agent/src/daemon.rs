@@ -1,0 +1,203 @@
+//! Start, signals and end of the agent's process.
+//!
+//! SIGTERM gives the roles back. SIGUSR2 leaves them to the next process, and SIGHUP becomes that process.
+
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::os::unix::net::UnixDatagram;
+use std::os::unix::process::CommandExt;
+use std::process::Child;
+use std::sync::{Arc, mpsc};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use paddock_console::systemd;
+use paddock_http::{HttpThread, Options, Reply, Request};
+use rustix::process::{Pid, WaitOptions, waitpid};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::agent::{Agent, log};
+use crate::clock::Moment;
+use crate::commands::{Failure, check};
+use crate::config::Config;
+use crate::records::Condition;
+use crate::role::{Seat, worker};
+use crate::slot::Slot;
+use crate::{answers, guard, http, link, process, service};
+
+/// A boot goes on after this time without a quorum.
+const READY_WAIT: Duration = Duration::from_secs(10);
+/// How long HTTP requests wait for the first proof of a resumed session, so that a load balancer does not see a restart.
+const RESUME_WAIT: Duration = Duration::from_millis(400);
+const THREADS_WAIT: Duration = Duration::from_secs(2);
+const TICK: Duration = Duration::from_secs(2);
+
+enum Message {
+    Changed,
+    Stop,
+    Restart,
+    Reload,
+    Refused(String),
+}
+
+fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, String> {
+    thread::Builder::new().name(name.to_owned()).spawn(work).map_err(|error| format!("cannot start a thread: {error}"))
+}
+
+fn wait_until(limit: Duration, is_done: &dyn Fn() -> bool) {
+    let deadline = Moment::now() + limit;
+    while !is_done() && Moment::now() < deadline {
+        thread::sleep(Duration::from_millis(5));
+    }
+}
+
+fn bind(config: &Config) -> Result<TcpListener, String> {
+    let failed = |error| config.error("listen", &format!("cannot listen on {}: {error}; free the port or choose another", config.listen));
+    TcpListener::bind(config.listen).map_err(failed)
+}
+
+/// Starts what runs beside the session.
+fn start_parts(agent: &Arc<Agent>, _http: &HttpThread) -> Result<Vec<JoinHandle<()>>, String> {
+    let mut threads = Vec::new();
+    for (name, seat) in &agent.seats {
+        let (service, agent, name) = (service::open(&seat.role, &agent.config.name, &agent.config.dir)?, Arc::clone(agent), name.clone());
+        threads.push(spawn("role", move || worker::run(&agent, &agent.seats[&name], service))?);
+    }
+    Ok(threads)
+}
+
+pub(crate) fn run(config: Config) -> Result<(), Failure> {
+    reap_inherited();
+    let run_dir = config.run_dir.clone();
+    std::fs::create_dir_all(&run_dir).map_err(|error| config.error("run_dir", &format!("cannot create {}: {error}", run_dir.display())))?;
+    let saved = Arc::new(Slot::open(&run_dir.join("session"), 0o600)?);
+    saved.file.try_lock().map_err(|_| format!("another agent uses {}; stop it, or give each agent its own dir", run_dir.display()))?;
+    let (port, is_resumed) = (bind(&config)?, link::saved_ticket(&config).is_some());
+    let (http, (sender, messages)) = (HttpThread::start()?, mpsc::channel());
+    listen_for_signals(&http, &sender);
+    let (mut seats, mut guards) = (BTreeMap::new(), Vec::new());
+    for role in config.roles.values().filter(|role| role.is_candidate()) {
+        let seat = Seat::open(role, &run_dir, is_resumed)?;
+        guards.push(guard::spawn(&config, &role.name, seat.guard_id)?);
+        seats.insert(role.name.clone(), seat);
+    }
+    let (bell, ear) = UnixDatagram::pair()?;
+    bell.set_nonblocking(true).and(ear.set_nonblocking(true))?;
+    log(format_args!("agent {} on http://{}, Paddock {}", config.name, port.local_addr()?, env!("CARGO_PKG_VERSION")));
+    let agent = Arc::new(Agent::new(config, seats, Slot::open(&run_dir.join(answers::FILE), 0o644)?, bell));
+    let mut threads = start_parts(&agent, &http)?;
+    let (for_link, for_http, changes, ticket) = (Arc::clone(&agent), Arc::clone(&agent), sender.clone(), Arc::clone(&saved));
+    agent.on_change(Box::new(move || drop(changes.send(Message::Changed))));
+    let link = spawn("session", move || drop(link::run(&for_link, &ear, &ticket).map_err(|why| sender.send(Message::Refused(why)))))?;
+    let is_settled =
+        || agent.view().lease.is_some() && agent.seats.values().all(|seat| seat.state.lock().report.state != Condition::Starting);
+    wait_until(RESUME_WAIT, &|| !is_resumed || is_settled());
+    let handler = move |request: Request| -> Reply { Box::pin(std::future::ready(http::respond(&for_http, &request))) };
+    // Load balancers send the site's name as Host.
+    let options = Options { connections_max: 128, allowed_hosts: vec!["*".to_owned()], ..Options::default() };
+    http.serve(port, options, Arc::new(handler))?;
+    let last = supervise(&agent, &messages, &mut guards);
+    agent.stop();
+    threads.extend(agent.is_leaving().then_some(link));
+    wait_until(THREADS_WAIT, &|| threads.iter().all(JoinHandle::is_finished));
+    match last {
+        Message::Reload => Err(format!("cannot start again: {}", process::own_program().args(std::env::args_os().skip(1)).exec()).into()),
+        Message::Refused(why) => Err(Failure::Invalid(why)),
+        Message::Stop if agent.seats.values().any(Seat::is_armed) => {
+            Err("a service could not be demoted; its guard goes on trying".to_owned().into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// After a reload, the guards of the process before are children of this one.
+fn reap_inherited() {
+    let children = std::fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
+    for pid in children.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
+        let _ =
+            spawn("reap", move || while waitpid(Some(pid), WaitOptions::empty()).is_err_and(|error| error == rustix::io::Errno::INTR) {});
+    }
+}
+
+fn listen_for_signals(http: &HttpThread, sender: &mpsc::Sender<Message>) {
+    let listen = |kind, message: fn() -> Message| {
+        let sender = sender.clone();
+        http.spawn(async move {
+            let Ok(mut signals) = signal(kind) else { return };
+            while signals.recv().await.is_some() && sender.send(message()).is_ok() {}
+        });
+    };
+    listen(SignalKind::terminate(), || Message::Stop);
+    listen(SignalKind::interrupt(), || Message::Stop);
+    listen(SignalKind::user_defined2(), || Message::Restart);
+    listen(SignalKind::hangup(), || Message::Reload);
+    listen(SignalKind::child(), || Message::Changed);
+}
+
+/// Gives the message that ends the process.
+fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Child]) -> Message {
+    let ready_at = Moment::now() + READY_WAIT;
+    let mut respawn_at = Moment::now();
+    loop {
+        for ((name, seat), guard) in agent.seats.iter().zip(guards.iter_mut()) {
+            if Moment::now() >= respawn_at && !matches!(guard.try_wait(), Ok(None)) {
+                log(format_args!("role {name}: its guard has ended and is started again"));
+                agent.set_problem("guard", guard::spawn(&agent.config, name, seat.guard_id).map(|new| *guard = new).err());
+                respawn_at = Moment::now() + TICK / 2;
+            }
+        }
+        // The text takes the locks of all threads, so the watchdog notices one that hangs in them.
+        let ready = if agent.view().lease.is_some() || Moment::now() >= ready_at { "READY=1\n" } else { "" };
+        let sent = systemd::notify(&format!("{ready}WATCHDOG=1\nSTATUS={}", status_text(agent)));
+        agent.set_problem("systemd", sent.err().map(|error| format!("cannot notify: {error}; check NOTIFY_SOCKET")));
+        match messages.recv_timeout(TICK).unwrap_or(Message::Changed) {
+            Message::Changed => {}
+            Message::Reload => match prepare_reload(agent) {
+                Ok(()) => return Message::Reload,
+                Err(why) => agent.set_problem("reload", Some(format!("the old configuration stays: {why}"))),
+            },
+            Message::Stop => {
+                let _ = systemd::notify("STOPPING=1");
+                leave(agent);
+                return Message::Stop;
+            }
+            last => return last,
+        }
+    }
+}
+
+fn status_text(agent: &Agent) -> String {
+    let roles = agent.seats.iter().map(|(name, seat)| format!("{name} {}", seat.state.lock().report.state.word()));
+    let serves = agent.config.serves.iter().map(|(name, serve)| format!("{name} {}", answers::serve(agent, serve).map_or("off", |_| "on")));
+    let link = answers::fresh(agent, &agent.view()).err().unwrap_or("connected".to_owned());
+    [link].into_iter().chain(roles).chain(serves).chain(agent.problems().pop()).collect::<Vec<_>>().join("; ")
+}
+
+fn prepare_reload(agent: &Agent) -> Result<(), String> {
+    let (old, new) = (&agent.config, check::load(&agent.config.file)?);
+    if agent.seats.values().any(|seat| seat.state.lock().report.state == Condition::Rebuilding) {
+        return Err("a rebuild is running; reload after it".to_owned());
+    } else if new.listen.port() != old.listen.port() {
+        bind(&new)?;
+    } else {
+        TcpListener::bind((new.listen.ip(), 0)).map_err(|error| new.error("listen", &error.to_string()))?;
+    }
+    if let Some(why) = check::ask_servers(&new)?.filter(|_| agent.view().is_fresh(Moment::now())) {
+        return Err(new.error("servers", &why));
+    }
+    log("reloading");
+    if new.identity() != old.identity() || new.run_dir != old.run_dir {
+        leave(agent);
+    }
+    Ok(())
+}
+
+/// Demotes, then says goodbye if the quorum can be reached.
+fn leave(agent: &Agent) {
+    agent.leave();
+    answers::save(agent);
+    for seat in agent.seats.values() {
+        wait_until(seat.role.hook_timeout + seat.role.timeout, &|| !seat.is_armed());
+        wait_until(seat.role.timeout, &|| seat.state.lock().machine.token().is_none() || !agent.view().is_fresh(Moment::now()));
+    }
+}

@@ -1,0 +1,166 @@
+//! Sessions with time limits that fit the rule about time, and the requests that all parts of the agent share.
+
+use std::time::Duration;
+
+use jute::Encode;
+use paddock_client::frames::{Reply, Ticket};
+use paddock_client::servers::Host;
+use paddock_client::session::{Options, Session, SessionError};
+use paddock_client::transport::Transport;
+use paddock_client::words::{self, Answer};
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::ids::Zxid;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::{CreateRequest, DeleteRequest, MultiHeader, SetDataRequest};
+use paddock_proto::records::data::{Acl, Id};
+
+/// The create mode of a persistent znode.
+pub const PERSISTENT: i32 = 0;
+/// The create mode of an ephemeral znode.
+pub const EPHEMERAL: i32 = 1;
+/// Matches every version of a znode.
+pub const ANY_VERSION: i32 = -1;
+const PERMS_READ: i32 = 1;
+const PERMS_ALL: i32 = 31;
+
+/// How to reach the servers.
+#[derive(Clone)]
+pub struct Ensemble {
+    /// The servers.
+    pub hosts: Vec<Host>,
+    /// The chroot, or empty.
+    pub chroot: String,
+    /// S, the session timeout.
+    pub timeout: Duration,
+    /// Schemes and credentials.
+    pub auth: Vec<(String, String)>,
+    /// Plain TCP or TLS.
+    pub transport: Transport,
+}
+
+impl Ensemble {
+    /// Options with which a silent server is left in time to get a proof from another.
+    pub fn options(&self) -> Options {
+        Options {
+            request_timeout: self.timeout / 6,
+            connect_timeout: self.timeout / 10 * self.hosts.len() as u32,
+            ..self.patient_options()
+        }
+    }
+
+    /// Options for a session on which no lease depends.
+    pub fn patient_options(&self) -> Options {
+        Options {
+            session_timeout_ms: self.timeout.as_millis() as i32,
+            connect_timeout: Duration::from_secs(6),
+            auth: self.auth.clone(),
+            chroot: self.chroot.clone(),
+            transport: self.transport.clone(),
+            ..Options::default()
+        }
+    }
+
+    /// Opens a session or resumes one, trying each server once in random order.
+    pub fn open(&self, ticket: Option<Ticket>, options: Options) -> Result<Session, SessionError> {
+        let mut hosts = self.hosts.clone();
+        fastrand::shuffle(&mut hosts);
+        Session::resume(&hosts, ticket.unwrap_or(Ticket::new(options.session_timeout_ms)), options)
+    }
+
+    /// The ACL of new znodes: with credentials, others may only read.
+    pub fn acl(&self) -> Vec<Acl<'static>> {
+        let entry =
+            |perms, scheme: &'static str, id: &'static str| Acl { perms, id: Id { scheme: Some(scheme.into()), id: Some(id.into()) } };
+        if self.auth.is_empty() {
+            vec![entry(PERMS_ALL, "world", "anyone")]
+        } else {
+            vec![entry(PERMS_ALL, "auth", ""), entry(PERMS_READ, "world", "anyone")]
+        }
+    }
+
+    /// Whether `sync` proves a quorum: all servers, with the leader among them, say that they are Paddock. It can take seconds, and holds
+    /// for a connection that was made before, since a change of leader closes it.
+    pub fn sync_is_proof(&self) -> bool {
+        let mut has_leader = false;
+        self.hosts.iter().all(|host| {
+            let Answer::Text(text) = words::ask_host(host, &self.transport, "srvr") else { return false };
+            has_leader |= text.contains("Mode: leader") || text.contains("Mode: standalone");
+            text.contains("-paddock-")
+        }) && has_leader
+    }
+}
+
+/// Turns one error code into `None`.
+pub fn unless<T>(code: ErrorCode, result: Result<T, SessionError>) -> Result<Option<T>, SessionError> {
+    match result {
+        Err(SessionError::Refused { code: found, .. }) if found == code => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// Creates a persistent znode and its parents, where they are missing.
+pub fn ensure_path(session: &mut Session, path: &str, acl: &[Acl<'_>]) -> Result<(), SessionError> {
+    for end in path.match_indices('/').map(|(at, _)| at).skip(1).chain([path.len()]) {
+        if session.exists(&path[..end], false)?.is_none() {
+            unless(ErrorCode::NODE_EXISTS, session.create(&path[..end], Some(b""), acl, PERSISTENT))?;
+        }
+    }
+    Ok(())
+}
+
+/// The text of an error, with the remedy for missing rights.
+pub fn explain(error: &SessionError) -> String {
+    match error {
+        SessionError::Refused { code: ErrorCode::NO_AUTH, .. } => {
+            format!("{error}; give credentials in auth_file, or change the znode's ACL")
+        }
+        _ => error.to_string(),
+    }
+}
+
+/// One part of a multi.
+pub enum Write<'a> {
+    /// Path, data, ACL and mode.
+    Create(&'a str, &'a [u8], &'a [Acl<'a>], i32),
+    /// Path, data and version.
+    Set(&'a str, &'a [u8], i32),
+    /// Path and version.
+    Delete(&'a str, i32),
+}
+
+struct Encoded(Vec<u8>);
+
+impl Encode for Encoded {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0);
+    }
+}
+
+/// Commits all writes or none. `what` names them in an error.
+pub fn multi(session: &mut Session, what: &str, writes: &[Write<'_>]) -> Result<(), SessionError> {
+    let mut out = Vec::new();
+    let header = |op: OpCode| MultiHeader { type_: op.0, done: false, err: -1 };
+    let full = |path| Some(session.full_path(path).into());
+    for write in writes {
+        match *write {
+            Write::Create(path, data, acl, flags) => {
+                header(OpCode::CREATE).encode(&mut out);
+                CreateRequest { path: full(path), data: Some(data.into()), acl: Some(acl.to_vec()), flags }.encode(&mut out);
+            }
+            Write::Set(path, data, version) => {
+                header(OpCode::SET_DATA).encode(&mut out);
+                SetDataRequest { path: full(path), data: Some(data.into()), version }.encode(&mut out);
+            }
+            Write::Delete(path, version) => {
+                header(OpCode::DELETE).encode(&mut out);
+                DeleteRequest { path: full(path), version }.encode(&mut out);
+            }
+        }
+    }
+    MultiHeader { type_: -1, done: true, err: -1 }.encode(&mut out);
+    let body = session.call(what, OpCode::MULTI, &Encoded(out))?;
+    match (Reply { xid: 0, zxid: Zxid::ZERO, err: ErrorCode::OK, body: &body }).multi_error() {
+        ErrorCode::OK => Ok(()),
+        code => Err(SessionError::Refused { what: what.to_owned(), code }),
+    }
+}

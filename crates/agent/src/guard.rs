@@ -1,0 +1,187 @@
+//! The guard: a second process for each role, which turns the service off when the agent is killed or suspended.
+//!
+//! It reads the lease from a file, so that a restarted agent can go on with it. It has no network and no session.
+
+use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::{Value, json};
+
+use crate::agent::log;
+use crate::clock::Moment;
+use crate::config::{self, Config};
+use crate::process::{POLL, own_program, wait_readable};
+use crate::role_config::Role;
+use crate::rule::Lease;
+use crate::section::Section;
+use crate::service::{self, Call, Service};
+use crate::slot::Slot;
+
+/// Sleeps do not count the time for which the machine is suspended.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+
+/// What the agent leaves for the guard while the service may be on.
+#[derive(Clone, Copy)]
+pub(crate) struct Orders {
+    pub guard_id: u32,
+    pub token: i64,
+    pub lease: Lease,
+    pub is_on: bool,
+    pub is_demoting: bool,
+    /// The process group of the hook that runs.
+    pub hook: Option<u32>,
+}
+
+impl Orders {
+    pub fn path(run_dir: &Path, role: &str) -> PathBuf {
+        run_dir.join(format!("{role}.lease"))
+    }
+
+    pub fn json(&self) -> Value {
+        json!({
+            "guard": self.guard_id, "token": self.token, "sent": self.lease.sent.0, "timeout_ms": self.lease.timeout.as_millis() as u64,
+            "on": self.is_on, "demoting": self.is_demoting, "hook": self.hook,
+        })
+    }
+
+    pub fn read(path: &Path) -> Option<Self> {
+        Self::parse(&Slot::read(path)?)
+    }
+
+    fn parse(value: &Value) -> Option<Self> {
+        Some(Self {
+            guard_id: value["guard"].as_u64()? as u32,
+            token: value["token"].as_i64()?,
+            lease: Lease { sent: Moment(value["sent"].as_u64()?), timeout: Duration::from_millis(value["timeout_ms"].as_u64()?) },
+            is_on: value["on"] == true,
+            is_demoting: value["demoting"] == true,
+            hook: value["hook"].as_u64().map(|id| id as u32),
+        })
+    }
+
+    pub fn kill_hook(&self) {
+        // Much later the id may be another group's.
+        let is_recent = Moment::now() < self.lease.sent + self.lease.timeout * 2;
+        if let Some(group) = self.hook.filter(|id| *id > 1 && is_recent).and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+}
+
+fn fenced_path(run_dir: &Path, role: &str) -> PathBuf {
+    run_dir.join(format!("{role}.fenced"))
+}
+
+/// The proof of the last lease after which a guard has fenced.
+pub(crate) fn fenced(run_dir: &Path, role: &str) -> Option<Moment> {
+    Slot::read(&fenced_path(run_dir, role))?.as_u64().map(Moment)
+}
+
+/// Whether a guard runs a hook now. It would undo a promotion.
+pub(crate) fn is_acting(orders: &Slot) -> bool {
+    orders.file.try_lock().map(|()| orders.file.unlock()).is_err()
+}
+
+/// Starts a guard. It gets the text of the configuration, since the file may have changed.
+pub(crate) fn spawn(config: &Config, role: &str, id: u32) -> Result<Child, String> {
+    let failed = |error| format!("cannot start the guard of role {role}: {error}");
+    let mut command = own_program();
+    command.args(["agent", "guard", role, &id.to_string(), "--config"]).arg(&config.file);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0).spawn().map_err(failed)?;
+    child.stdin.as_mut().expect("piped").write_all(format!("{}\n", json!(config.text)).as_bytes()).map_err(failed)?;
+    Ok(child)
+}
+
+/// The guard's process. Its input closes when the agent ends.
+pub(crate) fn run(file: &Path, role: &str, id: u32) -> Result<(), String> {
+    let line = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+    let text: String = serde_json::from_str(&line).map_err(|_| "only the agent starts a guard")?;
+    let top = Section::parse(file, &text)?;
+    let role = config::roles(&top)?.remove(role).ok_or("no such role")?;
+    Guard::new(&top, role)?.watch(Some(id), &|| wait_readable(&[&io::stdin()], Duration::ZERO));
+    Ok(())
+}
+
+/// `paddock agent fence`: guards all roles until they are off, or an agent has renewed their leases.
+pub(crate) fn run_once(file: &Path) -> Result<(), String> {
+    let text = config::read_text(file)?;
+    let top = Section::parse(file, &text)?;
+    std::thread::scope(|scope| {
+        for role in config::roles(&top)?.into_values().filter(Role::is_candidate) {
+            let mut guard = Guard::new(&top, role)?;
+            scope.spawn(move || guard.watch(None, &|| true));
+        }
+        Ok(())
+    })
+}
+
+struct Guard {
+    role: Role,
+    run_dir: PathBuf,
+    service: Box<dyn Service>,
+}
+
+impl Guard {
+    fn new(top: &Section<'_>, role: Role) -> Result<Self, String> {
+        let run_dir = config::run_dir(top)?;
+        Ok(Self { service: service::open(&role, &config::host_name(top)?, &run_dir)?, role, run_dir })
+    }
+
+    fn watch(&mut self, id: Option<u32>, is_orphan: &dyn Fn() -> bool) {
+        let (path, began) = (Orders::path(&self.run_dir, &self.role.name), Moment::now());
+        let (mut last, mut demoted, mut done) = (None, None, fenced(&self.run_dir, &self.role.name));
+        let interval = SLEEP_MAX.min(self.role.timeout / 6);
+        loop {
+            // Both before the file is read: orders that are older than the clock could end a lease that has been renewed.
+            let (is_orphan, now) = (is_orphan(), Moment::now());
+            // If the file is deleted, the last orders stand.
+            last = Slot::read(&path).map_or(last, |value| Orders::parse(&value));
+            let is_relieved = |orders: &Orders| is_orphan && Some(orders.guard_id) != id && orders.lease.sent > began;
+            let Some(orders) = last.filter(|orders| done != Some(orders.lease.sent) && !is_relieved(orders)) else {
+                if is_orphan {
+                    return;
+                }
+                wait_readable(&[&io::stdin()], interval);
+                continue;
+            };
+            // A living agent goes first.
+            let (lease, grace) = (orders.lease, orders.lease.timeout / 48);
+            let (demote_at, fence_at) = (lease.off_at() + grace, lease.fence_at() + grace);
+            if now >= fence_at {
+                if fenced(&self.run_dir, &self.role.name) == Some(lease.sent) || self.act(&orders, true) {
+                    done = Some(lease.sent);
+                    let _ =
+                        Slot::open(&fenced_path(&self.run_dir, &self.role.name), 0o600).and_then(|slot| slot.write(&json!(lease.sent.0)));
+                } else {
+                    std::thread::sleep(interval);
+                }
+            } else if now >= demote_at && !orders.is_demoting && demoted.replace(lease) != Some(lease) {
+                self.act(&orders, false);
+            } else {
+                std::thread::sleep(if now < demote_at { demote_at.since(now).min(interval) } else { POLL });
+            }
+        }
+    }
+
+    /// Gives whether it succeeded. It logs only afterwards, since a log that blocks may be what has stopped the agent.
+    fn act(&mut self, orders: &Orders, is_fence: bool) -> bool {
+        let path = Orders::path(&self.run_dir, &self.role.name);
+        let _lock = std::fs::File::open(&path).inspect(|file| drop(file.try_lock_shared()));
+        if Slot::read(&path).is_some_and(|value| Orders::parse(&value).is_none_or(|newest| newest.lease != orders.lease)) {
+            return true;
+        }
+        orders.kill_hook();
+        let is_late = || !is_fence && Moment::now() >= orders.lease.fence_at();
+        let call = Call { token: Some(orders.token), cancelled: &is_late, ..Call::PLAIN };
+        let result = if is_fence { self.service.fence(&call) } else { self.service.demote(&call) };
+        if is_fence {
+            let outcome = result.as_ref().map_or_else(|why| format!("THE SERVICE MAY STILL BE ON: {why}"), |()| "fenced".to_owned());
+            log(format_args!("guard of role {}: the lease has ended; {outcome}", self.role.name));
+        }
+        result.is_ok()
+    }
+}

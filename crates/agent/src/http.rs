@@ -1,0 +1,109 @@
+//! The agent's HTTP paths. None of them changes anything.
+
+use std::fmt::Write;
+
+use paddock_http::{Method, Request, Response};
+use serde_json::{Map, Value, json};
+
+use crate::agent::Agent;
+use crate::answers::{self, Answer};
+use crate::clock::Moment;
+use crate::records::Condition;
+use crate::role::State;
+
+pub(crate) fn respond(agent: &Agent, request: &Request) -> Response {
+    if request.method != Method::Get {
+        return Response::method_not_allowed("GET, HEAD");
+    }
+    let is_role = |name: &str| agent.config.roles.contains_key(name) || agent.view().roles.contains_key(name);
+    match request.path.trim_matches('/').splitn(4, '/').collect::<Vec<_>>()[..] {
+        ["role", name, "writable"] if is_role(name) => reply(agent, Some(name), &answers::writable(agent, name)),
+        ["role", name, "readable"] if is_role(name) => reply(agent, Some(name), &answers::readable(agent, name)),
+        ["role", name] => {
+            let view = agent.view();
+            reply(agent, Some(name), &answers::fresh(agent, &view).and_then(|until| view.holder(name).map(|_| until)))
+        }
+        ["serve", name] if agent.config.serves.contains_key(name) => reply(agent, None, &answers::serve(agent, &agent.config.serves[name])),
+        ["state"] => Response::json(200, &state(agent)),
+        ["metrics"] => Response::new(200, "text/plain; version=0.0.4; charset=utf-8", metrics(agent)),
+        _ => {
+            let reason = "no such path, role or service; there are /role/NAME[/writable|/readable], /serve/NAME, /state and /metrics";
+            Response::json(404, &json!({ "ok": false, "reason": reason }))
+        }
+    }
+}
+
+fn body(answer: &Answer) -> Value {
+    match answer.as_ref().map(|until| until.remaining().as_millis() as u64) {
+        Ok(0) => json!({ "ok": false, "reason": "the lease has ended" }),
+        Ok(ms) => json!({ "ok": true, "reason": "confirmed by the quorum", "valid_for_ms": ms }),
+        Err(why) => json!({ "ok": false, "reason": why }),
+    }
+}
+
+fn reply(agent: &Agent, role: Option<&str>, answer: &Answer) -> Response {
+    let (view, mut body) = (agent.view(), body(answer));
+    body["last_heard_ms"] = json!(view.lease.map(|lease| lease.sent.unix_ms()));
+    if !view.is_fresh(Moment::now()) {
+        body["cut_off_since_ms"] = json!(view.lease.map(|lease| lease.off_at().unix_ms()));
+    } else if let Some((role, term)) = role.and_then(|name| view.roles.get(name)).and_then(|role| Some((role, role.active()?))) {
+        let address = term.address.as_ref().map(ToString::to_string);
+        body["holder"] = json!({ "name": term.host, "site": term.site, "address": address, "term": term.number, "token": role.token });
+    }
+    Response::json(if body["ok"] == true { 200 } else { 503 }, &body)
+}
+
+fn state(agent: &Agent) -> Value {
+    let (view, config) = (agent.view(), &agent.config);
+    let mut state = view.json();
+    let own = config.roles.keys().filter_map(|name| {
+        let mut report = answers::own_report(agent, &view, name)?.json();
+        report["writable"] = body(&answers::writable(agent, name));
+        if view.lease.is_some() && !view.is_fresh(Moment::now()) {
+            report["state"] = json!("cut off");
+        }
+        Some((name.clone(), report))
+    });
+    state["own"] = own.collect::<Map<_, _>>().into();
+    state["serves"] =
+        config.serves.iter().map(|(name, serve)| (name.clone(), body(&answers::serve(agent, serve)))).collect::<Map<_, _>>().into();
+    (state["name"], state["site"], state["problems"]) = (json!(config.name), json!(config.site), json!(agent.problems()));
+    (state["stale"], state["last_heard_ms"]) = (json!(!view.is_fresh(Moment::now())), json!(view.lease.map(|lease| lease.sent.unix_ms())));
+    state
+}
+
+/// Label values are names, which need no escaping.
+fn metrics(agent: &Agent) -> String {
+    let (view, now, mut page) = (agent.view(), Moment::now(), String::new());
+    let mut family = |name: &str, help: &str, samples: Vec<(String, f64)>| {
+        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        let _ = writeln!(page, "# HELP paddock_agent_{name} {help}\n# TYPE paddock_agent_{name} {kind}");
+        page.extend(samples.iter().map(|(labels, value)| format!("paddock_agent_{name}{labels} {value}\n")));
+    };
+    let one = |value: Option<f64>| value.map(|value| (String::new(), value)).into_iter().collect();
+    let roles = |value: &dyn Fn(&str) -> Option<f64>| {
+        view.roles.keys().filter_map(|name| Some((format!("{{role=\"{name}\"}}"), value(name)?))).collect()
+    };
+    let count = |take: fn(&State) -> u64| roles(&|name| Some(take(&agent.seats.get(name)?.state.lock()) as f64));
+    let own = |name: &str| answers::own_report(agent, &view, name);
+    family("fresh", "Whether the quorum covers the answers.", one(Some(view.is_fresh(now).into())));
+    family("proof_age_seconds", "Age of the last proof.", one(view.lease.map(|lease| now.since(lease.sent).as_secs_f64())));
+    family("problems", "Problems that status lists for this host.", one(Some(agent.problems().len() as f64)));
+    family("role_term", "Number of the latest term.", roles(&|name| Some(view.roles[name].number() as f64)));
+    family(
+        "role_held",
+        "Whether an active holder is known.",
+        roles(&|name| Some((view.is_fresh(now) && view.holder(name).is_ok()).into())),
+    );
+    family("role_writable", "Whether this host is the active holder.", roles(&|name| Some(answers::writable(agent, name).is_ok().into())));
+    family("role_ready", "Whether this host could be promoted.", roles(&|name| Some(own(name)?.is_ready().into())));
+    family("role_diverged", "Whether this host needs a rebuild.", roles(&|name| Some((own(name)?.state == Condition::Diverged).into())));
+    family("role_lag_seconds", "Lag of this standby.", roles(&|name| Some(own(name)?.lag?.as_secs_f64())));
+    family("promotions_total", "Promotions of this host.", count(|state| state.promotions));
+    family("demotions_total", "Demotions of this host as the holder.", count(|state| state.demotions));
+    family("fences_total", "Demotions that failed or took too long.", count(|state| state.fences));
+    let serves =
+        agent.config.serves.iter().map(|(name, serve)| (format!("{{name=\"{name}\"}}"), answers::serve(agent, serve).is_ok().into()));
+    family("may_serve", "Whether this host may serve.", serves.collect());
+    page
+}

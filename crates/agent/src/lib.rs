@@ -1,0 +1,28 @@
+//! `paddock agent`: tells a host who holds a role and whether it may serve. It is a client of any ZooKeeper-compatible ensemble.
+
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
+pub mod agent;
+mod answers;
+pub mod clock;
+mod commands;
+pub mod config;
+mod daemon;
+pub mod ensemble;
+mod guard;
+mod http;
+mod link;
+pub mod names;
+pub mod position;
+pub mod process;
+pub mod reader;
+pub mod records;
+mod role;
+pub mod role_config;
+pub mod rule;
+pub mod section;
+mod service;
+mod slot;
+pub mod view;
+
+pub use commands::{Arguments, run};

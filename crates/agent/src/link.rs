@@ -1,0 +1,240 @@
+//! The thread of the agent's session. Each round writes what is due, then reads the roles and publishes a view.
+
+use std::net::{IpAddr, TcpStream};
+use std::os::unix::net::UnixDatagram;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use paddock_client::event::Event;
+use paddock_client::frames::Ticket;
+use paddock_client::session::{Session, SessionError};
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::ids::SessionId;
+use serde_json::{Value, json};
+
+use crate::agent::{Agent, log};
+use crate::answers;
+use crate::clock::Moment;
+use crate::config::Config;
+use crate::ensemble::{ANY_VERSION, EPHEMERAL, ensure_path, unless};
+use crate::process::wait_readable;
+use crate::reader::{Fault, Reader, split};
+use crate::records::HostReport;
+use crate::role::Seat;
+use crate::rule::Lease;
+use crate::slot::Slot;
+use crate::view::View;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Problems in a host's znode.
+const PROBLEMS_MAX: usize = 20;
+
+/// The session of an earlier process with the same configuration.
+pub(crate) fn saved_ticket(config: &Config) -> Option<Ticket> {
+    let saved = Slot::read(&config.run_dir.join("session")).filter(|saved| saved["identity"] == config.identity())?;
+    let password = u128::from_str_radix(saved["password"].as_str()?, 16).ok()?.to_be_bytes();
+    Some(Ticket { session: SessionId(saved["id"].as_i64()?), password, ..Ticket::new(config.ensemble.timeout.as_millis() as i32) })
+}
+
+/// Runs until the agent stops. Fails if the servers do not allow the session timeout.
+pub(crate) fn run(agent: &Agent, bell: &UnixDatagram, saved: &Slot) -> Result<(), String> {
+    let (config, mut ticket) = (&agent.config, saved_ticket(&agent.config));
+    let mut is_reported = false;
+    let mut report = |error: Option<&SessionError>| {
+        if std::mem::replace(&mut is_reported, error.is_some()) != error.is_some() {
+            agent.set_problem("ensemble", error.map(ToString::to_string));
+        }
+    };
+    while !agent.is_stopping() {
+        let error = match config.ensemble.open(ticket, config.ensemble.options()) {
+            Ok(session) => {
+                if agent.view().lease.is_none() {
+                    config.check_timeout(session.timeout())?;
+                }
+                let password = format!("{:x}", u128::from_be_bytes(session.ticket().password));
+                agent.set_problem(
+                    "session",
+                    saved.write(&json!({ "identity": config.identity(), "id": session.id().0, "password": password })).err(),
+                );
+                log(format_args!("session {} {}", session.id(), if ticket.is_some() { "resumed" } else { "opened" }));
+                let mut link = Link { agent, session, reader: Reader::default(), due: Moment(0), sync_is_proof: Arc::default(), ip: None };
+                let Err(error) = link.keep(bell, &mut report) else {
+                    if agent.is_leaving() && !agent.seats.values().any(Seat::is_armed) && link.session.close().is_ok() {
+                        let _ = saved.write(&Value::Null);
+                    }
+                    break;
+                };
+                error
+            }
+            Err(error) => error,
+        };
+        report(Some(&error));
+        if matches!(error, SessionError::Expired(_)) {
+            ticket = None;
+            agent.seats.values().for_each(Seat::lose_session);
+        } else {
+            std::thread::sleep(RETRY_PAUSE);
+        }
+    }
+    Ok(())
+}
+
+struct Link<'a> {
+    agent: &'a Agent,
+    session: Session,
+    reader: Reader,
+    /// When the next proof is due.
+    due: Moment,
+    /// Found out beside the session, for each connection.
+    sync_is_proof: Arc<OnceLock<bool>>,
+    /// The address from which this host reaches the servers.
+    ip: Option<IpAddr>,
+}
+
+impl Link<'_> {
+    /// Goes from connection to connection until the agent stops or the session expires.
+    fn keep(&mut self, bell: &UnixDatagram, report: &mut dyn FnMut(Option<&SessionError>)) -> Result<(), SessionError> {
+        while !self.agent.is_stopping() {
+            let was_connected = self.session.reconnect(self.agent.config.ensemble.options().connect_timeout);
+            let began = Moment::now();
+            match was_connected.and_then(|()| self.serve(bell, report)) {
+                Err(error @ SessionError::Expired(_)) => return Err(error),
+                Err(error) => {
+                    report(Some(&error));
+                    std::thread::sleep((began + RETRY_PAUSE).remaining());
+                }
+                Ok(()) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs rounds on one connection.
+    fn serve(&mut self, bell: &UnixDatagram, report: &mut dyn FnMut(Option<&SessionError>)) -> Result<(), SessionError> {
+        let socket: Option<TcpStream> = self.session.socket();
+        self.ip = socket.as_ref().and_then(|socket| socket.local_addr().ok()).map(|address| address.ip());
+        (self.due, self.sync_is_proof) = (Moment(0), Arc::default());
+        // A write that had no answer may have been committed, and a restarted agent may have come to a server that lags.
+        self.session.sync("/")?;
+        self.read(None)?;
+        if !self.agent.config.always_writes {
+            let (ensemble, answer) = (self.agent.config.ensemble.clone(), Arc::clone(&self.sync_is_proof));
+            let _ = std::thread::Builder::new().spawn(move || answer.set(ensemble.sync_is_proof()));
+        }
+        while !self.agent.is_stopping() {
+            while bell.recv(&mut [0]).is_ok() {}
+            self.round()?;
+            report(None);
+            if !self.take_events() {
+                let socket = socket.as_ref().map_or(bell as &dyn std::os::fd::AsFd, |socket| socket);
+                if wait_readable(&[bell, socket], self.due.remaining()) && wait_readable(&[socket], Duration::ZERO) {
+                    self.session.wait(Duration::ZERO)?.iter().for_each(|event: &Event| self.reader.forget(event));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives whether there was one.
+    fn take_events(&mut self) -> bool {
+        std::iter::from_fn(|| self.session.next_event()).inspect(|event| self.reader.forget(event)).count() > 0
+    }
+
+    fn round(&mut self) -> Result<(), SessionError> {
+        let agent = self.agent;
+        let lease = Lease { sent: Moment::now(), timeout: agent.config.ensemble.timeout };
+        let (is_due, mut is_proven) = (lease.sent >= self.due, false);
+        self.take_events();
+        for (name, seat) in &agent.seats {
+            let result = split(self.write_role(seat, is_due))?;
+            is_proven |= result == Ok(true);
+            if is_due || result.is_err() {
+                agent.set_problem(&format!("role {name}"), result.err());
+            }
+        }
+        if is_due && !is_proven {
+            let result = split(self.prove())?;
+            is_proven = result.is_ok();
+            agent.set_problem("proof", result.err());
+        }
+        if is_due {
+            self.due = lease.renew_at();
+        }
+        self.read(is_proven.then_some(lease))?;
+        agent.set_problem("host", split(self.write_host())?.err());
+        Ok(())
+    }
+
+    /// Gives whether a proof was committed. The report follows the record, since its watch makes the other hosts read both.
+    fn write_role(&mut self, seat: &Seat, is_due: bool) -> Result<bool, Fault> {
+        let (config, report) = (&self.agent.config, seat.state.lock().report.json());
+        let is_proven = seat.prove(&mut self.session, is_due)?;
+        self.write_own(&format!("{}/candidates", seat.role.path), &report)?;
+        seat.claim_or_release(&mut self.session, &config.ensemble.acl())?;
+        Ok(is_proven)
+    }
+
+    /// The proof of a host that holds no role. It writes a znode whose data nobody watches.
+    fn prove(&mut self) -> Result<(), Fault> {
+        let (config, session) = (&self.agent.config, &mut self.session);
+        let path = format!("{}/hosts", config.root);
+        if self.sync_is_proof.get() == Some(&true) {
+            session.sync(&path)?;
+        } else if unless(ErrorCode::NO_NODE, session.set(&path, Some(b""), ANY_VERSION))?.is_none() {
+            ensure_path(session, &path, &config.ensemble.acl())?;
+            session.set(&path, Some(b""), ANY_VERSION)?;
+        }
+        Ok(())
+    }
+
+    fn write_host(&mut self) -> Result<(), Fault> {
+        let (agent, config) = (self.agent, &self.agent.config);
+        let report = HostReport {
+            site: config.site.clone(),
+            addresses: if config.addresses.is_empty() { self.ip.into_iter().collect() } else { config.addresses.clone() },
+            serves: config.serves.iter().map(|(name, serve)| (name.clone(), answers::serve(agent, serve).is_ok())).collect(),
+            problems: agent.problems().into_iter().take(PROBLEMS_MAX).collect(),
+        };
+        self.write_own(&format!("{}/hosts", config.root), &report.json())
+    }
+
+    /// Brings this host's ephemeral znode below `parent` up to date.
+    fn write_own(&mut self, parent: &str, value: &Value) -> Result<(), Fault> {
+        let (config, session) = (&self.agent.config, &mut self.session);
+        let (path, data) = (format!("{parent}/{}", config.name), value.to_string().into_bytes());
+        match self.reader.get(session, &path)? {
+            Some((_, stat)) if stat.ephemeral_owner != session.id().0 => {
+                return Err(Fault::Znode(format!("{path} belongs to another session; if this lasts, give each host a name of its own")));
+            }
+            Some((old, _)) if old == data => {}
+            Some(_) => drop(session.set(&path, Some(&data), ANY_VERSION)?),
+            None => {
+                ensure_path(session, parent, &config.ensemble.acl())?;
+                session.create(&path, Some(&data), &config.ensemble.acl(), EPHEMERAL)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The events of all changes before a proof have arrived with its answer, so what is still kept after them is as new as the proof.
+    fn read(&mut self, lease: Option<Lease>) -> Result<(), SessionError> {
+        let (agent, config) = (self.agent, &self.agent.config);
+        self.take_events();
+        let mut view = View { lease: lease.or(agent.view().lease), ..View::default() };
+        for (name, (role, versions)) in self.reader.roles(&mut self.session, &config.root, &config.roles)? {
+            if agent.seats.get(&name).is_some_and(|seat| seat.observe(self.session.id().0, &role, versions)) {
+                self.due = Moment(0);
+            }
+            view.roles.insert(name, role);
+        }
+        if agent.reads_hosts.load(Ordering::Relaxed) {
+            // After a reconnect all hosts are read anew, which must not delay the first proof.
+            let is_urgent = self.due == Moment(0) && lease.is_none();
+            view.hosts = if is_urgent { agent.view().hosts.clone() } else { self.reader.hosts(&mut self.session, &config.root)? };
+        }
+        agent.publish(view);
+        answers::save(agent);
+        Ok(())
+    }
+}

@@ -1,0 +1,57 @@
+//! Checks of names and addresses. What passes is harmless in a path, a command line and a statement.
+
+use std::fmt;
+use std::net::IpAddr;
+
+const MESSAGE_CHARS_MAX: usize = 600;
+
+fn is_word(text: &str, length_max: usize) -> bool {
+    text.len() <= length_max
+        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+        && !text.contains("..")
+}
+
+/// The name of a host, a site, a role or a service.
+pub fn name(text: &str) -> Result<String, String> {
+    let rule = "not a name: up to 63 letters, digits, '-', '_' and '.', beginning with a letter or digit";
+    is_word(text, 63).then(|| text.to_owned()).ok_or_else(|| rule.to_owned())
+}
+
+/// The path of a znode other than the root.
+pub fn znode(text: &str) -> Result<String, String> {
+    let is_valid = text != "/" && paddock_proto::path::is_valid(text);
+    is_valid.then(|| text.to_owned()).ok_or_else(|| format!("{text:?} is not the path of a znode, such as /shop/db"))
+}
+
+/// Foreign text as one short line without control characters.
+pub fn one_line(text: &str) -> String {
+    text.trim().chars().take(MESSAGE_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+/// Where a service listens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Address {
+    /// A name or an IP address, without brackets.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+}
+
+impl Address {
+    /// Parses `host:port` or `[IPv6]:port`.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let parsed = text.rsplit_once(':').and_then(|(host, port)| {
+            let ip = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).filter(|ip| ip.parse::<IpAddr>().is_ok());
+            let host = ip.or(is_word(host, 253).then_some(host))?;
+            Some(Self { host: host.to_owned(), port: port.parse().ok().filter(|port| *port != 0)? })
+        });
+        parsed.ok_or_else(|| "not an address of the form host:port".to_owned())
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.host.contains(':') { write!(f, "[{}]:{}", self.host, self.port) } else { write!(f, "{}:{}", self.host, self.port) }
+    }
+}

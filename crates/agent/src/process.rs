@@ -1,0 +1,171 @@
+//! Programs in process groups of their own, with limits on time and output.
+
+use std::io::{self, PipeReader, Read};
+use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
+
+use crate::clock::Moment;
+
+/// Bytes kept of each output stream.
+pub const OUTPUT_MAX: usize = 64 << 10;
+/// How often a wait asks whether it is cancelled.
+pub const POLL: Duration = Duration::from_millis(20);
+
+/// A running program. Dropping it kills its whole process group.
+#[derive(Debug)]
+pub struct Group {
+    child: Option<Child>,
+    id: Pid,
+}
+
+impl Group {
+    /// Starts the program as the leader of a new group.
+    pub fn spawn(command: &mut Command) -> Result<Self, String> {
+        let child = command.process_group(0).env_remove("NOTIFY_SOCKET").spawn();
+        let child = child.map_err(|error| format!("cannot run {:?}: {error}; install it or correct its path", command.get_program()))?;
+        Ok(Self { id: Pid::from_child(&child), child: Some(child) })
+    }
+
+    /// The leader, for its pipes. Do not wait for it: its id could then be another group's.
+    pub fn child(&mut self) -> &mut Child {
+        self.child.as_mut().expect("it is taken only at the end")
+    }
+
+    /// Signals the whole group.
+    pub fn signal(&self, signal: Signal) {
+        let _ = kill_process_group(self.id, signal);
+    }
+
+    /// Whether the leader has ended.
+    pub fn has_ended(&self) -> bool {
+        !matches!(waitid(WaitId::Pid(self.id), WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT), Ok(None))
+    }
+
+    /// Kills what is left, and waits for the leader.
+    pub fn finish(mut self) -> io::Result<ExitStatus> {
+        self.signal(Signal::KILL);
+        self.child.take().expect("it is taken only here").wait()
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            self.signal(Signal::KILL);
+            // A process that waits for a dead disk does not end, and must not hold up a fence.
+            let _ = std::thread::Builder::new().spawn(move || child.wait());
+        }
+    }
+}
+
+/// A program and its arguments, from the configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Program(pub Vec<String>);
+
+impl Program {
+    /// A line for `/bin/sh`.
+    pub fn shell(line: &str) -> Self {
+        Self(["/bin/sh", "-c", line].map(String::from).into())
+    }
+
+    /// The command, with no input.
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(self.0.first().map_or("", String::as_str));
+        command.args(self.0.iter().skip(1)).stdin(Stdio::null());
+        command
+    }
+}
+
+/// What a program left that ended by itself.
+#[derive(Debug)]
+pub struct Output {
+    /// How it ended.
+    pub status: ExitStatus,
+    /// The beginning of its standard output.
+    pub stdout: String,
+    /// The beginning of its standard error.
+    pub stderr: String,
+}
+
+impl Output {
+    /// Standard output after exit code 0, else a description of the failure.
+    pub fn success(self) -> Result<String, String> {
+        if self.status.success() {
+            return Ok(self.stdout);
+        }
+        let said = if self.stderr.trim().is_empty() { self.stdout.trim() } else { self.stderr.trim() };
+        Err(format!("failed ({}){}{said}", self.status, if said.is_empty() { "" } else { ": " }))
+    }
+}
+
+/// A program whose output is collected.
+pub struct Running {
+    /// Its processes.
+    pub group: Group,
+    streams: [(Option<PipeReader>, Vec<u8>); 2],
+}
+
+impl Running {
+    /// Starts the program.
+    pub fn start(command: &mut Command) -> Result<Self, String> {
+        let mut group = Group::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()))?;
+        let pipes: [Option<std::os::fd::OwnedFd>; 2] =
+            [group.child().stdout.take().map(Into::into), group.child().stderr.take().map(Into::into)];
+        Ok(Self { group, streams: pipes.map(|pipe| (pipe.map(PipeReader::from), Vec::new())) })
+    }
+
+    /// Waits for its end, until `limit` is over or `cancelled` is true. In each case the group is killed.
+    pub fn wait(mut self, limit: Duration, cancelled: &dyn Fn() -> bool) -> Result<Output, String> {
+        let began = Moment::now();
+        while !self.group.has_ended() {
+            if Moment::now() >= began + limit {
+                return Err(format!("did not end within {limit:?} and was killed"));
+            } else if cancelled() {
+                return Err("was killed before its end".to_owned());
+            }
+            // Closed pipes mostly mean that the end is near.
+            let is_closed = self.streams.iter().all(|(pipe, _)| pipe.is_none());
+            self.read(if is_closed { (Moment::now().since(began) / 8).clamp(Duration::from_millis(1), POLL) } else { POLL });
+        }
+        self.read(Duration::ZERO);
+        let [stdout, stderr] = self.streams.map(|(_, bytes)| String::from_utf8_lossy(&bytes).into_owned());
+        Ok(Output { status: self.group.finish().map_err(|error| error.to_string())?, stdout, stderr })
+    }
+
+    fn read(&mut self, time: Duration) {
+        let open: Vec<&dyn AsFd> = self.streams.iter().filter_map(|(pipe, _)| Some(pipe.as_ref()? as &dyn AsFd)).collect();
+        if !wait_readable(&open, time) {
+            return;
+        }
+        let mut buffer = [0; OUTPUT_MAX];
+        for (stream, kept) in &mut self.streams {
+            let Some(pipe) = stream.as_mut().filter(|pipe| wait_readable(&[&**pipe], Duration::ZERO)) else { continue };
+            match pipe.read(&mut buffer) {
+                Ok(0) | Err(_) => *stream = None,
+                Ok(count) => kept.extend_from_slice(&buffer[..count.min(OUTPUT_MAX - kept.len())]),
+            }
+        }
+    }
+}
+
+/// Runs a program to its end: see [`Running::wait`].
+pub fn run(command: &mut Command, limit: Duration, cancelled: &dyn Fn() -> bool) -> Result<Output, String> {
+    Running::start(command)?.wait(limit, cancelled)
+}
+
+/// Whether one of the files has bytes or is closed within `time`. A signal ends the wait early.
+pub fn wait_readable(files: &[&dyn AsFd], time: Duration) -> bool {
+    let mut files: Vec<PollFd<'_>> = files.iter().map(|file| PollFd::from_borrowed_fd(file.as_fd(), PollFlags::IN)).collect();
+    poll(&mut files, Timespec::try_from(time).ok().as_ref()).is_ok_and(|count| count > 0)
+}
+
+/// This program again. The file may have been replaced by an upgrade.
+pub fn own_program() -> Command {
+    let path = std::env::current_exe().unwrap_or_default();
+    path.to_str().and_then(|text| text.strip_suffix(" (deleted)")).map_or_else(|| Command::new(&path), Command::new)
+}

@@ -1,0 +1,228 @@
+//! Reads roles and hosts from their znodes. What seldom changes is kept until its watch fires.
+//!
+//! ```text
+//!   ROOT/hosts/HOST              ephemeral    HostReport
+//!   ROOT/roles/ROLE/term         persistent   Term
+//!                  /holder       ephemeral    Term; its czxid is the fencing token
+//!                  /candidates/HOST  ephemeral    Candidate
+//!                  /request      ephemeral    Request
+//!                  /paused       persistent   empty
+//! ```
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use paddock_client::event::Event;
+use paddock_client::session::{Session, SessionError};
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::records::data::Stat;
+
+use crate::ensemble::{explain, unless};
+use crate::names::{self, Address};
+use crate::records::{Candidate, Condition, Fields, HostReport, RECORD_BYTES_MAX, Request, Term};
+use crate::role_config::{Recipe, Role};
+use crate::view::RoleView;
+
+/// Children of one znode that are read.
+const CHILDREN_MAX: usize = 4096;
+
+pub(crate) enum Fault {
+    /// A znode cannot be used. The text has its path.
+    Znode(String),
+    Session(SessionError),
+}
+
+impl From<SessionError> for Fault {
+    fn from(error: SessionError) -> Self {
+        match error {
+            SessionError::Refused { code, .. } if ![ErrorCode::SESSION_EXPIRED, ErrorCode::SESSION_MOVED].contains(&code) => {
+                Self::Znode(explain(&error))
+            }
+            _ => Self::Session(error),
+        }
+    }
+}
+
+/// Separates what concerns one znode from what concerns the session.
+pub(crate) fn split<T>(result: Result<T, Fault>) -> Result<Result<T, String>, SessionError> {
+    match result {
+        Ok(value) => Ok(Ok(value)),
+        Err(Fault::Znode(why)) => Ok(Err(why)),
+        Err(Fault::Session(error)) => Err(error),
+    }
+}
+
+fn bad(path: &str, why: &str) -> Fault {
+    Fault::Znode(format!("{path}: {why}; correct or delete this znode"))
+}
+
+/// What a write to a role must know of the read before it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Versions {
+    /// The version of the record, if there is one.
+    pub(crate) term: Option<i32>,
+    /// The zxid at which the record was last changed or deleted.
+    pub(crate) stamp: i64,
+    /// The session that has the holder's znode.
+    pub(crate) owner: Option<i64>,
+}
+
+type Znode = Option<(Vec<u8>, Stat)>;
+
+/// The kept znodes of one session.
+#[derive(Default)]
+pub struct Reader {
+    data: BTreeMap<String, Znode>,
+    children: BTreeMap<String, Vec<String>>,
+}
+
+fn fetch(session: &mut Session, path: &str, watch: bool) -> Result<Znode, SessionError> {
+    let cut = |data: Vec<u8>| if data.len() > RECORD_BYTES_MAX { data[..=RECORD_BYTES_MAX].to_vec() } else { data };
+    Ok(unless(ErrorCode::NO_NODE, session.get(path, watch))?.map(|(data, stat)| (cut(data.unwrap_or_default()), stat)))
+}
+
+impl Reader {
+    /// Drops what an event has made old. Each event of the session must come here.
+    pub fn forget(&mut self, event: &Event) {
+        match event {
+            Event::Missed => *self = Self::default(),
+            Event::Changed { path, .. } => {
+                self.data.remove(path);
+                self.children.remove(path);
+            }
+        }
+    }
+
+    pub(crate) fn get(&mut self, session: &mut Session, path: &str) -> Result<Znode, SessionError> {
+        if let Some(kept) = self.data.get(path) {
+            return Ok(kept.clone());
+        }
+        let found = fetch(session, path, true)?;
+        if found.is_some() || session.exists(path, true)?.is_none() {
+            self.data.insert(path.to_owned(), found.clone());
+        }
+        Ok(found)
+    }
+
+    /// The children that have proper names. No agent has made the others.
+    fn list(&mut self, session: &mut Session, path: &str) -> Result<Vec<String>, Fault> {
+        if let Some(kept) = self.children.get(path) {
+            return Ok(kept.clone());
+        }
+        let found = unless(ErrorCode::NO_NODE, session.children(path, true))?;
+        let is_watched = found.is_some() || session.exists(path, true)?.is_none();
+        let found: Vec<String> = found.into_iter().flatten().filter(|name| names::name(name).is_ok()).collect();
+        if found.len() > CHILDREN_MAX {
+            return Err(bad(path, &format!("more than {CHILDREN_MAX} children")));
+        } else if is_watched {
+            self.children.insert(path.to_owned(), found.clone());
+        }
+        Ok(found)
+    }
+
+    fn parsed<T>(&mut self, session: &mut Session, path: &str, parse: fn(&[u8]) -> Result<T, String>) -> Result<Option<T>, Fault> {
+        self.get(session, path)?.map(|(data, _)| parse(&data).map_err(|why| bad(path, &why))).transpose()
+    }
+
+    /// Reads all hosts.
+    pub fn hosts(&mut self, session: &mut Session, root: &str) -> Result<BTreeMap<String, Result<HostReport, String>>, SessionError> {
+        let mut hosts = BTreeMap::new();
+        for name in split(self.list(session, &format!("{root}/hosts")))?.unwrap_or_default() {
+            let report = split(self.parsed(session, &format!("{root}/hosts/{name}"), HostReport::parse))?;
+            hosts.extend(report.transpose().map(|report| (name, report)));
+        }
+        Ok(hosts)
+    }
+
+    /// Reads the configured roles and those below the root.
+    pub fn roles(
+        &mut self,
+        session: &mut Session,
+        root: &str,
+        configured: &BTreeMap<String, Role>,
+    ) -> Result<BTreeMap<String, (RoleView, Versions)>, SessionError> {
+        let mut found = split(self.list(session, &format!("{root}/roles")))?.unwrap_or_default();
+        found.retain(|name| !configured.contains_key(name));
+        let mut roles = BTreeMap::new();
+        for name in found.iter().chain(configured.keys()) {
+            let read = match configured.get(name) {
+                Some(Role { recipe: Recipe::Patroni { .. }, path, .. }) => {
+                    self.patroni(session, path).map(|view| (view, Versions::default()))
+                }
+                Some(role) => self.role(session, &role.path),
+                None => self.role(session, &format!("{root}/roles/{name}")),
+            };
+            let unknown = |why| (RoleView { unknown: Some(why), ..RoleView::default() }, Versions::default());
+            roles.insert(name.clone(), split(read)?.unwrap_or_else(unknown));
+        }
+        Ok(roles)
+    }
+
+    fn role(&mut self, session: &mut Session, path: &str) -> Result<(RoleView, Versions), Fault> {
+        let children = self.list(session, path)?;
+        let mut view = RoleView { is_paused: children.iter().any(|name| name == "paused"), ..RoleView::default() };
+        view.request = split(self.parsed(session, &format!("{path}/request"), Request::parse))?.unwrap_or_default();
+        for name in self.list(session, &format!("{path}/candidates"))? {
+            let report = split(self.parsed(session, &format!("{path}/candidates/{name}"), Candidate::parse))?;
+            let failed = |why| Some(Candidate { state: Condition::Failed, reason: Some(why), ..Candidate::default() });
+            view.candidates.extend(report.unwrap_or_else(failed).map(|report| (name, report)));
+        }
+        // These two change with each proof, so they have no watch: the children and the candidates tell when more has changed.
+        let (holder_path, term_path) = (format!("{path}/holder"), format!("{path}/term"));
+        let (holder, record) = (fetch(session, &holder_path, false)?, fetch(session, &term_path, false)?);
+        let mut versions = Versions::default();
+        if let Some((data, stat)) = &record {
+            view.term = Some(Term::parse(data).map_err(|why| bad(&term_path, &why))?);
+            (versions.term, versions.stamp) = (Some(stat.version), stat.mzxid);
+        } else {
+            versions.stamp = session.exists(path, false)?.map_or(0, |stat| stat.pzxid);
+        }
+        if let Some((data, stat)) = holder {
+            if stat.ephemeral_owner == 0 {
+                return Err(bad(&holder_path, "not ephemeral, so no agent has made it"));
+            }
+            // The record may be of a later term than the token.
+            if record.is_none_or(|(record, _)| record != data) {
+                view.term = Some(Term::parse(&data).map_err(|why| bad(&holder_path, &why))?);
+                versions.term = None;
+            }
+            (view.token, versions.owner) = (Some(stat.czxid), Some(stat.ephemeral_owner));
+        }
+        Ok((view, versions))
+    }
+
+    /// Patroni keeps the leader's name in `leader`, and each member's URL and state below `members`.
+    fn patroni(&mut self, session: &mut Session, path: &str) -> Result<RoleView, Fault> {
+        let mut view = RoleView::default();
+        let leader_path = format!("{path}/leader");
+        if let Some((data, stat)) = self.get(session, &leader_path)? {
+            let host = names::name(&String::from_utf8_lossy(&data)).map_err(|why| bad(&leader_path, &why))?;
+            let member = self.parsed(session, &format!("{path}/members/{host}"), patroni_member)?.unwrap_or_default();
+            let (is_active, since_ms) = (member.state == Condition::Active, stat.ctime.unsigned_abs());
+            view.term = Some(Term { number: member.term, host, address: member.address, since_ms, is_active, ..Term::default() });
+            view.token = Some(stat.czxid);
+        }
+        for name in self.list(session, &format!("{path}/members"))? {
+            let Ok(Some(mut member)) = split(self.parsed(session, &format!("{path}/members/{name}"), patroni_member))? else { continue };
+            if member.state == Condition::Active && view.active().is_none_or(|term| term.host != name) {
+                (member.state, member.reason) = (Condition::Failed, Some("a primary that is not the leader".to_owned()));
+            }
+            view.candidates.insert(name, member);
+        }
+        Ok(view)
+    }
+}
+
+fn patroni_member(data: &[u8]) -> Result<Candidate, String> {
+    let fields = Fields::parse(data)?;
+    let address = fields
+        .text("conn_url", |url| Address::parse(url.split('/').nth(2).and_then(|part| part.rsplit('@').next()).unwrap_or_default()))?;
+    let word = |key| fields.text(key, names::name).unwrap_or_default();
+    let state = match (word("state").as_str(), word("role").as_str()) {
+        ("running", "master" | "primary") => Condition::Active,
+        ("running", _) => Condition::Standby,
+        _ => Condition::Starting,
+    };
+    let lag = (word("replication_state") == "streaming").then_some(Duration::ZERO);
+    Ok(Candidate { state, address: Some(address), lag, term: fields.number("timeline").unwrap_or(0), ..Candidate::default() })
+}

@@ -1,0 +1,32 @@
+//! A standby's lag: the age of the oldest position of the holder that it has not reached. Unlike `Seconds_Behind_Master` it needs no wall
+//! clock, and counts what has not arrived yet.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::clock::Moment;
+use crate::position::Position;
+
+const MARKS_MAX: usize = 3600;
+
+#[derive(Default)]
+pub(super) struct Lag {
+    marks: VecDeque<(Moment, Position)>,
+    /// The first mark may be of any age.
+    is_known: bool,
+}
+
+impl Lag {
+    pub fn measure(&mut self, now: Moment, own: &Position, holder: &Position) -> Option<Duration> {
+        if self.marks.len() == MARKS_MAX {
+            *self = Self::default();
+        }
+        if self.marks.back().is_none_or(|(_, last)| last != holder) {
+            self.marks.push_back((now, holder.clone()));
+        }
+        while self.marks.pop_front_if(|(_, mark)| own.covers(mark)).is_some() {
+            self.is_known = true;
+        }
+        self.is_known.then(|| self.marks.front().map_or(Duration::ZERO, |(seen, _)| now.since(*seen)))
+    }
+}

@@ -1,0 +1,53 @@
+//! The holder's list of the standbys that may succeed it. It is kept in the record because after a failure no standby replicates.
+
+use std::collections::BTreeMap;
+
+use crate::clock::Moment;
+use crate::position::Position;
+use crate::records::{Candidate, Condition};
+use crate::role_config::Role;
+use crate::service::Probe;
+use crate::view::RoleView;
+
+#[derive(Default)]
+pub(super) struct Standbys {
+    /// Since when a listed standby has not been well.
+    unwell: BTreeMap<String, Moment>,
+    /// The holder's position after commits began to wait. What lies before was acknowledged without a standby.
+    threshold: Option<Position>,
+}
+
+impl Standbys {
+    /// Updates the list, and gives whether commits should wait for a standby. `probe` must be newer than `view`: a standby is not
+    /// struck for having lost a holder that is dead.
+    pub fn update(&mut self, now: Moment, role: &Role, view: &RoleView, probe: &Probe, list: &mut BTreeMap<String, u64>) -> bool {
+        let is_well = |report: &Candidate| {
+            let replicates = report.state == Condition::Standby && report.lag.is_some_and(|lag| lag <= role.max_lag);
+            replicates && report.term == view.number() && (!role.lossless || probe.acknowledgers == 1)
+        };
+        if role.lossless && (!probe.is_synchronous || probe.acknowledgers > 1) {
+            list.clear();
+            self.threshold = None;
+        } else if role.lossless {
+            self.threshold.get_or_insert_with(|| probe.position.clone());
+        }
+        list.retain(|name, _| {
+            let Some(report) = view.candidates.get(name) else { return false };
+            is_well(report) || now.since(*self.unwell.entry(name.clone()).or_insert(now)) < role.timeout / 3
+        });
+        self.unwell.retain(|name, _| list.contains_key(name) && !view.candidates.get(name).is_some_and(is_well));
+        let before = list.len();
+        list.retain(|name, instance| view.candidates[name].state != Condition::Standby || view.candidates[name].instance == *instance);
+        let has_standby = view.candidates.values().any(is_well);
+        if list.len() < before || (list.is_empty() && !has_standby) {
+            // A standby that restarts drops what it had acknowledged but not applied, so it must catch up anew.
+            self.threshold = None;
+        }
+        for (name, report) in view.candidates.iter().filter(|(_, report)| is_well(report)) {
+            if !role.lossless || self.threshold.as_ref().is_some_and(|threshold| report.position.covers(threshold)) {
+                list.insert(name.clone(), report.instance);
+            }
+        }
+        has_standby || !list.is_empty()
+    }
+}

@@ -1,0 +1,156 @@
+//! The `[role.NAME]` tables of the configuration.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::names::{self, Address};
+use crate::process::Program;
+use crate::section::Section;
+
+const COMMON_KEYS: &[&str] =
+    &["recipe", "path", "address", "peers", "prefer", "failback", "max_lag", "rebuild", "hook_timeout", "rebuild_timeout"];
+const MARIADB_KEYS: &[&str] = &["lossless", "socket", "defaults_file", "password_file", "client", "dump", "statements"];
+const HOOKS: &[&str] = &["promote", "demote", "fence", "follow", "position", "rejoin", "rebuild", "check"];
+/// The database's event runs once a second, and must find time between S/2 and 3S/4.
+const MARIADB_TIMEOUT_MIN: Duration = Duration::from_secs(6);
+
+/// The settings of the recipe `mariadb`.
+#[derive(Clone, Debug)]
+pub(crate) struct MariaDbSettings {
+    pub socket: PathBuf,
+    pub defaults_file: Option<PathBuf>,
+    /// Holds the password of the replication user.
+    pub password_file: PathBuf,
+    pub client: String,
+    pub dump: String,
+    pub statements: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Recipe {
+    /// The role is only read.
+    Observe,
+    /// Patroni's znodes are read. `member` is this host's name there.
+    Patroni {
+        member: Option<String>,
+    },
+    Hooks(BTreeMap<&'static str, Program>),
+    MariaDb(MariaDbSettings),
+}
+
+/// One role.
+#[derive(Clone, Debug)]
+pub struct Role {
+    pub(crate) name: String,
+    pub(crate) path: String,
+    pub(crate) recipe: Recipe,
+    pub(crate) address: Option<Address>,
+    pub(crate) peers: Vec<Address>,
+    pub(crate) prefer: Option<String>,
+    pub(crate) failback: bool,
+    pub(crate) lossless: bool,
+    pub(crate) rebuilds_itself: bool,
+    pub(crate) max_lag: Duration,
+    /// S.
+    pub(crate) timeout: Duration,
+    pub(crate) hook_timeout: Duration,
+    pub(crate) rebuild_timeout: Duration,
+}
+
+impl Role {
+    pub(crate) fn parse(name: &str, section: &Section<'_>, root: &str, timeout: Duration) -> Result<Self, String> {
+        let peer = |text: &String| Address::parse(text).map_err(|why| section.error("peers", format!("{text:?} is {why}")));
+        let time = |key, seconds| match section.duration(key)? {
+            Some(Duration::ZERO) => Err(section.error(key, "must be more than 0")),
+            time => Ok(time.unwrap_or(Duration::from_secs(seconds))),
+        };
+        let role = Self {
+            recipe: recipe(section)?,
+            name: name.to_owned(),
+            path: section.parsed("path", names::znode)?.unwrap_or(format!("{root}/roles/{name}")),
+            address: section.parsed("address", Address::parse)?,
+            peers: section.strings("peers")?.unwrap_or_default().iter().map(peer).collect::<Result<_, _>>()?,
+            prefer: section.parsed("prefer", names::name)?,
+            failback: section.boolean("failback")? == Some(true),
+            lossless: section.boolean("lossless")? == Some(true),
+            rebuilds_itself: section.choice("rebuild", &["manual", "auto"])? == Some("auto"),
+            max_lag: time("max_lag", 10)?,
+            timeout,
+            hook_timeout: time("hook_timeout", 30)?,
+            rebuild_timeout: time("rebuild_timeout", 86_400)?,
+        };
+        let is_mariadb = matches!(role.recipe, Recipe::MariaDb(_));
+        let lacks_rebuild = matches!(&role.recipe, Recipe::Hooks(hooks) if !hooks.contains_key("rebuild"));
+        let faults = [
+            (role.failback && role.prefer.is_none(), "failback", "it needs prefer, the site to go back to"),
+            (
+                role.peers.iter().any(|peer| Some(peer) == role.address.as_ref()),
+                "peers",
+                "it has this host's own address; name only the others",
+            ),
+            (is_mariadb && role.address.is_none(), "address", "missing; write the host:port at which others reach this database"),
+            (is_mariadb && role.peers.is_empty(), "peers", "missing; list the addresses of the other databases"),
+            (is_mariadb && timeout < MARIADB_TIMEOUT_MIN, "recipe", "mariadb needs a session_timeout of 6s or more"),
+            (
+                role.lossless && role.peers.len() > 1,
+                "lossless",
+                "it needs exactly one peer: MariaDB does not tell which standby has acknowledged",
+            ),
+            (role.rebuilds_itself && lacks_rebuild, "rebuild", "\"auto\" needs the hook rebuild"),
+            (matches!(role.recipe, Recipe::Patroni { .. }) && !section.has("path"), "path", "missing; write Patroni's /NAMESPACE/SCOPE"),
+        ];
+        faults.into_iter().find(|fault| fault.0).map_or(Ok(role), |(_, key, why)| Err(section.error(key, why)))
+    }
+
+    /// Whether this host can hold the role.
+    pub(crate) fn is_candidate(&self) -> bool {
+        matches!(self.recipe, Recipe::Hooks(_) | Recipe::MariaDb(_))
+    }
+
+    /// Whether a successor needs the holder's data.
+    pub(crate) fn has_data(&self) -> bool {
+        !matches!(&self.recipe, Recipe::Hooks(hooks) if !hooks.contains_key("position"))
+    }
+
+    /// What cannot change within a term.
+    pub(crate) fn identity(&self) -> String {
+        let address = self.address.as_ref().map(Address::to_string).unwrap_or_default();
+        format!("{} {} {address} {} {}", self.name, self.path, self.lossless, matches!(self.recipe, Recipe::MariaDb(_)))
+    }
+}
+
+fn recipe(section: &Section<'_>) -> Result<Recipe, String> {
+    match section.choice("recipe", &["mariadb", "patroni"])? {
+        Some("mariadb") => {
+            section.allow(&[COMMON_KEYS, MARIADB_KEYS].concat())?;
+            Ok(Recipe::MariaDb(MariaDbSettings {
+                socket: section.path("socket")?.unwrap_or("/run/mysqld/mysqld.sock".into()),
+                defaults_file: section.path("defaults_file")?,
+                password_file: section.path("password_file")?.unwrap_or("/etc/paddock/replication.password".into()),
+                client: section.string("client")?.unwrap_or("mariadb".to_owned()),
+                dump: section.string("dump")?.unwrap_or("mariadb-dump".to_owned()),
+                statements: section.path("statements")?,
+            }))
+        }
+        Some(_) => {
+            section.allow(&["recipe", "path", "member"])?;
+            Ok(Recipe::Patroni { member: section.parsed("member", names::name)? })
+        }
+        None => {
+            section.allow(&[COMMON_KEYS, &["hooks"]].concat())?;
+            let mut hooks = BTreeMap::new();
+            let Some(table) = section.table("hooks")? else {
+                return Ok(if section.has("address") { Recipe::Hooks(hooks) } else { Recipe::Observe });
+            };
+            table.allow(HOOKS)?;
+            for hook in HOOKS {
+                hooks.extend(table.program(hook)?.map(|program| (*hook, program)));
+            }
+            if table.has("promote") && !table.has("demote") {
+                return Err(table.error("demote", "missing; what promote turns on must be turned off again"));
+            }
+            Ok(Recipe::Hooks(hooks))
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Typed access to a TOML table, with errors that name file, line and key.
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use toml::de::{DeTable, DeValue};
+
+use crate::clock::parse_duration;
+use crate::names;
+use crate::process::Program;
+
+/// One table of a file. Getters give `None` for a key that is absent.
+#[derive(Clone)]
+pub struct Section<'a> {
+    file: &'a Path,
+    text: &'a str,
+    prefix: String,
+    offset: usize,
+    table: DeTable<'a>,
+}
+
+impl<'a> Section<'a> {
+    /// The top table of `text`, which is the content of `file`.
+    pub fn parse(file: &'a Path, text: &'a str) -> Result<Self, String> {
+        let mut top = Self { file, text, prefix: String::new(), offset: 0, table: DeTable::default() };
+        let table = DeTable::parse(text);
+        top.table =
+            table.map_err(|error| format!("{}: {}", top.line(error.span().map_or(0, |span| span.start)), error.message()))?.into_inner();
+        Ok(top)
+    }
+
+    /// The top table with all that can be read of a text that may have syntax errors.
+    pub fn recover(file: &'a Path, text: &'a str) -> Self {
+        Self { file, text, prefix: String::new(), offset: 0, table: DeTable::parse_recoverable(text).0.into_inner() }
+    }
+
+    fn line(&self, offset: usize) -> String {
+        format!("{}:{}", self.file.display(), 1 + self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count())
+    }
+
+    /// File, line and full name of a key. An absent key has the line of its table.
+    pub fn place(&self, key: &str) -> String {
+        let offset = self.table.get(key).map_or(self.offset, |value| value.span().start);
+        format!("{}: {}{}", self.line(offset), self.prefix, key.escape_debug())
+    }
+
+    /// The message for a key that is wrong or missing.
+    pub fn error(&self, key: &str, why: impl Display) -> String {
+        format!("{}: {why}", self.place(key))
+    }
+
+    /// Refuses all other keys.
+    pub fn allow(&self, keys: &[&str]) -> Result<(), String> {
+        let unknown = self.table.keys().find(|key| !keys.contains(&key.get_ref().as_ref()));
+        unknown.map_or(Ok(()), |key| Err(self.error(key.get_ref(), format!("unknown key; known here: {}", keys.join(", ")))))
+    }
+
+    /// Whether the key is there.
+    pub fn has(&self, key: &str) -> bool {
+        self.table.contains_key(key)
+    }
+
+    fn typed<T>(&self, key: &str, expected: &str, take: impl Fn(&DeValue<'a>) -> Option<T>) -> Result<Option<T>, String> {
+        let Some(value) = self.table.get(key).map(|value| value.get_ref()) else { return Ok(None) };
+        take(value).map(Some).ok_or_else(|| self.error(key, format!("expected {expected}, found this {}", value.type_str())))
+    }
+
+    /// A string.
+    pub fn string(&self, key: &str) -> Result<Option<String>, String> {
+        self.typed(key, "a string in quotes", |value| value.as_str().map(String::from))
+    }
+
+    /// A string that `parse` accepts.
+    pub fn parsed<T>(&self, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
+        self.string(key)?.map(|text| parse(&text).map_err(|why| self.error(key, why))).transpose()
+    }
+
+    /// One of some words.
+    pub fn choice(&self, key: &str, words: &[&'static str]) -> Result<Option<&'static str>, String> {
+        self.parsed(key, |text| words.iter().copied().find(|word| *word == text).ok_or_else(|| format!("{text:?} is not one of {words:?}")))
+    }
+
+    /// A path, relative to the directory of the file.
+    pub fn path(&self, key: &str) -> Result<Option<PathBuf>, String> {
+        Ok(self.string(key)?.map(|path| self.file.parent().unwrap_or(Path::new("")).join(path)))
+    }
+
+    /// A boolean.
+    pub fn boolean(&self, key: &str) -> Result<Option<bool>, String> {
+        self.typed(key, "true or false", DeValue::as_bool)
+    }
+
+    /// A whole number that is not negative.
+    pub fn number(&self, key: &str) -> Result<Option<u64>, String> {
+        self.typed(key, "a whole number, 0 or more", |value| {
+            value.as_integer().and_then(|n| u64::from_str_radix(n.as_str(), n.radix()).ok())
+        })
+    }
+
+    /// A time with its unit.
+    pub fn duration(&self, key: &str) -> Result<Option<Duration>, String> {
+        self.typed(key, "a time in quotes, such as \"6s\"", |value| value.as_str().map(drop))?;
+        self.parsed(key, parse_duration)
+    }
+
+    /// A list of strings.
+    pub fn strings(&self, key: &str) -> Result<Option<Vec<String>>, String> {
+        self.typed(key, "a list of strings", strings)
+    }
+
+    /// A line for the shell, or a list of a program and its arguments.
+    pub fn program(&self, key: &str) -> Result<Option<Program>, String> {
+        self.typed(key, "a command that is not empty, as a string or a list of strings", |value| match value.as_str() {
+            Some(line) => (!line.trim().is_empty()).then(|| Program::shell(line)),
+            None => strings(value).filter(|words| !words.is_empty()).map(Program),
+        })
+    }
+
+    fn child(&self, key: &str, offset: usize, value: &DeValue<'a>) -> Option<Self> {
+        Some(Self { prefix: format!("{}{key}.", self.prefix), offset, table: value.as_table()?.clone(), ..*self })
+    }
+
+    /// The table `[key]`.
+    pub fn table(&self, key: &str) -> Result<Option<Self>, String> {
+        let offset = self.table.get(key).map_or(0, |value| value.span().start);
+        self.typed(key, &format!("a table [{}{key}]", self.prefix), |value| self.child(key, offset, value))
+    }
+
+    /// The tables `[[key]]`.
+    pub fn tables(&self, key: &str) -> Result<Vec<Self>, String> {
+        let all = |value: &DeValue<'a>| value.as_array()?.iter().map(|item| self.child(key, item.span().start, item.get_ref())).collect();
+        Ok(self.typed(key, &format!("tables [[{key}]]"), all)?.unwrap_or_default())
+    }
+
+    /// The tables `[key.NAME]` with their names.
+    pub fn named_tables(&self, key: &str) -> Result<Vec<(String, Self)>, String> {
+        let Some(parent) = self.table(key)? else { return Ok(Vec::new()) };
+        let mut found = Vec::new();
+        for key in parent.table.keys() {
+            let name = names::name(key.get_ref()).map_err(|why| parent.error(key.get_ref(), why))?;
+            found.extend(parent.table(&name)?.map(|table| (name, table)));
+        }
+        Ok(found)
+    }
+}
+
+fn strings(value: &DeValue<'_>) -> Option<Vec<String>> {
+    value.as_array()?.iter().map(|item| item.get_ref().as_str().map(String::from)).collect()
+}
