@@ -81,7 +81,7 @@ impl Api {
         let bytes_max = if matches!(request.method, Method::Get | Method::Delete) {
             0
         } else {
-            caller.request_bytes_max() * if is_json { JSON_GROWTH } else { 1 }
+            caller.frame_bytes_max() * if is_json { JSON_GROWTH } else { 1 }
         };
         let body = match request.body(bytes_max).await {
             Ok(body) => body,

@@ -49,5 +49,5 @@ pub trait Caller: Send + Sync {
     fn permissions(&self, path: &str) -> Pending<i32>;
 
     /// Largest request of a client, `jute.maxbuffer`.
-    fn request_bytes_max(&self) -> usize;
+    fn frame_bytes_max(&self) -> usize;
 }

@@ -26,7 +26,7 @@ pub(crate) struct Session {
     stream: Option<UnixStream>,
     input: Vec<u8>,
     xid: i32,
-    request_bytes_max: usize,
+    frame_bytes_max: usize,
     has_event: bool,
     /// How long the session may be silent: a third of its timeout.
     ping_interval: Duration,
@@ -44,7 +44,7 @@ impl Session {
             stream: UnixStream::from_std(caller.connect()?).ok(),
             input: Vec::new(),
             xid: 0,
-            request_bytes_max: caller.request_bytes_max(),
+            frame_bytes_max: caller.frame_bytes_max(),
             has_event: false,
             ping_interval: Duration::ZERO,
             ping_due: Instant::now(),
@@ -111,7 +111,7 @@ impl Session {
         let mut request = Vec::new();
         frames::encode_request(&mut request, if op == OpCode::PING { PING_XID } else { self.xid }, op, |out| out.extend_from_slice(body));
         // The server would close the connection without a reason.
-        let (bytes, limit) = (request.len() - 4, self.request_bytes_max);
+        let (bytes, limit) = (request.len() - 4, self.frame_bytes_max);
         if bytes > limit {
             return Err(Error::new(413, "TOO_LARGE", &format!("the request has {bytes} bytes with its paths; jute.maxbuffer is {limit}")));
         }

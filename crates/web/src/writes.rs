@@ -114,7 +114,7 @@ impl Call<'_> {
         while let Some(parent) = parents.pop() {
             let children = self.caller.children(&parent, Selection::new("", "", SUBTREE_ZNODES_MAX - found.len())).await?;
             bytes += children.names.keys().map(|name| parent.len() + 1 + name.len()).sum::<usize>();
-            if children.has_more() || bytes > self.caller.request_bytes_max() {
+            if children.has_more() || bytes > self.caller.frame_bytes_max() {
                 let limit = format!("{SUBTREE_ZNODES_MAX} znodes, with paths that fit into jute.maxbuffer");
                 let message = format!("{}: one request deletes at most {limit}; use deleteall of paddock cli", quoted(self.path));
                 return Err(Error::new(413, "TOO_LARGE", &message));

@@ -56,7 +56,7 @@ impl Caller for HttpCaller {
         }))
     }
 
-    fn request_bytes_max(&self) -> usize {
+    fn frame_bytes_max(&self) -> usize {
         self.services.context.settings.frame_bytes_max
     }
 }
