@@ -19,7 +19,7 @@ INSTRUCTIONS ?=
 .DEFAULT_GOAL := build
 .PHONY: packages packages-long run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
-	differential-long metrics-long migration migration-large tls tls-clients side-by-side-tls products
+	differential-long metrics-long web-long migration migration-large tls tls-clients side-by-side-tls products
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -139,6 +139,9 @@ differential-long: build ## a million random requests to Java and Paddock, compa
 
 metrics-long: build ## Telegraf's input on `mntr` of Java and Paddock; minutes to build
 	compat-tests/metrics/run --long
+
+web-long: build ## the web page in Chromium, also with a million children; keeps the screenshots
+	compat-tests/web/run --long --keep
 
 migration: build ## moves an ensemble of Java servers to Paddock and back under load, ROUNDS (20) times
 	compat-tests/migration/run --rounds $(ROUNDS)

@@ -1,0 +1,203 @@
+"""Cases of the web page, with clicks and keys in a real browser."""
+import contextlib
+import time
+
+import browser
+import zkwire as zk
+from browser import CONTROL, DOWN, ENTER, ESCAPE, LEFT, RIGHT
+from fixtures import ALICE, PRIVATE, READABLE, SECONDS, call, ensemble, fill, same, standalone, url, watch
+from members import wait_for
+
+# Polling may show a new value before its dialog has closed.
+SAVED_VALUE = "body:not(:has([open])) #value"
+CONFIG = b'{"host":"db-1.internal","port":5432,"id":9007199254740993,"replicas":["db-2","db-3"],"tls":true,"options":{}}'
+
+
+@contextlib.contextmanager
+def opened(folder, server, view):
+    page = browser.shared(folder.parent)
+    page.go(f"{url(server)}/#{view}")
+    try:
+        page.emulate()
+        yield page
+    except Exception:
+        page.screenshot(f"failed-{folder.name}")
+        raise
+    finally:
+        same(page.errors(), [])
+
+
+def screenshots(page, name):
+    for suffix, scheme, is_phone in (("dark", "dark", False), ("phone", "light", True), ("light", "light", False)):
+        page.emulate(scheme, is_phone)
+        page.screenshot(f"{name}-{suffix}")
+
+
+def log_in(page, login=ALICE):
+    page.click("#login")
+    page.keys(login.replace(":", "\ue004") + ENTER)
+
+
+def walk_edit_lose_the_server_and_get_it_back(folder):
+    with standalone(folder) as (server, client), opened(folder, server, "overview") as page:
+        for path in ("/app", "/app/cache", "/app/locks", "/app/locks/a", "/app/workers"):
+            client.create(path, b"", READABLE)
+        client.create("/app/database", CONFIG, READABLE)
+        page.click("[href='#tree']")
+        page.click("#children [title=app]")
+        page.click("#children [title=database]")
+        page.sees("#value", '  "id": 9007199254740993,\n')
+        page.sees("#acl", "digest:alice:x")
+        same(page.text("#edit, #delete, #create, #edit-acl"), "")
+        log_in(page, "alice:wrong")
+        page.sees("#dialog-error", "No ACL")
+        page.keys(ESCAPE)
+        log_in(page)
+        page.sees("#permissions", "write")
+        screenshots(page, "tree")
+        page.click("#edit")
+        page.type("textarea", "[1]")
+        client.set_data("/app/database", b'["theirs"]')
+        page.sees("#value", "theirs")
+        page.click("#submit")
+        page.sees("#dialog-error", "Somebody else")
+        page.screenshot("conflict")
+        same(client.get_data("/app/database")[0], b'["theirs"]')
+        page.click("#cancel")
+        page.click("#edit")
+        page.type("textarea", '["mine"]')
+        server.kill()
+        page.sees("#banner", "does not answer")
+        page.click("#submit")
+        page.sees("#dialog-error", "did not answer")
+        server.start()
+        page.sees("#mode", "standalone")
+        same(page.text("#banner"), "")
+        page.click("#submit")
+        page.sees("#value", "mine")
+        with zk.Client(server.host, server.port) as reader:
+            same(reader.get_data("/app/database")[0], b'["mine"]')
+
+
+def keyboard_create_delete_and_exact_bytes(folder):
+    with standalone(folder) as (server, client):
+        client.create("/a", b"one\r\ntwo", READABLE)
+        client.create("/a/binary", b"\0\xff")
+        client.create("/private", b"hidden", PRIVATE)
+        with opened(folder, server, "tree/private") as page:
+            page.sees("#znode-error", "ACL does not allow")
+            log_in(page)
+            page.sees("#value", "hidden")
+            page.keys(f"g/a{ENTER}")
+            page.sees("#children", "binary")
+            page.keys("e")
+            page.type("textarea", f"1\n2{CONTROL}{ENTER}")
+            page.sees(SAVED_VALUE, "1\r\n2")
+            page.keys(f"/{DOWN}{RIGHT}")
+            page.sees("#value", "00000000  00 ff")
+            page.keys("e")
+            page.type("textarea", f"fe 0{CONTROL}{ENTER}")
+            page.sees("#dialog-error", "not hex")
+            page.type("textarea", f"fe 0d{CONTROL}{ENTER}")
+            page.sees(SAVED_VALUE, "fe 0d")
+            same((client.get_data("/a")[0], client.get_data("/a/binary")[0]), (b"1\r\n2", b"\xfe\r"))
+            page.keys(f"nnew{ENTER}")
+            page.sees("#name", "new")
+            page.click("#edit-acl")
+            page.type("textarea", f"world:anyone:ra{CONTROL}{ENTER}")
+            page.sees("body:not(:has([open])) #edit:disabled", "Edit")
+            page.sees("#children", "new")
+            page.keys(f"/{DOWN}{LEFT}")
+            page.sees("#value", "1\r\n2")
+            page.click("#delete")
+            page.click("[type=checkbox]")
+            page.click("#submit")
+            page.sees("#name", "/")
+            same(sorted(client.children("/")), ["private", "zookeeper"])
+
+
+def markup_stays_text_in_the_tree_and_in_searches(folder):
+    name, value = '"><img src=x onerror=window.ran=1> %41#?', '["</script><script>window.ran=1</script><img src=x onerror=window.ran=1>"]'
+    with standalone(folder) as (server, client):
+        client.create(f"/{name}", value.encode(), (*zk.OPEN, (1, "digest", f"{name}:hash")), zk.EPHEMERAL)
+        watch(client, f"/{name}")
+        watch(client, "/zookeeper")
+        session = hex(client.get_data(f"/{name}")[1].ephemeralOwner)
+        with opened(folder, server, "watches") as page:
+            page.sees("#row-count", "2 rows")
+            page.keys("/<img")
+            page.sees("#row-count", "1 row")
+            page.click("#rows a")
+            page.sees("#value", value[1:-1])
+            page.click("#formats [value=text]")
+            same(page.text("#value"), value)
+            for part in ("#name", "#crumbs", "#children", "#acl"):
+                page.sees(part, name)
+            page.click("#stat a")
+            page.click("#rows [href^='#find']")
+            page.sees("#rows", name)
+            same(page.script("return [window.ran, document.images.length, document.scripts.length]"), [None, 0, 1])
+            page.keys("4")
+            page.sees("#rows", session)
+            screenshots(page, "connections")
+            page.keys(f"/{session}")
+            page.sees("#row-count", "1 row")
+            same(page.errors(), [])
+            # The policy would stop a mistake in the page's own script.
+            same(page.script("try { document.body.innerHTML = '<i>' } catch (error) { return error.name }"), "TypeError")
+            assert page.errors()
+
+
+def an_ensemble_with_roles_lag_and_charts(folder):
+    with ensemble(folder) as (leader, follower, other):
+        with zk.Client(leader.host, leader.port) as client:
+            for number in range(50):
+                client.get_data(client.create(f"/{number}"))
+        # No page is open yet.
+        wait_for(lambda: any(sample["writes"] for sample in call(leader, "GET /page/status")["samples"]), "a sample", SECONDS)
+        with opened(folder, follower, "overview") as page:
+            page.sees("#members .own", "follower")
+            page.sees("#members", f"Server {leader.folder.name}leader")
+            page.go(url(leader))
+            page.sees("#members", "Lag 0 txns")
+            page.sees("#election", "took")
+            page.sees("#charts", "znodes 55")
+            assert page.script("return document.querySelector('.line').getAttribute('d')").startswith("M")
+            page.click("figure svg")
+            page.sees("figcaption", ":")
+            other.kill()
+            page.sees("#members", f"Server {other.folder.name}not connected")
+            screenshots(page, "overview")
+            follower.kill()
+            page.sees("#banner", "no leader")
+
+
+def children_in_pages(folder, count=450):
+    with standalone(folder) as (server, client):
+        names = fill(client, "/many", count)
+        with opened(folder, server, "tree") as page:
+            for step, action, name in (
+                ("first page", lambda: page.click("#children [title=many]"), names[199]),
+                ("next page", lambda: page.click("#next"), names[399]),
+                ("filter", lambda: page.type("#filter", names[-1][-6:]), names[-1]),
+            ):
+                began = time.monotonic()
+                action()
+                page.sees("#children", name)
+                print(f"       {count} children, {step}: {time.monotonic() - began:.2f} s")
+                assert page.script("return document.querySelectorAll('#children a').length") <= 201
+            page.sees("#child-count", f"1 of {count:,} children")
+
+
+def a_million_children(folder):
+    children_in_pages(folder, 1_000_000)
+
+
+CASES = [
+    walk_edit_lose_the_server_and_get_it_back,
+    keyboard_create_delete_and_exact_bytes,
+    markup_stays_text_in_the_tree_and_in_searches,
+    an_ensemble_with_roles_lag_and_charts,
+    children_in_pages,
+]
+LONG_CASES = [a_million_children]
