@@ -3,7 +3,9 @@
 //! [`Options`] name files, `files` reads them, [`store`] decodes them, `key` and `trust` check what they hold, and `configs` makes
 //! configurations of that. [`Tls`] repeats these steps when the files change. Nothing here opens a socket or asks DNS.
 
-mod asn1;
+// Shared with paddock-kerberos; not an interface for others.
+#[doc(hidden)]
+pub mod asn1;
 mod certificate;
 mod configs;
 mod crl;

@@ -1,0 +1,192 @@
+//! The server's side of GSSAPI: RFC 4752, section 3.2, with the checks of RFC 4120, section 3.2.3.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::config::Config;
+use crate::crypto::{Enctype, Key, Usage};
+use crate::gss::{self, NO_SECURITY_LAYER, Sender};
+use crate::keytab::KeytabFile;
+use crate::messages::{ApRequest, Authenticator, TICKET_INVALID, Ticket, Typed};
+use crate::principal::Principal;
+use crate::replay::ReplayCache;
+use crate::{Error, Options, Result, bail, clock};
+
+/// Active Directory's tokens, which list the user's groups, stay below this.
+const TOKEN_BYTES_MAX: usize = 64 << 10;
+
+/// One for all ports, which may share a key. When full it takes about 12 MB.
+static REPLAY_CACHE: Mutex<ReplayCache> = Mutex::new(ReplayCache::new(250_000));
+
+/// Checks the tickets of clients with the keys of a keytab.
+pub struct Acceptor {
+    config: Config,
+    keytab: KeytabFile,
+    /// `None` for every name in the keytab.
+    principal: Option<Principal>,
+    clock_skew: i64,
+    enctypes: Vec<Enctype>,
+}
+
+/// The authentication of one client. It accepts no token after an error.
+pub struct ServerExchange {
+    acceptor: Arc<Acceptor>,
+    state: State,
+}
+
+/// The outcome of a valid token.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ServerStep {
+    /// A token for the client, which has to answer.
+    Challenge(Vec<u8>),
+    /// The client is authenticated.
+    Done {
+        /// The client's full name, such as `hbase/host@REALM`.
+        principal: String,
+        /// The name under which the client asks to act. The caller decides whether it may.
+        authorization_id: Option<String>,
+    },
+}
+
+enum State {
+    New,
+    SentReply(Context),
+    SentOffer(Context),
+    Ended,
+}
+
+struct Context {
+    client: Principal,
+    key: Key,
+    sequence: u32,
+}
+
+impl Acceptor {
+    /// Reads krb5.conf and the keytab, which must have a key of the principal.
+    pub fn new(options: &Options) -> Result<Self> {
+        let Some(name) = options.principal.as_deref().filter(|_| options.use_keytab) else {
+            bail!("a server needs its Kerberos key; set useKeyTab=true, keyTab and principal");
+        };
+        let config = Config::load(options.krb5_conf.as_deref())?;
+        let keytab = KeytabFile::open(options, &config)?;
+        let principal = if name == "*" { None } else { Some(config.principal(name)?) };
+        if let Some(principal) = &principal {
+            keytab.with(|keytab| keytab.keys(principal).map(drop))?;
+        }
+        Ok(Self { clock_skew: config.seconds("clockskew", 300)?, enctypes: config.enctypes()?, config, keytab, principal })
+    }
+
+    /// `default_realm` of krb5.conf, or else the realm of the own principal.
+    pub fn default_realm(&self) -> Option<&str> {
+        self.config.default_realm().or(self.principal.as_ref().map(|principal| principal.realm.as_str()))
+    }
+
+    /// Begins an exchange, in which the client speaks first.
+    pub fn start(self: &Arc<Self>) -> ServerExchange {
+        ServerExchange { acceptor: self.clone(), state: State::New }
+    }
+
+    /// Also returns the token with the AP-REP, if the client asks for mutual authentication.
+    fn accept(&self, token: &[u8]) -> Result<(Context, Option<Vec<u8>>)> {
+        let Some(request) = gss::context_message(gss::AP_REQUEST, token).and_then(ApRequest::decode) else {
+            bail!("the first token is not a Kerberos request; check that the client uses GSSAPI and has a ticket");
+        };
+        let ticket = self.decrypt_ticket(&request)?;
+        let ticket = Ticket::decode(&ticket).ok_or_else(|| Error::malformed("the ticket"))?;
+        let (client, session_key) = (&ticket.client, self.key(ticket.session_key)?);
+        let Some(authenticator) = request.authenticator.decrypt(&session_key, Usage::Authenticator) else {
+            bail!("the client shows a ticket of {client} but does not have its session key");
+        };
+        let authenticator = Authenticator::decode(&authenticator).ok_or_else(|| Error::malformed("the authenticator"))?;
+        let now = clock::now();
+        check(&ticket, &authenticator, now, self.clock_skew)?;
+        let key = self.key(authenticator.subkey.unwrap_or(ticket.session_key))?;
+        let recorded = REPLAY_CACHE.lock().insert(request.authenticator.ciphertext, authenticator.time, now, self.clock_skew);
+        recorded.map_err(|error| Error(format!("{client}: {error}")))?;
+        let reply = if request.mutual { Some(gss::context_token(gss::AP_REPLY, &authenticator.encode_reply(&session_key)?)) } else { None };
+        Ok((Context { client: ticket.client, key, sequence: authenticator.sequence }, reply))
+    }
+
+    fn decrypt_ticket(&self, request: &ApRequest) -> Result<Vec<u8>> {
+        let service = &request.service;
+        self.check_permitted(request.ticket.enctype)?;
+        let ticket = self.keytab.with(|keytab| keytab.decrypt(service, Usage::Ticket, &request.ticket))?;
+        match &self.principal {
+            Some(own) if !own.eq_ignore_case(service) => {
+                bail!("the ticket is for {service}, but this server is {own}; connect by that name, or set principal=\"*\"")
+            }
+            _ => Ok(ticket),
+        }
+    }
+
+    fn key(&self, (enctype, bytes): Typed) -> Result<Key> {
+        self.check_permitted(enctype)?;
+        Key::new(enctype, bytes)
+    }
+
+    fn check_permitted(&self, enctype: i64) -> Result<()> {
+        let enctype = Enctype::from_number(enctype)?;
+        if !self.enctypes.contains(&enctype) {
+            bail!("the client uses {}, which is not among the permitted_enctypes of {}", enctype.names()[0], self.config.source);
+        }
+        Ok(())
+    }
+}
+
+/// Compares names and times. Transited realms are left to the KDC and addresses are ignored, as in Java.
+pub fn check(ticket: &Ticket, authenticator: &Authenticator, now: i64, clock_skew: i64) -> Result<()> {
+    let (client, here) = (&ticket.client, clock::text(now));
+    if authenticator.client != *client {
+        bail!("{} shows a ticket that belongs to {client}", authenticator.client);
+    }
+    if authenticator.checksum.0 != gss::CHECKSUM.0 || authenticator.checksum.1.len() < gss::CHECKSUM.1.len() {
+        bail!("the authenticator of {client} was not made for GSSAPI");
+    }
+    if (authenticator.time - now).abs() > clock_skew {
+        let there = clock::text(authenticator.time);
+        bail!("clock skew too great: it is {there} for {client} and {here} here, more than {clock_skew} s apart; synchronize the clocks");
+    }
+    if ticket.start > now + clock_skew {
+        bail!("the ticket of {client} is not valid before {}, and it is {here} here; check the KDC's clock", clock::text(ticket.start));
+    }
+    if ticket.end < now - clock_skew {
+        bail!("the ticket of {client} expired at {}, and it is {here} here; the client needs a new one (kinit)", clock::text(ticket.end));
+    }
+    if ticket.flags & TICKET_INVALID != 0 {
+        bail!("the ticket of {client} is postdated and has not been validated (kinit -v)");
+    }
+    Ok(())
+}
+
+impl ServerExchange {
+    /// Takes the client's next token.
+    pub fn step(&mut self, token: &[u8]) -> Result<ServerStep> {
+        let context = match std::mem::replace(&mut self.state, State::Ended) {
+            _ if token.len() > TOKEN_BYTES_MAX => bail!("a Kerberos token of {} bytes exceeds the limit of {TOKEN_BYTES_MAX}", token.len()),
+            State::New => match self.acceptor.accept(token)? {
+                (context, None) => context,
+                (context, Some(reply)) => {
+                    self.state = State::SentReply(context);
+                    return Ok(ServerStep::Challenge(reply));
+                }
+            },
+            State::SentReply(context) if token.is_empty() => context,
+            State::SentReply(context) => bail!("{} sent data where GSSAPI demands an empty token", context.client),
+            State::SentOffer(context) => return finish(&context, token),
+            State::Ended => bail!("the client sent a token after the end of the Kerberos exchange"),
+        };
+        let offer = gss::wrap(&context.key, Sender::Acceptor, context.sequence, &NO_SECURITY_LAYER);
+        self.state = State::SentOffer(context);
+        Ok(ServerStep::Challenge(offer))
+    }
+}
+
+fn finish(Context { client, key, .. }: &Context, token: &[u8]) -> Result<ServerStep> {
+    let Some(choice) = gss::unwrap(key, Sender::Initiator, token) else { bail!("the last token of {client} has no valid checksum") };
+    let Some((_, name)) = choice.split_first_chunk::<4>().filter(|(layer, _)| layer[0] == NO_SECURITY_LAYER[0]) else {
+        bail!("{client} asks for a SASL security layer, which ZooKeeper does not have; use qop=auth, and TLS for encryption");
+    };
+    let name = str::from_utf8(name).map_err(|_| Error::malformed("the authorization id"))?;
+    Ok(ServerStep::Done { principal: client.to_string(), authorization_id: (!name.is_empty()).then(|| name.into()) })
+}

@@ -1,0 +1,167 @@
+//! krb5.conf: realms, their KDCs, and the few defaults that matter here. Where a key is repeated, the first value counts.
+
+use std::path::{Path, PathBuf};
+
+use crate::crypto::Enctype;
+use crate::principal::Principal;
+use crate::{Error, Result, bail, files};
+
+/// Ends files that include each other.
+const FILES_MAX: usize = 100;
+const DEPTH_MAX: usize = 8;
+/// Every relation holds a copy of the names above it.
+const NAME_BYTES_MAX: usize = 255;
+const RELATIONS_MAX: usize = 50_000;
+
+#[derive(Default)]
+pub struct Config {
+    /// The file names, for messages.
+    pub source: String,
+    /// Section, subsections and key; the value.
+    relations: Vec<(Vec<String>, String)>,
+    files_read: usize,
+}
+
+impl Config {
+    /// A file that was not named by `path` may be missing: an acceptor can work without one.
+    pub fn load(path: Option<&Path>) -> Result<Self> {
+        let defaults = std::env::var("KRB5_CONFIG").unwrap_or_else(|_| "/etc/krb5.conf".into());
+        let mut config = Self { source: path.map_or(defaults.clone(), |path| path.display().to_string()), ..Self::default() };
+        match path {
+            Some(path) => config.read(path)?,
+            None => defaults.split(':').map(Path::new).filter(|path| path.is_file()).try_for_each(|path| config.read(path))?,
+        }
+        Ok(config)
+    }
+
+    fn read(&mut self, path: &Path) -> Result<()> {
+        self.files_read += 1;
+        if self.files_read > FILES_MAX {
+            bail!("{} includes more than {FILES_MAX} files; check whether {} includes itself", self.source, path.display());
+        }
+        self.parse(path, &String::from_utf8_lossy(&files::read("the Kerberos configuration", path)?), Self::include)
+    }
+
+    fn include(&mut self, path: &Path) -> Result<()> {
+        if !path.is_dir() {
+            return self.read(path);
+        }
+        let entries = path.read_dir().map_err(|error| Error(format!("cannot read the directory {}: {error}", path.display())))?;
+        let counts = |name: &str| {
+            name.ends_with(".conf") && !name.starts_with('.') || name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
+        };
+        let entries = entries.flatten().filter(|entry| counts(&entry.file_name().to_string_lossy()));
+        let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(|path| path.is_file()).collect();
+        paths.sort();
+        paths.iter().try_for_each(|path| self.read(path))
+    }
+
+    pub fn parse(&mut self, path: &Path, text: &str, include: fn(&mut Self, &Path) -> Result<()>) -> Result<()> {
+        if text.contains('\0') {
+            bail!("{} is not a text file; save it as UTF-8", path.display());
+        }
+        let mut scope: Vec<String> = Vec::new();
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let lines = text.split(['\n', '\r']).map(str::trim).zip(1u64..);
+        let mut lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with(['#', ';'])).peekable();
+        while let Some((line, number)) = lines.next() {
+            if let Some(("include" | "includedir", name)) = line.split_once([' ', '\t']) {
+                include(self, Path::new(name.trim()))?;
+            } else if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+                scope = vec![section.trim().to_ascii_lowercase()];
+            } else if scope.is_empty() {
+                // MIT Kerberos and Java ignore all before the first section.
+            } else if line.starts_with('}') && scope.len() > 1 {
+                scope.pop();
+            } else if let Some((key, value)) = line.split_once('=') {
+                scope.push(key.trim().trim_end_matches('*').into());
+                if scope.len() > DEPTH_MAX || scope.iter().any(|name| name.len() > NAME_BYTES_MAX) || self.relations.len() >= RELATIONS_MAX
+                {
+                    bail!("{}, line {number}: a name is too long, or there are too many keys or open braces", path.display());
+                }
+                let value = value.trim();
+                if !(value.starts_with('{') || value.is_empty() && lines.next_if(|(next, _)| *next == "{").is_some()) {
+                    self.relations.push((scope.clone(), value.trim_matches('"').into()));
+                    scope.pop();
+                }
+            } else {
+                bail!("{}, line {number}: expected [section], key = value, or the }} of an open {{", path.display());
+            }
+        }
+        Ok(())
+    }
+
+    fn values(&self, key: &[&str]) -> Vec<&str> {
+        self.relations.iter().filter(|(name, value)| name == key && !value.is_empty()).map(|(_, value)| value.as_str()).collect()
+    }
+
+    pub fn libdefault(&self, key: &str) -> Option<&str> {
+        self.values(&["libdefaults", key]).first().copied()
+    }
+
+    pub fn default_realm(&self) -> Option<&str> {
+        self.libdefault("default_realm")
+    }
+
+    pub fn kdcs(&self, realm: &str) -> Vec<&str> {
+        let lines = self.values(&["realms", realm, "kdc"]).into_iter();
+        lines.flat_map(|line| line.split_whitespace().take_while(|word| !word.starts_with(['#', ';']))).collect()
+    }
+
+    /// By the longest match in `[domain_realm]`.
+    pub fn realm_of_host(&self, host: &str) -> Option<&str> {
+        let domains = host.match_indices('.').flat_map(|(at, _)| [&host[at..], &host[at + 1..]]);
+        std::iter::once(host).chain(domains).find_map(|name| self.values(&["domain_realm", name]).first().copied())
+    }
+
+    /// Adds the default realm to a name that has none.
+    pub fn principal(&self, text: &str) -> Result<Principal> {
+        let mut principal = Principal::parse(text)?;
+        if principal.realm.is_empty() {
+            let Some(realm) = self.default_realm() else {
+                bail!("the principal {text} has no realm; write {text}@REALM, or set default_realm in {}", self.source);
+            };
+            principal.realm = realm.into();
+        }
+        Ok(principal)
+    }
+
+    /// A duration of `[libdefaults]`.
+    pub fn seconds(&self, key: &str, default: i64) -> Result<i64> {
+        let Some(text) = self.libdefault(key) else { return Ok(default) };
+        let invalid = || Error(format!("{}: {key} = {text} is not a duration; write it like 300, 5m or 24h", self.source));
+        parse_duration(text).map(i64::from).ok_or_else(invalid)
+    }
+
+    /// The supported types among `permitted_enctypes`; at least one.
+    pub fn enctypes(&self) -> Result<Vec<Enctype>> {
+        let mut permitted = Vec::new();
+        for word in self.libdefault("permitted_enctypes").unwrap_or("default").to_ascii_lowercase().split([' ', '\t', ',']) {
+            let name = word.trim_start_matches(['+', '-']);
+            for enctype in Enctype::ALL.into_iter().filter(|one| matches!(name, "default" | "aes") || one.names().contains(&name)) {
+                if word.starts_with('-') {
+                    permitted.retain(|other| *other != enctype);
+                } else if !permitted.contains(&enctype) {
+                    permitted.push(enctype);
+                }
+            }
+        }
+        if permitted.is_empty() {
+            bail!("{}: permitted_enctypes has no AES type, and no other is supported; add aes256-cts-hmac-sha1-96", self.source);
+        }
+        Ok(permitted)
+    }
+}
+
+/// `300`, `h:m[:s]` or `1d 2h 3m 4s`.
+fn parse_duration(text: &str) -> Option<u32> {
+    let text = text.split(['#', ';']).next()?.trim();
+    let add = |sum: u32, count: &str, unit: u32| sum.checked_add(count.trim().parse::<u32>().ok()?.checked_mul(unit)?);
+    if text.contains(':') {
+        return text.splitn(3, ':').zip([3600, 60, 1]).try_fold(0, |sum, (count, unit)| add(sum, count, unit));
+    }
+    text.split_inclusive(['d', 'h', 'm', 's']).try_fold(0, |sum, part| {
+        let mut units = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1), ("", 1)].into_iter();
+        units.find_map(|(suffix, unit)| add(sum, part.strip_suffix(suffix)?, unit))
+    })
+}

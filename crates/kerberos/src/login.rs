@@ -1,0 +1,91 @@
+//! A client's ticket-granting ticket (TGT): from the ticket cache while that has a valid one, otherwise from the KDC by the keytab.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::thread;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::config::Config;
+use crate::keytab::KeytabFile;
+use crate::messages::Credential;
+use crate::principal::Principal;
+use crate::{Error, Options, Result, bail, clock, kdc, ticket_cache};
+
+/// How often the ticket cache is read, at least.
+const POLL_SECONDS: i64 = 60;
+
+pub struct Login {
+    pub config: Config,
+    pub principal: Principal,
+    keytab: Option<KeytabFile>,
+    ticket_cache: Option<PathBuf>,
+    /// The cache's ticket after its last renewal. The file is the user's and is not written.
+    renewed: Mutex<Option<Credential>>,
+}
+
+impl Login {
+    pub fn new(options: &Options) -> Result<Arc<Self>> {
+        let config = Config::load(options.krb5_conf.as_deref())?;
+        let ticket_cache = options.use_ticket_cache.then(|| ticket_cache::path(options, &config));
+        let principal = match (&options.principal, &ticket_cache) {
+            (None, Some(path)) => ticket_cache::read_tgt(path)?.client,
+            (Some(name), _) if options.use_keytab || options.use_ticket_cache => config.principal(name)?,
+            _ => bail!("a Kerberos client needs useTicketCache=true, or useKeyTab=true with keyTab and principal"),
+        };
+        let open =
+            || KeytabFile::open(options, &config).and_then(|file| file.with(|keytab| keytab.keys(&principal).map(drop)).map(|()| file));
+        let keytab = match options.use_keytab.then(open).transpose() {
+            // Java does not look at the keytab while the cache has a ticket.
+            Err(_) if ticket_cache.as_ref().is_some_and(|path| ticket_cache::read_tgt(path).is_ok()) => None,
+            opened => opened?,
+        };
+        let login = Arc::new(Self { config, principal, keytab, ticket_cache, renewed: Mutex::new(None) });
+        // A keytab gives a new ticket at any time, but a ticket can be renewed only before it expires.
+        if let (None, Some(path)) = (&login.keytab, login.ticket_cache.clone()) {
+            let login = Arc::downgrade(&login);
+            let started = thread::Builder::new().name("kerberos-renew".into()).spawn(move || keep_renewing(&login, &path));
+            started.map_err(|error| Error(format!("cannot start the thread that renews Kerberos tickets: {error}")))?;
+        }
+        Ok(login)
+    }
+
+    pub fn tgt(&self) -> Result<Credential> {
+        match (self.ticket_cache.as_deref().map(|path| self.cached_tgt(path)), &self.keytab) {
+            (None | Some(Err(_)), Some(keytab)) => keytab.with(|keytab| kdc::log_in(&self.config, keytab, &self.principal)),
+            (Some(cached), _) => cached,
+            (None, None) => bail!("{} has neither a keytab nor a ticket cache", self.principal),
+        }
+    }
+
+    fn cached_tgt(&self, path: &Path) -> Result<Credential> {
+        let (stored, path) = (ticket_cache::read_tgt(path)?, path.display());
+        if !stored.client.eq_ignore_case(&self.principal) {
+            bail!("the ticket cache {path} belongs to {}; run kinit {}", stored.client, self.principal);
+        }
+        let tgt = self.renewed.lock().clone().filter(|renewed| renewed.end > stored.end).unwrap_or(stored);
+        if tgt.end <= clock::now() {
+            let (end, now) = (clock::text(tgt.end), clock::text(clock::now()));
+            bail!("the ticket of {} in {path} expired at {end}, and it is {now} here; run kinit", tgt.client);
+        }
+        Ok(tgt)
+    }
+
+    /// Renews the cache's ticket once half of its lifetime has passed. Returns the seconds until the next call.
+    fn renew(&self, path: &Path) -> i64 {
+        let Some(tgt) = self.cached_tgt(path).ok().filter(|tgt| tgt.renew_until > tgt.end) else { return POLL_SECONDS };
+        if clock::now() >= tgt.start.midpoint(tgt.end)
+            && let Ok(renewed) = kdc::renew(&self.config, &tgt)
+        {
+            *self.renewed.lock() = Some(renewed);
+        }
+        ((tgt.end - clock::now()) / 4).clamp(1, POLL_SECONDS)
+    }
+}
+
+fn keep_renewing(login: &Weak<Login>, path: &Path) {
+    while let Some(seconds) = login.upgrade().map(|login| login.renew(path)) {
+        thread::sleep(Duration::from_secs(seconds.unsigned_abs()));
+    }
+}

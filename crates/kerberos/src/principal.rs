@@ -1,0 +1,78 @@
+//! Principal names, as text (RFC 1964, section 2.1.1) and in messages.
+
+use std::fmt;
+
+use crate::der::{self, Fields};
+use crate::{Result, bail};
+
+const NT_PRINCIPAL: i64 = 1;
+const NT_SRV_INST: i64 = 2;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Principal {
+    pub components: Vec<String>,
+    pub realm: String,
+}
+
+impl Principal {
+    /// The realm is empty if `text` has none.
+    pub fn parse(text: &str) -> Result<Self> {
+        let (mut components, mut part, mut in_realm) = (Vec::new(), String::new(), false);
+        let mut characters = text.chars();
+        while let Some(character) = characters.next() {
+            match character {
+                '\\' => part.push(characters.next().unwrap_or('\\')),
+                '/' | '@' if !in_realm => {
+                    components.push(std::mem::take(&mut part));
+                    in_realm = character == '@';
+                }
+                _ => part.push(character),
+            }
+        }
+        if part.is_empty() || components.iter().any(String::is_empty) || in_realm && part.contains(['@', '/']) {
+            bail!("{text:?} is not a Kerberos principal; write name@REALM or service/host@REALM");
+        }
+        if !in_realm {
+            components.push(std::mem::take(&mut part));
+        }
+        Ok(Self { components, realm: part })
+    }
+
+    /// The ticket-granting service of `realm`, as the KDC of `issuer` knows it.
+    pub fn ticket_granting(realm: &str, issuer: &str) -> Self {
+        Self { components: vec!["krbtgt".into(), realm.into()], realm: issuer.into() }
+    }
+
+    /// For a ticket-granting service, the realm whose KDC accepts its tickets.
+    pub fn granting_realm(&self) -> Option<&str> {
+        match &self.components[..] {
+            [service, realm] if service == "krbtgt" => Some(realm),
+            _ => None,
+        }
+    }
+
+    /// Active Directory ignores case, and so does Java when it looks for a key.
+    pub fn eq_ignore_case(&self, other: &Self) -> bool {
+        self.to_string().eq_ignore_ascii_case(&other.to_string())
+    }
+
+    /// In all messages that are read here, the name follows the field of its realm.
+    pub fn decode(fields: Fields, realm: u8) -> Option<Self> {
+        let components = fields.fields(realm + 1)?.strings(1).filter(|components| !components.is_empty())?;
+        Some(Self { components, realm: fields.string(realm)? })
+    }
+
+    pub fn encode_name(&self) -> Vec<u8> {
+        let kind = if self.granting_realm().is_some() { NT_SRV_INST } else { NT_PRINCIPAL };
+        let components: Vec<_> = self.components.iter().map(|component| der::string(component)).collect();
+        der::sequence(&[(0, der::integer(kind)), (1, der::list(&components))])
+    }
+}
+
+/// Separators within a component are escaped, so that two principals never have the same text.
+impl fmt::Display for Principal {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let escape = |part: &String| part.replace('\\', r"\\").replace('/', r"\/").replace('@', r"\@");
+        write!(out, "{}@{}", self.components.iter().map(escape).collect::<Vec<_>>().join("/"), escape(&self.realm))
+    }
+}
