@@ -8,9 +8,9 @@ use clap::Args;
 use super::{INVALID_INVOCATION, examine};
 use crate::config::{Examined, Level, as_typed};
 use crate::console;
-use crate::server::Certificates;
+use crate::server::Credentials;
 
-/// Checks a zoo.cfg and its key stores without starting a server, or prints one of its settings.
+/// Checks a zoo.cfg, its key stores and its JAAS file without starting a server, or prints one of its settings.
 ///
 /// Exit codes: 0 a server starts with it, 2 it does not. With KEY: 0 printed, 1 not set.
 #[derive(Args, Clone, Debug)]
@@ -47,6 +47,7 @@ fn check(examined: &Examined) -> ExitCode {
     for problem in &examined.problems {
         console::message(problem);
     }
-    let is_usable = examined.problems.is_empty() && Certificates::load(&examined.settings).map_err(console::message).is_ok();
+    let warn = |loaded: Credentials| loaded.logins.warnings.iter().for_each(console::message);
+    let is_usable = examined.problems.is_empty() && Credentials::load(&examined.settings).map(warn).map_err(console::message).is_ok();
     if is_usable { ExitCode::SUCCESS } else { ExitCode::from(INVALID_INVOCATION) }
 }

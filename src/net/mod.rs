@@ -2,6 +2,7 @@
 
 mod clients;
 mod listener;
+mod log_limit;
 mod output;
 pub mod peers;
 mod socket;

@@ -27,6 +27,8 @@ pub struct AuthRules {
     pub ensemble: Option<Option<BTreeSet<String>>>,
     /// The x509 scheme, if it is enabled.
     pub x509: Option<X509Rules>,
+    /// Whether ACLs may have the sasl scheme.
+    pub sasl_enabled: bool,
 }
 
 /// Settings of the x509 scheme.
@@ -51,7 +53,14 @@ pub enum Verdict {
 
 impl Default for AuthRules {
     fn default() -> Self {
-        Self { digest_enabled: true, digest_algorithm: DigestAlgorithm::Sha1, super_digest: None, ensemble: None, x509: None }
+        Self {
+            digest_enabled: true,
+            digest_algorithm: DigestAlgorithm::Sha1,
+            super_digest: None,
+            ensemble: None,
+            x509: None,
+            sasl_enabled: false,
+        }
     }
 }
 
@@ -185,13 +194,17 @@ impl AuthRules {
     }
 
     fn provides(&self, scheme: &str) -> bool {
-        scheme == "ip" || (scheme == "digest" && self.digest_enabled) || (scheme == "x509" && self.x509.is_some())
+        scheme == "ip"
+            || (scheme == "digest" && self.digest_enabled)
+            || (scheme == "x509" && self.x509.is_some())
+            || (scheme == "sasl" && self.sasl_enabled)
     }
 
     fn is_valid_id(&self, scheme: &str, id: &str) -> bool {
         match scheme {
             "world" => id == "anyone",
             "digest" => is_valid_digest(id),
+            "sasl" => paddock_sasl::is_valid_id(id),
             "ip" => parse_ip_pattern(id).is_some(),
             "x509" if self.x509.as_ref().is_some_and(|rules| rules.identity != IdentitySource::Subject) => !id.is_empty(),
             "x509" => paddock_tls::is_distinguished_name(id),

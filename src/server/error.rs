@@ -40,6 +40,9 @@ pub enum StartError {
     /// A key store or trust store cannot be used.
     #[error(transparent)]
     Tls(#[from] paddock_tls::Error),
+    /// The JAAS file, or a file that it names, cannot be used.
+    #[error(transparent)]
+    Sasl(#[from] paddock_sasl::Error),
     /// The runtime or a thread cannot start.
     #[error("cannot start: {0}")]
     System(#[from] std::io::Error),
@@ -53,7 +56,7 @@ impl StartError {
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::Tls(_) => 2,
+            Self::Tls(_) | Self::Sasl(_) => 2,
             Self::Storage(_) => 3,
             Self::AdminServer { .. } => 4,
             Self::Peers(PeersError::Bind { .. }) => 14,

@@ -6,6 +6,7 @@ mod certificates;
 mod client_port;
 mod clock;
 mod command;
+mod credentials;
 mod ensemble;
 mod error;
 mod event_writer;
@@ -31,7 +32,7 @@ mod testing;
 mod timers;
 mod view;
 
-pub(crate) use certificates::Certificates;
+pub(crate) use credentials::Credentials;
 pub use error::StartError;
 pub use log_filter::{WrongLevel, log_filter, reloadable};
 pub use log_output::{LogOutput, finish_log};

@@ -24,6 +24,7 @@ pub(super) const SNAPSHOT_SLICE_BYTES: usize = 256 << 10;
 
 pub(super) fn auth_rules(settings: &Settings) -> AuthRules {
     AuthRules {
+        sasl_enabled: settings.sasl.has_scheme,
         digest_enabled: settings.auth.digest_enabled,
         digest_algorithm: settings.auth.digest_algorithm,
         super_digest: settings.auth.super_digest.as_ref().map(|secret| secret.0.clone()),

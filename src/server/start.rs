@@ -17,9 +17,9 @@ use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::Signal;
 
-use super::certificates::Certificates;
 use super::client_port::ClientPorts;
 use super::clock::Clock;
+use super::credentials::Credentials;
 use super::ensemble::join::{self, server_id};
 use super::ensemble::received_snapshots::ReceivedSnapshots;
 use super::ensemble::{ConfigFiles, Ensemble};
@@ -68,14 +68,14 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
     let reload = (Source { running: loaded, file }, reload_signal(&runtime)?);
     let view = Arc::default();
     handle_other_signals(&runtime, Arc::clone(&view))?;
-    let certificates = Arc::new(Certificates::load(&settings)?);
+    let credentials = Credentials::load(&settings)?;
     let (ports, data) = open(&settings)?;
     let recovered = recover(&data, &settings, started)?;
     let server = assemble(data, recovered, &settings, runtime.handle(), started)?;
     let mut stopped = stop.subscribe();
     let served = runtime.block_on(async {
         tokio::select! {
-            served = serve(&server, ports, &certificates, &settings, started, &view, reload) => served,
+            served = serve(&server, ports, &credentials, &settings, started, &view, reload) => served,
             _ = stopped.changed() => Ok(()),
         }
     });
@@ -296,20 +296,21 @@ pub(super) fn fatal(error: &dyn Display) -> ! {
 async fn serve(
     server: &Server,
     ports: ClientPorts<ReservedPort>,
-    certificates: &Arc<Certificates>,
+    credentials: &Credentials,
     settings: &Settings,
     started: Instant,
     signal_view: &OnceLock<Arc<View>>,
     (source, hangup): (Source, Signal),
 ) -> Result<(), StartError> {
     let Server { node, data, received_snapshots, .. } = server;
+    let Credentials { certificates, logins } = credentials;
     node.audit.open(settings)?;
     node.audit.server_started(true);
     let ports = ports.listen(settings)?;
     certificates.watch(node, Duration::from_millis(settings.tls.check_interval_ms.into()))?;
     let view = signal_view.get_or_init(|| Arc::new(View::new(Arc::clone(node), settings, &data.directories, &data.fs)));
     let words = Arc::new(CommandResponder::new(Arc::clone(view), settings::whitelist(settings)));
-    let context = Arc::new(Context::new(
+    let context = Context::new(
         Arc::clone(&node.shared),
         Arc::clone(node) as _,
         Arc::clone(&words) as _,
@@ -317,7 +318,8 @@ async fn serve(
         Arc::clone(&node.stats),
         settings::net(settings),
         node.clock.monotonic(),
-    ));
+    );
+    let context = Arc::new(context.with_sasl(logins.clients.clone()));
     let reloader = Arc::new(Reloader {
         source: Mutex::new(source),
         node: Arc::clone(node),
@@ -330,7 +332,7 @@ async fn serve(
     // A member may learn at once that its client port has moved.
     let moves = node.client_port.subscribe();
     if let (Some(ensemble), Some(received_snapshots)) = (&node.ensemble, received_snapshots) {
-        join::join(node, ensemble, settings, Arc::clone(received_snapshots), certificates.quorum()).await?;
+        join::join(node, ensemble, settings, Arc::clone(received_snapshots), certificates.quorum(), credentials.peer_sasl(node)).await?;
         tokio::spawn(timers::wake(Arc::clone(node)));
     }
     tokio::spawn(reload_on(hangup, reloader));

@@ -102,13 +102,17 @@ impl AclEntry {
     }
 }
 
+/// The scheme of the identity that `letAnySaslUserDoX` gives to all SASL users. It matches entries of the sasl scheme, but is none that
+/// `auth` in a new ACL stands for.
+pub const SASL_GROUP: &str = "sasl-group";
+
 /// A whole ACL, with the permissions of `world:anyone` computed once. Long lists are checked for clients with many identities, and for each
 /// watcher of a znode, under the tree's lock: no check may compare every identity with every entry.
 #[derive(Debug, PartialEq, Eq)]
 pub struct AclList {
     entries: Vec<AclEntry>,
     world_perms: i32,
-    /// The entries of the schemes digest and x509, whose ids match by equality, by the hash of their id.
+    /// The entries of the schemes digest, sasl and x509, whose ids match by equality, by the hash of their id.
     by_id: Box<[(u64, u32)]>,
     networks: Box<[Network]>,
 }
@@ -127,7 +131,7 @@ impl AclList {
     pub fn new(entries: Vec<AclEntry>) -> Self {
         let world = entries.iter().filter(|entry| entry.who.scheme == "world" && entry.who.id == "anyone");
         let world_perms = world.fold(0, |all, entry| all | entry.perms);
-        let exact = (0..).zip(&entries).filter(|(_, entry)| matches!(entry.who.scheme.as_str(), "digest" | "x509"));
+        let exact = (0..).zip(&entries).filter(|(_, entry)| matches!(entry.who.scheme.as_str(), "digest" | "sasl" | "x509"));
         let mut by_id: Box<[(u64, u32)]> = exact.map(|(at, entry)| (hash_of(&entry.who.id), at)).collect();
         by_id.sort_unstable();
         let network = |entry: &AclEntry| {
@@ -159,7 +163,18 @@ impl AclList {
             "super" => true,
             "digest" | "x509" => self.allows_equal(wanted, identity),
             "ip" if !self.networks.is_empty() => identity.id.parse().is_ok_and(|address| self.allows_address(wanted, address)),
+            "sasl" | SASL_GROUP => self.allows_sasl(wanted, identity),
             _ => false,
+        }
+    }
+
+    /// The user `super` matches every entry of the scheme, as in ZooKeeper.
+    #[inline(never)]
+    fn allows_sasl(&self, wanted: i32, identity: &Identity) -> bool {
+        match (identity.scheme.as_str(), identity.id.as_str()) {
+            (SASL_GROUP, id) => self.allows_equal(wanted, &Identity::new("sasl", id)),
+            (_, "super") => self.entries.iter().any(|entry| entry.perms & wanted != 0 && entry.who.scheme == "sasl"),
+            _ => self.allows_equal(wanted, identity),
         }
     }
 

@@ -162,6 +162,7 @@ pub fn members(sids: impl IntoIterator<Item = i64>) -> Addresses {
 pub fn settings(sid: i64, members: &Addresses) -> PeerSettings {
     PeerSettings {
         tls: None,
+        sasl: None,
         server_id: ServerId(sid),
         members: members.clone(),
         listens_on_all_ips: false,

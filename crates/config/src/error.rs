@@ -143,7 +143,7 @@ pub enum Reason {
     #[error("enforce.auth.enabled is true, so enforce.auth.schemes must name at least one scheme")]
     NoEnforcedScheme,
     /// `enforce.auth.schemes` with a scheme that no provider serves.
-    #[error("scheme {scheme:?} has no authentication provider here; usable are digest, ip, world and x509")]
+    #[error("scheme {scheme:?} has no authentication provider here; usable are digest, ip, sasl, world and x509")]
     UnknownScheme {
         /// The scheme, as written.
         scheme: String,

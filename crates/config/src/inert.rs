@@ -19,10 +19,11 @@ const GROUP_COMMIT: Group = tuning("has no effect here: all waiting txns are mad
 const NO_QUEUE: Group = tuning("has no effect here: a connection over the limit is not read, so no request grows old in a queue");
 const ALL_ADDRESSES: Group =
     tuning("has no effect here: all addresses of a server are tried at once, and unanswered data breaks a connection");
-const FIPS: Group = service("has no effect here: certificates are checked alike in both modes, and no cryptography is FIPS validated");
-const SASL: Group = service("has no effect: SASL is not served by this version; clients are told that it is not configured");
+const TICKETS: Group = tuning("has no effect here: krb5.conf is read, and tickets are fetched, when they are needed");
+const OF_CLIENTS: Group = tuning("has no effect on a server: it is a setting of clients");
+const RENEWAL: Group = service("has no effect, as in ZooKeeper, which does not read it: tickets are renewed by their own times");
 const METRICS_TLS: Group = service("has no effect: the port for metrics has no TLS; the AdminServer serves /metrics over HTTPS");
-const AUTH_PROVIDERS: Group = service("has no effect: additional authentication providers are not served by this version");
+const AUTH_PROVIDERS: Group = service("has no effect: Java classes cannot be loaded; the SASL, X509 and ensemble providers are built in");
 const AUDIT: Group = tuning("has no effect: no Java class is loaded; paddock.audit.file and paddock.audit.format set up the audit log");
 
 const fn tuning(reason: &'static str) -> Group {
@@ -113,31 +114,9 @@ const TABLE: &[(Group, &[&str])] = &[
             "enableEagerACLCheck",
         ],
     ),
-    (FIPS, &["fips-mode"]),
-    (
-        SASL,
-        &[
-            "superUser",
-            "SASLAuthenticationProvider.superPassword",
-            "allowSaslFailedClients",
-            "sasl.serverconfig",
-            "sasl.client",
-            "kerberos.removeHostFromPrincipal",
-            "kerberos.removeRealmFromPrincipal",
-            "kerberos.canonicalizeHostNames",
-            "security.auth_to_local",
-            "kerberos.minReLoginTimeMs",
-            "requireKerberosConfig",
-            "letAnySaslUserDoX",
-            "server.principal",
-            "server.realm",
-            "kinit",
-            "jaasLoginRenew",
-            "quorum.auth.learner.saslLoginContext",
-            "quorum.auth.server.saslLoginContext",
-            "quorum.auth.kerberos.servicePrincipal",
-        ],
-    ),
+    (TICKETS, &["kerberos.minReLoginTimeMs", "requireKerberosConfig", "kinit"]),
+    (OF_CLIENTS, &["sasl.client", "sasl.clientconfig", "sasl.client.username", "server.principal", "server.realm"]),
+    (RENEWAL, &["jaasLoginRenew"]),
     (NEVER_READ, &["requireClientAuthScheme", "requestTraceFile"]),
     (GROUP_COMMIT, &["flushDelay", "maxWriteQueuePollTime", "maxBatchSize"]),
     (
@@ -159,12 +138,8 @@ const TABLE: &[(Group, &[&str])] = &[
     (AUDIT, &["audit.impl.class"]),
 ];
 
-const PREFIXES: &[(&str, Group)] = &[
-    ("authProvider", AUTH_PROVIDERS),
-    ("metricsProvider.ssl.", METRICS_TLS),
-    ("metricsProvider.httpsPort", METRICS_TLS),
-    ("superUser.", SASL),
-];
+const PREFIXES: &[(&str, Group)] =
+    &[("authProvider", AUTH_PROVIDERS), ("metricsProvider.ssl.", METRICS_TLS), ("metricsProvider.httpsPort", METRICS_TLS)];
 
 /// The group of a key without an effect; `None` for any other key.
 pub(super) fn find(key: &str) -> Option<&'static Group> {
@@ -186,7 +161,7 @@ mod tests {
         let all: Vec<&str> = keys().collect();
         let distinct: std::collections::BTreeSet<&str> = all.iter().copied().collect();
         assert_eq!(all.len(), distinct.len());
-        assert_eq!(find("superUser.1").map(|group| group.reason), Some(SASL.reason));
+        assert_eq!(find("authProvider.1").map(|group| group.reason), Some(AUTH_PROVIDERS.reason));
         assert!(find("snapCount").is_none());
     }
 }

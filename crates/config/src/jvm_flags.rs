@@ -22,7 +22,7 @@ struct Variable {
 }
 
 /// Properties that Java reads without the prefix `zookeeper.`, so that a line of `zoo.cfg`, which gets the prefix, has no effect there.
-const UNPREFIXED: [&str; 2] = ["jute.maxbuffer", "readonlymode.enabled"];
+const UNPREFIXED: [&str; 4] = ["jute.maxbuffer", "readonlymode.enabled", paddock_sasl::JAAS_KEY, paddock_sasl::KRB5_KEY];
 /// The same for all properties with this beginning.
 const UNPREFIXED_BEGINNING: &str = "znode.container.";
 /// It is read with the prefix, and without where that is not set.
@@ -117,6 +117,12 @@ pub(super) fn read(environment: &[(String, String)]) -> Flags {
     }
     found.flags.splice(0..0, fallbacks);
     found
+}
+
+/// All properties by their names, whether ZooKeeper reads them or not.
+pub(super) fn all(environment: &[(String, String)]) -> BTreeMap<String, String> {
+    let of = |variable: &Variable| Some(properties(&environment.iter().find(|(name, _)| name == variable.name)?.1, variable.is_of_script));
+    VARIABLES.iter().filter_map(of).flatten().collect()
 }
 
 /// Whether ZooKeeper reads this key of `zoo.cfg` by name, and makes no property of it.

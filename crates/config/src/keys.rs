@@ -19,6 +19,7 @@ pub(super) fn set(settings: &mut Settings, key: &str, value: &str) -> Option<Out
         super::logs::set,
         set_auth,
         super::tls::set,
+        super::sasl::set,
         super::http::set,
         super::metrics::set,
     ];

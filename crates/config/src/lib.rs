@@ -15,6 +15,7 @@ mod metrics;
 mod notice;
 mod reload;
 mod rewrite;
+mod sasl;
 mod settings;
 mod spelling;
 mod text;

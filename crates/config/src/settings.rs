@@ -59,6 +59,8 @@ pub struct Settings {
     pub peers: PeerLinkSettings,
     /// TLS for clients and between servers.
     pub tls: TlsSettings,
+    /// SASL for clients and between servers.
+    pub sasl: paddock_sasl::Settings,
 }
 
 /// Files: where they are, when they roll, how they are written.
@@ -426,6 +428,7 @@ impl Settings {
             ensemble: EnsembleSettings::default(),
             peers: PeerLinkSettings::default(),
             tls: TlsSettings::default(),
+            sasl: paddock_sasl::Settings::default(),
         }
     }
 

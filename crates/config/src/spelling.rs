@@ -111,10 +111,6 @@ pub(super) const EFFECTIVE: &[&str] = &[
     "enforce.auth.enabled",
     "enforce.auth.schemes",
     "peerType",
-    "quorum.auth.enableSasl",
-    "quorum.auth.learnerRequireSasl",
-    "quorum.auth.serverRequireSasl",
-    "sessionRequireClientSASLAuth",
 ];
 /// Keys beyond this length are not compared, bytes.
 const KEY_BYTES_MAX: usize = 64;
@@ -123,6 +119,8 @@ const KEY_BYTES_MAX: usize = 64;
 pub(super) fn is_known(key: &str) -> bool {
     EFFECTIVE.contains(&key)
         || super::tls::KEYS.contains(&key)
+        || super::sasl::KEYS.contains(&key)
+        || key.starts_with(super::sasl::SUPER_USER_PREFIX)
         || super::http::KEYS.contains(&key)
         || super::metrics::KEYS.contains(&key)
         || inert::find(key).is_some()
@@ -152,6 +150,7 @@ pub(super) fn closest(key: &str) -> Option<String> {
         .chain(super::http::KEYS.iter().copied())
         .chain(super::metrics::KEYS.iter().copied())
         .chain(super::tls::KEYS.iter().copied())
+        .chain(super::sasl::KEYS.iter().copied())
         .chain(inert::keys())
         .map(|known| (letters_of(known), known));
     let near = words.filter(|(letters, _)| letters.len().abs_diff(name.len()) <= allowed);

@@ -3,43 +3,12 @@
 use std::borrow::Cow;
 use std::fmt::{self, Write};
 
-/// A byte-order mark in UTF-8.
-const MARK: &[u8] = b"\xef\xbb\xbf";
+pub(super) use paddock_properties::encoding::decode;
 
 /// The text without characters up to U+0020 at its ends (`String.trim`). Other blanks stay: the bytes 0x85 and 0xA0, which end letters such as
 /// `à` in UTF-8, are blanks of ISO-8859-1 in Rust and none in Java.
 pub(super) fn trim(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
-}
-
-/// The bytes of a file without byte-order marks. UTF-16 with a mark becomes UTF-8, so that a file means the same in both encodings.
-///
-/// Marks go from the start of every line, since files are put together from others. NUL goes too: it fills the end of a file after a power
-/// cut, and stands beside each letter in UTF-16 without a mark.
-pub(super) fn decode(bytes: &[u8]) -> Vec<u8> {
-    let text = match bytes {
-        [0xff, 0xfe, units @ ..] => Cow::Owned(utf_16(units, u16::from_le_bytes)),
-        [0xfe, 0xff, units @ ..] => Cow::Owned(utf_16(units, u16::from_be_bytes)),
-        _ => Cow::Borrowed(bytes),
-    };
-    let text: Vec<u8> = text.iter().copied().filter(|byte| *byte != 0).collect();
-    let mut clean = Vec::with_capacity(text.len());
-    let mut rest = &text[..];
-    while let Some((&byte, following)) = rest.split_first() {
-        let begins_line = clean.last().is_none_or(|last| matches!(last, b'\n' | b'\r'));
-        if let Some(unmarked) = rest.strip_prefix(MARK).filter(|_| begins_line) {
-            rest = unmarked;
-        } else {
-            clean.push(byte);
-            rest = following;
-        }
-    }
-    clean
-}
-
-fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
-    let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
-    char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect::<String>().into_bytes()
 }
 
 /// The text that an editor shows where Java reads this one: the bytes of UTF-8 are one letter there and several here.

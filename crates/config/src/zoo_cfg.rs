@@ -12,15 +12,15 @@ use super::reload::Values;
 use super::settings::Settings;
 use super::text::{as_typed, decode, is_invisible, trim};
 use super::values::{Fault, strict_bool};
-use super::{ensemble, folders, inert, jvm_flags, keys, properties, spelling};
+use super::{ensemble, folders, inert, jvm_flags, keys, properties, sasl, spelling};
 
 /// The largest configuration file, bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Number of unknown keys for which the closest known one is looked up: a large file of another kind must not delay the start.
 const SUGGESTIONS_MAX: usize = 50;
 
-/// Schemes of which a connection always or easily has an identity here.
-const SCHEMES: [&str; 3] = ["digest", "ip", "world"];
+/// Schemes that can be enforced without TLS.
+const SCHEMES: [&str; 4] = ["digest", "ip", "sasl", "world"];
 
 /// An accepted configuration.
 #[derive(Clone, Debug)]
@@ -234,6 +234,9 @@ impl Builder {
             self.settings.http.written.add(&key, &value.text, matches!(value.origin, Origin::Line { .. }), is_secret);
             self.seen.insert(key, value);
         }
+        if self.settings.sasl.jaas_file.is_some() {
+            self.settings.sasl.secrets.properties = jvm_flags::all(environment);
+        }
     }
 
     /// Of a key that comes twice the last value counts.
@@ -257,9 +260,6 @@ impl Builder {
 
     fn take(&mut self, key: &str, value: &Value) {
         let Value { origin, text, .. } = value;
-        if let Err(reason) = check_protection(key, text) {
-            return self.refuse_value(key, value, reason);
-        }
         match keys::set(&mut self.settings, key, text) {
             Some(Ok(())) if key == "jute.maxbuffer" => self.take_max_buffer(origin),
             Some(Ok(())) => {}
@@ -307,8 +307,6 @@ impl Builder {
             let is_off = text.eq_ignore_ascii_case("false");
             let level = if group.is_service && is_off { Level::Debug } else { group.level };
             self.note(level, origin, key, group.reason);
-        } else if key == "quorum.auth.enableSasl" && text.eq_ignore_ascii_case("true") {
-            self.note(Level::Warn, origin, key, "has no effect: servers are not asked by SASL who they are");
         } else if !spelling::is_known(key) {
             self.suggestion_count += 1;
             let closest = if self.suggestion_count <= SUGGESTIONS_MAX { spelling::closest(key) } else { None };
@@ -354,8 +352,9 @@ impl Builder {
     /// Checks what only the whole can show.
     fn complete(&mut self) {
         self.check_sessions();
-        self.check_tls();
+        self.check_with(|settings| settings.tls.complete());
         self.check_enforced_auth();
+        self.check_with(sasl::complete);
         self.check_members();
         self.check_presence();
         self.check_paths();
@@ -433,15 +432,18 @@ impl Builder {
         }
     }
 
-    fn check_tls(&mut self) {
-        for (key, fault) in self.settings.tls.complete() {
+    fn check_with(&mut self, complete: impl FnOnce(&mut Settings) -> Vec<(&'static str, Fault)>) {
+        for (key, fault) in complete(&mut self.settings) {
             let value = self.seen.get(key).cloned().unwrap_or_else(|| Value::new(self.whole.clone(), String::new()));
             self.take_fault(key, &value, fault);
         }
     }
 
     fn check_enforced_auth(&mut self) {
-        if !self.seen.get("enforce.auth.enabled").is_some_and(|value| value.text.eq_ignore_ascii_case("true")) {
+        // `sessionRequireClientSASLAuth` replaces both keys.
+        if self.settings.sasl.is_required
+            || !self.seen.get("enforce.auth.enabled").is_some_and(|value| value.text.eq_ignore_ascii_case("true"))
+        {
             return;
         }
         let named = self.seen.get("enforce.auth.schemes").cloned();
@@ -452,7 +454,6 @@ impl Builder {
             self.refuse(named.origin.clone(), "enforce.auth.schemes", Reason::NoEnforcedScheme);
         } else if let Some(scheme) = schemes.iter().find(|scheme| !is_served(scheme)) {
             let reason = match *scheme {
-                "sasl" => Reason::ProtectionMissing { what: "SASL authentication of clients" },
                 "x509" => Reason::Without { key: "a client port with TLS (secureClientPort, ssl.keyStore.location)" },
                 other => Reason::UnknownScheme { scheme: as_typed(other).into_owned() },
             };
@@ -565,22 +566,6 @@ pub(super) fn may_be_secret(text: &str) -> bool {
 fn version_in_name(file: &Path) -> i64 {
     let extension = file.extension().and_then(|extension| extension.to_str());
     extension.and_then(|digits| i64::from_str_radix(digits, 16).ok()).unwrap_or(0)
-}
-
-/// What such a key can demand and this server does not have.
-fn protection(key: &str) -> Option<&'static str> {
-    Some(match key {
-        "sessionRequireClientSASLAuth" => "SASL authentication of clients",
-        "quorum.auth.serverRequireSasl" | "quorum.auth.learnerRequireSasl" => "SASL authentication between servers",
-        _ => return None,
-    })
-}
-
-/// A start is refused rather than served without the protection that it demands. A word that ZooKeeper does not take for an answer may mean yes.
-fn check_protection(key: &str, value: &str) -> Result<(), Reason> {
-    let Some(what) = protection(key) else { return Ok(()) };
-    let is_demanded = if key == "sessionRequireClientSASLAuth" { value.eq_ignore_ascii_case("true") } else { strict_bool(value)? };
-    if is_demanded { Err(Reason::ProtectionMissing { what }) } else { Ok(()) }
 }
 
 #[cfg(test)]

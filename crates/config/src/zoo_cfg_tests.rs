@@ -64,7 +64,7 @@ fn whether_a_server_stands_alone_is_no_flag() {
 #[test]
 fn a_setting_without_its_effect_has_a_remark() {
     assert_eq!(remark("snapCount", "1000"), None);
-    assert!(remark("quorum.auth.serverRequireSasl", "true").is_some_and(|text| text.contains("SASL authentication between servers")));
+    assert!(remark("quorum.auth.serverRequireSasl", "yes").is_some_and(|text| text.contains("must be true or false")));
     assert!(remark("nio.numWorkerThreads", "3").is_some_and(|text| text.contains("has no effect")));
 }
 
@@ -102,11 +102,11 @@ fn a_sample_file_loads() {
 
 /// What kazoo's harness gives to every server.
 #[test]
-fn keys_of_tls_count_and_those_of_sasl_are_warnings() {
+fn keys_of_tls_and_sasl_count() {
     let loaded = with("secureClientPort=2281\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
         ssl.keyStore.location=/k.jks\nssl.keyStore.password=x\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n")
         .expect("accepted");
-    assert_eq!((loaded.notices.len(), loaded.settings.tls.secure_client_port), (2, Some(2281)));
+    assert_eq!((loaded.notices.len(), loaded.settings.tls.secure_client_port, loaded.settings.sasl.has_scheme), (1, Some(2281), true));
     assert!(loaded.notices.iter().all(|notice| !notice.text.contains('x') || notice.key != "ssl.keyStore.password"));
 }
 

@@ -71,6 +71,8 @@ pub(super) struct State {
     pub(super) pending_writes: usize,
     pub(super) session: Option<Arc<SessionCell>>,
     pub(super) identities: Arc<[Identity]>,
+    /// The SASL login, once it has begun.
+    pub(super) sasl: Option<Box<paddock_sasl::ServerExchange>>,
     pub(super) read_only_byte: bool,
     /// It came through `secureClientPort`.
     pub(super) is_secure: bool,
@@ -112,6 +114,7 @@ impl Connection {
             pending_writes: 0,
             session: None,
             identities: Arc::new([Identity::of_address(address.ip())]),
+            sasl: None,
             read_only_byte: false,
             is_secure: false,
             stats: ConnectionStats::new(established_ms),

@@ -10,6 +10,7 @@ use parking_lot::RwLockReadGuard;
 use super::connection_throttle::{ConnectionThrottle, ThrottleSettings};
 use super::limits::Limits;
 use super::memory_use::LargeRequests;
+use super::sasl::ClientSasl;
 use super::slow_requests::SlowRequests;
 use super::state_lock::assert_not_locked;
 use super::stats::ServerStats;
@@ -103,6 +104,7 @@ pub struct Context {
     pub clock: Uptime,
     pub(super) throttle: parking_lot::Mutex<ConnectionThrottle>,
     pub(super) large: LargeRequests,
+    pub(super) sasl: Option<ClientSasl>,
     /// The permit for slow requests.
     pub(super) slow_requests: SlowRequests,
     /// The newest connections, oldest first: see [`Self::accepted`].
@@ -123,7 +125,8 @@ impl Context {
     ) -> Self {
         let (throttle, large) = (parking_lot::Mutex::default(), LargeRequests::default());
         let (slow_requests, newest) = (SlowRequests::default(), parking_lot::Mutex::default());
-        Self { shared, inbox, words, table, stats, limits: Limits::new(&settings), settings, clock, throttle, large, slow_requests, newest }
+        let limits = Limits::new(&settings);
+        Self { shared, inbox, words, table, stats, limits, sasl: None, settings, clock, throttle, large, slow_requests, newest }
     }
 
     /// Passes inputs to the replica, which may call connections at once.

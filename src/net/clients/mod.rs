@@ -13,6 +13,7 @@ mod limits;
 mod memory_use;
 mod namespaces;
 mod requests;
+mod sasl;
 mod slow_requests;
 mod state_lock;
 mod stats;

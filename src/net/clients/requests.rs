@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use jute::{Decode, Encode, Reader};
+use jute::{Decode, Reader};
 use parking_lot::{MutexGuard, RwLockReadGuard};
 
 use super::connection::{Connection, Pending, Phase, State};
@@ -16,7 +16,7 @@ use crate::ids::Zxid;
 use crate::proto::error_code::ErrorCode;
 use crate::proto::limits::{AUTH_BYTES_PER_CONNECTION_MAX, AUTH_IDS_PER_CONNECTION_MAX, HANDSHAKE_BYTES_MAX, QUICK_SET_WATCHES_BYTES_MAX};
 use crate::proto::op_code::{OpCode, OpKind};
-use crate::proto::records::client::{AuthPacket, GetSaslRequest, SetSaslResponse};
+use crate::proto::records::client::AuthPacket;
 use crate::replica::{Input, Request, View};
 use crate::request::auth::Verdict;
 use crate::tree::acl::Identity;
@@ -355,18 +355,10 @@ impl Connection {
     }
 
     fn handle_immediate(&self, state: &mut State, xid: i32, op: OpCode, body: &[u8]) {
-        let mut reader = Reader::new(body);
         if op == OpCode::SASL {
-            // SASL is not supported: clients understand success with a null token so (docs/protocol/client.md §8.4).
-            match GetSaslRequest::decode(&mut reader) {
-                Ok(GetSaslRequest { token: Some(_) }) => {
-                    self.queue_frame(state, xid, Zxid::ZERO, ErrorCode::OK, &SetSaslResponse { token: None }.to_vec(), false);
-                }
-                Ok(GetSaslRequest { token: None }) | Err(_) => state.phase = Phase::Closed,
-            }
-            return;
+            return self.handle_sasl(state, xid, body);
         }
-        let Ok(packet) = AuthPacket::decode(&mut reader) else {
+        let Ok(packet) = AuthPacket::decode(&mut Reader::new(body)) else {
             state.phase = Phase::Closed;
             return;
         };
@@ -409,7 +401,7 @@ impl Connection {
     }
 
     #[cold]
-    fn login_failed(&self, state: &State, scheme: &str, user: Option<&str>, reason: &str) {
+    pub(super) fn login_failed(&self, state: &State, scheme: &str, user: Option<&str>, reason: &str) {
         let session = state.session.as_ref().map(|session| session.id());
         self.context.inbox.login_failed(self.address().ip(), session, scheme, user, reason);
     }

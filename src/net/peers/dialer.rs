@@ -15,6 +15,7 @@ use super::election_links::ElectionLinks;
 use super::endpoints::dial;
 use super::limits::{CALL_BACK_WAIT, DIAL_PAUSE, DIAL_SPACING};
 use super::peer::Peer;
+use super::sasl::Channel;
 use super::tls;
 
 /// Outcome of an attempt.
@@ -132,19 +133,21 @@ async fn attempt(election: &Arc<ElectionLinks>, peer: &Arc<Peer>) -> Outcome {
 
 async fn try_dial(election: &Arc<ElectionLinks>, peer: &Arc<Peer>, addresses: &[crate::config::HostPort]) -> io::Result<Outcome> {
     let limit = election.settings.connect_timeout();
-    let (socket, reader) = dial(&election.names, addresses, election.settings.outgoing_tls(), limit).await?;
+    let (socket, mut reader) = dial(&election.names, addresses, election.settings.outgoing_tls(), limit).await?;
     // The peer may have connected meanwhile. A greeting would make it close that connection.
     if peer.state.lock().link.is_some() {
         return Ok(Outcome::Linked);
     }
     timeout(limit, socket.write_all(&election.greeting())).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
+    let mut input = BytesMut::new();
+    Channel { socket: &socket, reader: &mut reader, input: &mut input }.log_in(&election.settings, addresses, limit).await?;
     if peer.sid > election.settings.server_id {
         if socket.is_encrypted() {
             tokio::spawn(tls::end(socket, reader));
         }
         return Ok(Outcome::Asked);
     }
-    election.link(peer, socket, reader, BytesMut::new());
+    election.link(peer, socket, reader, input);
     Ok(Outcome::Linked)
 }
 

@@ -17,6 +17,7 @@ use super::handshake::Greeting;
 use super::limits::RESOURCE_PAUSE;
 use super::peer::{ElectionLink, Peer};
 use super::pending_handshakes::PendingHandshake;
+use super::sasl::Channel;
 use super::tls;
 use crate::net::output::Output;
 use crate::net::socket::{Socket, SocketReader};
@@ -31,7 +32,12 @@ pub(super) async fn receive_greeting(election: Arc<ElectionLinks>, stream: TcpSt
     let mut bytes = BytesMut::new();
     let greeting = timeout(limit, read_greeting(&mut reader, &mut bytes)).await;
     match greeting.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(greeting) => election.greeted((socket, reader), greeting, bytes),
+        Ok(greeting) => {
+            let channel = Channel { socket: &socket, reader: &mut reader, input: &mut bytes };
+            if channel.admit(&election.settings, address, limit).await {
+                election.greeted((socket, reader), greeting, bytes);
+            }
+        }
         // A check whether the port is open sends nothing.
         Err(error) if bytes.is_empty() => tracing::debug!(%error, "a connection to the election port without a greeting"),
         Err(error) => {

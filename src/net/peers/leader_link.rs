@@ -13,6 +13,7 @@ use super::limits::{LEADER_DIAL_PAUSE, LEADER_DIALS};
 use super::packet_reader::{PacketReader, Step, inbox_room};
 use super::quorum_link::Link;
 use super::quorum_links::QuorumLinks;
+use super::sasl::Channel;
 use super::snapshot;
 use crate::config::HostPort;
 use crate::ids::ServerId;
@@ -21,7 +22,14 @@ use crate::zab::{Input, LinkId, Packet};
 
 /// Connects to the leader, and starts the task that serves the link.
 pub(super) async fn connect(quorum: Arc<QuorumLinks>, id: LinkId, leader: ServerId, addresses: Vec<HostPort>) {
-    let (socket, reader) = match dial_leader(&quorum, leader, &addresses).await {
+    let settings = quorum.current_settings();
+    let mut decoder = PacketDecoder::new(settings.data_bytes_max);
+    let connected = async {
+        let (socket, mut reader) = dial_leader(&quorum, leader, &addresses).await?;
+        let channel = Channel { socket: &socket, reader: &mut reader, input: decoder.buffer() };
+        channel.log_in(&settings, &addresses, settings.silence_limit()).await.map(|()| (socket, reader))
+    };
+    let (socket, reader) = match connected.await {
         Ok(connected) => connected,
         Err(error) => {
             tracing::info!(%leader, %error, "cannot connect to the leader");
@@ -29,11 +37,10 @@ pub(super) async fn connect(quorum: Arc<QuorumLinks>, id: LinkId, leader: Server
             return;
         }
     };
-    let settings = quorum.current_settings();
     let link = Arc::new(Link::new(id, socket, Arc::new(AtomicUsize::new(settings.queue_bytes_max))));
     if quorum.set_leader(&link) {
         // A task of its own: this one may be aborted while it connects.
-        let reading = PacketReader::new(reader, PacketDecoder::new(settings.data_bytes_max), settings.silence_limit());
+        let reading = PacketReader::new(reader, decoder, settings.silence_limit());
         tokio::spawn(serve(Arc::clone(&quorum), link, leader, reading));
     }
 }

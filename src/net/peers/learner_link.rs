@@ -14,6 +14,7 @@ use super::packet_reader::{PacketReader, Step, inbox_room};
 use super::pending_handshakes::PendingHandshake;
 use super::quorum_link::Link;
 use super::quorum_links::{LearnerPort, QuorumLinks};
+use super::sasl::Channel;
 use super::tls;
 use crate::net::socket::SocketReader;
 use crate::zab::{Input, Packet};
@@ -23,6 +24,10 @@ pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: T
     let settings = quorum.current_settings();
     let mut decoder = PacketDecoder::new(FIRST_PACKET_DATA_BYTES_MAX);
     let Some((socket, mut reader)) = tls::accept(&quorum.election, stream, address, settings.silence_limit()).await else { return };
+    let channel = Channel { socket: &socket, reader: &mut reader, input: decoder.buffer() };
+    if !channel.admit(&settings, address, settings.silence_limit()).await {
+        return;
+    }
     let received = timeout(settings.silence_limit(), first_packet(&mut reader, &mut decoder)).await;
     drop(pending);
     let first = match received.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
@@ -59,11 +64,11 @@ pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: T
 /// Reads the first packet.
 async fn first_packet(reader: &mut SocketReader, decoder: &mut PacketDecoder) -> io::Result<Packet> {
     loop {
-        if reader.read_buf(decoder.buffer()).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
         if let Some(first) = decoder.packet().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))? {
             return Ok(first);
+        }
+        if reader.read_buf(decoder.buffer()).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
 }

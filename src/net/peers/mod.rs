@@ -32,6 +32,7 @@ mod pending_handshakes;
 mod port;
 mod quorum_link;
 mod quorum_links;
+mod sasl;
 mod settings;
 mod snapshot;
 mod tls;
@@ -52,6 +53,7 @@ pub use handshake::{ANONYMOUS, Greeting, GreetingError};
 pub(crate) use host_check::HostCheck;
 pub use names::{Resolver, SystemResolver};
 pub use outbox::Outbox;
+pub use sasl::{OnRefusal, PeerSasl};
 pub use settings::{Addresses, PeerSettings, data_bytes_max};
 pub use tls::PeerTls;
 
@@ -110,6 +112,7 @@ impl Peers {
         let names = Names::new(Arc::clone(&settings.resolver));
         names.set_members(hosts(&settings.members));
         names.keep_fresh();
+        settings.sasl.iter().for_each(|sasl| sasl.set_members(hosts(&settings.members)));
         let bound = bind_election_port(&names, &settings, &addresses).await?;
         let election = Arc::new(ElectionLinks::new(Arc::clone(&settings), names, Arc::clone(&inbox), Handle::current()));
         let port = election_port(&settings, addresses, bound, &election);
@@ -212,6 +215,7 @@ impl Peers {
     /// Changes the members of the ensemble: connects to new ones, and closes connections to removed ones.
     pub fn set_members(&self, members: &Addresses) {
         self.election.names.set_members(hosts(members));
+        self.election.settings.sasl.iter().for_each(|sasl| sasl.set_members(hosts(members)));
         let own = members.get(&self.election.settings.server_id);
         if let (Some(own), Some(port)) = (own, &*self.election_port.lock()) {
             port.listen_on(settings::election_addresses(own));

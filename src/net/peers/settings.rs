@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::limits::{LINK_QUEUE_BYTES_MAX, MEMBER_PACKET_DATA_BYTES_MIN, OBSERVER_HISTORY_BYTES_MAX};
 use super::names::{Resolver, SystemResolver};
+use super::sasl::PeerSasl;
 use super::tls::PeerTls;
 use crate::config::{HostPort, LimitSettings, MemberAddress, Settings};
 use crate::ids::ServerId;
@@ -55,10 +56,12 @@ pub struct PeerSettings {
     pub resolver: Arc<dyn Resolver>,
     /// TLS, with `sslQuorum` or `portUnification`.
     pub tls: Option<PeerTls>,
+    /// SASL, with `quorum.auth.enableSasl`.
+    pub sasl: Option<Arc<PeerSasl>>,
 }
 
 impl PeerSettings {
-    /// Settings of the server with this id. The caller loads the stores and sets `tls`.
+    /// Settings of the server with this id. The caller sets `tls` and `sasl`.
     #[must_use]
     pub fn new(settings: &Settings, server_id: ServerId) -> Self {
         let (ensemble, peers) = (&settings.ensemble, &settings.peers);
@@ -84,6 +87,7 @@ impl PeerSettings {
             observer_queue_bytes_max: peers.observer_queue_bytes_max as usize + OBSERVER_HISTORY_BYTES_MAX,
             resolver: Arc::new(SystemResolver),
             tls: None,
+            sasl: None,
         }
     }
 

@@ -4,23 +4,20 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use paddock_tls::Tls;
 use paddock_tls::rustls::{ClientConnection, ServerConnection};
-use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::handshake;
 use super::session::Decrypter;
 use crate::config::SslSettings;
+use crate::net::log_limit::LogLimit;
 
 /// Content type of a handshake record. No frame, four-letter word, greeting or quorum packet begins with this byte.
 const HANDSHAKE_RECORD: u8 = 22;
-/// Failures that are logged in [`LOG_PERIOD`]: a flood of connections must not flood the log.
-const LOG_LINES_MAX: u32 = 20;
-const LOG_PERIOD: Duration = Duration::from_secs(10);
 
 /// What a port takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,8 +37,7 @@ pub struct TlsEndpoint {
     detection_timeout: Duration,
     /// Whether the certificate of a connecting host must name that host.
     pub(in crate::net) verifies_connecting_host: bool,
-    /// Start of the present period of the log, and the failures in it.
-    failures: Mutex<(Instant, u32)>,
+    failures: LogLimit,
 }
 
 impl TlsEndpoint {
@@ -52,7 +48,7 @@ impl TlsEndpoint {
             stores,
             detection_timeout: Duration::from_millis(settings.detection_timeout_ms.into()),
             verifies_connecting_host: settings.verifies_connecting_host(),
-            failures: Mutex::new((Instant::now(), 0)),
+            failures: LogLimit::new(),
         }
     }
 
@@ -92,16 +88,9 @@ impl TlsEndpoint {
         if error.kind() == io::ErrorKind::NotConnected {
             return false;
         }
-        let count = {
-            let mut failures = self.failures.lock();
-            *failures = if failures.0.elapsed() < LOG_PERIOD { (failures.0, failures.1.saturating_add(1)) } else { (Instant::now(), 1) };
-            failures.1
-        };
         let keys = format_args!("{}*", self.stores.options().prefix);
-        if count <= LOG_LINES_MAX {
+        if self.failures.allows("TLS handshakes") {
             tracing::warn!(%address, %keys, cause = paddock_tls::explain(error), "TLS handshake failed");
-        } else if count == LOG_LINES_MAX + 1 {
-            tracing::warn!(%keys, "many TLS handshakes fail: no more are logged for up to {} s", LOG_PERIOD.as_secs());
         }
         true
     }

@@ -1,0 +1,54 @@
+//! The error of a login or of its configuration.
+
+use std::fmt;
+
+/// Characters of a message or name that are kept: parts of them come from the other end.
+const CHARACTERS_MAX: usize = 1_000;
+
+/// Cause and remedy, in one line and without secrets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error {
+    text: String,
+    user: Option<String>,
+}
+
+impl Error {
+    /// An error with this message.
+    pub fn new(text: impl AsRef<str>) -> Self {
+        Self { text: one_line(text.as_ref()), user: None }
+    }
+
+    pub(crate) fn of_user(self, user: &str) -> Self {
+        Self { user: Some(one_line(user)), ..self }
+    }
+
+    /// The name that the other end claimed.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+}
+
+fn one_line(text: &str) -> String {
+    text.chars().take(CHARACTERS_MAX).map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl From<paddock_kerberos::Error> for Error {
+    fn from(error: paddock_kerberos::Error) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
+impl From<std::io::Error> for Error {
+    fn from(error: std::io::Error) -> Self {
+        Self::new(error.to_string())
+    }
+}

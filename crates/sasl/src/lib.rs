@@ -1,0 +1,27 @@
+//! SASL as ZooKeeper uses it: JAAS files, and both sides of DIGEST-MD5 and GSSAPI. Callers carry the tokens. There is no security layer:
+//! what follows an exchange is protected by TLS, or not at all.
+
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
+mod client;
+mod digest;
+mod error;
+mod jaas;
+mod logins;
+mod names;
+pub mod quorum;
+mod server;
+mod settings;
+
+pub use client::{Client, ClientExchange, ServiceName};
+pub use digest::Port;
+pub use error::Error;
+pub use jaas::{Jaas, Section};
+pub use logins::{ClientLogin, Logins};
+pub use names::is_valid_id;
+pub use paddock_kerberos::Options as KerberosOptions;
+pub use server::{Server, ServerExchange, Step, User};
+pub use settings::{JAAS_KEY, KRB5_KEY, Secrets, Settings};
+
+/// The largest token, bytes. Tickets of Active Directory list the user's groups, and reach 64 KiB.
+const TOKEN_BYTES_MAX: usize = 128 << 10;

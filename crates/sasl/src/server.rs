@@ -1,0 +1,119 @@
+//! The accepting side of an exchange. No mechanism is negotiated: the JAAS section decides it.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use paddock_kerberos::{Acceptor, ServerStep};
+
+use super::{Error, Port, Section, TOKEN_BYTES_MAX, digest};
+
+/// The first byte of the first token of GSSAPI (RFC 2743 §3.1).
+const GSSAPI_TAG: u8 = 0x60;
+
+type Passwords = Arc<BTreeMap<String, String>>;
+
+/// What a server checks logins against.
+pub enum Server {
+    /// DIGEST-MD5, with passwords by user.
+    Digest(Port, Passwords),
+    /// GSSAPI, with a keytab.
+    Kerberos(Arc<Acceptor>),
+}
+
+/// Who has logged in.
+#[derive(Debug, PartialEq, Eq)]
+pub struct User {
+    /// The user name or whole principal that was proven.
+    pub name: String,
+    /// Whom it wants to act as. Nothing proves that it may.
+    pub authorization_id: Option<String>,
+}
+
+/// The answer to a token.
+#[derive(Debug)]
+pub enum Step {
+    /// The other end must answer this token.
+    Challenge(Vec<u8>),
+    /// The login has succeeded. The other end gets the last token, or a null.
+    Done(User, Option<Vec<u8>>),
+}
+
+/// One attempt to log in.
+pub struct ServerExchange(State);
+
+enum State {
+    DigestStart(Port, Passwords),
+    DigestChallenged(Port, Passwords, String),
+    KerberosStart(Arc<Acceptor>),
+    Kerberos(Box<paddock_kerberos::ServerExchange>),
+    Over,
+}
+
+impl Server {
+    pub(crate) fn new(section: &Section, port: Port, krb5_conf: Option<&Path>) -> Result<Self, Error> {
+        Ok(match section.kerberos(krb5_conf) {
+            Some(options) => Self::Kerberos(Arc::new(Acceptor::new(&options).map_err(|error| section.error(&error))?)),
+            None => Self::Digest(port, Arc::new(section.users())),
+        })
+    }
+
+    /// The name of the mechanism.
+    #[must_use]
+    pub fn mechanism(&self) -> &'static str {
+        if self.is_kerberos() { "GSSAPI" } else { "DIGEST-MD5" }
+    }
+
+    pub(crate) fn is_kerberos(&self) -> bool {
+        matches!(self, Self::Kerberos(_))
+    }
+
+    /// Begins an exchange.
+    #[must_use]
+    pub fn start(&self) -> ServerExchange {
+        ServerExchange(match self {
+            Self::Digest(port, passwords) => State::DigestStart(*port, Arc::clone(passwords)),
+            Self::Kerberos(acceptor) => State::KerberosStart(Arc::clone(acceptor)),
+        })
+    }
+}
+
+impl ServerExchange {
+    /// Takes the next token. It does not use the network.
+    ///
+    /// # Errors
+    /// When the login fails, and for every token after its success or failure.
+    pub fn step(&mut self, token: &[u8]) -> Result<Step, Error> {
+        match std::mem::replace(&mut self.0, State::Over) {
+            _ if token.len() > TOKEN_BYTES_MAX => Err(Error::new(format!("a token of more than {TOKEN_BYTES_MAX} bytes"))),
+            State::Over => Err(Error::new("a token after the end of the exchange: a connection has one login")),
+            State::DigestStart(..) if token.first() == Some(&GSSAPI_TAG) => {
+                Err(Error::new("the other end uses Kerberos, this server DIGEST-MD5; give both the same kind of login module"))
+            }
+            State::DigestStart(port, passwords) => {
+                let nonce = digest::nonce()?;
+                let challenge = digest::challenge(port, &nonce);
+                self.0 = State::DigestChallenged(port, passwords, nonce);
+                Ok(Step::Challenge(challenge))
+            }
+            State::DigestChallenged(port, passwords, nonce) => {
+                digest::verify(port, &passwords, &nonce, token).map(|(user, last)| Step::Done(user, Some(last)))
+            }
+            State::KerberosStart(_) if token.is_empty() => {
+                Err(Error::new("the other end uses DIGEST-MD5, this server Kerberos; give both the same kind of login module"))
+            }
+            State::KerberosStart(acceptor) => self.kerberos_step(Box::new(acceptor.start()), token),
+            State::Kerberos(exchange) => self.kerberos_step(exchange, token),
+        }
+    }
+
+    fn kerberos_step(&mut self, mut exchange: Box<paddock_kerberos::ServerExchange>, token: &[u8]) -> Result<Step, Error> {
+        Ok(match exchange.step(token)? {
+            ServerStep::Challenge(challenge) => {
+                self.0 = State::Kerberos(exchange);
+                Step::Challenge(challenge)
+            }
+            ServerStep::Done { principal, authorization_id } => Step::Done(User { name: principal, authorization_id }, None),
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! What the configuration of a server says about SASL.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::PathBuf;
+
+use super::ServiceName;
+
+/// The property that names the JAAS file.
+pub const JAAS_KEY: &str = "java.security.auth.login.config";
+/// The property that names `krb5.conf`.
+pub const KRB5_KEY: &str = "java.security.krb5.conf";
+
+/// SASL for clients and between servers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// [`JAAS_KEY`].
+    pub jaas_file: Option<PathBuf>,
+    /// [`KRB5_KEY`].
+    pub krb5_conf: Option<PathBuf>,
+    /// `sasl.serverconfig`.
+    pub server_section: String,
+    /// Whether ACLs may have the sasl scheme: an `authProvider.` key names its provider, or SASL is required.
+    pub has_scheme: bool,
+    /// `sessionRequireClientSASLAuth`, or sasl among the enforced schemes.
+    pub is_required: bool,
+    /// `allowSaslFailedClients`.
+    pub allows_failed_clients: bool,
+    /// `superUser` and `superUser.*`.
+    pub super_users: BTreeSet<String>,
+    /// `letAnySaslUserDoX`: the id in ACLs that stands for all who have logged in.
+    pub any_user: Option<String>,
+    /// `kerberos.removeHostFromPrincipal`.
+    pub removes_host: bool,
+    /// `kerberos.removeRealmFromPrincipal`.
+    pub removes_realm: bool,
+    /// `security.auth_to_local`.
+    pub name_rules: String,
+    /// `fips-mode`.
+    pub forbids_digest: bool,
+    /// `quorum.auth.enableSasl`.
+    pub quorum_enabled: bool,
+    /// `quorum.auth.learnerRequireSasl`.
+    pub learner_logs_in: bool,
+    /// `quorum.auth.serverRequireSasl`.
+    pub quorum_required: bool,
+    /// `quorum.auth.learner.saslLoginContext`.
+    pub learner_section: String,
+    /// `quorum.auth.server.saslLoginContext`.
+    pub quorum_section: String,
+    /// `quorum.auth.kerberos.servicePrincipal` and `kerberos.canonicalizeHostNames`.
+    pub quorum_service: ServiceName,
+    /// What must not be shown.
+    pub secrets: Secrets,
+}
+
+/// Settings that `Debug` hides.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Secrets {
+    /// `SASLAuthenticationProvider.superPassword`.
+    pub super_password: Option<String>,
+    /// The JVM's properties, for `${name}` in the JAAS file.
+    pub properties: BTreeMap<String, String>,
+}
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("***")
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            jaas_file: None,
+            krb5_conf: None,
+            server_section: "Server".to_owned(),
+            has_scheme: false,
+            is_required: false,
+            allows_failed_clients: false,
+            super_users: BTreeSet::new(),
+            any_user: None,
+            removes_host: false,
+            removes_realm: false,
+            name_rules: "DEFAULT".to_owned(),
+            forbids_digest: false,
+            quorum_enabled: false,
+            learner_logs_in: false,
+            quorum_required: false,
+            learner_section: "QuorumLearner".to_owned(),
+            quorum_section: "QuorumServer".to_owned(),
+            quorum_service: ServiceName { pattern: "zkquorum/localhost".to_owned(), canonicalizes: false },
+            secrets: Secrets::default(),
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! SASL login of a client (docs/protocol/client.md §8.4).
+
+use std::sync::Arc;
+
+use jute::{Decode, Encode, Reader};
+use paddock_sasl::{ClientLogin, Error, Step};
+
+use super::connection::{Connection, Phase, State};
+use super::context::Context;
+use super::requests::with_identities;
+use crate::ids::Zxid;
+use crate::net::log_limit::LogLimit;
+use crate::proto::error_code::ErrorCode;
+use crate::proto::records::client::{GetSaslRequest, SetSaslResponse};
+use crate::tree::acl::{Identity, SASL_GROUP};
+
+/// SASL of the client ports.
+pub(super) struct ClientSasl {
+    login: Arc<ClientLogin>,
+    log_limit: LogLimit,
+}
+
+impl Context {
+    /// Lets clients log in with SASL.
+    #[must_use]
+    pub fn with_sasl(mut self, login: Option<Arc<ClientLogin>>) -> Self {
+        self.sasl = login.map(|login| ClientSasl { login, log_limit: LogLimit::new() });
+        self
+    }
+}
+
+impl Connection {
+    /// Answers one token. Success with a null token tells a client that there is no SASL, or that it stays without a login.
+    #[cold]
+    pub(super) fn handle_sasl(&self, state: &mut State, xid: i32, body: &[u8]) {
+        let Ok(GetSaslRequest { token: Some(token) }) = GetSaslRequest::decode(&mut Reader::new(body)) else {
+            state.phase = Phase::Closed;
+            return;
+        };
+        let (code, token) = match self.context.sasl.as_ref().map(|sasl| (sasl, step(&sasl.login, state, &token))) {
+            None => (ErrorCode::OK, None),
+            Some((_, Ok(token))) => (ErrorCode::OK, token),
+            Some((sasl, Err(error))) => (self.sasl_failed(sasl, state, &error), None),
+        };
+        // Java's client decodes the body before it looks at the error code.
+        let body = SetSaslResponse { token: token.map(Into::into) }.to_vec();
+        self.queue_frame(state, xid, Zxid::ZERO, code, &body, code != ErrorCode::OK);
+    }
+
+    fn sasl_failed(&self, ClientSasl { login, log_limit }: &ClientSasl, state: &State, error: &Error) -> ErrorCode {
+        let cause = error.to_string();
+        self.login_failed(state, "sasl", error.user(), &cause);
+        if log_limit.allows("SASL logins of clients") {
+            tracing::warn!(address = %self.address(), user = error.user(), cause, "SASL login of a client failed");
+        }
+        match (login.settings.is_required, login.settings.allows_failed_clients) {
+            (true, _) => ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH,
+            (false, true) => ErrorCode::OK,
+            (false, false) => ErrorCode::AUTH_FAILED,
+        }
+    }
+}
+
+/// Returns the token for the client. After the last step the connection has its identities.
+fn step(login: &ClientLogin, state: &mut State, token: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    let (id, last) = match state.sasl.get_or_insert_with(|| Box::new(login.server.start())).step(token)? {
+        Step::Challenge(challenge) => return Ok(Some(challenge)),
+        Step::Done(user, last) => (login.id(user), last),
+    };
+    tracing::debug!(id, "a client logged in with SASL");
+    let mut granted = vec![Identity::new("sasl", &id)];
+    granted.extend(login.settings.super_users.contains(&id).then(|| Identity::new("super", "")));
+    granted.extend(login.settings.any_user.as_deref().map(|name| Identity::new(SASL_GROUP, name)));
+    state.identities = with_identities(&state.identities, granted).ok_or_else(|| Error::new("too many identities"))?;
+    Ok(last)
+}

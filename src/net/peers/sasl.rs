@@ -1,0 +1,148 @@
+//! SASL between servers: behind the greeting on the election port, before the first packet on the others (docs/protocol/quorum.md §2.6).
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::{Buf, BytesMut};
+use paddock_sasl::quorum::{MAGIC, Packet, QuorumLogin, Status};
+use paddock_sasl::{Error, Port, Step};
+use parking_lot::Mutex;
+use tokio::io::AsyncReadExt;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::settings::PeerSettings;
+use crate::config::HostPort;
+use crate::net::log_limit::LogLimit;
+use crate::net::socket::{Socket, SocketReader};
+
+/// Wait for an optional login. A server without one may have no vote to send.
+const OPTIONAL_LOGIN_WAIT: Duration = Duration::from_secs(2);
+const READ_BYTES: usize = 4 << 10;
+
+/// Called for each login that this server refuses.
+pub type OnRefusal = Box<dyn Fn(IpAddr, &Error) + Send + Sync>;
+
+/// SASL of the links to other servers.
+pub struct PeerSasl {
+    login: Arc<QuorumLogin>,
+    member_hosts: Mutex<Vec<String>>,
+    on_refusal: OnRefusal,
+    log_limit: LogLimit,
+}
+
+impl fmt::Debug for PeerSasl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.login.server.mechanism())
+    }
+}
+
+/// A connection during its login. Bytes behind the exchange stay in `input`.
+pub(super) struct Channel<'a> {
+    pub(super) socket: &'a Socket,
+    pub(super) reader: &'a mut SocketReader,
+    pub(super) input: &'a mut BytesMut,
+}
+
+impl PeerSasl {
+    /// SASL with this login.
+    #[must_use]
+    pub fn new(login: Arc<QuorumLogin>, on_refusal: OnRefusal) -> Self {
+        Self { login, member_hosts: Mutex::default(), on_refusal, log_limit: LogLimit::new() }
+    }
+
+    /// Sets the hosts whose principals may join: those of observers too (ZOOKEEPER-4886).
+    pub(super) fn set_members<'a>(&self, hosts: impl Iterator<Item = &'a str>) {
+        *self.member_hosts.lock() = hosts.map(str::to_owned).collect();
+    }
+
+    async fn check(&self, channel: &mut Channel<'_>) -> Result<(), Error> {
+        let mut exchange = self.login.server.start();
+        let (user, token) = loop {
+            match exchange.step(&channel.receive().await?.token.unwrap_or_default())? {
+                Step::Challenge(token) => channel.send(Packet::in_progress(token)).await?,
+                Step::Done(user, token) => break (user, token),
+            }
+        };
+        let (login, hosts) = (Arc::clone(&self.login), self.member_hosts.lock().clone());
+        spawn_blocking(move || login.authorize(&user, &hosts)).await.map_err(io::Error::from)??;
+        channel.send(Packet { status: Status::Success, token }).await
+    }
+
+    async fn log_in(&self, channel: &mut Channel<'_>, host: String, limit: Duration) -> Result<(), Error> {
+        // Outside the time limit: the KDC has its own, and attempts that were given up would pile up on blocking threads.
+        let login = Arc::clone(&self.login);
+        let started = spawn_blocking(move || login.learner.as_ref().map(|learner| learner.start(Port::Quorum, &host)));
+        let Some((mut exchange, token)) = started.await.map_err(io::Error::from)?.transpose()? else { return Ok(()) };
+        let steps = async {
+            let mut next = Some(Packet::in_progress(token));
+            while let Some(packet) = next {
+                channel.send(packet).await?;
+                next = channel.receive().await?.answer(&mut exchange)?;
+            }
+            Ok(())
+        };
+        timeout(limit, steps).await.unwrap_or_else(|_| Err(late()))
+    }
+}
+
+impl Channel<'_> {
+    /// Whether the server that has connected may go on.
+    pub(super) async fn admit(mut self, settings: &PeerSettings, address: SocketAddr, limit: Duration) -> bool {
+        let Some(sasl) = &settings.sasl else { return true };
+        let first_bytes = async { while self.input.len() < MAGIC.len() && self.read().await {} };
+        let _ = timeout(if sasl.login.is_required { limit } else { OPTIONAL_LOGIN_WAIT }, first_bytes).await;
+        let error = if self.input.starts_with(&MAGIC) {
+            let Err(error) = timeout(limit, sasl.check(&mut self)).await.unwrap_or_else(|_| Err(late())) else { return true };
+            let _ = timeout(limit, self.send(Packet { status: Status::Error, token: Some(Vec::new()) })).await;
+            error
+        } else if sasl.login.is_required && !self.input.is_empty() {
+            Error::new("it does not log in; set quorum.auth.enableSasl and quorum.auth.learnerRequireSasl to true there")
+        } else {
+            // A check whether the port is open is no failed login.
+            return !sasl.login.is_required;
+        };
+        (sasl.on_refusal)(address.ip(), &error);
+        if sasl.log_limit.allows("SASL logins of servers") {
+            tracing::warn!(%address, user = error.user(), cause = error.to_string(), "SASL login of a server failed");
+        }
+        false
+    }
+
+    /// Logs in to the server with these addresses, if this one is configured to. The last address names its principal, as in ZooKeeper.
+    pub(super) async fn log_in(mut self, settings: &PeerSettings, addresses: &[HostPort], limit: Duration) -> io::Result<()> {
+        let (Some(sasl), Some(address)) = (&settings.sasl, addresses.last()) else { return Ok(()) };
+        let Err(error) = sasl.log_in(&mut self, address.host.clone(), limit).await else { return Ok(()) };
+        if sasl.log_limit.allows("SASL logins of servers") {
+            tracing::warn!(%address, cause = error.to_string(), "cannot log in to a server with SASL");
+        }
+        Err(io::Error::new(io::ErrorKind::PermissionDenied, error))
+    }
+
+    /// False at the end of the connection.
+    async fn read(&mut self) -> bool {
+        self.input.reserve(READ_BYTES);
+        matches!(self.reader.read_buf(self.input).await, Ok(1..))
+    }
+
+    async fn receive(&mut self) -> Result<Packet, Error> {
+        loop {
+            if let Some((packet, length)) = Packet::decode(self.input)? {
+                self.input.advance(length);
+                return Ok(packet);
+            } else if !self.read().await {
+                return Err(Error::new("the other server closed the connection; see its log, and its quorum.auth.enableSasl"));
+            }
+        }
+    }
+
+    async fn send(&self, packet: Packet) -> Result<(), Error> {
+        Ok(self.socket.write_all(&packet.encode()).await?)
+    }
+}
+
+fn late() -> Error {
+    Error::new("the other server did not answer in time")
+}
