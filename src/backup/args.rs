@@ -9,6 +9,7 @@ use super::admin_server::Address;
 use super::leader::Ensemble;
 use super::state::Form;
 use super::{Failure, Result};
+use crate::client::sasl_args::SaslArguments;
 use crate::client::servers;
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
@@ -74,6 +75,9 @@ pub struct Arguments {
     /// Options of TLS.
     #[command(flatten)]
     pub tls: TlsArguments,
+    /// Options of SASL.
+    #[command(flatten)]
+    pub sasl: SaslArguments,
 }
 
 const RESTORE_EXAMPLES: &str = "\
@@ -207,7 +211,7 @@ impl Arguments {
         if let Some(directories) = Directories::given(self.config.as_deref(), self.data_dir.as_deref(), self.data_log_dir.as_deref())? {
             return Ok(Source::Directory(directories));
         }
-        let transport = || self.tls.transport().map_err(Failure::Arguments);
+        let transport = || self.tls.transport().and_then(|transport| self.sasl.add_to(transport)).map_err(Failure::Arguments);
         Ok(match (&self.server, &self.quorum, &self.admin_server) {
             (Some(servers), ..) => Source::Ensemble(Ensemble::Clients(hosts(servers)?), transport()?),
             (_, Some(quorum), _) => Source::Ensemble(Ensemble::Quorum(hosts(quorum)?), transport()?),

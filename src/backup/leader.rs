@@ -18,6 +18,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use paddock_sasl::{Port, quorum};
 
 use super::folder::Partial;
 use super::manifest::Epochs;
@@ -70,9 +71,11 @@ impl fmt::Display for Ensemble {
 
 /// Receives the state of an ensemble.
 pub(super) fn receive(ensemble: &Ensemble, transport: &Transport, partial: &Partial) -> Result<Origin> {
+    // A SASL login is for the ports that the user has named.
+    let to_leader = if matches!(ensemble, Ensemble::Quorum(_)) { transport.clone() } else { transport.clone().with_sasl(None) };
     let mut attempt = 1;
     let epoch = loop {
-        let received = quorum_addresses(ensemble, transport).and_then(|hosts| receive_once(&hosts, transport, partial));
+        let received = quorum_addresses(ensemble, transport).and_then(|hosts| receive_once(&hosts, &to_leader, partial));
         match received {
             Err(Failure::Unavailable(_)) if attempt < ATTEMPTS => {
                 thread::sleep(PAUSE);
@@ -155,6 +158,9 @@ impl Link {
     fn open(host: &Host, transport: &Transport) -> io::Result<(Epoch, Self)> {
         let socket = Socket::open(host, transport, Instant::now() + CONNECT_TIMEOUT)?;
         let mut link = Self { name: host.to_string(), socket, input: Vec::new(), start: 0 };
+        if let Some(client) = transport.sasl() {
+            link.log_in(client, &host.name).map_err(io::Error::other)?;
+        }
         // A negative id is that of no member.
         let sid = Some(ServerId(-1 - i64::from(fastrand::u32(..))));
         let info = Introduction { accepted_epoch: Epoch(0), sid, config_version: 0, is_paddock: false, serves_observers: false };
@@ -164,6 +170,22 @@ impl Link {
         let last_zxid = if is_paddock { Zxid(-1) } else { Zxid::ZERO };
         link.send(&Packet::AckEpoch { last_zxid, current_epoch: None })?;
         Ok((epoch, link))
+    }
+
+    fn log_in(&mut self, client: &paddock_sasl::Client, host: &str) -> std::result::Result<(), paddock_sasl::Error> {
+        let (mut exchange, token) = client.start(Port::Quorum, host)?;
+        let mut next = Some(quorum::Packet::in_progress(token));
+        while let Some(packet) = next {
+            self.socket.send(&packet.encode(), Instant::now() + SILENCE_MAX)?;
+            next = loop {
+                if let Some((received, length)) = quorum::Packet::decode(&self.input[self.start..])? {
+                    self.start += length;
+                    break received.answer(&mut exchange)?;
+                }
+                self.read()?;
+            };
+        }
+        Ok(())
     }
 
     fn send(&mut self, packet: &Packet) -> io::Result<()> {
@@ -182,7 +204,7 @@ impl Link {
         }
         Err(io::Error::new(
             io::ErrorKind::UnexpectedEof,
-            "it closed the connection, as a leader does that is busy, loses its quorum, or wants TLS",
+            "it closed the connection, as a leader does that is busy, loses its quorum, or wants TLS or a SASL login",
         ))
     }
 

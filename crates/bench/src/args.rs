@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
+use paddock_client::sasl_args::SaslArguments;
 use paddock_client::tls_args::TlsArguments;
 use paddock_client::transport::Transport;
 
@@ -109,6 +110,9 @@ pub struct Arguments {
     /// Options of TLS.
     #[command(flatten)]
     pub tls: TlsArguments,
+    /// Options of SASL.
+    #[command(flatten)]
+    pub sasl: SaslArguments,
 }
 
 /// The arguments of one run, checked, with their defaults.
@@ -194,7 +198,10 @@ impl RunPlan {
             warm_up: arguments.warm_up.as_nanos() as u64,
             session_timeout_ms: i32::try_from(arguments.session_timeout.as_millis()).unwrap_or(i32::MAX),
             auth: arguments.auth.iter().map(|text| parse_auth(text)).collect::<Result<_, _>>()?,
-            transport: arguments.tls.transport().map_err(|why| bad("TLS", &why))?,
+            transport: arguments
+                .sasl
+                .add_to(arguments.tls.transport().map_err(|why| bad("TLS", &why))?)
+                .map_err(|why| bad("SASL", &why))?,
             pids: arguments.pids.clone(),
             seed: arguments.seed.unwrap_or_else(|| fastrand::u64(..)),
             progress,

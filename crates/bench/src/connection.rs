@@ -11,6 +11,7 @@ use std::io::{self, Read, Write};
 use std::mem;
 
 use paddock_client::frames::{self, AUTH_XID, Reply, Request, Ticket};
+use paddock_client::sasl::Login;
 use paddock_client::transport::Stream;
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::ids::SessionId;
@@ -25,6 +26,8 @@ const RETRY_PAUSE: u64 = 10_000_000;
 const RETRY_PAUSE_MAX: u64 = 500_000_000;
 /// Never, in ns of the run's clock.
 const NEVER: u64 = u64::MAX;
+/// Any xid will do: no other request is in flight during a login.
+const SASL_XID: i32 = 1;
 
 /// A request in flight.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +55,8 @@ pub struct LoadConnection {
     pub index: usize,
     phase: SessionPhase,
     socket: Option<Stream>,
+    /// The SASL login in progress, which is the second part of the handshake.
+    login: Option<Box<Login>>,
     /// Which server is next or in use: an index into the addresses, taken modulo their number.
     server: usize,
     ticket: Ticket,
@@ -78,6 +83,7 @@ impl LoadConnection {
             index,
             phase: SessionPhase::Idle,
             socket: None,
+            login: None,
             server,
             ticket: Ticket::new(session_timeout_ms),
             timeout: 0,
@@ -225,7 +231,7 @@ impl LoadConnection {
         while let Some(frame) = frames::cut(&bytes[used..]).map_err(|length| format!("the server sent a frame of length {length}"))? {
             used += 4 + frame.len();
             match self.phase {
-                SessionPhase::Handshake => self.shaken(context, load, frame, now)?,
+                SessionPhase::Handshake => self.handshake(context, load, frame, now)?,
                 SessionPhase::Open | SessionPhase::Closing => self.frame(context, load, frame, now)?,
                 SessionPhase::Idle | SessionPhase::Connecting => return Ok(bytes.len()),
             }
@@ -233,7 +239,29 @@ impl LoadConnection {
         Ok(used)
     }
 
-    fn shaken<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, frame: &[u8], now: u64) -> Result<(), String> {
+    fn handshake<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, frame: &[u8], now: u64) -> Result<(), String> {
+        let reply = Reply::parse(frame).filter(|reply| reply.xid == SASL_XID);
+        let next = match (self.login.take(), reply) {
+            (None, _) => self.shaken(context, frame).and_then(|()| context.login(self.server))?,
+            (Some(login), Some(reply)) => login.advance(&reply).map_err(|error| format!("SASL: {error}"))?,
+            (login, None) => {
+                self.login = login;
+                return self.frame(context, load, frame, now);
+            }
+        };
+        if let Some(login) = next {
+            login.encode(SASL_XID, &mut self.out);
+            self.login = Some(Box::new(login));
+        } else {
+            self.phase = SessionPhase::Open;
+            self.failures = 0;
+            context.counts.opened += 1;
+            load.opened(self, now);
+        }
+        Ok(())
+    }
+
+    fn shaken(&mut self, context: &mut LoopContext, frame: &[u8]) -> Result<(), String> {
         let is_resumed = self.ticket.session != SessionId::NONE;
         let accepted = self.ticket.accept(frame).map_err(|error| format!("the answer to the handshake cannot be read: {error}"))?;
         let Some(timeout_ms) = accepted else {
@@ -241,11 +269,7 @@ impl LoadConnection {
             return Err("the session is gone".to_owned());
         };
         self.timeout = u64::from(timeout_ms.unsigned_abs()) * 1_000_000;
-        self.phase = SessionPhase::Open;
-        self.failures = 0;
         context.counts.reconnects += u64::from(is_resumed);
-        context.counts.opened += 1;
-        load.opened(self, now);
         Ok(())
     }
 
@@ -315,6 +339,7 @@ impl LoadConnection {
     /// Closes the socket and clears the buffers.
     fn disconnect(&mut self) {
         self.socket = None;
+        self.login = None;
         self.phase = SessionPhase::Idle;
         self.out.clear();
         self.out_sent = 0;

@@ -61,7 +61,9 @@ fn advice(error: &SessionError) -> &'static str {
     match *code {
         ErrorCode::NO_AUTH => "; the ACL does not let this client create znodes there: give --auth SCHEME:CREDENTIALS, or another chroot",
         ErrorCode::NO_NODE => "; the chroot of the connection string does not exist: create it first",
-        ErrorCode::AUTH_FAILED | ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH => "; give other credentials with --auth SCHEME:CREDENTIALS",
+        ErrorCode::AUTH_FAILED | ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH => {
+            "; give other credentials with --auth SCHEME:CREDENTIALS or the --sasl options"
+        }
         ErrorCode::QUOTA_EXCEEDED => "; a quota covers that place: choose another chroot",
         ErrorCode::NOT_READ_ONLY => "; this server is cut off from its quorum and serves reads only",
         _ => "",

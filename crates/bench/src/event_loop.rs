@@ -6,6 +6,7 @@ use std::os::fd::OwnedFd;
 use std::time::Instant;
 
 use paddock_client::frames::Reply;
+use paddock_client::sasl::Login;
 use paddock_client::servers::Servers;
 use paddock_client::transport::{Stream, Transport};
 use rustix::buffer::spare_capacity;
@@ -101,6 +102,11 @@ impl LoopContext {
         }
         epoll::add(&self.epoll, &socket, epoll::EventData::new_u64(index as u64), epoll::EventFlags::IN | epoll::EventFlags::OUT)?;
         self.transport.stream(socket.into(), &self.names[server % self.names.len()])
+    }
+
+    /// Begins the SASL login to server number `server`, if the run has credentials.
+    pub(super) fn login(&self, server: usize) -> Result<Option<Login>, String> {
+        Login::start(&self.transport, &self.names[server % self.names.len()]).map_err(|error| format!("SASL: {error}"))
     }
 
     /// Turns events for a writable socket on or off.

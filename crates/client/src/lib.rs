@@ -7,6 +7,8 @@ mod connection;
 pub mod event;
 pub mod frames;
 pub mod requests;
+pub mod sasl;
+pub mod sasl_args;
 pub mod servers;
 pub mod session;
 pub mod socket;

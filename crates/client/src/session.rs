@@ -10,9 +10,6 @@
 //! * A request whose connection breaks is not repeated: it may have been carried out. The caller gets `ConnectionLost` and decides.
 //! * Watches end with their connection. `Event::Missed` then says that they have to be set again, after another look at their znodes;
 //!   `Options::restore_watches` does it instead.
-//!
-//! SASL, which takes several messages (op 102), belongs into `Session::authenticate_all`, which runs on every
-//! new connection before any other request.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -36,6 +33,7 @@ use paddock_proto::records::data::{Acl, Stat};
 use super::connection::Connection;
 use super::event::{Event, Events, below};
 use super::frames::{self, AUTH_XID, Reply, Request, Ticket};
+use super::sasl::Login;
 use super::servers::Host;
 use super::socket::Socket;
 use super::transport::Transport;
@@ -73,7 +71,7 @@ pub struct Options {
     pub chroot: String,
     /// Ends the call that waits for an answer when it is set, e.g. by Ctrl-C. The connection is given up then: the answer may still come.
     pub interrupted: Option<Arc<AtomicBool>>,
-    /// Plain TCP or TLS.
+    /// Plain TCP or TLS, and the SASL login.
     pub transport: Transport,
 }
 
@@ -141,6 +139,14 @@ pub enum SessionError {
         scheme: String,
         /// The error code.
         code: ErrorCode,
+    },
+    /// The SASL login failed. It may succeed on another server, which has its own principal.
+    #[error("cannot log in to {server} with SASL: {source}")]
+    Sasl {
+        /// Host and port.
+        server: String,
+        /// Why.
+        source: paddock_sasl::Error,
     },
     /// The server answered a request with an error code.
     #[error("cannot {what}: {code}")]
@@ -572,6 +578,8 @@ impl Session {
         if let Some(interrupted) = &self.options.interrupted {
             socket.end_when(Arc::clone(interrupted));
         }
+        let no_login = |source| SessionError::Sasl { server: host.to_string(), source };
+        let mut login = Login::start(&self.options.transport, &host.name).map_err(no_login)?;
         let mut connection = Connection::new(socket, self.options.frame_bytes_max);
         let mut out = Vec::new();
         self.ticket.encode_for(self.options.read_only, &mut out);
@@ -597,6 +605,12 @@ impl Session {
         connection.set_session_timeout(self.timeout);
         // The last byte, which old servers leave out, behind 36 others.
         self.is_read_only = frame.get(36) == Some(&1);
+        while let Some(step) = login {
+            out.clear();
+            step.encode(connection.next_xid(), &mut out);
+            connection.send(&out, deadline)?;
+            login = step.advance(&connection.reply(deadline, &mut self.events)?).map_err(no_login)?;
+        }
         self.authenticate_all(&mut connection, deadline)?;
         for request in self.events.watches.requests(self.ticket.last_zxid) {
             connection.send(&request, deadline)?;

@@ -7,9 +7,12 @@ use std::sync::Arc;
 
 use paddock_tls::rustls::{ClientConfig, ClientConnection};
 
-/// How to talk to servers. The default is plain TCP.
+/// How to talk to servers. The default is plain TCP, without a SASL login.
 #[derive(Clone, Debug, Default)]
-pub struct Transport(Option<Arc<ClientConfig>>);
+pub struct Transport {
+    tls: Option<Arc<ClientConfig>>,
+    sasl: Option<Arc<paddock_sasl::Client>>,
+}
 
 impl Transport {
     /// TLS with these options.
@@ -17,13 +20,25 @@ impl Transport {
     /// # Errors
     /// When a store or an option cannot be used.
     pub fn tls(options: &paddock_tls::Options) -> Result<Self, paddock_tls::Error> {
-        paddock_tls::client_config(options).map(|config| Self(Some(config)))
+        paddock_tls::client_config(options).map(|config| Self { tls: Some(config), sasl: None })
+    }
+
+    /// The same with these credentials, with which sessions log in on each connection.
+    #[must_use]
+    pub fn with_sasl(self, client: Option<paddock_sasl::Client>) -> Self {
+        Self { sasl: client.map(Arc::new), ..self }
+    }
+
+    /// The credentials for SASL.
+    #[must_use]
+    pub fn sasl(&self) -> Option<&paddock_sasl::Client> {
+        self.sasl.as_deref()
     }
 
     /// Whether it is TLS.
     #[must_use]
     pub fn is_tls(&self) -> bool {
-        self.0.is_some()
+        self.tls.is_some()
     }
 
     /// A stream over `tcp` to the server whose certificate must name `host`. Nothing is sent yet.
@@ -32,7 +47,7 @@ impl Transport {
     /// When no certificate can name that host.
     pub fn stream(&self, tcp: TcpStream, host: &str) -> io::Result<Stream> {
         let start = |config| ClientConnection::new(config, paddock_tls::server_name(host)?).map(Box::new).map_err(io::Error::other);
-        Ok(Stream { tcp, tls: self.0.clone().map(start).transpose()?, decrypted: VecDeque::new(), is_closed: false })
+        Ok(Stream { tcp, tls: self.tls.clone().map(start).transpose()?, decrypted: VecDeque::new(), is_closed: false })
     }
 }
 

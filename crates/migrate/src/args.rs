@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use paddock_client::sasl_args::SaslArguments;
 use paddock_client::servers::{self, Host};
 use paddock_client::tls_args::TlsArguments;
 use paddock_client::transport::Transport;
@@ -86,6 +87,9 @@ pub struct Common {
     /// Options of TLS.
     #[command(flatten)]
     pub tls: TlsArguments,
+    /// Options of SASL.
+    #[command(flatten)]
+    pub sasl: SaslArguments,
 }
 
 /// The arguments, checked.
@@ -128,8 +132,8 @@ impl Plan {
         let timeout = Duration::from_secs(common.timeout);
         Ok(Self {
             hosts,
-            transport: common.tls.transport()?,
-            servers: common.servers.clone() + &common.tls.command_line(),
+            transport: common.sasl.add_to(common.tls.transport()?)?,
+            servers: common.servers.clone() + &common.tls.command_line() + &common.sasl.command_line(),
             config,
             target: common.to,
             timeout,
@@ -149,6 +153,7 @@ mod tests {
             timeout,
             json: false,
             tls: TlsArguments::default(),
+            sasl: SaslArguments::default(),
         })
     }
 

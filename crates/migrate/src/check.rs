@@ -11,7 +11,7 @@ use super::survey::Survey;
 
 const BYTES_PER_MB: i64 = 1_000_000;
 /// Schemes of which a client always has an identity on both servers.
-const SCHEMES_SERVED: [&str; 6] = ["world", "digest", "ip", "x509", "auth", "super"];
+const SCHEMES_SERVED: [&str; 7] = ["world", "digest", "ip", "sasl", "x509", "auth", "super"];
 
 /// Reports on the ensemble as a whole.
 pub fn judge(survey: &Survey, target: Target, report: &mut Report) {
@@ -113,6 +113,9 @@ fn judge_features(survey: &Survey, target: Target, report: &mut Report) {
             report.add(Level::Fact, &member.name(), text);
         }
     }
+    if survey.acl_schemes.contains("sasl") {
+        report.add(Level::Caution, "acl", "znodes near the root belong to SASL users: Paddock needs the same JAAS file and JVM flags");
+    }
     for scheme in survey.acl_schemes.iter().filter(|scheme| !SCHEMES_SERVED.contains(&scheme.as_str())) {
         let text = format!("znodes near the root belong to scheme {scheme:?}: no client can get that identity from Paddock");
         report.add(Level::Stop, "acl", text);
@@ -197,11 +200,11 @@ mod tests {
     fn what_is_not_served_stops_it() {
         let mut survey = fixtures::survey();
         survey.members[0].take("conf", Answer::Text("serverId=1\nsecureClientPort=2281\n".to_owned()));
-        survey.acl_schemes.insert("sasl".to_owned());
+        survey.acl_schemes.insert("custom".to_owned());
         survey.membership.as_mut().expect("known").version = 5;
         let report = judged(&survey, Target::Paddock);
         assert_has(&report, "fact  server 1 (zk1:2181): secureClientPort=2281 ");
-        assert_has(&report, "stop  acl: znodes near the root belong to scheme \"sasl\"");
+        assert_has(&report, "stop  acl: znodes near the root belong to scheme \"custom\"");
         assert_has(&report, "warn  ensemble: its members were changed at run time");
         assert!(judged(&survey, Target::Java).is_go(), "Java serves all of it");
     }

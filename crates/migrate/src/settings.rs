@@ -18,6 +18,7 @@ pub fn judge(file: &Path, environment: &[(String, String)], membership: Option<&
         Ok(examined) => {
             judge_examined(&examined, membership, report);
             judge_stores(&examined, report);
+            judge_logins(&examined, report);
         }
         Err(error) => report.add(Level::Stop, ABOUT, error.to_string()),
     }
@@ -60,9 +61,22 @@ fn judge_stores(examined: &Examined, report: &mut Report) {
     }
 }
 
+/// Reads the JAAS file and its keytabs as the server would.
+fn judge_logins(Examined { settings, .. }: &Examined, report: &mut Report) {
+    let file = settings.sasl.jaas_file.as_deref();
+    match paddock_sasl::Logins::load(&settings.sasl, settings.ensemble.is_member) {
+        Ok(logins) if !logins.warnings.is_empty() => {
+            logins.warnings.into_iter().for_each(|warning| report.add(Level::Caution, ABOUT, warning))
+        }
+        Ok(_) if file.is_some() => report.add(Level::Good, ABOUT, "Paddock can use the JAAS file"),
+        Ok(_) => {}
+        Err(error) => report.add(if file.is_some_and(Path::exists) { Level::Stop } else { Level::Caution }, ABOUT, error.to_string()),
+    }
+}
+
 /// Whether a problem is one of this machine and not of the file: the check may run on any machine.
 fn is_local(problem: &Problem) -> bool {
-    matches!(problem.reason, Reason::MyIdUnreadable { .. })
+    matches!(problem.reason, Reason::MyIdUnreadable { .. } | Reason::Without { key: paddock_sasl::JAAS_KEY })
 }
 
 fn level(notice: &Notice, examined: &Examined) -> Level {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::ArgAction::SetTrue;
 use clap::builder::BoolishValueParser;
 use clap::{Args, Command};
+use paddock_client::sasl_args::SaslArguments;
 use paddock_client::tls_args::TlsArguments;
 
 use super::output::Format;
@@ -55,6 +56,9 @@ pub struct Arguments {
     /// Options of TLS.
     #[command(flatten)]
     pub tls: TlsArguments,
+    /// Options of SASL.
+    #[command(flatten)]
+    pub sasl: SaslArguments,
     /// A command with its arguments. Without it, commands are read from standard input.
     #[arg(value_name = "COMMAND", trailing_var_arg = true)]
     pub command: Vec<String>,

@@ -133,7 +133,8 @@ impl Context {
         if let Some(file) = &arguments.client_configuration {
             java.extend(properties::apply(file, &mut options)?);
         }
-        options.transport = arguments.tls.transport_with(&java).map_err(Failure::Message)?;
+        let transport = arguments.tls.transport_with(&java).and_then(|transport| arguments.sasl.add_with(transport, &java));
+        options.transport = transport.map_err(Failure::Message)?;
         servers::parse(&arguments.server).map_err(|error| Failure::Message(error.to_string()))?;
         let link = Link {
             server: arguments.server.clone(),

@@ -10,7 +10,7 @@ use paddock_properties::file::{Entry, parse};
 
 use super::failure::Failure;
 
-/// Reads a file and applies its properties. Returns them all, for those of TLS.
+/// Reads a file and applies its properties. Returns them all, for those of TLS and SASL.
 ///
 /// # Errors
 /// When it cannot be read, or a number is none.

@@ -1,0 +1,143 @@
+//! The `--sasl` options that all client commands share, and the properties of ZooKeeper's client that mean the same.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use paddock_sasl::{Client, Error, JAAS_KEY, Jaas, KRB5_KEY, KerberosOptions, ServiceName};
+
+use super::transport::Transport;
+
+const HEADING: &str = "SASL";
+const PASSWORD_FILE_BYTES_MAX: u64 = 64 << 10;
+
+type Properties = BTreeMap<String, String>;
+
+// No doc comment: clap would show it as the description of each command.
+#[allow(missing_docs)]
+#[derive(Args, Clone, Default)]
+pub struct SaslArguments {
+    /// Logs in as this user with DIGEST-MD5; with Kerberos, as this principal.
+    #[arg(long, env = "PADDOCK_SASL_USER", help_heading = HEADING, value_name = "NAME")]
+    pub sasl_user: Option<String>,
+    /// The password for DIGEST-MD5. Other users can read a command line: prefer the variable or a file.
+    #[arg(long, env = "PADDOCK_SASL_PASSWORD", hide_env_values = true, help_heading = HEADING, value_name = "TEXT")]
+    pub sasl_password: Option<String>,
+    /// A file with that password in its first line.
+    #[arg(long, env = "PADDOCK_SASL_PASSWORD_FILE", help_heading = HEADING, value_name = "FILE")]
+    pub sasl_password_file: Option<PathBuf>,
+    /// Logs in with Kerberos and the ticket of kinit.
+    #[arg(long, env = "PADDOCK_SASL_KERBEROS", help_heading = HEADING, value_parser = BoolishValueParser::new())]
+    pub sasl_kerberos: bool,
+    /// Logs in with Kerberos and the key of --sasl-user in this keytab.
+    #[arg(long, env = "PADDOCK_SASL_KEYTAB", help_heading = HEADING, value_name = "FILE")]
+    pub sasl_keytab: Option<PathBuf>,
+    /// The servers' principal; _HOST is each host as it is given [default: zookeeper/ and the host's canonical name].
+    #[arg(long, env = "PADDOCK_SASL_SERVICE", help_heading = HEADING, value_name = "PRINCIPAL")]
+    pub sasl_service: Option<String>,
+    /// Logs in as this JAAS file says.
+    #[arg(long, env = "PADDOCK_SASL_JAAS", help_heading = HEADING, value_name = "FILE")]
+    pub sasl_jaas: Option<PathBuf>,
+    /// The section of that file [default: Client].
+    #[arg(long, env = "PADDOCK_SASL_SECTION", help_heading = HEADING, value_name = "NAME")]
+    pub sasl_section: Option<String>,
+}
+
+/// Without the password.
+impl fmt::Debug for SaslArguments {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SaslArguments").field(&self.command_line()).finish()
+    }
+}
+
+impl SaslArguments {
+    /// The options without the password, for a command that is printed: quoted for a shell, each behind a blank.
+    #[must_use]
+    pub fn command_line(&self) -> String {
+        let texts = [("user", self.sasl_user.clone()), ("service", self.sasl_service.clone()), ("section", self.sasl_section.clone())];
+        let files = [("password-file", &self.sasl_password_file), ("keytab", &self.sasl_keytab), ("jaas", &self.sasl_jaas)];
+        let all = texts.into_iter().chain(files.map(|(flag, path)| (flag, path.as_ref().map(|path| path.display().to_string()))));
+        let line: String = all.filter_map(|(flag, text)| Some(format!(" --sasl-{flag} '{}'", text?.replace('\'', r"'\''")))).collect();
+        line + if self.sasl_kerberos { " --sasl-kerberos" } else { "" }
+    }
+
+    /// Adds the login that the options ask for to a transport.
+    ///
+    /// # Errors
+    /// When the options do not fit together, or a file cannot be used.
+    pub fn add_to(&self, transport: Transport) -> Result<Transport, String> {
+        self.add_with(transport, &Properties::new())
+    }
+
+    /// The same, with the JAAS file and `zookeeper.sasl.*` among `properties` for what the options leave open.
+    ///
+    /// # Errors
+    /// As for [`Self::add_to`].
+    pub fn add_with(&self, transport: Transport, properties: &Properties) -> Result<Transport, String> {
+        Ok(transport.with_sasl(self.client(properties).map_err(|error| error.to_string())?))
+    }
+
+    fn client(&self, properties: &Properties) -> Result<Option<Client>, Error> {
+        let is_kerberos = self.sasl_kerberos || self.sasl_keytab.is_some();
+        match (&self.sasl_jaas, is_kerberos, &self.sasl_user, self.password()?) {
+            (_, false, None, None) => self.of_jaas(properties),
+            (Some(_), ..) => Err(Error::new("--sasl-jaas has the credentials: give no user, password or keytab beside it")),
+            (None, false, Some(user), Some(password)) => Ok(Some(Client::digest(user, &password))),
+            (None, false, Some(_), None) => Err(Error::new("--sasl-user needs --sasl-password-file, --sasl-keytab or --sasl-kerberos")),
+            (None, false, None, Some(_)) => Err(Error::new("a SASL password needs --sasl-user")),
+            (None, true, _, Some(_)) => Err(Error::new("Kerberos takes no password here: run kinit, or give --sasl-keytab")),
+            (None, true, principal, None) => {
+                let options = KerberosOptions {
+                    principal: principal.clone(),
+                    keytab: self.sasl_keytab.clone(),
+                    use_keytab: self.sasl_keytab.is_some(),
+                    ticket_cache: None,
+                    use_ticket_cache: self.sasl_keytab.is_none(),
+                    krb5_conf: properties.get(KRB5_KEY).map(Into::into),
+                };
+                Client::kerberos(&options, self.service(properties)).map(Some)
+            }
+        }
+    }
+
+    fn password(&self) -> Result<Option<String>, Error> {
+        let Some(path) = &self.sasl_password_file else { return Ok(self.sasl_password.clone()) };
+        let mut bytes = Vec::new();
+        let read = File::open(path).and_then(|file| file.take(PASSWORD_FILE_BYTES_MAX).read_to_end(&mut bytes));
+        read.map_err(|error| Error::new(format!("--sasl-password-file {}: {error}", path.display())))?;
+        Ok(String::from_utf8_lossy(&paddock_properties::encoding::decode(&bytes)).split(['\r', '\n']).next().map(str::to_owned))
+    }
+
+    /// JVM flags are often shared with a server. So a file that they name may be unreadable or have no section for clients: Java's client
+    /// then goes on without SASL.
+    fn of_jaas(&self, properties: &Properties) -> Result<Option<Client>, Error> {
+        let inherited = properties.get(JAAS_KEY).filter(|_| is_on(properties, "zookeeper.sasl.client")).map(|value| Jaas::path(value));
+        let Some(file) = self.sasl_jaas.clone().or(inherited.filter(|file| File::open(file).is_ok())) else { return Ok(None) };
+        let name = self.sasl_section.as_ref().or(properties.get("zookeeper.sasl.clientconfig"));
+        match Jaas::read(&file, properties)?.section(name.map_or("Client", |name| name.trim())) {
+            Err(_) if self.sasl_jaas.is_none() && name.is_none() => Ok(None),
+            section => Client::of_section(section?, properties.get(KRB5_KEY).map(Path::new), self.service(properties)).map(Some),
+        }
+    }
+
+    fn service(&self, properties: &Properties) -> ServiceName {
+        let get = |key: &str| properties.get(key).map(|value| value.trim());
+        let given = self.sasl_service.as_deref().or(get("zookeeper.server.principal"));
+        let default = format!("{}/_HOST", get("zookeeper.sasl.client.username").unwrap_or("zookeeper"));
+        let name = given.unwrap_or(&default);
+        let realm = get("zookeeper.server.realm").filter(|_| !name.contains('@'));
+        ServiceName {
+            pattern: realm.map_or_else(|| name.to_owned(), |realm| format!("{name}@{realm}")),
+            canonicalizes: given.is_none() && is_on(properties, "zookeeper.sasl.client.canonicalize.hostname"),
+        }
+    }
+}
+
+/// A property whose default is true.
+fn is_on(properties: &Properties, key: &str) -> bool {
+    properties.get(key).is_none_or(|value| value.trim().eq_ignore_ascii_case("true"))
+}
