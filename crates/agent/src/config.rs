@@ -12,6 +12,7 @@ use paddock_client::transport::Transport;
 
 use crate::ensemble::Ensemble;
 use crate::names;
+use crate::output_config::Outputs;
 use crate::records::TIMEOUTS;
 use crate::role_config::Role;
 use crate::section::Section;
@@ -32,6 +33,9 @@ const KEYS: &[&str] = &[
     "tls",
     "role",
     "serve",
+    "render",
+    "copy",
+    "dns",
 ];
 
 /// A `[serve.NAME]`.
@@ -71,6 +75,7 @@ pub struct Config {
     pub roles: BTreeMap<String, Role>,
     /// The `[serve.NAME]` tables.
     pub serves: BTreeMap<String, Serve>,
+    pub(crate) outputs: Outputs,
 }
 
 /// Reads a small text file, without a byte order mark.
@@ -104,6 +109,7 @@ impl Config {
             always_writes: top.choice("proof", &["auto", "write"])? == Some("write"),
             roles: roles(&top)?,
             serves: serves(&top)?,
+            outputs: Outputs::parse(&top, read_text)?,
             ensemble,
             file: file.to_owned(),
             text: text.clone(),

@@ -23,7 +23,7 @@ use crate::config::Config;
 use crate::records::Condition;
 use crate::role::{Seat, worker};
 use crate::slot::Slot;
-use crate::{answers, guard, http, link, process, service};
+use crate::{answers, guard, http, link, outputs, process, service};
 
 /// A boot goes on after this time without a quorum.
 const READY_WAIT: Duration = Duration::from_secs(10);
@@ -57,8 +57,8 @@ fn bind(config: &Config) -> Result<TcpListener, String> {
 }
 
 /// Starts what runs beside the session.
-fn start_parts(agent: &Arc<Agent>, _http: &HttpThread) -> Result<Vec<JoinHandle<()>>, String> {
-    let mut threads = Vec::new();
+fn start_parts(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
+    let mut threads = outputs::start(agent)?;
     for (name, seat) in &agent.seats {
         let (service, agent, name) = (service::open(&seat.role, &agent.config.name, &agent.config.dir)?, Arc::clone(agent), name.clone());
         threads.push(spawn("role", move || worker::run(&agent, &agent.seats[&name], service))?);
@@ -85,7 +85,7 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
     bell.set_nonblocking(true).and(ear.set_nonblocking(true))?;
     log(format_args!("agent {} on http://{}, Paddock {}", config.name, port.local_addr()?, env!("CARGO_PKG_VERSION")));
     let agent = Arc::new(Agent::new(config, seats, Slot::open(&run_dir.join(answers::FILE), 0o644)?, bell));
-    let mut threads = start_parts(&agent, &http)?;
+    let mut threads = start_parts(&agent)?;
     let (for_link, for_http, changes, ticket) = (Arc::clone(&agent), Arc::clone(&agent), sender.clone(), Arc::clone(&saved));
     agent.on_change(Box::new(move || drop(changes.send(Message::Changed))));
     let link = spawn("session", move || drop(link::run(&for_link, &ear, &ticket).map_err(|why| sender.send(Message::Refused(why)))))?;
@@ -182,6 +182,7 @@ fn prepare_reload(agent: &Agent) -> Result<(), String> {
     } else {
         TcpListener::bind((new.listen.ip(), 0)).map_err(|error| new.error("listen", &error.to_string()))?;
     }
+    outputs::check_reload(old, &new)?;
     if let Some(why) = check::ask_servers(&new)?.filter(|_| agent.view().is_fresh(Moment::now())) {
         return Err(new.error("servers", &why));
     }

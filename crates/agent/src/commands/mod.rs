@@ -14,6 +14,7 @@ use serde_json::json;
 
 use crate::clock::parse_duration;
 use crate::config::{self, Config};
+use crate::dns::powerdns;
 use crate::section::Section;
 use crate::service::mariadb::{self, MariaDb};
 use crate::{answers, daemon, ensemble, guard, names};
@@ -100,8 +101,12 @@ enum Command {
     },
     /// Turns this host's services off when their leases end, unless an agent renews them.
     Fence,
+    Powerdns(powerdns::Arguments),
     #[command(hide = true)]
-    Guard { role: String, id: u32 },
+    Guard {
+        role: String,
+        id: u32,
+    },
 }
 
 pub(crate) enum Failure {
@@ -150,6 +155,7 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
     };
     let result = match command {
         Command::Status => return status::run(file, arguments.json),
+        Command::Powerdns(arguments) => return Ok(powerdns::run(arguments).map(|()| String::new())?),
         Command::Hooks { .. } => return Ok(mariadb::STATEMENTS.to_owned()),
         Command::Guard { role, id } => guard::run(file, role, *id).map(|()| String::new())?,
         Command::Fence => guard::run_once(file).map(|()| String::new())?,

@@ -1,0 +1,167 @@
+//! The local, versioned copy of subtrees.
+//!
+//! ```text
+//!   DIR/copy/ZXID/shop/limits/@data    one directory for each state; unchanged data is a hard link
+//!   DIR/copy/current -> ZXID           switched by a rename, after the directory is on disk
+//!   DIR/copy/state.json
+//! ```
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use paddock_console::times::utc;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use serde_json::{Value, json};
+
+use crate::agent::Agent;
+use crate::clock::Moment;
+use crate::mirror::Mirror;
+use crate::output_config::LocalCopy;
+use crate::snapshot::{Snapshot, Tree, Want};
+
+const DATA: &str = "@data";
+const ZNODES_MAX: usize = 10_000;
+const NAME_BYTES_MAX: usize = 255;
+const PATH_BYTES_MAX: usize = 1024;
+const RETRY: Duration = Duration::from_secs(1);
+
+/// The directory of the copy.
+pub struct Store {
+    dir: PathBuf,
+    settings: LocalCopy,
+    /// The names of the versions, oldest first.
+    versions: Vec<String>,
+    /// What this process has written last.
+    current: Tree,
+}
+
+fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+fn remove_tree(path: &Path) -> io::Result<()> {
+    fs::remove_dir_all(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+impl Store {
+    pub fn open(dir: &Path, settings: &LocalCopy) -> io::Result<Self> {
+        fs::create_dir_all(dir)?;
+        set_mode(dir, settings.mode)?;
+        let names = fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        let mut versions: Vec<String> = names.filter(|name| name.len() == 16 && u64::from_str_radix(name, 16).is_ok()).collect();
+        versions.sort();
+        Ok(Self { dir: dir.to_owned(), settings: settings.clone(), versions, current: Tree::default() })
+    }
+
+    /// Returns whether there is a new version.
+    fn update(&mut self, tree: Tree) -> Result<bool, String> {
+        let is_unfit =
+            |path: &&String| path.len() > PATH_BYTES_MAX || path.split('/').any(|name| name == DATA || name.len() > NAME_BYTES_MAX);
+        if let Some(path) = self.settings.paths.iter().find(|path| !tree.znodes.contains_key(*path)) {
+            return Err(format!("{path}: no such znode; create it, or take it out of copy.paths"));
+        } else if let Some(path) = tree.znodes.keys().find(is_unfit) {
+            return Err(format!("{path:.300}: too long for a file name, or named {DATA}; delete this znode"));
+        } else if tree.znodes.len() > ZNODES_MAX {
+            return Err(format!("more than {ZNODES_MAX} znodes; name smaller subtrees in copy.paths"));
+        } else if tree.zxid == self.current.zxid && tree.znodes == self.current.znodes {
+            return Ok(false);
+        }
+        self.write(tree).map(|()| true).map_err(|error| format!("cannot write below {}: {error}", self.dir.display()))
+    }
+
+    fn write(&mut self, tree: Tree) -> io::Result<()> {
+        let name = format!("{:016x}", tree.zxid);
+        let [new, link, version] = [".new", ".current", &name].map(|name| self.dir.join(name));
+        remove_tree(&new)?;
+        self.fill(&new, &tree).inspect_err(|_| _ = remove_tree(&new))?;
+        if version.exists() {
+            // An earlier process wrote it, perhaps with other paths. A reader may be in it, so it stays as `.new` until the next version.
+            renameat_with(CWD, &new, CWD, &version, RenameFlags::EXCHANGE)
+                .or_else(|_| remove_tree(&version).and_then(|()| fs::rename(&new, &version)))?;
+        } else {
+            fs::rename(&new, &version)?;
+        }
+        self.versions.retain(|old| *old != name);
+        self.versions.push(name.clone());
+        let _ = fs::remove_file(&link);
+        symlink(&name, &link)?;
+        fs::rename(&link, self.dir.join("current"))?;
+        self.current = tree;
+        File::open(&self.dir)?.sync_all()?;
+        while self.versions.len() > self.settings.keep {
+            // Renamed first: a late reader finds nothing rather than a part.
+            let old = self.dir.join(".old");
+            let _ = fs::rename(self.dir.join(self.versions.remove(0)), &old);
+            remove_tree(&old)?;
+        }
+        Ok(())
+    }
+
+    fn fill(&self, new: &Path, tree: &Tree) -> io::Result<()> {
+        let mut written = std::collections::BTreeMap::new();
+        for (path, content) in &tree.znodes {
+            let relative = Path::new(path.trim_start_matches('/'));
+            fs::create_dir_all(new.join(relative))?;
+            written.extend(relative.ancestors().map(|dir| (new.join(dir), 0o755)));
+            let [file, old] = [new, &self.dir.join("current")].map(|dir| dir.join(relative).join(DATA));
+            if self.current.znodes.get(path) != Some(content) || fs::hard_link(old, &file).is_err() {
+                fs::write(&file, &content.data)?;
+                written.insert(file, 0o444);
+            }
+        }
+        written.iter().try_for_each(|(path, mode)| set_mode(path, *mode))?;
+        written.keys().try_for_each(|path| File::open(path)?.sync_all())
+    }
+
+    fn write_state(&self, state: &Value) -> io::Result<()> {
+        let new = self.dir.join(".state.json");
+        fs::write(&new, format!("{state}\n"))?;
+        set_mode(&new, 0o644)?;
+        fs::rename(new, self.dir.join("state.json"))
+    }
+
+    /// Keeps the copy current until the agent stops.
+    pub fn run(mut self, agent: &Agent, mirror: &Mirror) {
+        mirror.want(self.settings.paths.iter().cloned().map(Want::Tree).collect());
+        let mut state: Value = serde_json::from_slice(&fs::read(self.dir.join("state.json")).unwrap_or_default()).unwrap_or_default();
+        let (mut until, mut until_ms) = (Moment(0), state["fresh_until_ms"].as_i64());
+        let (mut stored, mut problem, mut write_at) = (Arc::<Snapshot>::default(), None, Moment(0));
+        while !agent.is_stopping() {
+            let seen = mirror.state();
+            let covered = seen.fresh_until.min(agent.view().lease.map_or(Moment(0), |lease| lease.off_at()));
+            let is_due = (write_at..covered).contains(&Moment::now()) && !Arc::ptr_eq(&stored, &seen.snapshot);
+            if is_due && let Some(tree) = seen.snapshot.tree(&self.settings.paths) {
+                let result = tree.and_then(|tree| self.update(tree));
+                match result {
+                    Ok(true) => (stored, write_at) = (Arc::clone(&seen.snapshot), Moment::now() + self.settings.interval),
+                    Ok(false) => stored = Arc::clone(&seen.snapshot),
+                    Err(_) => write_at = Moment::now() + RETRY,
+                }
+                problem = result.err();
+            }
+            if Arc::ptr_eq(&stored, &seen.snapshot) && covered != until && covered != Moment(0) {
+                (until, until_ms) = (covered, Some(covered.unix_ms()));
+            }
+            let is_stale = Moment::now() >= until;
+            let mut why = problem.clone().or(seen.error.filter(|_| is_stale));
+            let new = json!({
+                "zxid": fs::read_link(self.dir.join("current")).ok().map(|name| name.display().to_string()), "stale": is_stale,
+                "stale_since": until_ms.filter(|_| is_stale).map(utc), "fresh_until_ms": until_ms, "problem": why,
+            });
+            if new != state {
+                match self.write_state(&new) {
+                    Ok(()) => state = new,
+                    Err(error) => why = Some(format!("cannot write {}/state.json: {error}", self.dir.display())),
+                }
+            }
+            agent.set_problem("copy", why);
+            let timers = [write_at, until].into_iter().map(Moment::remaining).filter(|time| !time.is_zero());
+            thread::park_timeout(timers.fold(agent.config.ensemble.timeout / 6, Duration::min));
+        }
+    }
+}

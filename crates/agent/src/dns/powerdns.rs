@@ -1,0 +1,80 @@
+//! The coprocess of PowerDNS's pipe backend. It keeps nothing, and passes each question to the agent's name server.
+
+use std::io::{self, BufRead, Read};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use clap::Args;
+use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
+use hickory_proto::rr::{Name, RecordType};
+
+use super::stream;
+use crate::output_config::{DNS_LISTEN, domain};
+
+const LINE_BYTES_MAX: u64 = 4096;
+/// Two attempts fit into PowerDNS's `pipe-timeout` of 2 s.
+const TIMEOUT: Duration = Duration::from_millis(600);
+
+/// Answers PowerDNS's pipe backend on standard input and output.
+#[derive(Args, Debug)]
+pub struct Arguments {
+    /// The agent's zone. Other names are left to other backends.
+    #[arg(value_parser = domain)]
+    zone: Name,
+    /// Where the agent answers DNS.
+    #[arg(long, value_name = "IP:PORT", default_value_t = DNS_LISTEN)]
+    dns: SocketAddr,
+}
+
+/// Runs until the input ends.
+pub fn run(arguments: &Arguments) -> io::Result<()> {
+    let (mut input, mut connection, mut version) = (io::stdin().lock(), None, 0);
+    loop {
+        let mut line = Vec::new();
+        if input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? == 0 {
+            return Ok(());
+        } else if line.len() as u64 == LINE_BYTES_MAX && !line.ends_with(b"\n") {
+            let _ = input.skip_until(b'\n');
+            line.clear();
+        }
+        let answer = match String::from_utf8_lossy(&line).trim_end().split('\t').collect::<Vec<_>>()[..] {
+            ["HELO", number @ ("1" | "2" | "3" | "4" | "5")] => {
+                version = number.as_bytes()[0] - b'0';
+                Some("OK\tPaddock\n".to_owned())
+            }
+            ["Q", name, _, kind, ..] if version > 0 => lookup(arguments, &mut connection, name, kind, version),
+            ["PING" | "CMD", ..] => Some("END\n".to_owned()),
+            _ => None,
+        };
+        if !paddock_console::print_bytes(answer.as_deref().unwrap_or("FAIL\n").as_bytes())? {
+            return Ok(());
+        }
+    }
+}
+
+/// `None` is a failure, which PowerDNS turns into SERVFAIL.
+fn lookup(arguments: &Arguments, connection: &mut Option<TcpStream>, name: &str, kind: &str, version: u8) -> Option<String> {
+    let mut lines = String::new();
+    if let Some(parsed) = domain(name).ok().filter(|name| arguments.zone.zone_of(name)) {
+        let mut query = Message::new(0, MessageType::Query, OpCode::Query);
+        let query = query.add_query(Query::query(parsed, RecordType::ANY)).to_vec().ok()?;
+        let exchange = |stream: TcpStream| {
+            stream::write(&stream, &query, TIMEOUT).ok()?;
+            Some((Message::from_vec(&stream::read(&stream, u16::MAX, TIMEOUT).ok()?).ok()?, stream))
+        };
+        // The agent closes idle connections.
+        let (response, stream) =
+            connection.take().and_then(exchange).or_else(|| exchange(TcpStream::connect_timeout(&arguments.dns, TIMEOUT).ok()?))?;
+        *connection = Some(stream);
+        if !matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain) {
+            return None;
+        }
+        let scope = if version >= 3 { "0\t1\t" } else { "" };
+        for record in response.answers.iter().filter(|record| kind == "ANY" || record.record_type().to_string() == kind) {
+            // The priority of an SRV record is a field of its own.
+            let content = record.data.to_string().replacen(' ', "\t", usize::from(record.record_type() == RecordType::SRV));
+            lines += &format!("DATA\t{scope}{name}\tIN\t{}\t{}\t-1\t{content}\n", record.record_type(), record.ttl);
+        }
+    }
+    Some(lines + "END\n")
+}

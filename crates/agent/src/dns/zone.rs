@@ -1,0 +1,169 @@
+//! The answer to one DNS query. What the quorum does not cover is SERVFAIL, so that resolvers ask another server.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use hickory_proto::op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode};
+use hickory_proto::rr::rdata::{CNAME, NS, SOA, SRV};
+use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
+use hickory_proto::serialize::binary::BinDecodable;
+
+use crate::clock::Moment;
+use crate::output_config::{Dns, domain};
+use crate::view::View;
+
+/// Also with EDNS: larger answers need TCP, where the sender's address cannot be forged.
+const UDP_BYTES_MAX: u16 = 512;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Transport {
+    Udp,
+    Tcp,
+}
+
+/// The zone at one moment.
+pub struct Zone<'a> {
+    pub settings: &'a Dns,
+    /// This host's name.
+    pub host: &'a str,
+    pub view: &'a View,
+}
+
+type Records = Result<Vec<RData>, ResponseCode>;
+
+impl Zone<'_> {
+    /// `None` for what is no query.
+    pub fn answer(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        let Header { metadata, counts } =
+            Header::from_bytes(bytes).ok().filter(|header| header.metadata.message_type == MessageType::Query)?;
+        let mut response = Message::response(metadata.id, metadata.op_code);
+        response.metadata = Metadata::response_from_request(&metadata);
+        // The decoder allocates for as many records as the header claims.
+        let is_plain = counts.queries == 1 && counts.answers == 0 && counts.authorities <= 1 && counts.additionals <= 2;
+        response.metadata.response_code = match is_plain.then(|| Message::from_vec(bytes)) {
+            _ if metadata.op_code != OpCode::Query => ResponseCode::NotImp,
+            Some(Ok(request)) => {
+                response.queries.clone_from(&request.queries);
+                if request.edns.is_some() {
+                    response.edns.insert(Edns::new()).set_max_payload(UDP_BYTES_MAX);
+                }
+                if request.version() > 0 { ResponseCode::BADVERS } else { self.resolve(request.queries.first()?, &mut response) }
+            }
+            _ => ResponseCode::FormErr,
+        };
+        let bytes = response.to_vec().ok()?;
+        if transport == Transport::Udp && bytes.len() > UDP_BYTES_MAX.into() { response.truncate().to_vec().ok() } else { Some(bytes) }
+    }
+
+    fn resolve(&self, query: &Query, response: &mut Message) -> ResponseCode {
+        let (zone, kind) = (&self.settings.zone, query.query_type);
+        if !zone.zone_of(&query.name) || query.query_class != DNSClass::IN || matches!(kind, RecordType::AXFR | RecordType::IXFR) {
+            return ResponseCode::Refused;
+        }
+        let records = self.records(&query.name);
+        let code = records.as_ref().err().copied().unwrap_or(ResponseCode::NoError);
+        if code == ResponseCode::ServFail || !self.view.is_fresh(Moment::now()) {
+            return ResponseCode::ServFail;
+        }
+        let record = |name: &Name, data| Record::from_rdata(name.clone(), self.settings.ttl, data);
+        for data in
+            records.into_iter().flatten().filter(|data| kind == RecordType::ANY || [kind, RecordType::CNAME].contains(&data.record_type()))
+        {
+            if let RData::SRV(SRV { target, .. }) = &data
+                && kind == RecordType::SRV
+                && zone.zone_of(target)
+            {
+                let addresses = self.records(target).into_iter().flatten().filter(|data| data.record_type().is_ip_addr());
+                response.additionals.extend(addresses.map(|data| record(target, data)));
+            }
+            response.answers.push(record(&query.name, data));
+        }
+        fastrand::shuffle(&mut response.answers);
+        if response.answers.is_empty() {
+            response.authorities.push(record(zone, self.soa()));
+        }
+        response.metadata.authoritative = true;
+        code
+    }
+
+    /// All records of a name in the zone.
+    fn records(&self, name: &Name) -> Records {
+        let labels: Vec<_> =
+            name.iter().take(name.iter().count() - self.settings.zone.iter().count()).map(String::from_utf8_lossy).collect();
+        let name = labels.join(".").to_ascii_lowercase();
+        if name.is_empty() {
+            return Ok(self.nameservers().into_iter().map(|name| RData::NS(NS(name))).chain([self.soa()]).collect());
+        }
+        let service = name.strip_prefix('_').and_then(|rest| rest.strip_suffix("._tcp"));
+        match self.view.roles.keys().find(|role| role.eq_ignore_ascii_case(service.unwrap_or(&name))) {
+            Some(role) => self.role(role, service.is_some()).ok_or(ResponseCode::ServFail),
+            None => self.hosts(&name),
+        }
+    }
+
+    fn role(&self, role: &str, is_service: bool) -> Option<Vec<RData>> {
+        let term = self.view.holder(role).ok()?;
+        let Some(address) = &term.address else {
+            return if is_service { Some(Vec::new()) } else { addresses(&self.view.hosts.get(&term.host)?.as_ref().ok()?.addresses).ok() };
+        };
+        let service = |target| RData::SRV(SRV::new(0, 0, address.port, target));
+        Some(match (address.host.parse::<IpAddr>(), is_service) {
+            (Ok(_), true) => vec![service(self.below(role)?)],
+            (Ok(ip), false) => vec![ip.into(), service(self.below(role)?)],
+            // A short name means something only with a search list, so the holder's own addresses stand for it.
+            (Err(_), true) if !address.host.contains('.') => vec![service(self.below(role)?)],
+            (Err(_), false) if !address.host.contains('.') => addresses(&self.view.hosts.get(&term.host)?.as_ref().ok()?.addresses).ok()?,
+            (Err(_), true) => vec![service(domain(&address.host).ok()?)],
+            (Err(_), false) => vec![RData::CNAME(CNAME(domain(&address.host).ok()?))],
+        })
+    }
+
+    /// The records of a `[serve.NAME]` or of a host.
+    fn hosts(&self, name: &str) -> Records {
+        let hosts = &self.view.hosts;
+        let serves = || hosts.values().flatten().flat_map(|host| host.serves.iter().map(move |(serve, is_on)| (serve, *is_on, host)));
+        let offers: Vec<_> = serves().filter(|(serve, ..)| serve.eq_ignore_ascii_case(name)).collect();
+        if !offers.is_empty() {
+            return addresses(
+                &offers.iter().filter(|(_, is_on, _)| *is_on).flat_map(|(.., host)| host.addresses.clone()).collect::<Vec<_>>(),
+            );
+        } else if let Some((_, host)) = hosts.iter().find(|(host, _)| host.eq_ignore_ascii_case(name)) {
+            return addresses(host.as_ref().map_or(&[], |host| &host.addresses));
+        }
+        let services = self.view.roles.keys().map(|role| format!("_{role}._tcp"));
+        let mut known = hosts.keys().chain(self.view.roles.keys()).chain(serves().map(|(serve, ..)| serve)).cloned().chain(services);
+        if known.any(|known| known.to_ascii_lowercase().strip_suffix(name).is_some_and(|rest| rest.ends_with('.'))) {
+            // NXDOMAIN would deny the names below it too (RFC 8020).
+            return Ok(Vec::new());
+        }
+        // A list without this host could not be read, and an unreadable host may offer the service.
+        Err(if hosts.contains_key(self.host) && hosts.values().all(Result::is_ok) {
+            ResponseCode::NXDomain
+        } else {
+            ResponseCode::ServFail
+        })
+    }
+
+    fn below(&self, name: &str) -> Option<Name> {
+        Name::from_ascii(name).ok()?.append_domain(&self.settings.zone).ok()
+    }
+
+    fn nameservers(&self) -> Vec<Name> {
+        if self.settings.nameservers.is_empty() { self.below(self.host).into_iter().collect() } else { self.settings.nameservers.clone() }
+    }
+
+    /// The zone is never transferred, so only the last field counts: how long a denial may be cached.
+    fn soa(&self) -> RData {
+        let [primary, mailbox] =
+            [self.nameservers().into_iter().next(), self.below("hostmaster")].map(|name| name.unwrap_or_else(Name::root));
+        RData::SOA(SOA::new(primary, mailbox, 1, 3600, 600, 86_400, self.settings.ttl))
+    }
+}
+
+fn addresses(addresses: &[IpAddr]) -> Records {
+    if addresses.is_empty() {
+        Err(ResponseCode::ServFail)
+    } else {
+        Ok(BTreeSet::from_iter(addresses).into_iter().map(|ip| (*ip).into()).collect())
+    }
+}

@@ -1,0 +1,197 @@
+//! A thread that keeps a [`Snapshot`] current for templates, the local copy and `paddock watch`.
+//!
+//! It has a session of its own, opened when the first znode is wanted, so that large reads never delay the proof of a role.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::net::UnixDatagram;
+use std::sync::Arc;
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+use paddock_client::event::Event;
+use paddock_client::session::{Options, Session, SessionError};
+use parking_lot::Mutex;
+
+use crate::clock::Moment;
+use crate::ensemble::Ensemble;
+use crate::process::wait_readable;
+use crate::reader::Reader;
+use crate::rule::Lease;
+use crate::snapshot::{Snapshot, Want};
+use crate::view::View;
+
+const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+/// The least time between two snapshots while events keep coming.
+const BURST_PAUSE: Duration = Duration::from_millis(100);
+/// How often unreadable znodes are tried again.
+const ERROR_RETRY: Duration = Duration::from_secs(5);
+
+/// What the thread has published.
+#[derive(Clone, Default)]
+pub struct State {
+    pub snapshot: Arc<Snapshot>,
+    /// Until when the snapshot counts as current.
+    pub fresh_until: Moment,
+    /// Why it is not renewed.
+    pub error: Option<String>,
+}
+
+/// The consumers' handle.
+pub struct Mirror {
+    state: Mutex<State>,
+    consumers: Mutex<Vec<(Thread, BTreeSet<Want>)>>,
+    bell: UnixDatagram,
+}
+
+impl Mirror {
+    /// Starts the thread, which ends with the process.
+    pub fn start(ensemble: Ensemble) -> Result<Arc<Self>, String> {
+        let start = || {
+            let (bell, rung) = UnixDatagram::pair()?;
+            bell.set_nonblocking(true)?;
+            rung.set_nonblocking(true)?;
+            let mirror = Arc::new(Self { state: Mutex::default(), consumers: Mutex::default(), bell });
+            let own = Arc::clone(&mirror);
+            thread::Builder::new().name("mirror".to_owned()).spawn(move || own.run(&ensemble, &rung)).map(|_| mirror)
+        };
+        start().map_err(|error| format!("cannot start to watch znodes: {error}"))
+    }
+
+    pub fn state(&self) -> State {
+        self.state.lock().clone()
+    }
+
+    /// Replaces what the calling thread needs. It is unparked at each new snapshot or error, and when the snapshot becomes fresh.
+    pub fn want(&self, wants: BTreeSet<Want>) {
+        let mut consumers = self.consumers.lock();
+        match consumers.iter_mut().find(|(thread, _)| thread.id() == thread::current().id()) {
+            Some((_, old)) if *old == wants => return,
+            Some((_, old)) => *old = wants,
+            None => consumers.push((thread::current(), wants)),
+        }
+        let _ = self.bell.send(&[0]);
+    }
+
+    /// Unparks all consumers.
+    pub fn wake(&self) {
+        self.consumers.lock().iter().for_each(|(thread, _)| thread.unpark());
+    }
+
+    fn wants(&self) -> BTreeSet<Want> {
+        self.consumers.lock().iter().flat_map(|(_, wants)| wants.iter().cloned()).collect()
+    }
+
+    fn fail(&self, why: String) {
+        // The first error of an outage stays, so that it is logged once.
+        if self.state().error.is_none() {
+            self.state.lock().error = Some(why);
+            self.wake();
+        }
+    }
+
+    fn run(&self, ensemble: &Ensemble, rung: &UnixDatagram) {
+        while self.wants().is_empty() {
+            wait_readable(&[rung], Duration::from_secs(3600));
+            drain(rung);
+        }
+        let mut ticket = None;
+        loop {
+            let options = Options { request_timeout: ensemble.timeout / 4, ..ensemble.options() };
+            let result = ensemble.open(ticket, options).and_then(|mut session| {
+                let result = self.follow(&mut session, rung);
+                ticket = Some(session.ticket());
+                result
+            });
+            let Err(error) = result;
+            // Servers that were restored from a backup refuse a ticket with a later zxid for ever.
+            if matches!(error, SessionError::Expired(_)) || Moment::now() > self.state().fresh_until + ensemble.timeout {
+                ticket = None;
+            }
+            self.fail(error.to_string());
+            thread::sleep(RECONNECT_PAUSE);
+        }
+    }
+
+    fn follow(&self, session: &mut Session, rung: &UnixDatagram) -> Result<std::convert::Infallible, SessionError> {
+        let (mut cache, socket) = (Cache { is_changed: true, ..Cache::default() }, session.socket());
+        let (mut lease, mut retry_at) = (sync(session)?, Moment::now() + ERROR_RETRY);
+        loop {
+            if Moment::now() >= lease.renew_at() {
+                lease = sync(session)?;
+            }
+            if Moment::now() >= retry_at {
+                retry_at = Moment::now() + ERROR_RETRY;
+                cache.is_changed |= cache.snapshot.forget_errors() || cache.snapshot.view.is_some();
+            }
+            cache.take_events(session);
+            let is_changed = cache.is_changed | drain(rung);
+            if is_changed && !cache.settle(session, &self.wants())? {
+                self.fail("the znodes change faster than one state of them can be read; ask for fewer".to_owned());
+                continue;
+            }
+            let snapshot = if is_changed { Arc::new(cache.snapshot.clone()) } else { self.state().snapshot };
+            let old = std::mem::replace(&mut *self.state.lock(), State { snapshot, fresh_until: lease.off_at(), error: None });
+            if is_changed || old.fresh_until <= Moment::now() {
+                self.wake();
+                wait_readable(&[rung], BURST_PAUSE);
+            }
+            match (session.wait(Duration::ZERO)?, &socket) {
+                (Some(event), _) => cache.forget(&event),
+                (None, Some(socket)) => _ = wait_readable(&[rung, socket], lease.renew_at().remaining()),
+                (None, None) => _ = wait_readable(&[rung], BURST_PAUSE),
+            }
+        }
+    }
+}
+
+fn sync(session: &mut Session) -> Result<Lease, SessionError> {
+    let lease = Lease { sent: Moment::now(), timeout: session.timeout() };
+    session.sync("/").map(|()| lease)
+}
+
+/// Returns whether the bell was rung.
+fn drain(rung: &UnixDatagram) -> bool {
+    std::iter::from_fn(|| rung.recv(&mut [0]).ok()).count() > 0
+}
+
+/// What one connection has read.
+#[derive(Default)]
+struct Cache {
+    snapshot: Snapshot,
+    reader: Reader,
+    is_changed: bool,
+}
+
+impl Cache {
+    fn forget(&mut self, event: &Event) {
+        self.snapshot.forget(event);
+        self.reader.forget(event);
+        self.is_changed = true;
+    }
+
+    fn take_events(&mut self, session: &mut Session) {
+        while let Some(event) = session.next_event() {
+            self.forget(&event);
+        }
+    }
+
+    /// Reads until the snapshot is complete; `false` if that takes longer than a session timeout.
+    fn settle(&mut self, session: &mut Session, wants: &BTreeSet<Want>) -> Result<bool, SessionError> {
+        let deadline = Moment::now() + session.timeout();
+        let root = wants.iter().find_map(|want| if let Want::View(root) = want { Some(root) } else { None });
+        while Moment::now() < deadline {
+            (self.is_changed, self.snapshot.view) = (false, None);
+            if let Some(root) = root {
+                let roles = self.reader.roles(session, root, &BTreeMap::new())?.into_iter().map(|(name, (role, _))| (name, role)).collect();
+                self.snapshot.view = Some(Arc::new(View { roles, ..View::default() }));
+            }
+            let is_complete = self.snapshot.fill(session, wants)?;
+            self.take_events(session);
+            if is_complete && !self.is_changed {
+                return Ok(true);
+            }
+        }
+        self.is_changed = true;
+        Ok(false)
+    }
+}

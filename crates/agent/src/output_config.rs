@@ -1,0 +1,175 @@
+//! The tables `[[render]]`, `[copy]` and `[dns]` of the agent's configuration.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use hickory_proto::rr::Name;
+
+use crate::names;
+use crate::section::Section;
+use crate::target::{Target, parse_mode};
+use crate::template::Template;
+
+/// Where DNS is answered unless the configuration says otherwise.
+pub const DNS_LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8153);
+
+/// All three.
+pub struct Outputs {
+    pub renders: Vec<Render>,
+    pub copy: Option<LocalCopy>,
+    pub dns: Option<Dns>,
+}
+
+/// What becomes of a file when the quorum no longer covers it.
+#[derive(Clone)]
+pub enum WhenStale {
+    Keep,
+    Fallback(Box<Template>),
+    Remove,
+}
+
+impl WhenStale {
+    pub const WORDS: [&str; 3] = ["keep", "fallback", "remove"];
+
+    /// Without a `fallback`, the template is its own.
+    pub fn new(word: Option<&str>, template: &Template, fallback: Option<Template>) -> Result<Self, String> {
+        match (word, fallback) {
+            (None | Some("fallback"), Some(fallback)) => Ok(Self::Fallback(fallback.into())),
+            (Some(word), Some(_)) => Err(format!("{word:?} does not use the fallback; remove one of the two")),
+            (Some("fallback"), None) => Ok(Self::Fallback(template.clone().into())),
+            (Some("remove"), None) => Ok(Self::Remove),
+            (_, None) => Ok(Self::Keep),
+        }
+    }
+}
+
+/// A `[[render]]`.
+#[derive(Clone)]
+pub struct Render {
+    pub template: Template,
+    pub target: Target,
+    pub when_stale: WhenStale,
+    /// The least time from the end of one reload to the next rendering.
+    pub interval: Duration,
+}
+
+/// The `[copy]`.
+#[derive(Clone)]
+pub struct LocalCopy {
+    pub paths: Vec<String>,
+    /// How many versions stay.
+    pub keep: usize,
+    /// Of the top directory.
+    pub mode: u32,
+    pub interval: Duration,
+}
+
+/// The `[dns]`.
+#[derive(Clone)]
+pub struct Dns {
+    pub zone: Name,
+    pub listen: SocketAddr,
+    /// In seconds.
+    pub ttl: u32,
+    pub nameservers: Vec<Name>,
+}
+
+type ReadText = fn(&Path) -> Result<String, String>;
+
+impl Outputs {
+    pub fn parse(top: &Section<'_>, read: ReadText) -> Result<Self, String> {
+        let mut renders = Vec::<Render>::new();
+        for section in top.tables("render")? {
+            let render = render(&section, read)?;
+            if renders.iter().any(|other| other.target.path == render.target.path) {
+                return Err(section.error("to", "another template writes this file already"));
+            }
+            renders.push(render);
+        }
+        Ok(Self {
+            renders,
+            copy: top.table("copy")?.as_ref().map(copy).transpose()?,
+            dns: top.table("dns")?.as_ref().map(dns).transpose()?,
+        })
+    }
+}
+
+fn template(section: &Section<'_>, text_key: &str, file_key: &str, read: ReadText) -> Result<Option<Template>, String> {
+    match section.path(file_key)? {
+        Some(_) if section.has(text_key) => Err(section.error(file_key, format!("give either it or {text_key}"))),
+        Some(file) => read(&file).and_then(|text| Template::parse(&text)).map(Some).map_err(|why| section.error(file_key, why)),
+        None if section.path(text_key)?.is_some_and(|file| file.is_file()) => {
+            Err(section.error(text_key, format!("it takes the text of a template; give a file as {file_key}")))
+        }
+        None => section.parsed(text_key, Template::parse),
+    }
+}
+
+fn render(section: &Section<'_>, read: ReadText) -> Result<Render, String> {
+    section.allow(&[
+        "template",
+        "source",
+        "to",
+        "mode",
+        "check",
+        "reload",
+        "timeout",
+        "interval",
+        "stale",
+        "fallback",
+        "fallback_source",
+    ])?;
+    let fallback = template(section, "fallback", "fallback_source", read)?;
+    let template = template(section, "template", "source", read)?;
+    let template = template.ok_or_else(|| section.error("template", "missing; give the text here, or a file as source"))?;
+    let target = Target {
+        path: section.path("to")?.filter(|path| !path.is_dir()).ok_or_else(|| section.error("to", "name the file to write"))?,
+        mode: section.parsed("mode", parse_mode)?,
+        check: section.program("check")?,
+        reload: section.program("reload")?,
+        timeout: section.duration("timeout")?.unwrap_or(Duration::from_secs(30)),
+    };
+    if section.path("source")?.as_ref() == Some(&target.path) {
+        return Err(section.error("to", "it would replace its own template"));
+    } else if target.timeout.is_zero() {
+        return Err(section.error("timeout", "must be more than 0s"));
+    }
+    let when_stale = WhenStale::new(section.choice("stale", &WhenStale::WORDS)?, &template, fallback);
+    Ok(Render { template, target, when_stale: when_stale.map_err(|why| section.error("stale", why))?, interval: interval(section)? })
+}
+
+fn interval(section: &Section<'_>) -> Result<Duration, String> {
+    Ok(section.duration("interval")?.unwrap_or(Duration::from_secs(1)))
+}
+
+fn copy(section: &Section<'_>) -> Result<LocalCopy, String> {
+    section.allow(&["paths", "keep", "mode", "interval"])?;
+    let (paths, keep) = (section.strings("paths")?.unwrap_or_default(), section.number("keep")?.unwrap_or(10));
+    if paths.is_empty() {
+        return Err(section.error("paths", "name the subtrees, such as [\"/shop\"]"));
+    } else if let Some(why) = paths.iter().find_map(|path| names::znode(path).err()) {
+        return Err(section.error("paths", why));
+    } else if !(2..=10_000).contains(&keep) {
+        return Err(section.error("keep", "must be between 2 and 10000"));
+    }
+    Ok(LocalCopy { paths, keep: keep as usize, mode: section.parsed("mode", parse_mode)?.unwrap_or(0o750), interval: interval(section)? })
+}
+
+/// Parses an absolute domain name other than the root, with or without its last dot.
+pub fn domain(text: &str) -> Result<Name, String> {
+    let name = Name::from_ascii(format!("{}.", text.strip_suffix('.').unwrap_or(text))).ok().filter(|name| !name.is_root());
+    name.map(|name| name.to_lowercase()).ok_or_else(|| format!("{text:?} is not a domain name in ASCII, such as ha.example.org"))
+}
+
+fn dns(section: &Section<'_>) -> Result<Dns, String> {
+    section.allow(&["zone", "listen", "ttl", "nameservers"])?;
+    let listen = |text: &str| text.parse().map_err(|_| format!("{text:?} is not an IP address and a port, such as 10.0.0.21:53"));
+    let nameservers: Result<_, _> = section.strings("nameservers")?.unwrap_or_default().iter().map(|name| domain(name)).collect();
+    Ok(Dns {
+        zone: section.parsed("zone", domain)?.ok_or_else(|| section.error("zone", "missing; write zone = \"ha.example.org\""))?,
+        listen: section.parsed("listen", listen)?.unwrap_or(DNS_LISTEN),
+        ttl: section.duration("ttl")?.map_or(2, |ttl| ttl.as_secs() as u32),
+        nameservers: nameservers.map_err(|why| section.error("nameservers", why))?,
+    })
+}

@@ -1,0 +1,60 @@
+//! Starts the threads of DNS, templates and the local copy.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+
+use crate::agent::Agent;
+use crate::config::Config;
+use crate::copy::Store;
+use crate::mirror::Mirror;
+use crate::output_config::LocalCopy;
+use crate::{dns, render};
+
+/// The template engine recurses. Only the pages that it touches are resident.
+const STACK_BYTES: usize = 8 << 20;
+
+/// Returns the threads that end when the agent stops.
+pub fn start(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
+    let (config, outputs) = (&agent.config, &agent.config.outputs);
+    if let Some(settings) = &outputs.dns {
+        dns::server::start(agent, settings).map_err(|error| cannot_listen(config, settings.listen, &error))?;
+    }
+    if outputs.renders.is_empty() && outputs.copy.is_none() {
+        return Ok(Vec::new());
+    }
+    let mirror = Mirror::start(config.ensemble.clone())?;
+    let woken = Arc::clone(&mirror);
+    agent.on_change(Box::new(move || woken.wake()));
+    let builder = |name: &str| thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES);
+    let mut threads = Vec::new();
+    if let Some(settings) = &outputs.copy {
+        let (agent, mirror, store) = (Arc::clone(agent), Arc::clone(&mirror), open_store(config, settings)?);
+        threads.push(builder("copy").spawn(move || store.run(&agent, &mirror)));
+    }
+    for index in 0..outputs.renders.len() {
+        let (agent, mirror) = (Arc::clone(agent), Arc::clone(&mirror));
+        threads.push(builder("render").spawn(move || render::run(&agent, &mirror, &agent.config.outputs.renders[index])));
+    }
+    threads.into_iter().collect::<Result<_, _>>().map_err(|error| format!("cannot start a thread: {error}"))
+}
+
+/// Finds what would keep the next process from starting, while the old one can still go on.
+pub fn check_reload(old: &Config, new: &Config) -> Result<(), String> {
+    if let Some(listen) = new.outputs.dns.as_ref().map(|dns| dns.listen) {
+        let is_own = old.outputs.dns.as_ref().is_some_and(|dns| dns.listen.port() == listen.port());
+        let trial = SocketAddr::new(listen.ip(), if is_own { 0 } else { listen.port() });
+        UdpSocket::bind(trial).and_then(|_| TcpListener::bind(trial)).map_err(|error| cannot_listen(new, listen, &error))?;
+    }
+    new.outputs.copy.iter().try_for_each(|settings| open_store(new, settings).map(drop))
+}
+
+fn cannot_listen(config: &Config, listen: SocketAddr, error: &io::Error) -> String {
+    config.error("dns", &format!("cannot listen on {listen}: {error}; free the port or choose another in dns.listen"))
+}
+
+fn open_store(config: &Config, settings: &LocalCopy) -> Result<Store, String> {
+    let dir = config.dir.join("copy");
+    Store::open(&dir, settings).map_err(|error| config.error("dir", &format!("cannot use {}: {error}", dir.display())))
+}

@@ -1,0 +1,148 @@
+//! The loop that keeps one rendered file current. Each file has its own thread, so a hook that hangs holds up no other.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+use crate::agent::Agent;
+use crate::clock::Moment;
+use crate::mirror::Mirror;
+use crate::output_config::{Render, WhenStale};
+use crate::snapshot::Want;
+use crate::target::Failure;
+use crate::template::{Place, Template};
+
+const RETRY_FIRST: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(60);
+
+/// Renders with a mirror's data, and tells the mirror what it needs.
+pub struct Renderer<'a> {
+    mirror: &'a Mirror,
+    /// The source of roles. Without it the mirror reads them.
+    agent: Option<&'a Agent>,
+    place: Place,
+    wants: BTreeSet<Want>,
+    /// What the fallback would read.
+    reserve: BTreeSet<Want>,
+    /// S/2.
+    grace: Duration,
+    /// Before this, data that has not come yet does not count as stale: a restart must not remove a file.
+    patient_until: Moment,
+}
+
+/// Waits until `moment`, or until `is_stopping` is true after an unpark.
+pub fn pause(moment: Moment, is_stopping: &dyn Fn() -> bool) {
+    while Moment::now() < moment && !is_stopping() {
+        thread::park_timeout(moment.remaining());
+    }
+}
+
+impl<'a> Renderer<'a> {
+    /// `timeout` is the session's.
+    pub fn new(mirror: &'a Mirror, agent: Option<&'a Agent>, place: Place, timeout: Duration) -> Self {
+        let mut renderer = Self {
+            mirror,
+            agent,
+            place,
+            wants: BTreeSet::new(),
+            reserve: BTreeSet::new(),
+            grace: timeout / 2,
+            patient_until: Moment::now() + timeout / 2,
+        };
+        renderer.want(BTreeSet::new());
+        renderer
+    }
+
+    fn want(&mut self, mut wants: BTreeSet<Want>) {
+        wants.extend(self.reserve.iter().cloned());
+        if self.agent.is_none() {
+            // Only the mirror can tell staleness then, so it needs a session.
+            wants.insert(Want::Data("/".to_owned()));
+        }
+        if self.wants.is_empty() && !wants.is_empty() && self.mirror.state().fresh_until == Moment(0) {
+            self.patient_until = Moment::now() + self.grace;
+        }
+        self.mirror.want(wants.clone());
+        self.wants = wants;
+    }
+
+    /// Until when the quorum covers all that the template has read.
+    pub fn fresh_until(&self) -> Moment {
+        let roles = self.agent.map(|agent| agent.view().lease.map_or(Moment(0), |lease| lease.off_at()));
+        roles.into_iter().chain((!self.wants.is_empty()).then(|| self.mirror.state().fresh_until)).min().unwrap_or_default()
+    }
+
+    /// `None` while znodes are being fetched; the thread is unparked when they are there.
+    pub fn render(&mut self, template: &Template, is_stale: bool) -> Option<Result<Vec<u8>, Failure>> {
+        let (result, mut reads) = template.render(&self.place, self.mirror.state().snapshot, self.agent.map(Agent::view), is_stale);
+        if reads.is_incomplete || is_stale {
+            reads.wants.extend(self.wants.iter().cloned());
+        }
+        self.want(reads.wants);
+        (is_stale || (!reads.is_incomplete && Moment::now() < self.fresh_until())).then(|| result.map_err(Failure::Data))
+    }
+
+    /// As `render`, and has the mirror read what the fallback needs while there is a quorum.
+    fn prepare(&mut self, template: &Template, fallback: &Template) -> Option<Result<Vec<u8>, Failure>> {
+        let (_, reads) = fallback.render(&self.place, self.mirror.state().snapshot, self.agent.map(Agent::view), true);
+        self.reserve = reads.wants;
+        self.render(template, false)
+    }
+
+    /// Runs until `is_stopping`. `report` gets whether the file was changed and whether it is stale, or what is wrong.
+    pub fn keep_current(&mut self, render: &Render, is_stopping: &dyn Fn() -> bool, report: &mut dyn FnMut(Result<bool, String>, bool)) {
+        let (mut failed, mut retry_at, mut backoff) = (None, Moment(0), RETRY_FIRST);
+        while !is_stopping() {
+            let is_stale = Moment::now() >= self.fresh_until();
+            let content = match (&render.when_stale, is_stale) {
+                (WhenStale::Fallback(fallback), false) => self.prepare(&render.template, fallback).map(|result| result.map(Some)),
+                (_, false) => self.render(&render.template, false).map(|result| result.map(Some)),
+                _ if Moment::now() < self.patient_until => None,
+                (WhenStale::Fallback(fallback), true) => self.render(fallback, true).map(|result| result.map(Some)),
+                (WhenStale::Remove, true) => Some(Ok(None)),
+                (WhenStale::Keep, true) => {
+                    let why = self.mirror.state().error.unwrap_or("no answer from a quorum".to_owned());
+                    Some(Err(Failure::Data(format!("stale, and kept as it is: {why}"))))
+                }
+            };
+            match content {
+                None => {}
+                Some(Err(failure)) => report(Err(failure.to_string()), is_stale),
+                Some(Ok(content)) if failed.as_ref() == Some(&content) && Moment::now() < retry_at => {}
+                Some(Ok(content)) => {
+                    let result = render.target.install(content.as_deref(), is_stopping).map_err(|failure| failure.to_string());
+                    backoff = if failed.as_ref() == Some(&content) { RETRY_MAX.min(backoff * 2) } else { RETRY_FIRST };
+                    failed = result.is_err().then_some(content);
+                    retry_at = if failed.is_some() { Moment::now() + backoff } else { Moment(0) };
+                    let has_acted = result != Ok(false);
+                    report(result, is_stale);
+                    if has_acted {
+                        pause(Moment::now() + render.interval, is_stopping);
+                        continue;
+                    }
+                }
+            }
+            self.wait(is_stale, retry_at);
+        }
+    }
+
+    /// Waits for an unpark or the next deadline.
+    fn wait(&self, was_stale: bool, retry_at: Moment) {
+        let timers = [retry_at, self.patient_until].into_iter().map(Moment::remaining).filter(|time| !time.is_zero());
+        thread::park_timeout(timers.fold(if was_stale { RETRY_FIRST } else { self.fresh_until().remaining() }, Duration::min));
+    }
+}
+
+/// The thread of one `[[render]]`.
+pub fn run(agent: &Agent, mirror: &Mirror, render: &Render) {
+    let (config, part) = (&agent.config, format!("render {}", render.target.path.display()));
+    let place = Place { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };
+    let mut renderer = Renderer::new(mirror, Some(agent), place, config.ensemble.timeout);
+    renderer.keep_current(render, &|| agent.is_stopping(), &mut |result, is_stale| {
+        if result == Ok(true) {
+            crate::agent::log(format_args!("{part}: updated"));
+        }
+        let stale = || format!("stale: {}", mirror.state().error.as_deref().unwrap_or("no answer from a quorum"));
+        agent.set_problem(&part, result.err().or_else(|| is_stale.then(stale)));
+    });
+}

@@ -1,0 +1,119 @@
+//! The file that a template renders into: a new file beside the old one, `check`, rename, `reload`.
+
+use std::fmt;
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::process::{self, Output, Program};
+
+/// A file and its hooks.
+#[derive(Clone)]
+pub struct Target {
+    pub path: PathBuf,
+    /// Without it the old file's, or 0644.
+    pub mode: Option<u32>,
+    pub check: Option<Program>,
+    pub reload: Option<Program>,
+    /// For each hook.
+    pub timeout: Duration,
+}
+
+/// Why a file is not as it should be.
+pub enum Failure {
+    Data(String),
+    Check(String),
+    Reload(String),
+    Write(io::Error),
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Data(why) => write!(f, "{why}"),
+            Self::Check(why) => write!(f, "check {why}"),
+            Self::Reload(why) => write!(f, "reload {why}"),
+            Self::Write(error) => write!(f, "cannot write the file: {error}; its directory must exist and be writable"),
+        }
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::Write(error)
+    }
+}
+
+/// Parses permissions in octal.
+pub fn parse_mode(text: &str) -> Result<u32, String> {
+    u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777).ok_or_else(|| format!("{text:?} is not a mode, such as \"0640\""))
+}
+
+/// A hidden name, which patterns such as `conf.d/*` do not match.
+fn beside(path: &Path, suffix: &str) -> PathBuf {
+    path.with_file_name(format!(".{}.paddock-{suffix}", path.file_name().unwrap_or_default().display()))
+}
+
+impl Target {
+    /// Gives the file this content, or removes it for `None`. Returns whether there was anything to do.
+    pub fn install(&self, content: Option<&[u8]>, cancelled: &dyn Fn() -> bool) -> Result<bool, Failure> {
+        let linked = || fs::read_link(&self.path).map_or(self.path.clone(), |link| self.path.with_file_name("").join(link));
+        let path = fs::canonicalize(&self.path).or_else(|_| std::path::absolute(linked()))?;
+        let old = fs::metadata(&self.path).ok();
+        if old.as_ref().is_some_and(|old| !old.is_file()) {
+            return Err(io::Error::other("it is not a regular file").into());
+        }
+        let is_same = match (content, &old) {
+            (Some(new), Some(old)) => {
+                old.len() == new.len() as u64 && self.mode.is_none_or(|mode| mode == old.mode() & 0o777) && fs::read(&path)? == new
+            }
+            (new, old) => new.is_none() && old.is_none(),
+        };
+        // It exists from before the rename until a reload has succeeded, so that a later process makes up for a lost one.
+        let marker = beside(&path, "reload");
+        let mark = || match self.reload.as_ref().map(|_| File::create_new(&marker)) {
+            Some(Err(error)) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+            _ => Ok(()),
+        };
+        match content {
+            _ if is_same => {}
+            None => mark().and_then(|()| fs::remove_file(&path))?,
+            Some(content) => {
+                let new = beside(&path, &format!("{:08x}", fastrand::u32(..)));
+                let replace = || {
+                    self.write(&new, content, old.as_ref())?;
+                    self.run(self.check.as_ref(), &new, cancelled).map_err(Failure::Check)?;
+                    mark().and_then(|()| fs::rename(&new, &path)).map_err(Failure::Write)
+                };
+                replace().inspect_err(|_| _ = fs::remove_file(&new))?;
+            }
+        }
+        if self.reload.is_none() || (is_same && !marker.exists()) {
+            return Ok(!is_same);
+        }
+        self.run(self.reload.as_ref(), &path, cancelled).map_err(Failure::Reload)?;
+        let _ = fs::remove_file(&marker);
+        Ok(true)
+    }
+
+    fn write(&self, path: &Path, content: &[u8], old: Option<&fs::Metadata>) -> io::Result<()> {
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        if let Some(old) = old {
+            // Only root can give a file away.
+            let _ = fchown(&file, Some(old.uid()), Some(old.gid())).or_else(|_| fchown(&file, None, Some(old.gid())));
+        }
+        file.set_permissions(Permissions::from_mode(self.mode.or(old.map(|old| old.mode() & 0o777)).unwrap_or(0o644)))?;
+        file.write_all(content)?;
+        file.sync_all()
+    }
+
+    fn run(&self, hook: Option<&Program>, file: &Path, cancelled: &dyn Fn() -> bool) -> Result<(), String> {
+        let Some(Program(words)) = hook else { return Ok(()) };
+        let program = Program(words.iter().map(|word| if word == "{}" { file.display().to_string() } else { word.clone() }).collect());
+        let result = process::run(program.command().env("PADDOCK_FILE", file), self.timeout, cancelled).and_then(Output::success);
+        // The new file has another name each time, and the same failure should be logged once.
+        result.map(drop).map_err(|why| why.replace(&*file.to_string_lossy(), "$PADDOCK_FILE"))
+    }
+}

@@ -1,0 +1,218 @@
+//! The session that queues for a lock and proves that it still holds it.
+//!
+//! Curator orders the children of a lock by what follows `lock-` (`latch-` in `LeaderLatch`), kazoo by what follows `__lock__`, and no
+//! name suits both. So one multi creates a sequential ephemeral znode for each: `paddock-SESSION-SLOTS-MARKER0000000007`. kazoo ignores
+//! the names of the other kind; Curator sorts them by the whole name, which puts them behind all numbers.
+
+use std::collections::BTreeMap;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use paddock_client::session::{Session, SessionError};
+use paddock_proto::error_code::ErrorCode;
+
+use crate::clock::Moment;
+use crate::ensemble::{ANY_VERSION, Ensemble, Write, ensure_path, multi, unless};
+use crate::process::wait_readable;
+use crate::rule::Lease;
+
+const EPHEMERAL_SEQUENTIAL: i32 = 3;
+/// A lock creates the first two, an election three. The last is kazoo's read lock.
+const MARKERS: [&str; 4] = ["lock-", "__lock__", "latch-", "__rlock__"];
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// What the session has found out.
+pub enum News {
+    /// Another is first in the queue, with this value.
+    Behind(String),
+    /// The lock is held, with this fencing token.
+    Held(i64, Lease),
+    /// No server answers; the session keeps trying.
+    Unreachable(String),
+    /// The lock is gone, or cannot be had.
+    Over(String),
+}
+
+/// One place in the queue.
+#[derive(Debug)]
+struct Place<'a> {
+    owner: &'a str,
+    sequence: u64,
+    slots: usize,
+    names: Vec<&'a str>,
+}
+
+/// The contenders among the children, in order. Those of other libraries have one slot.
+fn queue(children: &[String]) -> Vec<Place<'_>> {
+    let mut places = BTreeMap::new();
+    for name in children {
+        let Some((head, digits)) = name.split_at_checked(name.len().saturating_sub(10)) else { continue };
+        let (Some(prefix), Ok(sequence)) = (MARKERS.iter().find_map(|marker| head.strip_suffix(marker)), digits.parse()) else { continue };
+        let slots = prefix.strip_prefix("paddock-").and_then(|rest| rest.split('-').nth(1)?.parse().ok());
+        let owner = if slots.is_some() { prefix } else { name };
+        let place = places.entry(owner).or_insert(Place { owner, sequence, slots: slots.unwrap_or(1), names: Vec::new() });
+        place.sequence = place.sequence.min(sequence);
+        place.names.push(name.as_str());
+    }
+    let mut places: Vec<_> = places.into_values().collect();
+    places.sort_by_key(|place| place.sequence);
+    places
+}
+
+/// Whether the last of these may run: none of them allows fewer at a time.
+fn is_admitted(places: &[Place<'_>]) -> bool {
+    places.iter().all(|place| places.len() <= place.slots)
+}
+
+/// A lock, and what to put into its queue.
+pub struct Contender {
+    pub ensemble: Ensemble,
+    pub path: String,
+    pub slots: u16,
+    pub value: String,
+    pub is_election: bool,
+    pub tell: Box<dyn Fn(News) + Send>,
+    /// Its other end is closed to give the lock up.
+    pub release: UnixStream,
+}
+
+impl Contender {
+    /// Returns after the release. Nothing is deleted before it: the program may still run.
+    pub fn run(&self) {
+        let (mut session, mut held) = (None, None);
+        let mut pause = Duration::ZERO;
+        while !wait_readable(&[&self.release], std::mem::take(&mut pause)) {
+            let result = match (&mut session, &mut held) {
+                (None, _) => self.ensemble.open(None, self.ensemble.options()).map(|opened| session = Some(opened)),
+                (Some(session), None) => self.contend(session).map(|won| held = won),
+                (Some(session), Some(held)) => self.prove(session, held),
+            };
+            let Err(error) = result else { continue };
+            let code = if let SessionError::Refused { code, .. } = error { Some(code) } else { None };
+            let is_expired = matches!(error, SessionError::Expired(_)) || code == Some(ErrorCode::SESSION_EXPIRED);
+            let is_passing = [ErrorCode::SESSION_MOVED, ErrorCode::THROTTLED_OP].map(Some).contains(&code);
+            let is_unproven = held.as_ref().is_none_or(|held| held.proven.is_none());
+            pause = RETRY_PAUSE;
+            if is_expired && is_unproven {
+                (session, held) = (None, None);
+            } else if is_expired || (code.is_some() && !is_passing) || matches!(error, SessionError::AuthFailed { .. }) {
+                let remedy =
+                    if code == Some(ErrorCode::NO_AUTH) { "; give credentials with --auth, or change the znode's ACL" } else { "" };
+                (self.tell)(News::Over(format!("{error}{remedy}")));
+                while !wait_readable(&[&self.release], self.ensemble.timeout) {}
+            } else {
+                (self.tell)(News::Unreachable(error.to_string()));
+            }
+        }
+        if let Some(mut session) = session {
+            // A connection that has broken shows only at its next request, and `close` has one attempt.
+            let _ = session.exists(&self.path, false);
+            let _ = session.close();
+        }
+    }
+
+    /// Takes one step towards the lock.
+    fn contend(&self, session: &mut Session) -> Result<Option<Held>, SessionError> {
+        let (path, owner) = (&self.path, format!("paddock-{:x}-{}-", session.id().0, self.slots));
+        let markers = &MARKERS[..if self.is_election { 3 } else { 2 }];
+        // A multi whose answer was lost may have been committed.
+        session.sync(path)?;
+        while session.next_event().is_some() {}
+        let children = unless(ErrorCode::NO_NODE, session.children(path, true))?.unwrap_or_default();
+        let places = queue(&children);
+        let Some(at) = places.iter().position(|place| place.owner == owner) else {
+            if children.iter().any(|name| name.starts_with(&owner)) {
+                return Err(exhausted(path));
+            }
+            let (acl, names): (_, Vec<_>) = (self.ensemble.acl(), markers.iter().map(|marker| format!("{path}/{owner}{marker}")).collect());
+            let writes: Vec<_> = names.iter().map(|name| Write::Create(name, self.value.as_bytes(), &acl, EPHEMERAL_SEQUENTIAL)).collect();
+            if unless(ErrorCode::NO_NODE, multi(session, &format!("create a znode below {path}"), &writes))?.is_none() {
+                ensure_path(session, path, &acl)?;
+            }
+            return Ok(None);
+        };
+        let znodes: Vec<String> = places[at].names.iter().map(|name| format!("{path}/{name}")).collect();
+        if places[at].sequence >= i32::MAX as u64 - MARKERS.len() as u64 {
+            return Err(exhausted(path));
+        } else if znodes.len() != markers.len() {
+            // Somebody has deleted one, so a library does not see this place. Queue again.
+            return znodes
+                .iter()
+                .try_for_each(|znode| unless(ErrorCode::NO_NODE, session.delete(znode, ANY_VERSION)).map(drop))
+                .map(|()| None);
+        } else if is_admitted(&places[..=at]) {
+            return Ok(session.exists(&znodes[0], false)?.map(|stat| Held { znodes, token: stat.czxid, proven: None }));
+        }
+        let first = unless(ErrorCode::NO_AUTH, session.get(&format!("{path}/{}", places[0].names[0]), false));
+        let Some(first) = unless(ErrorCode::NO_NODE, first)? else { return Ok(None) };
+        (self.tell)(News::Behind(String::from_utf8_lossy(&first.and_then(|(data, _)| data).unwrap_or_default()).into_owned()));
+        while !self.wait(session, Moment::now() + session.timeout() / 6)? {
+            session.sync(path)?;
+        }
+        Ok(None)
+    }
+
+    /// Writes the znodes, which needs a quorum on any server, and waits until the next proof is due.
+    fn prove(&self, session: &mut Session, held: &mut Held) -> Result<(), SessionError> {
+        // The watch tells at once when the znodes are deleted.
+        unless(ErrorCode::NO_NODE, session.children(&self.path, true))?;
+        let (sent, timeout) = (Moment::now(), session.timeout());
+        let writes: Vec<_> = held.znodes.iter().map(|znode| Write::Set(znode, self.value.as_bytes(), ANY_VERSION)).collect();
+        multi(session, "renew the lock's znodes", &writes)?;
+        // A follower reports a session to the leader up to half a tick late, so after a gap the leader may know only the proof before.
+        let counted = held.proven.replace(sent).map_or(sent, |before| sent.min(before + timeout / 4));
+        (self.tell)(News::Held(held.token, Lease { sent: counted, timeout }));
+        self.wait(session, sent + timeout / 6).map(drop)
+    }
+
+    /// Whether an event or the release comes before `until`.
+    fn wait(&self, session: &mut Session, until: Moment) -> Result<bool, SessionError> {
+        while session.wait(Duration::ZERO)?.is_none() && !wait_readable(&[&self.release], Duration::ZERO) {
+            match session.socket() {
+                _ if Moment::now() >= until => return Ok(false),
+                Some(socket) => wait_readable(&[&self.release, &socket], until.remaining()),
+                None => wait_readable(&[&self.release], RETRY_PAUSE),
+            };
+        }
+        Ok(true)
+    }
+}
+
+struct Held {
+    znodes: Vec<String>,
+    token: i64,
+    /// When the last answered proof was sent.
+    proven: Option<Moment>,
+}
+
+fn exhausted(path: &str) -> SessionError {
+    SessionError::Refused {
+        what: format!("queue, since {path} has used up its sequence numbers and must be deleted"),
+        code: ErrorCode::BAD_ARGUMENTS,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn admitted(children: &[&str]) -> Vec<u64> {
+        let children: Vec<String> = children.iter().copied().map(String::from).collect();
+        let places = queue(&children);
+        (0..places.len()).filter(|at| is_admitted(&places[..=*at])).map(|at| places[at].sequence).collect()
+    }
+
+    #[test]
+    fn the_znodes_of_one_session_take_one_slot() {
+        let children =
+            ["paddock-a-2-__lock__0000000001", "paddock-c-2-lock-0000000004", "paddock-a-2-lock-0000000000", "paddock-b-2-lock-0000000002"];
+        assert_eq!(admitted(&children), [0, 2]);
+    }
+
+    #[test]
+    fn a_library_holds_the_lock_alone_and_other_children_do_not_count() {
+        for other in ["_c_1-lock-0000000003", "ff__lock__0000000003", "ff__rlock__0000000003", "_c_1-latch-0000000003"] {
+            assert_eq!(admitted(&["paddock-a-5-lock-0000000004", other, "notes", "item-0000000000", "€€€€"]), [3]);
+        }
+    }
+}

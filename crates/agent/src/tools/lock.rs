@@ -1,0 +1,182 @@
+//! `paddock lock` and `paddock elect`. The session has a thread of its own, so no request can hold up a deadline.
+
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+use std::time::Duration;
+
+use clap::Args;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::connection::{Connection, Exit, print, warn};
+use super::contender::{Contender, News};
+use super::signals;
+use super::supervisor::{BROKEN, LOST, Supervisor, TICK, kill_at};
+use crate::clock::{Moment, parse_duration};
+use crate::names;
+use crate::process::wait_readable;
+use crate::rule::Lease;
+
+const NOT_ACQUIRED: u8 = 75;
+
+/// Runs a program while a lock is held.
+///
+/// The program and all that it started are ended before the lock can be another's. It gets the fencing token as PADDOCK_TOKEN.
+/// The lock excludes Curator's InterProcessMutex and kazoo's Lock on the same path.
+///
+/// Exit codes: the program's; 75 not acquired in time, 76 lost, 125 refused by the servers, 126 or 127 the program cannot be run.
+#[derive(Args)]
+pub struct Lock {
+    /// How many may hold the lock at a time.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    slots: u16,
+    #[command(flatten)]
+    queue: Queue,
+    /// The program and its arguments. No shell reads them.
+    #[arg(last = true, required = true)]
+    program: Vec<OsString>,
+}
+
+/// Takes part in a leader election, and prints each change as a line of JSON.
+///
+/// Curator's LeaderLatch and LeaderSelector and kazoo's Election can take part on the same path. Exit codes are those of `paddock lock`.
+#[derive(Args)]
+pub struct Elect {
+    /// What the others see of this candidate, such as its address.
+    #[arg(long)]
+    value: String,
+    #[command(flatten)]
+    queue: Queue,
+    /// A program to run while elected. Without it the command leads until it gets a signal.
+    #[arg(last = true)]
+    program: Vec<OsString>,
+}
+
+#[derive(Args)]
+struct Queue {
+    /// The znode below which the contenders queue. It is created if it is missing.
+    #[arg(value_parser = names::znode)]
+    path: String,
+    /// Gives up after this time, such as 30s; 0 tries once. Without it there is no limit.
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| if text == "0" { Ok(Duration::ZERO) } else { parse_duration(text) })]
+    wait: Option<Duration>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Lock {
+    pub fn run(&self) -> Result<u8, Exit> {
+        let value = format!("{} pid {}", rustix::system::uname().nodename().to_string_lossy(), std::process::id());
+        self.queue.run(self.slots, &value, false, &self.program)
+    }
+}
+
+impl Elect {
+    pub fn run(&self) -> Result<u8, Exit> {
+        self.queue.run(1, &self.value, true, &self.program)
+    }
+}
+
+enum Input {
+    News(News),
+    Signal(Signal),
+}
+
+fn broken(error: io::Error) -> Exit {
+    (BROKEN, format!("cannot start: {error}"))
+}
+
+impl Queue {
+    fn run(&self, slots: u16, value: &str, is_election: bool, program: &[OsString]) -> Result<u8, Exit> {
+        let ensemble = self.connection.ensemble()?;
+        let (timeout, (sender, inputs), (release, own_end)) = (ensemble.timeout, mpsc::channel(), UnixStream::pair().map_err(broken)?);
+        let news = sender.clone();
+        signals::handle(signals::SUPERVISED, Box::new(move |signal| _ = sender.send(Input::Signal(signal)))).map_err(broken)?;
+        let tell = Box::new(move |told| _ = news.send(Input::News(told)));
+        let contender = Contender { ensemble, path: self.path.clone(), slots, value: value.to_owned(), is_election, tell, release };
+        thread::Builder::new().name("session".to_owned()).spawn(move || contender.run()).map_err(broken)?;
+        let mut last = Value::Null;
+        let mut announce = |line: Value| {
+            if is_election && line != last {
+                let _ = print(format!("{line}\n"));
+                last = line;
+            }
+        };
+        let result = self.acquire(&inputs, timeout, &mut announce).and_then(|(token, lease)| {
+            announce(json!({ "event": "elected", "leader": value, "token": token }));
+            let supervisor = (!program.is_empty()).then(|| Supervisor::start(program, token, lease)).transpose().map_err(broken)?;
+            let result = self.hold(&inputs, lease, supervisor);
+            announce(json!({ "event": if result.is_ok() { "resigned" } else { "lost" }, "leader": null }));
+            result
+        });
+        // The thread closes the session, and then its end. If it cannot, the session expires.
+        let _ = own_end.shutdown(std::net::Shutdown::Write);
+        let deadline = Moment::now() + timeout / 3;
+        while !wait_readable(&[&own_end], deadline.remaining()) && Moment::now() < deadline {}
+        result
+    }
+
+    fn acquire(&self, inputs: &Receiver<Input>, timeout: Duration, announce: &mut dyn FnMut(Value)) -> Result<(i64, Lease), Exit> {
+        let (began, mut obstacle, mut has_warned) = (Moment::now(), None::<String>, false);
+        loop {
+            // The first attempt is not cut short.
+            let deadline = self.wait.map(|wait| began + if obstacle.is_some() { wait } else { wait.max(timeout) });
+            if deadline.is_some_and(|deadline| Moment::now() >= deadline) {
+                return Err((
+                    NOT_ACQUIRED,
+                    format!("{} was not acquired: {}", self.path, obstacle.as_deref().unwrap_or("no server answers")),
+                ));
+            }
+            match inputs.recv_timeout(deadline.map_or(timeout, Moment::remaining)) {
+                Ok(Input::News(News::Held(token, lease))) if Moment::now() < lease.sent + lease.timeout / 3 => return Ok((token, lease)),
+                Ok(Input::News(News::Behind(leader))) => {
+                    (obstacle, has_warned) = (Some(format!("it is held by {:?}", names::one_line(&leader))), false);
+                    announce(json!({ "event": "following", "leader": leader }));
+                }
+                Ok(Input::News(News::Unreachable(why))) => {
+                    if !std::mem::replace(&mut has_warned, true) && self.wait != Some(Duration::ZERO) {
+                        warn(&format!("{why}; trying again"));
+                    }
+                    obstacle = Some(why);
+                    announce(json!({ "event": "unknown", "leader": null }));
+                }
+                Ok(Input::News(News::Over(why))) => return Err((BROKEN, why)),
+                Ok(Input::Signal(signal)) if signal != Signal::CHILD => {
+                    return Err((signals::exit_code(signal), format!("stopped waiting for {}", self.path)));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// When it returns, nothing of the program is left.
+    fn hold(&self, inputs: &Receiver<Input>, mut lease: Lease, mut supervisor: Option<Supervisor>) -> Result<u8, Exit> {
+        let lost = |why: &str| Err((LOST, format!("{} is lost: {why}", self.path)));
+        let late = format!("it was not renewed for {:?}", lease.timeout / 2);
+        loop {
+            let deadline = if supervisor.is_some() { kill_at(lease) } else { lease.off_at() };
+            match supervisor.as_mut().and_then(Supervisor::ended) {
+                Some(Ok(LOST)) if !lease.covers(Moment::now()) => return lost(&late),
+                Some(result) => return result,
+                None if Moment::now() >= deadline => return lost(&late),
+                None => {}
+            }
+            match (inputs.recv_timeout(TICK.min(deadline.remaining())), &mut supervisor) {
+                (Ok(Input::News(News::Held(_, new))), _) if new.timeout < lease.timeout => {
+                    return lost("a server has shortened the session timeout");
+                }
+                (Ok(Input::News(News::Held(_, new))), supervisor) if lease.covers(Moment::now()) => {
+                    lease.sent = new.sent;
+                    supervisor.iter_mut().for_each(|supervisor| supervisor.renew(new.sent));
+                }
+                (Ok(Input::News(News::Over(why))), _) => return lost(&why),
+                (Ok(Input::Signal(signal)), Some(supervisor)) if signal != Signal::CHILD => supervisor.signal(signal),
+                (Ok(Input::Signal(signal)), None) if signal != Signal::CHILD => return Ok(0),
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! The commands that need no agent: `paddock lock`, `elect`, `watch` and `render`.
+
+mod connection;
+mod contender;
+mod lock;
+mod render;
+mod signals;
+mod supervisor;
+mod watch;
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+
+/// One of the commands. Its help is the comment of its arguments.
+#[derive(Subcommand)]
+#[allow(missing_docs)]
+pub enum Tool {
+    Lock(Box<lock::Lock>),
+    Elect(Box<lock::Elect>),
+    Watch(Box<watch::Arguments>),
+    Render(Box<render::Arguments>),
+    #[command(hide = true)]
+    Supervise(supervisor::Arguments),
+}
+
+impl Tool {
+    /// Runs the command.
+    pub fn run(&self) -> ExitCode {
+        let result = match self {
+            Self::Lock(arguments) => arguments.run(),
+            Self::Elect(arguments) => arguments.run(),
+            Self::Watch(arguments) => arguments.run(),
+            Self::Render(arguments) => arguments.run(),
+            Self::Supervise(arguments) => arguments.run(),
+        };
+        ExitCode::from(result.unwrap_or_else(|(code, why)| {
+            connection::warn(&why);
+            code
+        }))
+    }
+}

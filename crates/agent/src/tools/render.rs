@@ -1,0 +1,135 @@
+//! `paddock render`: one template without an agent.
+
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+
+use super::connection::{Connection, Exit, FAILED, USAGE, print};
+use super::signals;
+use crate::clock::{Moment, parse_duration};
+use crate::config::read_text;
+use crate::mirror::Mirror;
+use crate::names;
+use crate::output_config::{Render, WhenStale};
+use crate::process::Program;
+use crate::render::Renderer;
+use crate::target::{Failure, Target, parse_mode};
+use crate::template::{Place, Template};
+
+const CHECK_FAILED: u8 = 3;
+const RELOAD_FAILED: u8 = 4;
+const WRITE_FAILED: u8 = 5;
+
+/// Renders a template with roles and znodes, to standard output or into a file.
+///
+/// Exit codes: 0 written or unchanged, 1 data is missing, 2 bad arguments or template, 3 check failed, 4 reload failed,
+/// 5 the file cannot be written.
+#[derive(Args)]
+pub struct Arguments {
+    /// The file of the template, in Jinja's syntax.
+    template: PathBuf,
+    /// The file to replace. Standard output then gets a line of JSON.
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// A shell command that must accept the new file, $PADDOCK_FILE, before it replaces the old one.
+    #[arg(long, value_name = "COMMAND", requires = "to")]
+    check: Option<String>,
+    /// A shell command to run after the file has changed.
+    #[arg(long, value_name = "COMMAND", requires = "to")]
+    reload: Option<String>,
+    /// The file's permissions. Without it those of the old file, or 0644.
+    #[arg(long, requires = "to", value_parser = parse_mode)]
+    mode: Option<u32>,
+    /// The time limit of each command.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+    timeout: Duration,
+    /// Keeps the file current until a signal comes.
+    #[arg(long, requires = "to")]
+    watch: bool,
+    /// The least time between two changes of the file.
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
+    interval: Duration,
+    /// What becomes of the file without a quorum; keep by default.
+    #[arg(long, requires = "watch", value_parser = WhenStale::WORDS)]
+    stale: Option<String>,
+    /// The template to render without a quorum.
+    #[arg(long, value_name = "FILE", requires = "watch")]
+    fallback: Option<PathBuf>,
+    /// The value of `site` in the template.
+    #[arg(long, value_parser = names::name)]
+    site: Option<String>,
+    /// The znode below which agents keep their roles.
+    #[arg(long, value_name = "PATH", default_value = "/paddock", value_parser = names::znode)]
+    root: String,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+fn load(file: &Path) -> Result<Template, Exit> {
+    Template::parse(&read_text(file).map_err(|why| (USAGE, why))?).map_err(|why| (USAGE, format!("{}: {why}", file.display())))
+}
+
+fn exit(file: &Path, failure: &Failure) -> Exit {
+    let code = match failure {
+        Failure::Data(_) => FAILED,
+        Failure::Check(_) => CHECK_FAILED,
+        Failure::Reload(_) => RELOAD_FAILED,
+        Failure::Write(_) => WRITE_FAILED,
+    };
+    (code, format!("{}: {failure}", file.display()))
+}
+
+fn line(file: &Path, result: &Result<bool, String>, is_stale: bool) -> String {
+    let event = result.as_ref().map_or("failed", |is_updated| if *is_updated { "updated" } else { "unchanged" });
+    format!("{}\n", json!({ "event": event, "file": file.display().to_string(), "stale": is_stale, "problem": result.as_ref().err() }))
+}
+
+impl Arguments {
+    pub fn run(&self) -> Result<u8, Exit> {
+        let (template, ensemble) = (load(&self.template)?, self.connection.ensemble()?);
+        let (timeout, mirror) = (ensemble.timeout, Mirror::start(ensemble).map_err(|why| (FAILED, why))?);
+        let host = rustix::system::uname().nodename().to_string_lossy().split('.').next().unwrap_or_default().to_owned();
+        let mut renderer = Renderer::new(&mirror, None, Place { host, site: self.site.clone(), root: self.root.clone() }, timeout);
+        let Some(path) = &self.to else { return print(self.once(&mut renderer, &mirror, &template, timeout)?).map(|_| 0) };
+        if path.canonicalize().is_ok_and(|path| self.template.canonicalize().ok() == Some(path)) {
+            return Err((USAGE, "--to names the template itself".to_owned()));
+        }
+        let [check, reload] = [&self.check, &self.reload].map(|line| line.as_deref().map(Program::shell));
+        let target = Target { path: path.clone(), mode: self.mode, check, reload, timeout: self.timeout };
+        let stopping = || signals::stopping().map_err(|why| (FAILED, why));
+        if !self.watch {
+            let content = self.once(&mut renderer, &mirror, &template, timeout)?;
+            let is_updated = target.install(Some(&content), &stopping()?).map_err(|failure| exit(path, &failure))?;
+            return print(line(path, &Ok(is_updated), false)).map(|_| 0);
+        }
+        let when_stale = WhenStale::new(self.stale.as_deref(), &template, self.fallback.as_deref().map(load).transpose()?);
+        let when_stale = when_stale.map_err(|why| (USAGE, format!("--stale {why}")))?;
+        let mut last = None;
+        renderer.keep_current(&Render { template, target, when_stale, interval: self.interval }, &stopping()?, &mut |result, is_stale| {
+            let state = Some((result.clone().err(), is_stale));
+            if result == Ok(true) || state != last {
+                let _ = print(line(path, &result, is_stale));
+            }
+            last = state;
+        });
+        Ok(0)
+    }
+
+    /// Gives up when the mirror has not been fresh for a session timeout.
+    fn once(&self, renderer: &mut Renderer<'_>, mirror: &Mirror, template: &Template, timeout: Duration) -> Result<Vec<u8>, Exit> {
+        let began = Moment::now();
+        loop {
+            if let Some(result) = renderer.render(template, false) {
+                return result.map_err(|failure| exit(&self.template, &failure));
+            }
+            let time = (renderer.fresh_until().max(began) + timeout).remaining();
+            if time.is_zero() {
+                return Err((FAILED, mirror.state().error.unwrap_or("no answer from a quorum".to_owned())));
+            }
+            thread::park_timeout(time);
+        }
+    }
+}

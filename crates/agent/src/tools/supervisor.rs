@@ -1,0 +1,217 @@
+//! The process between `paddock lock` and its program, which ends the program when no new deadline comes.
+//!
+//! ```text
+//!   paddock lock ──deadlines, through a pipe──► paddock supervise ──► PROGRAM, in a process group of its own
+//! ```
+//!
+//! Either of the two ends the program when the other is killed or stopped. On Linux both adopt orphans, so they also find processes that
+//! left the group, and the kernel kills the program itself when its parent dies.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, PipeWriter, Read, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command};
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
+use clap::Args;
+use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionbio};
+use rustix::process::{self, Pid, Signal, WaitOptions};
+
+use super::connection::Exit;
+use super::signals;
+use crate::clock::Moment;
+use crate::process::own_program;
+use crate::rule::Lease;
+
+pub const LOST: u8 = 76;
+/// These three are the exit codes of `env` and `timeout`.
+pub const BROKEN: u8 = 125;
+const CANNOT_RUN: u8 = 126;
+const NOT_FOUND: u8 = 127;
+/// The longest wait. Timers stand still while a machine sleeps, and deadlines do not.
+pub const TICK: Duration = Duration::from_millis(200);
+const REAP_PAUSE: Duration = Duration::from_millis(2);
+
+/// When the program is killed. Curator and kazoo take a lock as soon as its session expires, which can be 3S/4 after the proof: the leader
+/// may not have heard of the last half tick, and S is at least two ticks.
+pub fn kill_at(lease: Lease) -> Moment {
+    lease.sent + lease.timeout * 2 / 3
+}
+
+/// The supervisor, as `paddock lock` sees it. Dropping it kills all that is left.
+pub struct Supervisor {
+    child: Child,
+    pipe: PipeWriter,
+    /// Children of the shell that this process replaced.
+    inherited: Vec<Pid>,
+}
+
+impl Supervisor {
+    pub fn start(program: &[OsString], token: i64, lease: Lease) -> io::Result<Self> {
+        adopt_orphans()?;
+        let (inherited, (reader, pipe)) = (children(), io::pipe()?);
+        fcntl_setfd(&reader, FdFlags::empty())?;
+        ioctl_fionbio(&pipe, true)?;
+        let child = command(&format!("--pipe={}", reader.as_raw_fd()), lease, program).env("PADDOCK_TOKEN", token.to_string()).spawn()?;
+        Ok(Self { child, pipe, inherited })
+    }
+
+    /// Moves the deadlines. A moment long ago has the program killed at once.
+    pub fn renew(&mut self, sent: Moment) {
+        let _ = self.pipe.write_all(&sent.0.to_be_bytes());
+    }
+
+    /// Passes a signal to the program's group.
+    pub fn signal(&self, signal: Signal) {
+        let _ = process::kill_process(Pid::from_child(&self.child), signal);
+    }
+
+    /// The exit code, once the supervisor has ended.
+    pub fn ended(&mut self) -> Option<Result<u8, Exit>> {
+        let status = self.child.try_wait().ok()??;
+        Some(
+            status
+                .code()
+                .map(|code| code as u8)
+                .ok_or_else(|| (LOST, format!("killed the program, since its supervisor ended ({status})"))),
+        )
+    }
+}
+
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        if !matches!(self.ended(), Some(Ok(_))) {
+            self.renew(Moment(0));
+            // Elsewhere only the supervisor can find the program, so it has to run.
+            let _ = if cfg!(target_os = "linux") { self.child.kill() } else { Ok(()) };
+            let _ = self.child.wait();
+            kill_descendants(&self.inherited);
+        }
+    }
+}
+
+fn command(role: &str, lease: Lease, program: &[OsString]) -> Command {
+    let mut command = own_program();
+    command.args(["supervise", role, &lease.sent.0.to_string(), &lease.timeout.as_millis().to_string(), "--"]).args(program);
+    command
+}
+
+fn adopt_orphans() -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    process::set_child_subreaper(Some(process::getpid()))?;
+    Ok(())
+}
+
+/// The children of this process. Their ids cannot be reused before it has waited for them.
+fn children() -> Vec<Pid> {
+    let any = process::WaitIdOptions::EXITED | process::WaitIdOptions::NOHANG | process::WaitIdOptions::NOWAIT;
+    if process::waitid(process::WaitId::All, any).is_err() {
+        return Vec::new();
+    }
+    let ids =
+        fs::read_dir("/proc").into_iter().flatten().filter_map(|entry| Pid::from_raw(entry.ok()?.file_name().to_str()?.parse().ok()?));
+    ids.filter(|id| process::waitid(process::WaitId::Pid(*id), any).is_ok()).collect()
+}
+
+/// Kills children, and the orphans that they leave, until none is left. One that cannot be killed is waited for.
+fn kill_descendants(spared: &[Pid]) {
+    for round in 1.. {
+        let left: Vec<Pid> = children().into_iter().filter(|id| !spared.contains(id)).collect();
+        if left.is_empty() {
+            return;
+        }
+        for id in left {
+            let _ = process::kill_process_group(id, Signal::KILL);
+            let _ = process::kill_process(id, Signal::KILL);
+            let _ = process::waitpid(Some(id), WaitOptions::NOHANG);
+        }
+        thread::sleep(TICK.min(REAP_PAUSE * round));
+    }
+}
+
+/// Internal: runs the program of `lock` or `elect`.
+#[derive(Args)]
+pub struct Arguments {
+    /// Supervises, with deadlines from this file descriptor.
+    #[arg(long)]
+    pipe: Option<u32>,
+    /// Becomes the program, as a child of this process.
+    #[arg(long, required_unless_present = "pipe")]
+    parent: Option<i32>,
+    /// When the last proof was sent, in ms since boot.
+    sent: u64,
+    /// The session timeout in ms.
+    timeout: u32,
+    /// The program and its arguments.
+    #[arg(last = true, required = true)]
+    program: Vec<OsString>,
+}
+
+enum Input {
+    Proof(Moment),
+    Signal(Signal),
+}
+
+impl Arguments {
+    pub fn run(&self) -> Result<u8, Exit> {
+        let lease = Lease { sent: Moment(self.sent), timeout: Duration::from_millis(self.timeout.into()) };
+        match self.pipe {
+            Some(pipe) => self.supervise(pipe, lease).map_err(|error| (BROKEN, format!("cannot supervise the program: {error}"))),
+            None => Err(self.exec(lease)),
+        }
+    }
+
+    fn exec(&self, lease: Lease) -> Exit {
+        #[cfg(target_os = "linux")]
+        let _ = process::set_parent_process_death_signal(Some(Signal::KILL));
+        if Some(Pid::as_raw(process::getppid())) != self.parent || !lease.covers(Moment::now()) {
+            return (LOST, "the lock was lost before the program started".to_owned());
+        }
+        let error = Command::new(&self.program[0]).args(&self.program[1..]).exec();
+        let code = if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { CANNOT_RUN };
+        (code, format!("cannot run {:?}: {error}; for a shell's command line write: -- sh -c 'LINE'", self.program[0]))
+    }
+
+    /// It prints nothing while the program runs: a full pipe would hold it up.
+    fn supervise(&self, pipe: u32, mut lease: Lease) -> io::Result<u8> {
+        // Out of reach of Ctrl-Z and of signals to the group of `paddock lock`.
+        process::setsid()?;
+        adopt_orphans()?;
+        let (mut pipe, (sender, inputs)) = (File::open(format!("/dev/fd/{pipe}"))?, mpsc::channel());
+        let proofs = sender.clone();
+        signals::handle(signals::SUPERVISED, Box::new(move |signal| _ = sender.send(Input::Signal(signal))))?;
+        thread::Builder::new().spawn(move || {
+            let mut bytes = [0; 8];
+            while pipe.read_exact(&mut bytes).is_ok() {
+                let _ = proofs.send(Input::Proof(Moment(u64::from_be_bytes(bytes))));
+            }
+            let _ = proofs.send(Input::Signal(Signal::TERM));
+        })?;
+        let program =
+            Pid::from_child(&command(&format!("--parent={}", std::process::id()), lease, &self.program).process_group(0).spawn()?);
+        let (mut is_lost, mut code) = (false, None);
+        while code.is_none() && Moment::now() < kill_at(lease) {
+            if !is_lost && !lease.covers(Moment::now()) {
+                is_lost = true;
+                let _ = process::kill_process_group(program, Signal::TERM);
+            }
+            match inputs.recv_timeout(TICK.min(if is_lost { kill_at(lease) } else { lease.off_at() }.remaining())) {
+                Ok(Input::Proof(sent)) if !is_lost || sent < lease.sent => lease.sent = sent,
+                Ok(Input::Signal(signal)) if signal != Signal::CHILD => _ = process::kill_process_group(program, signal),
+                _ => {}
+            }
+            while code.is_none()
+                && let Ok(Some((id, status))) = process::wait(WaitOptions::NOHANG)
+            {
+                code = status.exit_status().or(status.terminating_signal().map(|signal| 128 + signal)).filter(|_| id == program);
+            }
+        }
+        let _ = process::kill_process_group(program, Signal::KILL);
+        kill_descendants(&[]);
+        Ok(code.filter(|_| !is_lost).map_or(LOST, |code| code as u8))
+    }
+}

@@ -1,0 +1,135 @@
+//! `paddock watch`: reports how each state of a znode or subtree differs from the one reported before.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use clap::Args;
+use paddock_console::notation::add_data;
+use serde_json::{Map, Value, json};
+
+use super::connection::{Connection, Exit, FAILED, print, warn};
+use super::signals;
+use crate::clock::{Moment, parse_duration};
+use crate::mirror::Mirror;
+use crate::names;
+use crate::process::{Group, POLL};
+use crate::snapshot::{Content, Part, Snapshot, Want};
+
+/// Prints a line of JSON, or runs a program, for the state of a znode and for each change.
+///
+/// Changes that come while the program runs, or while no server answers, are reported together afterwards.
+///
+/// Exit codes: 0 ended by a signal or by --once, 1 a znode cannot be read or the program cannot be run, 2 bad arguments.
+#[derive(Args)]
+pub struct Arguments {
+    /// The znode. It need not exist.
+    #[arg(value_parser = |text: &str| if text == "/" { Ok(text.to_owned()) } else { names::znode(text) })]
+    path: String,
+    /// Watches the whole subtree, instead of the znode's data and the names of its children.
+    #[arg(short, long)]
+    recursive: bool,
+    /// Reports only the next change, and ends.
+    #[arg(long)]
+    once: bool,
+    /// Kills a run of the program after this time.
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    connection: Connection,
+    /// A program that gets the line on standard input. No shell reads its arguments.
+    #[arg(last = true)]
+    program: Vec<OsString>,
+}
+
+/// By path: the data, and the names of the children if they are reported.
+type Znodes = BTreeMap<String, (Arc<Content>, Option<Vec<String>>)>;
+
+impl Arguments {
+    pub fn run(&self) -> Result<u8, Exit> {
+        let mirror = Mirror::start(self.connection.ensemble()?).map_err(|why| (FAILED, why))?;
+        let is_stopping = signals::stopping().map_err(|why| (FAILED, why))?;
+        let path = || self.path.clone();
+        mirror.want(if self.recursive { [Want::Tree(path())].into() } else { [Want::Data(path()), Want::Names(path())].into() });
+        let (mut reported, mut was_stale, mut seen) = (None::<Znodes>, false, Arc::default());
+        while !is_stopping() {
+            let state = mirror.state();
+            let is_stale = Moment::now() >= state.fresh_until && (reported.is_some() || state.error.is_some());
+            if is_stale != std::mem::replace(&mut was_stale, is_stale) {
+                if is_stale {
+                    warn(&format!("{}; trying again", state.error.as_deref().unwrap_or("no answer from a quorum")));
+                }
+                if self.program.is_empty() && !self.once && reported.is_some() {
+                    print(format!("{}\n", json!({ "event": if is_stale { "stale" } else { "fresh" }, "changes": [] })))?;
+                }
+            }
+            if !Arc::ptr_eq(&seen, &state.snapshot)
+                && let Some(znodes) = self.read(&state.snapshot)
+            {
+                let (znodes, is_first) = (znodes.map_err(|why| (FAILED, why))?, reported.is_none());
+                let changes = changes(&reported.unwrap_or_default(), &znodes);
+                (reported, seen) = (Some(znodes), state.snapshot);
+                let is_news = if is_first { !self.once } else { !changes.is_empty() };
+                let line = json!({ "event": if is_first { "initial" } else { "changed" }, "changes": changes });
+                if is_news && (!self.deliver(format!("{line}\n"), &is_stopping)? || self.once) {
+                    break;
+                }
+                continue;
+            }
+            thread::park_timeout(if is_stale { Duration::from_secs(60) } else { state.fresh_until.remaining().max(POLL) });
+        }
+        Ok(0)
+    }
+
+    fn read(&self, snapshot: &Snapshot) -> Option<Result<Znodes, String>> {
+        if self.recursive {
+            let tree = snapshot.tree(std::slice::from_ref(&self.path))?;
+            return Some(tree.map(|tree| tree.znodes.into_iter().map(|(path, content)| (path, (content, None))).collect()));
+        }
+        Some(match (snapshot.get(&self.path, Part::Data)?, snapshot.get(&self.path, Part::Names)?) {
+            (Err(why), _) | (_, Err(why)) => Err(format!("{}: {why}", self.path)),
+            (Ok(Some(data)), Ok(Some(list))) => Ok([(self.path.clone(), (Arc::clone(data), Some(list.names.clone())))].into()),
+            _ => Ok(Znodes::new()),
+        })
+    }
+
+    /// Returns whether anybody still listens.
+    fn deliver(&self, line: String, is_stopping: &dyn Fn() -> bool) -> Result<bool, Exit> {
+        let Some((program, arguments)) = self.program.split_first() else { return print(line) };
+        let mut group = Group::spawn(Command::new(program).args(arguments).stdin(Stdio::piped())).map_err(|why| (FAILED, why))?;
+        let (input, deadline) = (group.child().stdin.take(), Moment::now() + self.timeout);
+        // The program need not read it.
+        let writer = thread::Builder::new().spawn(move || input.map(|mut input| input.write_all(line.as_bytes())));
+        writer.map_err(|error| (FAILED, format!("cannot start a thread: {error}")))?;
+        while !group.has_ended() && !is_stopping() && Moment::now() < deadline {
+            thread::sleep(POLL);
+        }
+        let why = match group.finish().map_err(|error| (FAILED, error.to_string()))? {
+            status if status.success() || is_stopping() => return Ok(true),
+            _ if Moment::now() >= deadline => format!("{program:?} did not end within {:?} and was killed", self.timeout),
+            status => format!("{program:?} failed ({status})"),
+        };
+        if self.once {
+            return Err((FAILED, why));
+        }
+        warn(&why);
+        Ok(true)
+    }
+}
+
+fn changes(old: &Znodes, new: &Znodes) -> Vec<Value> {
+    let deleted = old.keys().rev().filter(|path| !new.contains_key(*path)).map(|path| json!({ "type": "deleted", "path": path }));
+    let written = new.iter().filter(|(path, znode)| old.get(*path) != Some(znode)).map(|(path, (content, children))| {
+        let kind = if old.contains_key(path) { "changed" } else { "created" };
+        let fields = [("type", json!(kind)), ("path", json!(path)), ("mzxid", json!(content.zxid))].into_iter();
+        let mut change: Map<_, _> =
+            fields.chain(children.as_ref().map(|names| ("children", json!(names)))).map(|(key, value)| (key.to_owned(), value)).collect();
+        add_data(&mut change, Some(&content.data));
+        Value::Object(change)
+    });
+    deleted.chain(written).collect()
+}
