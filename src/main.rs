@@ -54,6 +54,8 @@ enum Command {
     /// Measures the throughput and latency of a ZooKeeper-compatible ensemble.
     Bench(Box<bench::Arguments>),
     Agent(paddock_agent::Arguments),
+    #[command(flatten)]
+    Tool(paddock_agent::Tool),
     Backup(backup::Arguments),
     Restore(backup::RestoreArguments),
     /// Checks an ensemble before and during its migration from ZooKeeper to Paddock.
@@ -80,6 +82,7 @@ fn main() -> ExitCode {
         Command::Server { arguments } => serve(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Agent(arguments) => paddock_agent::run(&arguments),
+        Command::Tool(tool) => tool.run(),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Restore(arguments) => backup::run_restore(&arguments),
         Command::Migrate(arguments) => migrate::run(&arguments),
