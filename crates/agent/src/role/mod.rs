@@ -102,3 +102,6 @@ impl Seat {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

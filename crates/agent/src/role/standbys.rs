@@ -13,8 +13,8 @@ use crate::view::RoleView;
 pub(super) struct Standbys {
     /// Since when a listed standby has not been well.
     unwell: BTreeMap<String, Moment>,
-    /// The holder's position after commits began to wait. What lies before was acknowledged without a standby.
-    threshold: Option<Position>,
+    /// A standby's instance, and the holder's position after commits began to wait for it.
+    threshold: Option<(u64, Position)>,
 }
 
 impl Standbys {
@@ -28,26 +28,21 @@ impl Standbys {
         if role.lossless && (!probe.is_synchronous || probe.acknowledgers > 1) {
             list.clear();
             self.threshold = None;
-        } else if role.lossless {
-            self.threshold.get_or_insert_with(|| probe.position.clone());
         }
         list.retain(|name, _| {
             let Some(report) = view.candidates.get(name) else { return false };
             is_well(report) || now.since(*self.unwell.entry(name.clone()).or_insert(now)) < role.timeout / 3
         });
         self.unwell.retain(|name, _| list.contains_key(name) && !view.candidates.get(name).is_some_and(is_well));
-        let before = list.len();
         list.retain(|name, instance| view.candidates[name].state != Condition::Standby || view.candidates[name].instance == *instance);
-        let has_standby = view.candidates.values().any(is_well);
-        if list.len() < before || (list.is_empty() && !has_standby) {
-            // A standby that restarts drops what it had acknowledged but not applied, so it must catch up anew.
-            self.threshold = None;
-        }
         for (name, report) in view.candidates.iter().filter(|(_, report)| is_well(report)) {
-            if !role.lossless || self.threshold.as_ref().is_some_and(|threshold| report.position.covers(threshold)) {
+            // A standby that restarts drops what it had acknowledged but not applied, so it must catch up anew.
+            self.threshold.take_if(|(instance, _)| *instance != report.instance);
+            let mut has_caught_up = || report.position.covers(&self.threshold.get_or_insert((report.instance, probe.position.clone())).1);
+            if !role.lossless || (probe.is_synchronous && has_caught_up()) {
                 list.insert(name.clone(), report.instance);
             }
         }
-        has_standby || !list.is_empty()
+        view.candidates.values().any(is_well) || !list.is_empty()
     }
 }

@@ -173,7 +173,10 @@ impl Worker<'_> {
         }
         let is_armed = seat.is_armed();
         let is_late = || seat.state.lock().machine.lease().is_some_and(|(_, lease)| is_armed && Moment::now() >= lease.fence_at());
-        let mut result = self.call_until(&|| is_late() || agent.is_stopping(), |service, call| service.demote(call));
+        let mut result = Err("the time to demote has passed".to_owned());
+        if !is_late() {
+            result = self.call_until(&|| is_late() || agent.is_stopping(), |service, call| service.demote(call));
+        }
         if let Some(why) = result.as_ref().err().filter(|_| is_armed && !agent.is_stopping()) {
             self.log(&format!("{why}; fencing"));
             seat.state.lock().fences += 1;

@@ -23,6 +23,7 @@ use crate::rule::Lease;
 pub(crate) const STATEMENTS: &str = include_str!("mariadb.sql");
 /// With less, commits are about to hang.
 const FREE_BYTES_MIN: u64 = 1 << 20;
+const EVENT_SILENCE_MAX: Duration = Duration::from_millis(2500);
 /// Time for the event to do its work.
 const EVENT_MARGIN: Duration = Duration::from_millis(100);
 /// How long `demote` waits for running commits before it kills their connections.
@@ -44,6 +45,8 @@ pub(crate) struct MariaDb {
     sections: BTreeMap<String, String>,
     client: Option<Client>,
     reading: Reading,
+    /// When the event was last seen to have counted.
+    ticked_at: Moment,
     /// The result of the last probe.
     status: Row,
 }
@@ -64,8 +67,8 @@ impl MariaDb {
             }
             all.extend(own);
         }
-        let (client, reading, status) = Default::default();
-        Ok(Self { role: role.clone(), settings, dir: dir.to_owned(), sections: all, client, reading, status })
+        let (client, reading, ticked_at, status) = Default::default();
+        Ok(Self { role: role.clone(), settings, dir: dir.to_owned(), sections: all, client, reading, ticked_at, status })
     }
 
     /// A client program with the options for this host's database.
@@ -175,6 +178,23 @@ impl MariaDb {
         dirs.into_iter().flatten().find(is_full).map_or(Ok(()), |dir| Err(format!("the disk of {} is full", dir.display())))
     }
 
+    /// Makes the event anew whenever its next run may lie in the future: after the clock was set back, after a restart, and after a rebuild,
+    /// which brings the event of a host with another clock. Only its count proves that it runs.
+    fn tend_event(&mut self, reading: Reading, call: &Call<'_>) -> Result<(), String> {
+        let (old, is_new) = (self.reading, reading.instance != self.reading.instance);
+        // The scheduler is off during a rebuild.
+        if is_new || reading.ticks != old.ticks || self.status.text("unfinished_rebuild") == "1" {
+            self.ticked_at = reading.at;
+        }
+        let silence = reading.at.since(self.ticked_at);
+        if is_new || reading.clock_ms < old.clock_ms || silence > EVENT_SILENCE_MAX || self.status.text("has_event") != "1" {
+            self.query(&self.sql("event", &[]), self.role.timeout / 2, call)?;
+        }
+        let was_silent = old.at.since(self.ticked_at) > self.role.timeout;
+        self.reading = reading;
+        if was_silent { Err("the event paddock_agent.end_lease does not run; see MariaDB's error log".to_owned()) } else { Ok(()) }
+    }
+
     pub(super) fn follow_address(&mut self, source: &Address, call: &Call<'_>) -> Result<(), String> {
         let (instance, password) = (fastrand::u32(1..), self.password()?);
         let values: [(&str, &dyn ToString); 5] = [
@@ -222,14 +242,9 @@ impl Service for MariaDb {
             ticks: row.number("ticks")?,
             instance: row.number("instance")?,
         };
-        // After the clock is set back, the scheduler would sleep until the old time has come again.
-        let needs_event = row.text("has_event") != "1" || reading.clock_ms < self.reading.clock_ms || self.reading.instance == 0;
         self.status = row;
         self.check()?;
-        if needs_event {
-            self.query(&self.sql("event", &[]), limit, call)?;
-        }
-        self.reading = reading;
+        self.tend_event(reading, call)?;
         let row = &self.status;
         let error = [row.text("Last_SQL_Error"), row.text("Last_IO_Error")].into_iter().find(|error| !error.is_empty());
         Ok(Probe {

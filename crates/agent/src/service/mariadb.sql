@@ -111,6 +111,7 @@ START SLAVE;;
 -- [wipe]
 -- Before a rebuild loads the holder's dump.
 REPLACE INTO unfinished_rebuild VALUES (1);;
+DELETE FROM lease;;
 STOP SLAVE;;
 RESET SLAVE ALL;;
 {kill_clients};;

@@ -126,6 +126,9 @@ impl MariaDb {
             Some(_) if own.text("users") != "0" && !is_unfinished => {
                 query(&self.sql("install", &[])).map(|_| "This database is set up.".to_owned())
             }
+            Some((peer, facts)) if has_data && facts.text("user_tables") == "0" => {
+                Err(format!("the data is here, but {peer} was set up first; drop the users paddock_replication there and run this again"))
+            }
             Some((peer, _)) if has_data && !replaces_data => {
                 Err(format!("this database has tables and does not replicate from {peer}; --replace-data replaces them with the peer's"))
             }

@@ -1,0 +1,65 @@
+//! Tests of who is in step and who may be promoted.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use super::{lag::Lag, standbys::Standbys, succession::obstacle};
+use crate::clock::Moment;
+use crate::position::Position;
+use crate::records::{Candidate, Condition, Term};
+use crate::role_config::Role;
+use crate::section::Section;
+use crate::service::Probe;
+use crate::view::RoleView;
+
+fn lossless() -> Role {
+    let section = Section::parse(Path::new("f"), "recipe = 'mariadb'\naddress = 'a:1'\npeers = ['b:1']\nlossless = true").unwrap();
+    Role::parse("db", &section, "/paddock", Duration::from_secs(6)).unwrap()
+}
+
+fn at(sequence: u64) -> Position {
+    Position::from_gtids(&format!("0-1-{sequence}")).unwrap()
+}
+
+fn standby(sequence: u64, instance: u64) -> Candidate {
+    Candidate { state: Condition::Standby, position: at(sequence), lag: Some(Duration::ZERO), instance, ..Candidate::default() }
+}
+
+#[test]
+fn a_standby_is_in_step_once_it_has_all_that_it_did_not_acknowledge() {
+    let (mut standbys, mut list) = (Standbys::default(), BTreeMap::new());
+    let mut listed = |holder, is_synchronous, report| {
+        let view = RoleView { candidates: [("b".to_owned(), report)].into(), ..RoleView::default() };
+        let probe = Probe { position: at(holder), is_synchronous, acknowledgers: 1, ..Probe::default() };
+        standbys.update(Moment(0), &lossless(), &view, &probe, &mut list);
+        list.get("b").copied()
+    };
+    assert_eq!(listed(10, false, standby(10, 1)), None);
+    assert_eq!(listed(20, true, standby(19, 1)), None);
+    assert_eq!(listed(30, true, standby(20, 2)), None, "it has restarted");
+    assert_eq!(listed(40, true, standby(30, 2)), Some(2));
+    assert_eq!(listed(50, true, standby(40, 3)), None);
+    assert_eq!(listed(60, true, standby(50, 3)), Some(3));
+    assert_eq!(listed(70, false, standby(70, 3)), None, "commits no longer wait");
+}
+
+#[test]
+fn only_who_has_the_data_is_promoted() {
+    let term = Term { host: "a".to_owned(), position: at(10), in_step: [("b".to_owned(), 1)].into(), ..Term::default() };
+    let may =
+        |term: &Term, name, own| obstacle(&lossless(), &RoleView { term: Some(term.clone()), ..RoleView::default() }, name, &own).is_none();
+    assert!(may(&term, "b", standby(9, 1)) && !may(&term, "b", standby(10, 2)) && !may(&term, "c", standby(10, 1)));
+    assert!(may(&term, "a", standby(10, 7)) && !may(&term, "a", standby(9, 7)));
+    let ended = Term { is_final: true, ..term };
+    assert!(may(&ended, "c", standby(10, 1)) && !may(&ended, "b", standby(9, 1)));
+}
+
+#[test]
+fn lag_is_unknown_until_one_position_is_reached() {
+    let mut lag = Lag::default();
+    assert_eq!(lag.measure(Moment(0), &at(1), &at(10)), None);
+    assert_eq!(lag.measure(Moment(1000), &at(5), &at(20)), None);
+    assert_eq!(lag.measure(Moment(5000), &at(15), &at(30)), Some(Duration::from_secs(4)));
+    assert_eq!(lag.measure(Moment(6000), &at(30), &at(30)), Some(Duration::ZERO));
+}
