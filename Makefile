@@ -12,6 +12,7 @@ REPLICA_SEEDS ?= 1000
 POWER_CUT_IMAGES ?= 400000
 # Arguments for the programs of some targets.
 HOSTILE ?= --long
+AGENT ?=
 BENCH ?=
 SIDE_BY_SIDE ?=
 INSTRUCTIONS ?=
@@ -19,7 +20,7 @@ INSTRUCTIONS ?=
 .DEFAULT_GOAL := build
 .PHONY: packages packages-long run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
-	differential-long metrics-long web-long migration migration-large tls tls-clients side-by-side-tls products
+	agent-faults differential-long metrics-long web-long migration migration-large tls tls-clients side-by-side-tls products
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -121,6 +122,9 @@ ensemble-chaos: build ## ensembles of three and five servers under faults for CH
 
 compositions: build ## faults in every mixture of three Java and Paddock servers, COMPOSITIONS (200) rounds
 	compat-tests/chaos/compositions --rounds $(COMPOSITIONS)
+
+agent-faults: build ## MariaDB pairs under 200 faults, 100 deaths of members, Patroni; as root, 12 minutes; AGENT=--help
+	compat-tests/agent/run --long $(AGENT)
 
 soak: build ## 2,000 sessions for SOAK_SECONDS (1800): memory and open files stay flat
 	compat-tests/chaos/soak

@@ -37,3 +37,6 @@ pub mod view;
 
 pub use commands::{Arguments, run};
 pub use tools::Tool;
+
+#[cfg(test)]
+mod rule_tests;

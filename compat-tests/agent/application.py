@@ -1,0 +1,80 @@
+"""The application's side of a pair of databases: clients that write numbered rows, and clients that ask who is writable."""
+import contextlib
+import itertools
+import socket
+import struct
+import threading
+import time
+
+import pymysql
+from mariadb import connect
+
+NUMBERS = itertools.count(1000)
+ERRORS = (pymysql.MySQLError, OSError, LookupError)
+
+
+def resolve(server, name):
+    """The address of a name; LookupError after SERVFAIL."""
+    question = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".")) + b"\0\0\1\0\1"
+    with socket.socket(type=socket.SOCK_DGRAM) as link:
+        link.settimeout(0.5)
+        link.sendto(struct.pack(">6H", 1, 0, 1, 0, 0, 0) + question, (server, 53))
+        answer = link.recv(512)
+    if answer[3] & 15 or not answer[7]:
+        raise LookupError(name)
+    return socket.inet_ntoa(answer[12 + len(question) + 12:][:4])
+
+
+class Writer(threading.Thread):
+    """Keeps its connection until it fails, as a pool does. `acknowledged` has each row's number and time."""
+
+    def __init__(self, find, patience=1):
+        super().__init__(daemon=True)
+        self.find, self.patience, self.acknowledged = find, patience, []
+        self.start()
+
+    def run(self):
+        while True:
+            with contextlib.suppress(*ERRORS), connect(*self.find(), seconds=self.patience) as link:
+                for number in NUMBERS:
+                    link.query(f"INSERT INTO shop.numbers VALUES ({number})")
+                    self.acknowledged.append((number, time.monotonic()))
+                    time.sleep(0.05)
+            time.sleep(0.05)
+
+    def has_written(self, since):
+        return bool(self.acknowledged) and self.acknowledged[-1][1] > since
+
+    def longest_gap(self, since):
+        times = [since] + [at for _, at in self.acknowledged if at > since]
+        return max(later - earlier for earlier, later in itertools.pairwise(times))
+
+
+class Watcher(threading.Thread):
+    """Asks every 20 ms. `spans` are the times from the first to the last of each unbroken series of the answer "writable"."""
+
+    def __init__(self, host):
+        super().__init__(daemon=True)
+        self.host, self.spans, self.answers = host, [], 0
+        self.start()
+
+    def run(self):
+        while True:
+            span = None
+            with contextlib.suppress(*ERRORS), connect(self.host.ip) as link, link.cursor() as cursor:
+                while True:
+                    asked = time.monotonic()
+                    cursor.execute("SELECT @@read_only")
+                    self.answers += 1
+                    if cursor.fetchone()[0]:
+                        span = None
+                    elif span:
+                        span[1] = asked
+                    else:
+                        self.spans.append(span := [time.monotonic(), asked])
+                    time.sleep(max(0, asked + 0.02 - time.monotonic()))
+            time.sleep(0.02)
+
+
+def overlaps(one, other):
+    return [(max(a, c), min(b, d)) for a, b in list(one.spans) for c, d in list(other.spans) if a < d and c < b]

@@ -1,0 +1,275 @@
+"""Two databases in two sites under faults, while clients write through HAProxy, DNS and a rendered file, and to each directly."""
+import contextlib
+import json
+import pathlib
+import re
+import signal
+import time
+
+import programs
+import servers
+import stage
+from application import Watcher, Writer, overlaps, resolve
+from mariadb import SHOP, Database
+from network import ROUTER, Host, active, send, wait
+
+WEB = """
+[serve.web]
+needs = ["db"]
+[dns]
+zone = "ha.test"
+listen = "10.0.0.21:53"
+[[render]]
+template = "{{ role('db').host }}"
+to = "db.txt"
+"""
+
+
+class Pair:
+    def __init__(self, network, kind, lossless, fakes_time=False):
+        self.network, self.lossless, self.named, self.excused, self.figures = network, lossless, set(), [], {}
+        network.start_ensemble(kind=kind)
+        self.both = self.master, self.standby = [Database(network, 1), Database(network, 2)]
+        for host, peer in (self.both, self.both[::-1]):
+            (host.folder / "password").write_text("secret\n")
+            host.configure(f'[role.db]\nrecipe = "mariadb"\naddress = "{host.ip}:3306"\npeers = ["{peer.ip}:3306"]\n'
+                           f'password_file = "password"\nlossless = {json.dumps(lossless)}\n')
+            if fakes_time:
+                (host.folder / "offset").write_text("+0")
+                host.environment.update(LD_PRELOAD=str(next(programs.ROOT.glob("usr/lib/*/faketime/libfaketimeMT.so.1"))),
+                                        FAKETIME_TIMESTAMP_FILE=str(host.folder / "offset"), FAKETIME_CACHE_DURATION="1",
+                                        FAKETIME_DONT_FAKE_MONOTONIC="1", FAKETIME_FORCE_MONOTONIC_FIX="0", NO_FAKE_STAT="1")
+            host.start_server()
+        self.master.sql(SHOP)
+        for host in self.both:
+            host.command("setup", "db")
+            host.start_agent()
+        self.web = Host(network, "web1", 21).configure(WEB).start_agent()
+
+    def start_clients(self):
+        network = self.network
+        servers.launch(["haproxy", "-db", "-f", stage.ROOT / "examples/agent/haproxy.cfg"], network.folder, network.folder / "haproxy.log")
+        self.watchers = [Watcher(host) for host in self.both]
+        self.writers = {
+            "HAProxy": Writer(lambda: [ROUTER]),
+            "DNS": Writer(lambda: [resolve(self.web.ip, "db.ha.test")]),
+            "file": Writer(lambda: [(self.web.folder / "db.txt").read_text()]),
+        }
+        # These ask nobody, and wait for an answer however long it takes.
+        self.stubborn = [Writer(lambda host=host: [host.ip], patience=60) for host in self.both]
+        self.settle()
+
+    def settle(self):
+        """Starts what has ended, and waits for a master with a ready standby."""
+        def is_whole():
+            for host in self.both:
+                if host.server.poll() is not None:
+                    host.start_server()
+                if host.agent.poll() is not None:
+                    host.start_agent()
+            for order in (self.both, self.both[::-1]):
+                self.master, self.standby = order
+                if self.master.is_active():
+                    if self.standby.own().get("state") == "diverged":
+                        self.rebuild()
+                    return self.standby.is_ready() and self.standby.name in self.master.state()["roles"]["db"]["term"]["in_step"]
+        wait("a master and a ready standby", is_whole, pause=0.2)
+        now = time.monotonic()
+        for name, writer in self.writers.items():
+            wait(f"a write through {name}", lambda writer=writer: writer.has_written(now))
+
+    def rebuild(self):
+        """The transactions that the agent names must be exactly the rows that the master lacks."""
+        reason = self.standby.own()["reason"]
+        server, first, last = map(int, re.fullmatch(r"only this host has: 0-(\d+)-(\d+) to 0-\d+-(\d+)", reason).groups())
+        files = [line.split()[0] for line in self.standby.sql("SHOW BINARY LOGS").splitlines()]
+        # After a full disk a file ends in the middle of an event.
+        events = "\n".join(self.standby.sql(f"SHOW BINLOG EVENTS IN '{file}'", code=None) for file in files)
+        logged = re.findall(rf"BEGIN GTID 0-{server}-(\d+).*\n.*VALUES \((\d+)\)", events)
+        named = {int(row) for sequence, row in logged if first <= int(sequence) <= last}
+        assert named and named == self.standby.rows() - self.master.rows(), reason
+        assert self.standby.get("/role/db/readable")[0] == 503
+        self.named |= named
+        self.figures["diverged rows"] = len(named)
+        self.standby.command("rebuild", "db")
+
+    def verify(self):
+        both = [span for span in overlaps(*self.watchers) if not any(a <= span[0] and span[1] <= b for a, b in self.excused)]
+        assert not both, f"TWO WRITABLE DATABASES during {both}; now is {time.monotonic()}"
+        assert all(thread.is_alive() for thread in self.watchers + self.stubborn) and any(watcher.spans for watcher in self.watchers)
+        acknowledged = {row for writer in [*self.writers.values(), *self.stubborn] for row, _ in list(writer.acknowledged)}
+        rows = self.master.rows()
+        lost = acknowledged - rows - (set() if self.lossless else self.named)
+        assert not lost, f"ACKNOWLEDGED ROWS ARE LOST: {sorted(lost)}"
+        wait("equal tables", lambda: rows <= self.standby.rows() <= self.master.rows())
+
+    def suffer(self, fault):
+        began, self.figures = time.monotonic(), {}
+        print(time.strftime("%T"), fault, "with the master", self.master.name, flush=True)
+        getattr(self, fault)()
+        self.settle()
+        self.verify()
+        self.figures.update({f"s without a write, {name}": writer.longest_gap(began) for name, writer in self.writers.items()})
+        self.note(fault)
+
+    def note(self, fault):
+        with open(self.network.folder / "figures", "a") as file:
+            print(json.dumps([fault, self.figures]), file=file)
+
+    def fails_over(self):
+        active([self.standby])
+        now = time.monotonic()
+        wait("a write to the new master", lambda: self.writers["HAProxy"].has_written(now))
+
+    def timed(self, figure, condition):
+        began = time.monotonic()
+        wait(figure, condition, pause=0.03)
+        self.figures[figure] = time.monotonic() - began
+
+    def switch(self):
+        assert f"{self.standby.name} holds role db" in self.web.command("switch", "db")
+        self.settle()
+        assert "diverged rows" not in self.figures
+
+    def master_killed(self):
+        self.master.kill_server()
+        self.fails_over()
+        self.master.start_server()
+        self.timed("s until it follows or is diverged",
+                   lambda: self.master.get("/role/db/readable")[0] == 200 or self.master.own()["state"] == "diverged")
+
+    def master_shut_down(self):
+        self.master.server.terminate()
+        self.fails_over()
+        self.master.server.wait(60)
+
+    def cut_off_and_shut_down(self):
+        """A shutdown must not acknowledge the commits that wait for the standby."""
+        with self.network.cut(self.master):
+            time.sleep(0.5)
+            self.master_shut_down()
+
+    def master_hangs(self):
+        self.master.server.send_signal(signal.SIGSTOP)
+        self.fails_over()
+        assert self.master.server.wait(60) == -signal.SIGKILL
+
+    def host_dies(self):
+        with self.network.cut(self.master):
+            send(self.master.processes(), signal.SIGKILL)
+            self.master.run("rm", "-r", "/run/paddock-agent")
+            self.fails_over()
+
+    def agent_killed(self):
+        self.master.end_agent()
+        self.fails_over()
+
+    def agent_and_guard_killed(self):
+        """Only the event in the database is left, and the standby acknowledges nothing."""
+        with self.network.cut(self.master):
+            send([pid for pid in self.master.processes() if pid != self.master.server.pid], signal.SIGKILL)
+            self.fails_over()
+
+    def agent_stopped(self):
+        self.master.agent.send_signal(signal.SIGSTOP)
+        time.sleep(20)
+        self.fails_over()
+        self.master.agent.send_signal(signal.SIGCONT)
+        assert not self.master.is_active()
+
+    def host_frozen(self):
+        send(pids := self.master.processes(), signal.SIGSTOP)
+        self.fails_over()
+        self.excused.append((time.monotonic(), time.monotonic() + 1))
+        send(pids, signal.SIGCONT)
+        assert not self.master.is_active()
+
+    def host_cut_off(self):
+        with self.network.cut(self.master):
+            self.fails_over()
+
+    def site_cut_off(self):
+        with self.network.cut(self.master, self.network.members[self.both.index(self.master)].machine):
+            self.fails_over()
+
+    def standby_killed(self):
+        self.standby.kill_server()
+        now = time.monotonic()
+        wait("the master goes on alone", lambda: self.writers["HAProxy"].has_written(now + 1))
+
+    def both_killed_in_turn(self):
+        self.standby_killed()
+        self.master.kill_server()
+        self.standby.start_server()
+        self.standby.says("it was not in step")
+
+    def leader_killed(self):
+        before, leader = self.master.metric("demotions_total"), self.network.leader()
+        leader.kill()
+        time.sleep(4)
+        leader.start()
+        self.figures["demotions"] = self.master.metric("demotions_total") - before
+
+    def quorum_lost(self):
+        for member in self.network.members[:2]:
+            member.kill()
+        self.timed("s until off", lambda: not self.master.is_active() and self.web.get("/serve/web")[0] == 503)
+        time.sleep(5)
+        assert self.master.sql("SELECT @@read_only") == "1"
+        for member in self.network.members[:2]:
+            member.launch()
+        self.network.leader()
+        self.timed("s until on again", lambda: any(host.is_active() for host in self.both))
+        for member in self.network.members:
+            member.wait_serving()
+
+    def disk_full(self):
+        with contextlib.suppress(OSError), open(self.master.disk / "filler", "wb", buffering=0) as filler:
+            while True:
+                filler.write(bytes(1 << 20))
+        self.fails_over()
+        (self.master.disk / "filler").unlink()
+        # MariaDB would try its write again only after a minute.
+        self.master.kill_server()
+
+    def clock_set_back(self):
+        """The event must still end the lease afterwards."""
+        offset, before = self.master.folder / "offset", int(self.master.sql("SELECT UNIX_TIMESTAMP()"))
+        offset.with_suffix(".new").write_text(str(int(offset.read_text()) - 3600))
+        offset.with_suffix(".new").replace(offset)
+        wait("the old time", lambda: int(self.master.sql("SELECT UNIX_TIMESTAMP()")) < before - 3000)
+        time.sleep(2)
+        self.settle()
+        self.agent_and_guard_killed()
+        # A rebuild brings the event of the other host, whose clock is an hour ahead.
+        self.settle()
+        self.figures.clear()
+        self.switch()
+        self.agent_and_guard_killed()
+
+
+def run(network, kind, mode, seconds, *faults):
+    """Begins no fault after `seconds`."""
+    deadline = time.monotonic() + float(seconds)
+    pair = Pair(network, kind, mode == "lossless", "clock_set_back" in faults)
+    pair.start_clients()
+    for fault in faults:
+        if time.monotonic() < deadline:
+            pair.suffer(fault)
+
+
+def idle(network):
+    """Measures the agents while no client writes or asks."""
+    def cpu_seconds(host):
+        return sum(int(file.read_text().split()[0]) for file in pathlib.Path(f"/proc/{host.agent.pid}/task").glob("*/schedstat")) / 1e9
+
+    pair = Pair(network, "paddock", True)
+    wait("a standby", lambda: any(host.is_active() for host in pair.both) and any(host.is_ready() for host in pair.both))
+    hosts = {"master": active(pair.both), "web host": pair.web}
+    before = {name: cpu_seconds(host) for name, host in hosts.items()}
+    time.sleep(30)
+    for name, host in hosts.items():
+        pair.figures[f"% of a core, {name}"] = (cpu_seconds(host) - before[name]) / 30 * 100
+        resident = re.search(r"VmRSS:\s*(\d+)", pathlib.Path(f"/proc/{host.agent.pid}/status").read_text())
+        pair.figures[f"MB resident, {name}"] = int(resident[1]) / 1024
+    pair.note("idle")

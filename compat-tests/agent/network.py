@@ -1,0 +1,163 @@
+"""Hosts with a network, a /run and a name of their own, around a router: the namespace of the test, which reaches them all."""
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import signal
+import subprocess
+import time
+
+import servers
+import stage
+
+ROUTER = "10.0.0.254"
+PATIENCE = 90
+
+
+def sh(line):
+    subprocess.run(["sh", "-ec", line], check=True)
+
+
+def wait(what, condition, seconds=PATIENCE, pause=0.1):
+    deadline = time.monotonic() + seconds
+    while not (found := condition()):
+        assert time.monotonic() < deadline, f"waited {seconds} s for: {what}"
+        time.sleep(pause)
+    return found
+
+
+def send(pids, sign):
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, sign)
+
+
+class Network:
+    def __init__(self, folder):
+        assert os.getppid() == 1 and len(pathlib.Path("/proc/net/route").read_text().splitlines()) <= 1, "needs namespaces of its own"
+        self.folder, self.hosts, self.members = folder, [], []
+        sh(f"ip link set lo up; ip address add {ROUTER}/32 dev lo; echo 1 > /proc/sys/net/ipv4/ip_forward")
+
+    def start_ensemble(self, size=3, kind="paddock", tick=2000):
+        lines = {f"server.{n}": f"10.0.0.{n}:2888:3888" for n in range(1, size + 1) if size > 1}
+        for n in range(1, size + 1):
+            host = Host(self, f"zk{n}", n)
+            settings = {"clientPortAddress": host.ip, "clientPort": 2181, "tickTime": tick, "initLimit": 10, "syncLimit": 2, **lines}
+            member = servers.Server(kind, host.folder, settings, clean=False)
+            member.prefix, member.machine = host.prefix, host
+            (host.disk / "myid").write_text(str(n))
+            member.launch()
+            self.members.append(member)
+        for member in self.members:
+            member.wait_serving(PATIENCE)
+
+    def leader(self):
+        def leads(member):
+            with contextlib.suppress(OSError):
+                return "Mode: leader" in servers.four_letter(member, "srvr")
+        return wait("a leader", lambda: next(filter(leads, self.members), None))
+
+    def cli(self, *words):
+        command = [stage.paddock_binary(), "cli", "--server", self.members[0].address, *words]
+        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+    @contextlib.contextmanager
+    def cut(self, *inside):
+        """Packets between these hosts and all others vanish. The test's clients still reach both sides."""
+        pairs = [pair for a in inside for b in self.hosts if b not in inside for pair in ((a, b), (b, a))]
+
+        def rules(verb):
+            lines = "".join(f"rule {verb} from {a.ip} to {b.ip} blackhole\n" for a, b in pairs)
+            subprocess.run(["ip", "-batch", "-"], input=lines, text=True, check=True)
+        rules("add")
+        yield
+        rules("del")
+
+
+class Host:
+    def __init__(self, network, name, number):
+        self.network, self.name, self.ip = network, name, f"10.0.0.{number}"
+        self.folder = network.folder / name
+        self.disk, self.config, self.agent = self.folder / "data", self.folder / "agent.toml", None
+        self.disk.mkdir(parents=True)
+        sh(f"mount -t tmpfs -o size=400m tmpfs '{self.disk}'")
+        script = f"mount -t tmpfs tmpfs /run; mkdir /run/mysqld; hostname {name}; echo; exec sleep infinity"
+        self.anchor = subprocess.Popen(["unshare", "--net", "--mount", "--uts", "sh", "-ec", script], stdout=subprocess.PIPE)
+        self.anchor.stdout.readline()
+        self.prefix = ["nsenter", "-t", str(self.anchor.pid), "--net", "--mount", "--uts", "env", "-C", str(self.folder)]
+        self.environment = {**os.environ, "PADDOCK_AGENT_CONFIG": str(self.config)}
+        sh(f"ip link add h{number} up type veth peer name eth0 netns {self.anchor.pid}; ip route add {self.ip} dev h{number} src {ROUTER}")
+        self.run("sh", "-ec", f"ip link set lo up; ip link set eth0 up; ip address add {self.ip} peer {ROUTER} dev eth0; "
+                 f"ip route add 10.0.0.0/24 via {ROUTER}")
+        network.hosts.append(self)
+
+    def run(self, *command, code=0):
+        done = subprocess.run([*self.prefix, *command], env=self.environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                              timeout=2 * PATIENCE)
+        assert code in (None, done.returncode), f"{self.name}: {command} ended with {done.returncode}\n{done.stdout}{done.stderr}"
+        return done.stdout + done.stderr
+
+    def launch(self, log, *command):
+        return servers.launch([*self.prefix, *command], self.folder, self.folder / f"{log}.log", env=self.environment)
+
+    def processes(self):
+        """All that run on this host. /proc shows only the processes of this test."""
+        own, found = os.readlink(f"/proc/{self.anchor.pid}/ns/net"), []
+        for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+            with contextlib.suppress(OSError):
+                if pid != self.anchor.pid and os.readlink(f"/proc/{pid}/ns/net") == own:
+                    found.append(pid)
+        return found
+
+    def configure(self, text):
+        members = ",".join(member.address for member in self.network.members)
+        self.config.write_text(f'servers = "{members}"\nlisten = "0.0.0.0:8123"\ndir = "state"\nrun_dir = "/run/paddock-agent"\n{text}')
+        return self
+
+    def start_agent(self):
+        self.agent = self.launch("agent", stage.paddock_binary(), "agent")
+        return self
+
+    def end_agent(self, sign=signal.SIGKILL):
+        self.agent.send_signal(sign)
+        return self.agent.wait(PATIENCE)
+
+    def command(self, *words, code=0):
+        return self.run(stage.paddock_binary(), "agent", *words, code=code)
+
+    def get(self, path, port=8123):
+        """Status and body; 0 if there is no answer."""
+        try:
+            with contextlib.closing(http.client.HTTPConnection(self.ip, port, timeout=10)) as link:
+                link.request("GET", path)
+                response = link.getresponse()
+                return response.status, response.getheader("Location") or response.read().decode()
+        except (OSError, http.client.HTTPException):
+            return 0, "{}"
+
+    def state(self):
+        return json.loads(self.get("/state")[1])
+
+    def own(self):
+        return self.state().get("own", {}).get("db", {})
+
+    def is_active(self):
+        return self.get("/role/db/writable")[0] == 200
+
+    def is_ready(self):
+        own = self.own()
+        return own.get("state") == "standby" and own["reason"] is None
+
+    def says(self, text):
+        wait(f"{self.name} says {text!r}", lambda: text in self.get("/state")[1])
+
+    def metric(self, name):
+        return next(float(line.split()[-1]) for line in self.get("/metrics")[1].splitlines() if line.startswith(f"paddock_agent_{name}"))
+
+    def log(self):
+        return (self.folder / "agent.log").read_text()
+
+
+def active(hosts):
+    return wait("an active holder", lambda: next((host for host in hosts if host.is_active()), None))
