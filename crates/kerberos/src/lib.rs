@@ -9,6 +9,8 @@ mod config;
 mod crypto;
 mod der;
 mod files;
+#[doc(hidden)]
+pub mod fuzz;
 mod gss;
 mod initiator;
 mod kdc;
@@ -18,6 +20,8 @@ mod messages;
 mod name_rules;
 mod principal;
 mod replay;
+#[cfg(test)]
+mod tests;
 mod ticket_cache;
 mod transport;
 

@@ -1,0 +1,68 @@
+//! The fuzz target `kerberos`. It is inside the crate to reach the decoders of decrypted parts, which no mutated ciphertext would.
+
+use std::path::Path;
+
+use crate::NameRules;
+use crate::config::Config;
+use crate::crypto::{Enctype, Key, Usage};
+use crate::gss::{self, Sender};
+use crate::kdc::{self, Request};
+use crate::keytab::Keytab;
+use crate::messages::{ApRequest, Authenticator, Ticket};
+use crate::principal::Principal;
+use crate::{acceptor, ticket_cache};
+
+/// Gives the input to every decoder. Panics if an invariant is violated.
+pub fn run(data: &[u8]) {
+    // Where two messages belong together, the second follows the first.
+    let mut second = paddock_tls::asn1::Reader(data);
+    second.any();
+    messages(data, second.0);
+    texts(&String::from_utf8_lossy(data));
+    ticket_cache::decode(data);
+    if let Ok(keytab) = Keytab::parse(Path::new("keytab"), data) {
+        assert!(!keytab.keys(&keytab.entries[0].principal).is_ok_and(|keys| keys.is_empty()));
+    }
+    let key = Key::random(Enctype::ALL[data.len() / 16 % 4]).expect("random numbers");
+    let short = &data[..data.len() % 80];
+    assert!(gss::unwrap(&key, Sender::Initiator, data).is_none() && key.decrypt(Usage::Ticket, short).is_none(), "a forgery");
+    assert_eq!(key.decrypt(Usage::Ticket, &key.encrypt_with(Usage::Ticket, &[0; 16], short)).as_deref(), Some(short));
+}
+
+fn messages(first: &[u8], second: &[u8]) {
+    ApRequest::decode(gss::context_message(gss::AP_REQUEST, first).unwrap_or(first));
+    if let (Some(ticket), Some(authenticator)) = (Ticket::decode(first), Authenticator::decode(second))
+        && acceptor::check(&ticket, &authenticator, authenticator.time, 0).is_ok()
+    {
+        assert!((ticket.start..=ticket.end).contains(&authenticator.time));
+        assert_eq!(Authenticator::decode(&authenticator.encode()).map(|again| again.client), Some(ticket.client));
+    }
+    kdc::preauthentication_enctypes(first);
+    let name = Principal::ticket_granting("A", "B");
+    for kind in [kdc::AS_REQ, kdc::TGS_REQ] {
+        let request = Request { kind, client: &name, service: &name, nonce: 0 };
+        if let Err(error) = request.read_reply(first, &|_| Ok(second.to_vec())) {
+            assert!(!error.to_string().contains('\n'));
+        }
+    }
+}
+
+fn texts(text: &str) {
+    let mut config = Config::default();
+    if config.parse(Path::new("krb5.conf"), text, |_, _| Ok(())).is_ok() {
+        let _ = (config.seconds("clockskew", 0), config.enctypes(), config.kdcs("EXAMPLE.COM"), config.realm_of_host("zk.example.com"));
+    }
+    if let Ok(principal) = config.principal(text)
+        && let Ok(again) = Principal::parse(&principal.to_string())
+    {
+        assert_eq!(principal, again);
+    }
+    // Nested repetitions take long to compile.
+    if text.matches('{').count() < 2
+        && let Ok(rules) = NameRules::parse(text)
+    {
+        for name in ["alice@EXAMPLE.COM", "hbase/nöde@OTHER.ORG"] {
+            assert!(!rules.short_name(name, "EXAMPLE.COM").is_ok_and(|short| short.contains(['/', '@'])));
+        }
+    }
+}

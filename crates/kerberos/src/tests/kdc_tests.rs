@@ -1,0 +1,212 @@
+//! Initiator and acceptor with MIT's KDC, which compat-tests/lib/kdc.py installs and starts. Skipped where it cannot, except in CI.
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{env, fs, thread};
+
+use super::assert_fails;
+use crate::crypto::Enctype;
+use crate::{Acceptor, Initiator, Options, Result, ServerStep, clock};
+
+const SERVICE: &str = "zookeeper/localhost";
+/// Runs each line of its input, and answers with an empty line.
+const DRIVER: &str = "
+import pathlib, sys
+from kdc import Kdc
+with Kdc(pathlib.Path(sys.argv[1]), 'A') as kdc:
+    for line in sys.stdin:
+        exec(line)
+        print(flush=True)
+";
+
+struct Realm {
+    driver: Child,
+    folder: tempfile::TempDir,
+}
+
+impl Realm {
+    /// The realm `A`, with the keytabs `server` and `alice`.
+    fn start() -> Option<Self> {
+        let folder = tempfile::tempdir().unwrap();
+        let mut python = Command::new("python3");
+        python.args(["-c", DRIVER]).arg(folder.path()).env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/../../compat-tests/lib"));
+        let realm = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().ok().and_then(|driver| {
+            let mut realm = Self { driver, folder };
+            realm.try_run("kdc.keytab('server', 'zookeeper/localhost'); kdc.keytab('alice', 'alice')").then_some(realm)
+        });
+        assert!(realm.is_some() || env::var_os("CI").is_none(), "the KDC did not start");
+        realm
+    }
+
+    fn try_run(&mut self, python: &str) -> bool {
+        writeln!(self.driver.stdin.as_mut().unwrap(), "{python}").is_ok()
+            && BufReader::new(self.driver.stdout.as_mut().unwrap()).lines().next().is_some()
+    }
+
+    fn run(&mut self, python: &str) {
+        assert!(self.try_run(python), "{python}");
+    }
+
+    /// File names are relative to the realm's folder.
+    fn admin(&mut self, command: &str) {
+        self.run(&format!("kdc.admin(*f'{}'.split())", command.replace("-k ", "-k {kdc.folder}/")));
+    }
+
+    /// `file` is a keytab, unless its name ends with `.cache`.
+    fn options(&self, file: &str, principal: Option<&str>) -> Options {
+        let (path, use_ticket_cache) = (Some(self.folder.path().join(file)), file.ends_with(".cache"));
+        let (principal, krb5_conf) = (principal.map(Into::into), Some(self.folder.path().join("krb5.conf")));
+        Options { principal, keytab: path.clone(), use_keytab: !use_ticket_cache, ticket_cache: path, use_ticket_cache, krb5_conf }
+    }
+
+    fn client(&self, name: &str) -> Initiator {
+        Initiator::new(&self.options(name, Some(name))).unwrap()
+    }
+
+    fn server(&self, principal: &str) -> Arc<Acceptor> {
+        Arc::new(Acceptor::new(&self.options("server", Some(principal))).unwrap())
+    }
+}
+
+impl Drop for Realm {
+    /// Waiting closes the driver's input, which ends it and its KDCs.
+    fn drop(&mut self) {
+        let _ = self.driver.wait();
+    }
+}
+
+/// The name by which the server knows the client.
+fn authenticate(client: &Initiator, service: &str, server: &Arc<Acceptor>) -> Result<String> {
+    let ((mut client, mut token), mut server) = (client.start(service)?, server.start());
+    loop {
+        match server.step(&token)? {
+            ServerStep::Challenge(challenge) => token = client.step(&challenge)?,
+            ServerStep::Done { principal, authorization_id } => {
+                assert!(client.is_complete() && authorization_id.as_ref() == Some(&principal));
+                return Ok(principal);
+            }
+        }
+    }
+}
+
+#[test]
+fn every_enctype_works_with_and_without_preauthentication() {
+    let Some(mut realm) = Realm::start() else { return };
+    for name in Enctype::ALL.map(|enctype| enctype.names()[0]) {
+        realm.admin(&format!("ktadd -k alice -e {name}:normal alice"));
+        realm.admin(&format!("ktadd -k server -e {name}:normal {SERVICE}"));
+        realm.admin(&format!("setstr krbtgt/A session_enctypes {name}"));
+        realm.admin(&format!("setstr {SERVICE} session_enctypes {name}"));
+        for sign in ['-', '+'] {
+            realm.admin(&format!("modprinc {sign}requires_preauth alice"));
+            assert_eq!(authenticate(&realm.client("alice"), "zookeeper/LocalHost", &realm.server(SERVICE)).unwrap(), "alice@A");
+        }
+        realm.run(&format!("assert 'ses={name}' in kdc.log.read_text()"));
+    }
+    realm.run("assert kdc.log.read_text().count('NEEDED_PREAUTH') >= 4");
+}
+
+#[test]
+fn keys_change_without_a_restart() {
+    let Some(mut realm) = Realm::start() else { return };
+    let (early, server) = (realm.client("alice"), realm.server(SERVICE));
+    authenticate(&early, SERVICE, &server).unwrap();
+    realm.admin("cpw -randkey zookeeper/localhost");
+    assert_fails(
+        authenticate(&realm.client("alice"), SERVICE, &server),
+        "key version 2 of zookeeper/localhost@A…has version 1…out of date",
+    );
+    realm.run("kdc.keytab('server', 'zookeeper/localhost')");
+    authenticate(&realm.client("alice"), SERVICE, &server).unwrap();
+    authenticate(&early, SERVICE, &server).unwrap();
+
+    realm.admin("ktremove -k server zookeeper/localhost old");
+    realm.admin("ktadd -k alice alice");
+    assert_fails(authenticate(&early, SERVICE, &server), "key version 1…needs a new ticket");
+    authenticate(&early, SERVICE, &server).unwrap();
+    fs::write(realm.folder.path().join("server"), [5, 2]).unwrap();
+    authenticate(&early, SERVICE, &server).unwrap();
+}
+
+#[test]
+fn tokens_cannot_be_replayed_changed_or_mixed() {
+    let Some(realm) = Realm::start() else { return };
+    let (client, server) = (realm.client("alice"), realm.server(SERVICE));
+    let ((mut first, token), (mut second, other_token)) = (client.start(SERVICE).unwrap(), client.start(SERVICE).unwrap());
+    let Ok(ServerStep::Challenge(offer)) = server.start().step(&token) else { panic!("refused") };
+    assert_fails(realm.server("*").start().step(&token), "alice@A…is a replay");
+    for at in 0..token.len() {
+        let mut changed = token.clone();
+        changed[at] ^= 0x20;
+        assert!(server.start().step(&changed).is_err() && server.start().step(&token[..at]).is_err(), "byte {at}");
+    }
+    assert_fails(second.step(&offer), "did not prove");
+    let mut exchange = server.start();
+    let Ok(ServerStep::Challenge(other_offer)) = exchange.step(&other_token) else { panic!("refused") };
+    assert_fails(exchange.step(&first.step(&offer).unwrap()), "no valid checksum");
+    assert_fails(exchange.step(&second.step(&other_offer).unwrap()), "after the end");
+}
+
+#[test]
+fn failures_name_their_cause() {
+    let Some(mut realm) = Realm::start() else { return };
+    realm.run("kdc.keytab('server', 'zookeeper/alias'); kdc.keytab('other', 'zookeeper/other')");
+    let (client, server) = (realm.client("alice"), realm.server(SERVICE));
+    assert_fails(
+        authenticate(&client, "zookeeper/other", &server),
+        "no key for zookeeper/other@A, only for zookeeper/alias@A, zookeeper/localhost@A",
+    );
+    assert_fails(authenticate(&client, "zookeeper/alias", &server), "is for zookeeper/alias@A, but this server is zookeeper/localhost@A");
+    assert_fails(Acceptor::new(&realm.options("server", Some("zookeeper/localhost@B"))), "the realm is wrong");
+    assert_fails(Acceptor::new(&realm.options("krb5.conf", Some(SERVICE))), "is not a keytab");
+    assert_fails(Initiator::new(&realm.options("absent.cache", None)), "cannot read the ticket cache…run kinit");
+    assert_fails(client.start("zookeeper/unknown"), "does not know the service");
+    assert_fails(client.start("zookeeper/localhost@B"), "do not trust each other");
+    for (change, cause) in [
+        ("cpw -randkey", "export"),
+        ("modprinc +requires_preauth", "not the current one"),
+        ("modprinc -allow_tix", "disabled or locked"),
+        ("modprinc +allow_tix -pwexpire 2020-01-01", "key has expired"),
+        ("delprinc", "does not know the client"),
+    ] {
+        realm.admin(&format!("{change} alice"));
+        assert_fails(client.start(SERVICE), cause);
+    }
+    realm.run("kdc.stop()");
+    assert_fails(client.start(SERVICE), "no KDC of the realm A answers (127.0.0.1:");
+    // A ticket outlasts the KDC.
+    authenticate(&client, "zookeeper/alias", &realm.server("*")).unwrap();
+}
+
+#[test]
+fn a_client_of_a_trusted_realm_gets_in_by_the_second_kdc() {
+    let Some(mut realm) = Realm::start() else { return };
+    realm.run("other = Kdc(kdc.folder / 'b', 'B').start(); kdc.trust(other); other.keytab('keys', 'hbase/node')");
+    realm.run("import socket; closed = socket.socket(); closed.bind(('127.0.0.1', 0))");
+    realm.run(r"kdc.conf.write_text(kdc.conf.read_text().replace('{', '{\nkdc = %s:%d' % closed.getsockname()))");
+    let client = Initiator::new(&realm.options("b/keys", Some("hbase/node@B"))).unwrap();
+    assert_eq!(authenticate(&client, SERVICE, &realm.server(SERVICE)).unwrap(), "hbase/node@B");
+}
+
+#[test]
+fn clients_outlive_their_first_tickets() {
+    let Some(mut realm) = Realm::start() else { return };
+    realm.admin("modprinc -maxlife 8s alice");
+    realm.run("kdc.ticket_cache('carol', 8); kdc.ticket_cache('bob', 8, renewable='1h')");
+    let [bob, carol] = ["bob-8.cache", "carol-8.cache"].map(|file| Initiator::new(&realm.options(file, None)).unwrap());
+    let (alice, server) = (realm.client("alice"), realm.server(SERVICE));
+    authenticate(&alice, SERVICE, &server).unwrap();
+    let expired = clock::now() + 8;
+    while clock::now() < expired {
+        thread::sleep(Duration::from_millis(100));
+    }
+    assert_eq!(authenticate(&bob, SERVICE, &server).unwrap(), "bob@A");
+    authenticate(&alice, SERVICE, &server).unwrap();
+    realm.run("assert kdc.log.read_text().count('alice@A for zookeeper/localhost@A') >= 2");
+    assert_fails(carol.start(SERVICE), "the ticket of carol@A…expired at…run kinit");
+    realm.run("kdc.ticket_cache('carol').rename(kdc.folder / 'carol-8.cache')");
+    assert_eq!(authenticate(&carol, SERVICE, &server).unwrap(), "carol@A");
+    assert_fails(Initiator::new(&realm.options("carol-8.cache", Some("bob"))).unwrap().start(SERVICE), "belongs to carol@A");
+}

@@ -1,0 +1,92 @@
+//! Principals, krb5.conf and `auth_to_local` rules.
+
+use std::fs;
+
+use super::assert_fails;
+use crate::NameRules;
+use crate::config::Config;
+use crate::crypto::Enctype;
+use crate::principal::Principal;
+
+const KRB5_CONF: &str = "\
+# comment
+includedir FOLDER/conf.d
+[libdefaults]
+\tdefault_realm = \"EXAMPLE.COM\"
+ default_realm = SECOND
+ clockskew = 1m 30s # short
+ ticket_lifetime=1:30
+[realms]
+ EXAMPLE.COM =
+ {
+  kdc = one:88 ; first
+  auth_to_local_names = {
+   kdc = nested
+  }
+  kdc = [::1]
+ }
+[domain_realm]
+ .example.com = EXAMPLE.COM
+ lab.example.com = LAB
+";
+
+fn load(text: &str) -> crate::Result<Config> {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    fs::create_dir(folder.join("conf.d")).unwrap();
+    fs::write(folder.join("conf.d/crypto-policies"), "[libdefaults]\npermitted_enctypes = rc4 aes128-sha2, AES -aes128-cts").unwrap();
+    fs::write(folder.join("conf.d/old.rpmsave"), "[libdefaults]\ndefault_realm = OLD").unwrap();
+    fs::write(folder.join("krb5.conf"), text.replace("FOLDER", folder.to_str().unwrap())).unwrap();
+    Config::load(Some(&folder.join("krb5.conf")))
+}
+
+#[test]
+fn krb5_conf_is_read_as_people_write_it() {
+    for text in [KRB5_CONF.to_owned(), format!("\u{feff}{}", KRB5_CONF.replace('\n', " \r\n"))] {
+        let config = load(&text).unwrap();
+        assert_eq!(config.principal("a/b").unwrap().to_string(), "a/b@EXAMPLE.COM");
+        assert_eq!(config.kdcs("EXAMPLE.COM"), ["one:88", "[::1]"]);
+        assert_eq!(["clockskew", "ticket_lifetime", "absent"].map(|key| config.seconds(key, 1).unwrap()), [90, 5400, 1]);
+        assert_eq!(config.enctypes().unwrap(), [Enctype::Aes128Sha256, Enctype::Aes256Sha1, Enctype::Aes256Sha384]);
+        let realms = ["a.example.com", "a.lab.example.com", "badexample.com"].map(|host| config.realm_of_host(host));
+        assert_eq!(realms, [Some("EXAMPLE.COM"), Some("LAB"), None]);
+    }
+}
+
+#[test]
+fn mistakes_in_krb5_conf_are_named() {
+    assert_fails(load("[realms]\n\n}"), "krb5.conf, line 3");
+    assert_fails(load("include FOLDER/krb5.conf"), "includes itself");
+    assert_fails(load("include FOLDER/absent"), "cannot read…absent");
+    assert_fails(load("[libdefaults]\nclockskew = soon").unwrap().seconds("clockskew", 0), "clockskew = soon");
+    assert_fails(load("[libdefaults]\npermitted_enctypes = rc4-hmac").unwrap().enctypes(), "no AES type");
+    assert_fails(load("").unwrap().principal("a\nb"), r"a\nb has no realm");
+}
+
+#[test]
+fn separators_within_a_component_stay_escaped() {
+    let principal = Principal::parse(r"a\/b\@c/d@R").unwrap();
+    assert_eq!(principal.components, ["a/b@c", "d"]);
+    assert_eq!(principal.to_string(), r"a\/b\@c/d@R");
+    for bad in ["", "a@", "@R", "a//b", "a@R@S"] {
+        assert_fails(Principal::parse(bad), "not a Kerberos principal");
+    }
+}
+
+#[test]
+fn the_first_rule_that_applies_gives_the_short_name() {
+    let rules = r"RULE:[1:$1@$0](.*@\QB.ORG\E$)s/@.*// RULE:[2:$1@$0](nn@A|jn@A)s/.*/hdfs/RULE:[2:$2](a.b.c)s/\.(.)/_$1x/g
+                  RULE:[1:$1](twice)s/.*/x/g RULE:[1:$1@$0](.*@C) DEFAULT";
+    let rules = NameRules::parse(rules).unwrap();
+    for (name, short) in
+        [("bob@B.ORG", "bob"), ("jn/h@A", "hdfs"), ("xjn/h@A", "xjn"), ("s/a.b.c@Z", "a_bx_cx"), ("twice@A", "xx"), ("a/b", "a/b")]
+    {
+        assert_eq!(rules.short_name(name, "A").unwrap(), short);
+    }
+    assert_fails(rules.short_name("bob@BxORG", "A"), "no auth_to_local rule applies to bob@BxORG");
+    assert_fails(rules.short_name("bob@C", "A"), "remove / and @");
+    assert_fails(rules.short_name("a/b/c@A", "A"), "neither the form");
+    for bad in ["default", "RULE:[1:$2]", "RULE:[x:$1]", "RULE:[1:$1]([)", "RULE:[1:$1]s/a/$1/", "RULE:[1:$1]s/a/b"] {
+        assert_fails(NameRules::parse(bad), bad);
+    }
+}
