@@ -42,10 +42,11 @@ IDENTITIES = {NAME_NODE: "dfs.ha.namenode.id", CONTROLLER: "dfs.ha.namenode.id",
 
 
 class Hadoop(jvm.Product):
-    def __init__(self, folder, ensemble):
+    def __init__(self, folder, ensemble, more_settings=()):
         super().__init__("hadoop", folder, ensemble)
         settings = {**SETTINGS, **{f"{key}.{one}": f"127.0.0.1:{servers.free_port()}" for key in ADDRESSES for one in PAIR}}
         settings.update({f"dfs.namenode.name.dir.paddock.{one}": f"file://{{folder}}/{one}" for one in PAIR})
+        settings.update(more_settings)
         # Each part of Hadoop reads its defaults after the settings of the part below it.
         self.write_settings(("core-site.xml", "hdfs-site.xml", "yarn-site.xml"), settings)
         # The pages of a name node are in no jar, and it does not start without their folder.

@@ -38,14 +38,14 @@ SECONDS = 120
 
 
 class Kafka(jvm.Product):
-    def __init__(self, folder, ensemble):
+    def __init__(self, folder, ensemble, more_settings=""):
         super().__init__("kafka", folder, ensemble)
         self.brokers = {}
         addresses = []
         for broker in BROKERS:
             port, guarded_port = servers.free_port(), servers.free_port()
             text = SETTINGS.format(id=broker, port=port, guarded_port=guarded_port, folder=folder, quorum=self.quorum)
-            (folder / f"{broker}.properties").write_text(text)
+            (folder / f"{broker}.properties").write_text(text + more_settings)
             addresses.append((f"127.0.0.1:{port}", f"127.0.0.1:{guarded_port}"))
             self.start(broker)
         self.user = self.start_user("KafkaUser", *(",".join(listener) for listener in zip(*addresses)))

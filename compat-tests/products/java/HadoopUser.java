@@ -33,19 +33,21 @@ public final class HadoopUser {
     }
 
     public boolean isActiveNameNode(String name) {
-        return isActive(new NNHAServiceTarget(settings, service, name));
+        return isActive(new NNHAServiceTarget(settings, service, name), "dfs.namenode.kerberos.principal");
     }
 
     public boolean isActiveManager(String name) throws Exception {
         YarnConfiguration its = new YarnConfiguration(settings);
         its.set(YarnConfiguration.RM_HA_ID, name);
-        return isActive(new RMHAServiceTarget(its));
+        return isActive(new RMHAServiceTarget(its), YarnConfiguration.RM_PRINCIPAL);
     }
 
     /** False too when nobody answers. */
-    private boolean isActive(HAServiceTarget target) {
+    private boolean isActive(HAServiceTarget target, String principalKey) {
+        Configuration its = new Configuration(settings);
+        its.set("hadoop.security.service.user.name.key", settings.get(principalKey, ""));
         try {
-            return target.getProxy(settings, ASK_MS).getServiceStatus().getState() == HAServiceState.ACTIVE;
+            return target.getProxy(its, ASK_MS).getServiceStatus().getState() == HAServiceState.ACTIVE;
         } catch (Exception silent) {
             return false;
         }
