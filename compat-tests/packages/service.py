@@ -39,6 +39,7 @@ def life(bare, folder, clone, previous):
     step("Change the configuration")
     failures()
     other_directory()
+    agent()
 
     before = unit("MainPID")
     step("Upgrade", "/new")
@@ -53,6 +54,22 @@ def life(bare, folder, clone, previous):
     left = inside("find /etc /usr /var/lib /var/log -name '*paddock*'")
     assert left == "/etc/systemd/system/paddock.service.d", left
     assert (folder / "srv/paddock/version-2").exists()
+
+
+def agent():
+    def hooks():
+        return inside("cat /run/hooks").split()
+
+    lines = "".join(f'{hook} = "echo {hook} >>/run/hooks"\n' for hook in ("promote", "demote", "fence"))
+    inside(f"""echo 'servers = "127.0.0.1"\nsession_timeout = "12s"\n[role.job.hooks]\n{lines}' >/etc/paddock/agent.toml""")
+    assert inside("systemd-analyze verify --man=no paddock-agent.service paddock-agent-fence.service") == ""
+    inside("systemctl enable --now paddock-agent")
+    wait_for("the role", lambda: "job active" in inside("systemctl status paddock-agent"))
+    inside("systemctl restart paddock-agent; systemctl reload paddock-agent; sleep 10; paddock agent may-serve job")
+    assert hooks() == ["demote", "promote"]
+    # Agent and guard die, and the agent cannot start again.
+    inside("sed -i '1i wrong = 1' /etc/paddock/agent.toml; systemctl kill -s KILL paddock-agent")
+    wait_for("the fence", lambda: hooks()[-1] == "fence")
 
 
 def failures():
