@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use paddock_client::sasl_args::SaslArguments;
 use paddock_client::servers;
 use paddock_client::tls_args::TlsArguments;
 use paddock_client::transport::Transport;
@@ -31,6 +32,7 @@ const KEYS: &[&str] = &[
     "proof",
     "auth_file",
     "tls",
+    "sasl",
     "role",
     "serve",
     "render",
@@ -165,7 +167,25 @@ pub(crate) fn ensemble(top: &Section<'_>) -> Result<Ensemble, String> {
         let credentials = credentials.ok_or_else(|| top.error("auth_file", "the file must have one line, digest:USER:PASSWORD"))?;
         auth.push(("digest".to_owned(), credentials.to_owned()));
     }
-    Ok(Ensemble { hosts, chroot, timeout: timeout(top)?, auth, transport: transport(top)? })
+    Ok(Ensemble { hosts, chroot, timeout: timeout(top)?, auth, transport: with_sasl(top, transport(top)?)? })
+}
+
+fn with_sasl(top: &Section<'_>, transport: Transport) -> Result<Transport, String> {
+    let Some(sasl) = top.table("sasl")? else { return Ok(transport) };
+    sasl.allow(&["user", "password_file", "kerberos", "keytab", "service", "jaas", "section"])?;
+    let arguments = SaslArguments {
+        sasl_user: sasl.string("user")?,
+        sasl_password: None,
+        sasl_password_file: sasl.path("password_file")?,
+        sasl_kerberos: sasl.boolean("kerberos")?.unwrap_or(false),
+        sasl_keytab: sasl.path("keytab")?,
+        sasl_service: sasl.string("service")?,
+        sasl_jaas: sasl.path("jaas")?,
+        sasl_section: sasl.string("section")?,
+    };
+    arguments
+        .add_to(transport)
+        .map_err(|why| top.error("sasl", why.replace("--sasl-password-", "sasl.password_").replace("--sasl-", "sasl.")))
 }
 
 fn transport(top: &Section<'_>) -> Result<Transport, String> {

@@ -113,6 +113,9 @@ fn judge_features(survey: &Survey, target: Target, report: &mut Report) {
             report.add(Level::Fact, &member.name(), text);
         }
     }
+    if let Some(problem) = survey.config_problem.as_ref().filter(|_| survey.membership.is_some() && survey.acl_schemes.is_empty()) {
+        report.add(Level::Caution, "acl", format!("not checked: {problem}"));
+    }
     if survey.acl_schemes.contains("sasl") {
         report.add(Level::Caution, "acl", "znodes near the root belong to SASL users: Paddock needs the same JAAS file and JVM flags");
     }

@@ -86,6 +86,9 @@ fn write_refusal(f: &mut fmt::Formatter<'_>, code: ErrorCode, path: &str) -> fmt
         ErrorCode::BAD_VERSION => write!(f, "version No is not valid : {path}"),
         ErrorCode::QUOTA_EXCEEDED => write!(f, "Quota has exceeded : {path}"),
         ErrorCode::NO_WATCHER => write!(f, "KeeperErrorCode = No such watcher for {path}"),
+        ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH => {
+            write!(f, "KeeperErrorCode = {code} for {path}: the server requires a login; give the --sasl options or --auth")
+        }
         code => write!(f, "KeeperErrorCode = {code} for {path}"),
     }
 }
