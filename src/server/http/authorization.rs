@@ -19,6 +19,7 @@ pub(super) struct Refusal {
 
 const MISSING: Refusal = Refusal { status: 401, reason: "Auth info is missing for the command" };
 const NOT_AUTHENTICATED: Refusal = Refusal { status: 401, reason: "Not authenticated" };
+const NOT_ENFORCED_SCHEME: Refusal = Refusal { status: 401, reason: "Not authenticated with an enforced scheme, nor as a super user" };
 const NOT_AUTHORIZED: Refusal = Refusal { status: 403, reason: "Not authorized" };
 
 /// The identities of `digest USER:PASSWORD`, `Basic ...` (the same, as `curl -u` sends it), `ip` or `x509`.
@@ -64,6 +65,11 @@ pub(super) fn certificate_identities(services: &Services, request: &Request) -> 
 /// The identities, if they have every permission on `/`. One permission is not enough (CVE-2025-58457).
 pub(super) fn require_root(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
     let identities = identities(services, request)?;
+    // An open root must not give the whole tree to those whom the client ports keep out. HTTP has no SASL, so a super user may pass.
+    let enforced = services.context.settings.enforced_schemes.as_ref();
+    if enforced.is_some_and(|schemes| !identities.iter().any(|who| who.scheme == "super" || schemes.contains(&who.scheme))) {
+        return Err(refuse(services, request, &identities[0].scheme, None, NOT_ENFORCED_SCHEME));
+    }
     let is_allowed = services.context.settings.skip_acl || {
         let tree = services.node.shared.tree.read();
         // While a member's state is replaced, an empty tree with an open root stands in for it.
