@@ -159,3 +159,6 @@ packages-long: ## from a fresh clone: containers, the Debian package under syste
 
 products: build ## Kafka, HBase and Hadoop with their data in an ensemble, while servers are killed
 	compat-tests/products/run
+
+zookeeper-suite: build ## ZooKeeper's own SASL tests against server processes; a few minutes
+	compat-tests/zookeeper-suite/run

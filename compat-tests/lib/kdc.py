@@ -11,8 +11,8 @@ import debian
 import servers
 
 PACKAGES = (
-    "krb5-kdc", "krb5-admin-server", "krb5-user", "libkrb5-3", "libkrb5support0", "libk5crypto3", "libgssapi-krb5-2", "libgssrpc4", "libkdb5-10",
-    "libkadm5clnt-mit12", "libkadm5srv-mit12", "libverto1", "libverto-libev1", "libev4", "libss2", "libkeyutils1",
+    "krb5-kdc", "krb5-admin-server", "krb5-user", "libkrb5-3", "libkrb5support0", "libk5crypto3", "libgssapi-krb5-2", "libgssrpc4",
+    "libkdb5-10", "libkadm5clnt-mit12", "libkadm5srv-mit12", "libverto1", "libverto-libev1", "libev4", "libss2", "libkeyutils1",
 )
 ENCTYPES = ("aes256-cts-hmac-sha1-96", "aes128-cts-hmac-sha1-96", "aes256-cts-hmac-sha384-192", "aes128-cts-hmac-sha256-128")
 SECONDS = 60

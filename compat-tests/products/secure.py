@@ -52,7 +52,8 @@ class KerberosEnsemble(Ensemble):
         if not jaas.exists():
             keytab = self.kdc.keytab(f"{service}.keytab", principal)
             options = f'useKeyTab=true storeKey=true useTicketCache=false keyTab="{keytab}" principal="{principal}"'
-            jaas.write_text("".join(f"{name} {{ com.sun.security.auth.module.Krb5LoginModule required {options}; }};\n" for name in sections))
+            entry = f"com.sun.security.auth.module.Krb5LoginModule required {options};"
+            jaas.write_text("".join(f"{name} {{ {entry} }};\n" for name in sections))
         return [f"java.security.auth.login.config={jaas}", f"java.security.krb5.conf={self.kdc.conf}"]
 
     def client_flags(self, service):
