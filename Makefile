@@ -20,7 +20,7 @@ INSTRUCTIONS ?=
 .DEFAULT_GOAL := build
 .PHONY: packages packages-long run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
-	agent-faults differential-long metrics-long web-long migration migration-large tls tls-clients side-by-side-tls products
+	agent-faults differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls products
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -134,6 +134,9 @@ hostile: build ## attacks by clients, larger than in make test; HOSTILE=--table 
 
 tls: build ## TLS in every composition of ZooKeeper and Paddock, with rolling restarts; four minutes
 	compat-tests/tls/run --long
+
+sasl: build ## four clients with passwords and Kerberos against ZooKeeper and Paddock, and mixed ensembles; three minutes
+	compat-tests/sasl/run --long
 
 tls-clients: build ## six clients through TLS against nine setups of ZooKeeper and Paddock; a minute
 	compat-tests/tls-clients/run --long

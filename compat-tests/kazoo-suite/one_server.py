@@ -45,14 +45,20 @@ def stores():
 class ManagedServer:
     """One server under the names the suite calls: run, stop, reset, destroy."""
 
-    def __init__(self, settings):
+    def __init__(self, entries, system_properties, jaas_config):
         kind = os.environ["KAZOO_SUITE_KIND"]
         options = JVM_OPTIONS if kind == "java" else ()
         folder = pathlib.Path(os.environ["KAZOO_SUITE_DIR"]) / f"server-{next(numbers)}"
         (ca, own, _), port = stores(), free_port()
         self.secure_address = f"{HOST}:{port}"
         secure = {"secureClientPort": port, "secureClientPortAddress": HOST, **certificates.settings(own, ca)}
+        settings = settings_of(entries, [flag for flag in system_properties if ".security.krb5." not in flag])
         self._server = Server(kind, folder, settings=settings | secure, properties=options)
+        if jaas_config is not None:
+            (folder / "jaas.conf").write_text(jaas_config)
+            self._server.properties += [flag.removeprefix("-D") for flag in system_properties if ".security.krb5." in flag]
+            # ZooKeeper 3.9.6 has no DIGEST-MD5 in its default mode.
+            self._server.properties += [f"java.security.auth.login.config={folder / 'jaas.conf'}", "zookeeper.fips-mode=false"]
 
     @property
     def address(self):
@@ -107,10 +113,10 @@ class ZookeeperCluster:
 
     def __init__(self, install_path=None, classpath=None, size=1, port_offset=0, observer_start_id=-1,
                  configuration_entries=(), java_system_properties=(), jaas_config=None):
-        if int(size) != 1 or jaas_config is not None:
-            raise ValueError(f"one server without JAAS is what runs here, the suite asked for {size}")
-        self._arguments = (configuration_entries, java_system_properties)
-        self._servers = [ManagedServer(settings_of(*self._arguments))]
+        if int(size) != 1:
+            raise ValueError(f"one server is what runs here, the suite asked for {size}")
+        self._arguments = (configuration_entries, java_system_properties, jaas_config)
+        self._servers = [ManagedServer(*self._arguments)]
 
     def __getitem__(self, index):
         return self._servers[index]
@@ -131,7 +137,7 @@ class ZookeeperCluster:
         """Ends the server for good; the next start is a new server with nothing in it."""
         for server in self._servers:
             server.destroy()
-        self._servers = [ManagedServer(settings_of(*self._arguments))]
+        self._servers = [ManagedServer(*self._arguments)]
 
     def reset(self):
         for server in self._servers:

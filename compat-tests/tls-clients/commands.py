@@ -75,16 +75,24 @@ def only_a_secure_port(matrix):
     expect(paddock("status", server.config_path, "--live"), 1, "probably not running")
 
 
+def page_parts():
+    """The part about TLS, and that about Kerberos, which the stage sasl runs."""
+    return (stage.ROOT / "docs" / "security.md").read_text().split("\n## Kerberos\n")
+
+
 def page(folder):
+    run_blocks(page_parts()[0], folder, os.environ)
+
+
+def run_blocks(text, folder, environment):
     """Runs all `sh` blocks as one script, on free ports. The lines of the `text` blocks must be among what it prints, in order."""
-    text = (stage.ROOT / "docs" / "security.md").read_text()
     ports = {}
-    text = re.sub(r"\b(?:228|288|388|808)\d\b", lambda port: str(ports.setdefault(port[0], free_port())), text)
+    text = re.sub(r"\b(?:218|228|288|388|808)\d\b", lambda port: str(ports.setdefault(port[0], free_port())), text)
     script, shown = ("".join(re.findall(rf"^```{kind}\n(.*?)^```$", text, re.M | re.S)) for kind in ("sh", "text"))
     (folder / "bin").mkdir(parents=True)
     (folder / "bin" / "paddock").symlink_to(stage.paddock_binary())
-    variables = {"PATH": f"{folder / 'bin'}:{stage.ROOT / 'bin'}:{os.environ['PATH']}", "PADDOCK": str(stage.paddock_binary())}
-    process = launch(["bash", "-eu", "-c", script], folder, folder / "output", env=os.environ | variables)
+    variables = {"PATH": f"{folder / 'bin'}:{stage.ROOT / 'bin'}:{environment['PATH']}", "PADDOCK": str(stage.paddock_binary())}
+    process = launch(["bash", "-eu", "-c", script], folder, folder / "output", env=environment | variables)
     try:
         code = process.wait(SECONDS)
     finally:

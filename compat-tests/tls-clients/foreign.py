@@ -54,7 +54,7 @@ def kazoo(attempts):
     return in_one_process([python, HERE / "attempts.py"], attempts)
 
 
-def build_c(folder):
+def build_c(folder, program=HERE / "attempt.c", more=()):
     stage.need("npm", "cc")
     languages.command(["npm", "pack", C_SOURCE], cwd=folder)
     shutil.unpack_archive(next(folder.glob("*.tgz")), folder, filter="data")
@@ -62,8 +62,8 @@ def build_c(folder):
     source = folder / "zookeeper-client-c"
     (source / "include" / "config.h").write_text('#define PACKAGE_STRING "zookeeper C client"\n')
     flags = ["-w", "-D_GNU_SOURCE", "-DTHREADED", "-Iinclude", "-Igenerated", *(f"-DHAVE_{name}" for name in C_FEATURES.split())]
-    files = [HERE / "attempt.c", "generated/zookeeper.jute.c", *(f"src/{name}.c" for name in C_FILES.split())]
-    languages.command(["cc", *flags, *files, "-o", folder / "attempt", "-lssl", "-lcrypto", "-lpthread", "-lm"], cwd=source)
+    files = [program, "generated/zookeeper.jute.c", *(f"src/{name}.c" for name in C_FILES.split())]
+    languages.command(["cc", *flags, *files, *more, "-o", folder / "attempt", "-lssl", "-lcrypto", "-lpthread", "-lm"], cwd=source)
 
 
 def c(attempts):

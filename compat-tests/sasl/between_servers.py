@@ -1,0 +1,113 @@
+"""SASL between servers, with ZooKeeper (J) and Paddock (P) as members."""
+import struct
+
+import members
+import secured
+import servers
+from logins import CREATOR, NO_AUTH, SETTINGS, Client, password, users
+from quorum import make_leader, wait_for_write
+from secured import KINDS, PATIENCE, error_of, takes_server, wait_for, wait_for_log
+
+STEPS = [f"quorum.auth.{name}" for name in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")]
+MAGIC = 0x5F2435013501EDCC
+
+
+def new_ensemble(site, letters, mechanism, settings=None):
+    """Members that require SASL of each other, not started."""
+    server, learner = (users("zk"), password("zk")) if mechanism == "digest" else [site.keytab(f"zk/{servers.HOST}")] * 2
+    common = {"initLimit": "60", "syncLimit": "40", "quorum.auth.kerberos.servicePrincipal": "zk/_HOST", **dict.fromkeys(STEPS, "true")}
+    properties = site.properties(Server=users("alice", "bob"), QuorumServer=server, QuorumLearner=learner)
+    kinds = [KINDS[letter] for letter in letters]
+    return members.Ensemble(kinds, site.folder, settings=SETTINGS | common | (settings or {}), properties=properties)
+
+
+def mixed(site, mechanism, letters, *tls):
+    """Each kind leads once, and checks a SASL identity that a follower forwards."""
+    ensemble = new_ensemble(site, letters, mechanism, secured.Site(site.folder).member_settings() if tls else None).start()
+    Client(ensemble.servers[1]).log_in("alice").create("/own", acl=CREATOR)
+    first = letters[ensemble.leader(PATIENCE) - 1]
+    for kind in sorted(set(letters), key=lambda kind: kind != first):
+        if kind != first:
+            make_leader(ensemble, letters.index(kind) + 1)
+        ensemble.wait_all_serving(PATIENCE)
+        for server in ensemble.servers.values():
+            assert [error_of(Client(server).log_in(user).set_data, "/own", b"") for user in ("alice", "bob")] == [0, NO_AUTH]
+
+
+def backup(site, ensemble, module, **outcome):
+    """A backup joins the leader as an observer."""
+    port, _ = ensemble.ports[ensemble.leader(PATIENCE)]
+    login = ("--sasl-jaas", site.jaas(QuorumLearner=module), "--sasl-section", "QuorumLearner", "--sasl-service", "zk/_HOST")
+    site.paddock("backup", "--quorum", f"{servers.HOST}:{port}", *login, site.folder / "backups", **outcome)
+
+
+def strangers_are_refused(site):
+    ensemble = new_ensemble(site, "PPP", "digest", {"audit.enable": "true", "paddock.audit.file": "audit.log"}).start()
+    sid = ensemble.leader(PATIENCE)
+    leader, (quorum_port, election_port) = ensemble.servers[sid], ensemble.ports[sid]
+    assert takes_server(ensemble, None) == [False, False]
+    wait_for_log(leader, "it does not log in")
+    claimed_success = struct.pack(">qii", MAGIC, 1, 0) * 2
+    for port, greeting in ((quorum_port, b""), (election_port, struct.pack(">q", 99))):
+        for packets in (claimed_success, struct.pack(">qii", MAGIC, 0, 2**31 - 1), struct.pack(">qii", MAGIC, 0, -2)):
+            with secured.connect(port) as link:
+                link.sendall(greeting + packets)
+                assert secured.read_to_end(link).endswith(struct.pack(">qii", MAGIC, -1, 0))
+    backup(site, ensemble, password("alice"), fails=True, says="refused the login")
+    wait_for(lambda: "alice" in (leader.folder / "audit.log").read_text(), "the audit event")
+    backup(site, ensemble, password("zk"))
+
+
+def cve_2023_44981(site):
+    """A principal without a host passed the check of hosts. Here it tries both ports, and so does one of another host."""
+    ensemble = new_ensemble(site, "PPP", "kerberos")
+    first, second, third = ensemble.servers.values()
+    first.launch()
+    second.start(PATIENCE)
+    leader, usual = ensemble.servers[ensemble.leader(PATIENCE)], third.properties
+    for principal in ("eve", "zk/elsewhere"):
+        third.properties = site.properties(QuorumServer=site.keytab(f"zk/{servers.HOST}"), QuorumLearner=site.keytab(principal))
+        third.launch()
+        wait_for_log(leader, f'{principal}@EXAMPLE.COM" cause="the principal is not that of a member')
+        backup(site, ensemble, site.keytab(principal), fails=True, says="refused the login")
+        assert not third.serves()
+        third.kill()
+    third.properties = usual
+    third.start(PATIENCE)
+    backup(site, ensemble, site.keytab(f"zk/{servers.HOST}"))
+
+
+def observer_on_its_own_host(site):
+    """ZOOKEEPER-4886. It joins through a follower; the voters have their principal by the canonical name of their address."""
+    settings = {"kerberos.canonicalizeHostNames": "true", "observerMasterPort": servers.free_port()}
+    ensemble = new_ensemble(site, "PPP", "kerberos", settings)
+    for sid, server in ensemble.servers.items():
+        server.settings["server.3"] = server.settings["server.3"].replace(servers.HOST, "127.0.0.3") + ":observer"
+        module = site.keytab("zk/127.0.0.3" if sid == 3 else "zk/localhost")
+        server.properties = site.properties(QuorumServer=module, QuorumLearner=module)
+    wait_for_write(ensemble.start().servers[3])
+    assert ensemble.modes()[3] == "observer"
+
+
+def rolling_restarts(site, letters):
+    """SASL is turned on in three rounds, and every member serves after every restart."""
+    ensemble = new_ensemble(site, letters, "digest", dict.fromkeys(STEPS, "false")).start()
+    for key in STEPS:
+        assert "J" in letters or takes_server(ensemble, None) == [True, True]
+        for server in ensemble.servers.values():
+            server.settings[key] = "true"
+            wait_for_write(server.restart(seconds=PATIENCE))
+            ensemble.wait_all_serving(PATIENCE)
+    assert takes_server(ensemble, None) == [False, False]
+
+
+CASES = [
+    (mixed, "digest", "PJP"),
+    (mixed, "kerberos", "PJP"),
+    (mixed, "kerberos", "PPP", "tls"),
+    (strangers_are_refused,),
+    (cve_2023_44981,),
+    (observer_on_its_own_host,),
+    (rolling_restarts, "PPP"),
+]
+LONG_CASES = [(mixed, "digest", "JPJ", "tls"), (mixed, "kerberos", "JPJ"), (rolling_restarts, "PJP")]
