@@ -101,8 +101,8 @@ fn describe(error: &Error) -> String {
         (kind, Some(detail)) => format!("{kind}: {detail}"),
         (kind, None) => kind.to_string(),
     };
-    let source = error.line().and_then(|line| Some((line, error.template_source()?.lines().nth(line.checked_sub(1)?)?)));
-    source.map_or(why.clone(), |(line, text)| format!("{why} (line {line}: {:.100})", text.trim()))
+    // The line is not quoted: it may have a password, and problems are published in the host's znode.
+    error.line().map_or(why.clone(), |line| format!("{why} (line {line} of the template)"))
 }
 
 struct Bounded(Vec<u8>);

@@ -42,6 +42,17 @@ pub fn run(arguments: &Arguments) -> io::Result<()> {
                 version = number.as_bytes()[0] - b'0';
                 Some("OK\tPaddock\n".to_owned())
             }
+            ["Q", name, _, "SOA", ..] if version > 0 => {
+                // PowerDNS 4.7 reads on after a FAIL of this question until its timeout. The question after it fails instead.
+                let is_apex = domain(name).is_ok_and(|name| name == arguments.zone);
+                let stand_in =
+                    || data(version, name, RecordType::SOA, 0, &format!("{name} hostmaster.{name} 1 3600 600 86400 0")) + "END\n";
+                Some(if is_apex {
+                    lookup(arguments, &mut connection, name, "SOA", version).unwrap_or_else(stand_in)
+                } else {
+                    "END\n".to_owned()
+                })
+            }
             ["Q", name, _, kind, ..] if version > 0 => lookup(arguments, &mut connection, name, kind, version),
             ["PING" | "CMD", ..] => Some("END\n".to_owned()),
             _ => None,
@@ -50,6 +61,11 @@ pub fn run(arguments: &Arguments) -> io::Result<()> {
             return Ok(());
         }
     }
+}
+
+fn data(version: u8, name: &str, kind: RecordType, ttl: u32, content: &str) -> String {
+    let scope = if version >= 3 { "0\t1\t" } else { "" };
+    format!("DATA\t{scope}{name}\tIN\t{kind}\t{ttl}\t-1\t{content}\n")
 }
 
 /// `None` is a failure, which PowerDNS turns into SERVFAIL.
@@ -69,11 +85,10 @@ fn lookup(arguments: &Arguments, connection: &mut Option<TcpStream>, name: &str,
         if !matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain) {
             return None;
         }
-        let scope = if version >= 3 { "0\t1\t" } else { "" };
         for record in response.answers.iter().filter(|record| kind == "ANY" || record.record_type().to_string() == kind) {
             // The priority of an SRV record is a field of its own.
             let content = record.data.to_string().replacen(' ', "\t", usize::from(record.record_type() == RecordType::SRV));
-            lines += &format!("DATA\t{scope}{name}\tIN\t{}\t{}\t-1\t{content}\n", record.record_type(), record.ttl);
+            lines += &data(version, name, record.record_type(), record.ttl, &content);
         }
     }
     Some(lines + "END\n")

@@ -18,7 +18,8 @@ use crate::rule::Lease;
 
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 /// A lock creates the first two, an election three. The last is kazoo's read lock.
-const MARKERS: [&str; 4] = ["lock-", "__lock__", "latch-", "__rlock__"];
+const MARKERS: [&str; 4] = ["lock-", "__lock__", LATCH, "__rlock__"];
+const LATCH: &str = "latch-";
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// What the session has found out.
@@ -155,9 +156,14 @@ impl Contender {
     /// Writes the znodes, which needs a quorum on any server, and waits until the next proof is due.
     fn prove(&self, session: &mut Session, held: &mut Held) -> Result<(), SessionError> {
         // The watch tells at once when the znodes are deleted.
-        unless(ErrorCode::NO_NODE, session.children(&self.path, true))?;
+        let children = session.children(&self.path, true)?;
+        if let Some(znode) = held.znodes.iter().find(|znode| !children.iter().any(|name| *name == znode[self.path.len() + 1..])) {
+            return Err(SessionError::Refused { what: format!("renew {znode}"), code: ErrorCode::NO_NODE });
+        }
+        // A waiting `LeaderLatch` does not renew its watch after a change of data, and would never lead.
+        let written = held.znodes.iter().filter(|znode| !znode[self.path.len()..].contains(LATCH));
         let (sent, timeout) = (Moment::now(), session.timeout());
-        let writes: Vec<_> = held.znodes.iter().map(|znode| Write::Set(znode, self.value.as_bytes(), ANY_VERSION)).collect();
+        let writes: Vec<_> = written.map(|znode| Write::Set(znode, self.value.as_bytes(), ANY_VERSION)).collect();
         multi(session, "renew the lock's znodes", &writes)?;
         // A follower reports a session to the leader up to half a tick late, so after a gap the leader may know only the proof before.
         let counted = held.proven.replace(sent).map_or(sent, |before| sent.min(before + timeout / 4));
