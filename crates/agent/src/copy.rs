@@ -28,6 +28,9 @@ const DATA: &str = "@data";
 const ZNODES_MAX: usize = 10_000;
 const NAME_BYTES_MAX: usize = 255;
 const PATH_BYTES_MAX: usize = 1024;
+/// For more files, one sync of the whole file system replaces a flush of the disk for each.
+#[cfg(target_os = "linux")]
+const SINGLE_SYNCS_MAX: usize = 200;
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The directory of the copy.
@@ -115,6 +118,10 @@ impl Store {
             }
         }
         written.iter().try_for_each(|(path, mode)| set_mode(path, *mode))?;
+        #[cfg(target_os = "linux")]
+        if written.len() > SINGLE_SYNCS_MAX {
+            return Ok(rustix::fs::syncfs(File::open(new)?)?);
+        }
         written.keys().try_for_each(|path| File::open(path)?.sync_all())
     }
 

@@ -47,11 +47,21 @@ pub struct Reads {
 
 impl Template {
     pub fn parse(source: &str) -> Result<Self, String> {
+        if source.is_empty() {
+            return Err("the template is empty; for an empty file write {# nothing #}".to_owned());
+        }
         let mut environment = Environment::new();
         let syntax = SyntaxConfig::builder().keep_trailing_newline(true).build();
         environment.set_syntax(syntax.map_err(|error| describe(&error))?);
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
         environment.set_auto_escape_callback(|_| AutoEscape::None);
+        environment.set_formatter(|output, state, value| {
+            if value.is_none() {
+                Err(unknown("null", "cannot be printed; test for it, or use tojson"))
+            } else {
+                minijinja::escape_formatter(output, state, value)
+            }
+        });
         environment.set_debug(true);
         environment.set_fuel(Some(FUEL));
         environment.set_recursion_limit(100);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use paddock_client::sasl_args::SaslArguments;
 use paddock_client::servers;
 use paddock_client::tls_args::TlsArguments;
 
@@ -29,6 +30,8 @@ pub struct Connection {
     auth: Vec<String>,
     #[command(flatten)]
     tls: TlsArguments,
+    #[command(flatten)]
+    sasl: SaslArguments,
 }
 
 impl Connection {
@@ -40,7 +43,8 @@ impl Connection {
         if !TIMEOUTS.contains(&self.session_timeout) {
             return Err((USAGE, "--session-timeout must be between 1s and 10m".to_owned()));
         }
-        Ok(Ensemble { hosts, chroot, timeout: self.session_timeout, auth, transport: self.tls.transport().map_err(|why| (USAGE, why))? })
+        let transport = self.tls.transport().and_then(|transport| self.sasl.add_to(transport)).map_err(|why| (USAGE, why))?;
+        Ok(Ensemble { hosts, chroot, timeout: self.session_timeout, auth, transport })
     }
 }
 

@@ -93,10 +93,11 @@ impl Contender {
             let is_expired = matches!(error, SessionError::Expired(_)) || code == Some(ErrorCode::SESSION_EXPIRED);
             let is_passing = [ErrorCode::SESSION_MOVED, ErrorCode::THROTTLED_OP].map(Some).contains(&code);
             let is_unproven = held.as_ref().is_none_or(|held| held.proven.is_none());
+            let is_denied = session.is_none() && matches!(error, SessionError::AuthFailed { .. } | SessionError::Sasl { .. });
             pause = RETRY_PAUSE;
             if is_expired && is_unproven {
                 (session, held) = (None, None);
-            } else if is_expired || (code.is_some() && !is_passing) || matches!(error, SessionError::AuthFailed { .. }) {
+            } else if is_expired || (code.is_some() && !is_passing) || is_denied {
                 let remedy =
                     if code == Some(ErrorCode::NO_AUTH) { "; give credentials with --auth, or change the znode's ACL" } else { "" };
                 (self.tell)(News::Over(format!("{error}{remedy}")));

@@ -1,0 +1,32 @@
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.util.concurrent.TimeUnit;
+import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.framework.recipes.leader.LeaderLatch;
+import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.retry.RetryForever;
+
+/** Curator's lock and latch, driven by words on standard input. */
+public class Contender {
+    public static void main(String[] arguments) throws Exception {
+        var client = CuratorFrameworkFactory.newClient(arguments[0], new RetryForever(100));
+        client.start();
+        var lock = new InterProcessMutex(client, "/lock");
+        var latch = new LeaderLatch(client, "/latch", "curator");
+        var input = new BufferedReader(new InputStreamReader(System.in));
+        for (String word; (word = input.readLine()) != null;) {
+            Object answer = "done";
+            switch (word) {
+                case "try" -> answer = lock.acquire(200, TimeUnit.MILLISECONDS);
+                case "acquire" -> lock.acquire();
+                case "release" -> lock.release();
+                case "join" -> latch.start();
+                case "leader" -> answer = latch.getLeader().getId() + " " + latch.await(200, TimeUnit.MILLISECONDS);
+                case "await" -> latch.await();
+                case "leave" -> latch.close();
+                default -> throw new IllegalArgumentException(word);
+            }
+            System.out.println(word + " " + answer);
+        }
+    }
+}
