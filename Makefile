@@ -20,7 +20,7 @@ INSTRUCTIONS ?=
 .DEFAULT_GOAL := build
 .PHONY: packages packages-long run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
-	agent-faults differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls products
+	agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls products
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -122,6 +122,9 @@ ensemble-chaos: build ## ensembles of three and five servers under faults for CH
 
 compositions: build ## faults in every mixture of three Java and Paddock servers, COMPOSITIONS (200) rounds
 	compat-tests/chaos/compositions --rounds $(COMPOSITIONS)
+
+hosts-long: build ## 50 agents under 20 changes a second; locks under ROUNDS (20) rounds of eight faults, 80 s each
+	compat-tests/hosts/run --long --rounds $(ROUNDS)
 
 agent-faults: build ## MariaDB pairs under 200 faults, 100 deaths of members, Patroni; as root, 12 minutes; AGENT=--help
 	compat-tests/agent/run --long $(AGENT)

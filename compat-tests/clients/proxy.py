@@ -19,6 +19,7 @@ HOST = "127.0.0.1"
 CHUNK = 65536
 START_SECONDS = 10
 LATE_SECONDS = 0.15
+RETRY_SECONDS = 0.05
 MODES = {"cut": "cut", "freeze": "frozen", "lose-up": "lose-up", "lose-down": "lose-down", "slow": "slow", "heal": "open"}
 RESETTING = ("drop", "cut", "heal")
 
@@ -26,8 +27,8 @@ RESETTING = ("drop", "cut", "heal")
 class Link:
     """One listening port; mode is one of MODES' values."""
 
-    def __init__(self, server):
-        self.server = server
+    def __init__(self, server, retries=0):
+        self.server, self.retries = server, retries
         self.mode = "open"
         self.transports = set()
         self.address = None
@@ -45,7 +46,7 @@ class Link:
             if self.mode == "frozen":
                 await self.pump(reader, None, "up")
                 return
-            upward_reader, upward = await asyncio.open_connection(*self.server)
+            upward_reader, upward = await self.connect()
             if writer.transport.is_closing():
                 # It was reset meanwhile. What it sent before must not arrive: it would keep its session alive.
                 upward.transport.abort()
@@ -55,6 +56,14 @@ class Link:
         except OSError:
             # The server is away: for the client that is a connection that breaks.
             writer.transport.abort()
+
+    async def connect(self):
+        for _ in range(self.retries):
+            try:
+                return await asyncio.open_connection(*self.server)
+            except ConnectionRefusedError:
+                await asyncio.sleep(RETRY_SECONDS)
+        return await asyncio.open_connection(*self.server)
 
     def loses(self, way):
         return self.mode in ("frozen", f"lose-{way}")
@@ -82,8 +91,8 @@ class Link:
 class Proxy:
     """All links to one server, in a thread of its own. `address` is the control port."""
 
-    def __init__(self, host, port):
-        self.server = (host, port)
+    def __init__(self, host, port, retries=0):
+        self.server, self.retries = (host, port), retries
         self.links = {}
         self.address = None
         self.ready = threading.Event()
@@ -109,7 +118,7 @@ class Proxy:
         command, name = words
         if command == "open":
             if name not in self.links:
-                self.links[name] = Link(self.server)
+                self.links[name] = Link(self.server, self.retries)
                 await self.links[name].listen()
             return self.links[name].address
         if name not in self.links:

@@ -37,13 +37,14 @@ class Sites(Ensemble):
         self.links = []
         super().__init__(*arguments, **options)
 
-    def link(self, here, there, port):
-        self.links.append(({here, there}, Link(port)))
+    def link(self, here, there, port, retries=0):
+        self.links.append(({here, there}, Link(port, retries)))
         return self.links[-1][1]
 
     def lines(self, sid):
         def way(other, port):
-            return str(port) if other == sid else self.link(sid, other, port).address.split(":")[1]
+            # Java's follower may connect before its leader listens. It tries again after a refusal, but not after a proxy's reset.
+            return str(port) if other == sid else self.link(sid, other, port, retries=60).address.split(":")[1]
         return {f"server.{other}": ":".join(["127.0.0.1", *(way(other, port) for port in ports)]) for other, ports in self.ports.items()}
 
 

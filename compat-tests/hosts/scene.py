@@ -50,8 +50,8 @@ def blocks(page, language):
 class Link:
     """A way to a port that can be broken; see proxy.py for the commands."""
 
-    def __init__(self, port):
-        self.proxy = Proxy(servers.HOST, port)
+    def __init__(self, port, retries=0):
+        self.proxy = Proxy(servers.HOST, port, retries)
         self.address = self.tell("open")
 
     def tell(self, command):
