@@ -66,6 +66,7 @@ impl Place {
             keep,
             history: 3,
             tls: Default::default(),
+            sasl: Default::default(),
             json: false,
         })
     }

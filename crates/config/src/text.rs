@@ -54,7 +54,12 @@ mod tests {
         let little: Vec<u8> = units.iter().flat_map(|unit| unit.to_le_bytes()).collect();
         let big: Vec<u8> = units.iter().flat_map(|unit| unit.to_be_bytes()).collect();
         let marked = |mark: &[u8], text: &[u8]| decode(&[mark, text].concat());
-        for decoded in [decode(text.as_bytes()), marked(MARK, text.as_bytes()), marked(b"\xff\xfe", &little), marked(b"\xfe\xff", &big)] {
+        for decoded in [
+            decode(text.as_bytes()),
+            marked("\u{feff}".as_bytes(), text.as_bytes()),
+            marked(b"\xff\xfe", &little),
+            marked(b"\xfe\xff", &big),
+        ] {
             assert_eq!(decoded, text.as_bytes());
         }
         assert_eq!(decode(b"a\n\xef\xbb\xbf\xef\xbb\xbfb\xef\xbb\xbf\0\0"), b"a\nb\xef\xbb\xbf");
