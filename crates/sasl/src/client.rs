@@ -104,9 +104,7 @@ impl ClientExchange {
     pub fn step(&mut self, token: Option<&[u8]>) -> Result<Option<Vec<u8>>, Error> {
         match (&mut self.0, token) {
             (State::Kerberos(exchange), _) if exchange.is_complete() => Ok(None),
-            (_, None) => Err(Error::new(
-                "the server sent no token: it has no JAAS section Server, fips-mode forbids DIGEST-MD5, or it refused the login; see its log",
-            )),
+            (_, None) => Err(Error::new("the server sent no token: it has no JAAS section Server, or it refused the login; see its log")),
             (State::Kerberos(exchange), Some(token)) => Ok(Some(exchange.step(token)?)),
             (State::DigestStart(port, Password { user, password }), Some(token)) => {
                 let (response, expected) = digest::respond(*port, user, password, token)?;

@@ -9,7 +9,7 @@ use subtle::ConstantTimeEq as _;
 
 use super::{Error, User};
 
-/// RFC 2831 §2.1.2.
+/// RFC 2831, section 2.1.2.
 const MESSAGE_BYTES_MAX: usize = 4096;
 /// A nonce is used once.
 const NONCE_COUNT: &str = "00000001";
@@ -70,7 +70,7 @@ impl Directives {
         self.optional(name).ok_or_else(|| Error::new(format!("the DIGEST-MD5 message has no {name}")))
     }
 
-    /// The hash over this response and the password (§2.1.2.1). The client's has the method `AUTHENTICATE`, the server's none.
+    /// The hash over this response and the password (RFC 2831, section 2.1.2.1). The client's has the method `AUTHENTICATE`, the server's none.
     fn proof(&self, password: &str, method: &str) -> Result<String, Error> {
         let hex = |bytes: &[u8]| Md5::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let (nonce, cnonce) = (self.get("nonce")?, self.get("cnonce")?);

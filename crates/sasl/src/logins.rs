@@ -57,7 +57,7 @@ impl Logins {
             Arc::make_mut(passwords).extend(settings.secrets.super_password.clone().map(|password| ("super".to_owned(), password)));
             if settings.forbids_digest {
                 warn("no client can log in: fips-mode=true forbids DIGEST-MD5; use Kerberos, or set it to false");
-                return Ok(());
+                server = Server::Forbidden;
             } else if passwords.is_empty() {
                 warn("no client can log in: add options of the form user_NAME=\"PASSWORD\"");
             }

@@ -8,7 +8,7 @@ use paddock_kerberos::{Acceptor, ServerStep};
 
 use super::{Error, Port, Section, TOKEN_BYTES_MAX, digest};
 
-/// The first byte of the first token of GSSAPI (RFC 2743 §3.1).
+/// The first byte of the first token of GSSAPI (RFC 2743, section 3.1).
 const GSSAPI_TAG: u8 = 0x60;
 
 type Passwords = Arc<BTreeMap<String, String>>;
@@ -17,6 +17,8 @@ type Passwords = Arc<BTreeMap<String, String>>;
 pub enum Server {
     /// DIGEST-MD5, with passwords by user.
     Digest(Port, Passwords),
+    /// DIGEST-MD5 under `fips-mode`: every login fails.
+    Forbidden,
     /// GSSAPI, with a keytab.
     Kerberos(Arc<Acceptor>),
 }
@@ -47,6 +49,7 @@ enum State {
     DigestChallenged(Port, Passwords, String),
     KerberosStart(Arc<Acceptor>),
     Kerberos(Box<paddock_kerberos::ServerExchange>),
+    Forbidden,
     Over,
 }
 
@@ -73,6 +76,7 @@ impl Server {
     pub fn start(&self) -> ServerExchange {
         ServerExchange(match self {
             Self::Digest(port, passwords) => State::DigestStart(*port, Arc::clone(passwords)),
+            Self::Forbidden => State::Forbidden,
             Self::Kerberos(acceptor) => State::KerberosStart(Arc::clone(acceptor)),
         })
     }
@@ -86,6 +90,7 @@ impl ServerExchange {
     pub fn step(&mut self, token: &[u8]) -> Result<Step, Error> {
         match std::mem::replace(&mut self.0, State::Over) {
             _ if token.len() > TOKEN_BYTES_MAX => Err(Error::new(format!("a token of more than {TOKEN_BYTES_MAX} bytes"))),
+            State::Forbidden => Err(Error::new("fips-mode=true forbids DIGEST-MD5")),
             State::Over => Err(Error::new("a token after the end of the exchange: a connection has one login")),
             State::DigestStart(..) if token.first() == Some(&GSSAPI_TAG) => {
                 Err(Error::new("the other end uses Kerberos, this server DIGEST-MD5; give both the same kind of login module"))
