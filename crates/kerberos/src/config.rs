@@ -79,7 +79,7 @@ impl Config {
                 {
                     bail!("{}, line {number}: a name is too long, or there are too many keys or open braces", path.display());
                 }
-                let value = value.trim();
+                let value = without_comment(value).trim();
                 if !(value.starts_with('{') || value.is_empty() && lines.next_if(|(next, _)| *next == "{").is_some()) {
                     self.relations.push((scope.clone(), value.trim_matches('"').into()));
                     scope.pop();
@@ -104,8 +104,7 @@ impl Config {
     }
 
     pub fn kdcs(&self, realm: &str) -> Vec<&str> {
-        let lines = self.values(&["realms", realm, "kdc"]).into_iter();
-        lines.flat_map(|line| line.split_whitespace().take_while(|word| !word.starts_with(['#', ';']))).collect()
+        self.values(&["realms", realm, "kdc"]).into_iter().flat_map(str::split_whitespace).collect()
     }
 
     /// By the longest match in `[domain_realm]`.
@@ -153,9 +152,12 @@ impl Config {
     }
 }
 
+fn without_comment(value: &str) -> &str {
+    value.match_indices(['#', ';']).map(|(at, _)| &value[..at]).find(|before| before.ends_with([' ', '\t'])).unwrap_or(value)
+}
+
 /// `300`, `h:m[:s]` or `1d 2h 3m 4s`.
 fn parse_duration(text: &str) -> Option<u32> {
-    let text = text.split(['#', ';']).next()?.trim();
     let add = |sum: u32, count: &str, unit: u32| sum.checked_add(count.trim().parse::<u32>().ok()?.checked_mul(unit)?);
     if text.contains(':') {
         return text.splitn(3, ':').zip([3600, 60, 1]).try_fold(0, |sum, (count, unit)| add(sum, count, unit));

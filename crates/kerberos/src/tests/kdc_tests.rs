@@ -191,14 +191,23 @@ fn a_client_of_a_trusted_realm_gets_in_by_the_second_kdc() {
 }
 
 #[test]
+fn a_kdc_that_is_silent_on_tcp_is_asked_over_udp() {
+    let Some(mut realm) = Realm::start() else { return };
+    realm.run("import re, servers, socket; kdc.stop(); silent = socket.create_server((servers.HOST, kdc.port))");
+    realm.run("kdc.port = servers.free_port(); conf = kdc.folder / 'kdc.conf'");
+    realm.run("conf.write_text(re.sub('tcp_listen.*', f'tcp_listen = {servers.HOST}:{kdc.port}', conf.read_text())); kdc.start()");
+    assert_eq!(authenticate(&realm.client("alice"), SERVICE, &realm.server(SERVICE)).unwrap(), "alice@A");
+}
+
+#[test]
 fn clients_outlive_their_first_tickets() {
     let Some(mut realm) = Realm::start() else { return };
-    realm.admin("modprinc -maxlife 8s alice");
-    realm.run("kdc.ticket_cache('carol', 8); kdc.ticket_cache('bob', 8, renewable='1h')");
-    let [bob, carol] = ["bob-8.cache", "carol-8.cache"].map(|file| Initiator::new(&realm.options(file, None)).unwrap());
+    realm.admin("modprinc -maxlife 12s alice");
+    realm.run("kdc.ticket_cache('carol', 12); kdc.ticket_cache('bob', 12, renewable='1h')");
+    let [bob, carol] = ["bob-12.cache", "carol-12.cache"].map(|file| Initiator::new(&realm.options(file, None)).unwrap());
     let (alice, server) = (realm.client("alice"), realm.server(SERVICE));
     authenticate(&alice, SERVICE, &server).unwrap();
-    let expired = clock::now() + 8;
+    let expired = clock::now() + 12;
     while clock::now() < expired {
         thread::sleep(Duration::from_millis(100));
     }
@@ -206,7 +215,7 @@ fn clients_outlive_their_first_tickets() {
     authenticate(&alice, SERVICE, &server).unwrap();
     realm.run("assert kdc.log.read_text().count('alice@A for zookeeper/localhost@A') >= 2");
     assert_fails(carol.start(SERVICE), "the ticket of carol@A…expired at…run kinit");
-    realm.run("kdc.ticket_cache('carol').rename(kdc.folder / 'carol-8.cache')");
+    realm.run("kdc.ticket_cache('carol').rename(kdc.folder / 'carol-12.cache')");
     assert_eq!(authenticate(&carol, SERVICE, &server).unwrap(), "carol@A");
-    assert_fails(Initiator::new(&realm.options("carol-8.cache", Some("bob"))).unwrap().start(SERVICE), "belongs to carol@A");
+    assert_fails(Initiator::new(&realm.options("carol-12.cache", Some("bob"))).unwrap().start(SERVICE), "belongs to carol@A");
 }

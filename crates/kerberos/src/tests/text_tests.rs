@@ -12,7 +12,7 @@ const KRB5_CONF: &str = "\
 # comment
 includedir FOLDER/conf.d
 [libdefaults]
-\tdefault_realm = \"EXAMPLE.COM\"
+\tdefault_realm = \"EXAMPLE.COM\"  # checked
  default_realm = SECOND
  clockskew = 1m 30s # short
  ticket_lifetime=1:30
