@@ -117,6 +117,6 @@ def mistakes_stop_the_start(site):
             site.paddock(command, config, says=message, fails=True)
 
 
-BOTH = (acls_and_super_users, failed_clients, principal_names)
+BOTH = (acls_and_super_users, failed_clients, fips_mode, principal_names)
 CASES = [*((case, "paddock") for case in BOTH), (http_logs_and_secrets,), (files_as_saved,), (mistakes_stop_the_start,)]
 LONG_CASES = [(case, "java") for case in BOTH]

@@ -15,6 +15,7 @@ pub mod records;
 pub mod replica;
 pub mod requests;
 pub mod restore;
+pub mod sasl;
 pub mod server;
 pub mod snapshot;
 pub mod stores;
@@ -26,7 +27,7 @@ pub mod txns;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// Every target.
-pub const TARGETS: [Target; 16] = [
+pub const TARGETS: [Target; 17] = [
     ("records", records::run),
     ("requests", requests::run),
     ("txns", txns::run),
@@ -39,6 +40,7 @@ pub const TARGETS: [Target; 16] = [
     ("pkcs12", stores::store),
     ("jks", stores::store),
     ("certificate", stores::certificate),
+    ("sasl", sasl::run),
     ("peers", peers::run),
     ("replica", replica::run),
     ("server", server::run),
