@@ -20,7 +20,7 @@ INSTRUCTIONS ?=
 .DEFAULT_GOAL := build
 .PHONY: packages packages-long run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
-	agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls products
+	agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls products zookeeper-suite
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server

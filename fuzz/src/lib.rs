@@ -27,7 +27,7 @@ pub mod txns;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// Every target.
-pub const TARGETS: [Target; 17] = [
+pub const TARGETS: [Target; 18] = [
     ("records", records::run),
     ("requests", requests::run),
     ("txns", txns::run),
@@ -41,6 +41,7 @@ pub const TARGETS: [Target; 17] = [
     ("jks", stores::store),
     ("certificate", stores::certificate),
     ("sasl", sasl::run),
+    ("kerberos", paddock_kerberos::fuzz::run),
     ("peers", peers::run),
     ("replica", replica::run),
     ("server", server::run),
