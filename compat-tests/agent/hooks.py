@@ -112,7 +112,11 @@ def data(network):
     assert "max_lag" in second.command("switch", "db", "--wait", "1s", code=1)
     # What systemd does when the agent and its guard are gone.
     send(first.processes(), signal.SIGKILL)
+    good = first.config.read_text()
+    first.config.write_text(good + "broken")
     first.command("fence")
+    first.config.write_text(good)
+    assert "h1 fence" in journal(network)
     wait("a free role", lambda: "no holder" in second.command("status"), pause=1)
     time.sleep(5)
     assert not second.is_active() and "max_lag" in second.command("status")

@@ -21,6 +21,8 @@ use crate::section::Section;
 use crate::service::{self, Call, Service};
 use crate::slot::Slot;
 
+/// The configuration with which the agent last ran.
+const CONFIG_COPY: &str = "config";
 /// Sleeps do not count the time for which the machine is suspended.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
@@ -89,6 +91,7 @@ pub(crate) fn is_acting(orders: &Slot) -> bool {
 /// Starts a guard. It gets the text of the configuration, since the file may have changed.
 pub(crate) fn spawn(config: &Config, role: &str, id: u32) -> Result<Child, String> {
     let failed = |error| format!("cannot start the guard of role {role}: {error}");
+    Slot::open(&config.run_dir.join(CONFIG_COPY), 0o600)?.write(&json!(config.text))?;
     let mut command = own_program();
     command.args(["agent", "guard", role, &id.to_string(), "--config"]).arg(&config.file);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0).spawn().map_err(failed)?;
@@ -108,7 +111,10 @@ pub(crate) fn run(file: &Path, role: &str, id: u32) -> Result<(), String> {
 
 /// `paddock agent fence`: guards all roles until they are off, or an agent has renewed their leases.
 pub(crate) fn run_once(file: &Path) -> Result<(), String> {
-    let text = config::read_text(file)?;
+    // A broken file may be why the agent does not start.
+    let text = config::read_text(file).unwrap_or_default();
+    let saved = Slot::read(&config::run_dir(&Section::recover(file, &text))?.join(CONFIG_COPY));
+    let text = saved.as_ref().and_then(Value::as_str).map_or_else(|| config::read_text(file), |text| Ok(text.to_owned()))?;
     let top = Section::parse(file, &text)?;
     std::thread::scope(|scope| {
         for role in config::roles(&top)?.into_values().filter(Role::is_candidate) {

@@ -18,6 +18,8 @@ pub(super) fn obstacle(role: &Role, view: &RoleView, name: &str, own: &Candidate
     let (has_all, holder) = (own.position.covers(&term.position), &term.host);
     if holder == name {
         own.position.lacks(&term.position).then(|| format!("it has lost data: it was at {}", term.position.as_str()))
+    } else if term.is_final && term.position.lacks(&own.position) && !term.in_step.contains_key(name) {
+        Some(format!("it is beyond {}, where {holder} ended, so it has another history", term.position.as_str()))
     } else if term.is_final && has_all {
         None
     } else if term.is_final && (own.lag.is_some() || term.successor.is_some()) {

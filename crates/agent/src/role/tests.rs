@@ -52,7 +52,7 @@ fn only_who_has_the_data_is_promoted() {
     assert!(may(&term, "b", standby(9, 1)) && !may(&term, "b", standby(10, 2)) && !may(&term, "c", standby(10, 1)));
     assert!(may(&term, "a", standby(10, 7)) && !may(&term, "a", standby(9, 7)));
     let ended = Term { is_final: true, ..term };
-    assert!(may(&ended, "c", standby(10, 1)) && !may(&ended, "b", standby(9, 1)));
+    assert!(may(&ended, "c", standby(10, 1)) && !may(&ended, "b", standby(9, 1)) && !may(&ended, "c", standby(11, 1)));
 }
 
 #[test]

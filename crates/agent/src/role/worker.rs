@@ -286,7 +286,9 @@ impl Worker<'_> {
             return Err(why.clone());
         }
         let has_holder = self.view.active().is_some_and(|term| term.host != *name) && self.agent.view().is_fresh(Moment::now());
-        if self.service.compares_positions() || (has_holder && self.memory.followed_at.is_none()) {
+        // Also without a holder: a host that comes back to a free role may have another history.
+        let is_stranger = self.view.term.as_ref().is_some_and(|term| term.host != *name && !term.in_step.contains_key(name));
+        if self.service.compares_positions() || (is_stranger && self.memory.followed_at.is_none()) {
             self.divergence = self.call(|service, call| service.divergence(call, probe))?;
         }
         if has_holder && (self.rebuild()? || (self.divergence.is_none() && self.follow(probe)?)) {

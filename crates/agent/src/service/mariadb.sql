@@ -34,9 +34,13 @@ FOR client IN (
 END FOR
 
 -- [event]
-CREATE OR REPLACE EVENT end_lease ON SCHEDULE EVERY 1 SECOND DO BEGIN
+CREATE OR REPLACE EVENT end_lease ON SCHEDULE EVERY 1 SECOND DO run: BEGIN
   DECLARE CONTINUE HANDLER FOR 1205 BEGIN END;
   SET sql_log_bin = 0, lock_wait_timeout = 0;
+  IF @@read_only THEN
+-- MariaDB 10.11.19 can crash if an event opens a MEMORY table while the server starts. A client shows that the start is over.
+    IF (SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'MAX_USED_CONNECTIONS') = 0 THEN LEAVE run; END IF;
+  END IF;
   UPDATE lease SET ticks = ticks + 1;
   IF @@read_only = 0 AND GET_LOCK('paddock_agent_event', 0) THEN
     WHILE @@read_only = 0 AND NOT {leased} DO
