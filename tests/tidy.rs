@@ -1,5 +1,6 @@
 //! Rules of the code that the compiler does not check: direction of imports, sizes, banned calls.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -157,6 +158,27 @@ fn pure_modules_are_pure() {
             }
         }
     }
+    assert_none(&complaints);
+}
+
+/// A search for a type must find one thing.
+#[test]
+fn a_type_name_has_one_meaning_in_its_crate() {
+    // Every command has its arguments and every state machine its input; both types `Mark` are released.
+    const QUALIFIED_BY_MODULE: [&str; 3] = ["Arguments", "Input", "Mark"];
+    let (mut seen, mut complaints) = (BTreeMap::new(), Vec::new());
+    let sources = all_sources(&["src", "crates"]);
+    for source in sources.iter().filter(|source| !source.is_test() && !source.path.ends_with("main.rs")) {
+        let Some(root) = source.path.ancestors().find(|folder| folder.ends_with("src")) else { continue };
+        for line in source.text.lines().filter(|line| !line.starts_with([' ', '/'])) {
+            let mut words = line.split([' ', '<', '(', ':', ';']).skip_while(|word| !["struct", "enum", "trait"].contains(word));
+            let Some(name) = words.nth(1).filter(|name| !QUALIFIED_BY_MODULE.contains(name)) else { continue };
+            if let Some(other) = seen.insert((root, name), &source.path) {
+                complaints.push(format!("{name} is defined in {} and in {}", other.display(), source.path.display()));
+            }
+        }
+    }
+    assert!(seen.len() > 500, "the check sees the types");
     assert_none(&complaints);
 }
 

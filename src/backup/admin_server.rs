@@ -11,10 +11,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::folder::Partial;
-use super::manifest::Epochs;
+use super::manifest::SavedEpochs;
 use super::restore::parse_zxid;
-use super::state::State;
-use super::{Failure, Origin, Result};
+use super::state::LoadedState;
+use super::{BackupError, Result, SourceDetails};
 use crate::client::servers::{self, Host};
 use crate::client::socket::Socket;
 use crate::client::tls_args::TlsArguments;
@@ -48,14 +48,14 @@ pub(super) struct Address {
 
 impl Address {
     pub(super) fn parse(url: &str, tls: &TlsArguments) -> Result<Self> {
-        let wrong = |why: &str| Failure::Arguments(format!("--admin-server {url}: {why}; it looks like http://zk1:8080"));
+        let wrong = |why: &str| BackupError::Arguments(format!("--admin-server {url}: {why}; it looks like http://zk1:8080"));
         let (is_tls, rest) = match url.split_once("://") {
             Some(("https", rest)) => (true, rest),
             Some(("http", _)) if tls.is_on() => return Err(wrong("options of TLS are set, so use https://, or --tls=false")),
             Some(("http", rest)) => (false, rest),
             _ => (tls.is_on(), url),
         };
-        let transport = TlsArguments { tls: Some(is_tls), ..tls.clone() }.transport().map_err(Failure::Arguments)?;
+        let transport = TlsArguments { tls: Some(is_tls), ..tls.clone() }.transport().map_err(BackupError::Arguments)?;
         let (host, path) = rest.find('/').map_or((rest, ""), |slash| rest.split_at(slash));
         if host.contains(',') || path.contains(|c: char| c.is_control() || c == ' ') {
             return Err(wrong("it is not the address of one server"));
@@ -75,30 +75,30 @@ impl fmt::Display for Address {
 }
 
 /// Why a request failed.
-enum Refusal {
+enum DownloadError {
     /// The last snapshot was a moment ago.
     TooSoon,
-    Final(Failure),
+    Final(BackupError),
 }
 
-pub(super) fn fetch(address: &Address, partial: &Partial) -> Result<Origin> {
+pub(super) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetails> {
     let path = partial.received().snap_dir.join("answer");
     let mut attempt = 1;
     loop {
         match download(address, &path) {
             Ok(begun) => {
-                let state = State::of_snapshot(&path, compression(&path)?, begun)?;
+                let state = LoadedState::of_snapshot(&path, compression(&path)?, begun)?;
                 let last = state.summary().last;
                 if last == begun || attempt == ATTEMPTS {
                     let notes = if last == begun { Vec::new() } else { vec![note(begun, last)] };
-                    return Ok(Origin { state, epochs: Epochs::default(), notes });
+                    return Ok(SourceDetails { state, epochs: SavedEpochs::default(), notes });
                 }
             }
-            Err(Refusal::TooSoon) if attempt < ATTEMPTS => {}
-            Err(Refusal::TooSoon) => {
-                return Err(Failure::new(format!("{address} refuses a snapshot so soon after the last one: try later")));
+            Err(DownloadError::TooSoon) if attempt < ATTEMPTS => {}
+            Err(DownloadError::TooSoon) => {
+                return Err(BackupError::new(format!("{address} refuses a snapshot so soon after the last one: try later")));
             }
-            Err(Refusal::Final(failure)) => return Err(failure),
+            Err(DownloadError::Final(failure)) => return Err(failure),
         }
         attempt += 1;
         thread::sleep(PAUSE);
@@ -116,7 +116,7 @@ fn note(begun: Zxid, ended: Zxid) -> String {
 fn compression(path: &Path) -> Result<Compression> {
     let mut begin = [0; 4];
     let read = File::open(path).and_then(|mut file| io::Read::read_exact(&mut file, &mut begin));
-    read.map_err(|error| Failure::io("read", path, &error))?;
+    read.map_err(|error| BackupError::io("read", path, &error))?;
     Ok(match begin {
         [0x1f, 0x8b, ..] => Compression::Gzip,
         [0x82, b'S', b'N', b'A'] => Compression::Snappy,
@@ -147,13 +147,13 @@ impl Head {
 }
 
 /// Downloads a snapshot into a file. Returns the zxid at which the server began to write it.
-fn download(address: &Address, path: &Path) -> std::result::Result<Zxid, Refusal> {
-    let failed = |why: &dyn fmt::Display| Refusal::Final(Failure::new(format!("{address} sent no snapshot: {why}")));
+fn download(address: &Address, path: &Path) -> std::result::Result<Zxid, DownloadError> {
+    let failed = |why: &dyn fmt::Display| DownloadError::Final(BackupError::new(format!("{address} sent no snapshot: {why}")));
     let mut exchange = Exchange::open(address).map_err(|error| failed(&error))?;
     let head = exchange.head().map_err(|error| failed(&error))?;
     match head.status {
         200 => {}
-        429 => return Err(Refusal::TooSoon),
+        429 => return Err(DownloadError::TooSoon),
         401 | 403 => {
             return Err(failed(&format!(
                 "it asks for an identity that has all permissions on \"/\". Set the environment variable {AUTHORIZATION}, e.g. to \"digest user:password\""
@@ -165,10 +165,10 @@ fn download(address: &Address, path: &Path) -> std::result::Result<Zxid, Refusal
     }
     let begun = head.get("last_zxid").and_then(parse_zxid);
     let begun = begun.ok_or_else(|| failed(&"the answer names no transaction. ZooKeeper has the command `snapshot` from 3.9 on"))?;
-    let mut file = File::create(path).map_err(|error| Refusal::Final(Failure::io("create", path, &error)))?;
+    let mut file = File::create(path).map_err(|error| DownloadError::Final(BackupError::io("create", path, &error)))?;
     let mut bytes = 0;
     loop {
-        file.write_all(&exchange.input).map_err(|error| Refusal::Final(Failure::io("write", path, &error)))?;
+        file.write_all(&exchange.input).map_err(|error| DownloadError::Final(BackupError::io("write", path, &error)))?;
         bytes += exchange.input.len() as u64;
         exchange.input.clear();
         if !exchange.read().map_err(|error| failed(&error))? {

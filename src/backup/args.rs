@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::admin_server::Address;
-use super::leader::Ensemble;
-use super::state::Form;
-use super::{Failure, Result};
+use super::leader::LeaderSearch;
+use super::state::SnapshotSections;
+use super::{BackupError, Result};
 use crate::client::sasl_args::SaslArguments;
 use crate::client::servers;
 use crate::client::tls_args::TlsArguments;
@@ -119,7 +119,7 @@ pub struct RestoreArguments {
 
 /// The data directories of a server.
 #[derive(Clone, Debug)]
-pub(super) struct Directories {
+pub(super) struct DataPaths {
     pub(super) data_dir: PathBuf,
     pub(super) data_log_dir: PathBuf,
     /// Whether the directory of the log was given, and not assumed to be the data directory.
@@ -128,10 +128,10 @@ pub(super) struct Directories {
     pub(super) member_count: usize,
     /// `snapshot.trust.empty`.
     pub(super) trust_empty: bool,
-    pub(super) form: Form,
+    pub(super) form: SnapshotSections,
 }
 
-impl Directories {
+impl DataPaths {
     fn new(data_dir: &Path, data_log_dir: Option<&Path>) -> Self {
         Self {
             data_dir: data_dir.to_path_buf(),
@@ -139,22 +139,22 @@ impl Directories {
             is_log_dir_given: data_log_dir.is_some(),
             member_count: 0,
             trust_empty: false,
-            form: Form::default(),
+            form: SnapshotSections::default(),
         }
     }
 
     /// The directories of a configuration. It may be one with which only ZooKeeper starts.
     fn of_config(file: &Path) -> Result<Self> {
-        let examined = config::examine(file, &config::environment()).map_err(Failure::new)?;
+        let examined = config::examine(file, &config::environment()).map_err(BackupError::new)?;
         let storage = examined.settings.storage;
         if storage.data_dir.as_os_str().is_empty() {
-            return Err(Failure::new(format!("{} has no dataDir", file.display())));
+            return Err(BackupError::new(format!("{} has no dataDir", file.display())));
         }
         Ok(Self {
             is_log_dir_given: true,
             member_count: examined.members.servers.len(),
             trust_empty: storage.trust_empty_snapshot,
-            form: Form { with_digest: storage.digest_enabled, with_last_zxid: storage.serialize_last_processed_zxid },
+            form: SnapshotSections { with_digest: storage.digest_enabled, with_last_zxid: storage.serialize_last_processed_zxid },
             ..Self::new(&storage.data_dir, Some(&storage.data_log_dir))
         })
     }
@@ -173,23 +173,23 @@ impl Directories {
 }
 
 /// Where the data comes from.
-pub(super) enum Source {
-    Directory(Directories),
-    Ensemble(Ensemble, Transport),
+pub(super) enum BackupSource {
+    Directory(DataPaths),
+    Ensemble(LeaderSearch, Transport),
     AdminServer(Address),
 }
 
-impl Source {
+impl BackupSource {
     /// The sections of snapshots that the servers of this source read.
-    pub(super) fn form(&self) -> Form {
+    pub(super) fn form(&self) -> SnapshotSections {
         match self {
             Self::Directory(directories) => directories.form,
-            _ => Form::default(),
+            _ => SnapshotSections::default(),
         }
     }
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for BackupSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Directory(directories) => {
@@ -203,27 +203,27 @@ impl fmt::Display for Source {
 }
 
 impl Arguments {
-    pub(super) fn source(&self) -> Result<Source> {
+    pub(super) fn source(&self) -> Result<BackupSource> {
         let hosts = |text: &str| match servers::parse(text) {
             Ok((hosts, _)) => Ok(hosts),
-            Err(error) => Err(Failure::Arguments(error.to_string())),
+            Err(error) => Err(BackupError::Arguments(error.to_string())),
         };
-        if let Some(directories) = Directories::given(self.config.as_deref(), self.data_dir.as_deref(), self.data_log_dir.as_deref())? {
-            return Ok(Source::Directory(directories));
+        if let Some(directories) = DataPaths::given(self.config.as_deref(), self.data_dir.as_deref(), self.data_log_dir.as_deref())? {
+            return Ok(BackupSource::Directory(directories));
         }
-        let transport = || self.tls.transport().and_then(|transport| self.sasl.add_to(transport)).map_err(Failure::Arguments);
+        let transport = || self.tls.transport().and_then(|transport| self.sasl.add_to(transport)).map_err(BackupError::Arguments);
         Ok(match (&self.server, &self.quorum, &self.admin_server) {
-            (Some(servers), ..) => Source::Ensemble(Ensemble::Clients(hosts(servers)?), transport()?),
-            (_, Some(quorum), _) => Source::Ensemble(Ensemble::Quorum(hosts(quorum)?), transport()?),
-            (_, _, Some(url)) => Source::AdminServer(Address::parse(url, &self.tls)?),
-            _ => return Err(Failure::Arguments("no source is given".to_owned())),
+            (Some(servers), ..) => BackupSource::Ensemble(LeaderSearch::Clients(hosts(servers)?), transport()?),
+            (_, Some(quorum), _) => BackupSource::Ensemble(LeaderSearch::Quorum(hosts(quorum)?), transport()?),
+            (_, _, Some(url)) => BackupSource::AdminServer(Address::parse(url, &self.tls)?),
+            _ => return Err(BackupError::Arguments("no source is given".to_owned())),
         })
     }
 }
 
 impl RestoreArguments {
-    pub(super) fn target(&self) -> Result<Directories> {
-        let given = Directories::given(self.config.as_deref(), self.data_dir.as_deref(), self.data_log_dir.as_deref())?;
-        given.ok_or_else(|| Failure::Arguments("no data directory is given".to_owned()))
+    pub(super) fn target(&self) -> Result<DataPaths> {
+        let given = DataPaths::given(self.config.as_deref(), self.data_dir.as_deref(), self.data_log_dir.as_deref())?;
+        given.ok_or_else(|| BackupError::Arguments("no data directory is given".to_owned()))
     }
 }

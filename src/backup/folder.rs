@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::statvfs;
 
 use super::manifest::{self, Manifest};
-use super::{Failure, Result};
+use super::{BackupError, Result};
 use crate::storage::{File as Lock, FileSystem, RealFileSystem, RecoveryOptions};
 use crate::times;
 
@@ -38,12 +38,12 @@ pub(super) struct Partial {
 impl Folder {
     /// Opens or creates the folder, and removes what a killed run has left.
     pub(super) fn open(path: &Path) -> Result<Self> {
-        fs::create_dir_all(path).map_err(|error| Failure::io("create", path, &error))?;
+        fs::create_dir_all(path).map_err(|error| BackupError::io("create", path, &error))?;
         if path.join(manifest::NAME).exists() {
-            return Err(Failure::new(format!("{} is a backup itself: give the folder that holds it", path.display())));
+            return Err(BackupError::new(format!("{} is a backup itself: give the folder that holds it", path.display())));
         }
-        let lock = RealFileSystem.lock(&path.join(LOCK)).map_err(|error| Failure::io("lock", path, &error))?;
-        let lock = lock.ok_or_else(|| Failure::new(format!("another backup is being written into {}", path.display())))?;
+        let lock = RealFileSystem.lock(&path.join(LOCK)).map_err(|error| BackupError::io("lock", path, &error))?;
+        let lock = lock.ok_or_else(|| BackupError::new(format!("another backup is being written into {}", path.display())))?;
         let folder = Self { path: path.to_path_buf(), _lock: lock };
         for name in [PARTIAL, REMOVED] {
             remove(&path.join(name))?;
@@ -54,7 +54,7 @@ impl Folder {
     pub(super) fn begin(&self) -> Result<Partial> {
         let partial = Partial { folder: self.path.clone(), path: self.path.join(PARTIAL), is_finished: false };
         for dir in [partial.options().snap_dir, partial.received().snap_dir, partial.exact()] {
-            fs::create_dir_all(&dir).map_err(|error| Failure::io("create", &dir, &error))?;
+            fs::create_dir_all(&dir).map_err(|error| BackupError::io("create", &dir, &error))?;
         }
         Ok(partial)
     }
@@ -66,7 +66,7 @@ impl Folder {
         old.truncate((old.len() + 1).saturating_sub(count as usize));
         for path in &old {
             let removed = self.path.join(REMOVED);
-            fs::rename(path, &removed).map_err(|error| Failure::io("remove", path, &error))?;
+            fs::rename(path, &removed).map_err(|error| BackupError::io("remove", path, &error))?;
             remove(&removed)?;
         }
         Ok(old)
@@ -76,7 +76,7 @@ impl Folder {
 /// The backups in a folder, oldest first.
 pub(super) fn list(folder: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let entries = entries.map_err(|error| Failure::io("list", folder, &error))?;
+    let entries = entries.map_err(|error| BackupError::io("list", folder, &error))?;
     let is_backup = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with(PREFIX) && path.join(manifest::NAME).exists()
@@ -88,7 +88,7 @@ pub(super) fn list(folder: &Path) -> Result<Vec<PathBuf>> {
 
 fn remove(path: &Path) -> Result<()> {
     match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Failure::io("remove", path, &error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(BackupError::io("remove", path, &error)),
         _ => Ok(()),
     }
 }
@@ -117,9 +117,9 @@ impl Partial {
     /// Makes that snapshot a part of the backup.
     pub(super) fn add_exact(&self) -> Result<()> {
         let (from, to) = (self.exact(), self.options().snap_dir);
-        let names = RealFileSystem.list(&from).map_err(|error| Failure::io("list", &from, &error))?;
+        let names = RealFileSystem.list(&from).map_err(|error| BackupError::io("list", &from, &error))?;
         for name in names {
-            fs::rename(from.join(&name), to.join(&name)).map_err(|error| Failure::io("rename", &from, &error))?;
+            fs::rename(from.join(&name), to.join(&name)).map_err(|error| BackupError::io("rename", &from, &error))?;
         }
         remove(&from)
     }
@@ -128,7 +128,7 @@ impl Partial {
     pub(super) fn clear(&self) -> Result<()> {
         let dir = self.options().snap_dir;
         remove(&dir)?;
-        fs::create_dir(&dir).map_err(|error| Failure::io("create", &dir, &error))
+        fs::create_dir(&dir).map_err(|error| BackupError::io("create", &dir, &error))
     }
 
     /// Checks that the disk has room for this many bytes more.
@@ -141,12 +141,12 @@ impl Partial {
         remove(&self.path.join("received"))?;
         let text = format!("{:#}\n", manifest.to_json());
         let path = self.path.join(manifest::NAME);
-        fs::write(&path, text).map_err(|error| Failure::io("write", &path, &error))?;
+        fs::write(&path, text).map_err(|error| BackupError::io("write", &path, &error))?;
         sync(&self.path)?;
         let path = self.free_name(started_ms)?;
-        fs::rename(&self.path, &path).map_err(|error| Failure::io("rename", &self.path, &error))?;
+        fs::rename(&self.path, &path).map_err(|error| BackupError::io("rename", &self.path, &error))?;
         self.is_finished = true;
-        RealFileSystem.sync_dir(&self.folder).map_err(|error| Failure::io("sync", &self.folder, &error))?;
+        RealFileSystem.sync_dir(&self.folder).map_err(|error| BackupError::io("sync", &self.folder, &error))?;
         Ok(path)
     }
 
@@ -178,19 +178,19 @@ pub(super) fn check_room(dir: &Path, bytes: u64) -> Result<()> {
     if free >= bytes + SPARE_BYTES {
         return Ok(());
     }
-    Err(Failure::new(format!("the disk of {} is too full: {bytes} bytes are needed, and {free} are free", dir.display())))
+    Err(BackupError::new(format!("the disk of {} is too full: {bytes} bytes are needed, and {free} are free", dir.display())))
 }
 
 /// Makes all files below a directory durable, and their names.
 pub(super) fn sync(dir: &Path) -> Result<()> {
     let entries = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    for entry in entries.map_err(|error| Failure::io("list", dir, &error))? {
+    for entry in entries.map_err(|error| BackupError::io("list", dir, &error))? {
         let path = entry.path();
         if path.is_dir() {
             sync(&path)?;
         } else {
-            File::open(&path).and_then(|file| file.sync_all()).map_err(|error| Failure::io("sync", &path, &error))?;
+            File::open(&path).and_then(|file| file.sync_all()).map_err(|error| BackupError::io("sync", &path, &error))?;
         }
     }
-    RealFileSystem.sync_dir(dir).map_err(|error| Failure::io("sync", dir, &error))
+    RealFileSystem.sync_dir(dir).map_err(|error| BackupError::io("sync", dir, &error))
 }

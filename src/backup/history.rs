@@ -8,10 +8,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::args::Directories;
+use super::args::DataPaths;
 use super::folder::Partial;
-use super::state::{self, LOG_OPTIONS, Summary};
-use super::{Failure, Result};
+use super::state::{self, LOG_OPTIONS, StateSummary};
+use super::{BackupError, Result};
 use crate::ids::Zxid;
 use crate::storage::{
     LogEntry, LogReader, RealFileSystem, SnapshotName, StorageError, TxnLog, list_logs, list_snapshots, replacement_marker,
@@ -21,7 +21,7 @@ use crate::storage::{
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Copies the history since the snapshot number `count`, counted from the newest. Returns the zxid with which it begins.
-pub(super) fn copy(source: &Directories, partial: &Partial, summary: &Summary, count: usize) -> Result<Option<Zxid>> {
+pub(super) fn copy(source: &DataPaths, partial: &Partial, summary: &StateSummary, count: usize) -> Result<Option<Zxid>> {
     if count == 0 || replacement_marker(&RealFileSystem, &source.options().snap_dir)?.is_some() {
         return Ok(None);
     }
@@ -50,14 +50,14 @@ enum CopyError {
     /// The source does not have it, or not undamaged.
     Source,
     /// The backup cannot be written.
-    Fatal(Failure),
+    Fatal(BackupError),
 }
 
 fn fatal(error: &StorageError) -> CopyError {
-    CopyError::Fatal(Failure::new(error))
+    CopyError::Fatal(BackupError::new(error))
 }
 
-fn copy_since(source: &Directories, partial: &Partial, last: Zxid, snapshot: &SnapshotName) -> std::result::Result<(), CopyError> {
+fn copy_since(source: &DataPaths, partial: &Partial, last: Zxid, snapshot: &SnapshotName) -> std::result::Result<(), CopyError> {
     let from = source.options();
     // Open files can be read to the end, also when the server removes them meanwhile.
     let image = File::open(from.snap_dir.join(&snapshot.name)).map_err(|_| CopyError::Source)?;
@@ -75,7 +75,7 @@ fn copy_since(source: &Directories, partial: &Partial, last: Zxid, snapshot: &Sn
 
 fn copy_file(mut from: File, path: &Path) -> Result<()> {
     let written = File::create_new(path).and_then(|mut to| io::copy(&mut from, &mut to));
-    written.map(drop).map_err(|error| Failure::io("write", path, &error))
+    written.map(drop).map_err(|error| BackupError::io("write", path, &error))
 }
 
 /// Opens the log files with the txns above `base` and up to `last`, each with the bytes that it takes on the disk.

@@ -21,9 +21,9 @@ use bytes::Bytes;
 use paddock_sasl::{Port, quorum};
 
 use super::folder::Partial;
-use super::manifest::Epochs;
+use super::manifest::SavedEpochs;
 use super::state::{self, LOG_OPTIONS};
-use super::{Failure, Origin, Result};
+use super::{BackupError, Result, SourceDetails};
 use crate::client::servers::Host;
 use crate::client::session::{Options, Session, SessionError};
 use crate::client::socket::Socket;
@@ -55,14 +55,14 @@ const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How to find the leader.
-pub(super) enum Ensemble {
+pub(super) enum LeaderSearch {
     /// The client addresses of its servers.
     Clients(Vec<Host>),
     /// Their quorum addresses. Only the leader listens there.
     Quorum(Vec<Host>),
 }
 
-impl fmt::Display for Ensemble {
+impl fmt::Display for LeaderSearch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Clients(hosts) | Self::Quorum(hosts)) = self;
         f.write_str(&hosts.iter().map(Host::to_string).collect::<Vec<_>>().join(","))
@@ -70,14 +70,14 @@ impl fmt::Display for Ensemble {
 }
 
 /// Receives the state of an ensemble.
-pub(super) fn receive(ensemble: &Ensemble, transport: &Transport, partial: &Partial) -> Result<Origin> {
+pub(super) fn receive(ensemble: &LeaderSearch, transport: &Transport, partial: &Partial) -> Result<SourceDetails> {
     // A SASL login is for the ports that the user has named.
-    let to_leader = if matches!(ensemble, Ensemble::Quorum(_)) { transport.clone() } else { transport.clone().with_sasl(None) };
+    let to_leader = if matches!(ensemble, LeaderSearch::Quorum(_)) { transport.clone() } else { transport.clone().with_sasl(None) };
     let mut attempt = 1;
     let epoch = loop {
         let received = quorum_addresses(ensemble, transport).and_then(|hosts| receive_once(&hosts, &to_leader, partial));
         match received {
-            Err(Failure::Unavailable(_)) if attempt < ATTEMPTS => {
+            Err(BackupError::Unavailable(_)) if attempt < ATTEMPTS => {
                 thread::sleep(PAUSE);
                 attempt += 1;
             }
@@ -85,17 +85,17 @@ pub(super) fn receive(ensemble: &Ensemble, transport: &Transport, partial: &Part
         }
     };
     let state = state::load(&partial.received())?;
-    let epochs = Epochs { accepted: Some(epoch.0), current: Some(epoch.0) };
-    Ok(Origin { state, epochs, notes: Vec::new() })
+    let epochs = SavedEpochs { accepted: Some(epoch.0), current: Some(epoch.0) };
+    Ok(SourceDetails { state, epochs, notes: Vec::new() })
 }
 
-fn quorum_addresses(ensemble: &Ensemble, transport: &Transport) -> Result<Vec<Host>> {
+fn quorum_addresses(ensemble: &LeaderSearch, transport: &Transport) -> Result<Vec<Host>> {
     let clients = match ensemble {
-        Ensemble::Quorum(hosts) => return Ok(hosts.clone()),
-        Ensemble::Clients(hosts) => hosts,
+        LeaderSearch::Quorum(hosts) => return Ok(hosts.clone()),
+        LeaderSearch::Clients(hosts) => hosts,
     };
     let options = Options { deadline: Some(Instant::now() + SESSION_TIMEOUT), transport: transport.clone(), ..Options::default() };
-    let unavailable = |error: SessionError| Failure::Unavailable(error.to_string());
+    let unavailable = |error: SessionError| BackupError::Unavailable(error.to_string());
     let mut session = Session::open(clients, options).map_err(unavailable)?;
     let server = session.server();
     let (data, _) = session.get(CONFIG_PATH, false).map_err(unavailable)?;
@@ -103,7 +103,7 @@ fn quorum_addresses(ensemble: &Ensemble, transport: &Transport) -> Result<Vec<Ho
     let _ = session.close();
     let hosts = voters(&String::from_utf8_lossy(&data.unwrap_or_default()), server.map(|server| server.ip().to_string()).as_deref());
     if hosts.is_empty() {
-        return Err(Failure::Arguments(format!(
+        return Err(BackupError::Arguments(format!(
             "{ensemble} is a standalone server, which sends its data to no other server. Run `paddock backup --config FILE` on its machine; \
              or, if it is Paddock or ZooKeeper 3.9 with an AdminServer, use --admin-server http://HOST:8080"
         )));
@@ -126,17 +126,17 @@ fn voters(text: &str, asked: Option<&str>) -> Vec<Host> {
 /// Returns the epoch of the leader. What it sent is in the directory for received data.
 fn receive_once(hosts: &[Host], transport: &Transport, partial: &Partial) -> Result<Epoch> {
     let mut silent = Vec::new();
-    let mut leader: Option<(Epoch, Link)> = None;
+    let mut leader: Option<(Epoch, LeaderConnection)> = None;
     // A server that was separated from the others may still believe that it leads: the later epoch counts.
     for host in hosts {
-        match Link::open(host, transport) {
+        match LeaderConnection::open(host, transport) {
             Ok(found) if leader.as_ref().is_none_or(|(epoch, _)| found.0 > *epoch) => leader = Some(found),
             Ok(_) => {}
             Err(error) => silent.push(format!("{host}: {error}")),
         }
     }
     let Some((_, mut link)) = leader else {
-        return Err(Failure::Unavailable(format!(
+        return Err(BackupError::Unavailable(format!(
             "no leader answers on a quorum port ({}). --quorum gives other addresses",
             silent.join("; ")
         )));
@@ -145,7 +145,7 @@ fn receive_once(hosts: &[Host], transport: &Transport, partial: &Partial) -> Res
 }
 
 /// A connection to the leader.
-struct Link {
+struct LeaderConnection {
     name: String,
     socket: Socket,
     /// Bytes received; those before `start` are used.
@@ -153,7 +153,7 @@ struct Link {
     start: usize,
 }
 
-impl Link {
+impl LeaderConnection {
     /// Connects and introduces itself as an observer. Returns the epoch of the leader too.
     fn open(host: &Host, transport: &Transport) -> io::Result<(Epoch, Self)> {
         let socket = Socket::open(host, transport, Instant::now() + CONNECT_TIMEOUT)?;
@@ -222,7 +222,7 @@ impl Link {
 
     fn synchronize(&mut self, options: &RecoveryOptions) -> Result<Epoch> {
         let name = self.name.clone();
-        let lost = |error: io::Error| Failure::Unavailable(format!("the leader {name} sent no complete backup: {error}"));
+        let lost = |error: io::Error| BackupError::Unavailable(format!("the leader {name} sent no complete backup: {error}"));
         let zxid = match self.packet().map_err(lost)? {
             Packet::Snap { zxid } => zxid,
             other => return Err(lost(io::Error::other(format!("it began with {other:?} and not with a snapshot")))),
@@ -245,12 +245,12 @@ impl Link {
     }
 
     /// Receives the snapshot that stands behind a SNAP, as the only history of a directory.
-    fn snapshot(&mut self, zxid: Zxid, options: &RecoveryOptions, lost: &impl Fn(io::Error) -> Failure) -> Result<()> {
+    fn snapshot(&mut self, zxid: Zxid, options: &RecoveryOptions, lost: &impl Fn(io::Error) -> BackupError) -> Result<()> {
         let (fs, limit) = (Arc::new(RealFileSystem), FIELD_BYTES_MAX as u32);
         let mut receiver = SnapshotReceiver::new(fs, &options.snap_dir, zxid, Compression::None, limit)?;
         let mut bytes = 0;
         loop {
-            let received = receiver.write(&self.input[self.start..]).map_err(Failure::new)?;
+            let received = receiver.write(&self.input[self.start..]).map_err(BackupError::new)?;
             self.start += received.consumed;
             bytes += received.consumed as u64;
             if bytes / STATUS_BYTES != (bytes - received.consumed as u64) / STATUS_BYTES {
@@ -261,7 +261,7 @@ impl Link {
             }
             self.read().map_err(lost)?;
         }
-        let received = receiver.finish().ok_or_else(|| Failure::new("the snapshot is not complete"))?;
+        let received = receiver.finish().ok_or_else(|| BackupError::new("the snapshot is not complete"))?;
         Ok(received.install(options)?)
     }
 }

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::folder::Partial;
-use super::state::Summary;
-use super::{Failure, Result};
+use super::state::StateSummary;
+use super::{BackupError, Result};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::{RealFileSystem, StorageError};
@@ -26,12 +26,12 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// The two epochs of a member; none for a standalone server.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Epochs {
+pub(super) struct SavedEpochs {
     pub(super) accepted: Option<i64>,
     pub(super) current: Option<i64>,
 }
 
-impl Epochs {
+impl SavedEpochs {
     pub(super) fn read(snap_dir: &Path) -> std::result::Result<Self, StorageError> {
         let read = |name| epoch_file::read(&RealFileSystem, snap_dir, name);
         Ok(Self { accepted: read(ACCEPTED_EPOCH)?, current: read(CURRENT_EPOCH)? })
@@ -83,7 +83,7 @@ impl Manifest {
         source: String,
         (started_ms, finished_ms): (i64, i64),
         first: Zxid,
-        summary: &Summary,
+        summary: &StateSummary,
     ) -> Result<Self> {
         Ok(Self {
             first,
@@ -103,13 +103,13 @@ impl Manifest {
         let path = backup.join(NAME);
         let mut text = String::new();
         let read = File::open(&path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text));
-        read.map_err(|error| Failure::io("read", &path, &error))?;
-        let damaged = |why: &str| Failure::new(format!("{} is damaged: {why}. Restore another backup", path.display()));
+        read.map_err(|error| BackupError::io("read", &path, &error))?;
+        let damaged = |why: &str| BackupError::new(format!("{} is damaged: {why}. Restore another backup", path.display()));
         let value: Value = serde_json::from_str(&text).map_err(|error| damaged(&error.to_string()))?;
         match value["format"].as_i64() {
             Some(FORMAT) => {}
             Some(format) if format > FORMAT => {
-                return Err(Failure::new(format!(
+                return Err(BackupError::new(format!(
                     "{} was written by a later version of Paddock (format {format}, this version reads {FORMAT}): restore it with that version",
                     backup.display()
                 )));
@@ -180,8 +180,8 @@ impl Manifest {
     }
 
     /// Whether a state is the one that was backed up.
-    pub(super) fn is_of(&self, summary: &Summary) -> bool {
-        let Summary { last, znodes, sessions, digest } = *summary;
+    pub(super) fn is_of(&self, summary: &StateSummary) -> bool {
+        let StateSummary { last, znodes, sessions, digest } = *summary;
         (self.last, self.znodes, self.sessions, &*self.digest) == (last, znodes as u64, sessions as u64, &*format!("{digest:#x}"))
     }
 
@@ -189,7 +189,10 @@ impl Manifest {
     pub(super) fn check_files(&self, backup: &Path) -> Result<()> {
         let found = entries(backup)?;
         let refuse = |name: &str, what: &str| {
-            Err(Failure::new(format!("{} {what}: the backup is not as it was written. Restore another one", backup.join(name).display())))
+            Err(BackupError::new(format!(
+                "{} {what}: the backup is not as it was written. Restore another one",
+                backup.join(name).display()
+            )))
         };
         for expected in &self.files {
             match found.iter().find(|entry| entry.name == expected.name) {
@@ -213,11 +216,11 @@ fn entries(backup: &Path) -> Result<Vec<Entry>> {
     const DIR: &str = "version-2";
     let dir = backup.join(DIR);
     let list =
-        fs::read_dir(&dir).and_then(Iterator::collect::<std::io::Result<Vec<_>>>).map_err(|error| Failure::io("list", &dir, &error))?;
+        fs::read_dir(&dir).and_then(Iterator::collect::<std::io::Result<Vec<_>>>).map_err(|error| BackupError::io("list", &dir, &error))?;
     let mut entries = Vec::new();
     for file in list {
         let path = file.path();
-        let (bytes, sha256) = checksum(&path).map_err(|error| Failure::io("read", &path, &error))?;
+        let (bytes, sha256) = checksum(&path).map_err(|error| BackupError::io("read", &path, &error))?;
         entries.push(Entry { name: format!("{DIR}/{}", file.file_name().to_string_lossy()), bytes, sha256 });
     }
     entries.sort_by(|a, b| a.name.cmp(&b.name));

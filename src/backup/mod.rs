@@ -21,12 +21,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use args::Source;
+use args::BackupSource;
 pub use args::{Arguments, RestoreArguments};
 use folder::{Folder, Partial};
-use manifest::{Epochs, Manifest};
+use manifest::{Manifest, SavedEpochs};
 use rustix::fs::Mode;
-use state::{State, Summary};
+use state::{LoadedState, StateSummary};
 
 use crate::console;
 
@@ -35,7 +35,7 @@ const INVALID_INVOCATION: u8 = 2;
 
 /// Why a backup or a restore failed: a text for the operator.
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum BackupError {
     /// The arguments make no sense.
     #[error("{0}")]
     Arguments(String),
@@ -47,7 +47,7 @@ enum Failure {
     Other(String),
 }
 
-impl Failure {
+impl BackupError {
     fn new(text: impl ToString) -> Self {
         Self::Other(text.to_string())
     }
@@ -57,20 +57,20 @@ impl Failure {
     }
 }
 
-impl From<crate::storage::StorageError> for Failure {
+impl From<crate::storage::StorageError> for BackupError {
     fn from(error: crate::storage::StorageError) -> Self {
         Self::new(error)
     }
 }
 
-type Result<T> = std::result::Result<T, Failure>;
+type Result<T> = std::result::Result<T, BackupError>;
 
 /// What a source gives.
-struct Origin {
+struct SourceDetails {
     /// The state at one zxid.
-    state: State,
+    state: LoadedState,
     /// The epochs of the source; none for a standalone server.
-    epochs: Epochs,
+    epochs: SavedEpochs,
     /// What the operator must know about the result.
     notes: Vec<String>,
 }
@@ -90,13 +90,13 @@ pub fn run_restore(arguments: &RestoreArguments) -> ExitCode {
 }
 
 /// The text and the JSON form of a result.
-struct Report {
+struct BackupReport {
     text: String,
     json: serde_json::Value,
     notes: Vec<String>,
 }
 
-fn finish(result: Result<Report>, json: bool) -> ExitCode {
+fn finish(result: Result<BackupReport>, json: bool) -> ExitCode {
     console::status("");
     match result {
         Ok(report) => {
@@ -110,8 +110,8 @@ fn finish(result: Result<Report>, json: bool) -> ExitCode {
         Err(failure) => {
             console::message(format_args!("paddock: {}", printable(&failure.to_string())));
             match failure {
-                Failure::Arguments(_) => ExitCode::from(INVALID_INVOCATION),
-                Failure::Unavailable(_) | Failure::Other(_) => ExitCode::FAILURE,
+                BackupError::Arguments(_) => ExitCode::from(INVALID_INVOCATION),
+                BackupError::Unavailable(_) | BackupError::Other(_) => ExitCode::FAILURE,
             }
         }
     }
@@ -126,16 +126,16 @@ fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
-fn back_up(arguments: &Arguments) -> Result<Report> {
+fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     let source = arguments.source()?;
     let started_ms = now_ms();
     let folder = Folder::open(&arguments.folder)?;
     let partial = folder.begin()?;
     console::status(format_args!("reading {source}"));
     let origin = match &source {
-        Source::Directory(directory) => data_dir::read(directory)?,
-        Source::Ensemble(addresses, transport) => leader::receive(addresses, transport, &partial)?,
-        Source::AdminServer(address) => admin_server::fetch(address, &partial)?,
+        BackupSource::Directory(directory) => data_dir::read(directory)?,
+        BackupSource::Ensemble(addresses, transport) => leader::receive(addresses, transport, &partial)?,
+        BackupSource::AdminServer(address) => admin_server::fetch(address, &partial)?,
     };
     let mut summary = origin.state.summary();
     let options = partial.options();
@@ -145,7 +145,7 @@ fn back_up(arguments: &Arguments) -> Result<Report> {
     origin.state.write(&partial.exact(), &source.form())?;
     let mut first = summary.last;
     console::status("copying the log");
-    if let Source::Directory(directory) = &source {
+    if let BackupSource::Directory(directory) = &source {
         first = history::copy(directory, &partial, &summary, arguments.history)?.unwrap_or(first);
     }
     partial.add_exact()?;
@@ -159,14 +159,14 @@ fn back_up(arguments: &Arguments) -> Result<Report> {
     text.extend(removed.iter().map(|path| format!("{}: removed, an older backup\n", path.display())));
     let mut json = manifest.to_json();
     json["path"] = path.display().to_string().into();
-    Ok(Report { text, json, notes: origin.notes })
+    Ok(BackupReport { text, json, notes: origin.notes })
 }
 
 /// Reads the backup as a start of the server would, and compares it with the state that was written.
-fn verify(partial: &Partial, expected: &Summary) -> Result<Summary> {
+fn verify(partial: &Partial, expected: &StateSummary) -> Result<StateSummary> {
     let found = state::load(&partial.options())?.summary();
     if found == *expected {
         return Ok(found);
     }
-    Err(Failure::new(format!("the backup does not read back as it was written: {found} instead of {expected}. Check disk and memory")))
+    Err(BackupError::new(format!("the backup does not read back as it was written: {found} instead of {expected}. Check disk and memory")))
 }

@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use super::args::{Directories, RestoreArguments};
+use super::args::{DataPaths, RestoreArguments};
 use super::folder::{check_room, list, sync};
-use super::manifest::{self, Epochs, Manifest};
-use super::state::{self, State};
-use super::{Failure, Report, Result, history};
+use super::manifest::{self, Manifest, SavedEpochs};
+use super::state::{self, LoadedState};
+use super::{BackupError, BackupReport, Result, history};
 use crate::console;
 use crate::ids::Zxid;
 use crate::storage::{FileSystem, RealFileSystem, RecoveryOptions};
@@ -39,24 +39,24 @@ pub(super) fn parse_zxid(text: &str) -> Option<Zxid> {
 }
 
 /// Up to where to restore.
-enum Limit {
+enum RestoreLimit {
     End,
     Zxid(Zxid),
     Time(i64),
 }
 
-impl Limit {
+impl RestoreLimit {
     fn new(arguments: &RestoreArguments) -> Result<Self> {
         if let Some(text) = &arguments.to_zxid {
             let zxid = parse_zxid(text.trim()).ok_or_else(|| {
-                Failure::Arguments(format!("--to-zxid {text}: not a zxid. It looks like 0x1000000ab, or is a decimal number"))
+                BackupError::Arguments(format!("--to-zxid {text}: not a zxid. It looks like 0x1000000ab, or is a decimal number"))
             })?;
             return Ok(Self::Zxid(zxid));
         }
         let Some(text) = &arguments.to_time else { return Ok(Self::End) };
         let time = times::parse_utc(text);
         let time =
-            time.ok_or_else(|| Failure::Arguments(format!("--to-time {text}: not a time in UTC. It looks like 2026-12-21T09:30:00Z")))?;
+            time.ok_or_else(|| BackupError::Arguments(format!("--to-time {text}: not a time in UTC. It looks like 2026-12-21T09:30:00Z")))?;
         Ok(Self::Time(time))
     }
 
@@ -79,15 +79,15 @@ fn options(dir: &Path) -> RecoveryOptions {
     RecoveryOptions::new(dir, dir, false)
 }
 
-pub(super) fn restore(arguments: &RestoreArguments) -> Result<Report> {
-    let (limit, target) = (Limit::new(arguments)?, arguments.target()?);
+pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
+    let (limit, target) = (RestoreLimit::new(arguments)?, arguments.target()?);
     check_empty(&target)?;
     let (backup, manifest, zxid) = choose(&arguments.backup, &limit)?;
     console::status(format_args!("checking {}", backup.display()));
     manifest.check_files(&backup)?;
     let state = read(&backup, &manifest, zxid)?;
     let summary = state.summary();
-    let epochs = Epochs::read(&options(&backup).snap_dir)?;
+    let epochs = SavedEpochs::read(&options(&backup).snap_dir)?;
     console::status(format_args!("writing {}", target.data_dir.display()));
     write(state, &epochs, &target)?;
     let text = format!(
@@ -104,11 +104,11 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<Report> {
         "znodes": summary.znodes,
         "digest": format!("{:#x}", summary.digest),
     });
-    Ok(Report { text, json, notes: notes(&target, summary.last) })
+    Ok(BackupReport { text, json, notes: notes(&target, summary.last) })
 }
 
 /// The backup to restore, and its last txn to restore.
-fn choose(path: &Path, limit: &Limit) -> Result<(PathBuf, Manifest, Zxid)> {
+fn choose(path: &Path, limit: &RestoreLimit) -> Result<(PathBuf, Manifest, Zxid)> {
     let candidates = if path.join(manifest::NAME).exists() { vec![path.to_path_buf()] } else { list(path)? };
     if candidates.is_empty() {
         let hint = if path.join("version-2").exists() {
@@ -116,7 +116,7 @@ fn choose(path: &Path, limit: &Limit) -> Result<(PathBuf, Manifest, Zxid)> {
         } else {
             "give a folder that `paddock backup` has written".to_owned()
         };
-        return Err(Failure::new(format!("{} is not a backup, and holds none: {hint}", path.display())));
+        return Err(BackupError::new(format!("{} is not a backup, and holds none: {hint}", path.display())));
     }
     let mut ranges = Vec::new();
     for backup in candidates.into_iter().rev() {
@@ -126,21 +126,24 @@ fn choose(path: &Path, limit: &Limit) -> Result<(PathBuf, Manifest, Zxid)> {
         }
         ranges.push(format!("{} has {}", backup.display(), manifest.range()));
     }
-    Err(Failure::new(format!("no backup can be restored to that point: {}", ranges.join("; "))))
+    Err(BackupError::new(format!("no backup can be restored to that point: {}", ranges.join("; "))))
 }
 
-fn read(backup: &Path, manifest: &Manifest, zxid: Zxid) -> Result<State> {
+fn read(backup: &Path, manifest: &Manifest, zxid: Zxid) -> Result<LoadedState> {
     let options = options(backup);
     let state = if zxid == manifest.last { state::load(&options)? } else { state::load_up_to(&options, zxid)? };
     let found = state.summary();
     if zxid == manifest.last && !manifest.is_of(&found) {
-        return Err(Failure::new(format!("{} does not read back as it was written: {found}. Restore another backup", backup.display())));
+        return Err(BackupError::new(format!(
+            "{} does not read back as it was written: {found}. Restore another backup",
+            backup.display()
+        )));
     }
     Ok(state)
 }
 
 /// Refuses directories that hold anything of a server: newer files would count together with the backup.
-fn check_empty(target: &Directories) -> Result<()> {
+fn check_empty(target: &DataPaths) -> Result<()> {
     for (dir, inner) in [(&target.data_dir, target.options().snap_dir), (&target.data_log_dir, target.options().log_dir)] {
         let mut names = self::names(dir)?;
         names.retain(|name| !HARMLESS.contains(&&**name) && !name.starts_with(MOVED_AWAY));
@@ -154,7 +157,7 @@ fn check_empty(target: &Directories) -> Result<()> {
             } else {
                 "Give an empty directory".to_owned()
             };
-            return Err(Failure::new(format!("{} is not empty: it holds {}. {advice}", dir.display(), names.join(", "))));
+            return Err(BackupError::new(format!("{} is not empty: it holds {}. {advice}", dir.display(), names.join(", "))));
         }
     }
     Ok(())
@@ -164,15 +167,15 @@ fn names(dir: &Path) -> Result<Vec<String>> {
     match fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
         Ok(entries) => Ok(entries.into_iter().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(Failure::io("list", dir, &error)),
+        Err(error) => Err(BackupError::io("list", dir, &error)),
     }
 }
 
 /// Writes the database, reads it back as a start of the server would, and puts it in its place.
-fn write(state: State, epochs: &Epochs, target: &Directories) -> Result<()> {
+fn write(state: LoadedState, epochs: &SavedEpochs, target: &DataPaths) -> Result<()> {
     let (final_dir, temporary) = (target.options().snap_dir, target.data_dir.join(TEMPORARY));
     let prepared = options(&temporary);
-    let create = |dir: &Path| fs::create_dir_all(dir).map_err(|error| Failure::io("create", dir, &error));
+    let create = |dir: &Path| fs::create_dir_all(dir).map_err(|error| BackupError::io("create", dir, &error));
     create(&target.data_dir)?;
     create(&target.options().log_dir)?;
     remove(&temporary)?;
@@ -183,24 +186,24 @@ fn write(state: State, epochs: &Epochs, target: &Directories) -> Result<()> {
         epochs.store(&prepared.snap_dir, expected.last)?;
         let found = state::load(&prepared)?.summary();
         if found != expected {
-            return Err(Failure::new(format!("the database does not read back as it was written: {found} instead of {expected}")));
+            return Err(BackupError::new(format!("the database does not read back as it was written: {found} instead of {expected}")));
         }
         give_away(&target.data_dir, &prepared.snap_dir)?;
         give_away(&target.data_log_dir, &target.options().log_dir)?;
         sync(&temporary)?;
-        fs::rename(&prepared.snap_dir, &final_dir).map_err(|error| Failure::io("create", &final_dir, &error))
+        fs::rename(&prepared.snap_dir, &final_dir).map_err(|error| BackupError::io("create", &final_dir, &error))
     });
     remove(&temporary)?;
     written?;
-    RealFileSystem.sync_dir(&target.data_dir).map_err(|error| Failure::io("sync", &target.data_dir, &error))
+    RealFileSystem.sync_dir(&target.data_dir).map_err(|error| BackupError::io("sync", &target.data_dir, &error))
 }
 
 /// Gives the files to the owner of the data directory, as far as this process may.
 fn give_away(owner: &Path, dir: &Path) -> Result<()> {
     use std::os::unix::fs::{MetadataExt, chown};
-    let wanted = fs::metadata(owner).map_err(|error| Failure::io("look for", owner, &error))?;
+    let wanted = fs::metadata(owner).map_err(|error| BackupError::io("look for", owner, &error))?;
     for path in names(dir)?.into_iter().map(|name| dir.join(name)).chain([dir.to_path_buf()]) {
-        let own = fs::metadata(&path).map_err(|error| Failure::io("look for", &path, &error))?;
+        let own = fs::metadata(&path).map_err(|error| BackupError::io("look for", &path, &error))?;
         if (own.uid(), own.gid()) != (wanted.uid(), wanted.gid()) {
             // Only root may. The server says so if it cannot use them.
             let _ = chown(&path, Some(wanted.uid()), Some(wanted.gid()));
@@ -211,13 +214,13 @@ fn give_away(owner: &Path, dir: &Path) -> Result<()> {
 
 fn remove(dir: &Path) -> Result<()> {
     match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Failure::io("remove", dir, &error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(BackupError::io("remove", dir, &error)),
         _ => Ok(()),
     }
 }
 
 /// What else is to be done.
-fn notes(target: &Directories, last: Zxid) -> Vec<String> {
+fn notes(target: &DataPaths, last: Zxid) -> Vec<String> {
     let mut notes = vec!["restart the clients too: they may remember later transactions than the server has now".to_owned()];
     if target.member_count > 0 {
         notes.push(format!(

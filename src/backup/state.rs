@@ -21,26 +21,26 @@ const SLICE_BYTES: usize = 1 << 20;
 
 /// Sections behind the body of a snapshot. A server with other settings cannot read it (docs/protocol/files.md §4.4).
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Form {
+pub(super) struct SnapshotSections {
     pub(super) with_digest: bool,
     pub(super) with_last_zxid: bool,
 }
 
-impl Default for Form {
+impl Default for SnapshotSections {
     fn default() -> Self {
         Self { with_digest: true, with_last_zxid: true }
     }
 }
 
 /// A tree with its sessions.
-pub(super) struct State {
+pub(super) struct LoadedState {
     tree: DataTree,
     sessions: Vec<(SessionId, i32)>,
 }
 
 /// What tells one state from another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Summary {
+pub(super) struct StateSummary {
     /// The last txn.
     pub(super) last: Zxid,
     pub(super) znodes: usize,
@@ -48,7 +48,7 @@ pub(super) struct Summary {
     pub(super) digest: u64,
 }
 
-impl fmt::Display for Summary {
+impl fmt::Display for StateSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { last, znodes, sessions, digest } = self;
         write!(f, "{znodes} znodes, {sessions} sessions and digest {digest:#x} at {last}")
@@ -59,21 +59,21 @@ impl fmt::Display for Summary {
 pub(super) const LOG_OPTIONS: TxnLogOptions = TxnLogOptions { prealloc_size_bytes: 0, size_limit_bytes: None, force_sync: false };
 
 /// Reads the state that a start of the server would find. Changes nothing.
-pub(super) fn load(options: &RecoveryOptions) -> Result<State, StorageError> {
+pub(super) fn load(options: &RecoveryOptions) -> Result<LoadedState, StorageError> {
     let found = database::inspect(&RealFileSystem, options, &DatabaseSettings::for_tools(options.trust_empty), fastrand::u64(..))?;
     let RestoredDatabase { tree, sessions, .. } = found;
-    Ok(State { tree, sessions })
+    Ok(LoadedState { tree, sessions })
 }
 
 /// Reads the state after the last txn up to `limit`. Changes nothing.
-pub(super) fn load_up_to(options: &RecoveryOptions, limit: Zxid) -> Result<State, StorageError> {
+pub(super) fn load_up_to(options: &RecoveryOptions, limit: Zxid) -> Result<LoadedState, StorageError> {
     let mut target = Restored::new(fastrand::u64(..), OwnerRules::default(), true);
     storage::rebuild(&RealFileSystem, options, limit, &mut target)?;
     let (tree, sessions) = target.finish();
-    Ok(State { tree, sessions })
+    Ok(LoadedState { tree, sessions })
 }
 
-impl State {
+impl LoadedState {
     /// Reads a single snapshot. Its zxid is the last one applied when it was complete, or `begun` if it does not tell.
     pub(super) fn of_snapshot(path: &Path, compression: Compression, begun: Zxid) -> Result<Self, StorageError> {
         let mut target = Restored::new(fastrand::u64(..), OwnerRules::default(), true);
@@ -84,9 +84,9 @@ impl State {
         Ok(Self { tree, sessions })
     }
 
-    pub(super) fn summary(&self) -> Summary {
+    pub(super) fn summary(&self) -> StateSummary {
         let Self { tree, sessions } = self;
-        Summary { last: tree.last_zxid(), znodes: tree.node_count(), sessions: sessions.len(), digest: tree.digest() }
+        StateSummary { last: tree.last_zxid(), znodes: tree.node_count(), sessions: sessions.len(), digest: tree.digest() }
     }
 
     /// Bytes of its snapshot.
@@ -95,7 +95,7 @@ impl State {
     }
 
     /// Writes it into a directory as a snapshot of exactly its last txn, and frees its memory.
-    pub(super) fn write(mut self, snap_dir: &Path, form: &Form) -> Result<(), StorageError> {
+    pub(super) fn write(mut self, snap_dir: &Path, form: &SnapshotSections) -> Result<(), StorageError> {
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         let mut bytes = Vec::new();
         let start = self.tree.begin_snapshot(&self.sessions, &mut bytes);

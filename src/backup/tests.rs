@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::args::{Arguments, RestoreArguments};
 use super::state::{self, LOG_OPTIONS};
-use super::{Report, Result, back_up, restore};
+use super::{BackupReport, Result, back_up, restore};
 use crate::ids::Zxid;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::data::{Acl, Id};
@@ -35,7 +35,7 @@ impl Place {
         let options = place.options("data");
         fs::create_dir_all(&options.snap_dir).expect("writable");
         let nothing = state::load(&options).expect("an empty database");
-        nothing.write(&options.snap_dir, &state::Form::default()).expect("writable");
+        nothing.write(&options.snap_dir, &state::SnapshotSections::default()).expect("writable");
         place.append(1, count);
         place
     }
@@ -54,7 +54,7 @@ impl Place {
         log.roll().expect("writable");
     }
 
-    fn back_up(&self, keep: Option<u32>) -> Result<Report> {
+    fn back_up(&self, keep: Option<u32>) -> Result<BackupReport> {
         back_up(&Arguments {
             folder: self.path("backups"),
             config: None,
@@ -71,7 +71,7 @@ impl Place {
         })
     }
 
-    fn restore(&self, backup: &Path, target: &str, to_zxid: Option<&str>, to_time: Option<&str>) -> Result<Report> {
+    fn restore(&self, backup: &Path, target: &str, to_zxid: Option<&str>, to_time: Option<&str>) -> Result<BackupReport> {
         restore::restore(&RestoreArguments {
             backup: backup.to_path_buf(),
             config: None,
@@ -92,7 +92,7 @@ impl Place {
     }
 }
 
-fn why(result: Result<Report>) -> String {
+fn why(result: Result<BackupReport>) -> String {
     result.err().expect("refused").to_string()
 }
 

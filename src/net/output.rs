@@ -16,7 +16,7 @@ const SPARE_BYTES_MAX: usize = 64 << 10;
 
 /// Encoded frames in their order: first the rest of an incomplete write, then full buffers, then the buffer that frames are appended to.
 #[derive(Debug)]
-pub(super) struct Output {
+pub(super) struct OutputQueue {
     /// Largest buffer that is kept for the next frames.
     kept_bytes: usize,
     left_over: VecDeque<Bytes>,
@@ -30,19 +30,19 @@ pub(super) struct Output {
     is_blocked: bool,
 }
 
-impl Default for Output {
+impl Default for OutputQueue {
     fn default() -> Self {
         Self::keeping(KEPT_BYTES)
     }
 }
 
-impl AsMut<Self> for Output {
+impl AsMut<Self> for OutputQueue {
     fn as_mut(&mut self) -> &mut Self {
         self
     }
 }
 
-impl Output {
+impl OutputQueue {
     /// An empty queue that keeps a buffer of up to `kept_bytes` for the next frames.
     pub(super) fn keeping(kept_bytes: usize) -> Self {
         let (left_over, queued) = (VecDeque::new(), Vec::new());
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn order_survives_a_full_socket() {
-        let mut output = Output::default();
+        let mut output = OutputQueue::default();
         output.queue().extend_from_slice(b"abc");
         let first = output.begin_write().expect("something waits");
         output.queue().extend_from_slice(b"def");
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn a_buffer_that_may_be_kept_is_used_again() {
         for (kept_bytes, is_kept) in [(KEPT_BYTES, false), (256 << 10, true)] {
-            let mut output = Output::keeping(kept_bytes);
+            let mut output = OutputQueue::keeping(kept_bytes);
             output.queue().resize(40_000, 7);
             let bytes = output.begin_write().expect("something waits");
             assert!(output.written(bytes, &Ok(40_000)).is_none());
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn what_is_written_of_a_long_buffer_is_given_back() {
-        let mut output = Output::default();
+        let mut output = OutputQueue::default();
         output.queue().extend((0..300_000).map(|index| index as u8));
         let whole = output.begin_write().expect("something waits");
         let start = whole.as_ptr();
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn long_buffers_are_sealed_and_keep_their_place() {
-        let mut output = Output::default();
+        let mut output = OutputQueue::default();
         output.queue().extend_from_slice(b"first");
         let first = output.begin_write().expect("something waits");
         output.queue().resize(SEALED_BYTES - 1, 7);

@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-use super::output::Output;
+use super::output::OutputQueue;
 use super::tls::{Decrypter, Session};
 
 /// The half that any thread may write to.
@@ -72,9 +72,9 @@ impl Socket {
         }
     }
 
-    /// Writes `next`, which [`Output::begin_write`] gave, and the queue behind it, until the socket is full. `written` is called after each
+    /// Writes `next`, which [`OutputQueue::begin_write`] gave, and the queue behind it, until the socket is full. `written` is called after each
     /// write, under the lock of the state that holds the queue.
-    pub(super) fn write<S: AsMut<Output>>(&self, state: &Mutex<S>, mut next: Option<Bytes>, mut written: impl FnMut(&mut S)) {
+    pub(super) fn write<S: AsMut<OutputQueue>>(&self, state: &Mutex<S>, mut next: Option<Bytes>, mut written: impl FnMut(&mut S)) {
         while let Some(bytes) = next {
             let result = self.try_write(&bytes);
             let state = &mut *state.lock();

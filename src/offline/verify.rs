@@ -25,7 +25,7 @@ const FAULTS_MAX: usize = 100;
 
 /// A place in a log that is no sound txn.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LogFault {
+pub struct Fault {
     /// Where it begins in the file, in bytes.
     pub offset: u64,
     /// What is wrong there.
@@ -42,7 +42,7 @@ pub struct LogFacts {
     /// Where the last sound record ends, in bytes.
     pub end: u64,
     /// Damage, in the order of the file; the first 100 places.
-    pub faults: Vec<LogFault>,
+    pub faults: Vec<Fault>,
 }
 
 /// Reads a log file to its end, also behind damage.
@@ -53,7 +53,7 @@ pub fn log(fs: &dyn FileSystem, path: &Path) -> Result<LogFacts, StorageError> {
     let mut log = LogReader::open(fs, path)?;
     let mut facts = LogFacts::default();
     if !log.has_magic()? {
-        facts.faults.push(LogFault { offset: 0, reason: "the file does not begin with ZKLG".to_owned() });
+        facts.faults.push(Fault { offset: 0, reason: "the file does not begin with ZKLG".to_owned() });
     }
     while facts.faults.len() < FAULTS_MAX {
         facts.end = log.position();
@@ -61,10 +61,10 @@ pub fn log(fs: &dyn FileSystem, path: &Path) -> Result<LogFacts, StorageError> {
         let (offset, reason) = match log.read_next()? {
             LogEntry::Record { offset, zxid, payload } => {
                 if let Some(last) = last.filter(|last| !follows(*last, zxid)) {
-                    facts.faults.push(LogFault { offset, reason: format!("{zxid} follows {last}: transactions are missing") });
+                    facts.faults.push(Fault { offset, reason: format!("{zxid} follows {last}: transactions are missing") });
                 }
                 if let Err(error) = Txn::decode(payload) {
-                    facts.faults.push(LogFault { offset, reason: format!("{zxid} cannot be decoded: {error}") });
+                    facts.faults.push(Fault { offset, reason: format!("{zxid} cannot be decoded: {error}") });
                 }
                 facts.zxids = Some((facts.zxids.map_or(zxid, |(first, _)| first), zxid));
                 facts.txn_count += 1;
@@ -75,10 +75,10 @@ pub fn log(fs: &dyn FileSystem, path: &Path) -> Result<LogFacts, StorageError> {
         };
         let Some((next, zxid)) = log.find_record(offset + 1, last.unwrap_or(Zxid::ZERO))? else {
             let reason = format!("{reason}; no transaction follows, so it may be the unfinished last write of a server that was killed");
-            facts.faults.push(LogFault { offset, reason });
+            facts.faults.push(Fault { offset, reason });
             break;
         };
-        facts.faults.push(LogFault { offset, reason: format!("{reason}; the next transaction is {zxid} at byte {next}") });
+        facts.faults.push(Fault { offset, reason: format!("{reason}; the next transaction is {zxid} at byte {next}") });
         log.seek(next);
     }
     Ok(facts)
@@ -185,7 +185,7 @@ pub(super) fn run_logs(fs: &dyn FileSystem, arguments: &Verify, printer: &mut Pr
         if let (Some(before), Some((first, end))) = (last, facts.zxids) {
             if !follows(before, first) {
                 let reason = format!("{first} follows {before} of the file before: transactions are missing, unless a snapshot holds them");
-                facts.faults.insert(0, LogFault { offset: 16, reason });
+                facts.faults.insert(0, Fault { offset: 16, reason });
             }
             last = Some(end);
         } else {

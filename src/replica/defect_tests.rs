@@ -5,7 +5,7 @@ use jute::Encode;
 
 use super::Input;
 use super::ensemble_tests::{create, delete};
-use super::leading::{Leader, Origin};
+use super::leading::{LeaderTurn, Origin};
 use super::propose::RequestId;
 use super::role::Role;
 use super::session_packets::{Forwarded, validity};
@@ -347,7 +347,7 @@ fn a_multi_of_a_session_that_moved_passes_for_no_other_write() {
     let (now, tree, effects) = (crate::replica::Now::default(), shared.tree.read(), &mut ());
     let step = &mut Step::new(now, &tree, shared, effects);
     let id = RequestId { session, cxid: 1 };
-    Leader { leading, common: &mut replica.common, step }.propose(id, OpCode::MULTI, &refused, Origin::Server);
+    LeaderTurn { leading, common: &mut replica.common, step }.propose(id, OpCode::MULTI, &refused, Origin::Server);
     drop(tree);
     ensemble.request(follower, 1, 1, OpCode::CREATE, create("/new", 0));
     assert!(ensemble.told(follower, 1).is_empty() && ensemble.nodes[follower].outside.closed.contains(&connection(1)));

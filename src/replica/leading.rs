@@ -137,13 +137,13 @@ impl Leading {
 }
 
 /// A leader while it handles an input.
-pub(super) struct Leader<'a, 's, E> {
+pub(super) struct LeaderTurn<'a, 's, E> {
     pub(super) leading: &'a mut Leading,
     pub(super) common: &'a mut Common,
     pub(super) step: &'a mut Step<'s, E>,
 }
 
-impl<E> Leader<'_, '_, E> {
+impl<E> LeaderTurn<'_, '_, E> {
     /// Has a quorum confirm that this server still leads.
     fn confirm(&mut self, awaiting: AwaitingQuorum) {
         let sync = self.common.next_sync();
@@ -168,7 +168,7 @@ impl<E> Leader<'_, '_, E> {
     }
 }
 
-impl<E: Effects> Leader<'_, '_, E> {
+impl<E: Effects> LeaderTurn<'_, '_, E> {
     /// A write or a sync of an own client.
     pub(super) fn request(&mut self, request: Request) {
         let Some(request) = self.common.syncs.hold(request) else { return };

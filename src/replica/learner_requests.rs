@@ -4,7 +4,7 @@ use jute::{Decode, Reader};
 
 use super::common::Common;
 use super::input::Now;
-use super::leading::{Leader, Leading, Origin};
+use super::leading::{LeaderTurn, Leading, Origin};
 use super::propose::Requester;
 use super::session_packets::{self, Forwarded};
 use crate::ids::{SessionId, Zxid};
@@ -36,7 +36,7 @@ impl Leading {
     }
 }
 
-impl<E> Leader<'_, '_, E> {
+impl<E> LeaderTurn<'_, '_, E> {
     /// A session packet of a learner.
     pub(super) fn learner_packet(&mut self, link: LinkId, packet: &SessionPacket) {
         if !self.common.zab.can_propose() {

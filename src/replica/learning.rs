@@ -111,13 +111,13 @@ fn may_answer(header: &TxnHeader, op: OpCode) -> bool {
 }
 
 /// A learner while it handles an input.
-pub(super) struct Learner<'a, 's, E> {
+pub(super) struct LearnerTurn<'a, 's, E> {
     pub(super) learning: &'a mut Learning,
     pub(super) common: &'a mut Common,
     pub(super) step: &'a mut Step<'s, E>,
 }
 
-impl<E: Effects> Learner<'_, '_, E> {
+impl<E: Effects> LearnerTurn<'_, '_, E> {
     /// A write or a sync of an own client.
     pub(super) fn request(&mut self, request: Request) {
         let Some(request) = self.common.syncs.hold(request) else { return };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::common::Common;
 use super::effects::Effects;
 use super::input::{Claim, Now, Request};
-use super::leading::{Leader, Origin};
+use super::leading::{LeaderTurn, Origin};
 use super::propose::RequestId;
 use super::step::{ReplyWithoutTxn, Step};
 use crate::ids::{ConnectionId, SessionId};
@@ -182,7 +182,7 @@ impl Common {
     }
 }
 
-impl<E> Leader<'_, '_, E> {
+impl<E> LeaderTurn<'_, '_, E> {
     /// Closes a local session, and answers after the earlier requests of its client. False if the session is not a local one.
     pub(super) fn close_local(&mut self, request: &Request) -> bool {
         let is_local = self.common.local_sessions.end(request.session.id());

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::common::Common;
-use super::leading::{Leader, Origin};
+use super::leading::{LeaderTurn, Origin};
 use crate::ids::{SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
@@ -96,7 +96,7 @@ impl TxnEncoder {
 }
 
 /// Only a leader that can propose gets here.
-impl<E> Leader<'_, '_, E> {
+impl<E> LeaderTurn<'_, '_, E> {
     fn prepare<'b>(&'b mut self, session: SessionId, requester: Requester<'b>) -> Prepare<'b> {
         let may_own_ephemerals = self.common.may_own_ephemerals(session);
         Prepare {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use jute::{Decode, Encode, Reader};
 
 use super::effects::Effects;
-use super::learning::Learner;
+use super::learning::LearnerTurn;
 use super::session_packets::{self, Forwarded};
 use super::syncs::SyncFor;
 use crate::ids::{ConnectionId, SessionId, Zxid};
@@ -98,7 +98,7 @@ fn refused(request: &Forwarded) -> SessionPacket {
     Forwarded { session: request.session, cxid: request.cxid, op: OpCode::DELETE, body }.packet(AuthInfo::none())
 }
 
-impl<E: Effects> Learner<'_, '_, E> {
+impl<E: Effects> LearnerTurn<'_, '_, E> {
     /// A session packet of an observer.
     pub(super) fn observer_packet(&mut self, link: LinkId, packet: &SessionPacket) {
         match packet.kind {

@@ -4,7 +4,7 @@
 //! forgotten here; they may be in the log all the same.
 
 use super::input::Now;
-use super::leading::{Leader, Leading};
+use super::leading::{LeaderTurn, Leading};
 use super::learning::Learning;
 use super::read_only::ReadOnly;
 use super::replica::Replica;
@@ -88,7 +88,7 @@ impl Replica {
         match &mut self.role {
             Role::Leading(leading) => {
                 let step = &mut Step::new(now, &tree, &self.shared, effects);
-                Leader { leading, common: &mut self.common, step }.propose_close(session);
+                LeaderTurn { leading, common: &mut self.common, step }.propose_close(session);
             }
             Role::Learning(_) => self.common.forward(&Forwarded::close(session), now),
             Role::Idle { .. } | Role::ReadOnly(_) => {}

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::check_proposal::check_proposal;
 use super::effects::Effects;
 use super::input::{Claim, Input, Now, Request};
-use super::leading::Leader;
-use super::learning::Learner;
+use super::leading::LeaderTurn;
+use super::learning::LearnerTurn;
 use super::replica::Replica;
 use super::role::Role;
 use super::shared::Shared;
@@ -67,7 +67,7 @@ impl Replica {
             }
             Input::Reap { path, seen } => {
                 if let Role::Leading(leading) = &mut self.role {
-                    Leader { leading, common: &mut self.common, step }.reap(&path, seen);
+                    LeaderTurn { leading, common: &mut self.common, step }.reap(&path, seen);
                 }
             }
             Input::Tick => self.expire_sessions(step),
@@ -79,8 +79,8 @@ impl Replica {
     fn request(&mut self, request: Request, step: &mut Step<'_, impl Effects>) {
         let common = &mut self.common;
         match &mut self.role {
-            Role::Leading(leading) => Leader { leading, common, step }.request(request),
-            Role::Learning(learning) => Learner { learning, common, step }.request(request),
+            Role::Leading(leading) => LeaderTurn { leading, common, step }.request(request),
+            Role::Learning(learning) => LearnerTurn { learning, common, step }.request(request),
             Role::ReadOnly(read_only) => read_only.request(&request, step),
             Role::Idle { .. } => step.effects.close(request.connection),
         }
@@ -89,8 +89,8 @@ impl Replica {
     fn open_session(&mut self, connection: ConnectionId, timeout_ms: i32, takes_read_only: bool, step: &mut Step<'_, impl Effects>) {
         let common = &mut self.common;
         match &mut self.role {
-            Role::Leading(leading) => Leader { leading, common, step }.open_session(connection, timeout_ms),
-            Role::Learning(learning) => Learner { learning, common, step }.open_session(connection, timeout_ms),
+            Role::Leading(leading) => LeaderTurn { leading, common, step }.open_session(connection, timeout_ms),
+            Role::Learning(learning) => LearnerTurn { learning, common, step }.open_session(connection, timeout_ms),
             Role::ReadOnly(read_only) if takes_read_only => read_only.open_session(connection, timeout_ms, common, step),
             Role::Idle { .. } | Role::ReadOnly(_) => step.effects.close(connection),
         }
@@ -99,8 +99,8 @@ impl Replica {
     fn resume_session(&mut self, claim: Claim, takes_read_only: bool, step: &mut Step<'_, impl Effects>) {
         let common = &mut self.common;
         match &mut self.role {
-            Role::Leading(leading) => Leader { leading, common, step }.resume_session(claim),
-            Role::Learning(learning) => Learner { learning, common, step }.resume_session(&claim),
+            Role::Leading(leading) => LeaderTurn { leading, common, step }.resume_session(claim),
+            Role::Learning(learning) => LearnerTurn { learning, common, step }.resume_session(&claim),
             Role::ReadOnly(read_only) if takes_read_only => read_only.resume_session(&claim, common, step),
             Role::Idle { .. } | Role::ReadOnly(_) => step.effects.close(claim.connection),
         }
@@ -127,7 +127,7 @@ impl Replica {
     fn expire_sessions(&mut self, step: &mut Step<'_, impl Effects>) {
         self.common.expire_local(step);
         match &mut self.role {
-            Role::Leading(leading) => Leader { leading, common: &mut self.common, step }.expire_sessions(),
+            Role::Leading(leading) => LeaderTurn { leading, common: &mut self.common, step }.expire_sessions(),
             Role::ReadOnly(read_only) => read_only.expire_sessions(step),
             Role::Learning(_) | Role::Idle { .. } => {}
         }
@@ -146,8 +146,8 @@ impl Replica {
                     let (common, tree) = (&mut self.common, shared.tree.read());
                     let step = &mut Step::new(now, &tree, shared, effects);
                     match &mut self.role {
-                        Role::Leading(leading) => Leader { leading, common, step }.learner_packet(link, &packet),
-                        Role::Learning(learning) => Learner { learning, common, step }.observer_packet(link, &packet),
+                        Role::Leading(leading) => LeaderTurn { leading, common, step }.learner_packet(link, &packet),
+                        Role::Learning(learning) => LearnerTurn { learning, common, step }.observer_packet(link, &packet),
                         Role::Idle { .. } | Role::ReadOnly(_) => {}
                     }
                 }
@@ -156,7 +156,7 @@ impl Replica {
                     if let Role::Learning(learning) = &mut self.role {
                         let tree = shared.tree.read();
                         let step = &mut Step::new(now, &tree, shared, effects);
-                        Learner { learning, common: &mut self.common, step }.leader_packet(&packet);
+                        LearnerTurn { learning, common: &mut self.common, step }.leader_packet(&packet);
                     }
                 }
                 Output::SyncConfirmed(sync) => {
@@ -164,7 +164,7 @@ impl Replica {
                     if let Role::Leading(leading) = &mut self.role {
                         let tree = shared.tree.read();
                         let step = &mut Step::new(now, &tree, shared, effects);
-                        Leader { leading, common: &mut self.common, step }.confirmed(sync);
+                        LeaderTurn { leading, common: &mut self.common, step }.confirmed(sync);
                     }
                 }
                 Output::Configuration(change) => {

@@ -12,7 +12,7 @@ use super::ensemble::join;
 use super::log_filter::{configured_filter, set_filter};
 use super::node::Node;
 use super::settings;
-use super::view::View;
+use super::view::NodeView;
 use crate::admin::CommandResponder;
 use crate::config::{self, Change, Changes, Level, Loaded, Settings};
 use crate::net::Context;
@@ -40,9 +40,9 @@ pub(super) struct Reloader {
     /// Locked during a reload.
     pub(super) source: Mutex<Source>,
     pub(super) node: Arc<Node>,
-    pub(super) view: Arc<View>,
+    pub(super) view: Arc<NodeView>,
     pub(super) context: Arc<Context>,
-    pub(super) words: Arc<CommandResponder<View>>,
+    pub(super) words: Arc<CommandResponder<NodeView>>,
     pub(super) certificates: Arc<Certificates>,
 }
 

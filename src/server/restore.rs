@@ -54,10 +54,10 @@ pub(super) struct Prepared {
     epoch: Epoch,
     file: ReceivedSnapshot,
     tree: DataTree,
-    done: Sender<Result<Replaced, RestoreError>>,
+    done: Sender<Result<ReplacedData, RestoreError>>,
 }
 
-struct Replaced {
+struct ReplacedData {
     kept: PathBuf,
     /// Freed by the caller: the log thread is needed for the election.
     _old_tree: DataTree,
@@ -85,7 +85,8 @@ pub(super) fn run(node: &Node, snapshots: &Snapshots, settings: &Settings, path:
     let (done, result) = channel();
     node.log.lock().restore = Some(Box::new(Prepared { point, epoch: last.epoch(), file, tree: upload.tree, done }));
     node.log_wakes.notify_one();
-    let Replaced { kept, reload_count, .. } = result.recv().map_err(|_| RestoreError::Failed("the server is stopping".to_owned()))??;
+    let ReplacedData { kept, reload_count, .. } =
+        result.recv().map_err(|_| RestoreError::Failed("the server is stopping".to_owned()))??;
     if node.ensemble.is_some() && !is_confirmed(node, settings, zxid, reload_count) {
         return Err(RestoreError::Unconfirmed { kept });
     }
@@ -127,7 +128,7 @@ impl Prepared {
         let replaced = installed.map(|kept| {
             tracing::warn!(%zxid, kept = %kept.display(), "a snapshot has replaced all data, and all sessions have ended");
             let old_tree = node.restore(replica, tree, epoch);
-            Replaced { kept, _old_tree: old_tree, reload_count: node.reload_count.load(SeqCst) }
+            ReplacedData { kept, _old_tree: old_tree, reload_count: node.reload_count.load(SeqCst) }
         });
         let _ = done.send(replaced.map_err(|error| RestoreError::Failed(format!("the old data cannot be kept: {error}"))));
     }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::audit::Operator;
 use super::log_output::finish_log;
 use super::reload::Reloader;
-use super::view::View;
+use super::view::NodeView;
 
 /// Listens for the signals from now on. While nothing subscribes to the returned sender, a signal ends the process at once: a start that
 /// still reads the data may be interrupted anywhere. The signals must be handled even then, since the first process of a container gets no
@@ -50,7 +50,7 @@ pub(super) async fn reload_on(mut hangup: Signal, reloader: Arc<Reloader>) {
 
 /// Handles the signals that would end the process by default. `kill -3`, `jstack` and `jcmd` send SIGQUIT, after which a JVM goes on.
 /// `view` is set once the server opens its ports.
-pub(super) fn handle_other_signals(runtime: &Runtime, view: Arc<OnceLock<Arc<View>>>) -> io::Result<()> {
+pub(super) fn handle_other_signals(runtime: &Runtime, view: Arc<OnceLock<Arc<NodeView>>>) -> io::Result<()> {
     let _context = runtime.enter();
     let mut quit = signal(SignalKind::quit())?;
     runtime.spawn(async move {

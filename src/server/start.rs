@@ -32,7 +32,7 @@ use super::node::Node;
 use super::reload::{Reloader, Source};
 use super::signals::{handle_other_signals, reload_on, reload_signal, stop_signals};
 use super::snapshots::Snapshots;
-use super::view::View;
+use super::view::NodeView;
 use super::{http, notify, open_files, purge, settings, timers};
 use crate::admin::CommandResponder;
 use crate::config::{Loaded, Settings, Values};
@@ -97,7 +97,7 @@ struct Data {
 }
 
 /// State read back from disk.
-struct Recovered {
+struct RecoveredData {
     database: RestoredDatabase,
     /// Epochs and history of a member of an ensemble.
     member: Option<zab::Recovered>,
@@ -123,7 +123,7 @@ fn open(settings: &Settings) -> Result<(ClientPorts<ReservedPort>, Data), StartE
     Ok((ports, Data { fs, directories: Arc::new(directories), settings: Arc::new(settings::database(settings)) }))
 }
 
-fn recover(data: &Data, settings: &Settings, started: Instant) -> Result<Recovered, StartError> {
+fn recover(data: &Data, settings: &Settings, started: Instant) -> Result<RecoveredData, StartError> {
     let seed = random_seed();
     let mut database = database::restore(&data.fs, &data.directories, &data.settings, seed)?;
     let may_begin = may_begin(data, settings, database.is_empty())?;
@@ -132,7 +132,7 @@ fn recover(data: &Data, settings: &Settings, started: Instant) -> Result<Recover
         true => Some(join::recovered(data.fs.as_ref(), &data.directories, &mut database, may_begin)?),
         false => None,
     };
-    Ok(Recovered { database, member, seed })
+    Ok(RecoveredData { database, member, seed })
 }
 
 /// Whether an empty database may be created, if none was found. If not, a standalone server does not start, and a member of an ensemble has
@@ -172,7 +172,7 @@ fn report_recovery(database: &RestoredDatabase, directories: &Directories, start
 
 fn assemble(
     data: Data,
-    Recovered { database, member, seed }: Recovered,
+    RecoveredData { database, member, seed }: RecoveredData,
     settings: &Settings,
     runtime: &Handle,
     started: Instant,
@@ -299,7 +299,7 @@ async fn serve(
     credentials: &Credentials,
     settings: &Settings,
     started: Instant,
-    signal_view: &OnceLock<Arc<View>>,
+    signal_view: &OnceLock<Arc<NodeView>>,
     (source, hangup): (Source, Signal),
 ) -> Result<(), StartError> {
     let Server { node, data, received_snapshots, .. } = server;
@@ -308,7 +308,7 @@ async fn serve(
     node.audit.server_started(true);
     let ports = ports.listen(settings)?;
     certificates.watch(node, Duration::from_millis(settings.tls.check_interval_ms.into()))?;
-    let view = signal_view.get_or_init(|| Arc::new(View::new(Arc::clone(node), settings, &data.directories, &data.fs)));
+    let view = signal_view.get_or_init(|| Arc::new(NodeView::new(Arc::clone(node), settings, &data.directories, &data.fs)));
     let words = Arc::new(CommandResponder::new(Arc::clone(view), settings::whitelist(settings)));
     let context = Context::new(
         Arc::clone(&node.shared),

@@ -24,7 +24,7 @@ use crate::storage::{Directories, FileSystem};
 use crate::zab::ServerState;
 
 /// A node as its operators see it.
-pub(super) struct View {
+pub(super) struct NodeView {
     node: Arc<Node>,
     settings: Mutex<Arc<Settings>>,
     fs: Arc<dyn FileSystem>,
@@ -34,7 +34,7 @@ pub(super) struct View {
     started_ms: i64,
 }
 
-impl View {
+impl NodeView {
     pub(super) fn new(node: Arc<Node>, settings: &Settings, directories: &Directories, fs: &Arc<dyn FileSystem>) -> Self {
         let started_ms = node.clock.now().monotonic_ms;
         Self {
@@ -115,7 +115,7 @@ fn conf(settings: &Settings, snap_dir: &Path, log_dir: &Path) -> ConfView {
     }
 }
 
-impl ServerView for View {
+impl ServerView for NodeView {
     fn is_serving(&self) -> bool {
         let Some(ensemble) = self.node.ensemble.as_ref() else { return true };
         let status = ensemble.status();

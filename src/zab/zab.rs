@@ -33,7 +33,7 @@ use crate::ids::{Epoch, ServerId, Zxid};
 const MISSED_MS: i64 = 1000;
 
 #[derive(Debug)]
-enum Role {
+enum ZabRole {
     /// Between two roles, until no write is in flight and this time has come.
     Pausing {
         until_ms: i64,
@@ -50,7 +50,7 @@ enum Role {
 #[derive(Debug)]
 pub struct Zab {
     core: Core,
-    role: Role,
+    role: ZabRole,
     /// The newest notification of each participant that came while this server paused, or for a later round while it had a role, with
     /// the time.
     missed: BTreeMap<ServerId, (i64, Notification)>,
@@ -61,12 +61,12 @@ impl Zab {
     #[must_use]
     pub fn start(settings: Settings, recovered: Recovered, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
         let core = Core::new(settings, recovered, outputs);
-        let mut zab = Self { role: Role::Pausing { until_ms: now_ms, designated: None }, core, missed: BTreeMap::new() };
+        let mut zab = Self { role: ZabRole::Pausing { until_ms: now_ms, designated: None }, core, missed: BTreeMap::new() };
         if zab.core.is_standalone {
             let leader = Leader::standalone(&zab.core, now_ms);
             zab.core.state = ServerState::Leading;
             zab.core.committed = zab.core.history.last();
-            zab.role = Role::Leading(Box::new(leader));
+            zab.role = ZabRole::Leading(Box::new(leader));
         } else {
             outputs.push(Output::Role(RoleChange::Looking { reason: Reason::Started }));
             zab.advance(now_ms, outputs);
@@ -79,7 +79,7 @@ impl Zab {
     /// # Panics
     /// When an invariant is broken, or storage answers what was not asked: this server must not go on then.
     pub fn handle(&mut self, input: Input, now_ms: i64, outputs: &mut Vec<Output>) {
-        if matches!(self.role, Role::Stopped) {
+        if matches!(self.role, ZabRole::Stopped) {
             return;
         }
         self.core.note(&input);
@@ -107,9 +107,9 @@ impl Zab {
         if cfg!(debug_assertions) {
             self.core.check();
             match &self.role {
-                Role::Leading(leader) => leader.check(&self.core),
-                Role::Learning(learner) => learner.check(&self.core),
-                Role::Pausing { .. } | Role::Looking(_) | Role::Stopped => {}
+                ZabRole::Leading(leader) => leader.check(&self.core),
+                ZabRole::Learning(learner) => learner.check(&self.core),
+                ZabRole::Pausing { .. } | ZabRole::Looking(_) | ZabRole::Stopped => {}
             }
         }
     }
@@ -117,9 +117,9 @@ impl Zab {
     fn dispatch(&mut self, input: Input, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         let core = &mut self.core;
         match &mut self.role {
-            Role::Leading(leader) => leader.handle(input, core, now_ms, outputs),
-            Role::Learning(learner) => learner.handle(input, core, now_ms, outputs),
-            Role::Looking(election) => {
+            ZabRole::Leading(leader) => leader.handle(input, core, now_ms, outputs),
+            ZabRole::Learning(learner) => learner.handle(input, core, now_ms, outputs),
+            ZabRole::Looking(election) => {
                 let elected = match input {
                     Input::Tick => election.tick(now_ms, &core.election_context(), outputs),
                     Input::PeerUnreachable(_) => election.reachability_changed(now_ms, &core.election_context()),
@@ -128,7 +128,7 @@ impl Zab {
                 self.conclude_election(elected, now_ms, outputs);
                 Ok(())
             }
-            Role::Pausing { .. } | Role::Stopped => Ok(()),
+            ZabRole::Pausing { .. } | ZabRole::Stopped => Ok(()),
         }
     }
 
@@ -137,11 +137,11 @@ impl Zab {
     pub fn wake_ms(&self) -> Option<i64> {
         match &self.role {
             // While the disk is at work its answer is what counts.
-            Role::Pausing { until_ms, .. } => self.core.is_quiet().then_some(*until_ms),
-            Role::Looking(election) => Some(election.wake_ms()),
-            Role::Leading(leader) => leader.wake_ms(&self.core),
-            Role::Learning(learner) => Some(learner.wake_ms(&self.core)),
-            Role::Stopped => None,
+            ZabRole::Pausing { until_ms, .. } => self.core.is_quiet().then_some(*until_ms),
+            ZabRole::Looking(election) => Some(election.wake_ms()),
+            ZabRole::Leading(leader) => leader.wake_ms(&self.core),
+            ZabRole::Learning(learner) => Some(learner.wake_ms(&self.core)),
+            ZabRole::Stopped => None,
         }
     }
 
@@ -152,7 +152,7 @@ impl Zab {
 
     /// Has this observer try `master` first when its present link, which is returned, ends. `None` if it cannot observe through that server.
     pub fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
-        let Role::Learning(learner) = &self.role else { return None };
+        let ZabRole::Learning(learner) = &self.role else { return None };
         (learner.is_observer() && master != learner.leader() && self.core.prefer_master(master)).then(|| learner.link())
     }
 
@@ -163,8 +163,8 @@ impl Zab {
 
     fn handlers(&mut self) -> Option<&mut BTreeMap<LinkId, LearnerHandler>> {
         match &mut self.role {
-            Role::Leading(leader) => Some(leader.learners()),
-            Role::Learning(learner) => Some(learner.observer_master()?.learners()),
+            ZabRole::Leading(leader) => Some(leader.learners()),
+            ZabRole::Learning(learner) => Some(learner.observer_master()?.learners()),
             _ => None,
         }
     }
@@ -185,11 +185,11 @@ impl Zab {
     /// Why none can be restored here.
     pub fn restore_point(&self) -> Result<RestorePoint, &'static str> {
         match &self.role {
-            Role::Leading(leader) if self.is_serving() && self.reaches_only_paddock() => {
+            ZabRole::Leading(leader) if self.is_serving() && self.reaches_only_paddock() => {
                 RestorePoint::new(&self.core, leader.last_proposed)
             }
             // A Java server keeps its old log beside a received snapshot, and as a leader might send that log to a member that was away.
-            Role::Leading(_) if self.is_serving() => {
+            ZabRole::Leading(_) if self.is_serving() => {
                 Err("every member must be a Paddock server that this leader has seen; start the missing ones, or use `paddock restore`")
             }
             _ => Err("send the snapshot to the leader alone, which restores all members"),
@@ -217,16 +217,16 @@ impl Zab {
         let asks = notification.state == ServerState::Looking && self.core.has_news_for(&notification);
         let core = &mut self.core;
         match &mut self.role {
-            Role::Looking(_) if core.hear_configuration(notification.config.as_ref(), outputs) => {
+            ZabRole::Looking(_) if core.hear_configuration(notification.config.as_ref(), outputs) => {
                 // Other members vote: the election begins anew, with this vote in it.
-                self.role = Role::Pausing { until_ms: now_ms, designated: None };
+                self.role = ZabRole::Pausing { until_ms: now_ms, designated: None };
                 self.missed.insert(from, (now_ms, notification));
             }
-            Role::Looking(election) if is_participant => {
+            ZabRole::Looking(election) if is_participant => {
                 let elected = election.handle(from, &notification, now_ms, &mut core.election_context(), outputs);
                 self.conclude_election(elected, now_ms, outputs);
             }
-            Role::Looking(election) => {
+            ZabRole::Looking(election) => {
                 // A server without a vote asks: it is told the current vote. A Java observer would answer an older round with its own.
                 if asks && notification.election_epoch <= core.round {
                     outputs.push(Output::Network(NetworkOp::Notify {
@@ -235,18 +235,18 @@ impl Zab {
                     }));
                 }
             }
-            Role::Pausing { .. } => {
+            ZabRole::Pausing { .. } => {
                 if is_participant {
                     self.missed.insert(from, (now_ms, notification));
                 }
             }
-            Role::Leading(_) | Role::Learning(_) => {
+            ZabRole::Leading(_) | ZabRole::Learning(_) => {
                 if asks {
                     outputs.push(Output::Network(NetworkOp::Notify { to: from, notification: core.settled_notification() }));
                 }
                 let result = match &mut self.role {
-                    Role::Learning(learner) => learner.notified(from, &notification, core),
-                    Role::Leading(leader) if is_participant => leader.notified(from, &notification, core),
+                    ZabRole::Learning(learner) => learner.notified(from, &notification, core),
+                    ZabRole::Leading(leader) if is_participant => leader.notified(from, &notification, core),
                     _ => Ok(()),
                 };
                 if is_participant && notification.state == ServerState::Looking && notification.election_epoch > core.vote_round {
@@ -254,14 +254,14 @@ impl Zab {
                 }
                 return result;
             }
-            Role::Stopped => {}
+            ZabRole::Stopped => {}
         }
         Ok(())
     }
 
     /// There is a new connection to a peer, which may have missed this server's vote.
     fn greet(&mut self, peer: ServerId, outputs: &mut Vec<Output>) {
-        if let Role::Looking(election) = &self.role
+        if let ZabRole::Looking(election) = &self.role
             && self.core.membership.is_participant(peer)
         {
             let notification = election.notification(&self.core.election_context());
@@ -272,12 +272,12 @@ impl Zab {
     /// Ends the role, and looks for a leader.
     fn look(&mut self, reason: Reason, now_ms: i64, outputs: &mut Vec<Output>) {
         self.core.is_patient = match &self.role {
-            Role::Leading(leader) => leader.phase == LeaderPhase::Collecting,
-            Role::Learning(learner) => !learner.has_promised(),
+            ZabRole::Leading(leader) => leader.phase == LeaderPhase::Collecting,
+            ZabRole::Learning(learner) => !learner.has_promised(),
             _ => false,
         };
         let is_turned_away =
-            reason == Reason::LeaderLost && matches!(&self.role, Role::Learning(learner) if learner.is_turned_away(&self.core));
+            reason == Reason::LeaderLost && matches!(&self.role, ZabRole::Learning(learner) if learner.is_turned_away(&self.core));
         self.leave(outputs);
         self.core.state = ServerState::Looking;
         self.missed.retain(|_, (came_ms, _)| now_ms - *came_ms <= MISSED_MS);
@@ -287,33 +287,33 @@ impl Zab {
         // A role that failed is not tried again at once: a leader that refuses a history would do so each time, in a busy loop.
         let pause_ms = if self.core.is_patient || is_turned_away { self.core.timing.connect_retry_ms } else { 0 };
         let until_ms = now_ms + pause_ms + self.core.chance(delay_ms as u64 + 1) as i64;
-        self.role = Role::Pausing { until_ms, designated };
+        self.role = ZabRole::Pausing { until_ms, designated };
         outputs.push(Output::Role(RoleChange::Looking { reason }));
     }
 
     fn leave(&self, outputs: &mut Vec<Output>) {
         match &self.role {
-            Role::Leading(_) => outputs.push(Output::Network(NetworkOp::CloseQuorumPort)),
-            Role::Learning(learner) => {
+            ZabRole::Leading(_) => outputs.push(Output::Network(NetworkOp::CloseQuorumPort)),
+            ZabRole::Learning(learner) => {
                 if learner.observer_counts().is_some() {
                     outputs.push(Output::Network(NetworkOp::CloseQuorumPort));
                 }
                 outputs.push(Output::Network(NetworkOp::DisconnectLeader(learner.link())));
             }
-            Role::Pausing { .. } | Role::Looking(_) | Role::Stopped => {}
+            ZabRole::Pausing { .. } | ZabRole::Looking(_) | ZabRole::Stopped => {}
         }
     }
 
     /// Closing every connection lets the other servers act at once, without waiting for a timeout.
     fn stop(&mut self, outputs: &mut Vec<Output>) {
         self.leave(outputs);
-        self.role = Role::Stopped;
+        self.role = ZabRole::Stopped;
         outputs.push(Output::Role(RoleChange::Stopped));
     }
 
     /// Begins an election as soon as nothing is being written.
     fn advance(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
-        let Role::Pausing { until_ms, designated } = self.role else { return };
+        let ZabRole::Pausing { until_ms, designated } = self.role else { return };
         if !self.core.is_quiet() || now_ms < until_ms {
             return;
         }
@@ -325,7 +325,7 @@ impl Zab {
         }
         let own_vote = self.core.own_vote();
         let (election, elected) = Election::begin(own_vote, now_ms, &mut self.core.election_context(), outputs);
-        self.role = Role::Looking(election);
+        self.role = ZabRole::Looking(election);
         self.conclude_election(elected, now_ms, outputs);
         for (from, (_, notification)) in std::mem::take(&mut self.missed) {
             // A notification from before cannot end a role that has just begun.
@@ -335,7 +335,7 @@ impl Zab {
 
     fn conclude_election(&mut self, elected: Option<Elected>, now_ms: i64, outputs: &mut Vec<Output>) {
         let Some(elected) = elected else { return };
-        let Role::Looking(election) = &self.role else { unreachable!("only an election elects") };
+        let ZabRole::Looking(election) = &self.role else { unreachable!("only an election elects") };
         let took_ms = now_ms - election.started_ms();
         self.begin_role(elected, took_ms, now_ms, outputs);
     }
@@ -354,9 +354,9 @@ impl Zab {
         (core.vote, core.vote_round, core.state) = (vote, election_epoch, state);
         outputs.push(Output::Role(RoleChange::Elected { state, leader: vote.leader, took_ms }));
         self.role = if state == ServerState::Leading {
-            Role::Leading(Box::new(Leader::elected(core, now_ms, outputs)))
+            ZabRole::Leading(Box::new(Leader::elected(core, now_ms, outputs)))
         } else {
-            Role::Learning(Box::new(Learner::elected(vote.leader, core, now_ms, outputs)))
+            ZabRole::Learning(Box::new(Learner::elected(vote.leader, core, now_ms, outputs)))
         };
     }
 
@@ -365,12 +365,12 @@ impl Zab {
     /// Whether [`Self::propose`] may be called.
     #[must_use]
     pub fn can_propose(&self) -> bool {
-        matches!(&self.role, Role::Leading(leader) if leader.can_propose(&self.core))
+        matches!(&self.role, ZabRole::Leading(leader) if leader.can_propose(&self.core))
     }
 
     fn leader(&self) -> &Leader {
         match &self.role {
-            Role::Leading(leader) => leader,
+            ZabRole::Leading(leader) => leader,
             _ => panic!("only a leader proposes"),
         }
     }
@@ -399,7 +399,7 @@ impl Zab {
     /// Unless [`Self::can_propose`].
     pub fn propose(&mut self, payload: Bytes, outputs: &mut Vec<Output>) -> Zxid {
         match &mut self.role {
-            Role::Leading(leader) => leader.propose(payload, &mut self.core, outputs),
+            ZabRole::Leading(leader) => leader.propose(payload, &mut self.core, outputs),
             _ => panic!("only a leader proposes"),
         }
     }
@@ -411,9 +411,9 @@ impl Zab {
     #[must_use]
     pub fn reaches_only_paddock(&self) -> bool {
         match &self.role {
-            Role::Leading(leader) => self.core.is_standalone || leader.leads_only_paddock(&self.core),
+            ZabRole::Leading(leader) => self.core.is_standalone || leader.leads_only_paddock(&self.core),
             // A follower does not tell its observers of which kind the leader is.
-            Role::Learning(learner) => learner.is_paddock && learner.master() == learner.leader(),
+            ZabRole::Learning(learner) => learner.is_paddock && learner.master() == learner.leader(),
             _ => false,
         }
     }
@@ -434,8 +434,8 @@ impl Zab {
     #[must_use]
     pub fn is_serving(&self) -> bool {
         match &self.role {
-            Role::Leading(leader) => leader.phase == LeaderPhase::Broadcasting,
-            Role::Learning(learner) => learner.is_serving(),
+            ZabRole::Leading(leader) => leader.phase == LeaderPhase::Broadcasting,
+            ZabRole::Learning(learner) => learner.is_serving(),
             _ => false,
         }
     }
@@ -445,8 +445,8 @@ impl Zab {
     #[must_use]
     pub fn heard_of_ms(&self) -> Option<i64> {
         match &self.role {
-            Role::Leading(leader) if !self.core.is_standalone => leader.heard_of_ms(),
-            Role::Learning(learner) => learner.heard_of_ms(),
+            ZabRole::Leading(leader) if !self.core.is_standalone => leader.heard_of_ms(),
+            ZabRole::Learning(learner) => learner.heard_of_ms(),
             _ => None,
         }
     }
@@ -485,7 +485,7 @@ impl Zab {
     #[must_use]
     pub fn learner_counts(&self) -> LearnerCounts {
         match &self.role {
-            Role::Leading(leader) => leader.learner_counts(&self.core),
+            ZabRole::Leading(leader) => leader.learner_counts(&self.core),
             _ => LearnerCounts::default(),
         }
     }
@@ -494,8 +494,8 @@ impl Zab {
     #[must_use]
     pub fn learner_progress(&self) -> Vec<LearnerProgress> {
         let handlers = match &self.role {
-            Role::Leading(leader) => Some(&leader.learners),
-            Role::Learning(learner) => learner.observer_master.as_ref().map(|master| &master.observers),
+            ZabRole::Leading(leader) => Some(&leader.learners),
+            ZabRole::Learning(learner) => learner.observer_master.as_ref().map(|master| &master.observers),
             _ => None,
         };
         handlers.into_iter().flatten().filter_map(|(_, handler)| handler.progress()).collect()
@@ -511,7 +511,7 @@ impl Zab {
     #[must_use]
     pub fn observer_counts(&self) -> Option<LearnerCounts> {
         match &self.role {
-            Role::Learning(learner) => learner.observer_counts(),
+            ZabRole::Learning(learner) => learner.observer_counts(),
             _ => None,
         }
     }
@@ -520,7 +520,7 @@ impl Zab {
     #[must_use]
     pub fn learner_master(&self) -> Option<ServerId> {
         match &self.role {
-            Role::Learning(learner) if learner.is_observer() => Some(learner.master()),
+            ZabRole::Learning(learner) if learner.is_observer() => Some(learner.master()),
             _ => None,
         }
     }
@@ -528,7 +528,7 @@ impl Zab {
     /// Whether this is an observer that observes through a follower.
     #[must_use]
     pub fn is_behind_follower(&self) -> bool {
-        matches!(&self.role, Role::Learning(learner) if learner.master() != learner.leader())
+        matches!(&self.role, ZabRole::Learning(learner) if learner.master() != learner.leader())
     }
 
     /// The applied state was replaced by one from the disk, whose newest configuration is this.
@@ -539,7 +539,7 @@ impl Zab {
     /// Whether this server leads a quorum of this configuration that is in sync with it.
     #[must_use]
     pub fn is_quorum_in_sync(&self, configuration: &Configuration) -> bool {
-        matches!(&self.role, Role::Leading(leader) if leader.is_quorum_in_sync(configuration, &self.core))
+        matches!(&self.role, ZabRole::Leading(leader) if leader.is_quorum_in_sync(configuration, &self.core))
     }
 
     /// The members of the ensemble.
@@ -553,7 +553,7 @@ impl Zab {
 impl Zab {
     /// Uses up the zxids of this leader's epoch except one.
     pub(crate) fn use_up_epoch(&mut self) {
-        let Role::Leading(leader) = &mut self.role else { panic!("it leads") };
+        let ZabRole::Leading(leader) = &mut self.role else { panic!("it leads") };
         leader.use_up_epoch(&mut self.core);
     }
 }

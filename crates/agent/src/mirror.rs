@@ -28,7 +28,7 @@ const ERROR_RETRY: Duration = Duration::from_secs(5);
 
 /// What the thread has published.
 #[derive(Clone, Default)]
-pub struct State {
+pub struct MirrorState {
     pub snapshot: Arc<Snapshot>,
     /// Until when the snapshot counts as current.
     pub fresh_until: Moment,
@@ -38,7 +38,7 @@ pub struct State {
 
 /// The consumers' handle.
 pub struct Mirror {
-    state: Mutex<State>,
+    state: Mutex<MirrorState>,
     consumers: Mutex<Vec<(Thread, BTreeSet<Want>)>>,
     bell: UnixDatagram,
 }
@@ -57,7 +57,7 @@ impl Mirror {
         start().map_err(|error| format!("cannot start to watch znodes: {error}"))
     }
 
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> MirrorState {
         self.state.lock().clone()
     }
 
@@ -130,7 +130,7 @@ impl Mirror {
                 continue;
             }
             let snapshot = if is_changed { Arc::new(cache.snapshot.clone()) } else { self.state().snapshot };
-            let old = std::mem::replace(&mut *self.state.lock(), State { snapshot, fresh_until: lease.off_at(), error: None });
+            let old = std::mem::replace(&mut *self.state.lock(), MirrorState { snapshot, fresh_until: lease.off_at(), error: None });
             if is_changed || old.fresh_until <= Moment::now() {
                 self.wake();
                 wait_readable(&[rung], BURST_PAUSE);

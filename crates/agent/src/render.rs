@@ -9,8 +9,8 @@ use crate::clock::Moment;
 use crate::mirror::Mirror;
 use crate::output_config::{Render, WhenStale};
 use crate::snapshot::Want;
-use crate::target::Failure;
-use crate::template::{Place, Template};
+use crate::target::RenderError;
+use crate::template::{HostFacts, Template};
 
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ pub struct Renderer<'a> {
     mirror: &'a Mirror,
     /// The source of roles. Without it the mirror reads them.
     agent: Option<&'a Agent>,
-    place: Place,
+    place: HostFacts,
     wants: BTreeSet<Want>,
     /// What the fallback would read.
     reserve: BTreeSet<Want>,
@@ -39,7 +39,7 @@ pub fn pause(moment: Moment, is_stopping: &dyn Fn() -> bool) {
 
 impl<'a> Renderer<'a> {
     /// `timeout` is the session's.
-    pub fn new(mirror: &'a Mirror, agent: Option<&'a Agent>, place: Place, timeout: Duration) -> Self {
+    pub fn new(mirror: &'a Mirror, agent: Option<&'a Agent>, place: HostFacts, timeout: Duration) -> Self {
         let mut renderer = Self {
             mirror,
             agent,
@@ -73,17 +73,17 @@ impl<'a> Renderer<'a> {
     }
 
     /// `None` while znodes are being fetched; the thread is unparked when they are there.
-    pub fn render(&mut self, template: &Template, is_stale: bool) -> Option<Result<Vec<u8>, Failure>> {
+    pub fn render(&mut self, template: &Template, is_stale: bool) -> Option<Result<Vec<u8>, RenderError>> {
         let (result, mut reads) = template.render(&self.place, self.mirror.state().snapshot, self.agent.map(Agent::view), is_stale);
         if reads.is_incomplete || is_stale {
             reads.wants.extend(self.wants.iter().cloned());
         }
         self.want(reads.wants);
-        (is_stale || (!reads.is_incomplete && Moment::now() < self.fresh_until())).then(|| result.map_err(Failure::Data))
+        (is_stale || (!reads.is_incomplete && Moment::now() < self.fresh_until())).then(|| result.map_err(RenderError::Data))
     }
 
     /// As `render`, and has the mirror read what the fallback needs while there is a quorum.
-    fn prepare(&mut self, template: &Template, fallback: &Template) -> Option<Result<Vec<u8>, Failure>> {
+    fn prepare(&mut self, template: &Template, fallback: &Template) -> Option<Result<Vec<u8>, RenderError>> {
         let (_, reads) = fallback.render(&self.place, self.mirror.state().snapshot, self.agent.map(Agent::view), true);
         self.reserve = reads.wants;
         self.render(template, false)
@@ -102,7 +102,7 @@ impl<'a> Renderer<'a> {
                 (WhenStale::Remove, true) => Some(Ok(None)),
                 (WhenStale::Keep, true) => {
                     let why = self.mirror.state().error.unwrap_or("no answer from a quorum".to_owned());
-                    Some(Err(Failure::Data(format!("stale, and kept as it is: {why}"))))
+                    Some(Err(RenderError::Data(format!("stale, and kept as it is: {why}"))))
                 }
             };
             match content {
@@ -136,7 +136,7 @@ impl<'a> Renderer<'a> {
 /// The thread of one `[[render]]`.
 pub fn run(agent: &Agent, mirror: &Mirror, render: &Render) {
     let (config, part) = (&agent.config, format!("render {}", render.target.path.display()));
-    let place = Place { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };
+    let place = HostFacts { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };
     let mut renderer = Renderer::new(mirror, Some(agent), place, config.ensemble.timeout);
     renderer.keep_current(render, &|| agent.is_stopping(), &mut |result, is_stale| {
         if result == Ok(true) {

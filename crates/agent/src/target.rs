@@ -22,14 +22,14 @@ pub struct Target {
 }
 
 /// Why a file is not as it should be.
-pub enum Failure {
+pub enum RenderError {
     Data(String),
     Check(String),
     Reload(String),
     Write(io::Error),
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for RenderError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Data(why) => write!(f, "{why}"),
@@ -40,7 +40,7 @@ impl fmt::Display for Failure {
     }
 }
 
-impl From<io::Error> for Failure {
+impl From<io::Error> for RenderError {
     fn from(error: io::Error) -> Self {
         Self::Write(error)
     }
@@ -58,7 +58,7 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
 
 impl Target {
     /// Gives the file this content, or removes it for `None`. Returns whether there was anything to do.
-    pub fn install(&self, content: Option<&[u8]>, cancelled: &dyn Fn() -> bool) -> Result<bool, Failure> {
+    pub fn install(&self, content: Option<&[u8]>, cancelled: &dyn Fn() -> bool) -> Result<bool, RenderError> {
         let linked = || fs::read_link(&self.path).map_or(self.path.clone(), |link| self.path.with_file_name("").join(link));
         let path = fs::canonicalize(&self.path).or_else(|_| std::path::absolute(linked()))?;
         let old = fs::metadata(&self.path).ok();
@@ -84,8 +84,8 @@ impl Target {
                 let new = beside(&path, &format!("{:08x}", fastrand::u32(..)));
                 let replace = || {
                     self.write(&new, content, old.as_ref())?;
-                    self.run(self.check.as_ref(), &new, cancelled).map_err(Failure::Check)?;
-                    mark().and_then(|()| fs::rename(&new, &path)).map_err(Failure::Write)
+                    self.run(self.check.as_ref(), &new, cancelled).map_err(RenderError::Check)?;
+                    mark().and_then(|()| fs::rename(&new, &path)).map_err(RenderError::Write)
                 };
                 replace().inspect_err(|_| _ = fs::remove_file(&new))?;
             }
@@ -93,7 +93,7 @@ impl Target {
         if self.reload.is_none() || (is_same && !marker.exists()) {
             return Ok(!is_same);
         }
-        self.run(self.reload.as_ref(), &path, cancelled).map_err(Failure::Reload)?;
+        self.run(self.reload.as_ref(), &path, cancelled).map_err(RenderError::Reload)?;
         let _ = fs::remove_file(&marker);
         Ok(true)
     }

@@ -30,7 +30,7 @@ pub struct Template(Environment<'static>);
 
 /// What a template knows of the host on which it runs.
 #[derive(Clone)]
-pub struct Place {
+pub struct HostFacts {
     pub host: String,
     pub site: Option<String>,
     /// The znode above the roles.
@@ -73,7 +73,7 @@ impl Template {
     /// Without `view`, roles come from the snapshot.
     pub fn render(
         &self,
-        place: &Place,
+        place: &HostFacts,
         snapshot: Arc<Snapshot>,
         view: Option<Arc<View>>,
         is_stale: bool,

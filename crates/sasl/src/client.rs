@@ -31,9 +31,9 @@ pub struct ServiceName {
 }
 
 /// One attempt to log in.
-pub struct ClientExchange(State);
+pub struct ClientExchange(ClientState);
 
-enum State {
+enum ClientState {
     DigestStart(Port, Password),
     /// With the proof that the server owes.
     DigestResponded(String),
@@ -79,10 +79,10 @@ impl Client {
     /// When there is no ticket for that server.
     pub fn start(&self, port: Port, host: &str) -> Result<(ClientExchange, Vec<u8>), Error> {
         match &self.0 {
-            Credentials::Digest(password) => Ok((ClientExchange(State::DigestStart(port, password.clone())), Vec::new())),
+            Credentials::Digest(password) => Ok((ClientExchange(ClientState::DigestStart(port, password.clone())), Vec::new())),
             Credentials::Kerberos(initiator, service) => {
                 let (exchange, token) = initiator.start(&service.on(host))?;
-                Ok((ClientExchange(State::Kerberos(Box::new(exchange))), token))
+                Ok((ClientExchange(ClientState::Kerberos(Box::new(exchange))), token))
             }
         }
     }
@@ -103,15 +103,15 @@ impl ClientExchange {
     /// When the token is invalid, or null where one is due.
     pub fn step(&mut self, token: Option<&[u8]>) -> Result<Option<Vec<u8>>, Error> {
         match (&mut self.0, token) {
-            (State::Kerberos(exchange), _) if exchange.is_complete() => Ok(None),
+            (ClientState::Kerberos(exchange), _) if exchange.is_complete() => Ok(None),
             (_, None) => Err(Error::new("the server sent no token: it has no JAAS section Server, or it refused the login; see its log")),
-            (State::Kerberos(exchange), Some(token)) => Ok(Some(exchange.step(token)?)),
-            (State::DigestStart(port, Password { user, password }), Some(token)) => {
+            (ClientState::Kerberos(exchange), Some(token)) => Ok(Some(exchange.step(token)?)),
+            (ClientState::DigestStart(port, Password { user, password }), Some(token)) => {
                 let (response, expected) = digest::respond(*port, user, password, token)?;
-                self.0 = State::DigestResponded(expected);
+                self.0 = ClientState::DigestResponded(expected);
                 Ok(Some(response))
             }
-            (State::DigestResponded(expected), Some(token)) => digest::verify_server(expected, token).map(|()| None),
+            (ClientState::DigestResponded(expected), Some(token)) => digest::verify_server(expected, token).map(|()| None),
         }
     }
 }

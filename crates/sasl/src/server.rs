@@ -42,9 +42,9 @@ pub enum Step {
 }
 
 /// One attempt to log in.
-pub struct ServerExchange(State);
+pub struct ServerExchange(ServerState);
 
-enum State {
+enum ServerState {
     DigestStart(Port, Passwords),
     DigestChallenged(Port, Passwords, String),
     KerberosStart(Arc<Acceptor>),
@@ -75,9 +75,9 @@ impl Server {
     #[must_use]
     pub fn start(&self) -> ServerExchange {
         ServerExchange(match self {
-            Self::Digest(port, passwords) => State::DigestStart(*port, Arc::clone(passwords)),
-            Self::Forbidden => State::Forbidden,
-            Self::Kerberos(acceptor) => State::KerberosStart(Arc::clone(acceptor)),
+            Self::Digest(port, passwords) => ServerState::DigestStart(*port, Arc::clone(passwords)),
+            Self::Forbidden => ServerState::Forbidden,
+            Self::Kerberos(acceptor) => ServerState::KerberosStart(Arc::clone(acceptor)),
         })
     }
 }
@@ -88,34 +88,34 @@ impl ServerExchange {
     /// # Errors
     /// When the login fails, and for every token after its success or failure.
     pub fn step(&mut self, token: &[u8]) -> Result<Step, Error> {
-        match std::mem::replace(&mut self.0, State::Over) {
+        match std::mem::replace(&mut self.0, ServerState::Over) {
             _ if token.len() > TOKEN_BYTES_MAX => Err(Error::new(format!("a token of more than {TOKEN_BYTES_MAX} bytes"))),
-            State::Forbidden => Err(Error::new("fips-mode=true forbids DIGEST-MD5")),
-            State::Over => Err(Error::new("a token after the end of the exchange: a connection has one login")),
-            State::DigestStart(..) if token.first() == Some(&GSSAPI_TAG) => {
+            ServerState::Forbidden => Err(Error::new("fips-mode=true forbids DIGEST-MD5")),
+            ServerState::Over => Err(Error::new("a token after the end of the exchange: a connection has one login")),
+            ServerState::DigestStart(..) if token.first() == Some(&GSSAPI_TAG) => {
                 Err(Error::new("the other end uses Kerberos, this server DIGEST-MD5; give both the same kind of login module"))
             }
-            State::DigestStart(port, passwords) => {
+            ServerState::DigestStart(port, passwords) => {
                 let nonce = digest::nonce()?;
                 let challenge = digest::challenge(port, &nonce);
-                self.0 = State::DigestChallenged(port, passwords, nonce);
+                self.0 = ServerState::DigestChallenged(port, passwords, nonce);
                 Ok(Step::Challenge(challenge))
             }
-            State::DigestChallenged(port, passwords, nonce) => {
+            ServerState::DigestChallenged(port, passwords, nonce) => {
                 digest::verify(port, &passwords, &nonce, token).map(|(user, last)| Step::Done(user, Some(last)))
             }
-            State::KerberosStart(_) if token.is_empty() => {
+            ServerState::KerberosStart(_) if token.is_empty() => {
                 Err(Error::new("the other end uses DIGEST-MD5, this server Kerberos; give both the same kind of login module"))
             }
-            State::KerberosStart(acceptor) => self.kerberos_step(Box::new(acceptor.start()), token),
-            State::Kerberos(exchange) => self.kerberos_step(exchange, token),
+            ServerState::KerberosStart(acceptor) => self.kerberos_step(Box::new(acceptor.start()), token),
+            ServerState::Kerberos(exchange) => self.kerberos_step(exchange, token),
         }
     }
 
     fn kerberos_step(&mut self, mut exchange: Box<paddock_kerberos::ServerExchange>, token: &[u8]) -> Result<Step, Error> {
         Ok(match exchange.step(token)? {
             ServerStep::Challenge(challenge) => {
-                self.0 = State::Kerberos(exchange);
+                self.0 = ServerState::Kerberos(exchange);
                 Step::Challenge(challenge)
             }
             ServerStep::Done { principal, authorization_id } => Step::Done(User { name: principal, authorization_id }, None),

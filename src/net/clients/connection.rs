@@ -19,7 +19,7 @@ use crate::admin::stats::Reply;
 use crate::admin::view::ConnectionView;
 use crate::admin::{ConnectionStats, Metrics};
 use crate::ids::{ConnectionId, Zxid};
-use crate::net::output::Output;
+use crate::net::output::OutputQueue;
 use crate::net::socket::Socket;
 use crate::proto::connect::ConnectResponse;
 use crate::proto::limits::{
@@ -65,7 +65,7 @@ pub(super) enum Pending {
 
 pub(super) struct State {
     pub(super) phase: Phase,
-    pub(super) output: Output,
+    pub(super) output: OutputQueue,
     pub(super) pending: VecDeque<Pending>,
     pub(super) pending_bytes: usize,
     pub(super) pending_writes: usize,
@@ -108,7 +108,7 @@ impl Connection {
     pub(super) fn new(id: ConnectionId, address: SocketAddr, socket: Socket, context: Arc<Context>, established_ms: i64) -> Self {
         let state = State {
             phase: Phase::AwaitingConnect,
-            output: Output::default(),
+            output: OutputQueue::default(),
             pending: VecDeque::new(),
             pending_bytes: 0,
             pending_writes: 0,
@@ -508,8 +508,8 @@ impl Traffic for ConnectionTraffic<'_> {
     }
 }
 
-impl AsMut<Output> for State {
-    fn as_mut(&mut self) -> &mut Output {
+impl AsMut<OutputQueue> for State {
+    fn as_mut(&mut self) -> &mut OutputQueue {
         &mut self.output
     }
 }

@@ -28,7 +28,7 @@ pub(super) struct StateLock(pub(super) Mutex<State>);
 pub(super) struct LockedState<'a> {
     state: MutexGuard<'a, State>,
     #[cfg(debug_assertions)]
-    _mark: Mark,
+    _mark: LockMarker,
 }
 
 impl StateLock {
@@ -37,7 +37,7 @@ impl StateLock {
         LockedState {
             state: self.0.lock(),
             #[cfg(debug_assertions)]
-            _mark: Mark::new(),
+            _mark: LockMarker::new(),
         }
     }
 }
@@ -58,10 +58,10 @@ impl DerefMut for LockedState<'_> {
 
 /// Exists while this thread has locked a state.
 #[cfg(debug_assertions)]
-struct Mark;
+struct LockMarker;
 
 #[cfg(debug_assertions)]
-impl Mark {
+impl LockMarker {
     fn new() -> Self {
         IS_LOCKED.set(true);
         Self
@@ -69,7 +69,7 @@ impl Mark {
 }
 
 #[cfg(debug_assertions)]
-impl Drop for Mark {
+impl Drop for LockMarker {
     fn drop(&mut self) {
         IS_LOCKED.set(false);
     }

@@ -19,7 +19,7 @@ use super::peer::{ElectionLink, Peer};
 use super::pending_handshakes::PendingHandshake;
 use super::sasl::Channel;
 use super::tls;
-use crate::net::output::Output;
+use crate::net::output::OutputQueue;
 use crate::net::socket::{Socket, SocketReader};
 
 /// Bytes read at once: votes are small and few.
@@ -82,7 +82,7 @@ async fn exchange(
     (socket, mut reader): (Socket, SocketReader),
     mut buffer: BytesMut,
 ) -> io::Result<()> {
-    let output = Mutex::new(Output::default());
+    let output = Mutex::new(OutputQueue::default());
     take(election, peer, link, &mut buffer).await?;
     while send_votes(peer, link, &socket, &output) {
         let is_blocked = output.lock().is_blocked();
@@ -105,7 +105,7 @@ async fn exchange(
 }
 
 /// Sends votes until none is pending or the socket is full. False when the connection was replaced.
-fn send_votes(peer: &Peer, link: &ElectionLink, socket: &Socket, output: &Mutex<Output>) -> bool {
+fn send_votes(peer: &Peer, link: &ElectionLink, socket: &Socket, output: &Mutex<OutputQueue>) -> bool {
     loop {
         let next = {
             let (mut output, mut state) = (output.lock(), peer.state.lock());
@@ -161,7 +161,7 @@ mod tests {
         let mut receiver = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
         let (socket, _reader) = Socket::new(listener.accept().await.expect("a connection").0);
         let link = Arc::new(ElectionLink { number: 1, wake: Notify::new(), since: Instant::now() });
-        let (peer, output) = (Peer::new(ServerId(1), Vec::new()), Mutex::new(Output::default()));
+        let (peer, output) = (Peer::new(ServerId(1), Vec::new()), Mutex::new(OutputQueue::default()));
         peer.state.lock().set_link(Arc::clone(&link));
         let large = vec![7; 64 << 20];
         peer.state.lock().put(large.clone().into());

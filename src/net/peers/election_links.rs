@@ -32,13 +32,13 @@ pub(super) struct ElectionLinks {
     pub(super) names: Arc<Names>,
     inbox: Arc<dyn PeerInbox>,
     runtime: Handle,
-    peers: Mutex<Table>,
+    peers: Mutex<ElectionLinkTable>,
     /// Number of the next connection. It also distinguishes anonymous observers.
     counter: AtomicU64,
 }
 
 #[derive(Default)]
-struct Table {
+struct ElectionLinkTable {
     by_sid: BTreeMap<ServerId, Arc<Peer>>,
     /// Addresses in the greeting of this server.
     own_addresses: Vec<crate::config::HostPort>,

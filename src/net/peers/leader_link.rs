@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::decoder::PacketDecoder;
 use super::endpoints::dial;
 use super::limits::{LEADER_DIAL_PAUSE, LEADER_DIALS};
-use super::packet_reader::{PacketReader, Step, inbox_room};
+use super::packet_reader::{PacketReader, ReadStop, inbox_room};
 use super::quorum_link::Link;
 use super::quorum_links::QuorumLinks;
 use super::sasl::Channel;
@@ -83,7 +83,7 @@ async fn exchange(quorum: &QuorumLinks, link: &Link, reading: &mut PacketReader)
             }
         }
         inbox_room(&*quorum.inbox).await;
-        if let Step::Sent = reading.read(link).await? {
+        if let ReadStop::Sent = reading.read(link).await? {
             return Ok(());
         }
     }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::decoder::PacketDecoder;
 use super::limits::FIRST_PACKET_DATA_BYTES_MAX;
-use super::packet_reader::{PacketReader, Step, inbox_room};
+use super::packet_reader::{PacketReader, ReadStop, inbox_room};
 use super::pending_handshakes::PendingHandshake;
 use super::quorum_link::Link;
 use super::quorum_links::{LearnerPort, QuorumLinks};
@@ -84,7 +84,7 @@ async fn exchange(quorum: &QuorumLinks, link: &Link, reading: &mut PacketReader)
             quorum.inbox.submit(inputs);
         }
         inbox_room(&*quorum.inbox).await;
-        if let Step::Sent = reading.read(link).await? {
+        if let ReadStop::Sent = reading.read(link).await? {
             return Ok(());
         }
     }

@@ -42,13 +42,13 @@ impl Resolver for SystemResolver {
 #[derive(Debug)]
 pub(super) struct Names {
     resolver: Arc<dyn Resolver>,
-    table: Mutex<Table>,
+    table: Mutex<NameTable>,
     /// Changes when a look-up ends.
     ended: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
-struct Table {
+struct NameTable {
     /// Hosts in the configuration. Look-ups of other names, which any host can cause by a greeting, have threads of their own.
     members: BTreeSet<String>,
     names: BTreeMap<String, Name>,
@@ -73,7 +73,7 @@ struct Name {
     ended: Option<Instant>,
 }
 
-impl Table {
+impl NameTable {
     fn queue(&mut self, is_member: bool) -> &mut Queue {
         if is_member { &mut self.member_queue } else { &mut self.other_queue }
     }

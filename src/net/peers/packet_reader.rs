@@ -27,7 +27,7 @@ pub(super) struct PacketReader {
 
 /// Why reading stopped.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum ReadStop {
     /// Bytes were received.
     Bytes,
     /// The link was closing, and its output queue is sent.
@@ -41,13 +41,13 @@ impl PacketReader {
 
     /// Reads once, and meanwhile sends the output queue. An error when the link has ended: it broke, received nothing for too long, or was
     /// closed by the replica.
-    pub(super) async fn read(&mut self, link: &Link) -> io::Result<Step> {
+    pub(super) async fn read(&mut self, link: &Link) -> io::Result<ReadStop> {
         loop {
             link.flush();
             let status = link.status();
             match status.phase {
                 LinkPhase::Open => {}
-                LinkPhase::Closing if status.is_idle => return Ok(Step::Sent),
+                LinkPhase::Closing if status.is_idle => return Ok(ReadStop::Sent),
                 LinkPhase::Closing => {}
                 LinkPhase::Closed => return Err(io::ErrorKind::ConnectionAborted.into()),
             }
@@ -67,7 +67,7 @@ impl PacketReader {
                         return Err(io::ErrorKind::UnexpectedEof.into());
                     }
                     self.heard = Instant::now();
-                    return Ok(Step::Bytes);
+                    return Ok(ReadStop::Bytes);
                 }
                 ready = link.writable(self.limit), if status.is_blocked => ready?,
                 () = link.woken_up() => {}

@@ -17,11 +17,11 @@ const LOG_PAUSE: Duration = Duration::from_secs(1);
 /// Table of connections before their handshake.
 #[derive(Debug, Default)]
 pub(super) struct PendingHandshakes {
-    entries: Mutex<Entries>,
+    entries: Mutex<HandshakeTable>,
 }
 
 #[derive(Debug, Default)]
-struct Entries {
+struct HandshakeTable {
     /// Number and task of each connection, the oldest first. The task is known once it runs.
     tasks: VecDeque<(u64, Option<AbortHandle>)>,
     next: u64,

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::limits::{CLOSE_WAIT, LINK_BUFFER_BYTES_KEPT, LINK_QUEUE_BYTES_ROOM};
-use crate::net::output::Output;
+use crate::net::output::OutputQueue;
 use crate::net::socket::{Socket, SocketReader};
 use crate::zab::LinkId;
 
@@ -25,9 +25,9 @@ pub(super) enum LinkPhase {
 }
 
 #[derive(Debug)]
-struct State {
+struct LinkState {
     phase: LinkPhase,
-    output: Output,
+    output: OutputQueue,
     /// Packets behind a snapshot, while that is being sent.
     behind: Option<Vec<u8>>,
     /// Packets were queued since the last flush.
@@ -48,12 +48,12 @@ pub(super) struct Link {
     wake: Notify,
     /// The output queue has become short, or the link has ended.
     has_room: Notify,
-    state: Mutex<State>,
+    state: Mutex<LinkState>,
 }
 
 /// State of a link, as its task needs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Status {
+pub(super) struct LinkStatus {
     pub(super) phase: LinkPhase,
     /// The socket is full.
     pub(super) is_blocked: bool,
@@ -66,9 +66,9 @@ pub(super) struct Status {
 impl Link {
     /// A link over a socket that its task reads from.
     pub(super) fn new(id: LinkId, socket: Socket, queue_bytes_max: Arc<AtomicUsize>) -> Self {
-        let state = State {
+        let state = LinkState {
             phase: LinkPhase::Open,
-            output: Output::keeping(LINK_BUFFER_BYTES_KEPT),
+            output: OutputQueue::keeping(LINK_BUFFER_BYTES_KEPT),
             behind: None,
             is_dirty: false,
             blocked: None,
@@ -83,7 +83,7 @@ impl Link {
         if state.phase != LinkPhase::Open {
             return false;
         }
-        let State { output, behind, .. } = &mut *state;
+        let LinkState { output, behind, .. } = &mut *state;
         let queue = behind.as_mut().unwrap_or(output.queue());
         if queue.is_empty() {
             std::mem::swap(queue, packets);
@@ -200,10 +200,10 @@ impl Link {
 
     // The task.
 
-    pub(super) fn status(&self) -> Status {
+    pub(super) fn status(&self) -> LinkStatus {
         let state = self.state.lock();
         let is_late = state.phase == LinkPhase::Closing && state.close_by.is_some_and(|close_by| close_by <= Instant::now());
-        Status {
+        LinkStatus {
             phase: if is_late { LinkPhase::Closed } else { state.phase },
             is_blocked: state.output.is_blocked(),
             is_idle: state.output.is_idle(),
@@ -239,13 +239,13 @@ fn append(queue: &mut Vec<u8>, bytes: Vec<u8>) {
     if queue.is_empty() { *queue = bytes } else { queue.extend_from_slice(&bytes) }
 }
 
-impl AsMut<Output> for State {
-    fn as_mut(&mut self) -> &mut Output {
+impl AsMut<OutputQueue> for LinkState {
+    fn as_mut(&mut self) -> &mut OutputQueue {
         &mut self.output
     }
 }
 
-impl State {
+impl LinkState {
     fn queued_bytes(&self) -> usize {
         self.output.len() + self.behind.as_ref().map_or(0, Vec::len)
     }

@@ -35,7 +35,7 @@ pub(super) struct QuorumLinks {
     pub(super) snapshots: Arc<dyn SnapshotFactory>,
     pub(super) election: Arc<ElectionLinks>,
     runtime: Handle,
-    table: Mutex<Table>,
+    table: Mutex<QuorumLinkTable>,
     /// The ports for learners; none after [`Self::stop`].
     ports: Mutex<Vec<(LearnerPort, Port)>>,
     /// Limit on the output queue of each learner, bytes.
@@ -43,23 +43,23 @@ pub(super) struct QuorumLinks {
 }
 
 #[derive(Default)]
-struct Table {
+struct QuorumLinkTable {
     members: Addresses,
     /// The port that learners may connect to now.
     open: Option<LearnerPort>,
     is_stopped: bool,
     learners: BTreeMap<LinkId, Arc<Link>>,
     learner_count: u64,
-    leader: Option<(LinkId, Leader)>,
+    leader: Option<(LinkId, LeaderSlot)>,
     /// Links with packets that are queued and not written.
     dirty: Vec<Arc<Link>>,
 }
 
-impl Table {
+impl QuorumLinkTable {
     /// The link with this number, to a learner or to the leader.
     fn link(&self, id: LinkId) -> Option<&Arc<Link>> {
         match &self.leader {
-            Some((leader, Leader::Linked(link))) if *leader == id => Some(link),
+            Some((leader, LeaderSlot::Linked(link))) if *leader == id => Some(link),
             _ => self.learners.get(&id),
         }
     }
@@ -75,12 +75,12 @@ pub(super) enum LearnerPort {
 }
 
 /// The link to the leader.
-enum Leader {
+enum LeaderSlot {
     Dialing(AbortHandle),
     Linked(Arc<Link>),
 }
 
-impl Leader {
+impl LeaderSlot {
     fn close(&self) {
         match self {
             Self::Dialing(task) => task.abort(),
@@ -96,7 +96,7 @@ impl QuorumLinks {
         snapshots: Arc<dyn SnapshotFactory>,
         election: Arc<ElectionLinks>,
     ) -> Arc<Self> {
-        let table = Table { members: settings.members.clone(), ..Table::default() };
+        let table = QuorumLinkTable { members: settings.members.clone(), ..QuorumLinkTable::default() };
         let (runtime, learner_queue_bytes_max) = (Handle::current(), Arc::new(AtomicUsize::new(settings.queue_bytes_max)));
         let quorum = Arc::new(Self {
             reloaded: Mutex::new(Arc::clone(&settings)),
@@ -127,13 +127,13 @@ impl QuorumLinks {
     }
 
     /// Listens on the port that is open now, and closes the other.
-    fn listen(&self, table: &Table) {
+    fn listen(&self, table: &QuorumLinkTable) {
         for (kind, port) in &*self.ports.lock() {
             port.listen_on(if table.open == Some(*kind) { self.own_addresses(table, *kind) } else { Vec::new() });
         }
     }
 
-    fn own_addresses(&self, table: &Table, kind: LearnerPort) -> Vec<HostPort> {
+    fn own_addresses(&self, table: &QuorumLinkTable, kind: LearnerPort) -> Vec<HostPort> {
         let own = table.members.get(&self.settings.server_id).map(Vec::as_slice).unwrap_or_default();
         match kind {
             LearnerPort::Quorum => quorum_addresses(own),
@@ -234,7 +234,7 @@ impl QuorumLinks {
         self.share_queues(&self.table.lock());
     }
 
-    fn share_queues(&self, table: &Table) {
+    fn share_queues(&self, table: &QuorumLinkTable) {
         let share = LEARNERS_QUEUE_BYTES_MAX / table.learners.len().max(1);
         let settings = self.current_settings();
         let limit =
@@ -306,7 +306,7 @@ impl QuorumLinks {
         let addresses = table.members.get(&leader).map(|addresses| addresses_of(addresses)).unwrap_or_default();
         // Started under the lock, so that the task finds itself in the table.
         let task = self.runtime.spawn(leader_link::connect(Arc::clone(self), id, leader, addresses));
-        let before = table.leader.replace((id, Leader::Dialing(task.abort_handle())));
+        let before = table.leader.replace((id, LeaderSlot::Dialing(task.abort_handle())));
         drop(table);
         if let Some((_, before)) = before {
             before.close();
@@ -317,8 +317,8 @@ impl QuorumLinks {
     pub(super) fn set_leader(&self, link: &Arc<Link>) -> bool {
         let mut table = self.table.lock();
         match &mut table.leader {
-            Some((id, leader @ Leader::Dialing(_))) if *id == link.id => {
-                *leader = Leader::Linked(Arc::clone(link));
+            Some((id, leader @ LeaderSlot::Dialing(_))) if *id == link.id => {
+                *leader = LeaderSlot::Linked(Arc::clone(link));
                 true
             }
             _ => false,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Buf;
 
 use super::driver::SnapshotSource;
-use super::packet_reader::{PacketReader, Step};
+use super::packet_reader::{PacketReader, ReadStop};
 use super::quorum_link::Link;
 use super::quorum_links::QuorumLinks;
 use crate::ids::Zxid;
@@ -60,7 +60,7 @@ pub(super) async fn receive(quorum: &QuorumLinks, link: &Link, reading: &mut Pac
                 return Ok(());
             }
         }
-        if let Step::Sent = reading.read(link).await? {
+        if let ReadStop::Sent = reading.read(link).await? {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
     }

@@ -30,11 +30,11 @@ thread_local! {
 /// Keys and buffers of one connection, shared by its two halves. No other lock is taken under its lock.
 #[derive(Debug)]
 pub(in crate::net) struct Session {
-    state: Mutex<State>,
+    state: Mutex<RecordState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct RecordState {
     connection: Connection,
     /// Bytes at the front of the writer's buffer that are encrypted, and whose records the socket has not taken completely.
     encrypted_bytes: usize,
@@ -86,7 +86,7 @@ impl Decrypter {
     /// Takes over a connection whose handshake is complete.
     pub(super) fn new(mut connection: Connection) -> Self {
         connection.set_buffer_limit(None);
-        let session = Arc::new(Session { state: Mutex::new(State { connection, encrypted_bytes: 0 }) });
+        let session = Arc::new(Session { state: Mutex::new(RecordState { connection, encrypted_bytes: 0 }) });
         let mut decrypter = Self { session, overflow: BytesMut::new(), has_more: false, end: None };
         // Data may have come together with the end of the handshake.
         decrypter.decrypt(&[], &mut ReadBuf::new(&mut []));

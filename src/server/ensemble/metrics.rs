@@ -6,7 +6,7 @@
 use jute::{Decode, Reader};
 
 use super::Ensemble;
-use super::status::Status;
+use super::status::MemberStatus;
 use crate::admin::Metrics;
 use crate::proto::txn::TxnHeader;
 use crate::server::clock::wall_ms;
@@ -42,7 +42,7 @@ fn age_ms(txn: &[u8], wall_ms: i64) -> i64 {
 }
 
 /// Counts a change of role that happened at `status.since_ms`.
-pub(super) fn count_role_change(metrics: &Metrics, status: &Status, change: RoleChange) {
+pub(super) fn count_role_change(metrics: &Metrics, status: &MemberStatus, change: RoleChange) {
     let summaries = &metrics.summaries;
     match change {
         RoleChange::Looking { .. } => metrics.counters.looking_count.inc(),

@@ -22,7 +22,7 @@ pub(crate) use self::buffered_inbox::INBOX_INPUTS_MAX;
 pub(crate) use self::config_files::ConfigFiles;
 pub(crate) use self::learner_snapshot::LearnerSnapshot;
 use self::members::CurrentMembers;
-use self::status::Status;
+use self::status::MemberStatus;
 use self::wake::Wake;
 use super::node::Node;
 use super::snapshots::Snapshots;
@@ -44,7 +44,7 @@ pub(crate) struct Ensemble {
     frozen: Mutex<BTreeMap<LinkId, LearnerSnapshot>>,
     snapshots: Snapshots,
     pub(crate) members: CurrentMembers,
-    status: Mutex<Status>,
+    status: Mutex<MemberStatus>,
     /// Sizes of the txns logged since it began to serve.
     pub(super) proposals: SizeStats,
     /// Packets of the current turn for other servers. Locked during a turn.
@@ -73,7 +73,7 @@ impl Ensemble {
     }
 
     /// The role.
-    pub(crate) fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> MemberStatus {
         *self.status.lock()
     }
 
@@ -189,8 +189,8 @@ impl Ensemble {
         metrics::count_role_change(&node.stats.metrics, &status, change);
         match change {
             RoleChange::Looking { reason } => {
-                let Status { election_ms, leader_lost_ms, .. } = *status;
-                *status = Status { election_ms, leader_lost_ms, ..Status::default() };
+                let MemberStatus { election_ms, leader_lost_ms, .. } = *status;
+                *status = MemberStatus { election_ms, leader_lost_ms, ..MemberStatus::default() };
                 tracing::info!(?reason, "LOOKING: no client is served until there is a leader");
             }
             RoleChange::Elected { state, leader, took_ms } => {
@@ -204,7 +204,7 @@ impl Ensemble {
                 tracing::info!(?state, %leader, %epoch, ?mode, took_ms, "synchronized: serving clients");
             }
             RoleChange::Stopped => {
-                *status = Status::default();
+                *status = MemberStatus::default();
                 tracing::info!("role given up");
             }
         }

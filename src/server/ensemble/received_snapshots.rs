@@ -15,12 +15,12 @@ pub(crate) struct ReceivedSnapshots {
     directories: Arc<Directories>,
     compression: Compression,
     field_bytes_max: u32,
-    slot: Arc<Mutex<Slot>>,
+    slot: Arc<Mutex<Installable>>,
 }
 
 /// A snapshot that can be installed.
 #[derive(Default)]
-struct Slot {
+struct Installable {
     /// Number of transfers begun. Only the newest one counts: the connections of the others are closed.
     begun: u64,
     complete: Option<ReceivedSnapshot>,
@@ -57,7 +57,7 @@ impl SnapshotFactory for ReceivedSnapshots {
 struct Sink {
     number: u64,
     receiver: Option<SnapshotReceiver>,
-    slot: Arc<Mutex<Slot>>,
+    slot: Arc<Mutex<Installable>>,
 }
 
 impl SnapshotSink for Sink {

@@ -9,7 +9,7 @@ const LEADER_AWAITED_MS: i64 = 500;
 
 /// The role, and since when.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Status {
+pub(crate) struct MemberStatus {
     /// The role in which it serves; `None` while it does not serve.
     pub(crate) serving: Option<ServerState>,
     /// The leader under which it serves.
@@ -28,7 +28,7 @@ pub(crate) struct Status {
     pub(crate) is_read_only: bool,
 }
 
-impl Status {
+impl MemberStatus {
     /// Whether it serves any clients.
     pub(crate) fn serves(&self) -> bool {
         self.serving.is_some() || self.is_read_only
@@ -55,18 +55,18 @@ impl Status {
 
 #[cfg(test)]
 mod tests {
-    use super::{LEADER_AWAITED_MS, Status};
+    use super::{LEADER_AWAITED_MS, MemberStatus};
     use crate::zab::ServerState;
 
     #[test]
     fn a_leader_is_awaited_for_a_while() {
-        let looking = Status { leader_lost_ms: 100, ..Status::default() };
-        let elected = Status { synchronizing: Some(ServerState::Following), ..looking };
+        let looking = MemberStatus { leader_lost_ms: 100, ..MemberStatus::default() };
+        let elected = MemberStatus { synchronizing: Some(ServerState::Following), ..looking };
         for status in [looking, elected] {
             assert!(status.awaits_leader(99 + LEADER_AWAITED_MS));
             assert!(!status.awaits_leader(100 + LEADER_AWAITED_MS), "clients are better off elsewhere");
         }
-        assert!(!Status { serving: Some(ServerState::Following), ..looking }.awaits_leader(100), "there is one");
-        assert!(!Status { is_read_only: true, ..looking }.awaits_leader(100), "reads are served without one");
+        assert!(!MemberStatus { serving: Some(ServerState::Following), ..looking }.awaits_leader(100), "there is one");
+        assert!(!MemberStatus { is_read_only: true, ..looking }.awaits_leader(100), "reads are served without one");
     }
 }

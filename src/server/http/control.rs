@@ -20,7 +20,7 @@ use crate::server::reload::Report;
 static TURN: Semaphore = Semaphore::const_new(1);
 
 #[derive(Clone, Copy)]
-enum Action {
+enum ControlAction {
     Reload,
     /// With the name of its parameter.
     Operation(&'static str, fn(&Node, &str) -> Result<(), Refused>),
@@ -28,17 +28,17 @@ enum Action {
 
 /// A name, and what it does.
 #[derive(Clone, Copy)]
-pub(super) struct Control(&'static str, Action);
+pub(super) struct Control(&'static str, ControlAction);
 
 const CONTROLS: [Control; 8] = [
-    Control("disable_digest", Action::Operation("", operations::disable_digest)),
-    Control("reload", Action::Reload),
-    Control("reset_connection", Action::Operation("session", operations::reset_connection)),
-    Control("reset_statistic", Action::Operation("name", operations::reset_statistic)),
-    Control("set_learner_master", Action::Operation("id", operations::set_learner_master)),
-    Control("terminate_connection", Action::Operation("session", operations::terminate_connection)),
-    Control("terminate_learner", Action::Operation("id", operations::terminate_learner)),
-    Control("terminate_session", Action::Operation("session", operations::terminate_session)),
+    Control("disable_digest", ControlAction::Operation("", operations::disable_digest)),
+    Control("reload", ControlAction::Reload),
+    Control("reset_connection", ControlAction::Operation("session", operations::reset_connection)),
+    Control("reset_statistic", ControlAction::Operation("name", operations::reset_statistic)),
+    Control("set_learner_master", ControlAction::Operation("id", operations::set_learner_master)),
+    Control("terminate_connection", ControlAction::Operation("session", operations::terminate_connection)),
+    Control("terminate_learner", ControlAction::Operation("id", operations::terminate_learner)),
+    Control("terminate_session", ControlAction::Operation("session", operations::terminate_session)),
 ];
 
 impl Control {
@@ -63,7 +63,7 @@ impl Control {
             // Tasks that a turn of the replica starts belong to the runtime of the clients.
             let (_turn, _runtime) = (turn, services.clients.enter());
             let operator = Operator::Client(request.peer.ip(), &identities);
-            let Action::Operation(parameter, operation) = action else { return reloaded(&services.reloader.reload(operator)) };
+            let ControlAction::Operation(parameter, operation) = action else { return reloaded(&services.reloader.reload(operator)) };
             let argument = request.query(parameter).unwrap_or_default();
             let result = operation(&services.node, argument);
             services.node.audit.operation(name, operator, argument, result.is_ok());

@@ -25,14 +25,14 @@ use super::error::StartError;
 use super::node::Node;
 use super::reload::Reloader;
 use super::snapshots::Snapshots;
-use super::view::View;
+use super::view::NodeView;
 use crate::config::Settings;
 use crate::net::Context;
 
 /// The parts of the server that handlers use.
 pub(super) struct Services {
     pub(super) node: Arc<Node>,
-    pub(super) view: Arc<View>,
+    pub(super) view: Arc<NodeView>,
     pub(super) context: Arc<Context>,
     /// As they were at the start.
     pub(super) settings: Settings,
@@ -49,7 +49,7 @@ pub(super) fn start(
     node: &Arc<Node>,
     snapshots: &Snapshots,
     certificates: &Arc<Certificates>,
-    view: &Arc<View>,
+    view: &Arc<NodeView>,
     context: &Arc<Context>,
     reloader: &Arc<Reloader>,
     settings: &Settings,

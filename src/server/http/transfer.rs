@@ -31,7 +31,7 @@ struct Limited {
 }
 
 /// The permission to run a command now.
-struct Turn {
+struct Permit {
     name: &'static str,
     last: OwnedMutexGuard<Option<Instant>>,
     address: std::net::IpAddr,
@@ -39,7 +39,7 @@ struct Turn {
 }
 
 impl Limited {
-    fn admit(&self, services: &Services, request: &Request, limited_count: &Counter) -> Result<Turn, Response> {
+    fn admit(&self, services: &Services, request: &Request, limited_count: &Counter) -> Result<Permit, Response> {
         let name = self.name;
         let as_asked = name_in(services, &request.path).unwrap_or(name);
         let identities = require_root(services, request).map_err(|refusal| failure(refusal.status, as_asked, refusal.reason))?;
@@ -52,7 +52,7 @@ impl Limited {
         let last = Arc::clone(&self.last).try_lock_owned().ok();
         let wait = last.as_ref().and_then(|last| self.interval.checked_sub((**last)?.elapsed()));
         match last {
-            Some(last) if wait.is_none() => Ok(Turn { name, last, address: request.peer.ip(), identities }),
+            Some(last) if wait.is_none() => Ok(Permit { name, last, address: request.peer.ip(), identities }),
             _ => {
                 limited_count.inc();
                 let seconds = wait.unwrap_or_default().as_secs() + 1;
@@ -62,7 +62,7 @@ impl Limited {
     }
 }
 
-impl Turn {
+impl Permit {
     /// Only a success counts for the rate limit: who sent the wrong file need not wait five minutes.
     fn end(mut self, services: &Services, response: Response) -> Response {
         let is_success = response.status == 200;

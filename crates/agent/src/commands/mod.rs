@@ -39,7 +39,7 @@ pub struct Arguments {
 }
 
 #[derive(Args, Debug)]
-struct Target {
+struct RoleArgument {
     /// The name of the role.
     #[arg(value_parser = names::name)]
     role: String,
@@ -52,7 +52,7 @@ enum Command {
     /// Hands a role to a standby, without loss.
     Switch {
         #[command(flatten)]
-        target: Target,
+        target: RoleArgument,
         /// The new holder [default: the standby that lags least].
         #[arg(long, value_name = "HOST", value_parser = names::name)]
         to: Option<String>,
@@ -63,17 +63,17 @@ enum Command {
     /// Gives a free role to this host although it may lack transactions.
     Promote {
         #[command(flatten)]
-        target: Target,
+        target: RoleArgument,
         /// Confirms that what only the last holder has is given up.
         #[arg(long, required = true)]
         accept_loss: bool,
     },
     /// Replaces this host's data with the holder's.
-    Rebuild(Target),
+    Rebuild(RoleArgument),
     /// Keeps other hosts from taking a role. Its holder still turns off without a quorum.
-    Pause(Target),
+    Pause(RoleArgument),
     /// Ends a pause.
-    Resume(Target),
+    Resume(RoleArgument),
     /// Exits with 0 if this host may serve, else with 1.
     MayServe {
         /// A service of this host, or a role that it must hold.
@@ -88,7 +88,7 @@ enum Command {
     /// Prepares this host's MariaDB. Run it first where the data is.
     Setup {
         #[command(flatten)]
-        target: Target,
+        target: RoleArgument,
         /// Fills this database from its peer although it has tables. They are kept in a dump.
         #[arg(long)]
         replace_data: bool,

@@ -36,7 +36,7 @@ pub enum News {
 
 /// One place in the queue.
 #[derive(Debug)]
-struct Place<'a> {
+struct QueueEntry<'a> {
     owner: &'a str,
     sequence: u64,
     slots: usize,
@@ -44,14 +44,14 @@ struct Place<'a> {
 }
 
 /// The contenders among the children, in order. Those of other libraries have one slot.
-fn queue(children: &[String]) -> Vec<Place<'_>> {
+fn queue(children: &[String]) -> Vec<QueueEntry<'_>> {
     let mut places = BTreeMap::new();
     for name in children {
         let Some((head, digits)) = name.split_at_checked(name.len().saturating_sub(10)) else { continue };
         let (Some(prefix), Ok(sequence)) = (MARKERS.iter().find_map(|marker| head.strip_suffix(marker)), digits.parse()) else { continue };
         let slots = prefix.strip_prefix("paddock-").and_then(|rest| rest.split('-').nth(1)?.parse().ok());
         let owner = if slots.is_some() { prefix } else { name };
-        let place = places.entry(owner).or_insert(Place { owner, sequence, slots: slots.unwrap_or(1), names: Vec::new() });
+        let place = places.entry(owner).or_insert(QueueEntry { owner, sequence, slots: slots.unwrap_or(1), names: Vec::new() });
         place.sequence = place.sequence.min(sequence);
         place.names.push(name.as_str());
     }
@@ -61,7 +61,7 @@ fn queue(children: &[String]) -> Vec<Place<'_>> {
 }
 
 /// Whether the last of these may run: none of them allows fewer at a time.
-fn is_admitted(places: &[Place<'_>]) -> bool {
+fn is_admitted(places: &[QueueEntry<'_>]) -> bool {
     places.iter().all(|place| places.len() <= place.slots)
 }
 

@@ -80,7 +80,7 @@ impl Elect {
     }
 }
 
-enum Input {
+enum LockInput {
     News(News),
     Signal(Signal),
 }
@@ -94,8 +94,8 @@ impl Queue {
         let ensemble = self.connection.ensemble()?;
         let (timeout, (sender, inputs), (release, own_end)) = (ensemble.timeout, mpsc::channel(), UnixStream::pair().map_err(broken)?);
         let news = sender.clone();
-        signals::handle(signals::SUPERVISED, Box::new(move |signal| _ = sender.send(Input::Signal(signal)))).map_err(broken)?;
-        let tell = Box::new(move |told| _ = news.send(Input::News(told)));
+        signals::handle(signals::SUPERVISED, Box::new(move |signal| _ = sender.send(LockInput::Signal(signal)))).map_err(broken)?;
+        let tell = Box::new(move |told| _ = news.send(LockInput::News(told)));
         let contender = Contender { ensemble, path: self.path.clone(), slots, value: value.to_owned(), is_election, tell, release };
         thread::Builder::new().name("session".to_owned()).spawn(move || contender.run()).map_err(broken)?;
         let mut last = Value::Null;
@@ -119,7 +119,7 @@ impl Queue {
         result
     }
 
-    fn acquire(&self, inputs: &Receiver<Input>, timeout: Duration, announce: &mut dyn FnMut(Value)) -> Result<(i64, Lease), Exit> {
+    fn acquire(&self, inputs: &Receiver<LockInput>, timeout: Duration, announce: &mut dyn FnMut(Value)) -> Result<(i64, Lease), Exit> {
         let (began, mut obstacle, mut has_warned) = (Moment::now(), None::<String>, false);
         loop {
             // The first attempt is not cut short.
@@ -131,20 +131,22 @@ impl Queue {
                 ));
             }
             match inputs.recv_timeout(deadline.map_or(timeout, Moment::remaining)) {
-                Ok(Input::News(News::Held(token, lease))) if Moment::now() < lease.sent + lease.timeout / 3 => return Ok((token, lease)),
-                Ok(Input::News(News::Behind(leader))) => {
+                Ok(LockInput::News(News::Held(token, lease))) if Moment::now() < lease.sent + lease.timeout / 3 => {
+                    return Ok((token, lease));
+                }
+                Ok(LockInput::News(News::Behind(leader))) => {
                     (obstacle, has_warned) = (Some(format!("it is held by {:?}", names::one_line(&leader))), false);
                     announce(json!({ "event": "following", "leader": leader }));
                 }
-                Ok(Input::News(News::Unreachable(why))) => {
+                Ok(LockInput::News(News::Unreachable(why))) => {
                     if !std::mem::replace(&mut has_warned, true) && self.wait != Some(Duration::ZERO) {
                         warn(&format!("{why}; trying again"));
                     }
                     obstacle = Some(why);
                     announce(json!({ "event": "unknown", "leader": null }));
                 }
-                Ok(Input::News(News::Over(why))) => return Err((BROKEN, why)),
-                Ok(Input::Signal(signal)) if signal != Signal::CHILD => {
+                Ok(LockInput::News(News::Over(why))) => return Err((BROKEN, why)),
+                Ok(LockInput::Signal(signal)) if signal != Signal::CHILD => {
                     return Err((signals::exit_code(signal), format!("stopped waiting for {}", self.path)));
                 }
                 _ => {}
@@ -153,7 +155,7 @@ impl Queue {
     }
 
     /// When it returns, nothing of the program is left.
-    fn hold(&self, inputs: &Receiver<Input>, mut lease: Lease, mut supervisor: Option<Supervisor>) -> Result<u8, Exit> {
+    fn hold(&self, inputs: &Receiver<LockInput>, mut lease: Lease, mut supervisor: Option<Supervisor>) -> Result<u8, Exit> {
         let lost = |why: &str| Err((LOST, format!("{} is lost: {why}", self.path)));
         let late = format!("it was not renewed for {:?}", lease.timeout / 2);
         loop {
@@ -165,16 +167,16 @@ impl Queue {
                 None => {}
             }
             match (inputs.recv_timeout(TICK.min(deadline.remaining())), &mut supervisor) {
-                (Ok(Input::News(News::Held(_, new))), _) if new.timeout < lease.timeout => {
+                (Ok(LockInput::News(News::Held(_, new))), _) if new.timeout < lease.timeout => {
                     return lost("a server has shortened the session timeout");
                 }
-                (Ok(Input::News(News::Held(_, new))), supervisor) if lease.covers(Moment::now()) => {
+                (Ok(LockInput::News(News::Held(_, new))), supervisor) if lease.covers(Moment::now()) => {
                     lease.sent = new.sent;
                     supervisor.iter_mut().for_each(|supervisor| supervisor.renew(new.sent));
                 }
-                (Ok(Input::News(News::Over(why))), _) => return lost(&why),
-                (Ok(Input::Signal(signal)), Some(supervisor)) if signal != Signal::CHILD => supervisor.signal(signal),
-                (Ok(Input::Signal(signal)), None) if signal != Signal::CHILD => return Ok(0),
+                (Ok(LockInput::News(News::Over(why))), _) => return lost(&why),
+                (Ok(LockInput::Signal(signal)), Some(supervisor)) if signal != Signal::CHILD => supervisor.signal(signal),
+                (Ok(LockInput::Signal(signal)), None) if signal != Signal::CHILD => return Ok(0),
                 _ => {}
             }
         }

@@ -16,8 +16,8 @@ use crate::names;
 use crate::output_config::{Render, WhenStale};
 use crate::process::Program;
 use crate::render::Renderer;
-use crate::target::{Failure, Target, parse_mode};
-use crate::template::{Place, Template};
+use crate::target::{RenderError, Target, parse_mode};
+use crate::template::{HostFacts, Template};
 
 const CHECK_FAILED: u8 = 3;
 const RELOAD_FAILED: u8 = 4;
@@ -72,12 +72,12 @@ fn load(file: &Path) -> Result<Template, Exit> {
     Template::parse(&read_text(file).map_err(|why| (USAGE, why))?).map_err(|why| (USAGE, format!("{}: {why}", file.display())))
 }
 
-fn exit(file: &Path, failure: &Failure) -> Exit {
+fn exit(file: &Path, failure: &RenderError) -> Exit {
     let code = match failure {
-        Failure::Data(_) => FAILED,
-        Failure::Check(_) => CHECK_FAILED,
-        Failure::Reload(_) => RELOAD_FAILED,
-        Failure::Write(_) => WRITE_FAILED,
+        RenderError::Data(_) => FAILED,
+        RenderError::Check(_) => CHECK_FAILED,
+        RenderError::Reload(_) => RELOAD_FAILED,
+        RenderError::Write(_) => WRITE_FAILED,
     };
     (code, format!("{}: {failure}", file.display()))
 }
@@ -92,7 +92,7 @@ impl Arguments {
         let (template, ensemble) = (load(&self.template)?, self.connection.ensemble()?);
         let (timeout, mirror) = (ensemble.timeout, Mirror::start(ensemble).map_err(|why| (FAILED, why))?);
         let host = rustix::system::uname().nodename().to_string_lossy().split('.').next().unwrap_or_default().to_owned();
-        let mut renderer = Renderer::new(&mirror, None, Place { host, site: self.site.clone(), root: self.root.clone() }, timeout);
+        let mut renderer = Renderer::new(&mirror, None, HostFacts { host, site: self.site.clone(), root: self.root.clone() }, timeout);
         let Some(path) = &self.to else { return print(self.once(&mut renderer, &mirror, &template, timeout)?).map(|_| 0) };
         if path.canonicalize().is_ok_and(|path| self.template.canonicalize().ok() == Some(path)) {
             return Err((USAGE, "--to names the template itself".to_owned()));

@@ -151,7 +151,7 @@ pub struct Arguments {
     program: Vec<OsString>,
 }
 
-enum Input {
+enum SupervisorInput {
     Proof(Moment),
     Signal(Signal),
 }
@@ -183,13 +183,13 @@ impl Arguments {
         adopt_orphans()?;
         let (mut pipe, (sender, inputs)) = (File::open(format!("/dev/fd/{pipe}"))?, mpsc::channel());
         let proofs = sender.clone();
-        signals::handle(signals::SUPERVISED, Box::new(move |signal| _ = sender.send(Input::Signal(signal))))?;
+        signals::handle(signals::SUPERVISED, Box::new(move |signal| _ = sender.send(SupervisorInput::Signal(signal))))?;
         thread::Builder::new().spawn(move || {
             let mut bytes = [0; 8];
             while pipe.read_exact(&mut bytes).is_ok() {
-                let _ = proofs.send(Input::Proof(Moment(u64::from_be_bytes(bytes))));
+                let _ = proofs.send(SupervisorInput::Proof(Moment(u64::from_be_bytes(bytes))));
             }
-            let _ = proofs.send(Input::Signal(Signal::TERM));
+            let _ = proofs.send(SupervisorInput::Signal(Signal::TERM));
         })?;
         let program =
             Pid::from_child(&command(&format!("--parent={}", std::process::id()), lease, &self.program).process_group(0).spawn()?);
@@ -200,8 +200,8 @@ impl Arguments {
                 let _ = process::kill_process_group(program, Signal::TERM);
             }
             match inputs.recv_timeout(TICK.min(if is_lost { kill_at(lease) } else { lease.off_at() }.remaining())) {
-                Ok(Input::Proof(sent)) if !is_lost || sent < lease.sent => lease.sent = sent,
-                Ok(Input::Signal(signal)) if signal != Signal::CHILD => _ = process::kill_process_group(program, signal),
+                Ok(SupervisorInput::Proof(sent)) if !is_lost || sent < lease.sent => lease.sent = sent,
+                Ok(SupervisorInput::Signal(signal)) if signal != Signal::CHILD => _ = process::kill_process_group(program, signal),
                 _ => {}
             }
             while code.is_none()

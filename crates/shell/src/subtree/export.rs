@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 use super::copy::Subtree;
 use super::json_writer::JsonWriter;
 use super::place::RemoteSubtree;
-use super::record::Kind as ZnodeKind;
+use super::record::ZnodeKind;
 use super::report::Reporter;
 use super::transfer::{TransferListener, ZnodeSource};
 use crate::command::{Command, Kind, flag, flag_with, optional, required};

@@ -12,7 +12,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 use super::acl_text;
 use super::encoding;
 use super::json_writer::VERSION;
-use super::record::{Kind, ZnodeRecord, open_acl};
+use super::record::{ZnodeKind, ZnodeRecord, open_acl};
 use super::walk::SharedAcl;
 
 /// Bytes read from the file at a time.
@@ -143,9 +143,9 @@ impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
         };
         let kind = match (container.unwrap_or(false), ttl) {
             (true, Some(_)) => return bad("a container has no \"ttl\""),
-            (true, None) => Kind::Container,
-            (false, None) => Kind::Persistent,
-            (false, Some(ms @ 1..=TTL_MS_MAX)) => Kind::Ttl(ms),
+            (true, None) => ZnodeKind::Container,
+            (false, None) => ZnodeKind::Persistent,
+            (false, Some(ms @ 1..=TTL_MS_MAX)) => ZnodeKind::Ttl(ms),
             (false, Some(ms)) => return bad(&format!("\"ttl\" is {ms} ms, where 1 to {TTL_MS_MAX} are allowed")),
         };
         (self.0.each)(ZnodeRecord { path, data, acl: acl.unwrap_or_else(open_acl), kind }).map_err(A::Error::custom)
@@ -233,7 +233,7 @@ mod tests {
         Ok(records)
     }
 
-    fn record(path: &str, data: Option<&[u8]>, acl: &[&str], kind: Kind) -> ZnodeRecord {
+    fn record(path: &str, data: Option<&[u8]>, acl: &[&str], kind: ZnodeKind) -> ZnodeRecord {
         let acl = if acl.is_empty() { open_acl() } else { acl.iter().map(|text| acl_text::parse(text).expect("an entry")).collect() };
         ZnodeRecord { path: path.to_owned(), data: data.map(<[u8]>::to_vec), acl, kind }
     }
@@ -241,11 +241,11 @@ mod tests {
     #[test]
     fn every_znode_survives() {
         let records = [
-            record("/", None, &[], Kind::Persistent),
-            record("/empty", Some(b""), &["world:anyone:r", "digest:bob:hash=:cdrwa"], Kind::Persistent),
-            record("/text", Some("two\r\nlines \"\\\t\u{202e}\u{fc}\u{1f600}".as_bytes()), &[], Kind::Container),
-            record("/text/\u{200b} ", Some(b"\x1b[31m\0"), &["ip:::1/64:cd"], Kind::Ttl(60_000)),
-            record("/bytes", Some(&[0xff, 0, 0x80]), &[], Kind::Persistent),
+            record("/", None, &[], ZnodeKind::Persistent),
+            record("/empty", Some(b""), &["world:anyone:r", "digest:bob:hash=:cdrwa"], ZnodeKind::Persistent),
+            record("/text", Some("two\r\nlines \"\\\t\u{202e}\u{fc}\u{1f600}".as_bytes()), &[], ZnodeKind::Container),
+            record("/text/\u{200b} ", Some(b"\x1b[31m\0"), &["ip:::1/64:cd"], ZnodeKind::Ttl(60_000)),
+            record("/bytes", Some(&[0xff, 0, 0x80]), &[], ZnodeKind::Persistent),
         ];
         let mut writer = JsonWriter::new(Vec::new(), "/a\"b").expect("memory takes it");
         for record in &records {

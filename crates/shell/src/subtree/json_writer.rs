@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::acl_text;
-use super::record::{Kind, ZnodeRecord, open_acl};
+use super::record::{ZnodeKind, ZnodeRecord, open_acl};
 use super::walk::SharedAcl;
 
 /// Version of the format.
@@ -61,9 +61,9 @@ impl<W: Write> JsonWriter<W> {
             line.push_str(if record.acl.is_empty() { ", \"acl\": []" } else { "]" });
         }
         let _ = match record.kind {
-            Kind::Persistent => Ok(()),
-            Kind::Container => write!(line, ", \"container\": true"),
-            Kind::Ttl(ms) => write!(line, ", \"ttl\": {ms}"),
+            ZnodeKind::Persistent => Ok(()),
+            ZnodeKind::Container => write!(line, ", \"container\": true"),
+            ZnodeKind::Ttl(ms) => write!(line, ", \"ttl\": {ms}"),
         };
         line.push('}');
         self.output.write_all(line.as_bytes())

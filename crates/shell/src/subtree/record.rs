@@ -19,12 +19,12 @@ pub(super) struct ZnodeRecord {
     /// Its ACL.
     pub(super) acl: SharedAcl,
     /// What becomes of it when it is empty.
-    pub(super) kind: Kind,
+    pub(super) kind: ZnodeKind,
 }
 
 /// Kinds of znodes that outlast their session. A client can set them but not see them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(super) enum ZnodeKind {
     /// Stays until it is deleted.
     Persistent,
     /// Is deleted some time after its last child.
@@ -36,7 +36,7 @@ pub(super) enum Kind {
 impl ZnodeRecord {
     /// The record of a znode that was read.
     pub(super) fn of(znode: Znode) -> Self {
-        Self { path: znode.path, data: znode.data, acl: znode.acl, kind: Kind::Persistent }
+        Self { path: znode.path, data: znode.data, acl: znode.acl, kind: ZnodeKind::Persistent }
     }
 }
 

@@ -6,7 +6,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use std::hash::BuildHasher;
 
-use super::record::{Kind, ZnodeRecord, parent};
+use super::record::{ZnodeKind, ZnodeRecord, parent};
 use super::walk::SharedAcl;
 
 /// ACLs that are tried before the first write. A subtree with more of them gets to know of the others while it is written.
@@ -53,7 +53,7 @@ impl SubtreeCheck {
         }
         self.count += 1;
         self.has_root |= path == "/";
-        if matches!(record.kind, Kind::Ttl(_)) && self.ttl.is_none() {
+        if matches!(record.kind, ZnodeKind::Ttl(_)) && self.ttl.is_none() {
             self.ttl = Some(path.to_owned());
         }
         let Some(parent) = parent(path) else { return Ok(()) };
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     fn record(path: &str, acl: &SharedAcl) -> ZnodeRecord {
-        ZnodeRecord { path: path.to_owned(), data: None, acl: Arc::clone(acl), kind: Kind::Persistent }
+        ZnodeRecord { path: path.to_owned(), data: None, acl: Arc::clone(acl), kind: ZnodeKind::Persistent }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use paddock_proto::records::client::{
 use paddock_proto::records::data::{Acl, Id};
 
 use super::acl_text;
-use super::record::{Kind, ZnodeRecord};
+use super::record::{ZnodeKind, ZnodeRecord};
 use super::survey::{SubtreeCheck, Use};
 use super::walk::full_path;
 
@@ -121,7 +121,7 @@ impl Destination {
     /// The place at a full path. Looks whether it is free.
     pub(super) fn new(session: &mut Session, path: &str, existing: Existing) -> Result<Self, SessionError> {
         let mut target = Self { base: path.to_owned(), existing, may_exist: true, tally: WriteCounts::default() };
-        let root = ZnodeRecord { path: "/".to_owned(), data: None, acl: super::record::open_acl(), kind: Kind::Persistent };
+        let root = ZnodeRecord { path: "/".to_owned(), data: None, acl: super::record::open_acl(), kind: ZnodeKind::Persistent };
         target.may_exist = target.look(session, &[root])?[0] != Comparison::Missing;
         Ok(target)
     }
@@ -143,7 +143,7 @@ impl Destination {
     pub(super) fn try_out(&self, session: &mut Session, survey: &SubtreeCheck) -> Result<(), String> {
         let open = Use { acl: super::record::open_acl(), path: "/".to_owned(), is_parent: false };
         let place = if self.may_exist { full_path(&self.base, "/paddock-import-trial") } else { self.base.clone() };
-        match self.attempt(session, &place, &open, Kind::Persistent)? {
+        match self.attempt(session, &place, &open, ZnodeKind::Persistent)? {
             ErrorCode::OK => {}
             ErrorCode::NO_NODE => {
                 return Err(format!("the parent of {} does not exist; create it first", self.base));
@@ -154,7 +154,7 @@ impl Destination {
             code => return Err(format!("cannot create {place}: {code}")),
         }
         for used in &survey.acls {
-            match self.attempt(session, &place, used, Kind::Persistent)? {
+            match self.attempt(session, &place, used, ZnodeKind::Persistent)? {
                 ErrorCode::OK => {}
                 ErrorCode::NO_AUTH => {
                     return Err(format!(
@@ -167,7 +167,7 @@ impl Destination {
             }
         }
         if let Some(path) = &survey.ttl {
-            match self.attempt(session, &place, &open, Kind::Ttl(1))? {
+            match self.attempt(session, &place, &open, ZnodeKind::Ttl(1))? {
                 ErrorCode::OK => {}
                 code => {
                     return Err(format!(
@@ -180,15 +180,15 @@ impl Destination {
     }
 
     /// Sends a multi that creates a znode, perhaps a child, and the znode again, which fails.
-    fn attempt(&self, session: &mut Session, place: &str, used: &Use, kind: Kind) -> Result<ErrorCode, String> {
+    fn attempt(&self, session: &mut Session, place: &str, used: &Use, kind: ZnodeKind) -> Result<ErrorCode, String> {
         let mut body = Vec::new();
-        let mut part = |path: &str, acl: &[Acl<'static>], kind: Kind| {
+        let mut part = |path: &str, acl: &[Acl<'static>], kind: ZnodeKind| {
             MultiHeader { type_: op_of(kind).0, done: false, err: -1 }.encode(&mut body);
             encode_create(path, None, acl, kind, &mut body);
         };
         part(place, &used.acl, kind);
         if used.is_parent {
-            part(&full_path(place, "/child"), &super::record::open_acl(), Kind::Persistent);
+            part(&full_path(place, "/child"), &super::record::open_acl(), ZnodeKind::Persistent);
         }
         part(place, &used.acl, kind);
         MultiHeader { type_: -1, done: true, err: -1 }.encode(&mut body);
@@ -342,11 +342,11 @@ fn compare(record: &ZnodeRecord, found: &mut Comparison, is_data: bool, reply: &
 }
 
 /// The op code that creates a znode of this kind.
-fn op_of(kind: Kind) -> OpCode {
+fn op_of(kind: ZnodeKind) -> OpCode {
     match kind {
-        Kind::Persistent => OpCode::CREATE,
-        Kind::Container => OpCode::CREATE_CONTAINER,
-        Kind::Ttl(_) => OpCode::CREATE_TTL,
+        ZnodeKind::Persistent => OpCode::CREATE,
+        ZnodeKind::Container => OpCode::CREATE_CONTAINER,
+        ZnodeKind::Ttl(_) => OpCode::CREATE_TTL,
     }
 }
 
@@ -356,11 +356,11 @@ fn borrowed<'a>(entry: &'a Acl<'static>) -> Acl<'a> {
     Acl { perms: entry.perms, id: Id { scheme: text(&entry.id.scheme), id: text(&entry.id.id) } }
 }
 
-fn encode_create(path: &str, data: Option<&[u8]>, acl: &[Acl<'static>], kind: Kind, out: &mut Vec<u8>) {
+fn encode_create(path: &str, data: Option<&[u8]>, acl: &[Acl<'static>], kind: ZnodeKind, out: &mut Vec<u8>) {
     let (path, data, acl) = (Some(Cow::Borrowed(path)), data.map(Cow::Borrowed), Some(acl.iter().map(borrowed).collect()));
     match kind {
-        Kind::Persistent => CreateRequest { path, data, acl, flags: PERSISTENT }.encode(out),
-        Kind::Container => CreateRequest { path, data, acl, flags: CONTAINER }.encode(out),
-        Kind::Ttl(ttl) => CreateTtlRequest { path, data, acl, flags: PERSISTENT_WITH_TTL, ttl }.encode(out),
+        ZnodeKind::Persistent => CreateRequest { path, data, acl, flags: PERSISTENT }.encode(out),
+        ZnodeKind::Container => CreateRequest { path, data, acl, flags: CONTAINER }.encode(out),
+        ZnodeKind::Ttl(ttl) => CreateTtlRequest { path, data, acl, flags: PERSISTENT_WITH_TTL, ttl }.encode(out),
     }
 }
