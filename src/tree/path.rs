@@ -1,6 +1,7 @@
 //! Paths of znodes: parents and the predefined paths (docs/protocol/client.md §6.1). Their syntax is in `proto::path`.
 
 pub use crate::proto::path::is_valid;
+use crate::proto::path::last_slash;
 
 /// The node that holds ZooKeeper's own nodes.
 pub const ZOOKEEPER: &str = "/zookeeper";
@@ -13,8 +14,7 @@ pub const CONFIG: &str = "/zookeeper/config";
 /// `None` when there is no `/`.
 #[must_use]
 pub fn split(path: &str) -> Option<(&str, &str)> {
-    // Names are short: a search byte by byte is faster than one word by word.
-    path.bytes().rposition(|byte| byte == b'/').map(|slash| (&path[..slash], &path[slash + 1..]))
+    last_slash(path).map(|slash| (&path[..slash], &path[slash + 1..]))
 }
 
 /// The parent as events name it: "/" for a child of the root.

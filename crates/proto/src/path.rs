@@ -1,5 +1,8 @@
 //! Syntax of the paths of znodes (docs/protocol/client.md §6.1).
 
+/// Bytes that are looked at together.
+const WORD: usize = 8;
+
 /// Whether a path may name a znode that is created, written or checked (`PathUtils.validatePath`).
 #[must_use]
 pub fn is_valid(path: &str) -> bool {
@@ -10,23 +13,52 @@ pub fn is_valid(path: &str) -> bool {
 }
 
 /// Whether a path that begins with a slash is of the usual form: printable ASCII, and no name that is empty or begins with a dot. Every
-/// write checks this, so it takes eight bytes at a time, without branches, which the compiler turns into vector instructions.
+/// write checks this, so it takes eight bytes at a time.
 fn is_plain(path: &[u8]) -> bool {
-    const STEP: usize = 8;
-    let is_odd = |before: u8, byte: u8| (byte.wrapping_sub(b' ') > b'~' - b' ') | ((before == b'/') & ((byte == b'/') | (byte == b'.')));
-    let has_odd = |part: &[u8]| part.iter().zip(&part[1..]).fold(false, |found, (&before, &byte)| found | is_odd(before, byte));
-    if path.ends_with(b"/") {
-        return false;
-    }
-    let Some(last) = path.last_chunk::<{ STEP + 1 }>() else { return !has_odd(path) };
     let mut rest = path;
-    while let Some(part) = rest.first_chunk::<{ STEP + 1 }>() {
-        if has_odd(part) {
+    while rest.len() > WORD {
+        if rest.first_chunk().is_some_and(is_unusual) {
             return false;
         }
-        rest = &rest[STEP..];
+        // Words overlap, so that each pair of neighbours lies within one.
+        rest = &rest[WORD - 1..];
     }
-    !has_odd(last)
+    let last = path.last_chunk().copied().unwrap_or_else(|| std::array::from_fn(|at| path.get(at).copied().unwrap_or(b'a')));
+    !is_unusual(&last) && !path.ends_with(b"/")
+}
+
+/// Whether a byte is not printable ASCII, or a slash is followed by a slash or a dot.
+fn is_unusual(bytes: &[u8; WORD]) -> bool {
+    let word = u64::from_le_bytes(*bytes);
+    let unprintable = (word | word.wrapping_add(each(1)) | word.wrapping_sub(each(b' '))) & each(0x80);
+    // A dot differs from a slash in its lowest bit alone.
+    unprintable | (slashes(word) << 8 & slashes(word | each(1))) != 0
+}
+
+/// The position of the last slash.
+#[inline]
+#[must_use]
+pub fn last_slash(path: &str) -> Option<usize> {
+    let mut rest = path.as_bytes();
+    while let Some((before, last)) = rest.split_last_chunk() {
+        if let Some(bit) = slashes(u64::from_le_bytes(*last)).checked_ilog2() {
+            return Some(before.len() + bit as usize / 8);
+        }
+        rest = before;
+    }
+    rest.iter().rposition(|&byte| byte == b'/')
+}
+
+/// The highest bit of each byte that is a slash. No carry leaves a byte.
+#[inline]
+fn slashes(word: u64) -> u64 {
+    let differences = word ^ each(b'/');
+    !(((differences & each(0x7f)) + each(0x7f)) | differences) & each(0x80)
+}
+
+#[inline]
+fn each(byte: u8) -> u64 {
+    u64::from_le_bytes([byte; WORD])
 }
 
 fn is_valid_name(name: &str) -> bool {
@@ -51,10 +83,11 @@ mod tests {
 
     #[test]
     fn the_fast_check_agrees_with_the_rules_at_every_position() {
-        for part in ["/", "//", "/./", "/../", "/.", "/..", ".", "\u{1f}", " ", "~", "\u{7f}", "\u{e4}", "\u{9f}"] {
+        for part in ["//", "/./", "/../", "/.", "/.."].map(String::from).into_iter().chain(('\0'..='\u{ff}').map(String::from)) {
             for (before, behind) in (0..20).flat_map(|before| (0..20).map(move |behind| (before, behind))) {
                 let path = format!("/{}{part}{}", "a".repeat(before), "b".repeat(behind));
                 assert_eq!(is_valid(&path), path[1..].split('/').all(is_valid_name), "{path:?}");
+                assert_eq!(last_slash(&path[1..]), path[1..].rfind('/'), "{path:?}");
             }
         }
     }
