@@ -6,6 +6,7 @@ import re
 import signal
 import socket
 import subprocess
+import time
 import zipfile
 
 import certificates
@@ -190,6 +191,22 @@ def operations_of_an_ensemble(folder):
         until(lambda: metric(leader, "synced_followers") != 2, "the timeout, long before 1000 ticks")
 
 
+def longer_limits_count_for_open_links(folder):
+    settings = {"tickTime": 200, "syncLimit": 10, "initLimit": 10, "maxSessionTimeout": 10**6}
+    ensemble = Ensemble("paddock", folder, 2, settings).start()
+    with contextlib.ExitStack() as stack:
+        members = [stack.enter_context(server) for server in ensemble.servers.values()]
+        for server in members:
+            hang_up(server, {"syncLimit": 1000, "initLimit": 1000})
+        ensemble.wait_all_serving(SECONDS)
+        client = connect(members[0], timeout_ms=10**6)
+        for server in members:
+            os.kill(server.pid, signal.SIGSTOP)
+            time.sleep(2.5)  # Longer than the old limits.
+            os.kill(server.pid, signal.SIGCONT)
+            client.set_data("/", b"still connected")
+
+
 def page_has_every_jmx_method_and_key(_folder):
     stage.need("javap")
     jar = deps.java_server(deps.DEFAULT_VERSION) / f"zookeeper-{deps.DEFAULT_VERSION}.jar"
@@ -217,4 +234,4 @@ def commands_of_the_page(folder):
 
 CASES = (limits_take_effect, whitelist_quota_and_log_level, answer_lists_keys_and_no_secret, bad_file_changes_nothing,
          certificates_are_renewed, operations_of_one_server, operations_of_an_ensemble, page_has_every_jmx_method_and_key,
-         commands_of_the_page)
+         longer_limits_count_for_open_links, commands_of_the_page)

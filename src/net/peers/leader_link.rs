@@ -40,7 +40,7 @@ pub(super) async fn connect(quorum: Arc<QuorumLinks>, id: LinkId, leader: Server
     let link = Arc::new(Link::new(id, socket, Arc::new(AtomicUsize::new(settings.queue_bytes_max))));
     if quorum.set_leader(&link) {
         // A task of its own: this one may be aborted while it connects.
-        let reading = PacketReader::new(reader, decoder, settings.silence_limit());
+        let reading = PacketReader::new(reader, decoder, quorum.silence_limit_ms());
         tokio::spawn(serve(Arc::clone(&quorum), link, leader, reading));
     }
 }

@@ -45,7 +45,7 @@ pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: T
     let tls = socket.is_encrypted();
     let added = quorum.add_learner(port, |id| {
         let link = Link::new(id, socket, quorum.learner_queue());
-        (Arc::new(link), PacketReader::new(reader, decoder, settings.silence_limit()))
+        (Arc::new(link), PacketReader::new(reader, decoder, quorum.silence_limit_ms()))
     });
     let Some((link, mut reading)) = added else { return };
     tracing::info!(%address, ?port, link = link.id.0, tls, "a learner connected");

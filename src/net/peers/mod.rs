@@ -155,7 +155,7 @@ impl Peers {
         }
     }
 
-    /// Takes the time limits of new quorum links, and the limit on the queues of observers.
+    /// Takes the time limits of quorum links, and the limit on the queues of observers.
     pub fn set_limits(&self, settings: &PeerSettings) {
         self.quorum.set_limits(settings);
     }

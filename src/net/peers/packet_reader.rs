@@ -1,6 +1,8 @@
 //! Reader of a quorum link: turns received bytes into inputs of the replica, many at once.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
@@ -21,7 +23,8 @@ const INPUTS_AT_ONCE: usize = 255;
 pub(super) struct PacketReader {
     pub(super) reader: SocketReader,
     pub(super) decoder: PacketDecoder,
-    limit: Duration,
+    /// The longest silence. A reload changes it.
+    limit_ms: Arc<AtomicU64>,
     heard: Instant,
 }
 
@@ -35,8 +38,12 @@ pub(super) enum ReadStop {
 }
 
 impl PacketReader {
-    pub(super) fn new(reader: SocketReader, decoder: PacketDecoder, limit: Duration) -> Self {
-        Self { reader, decoder, limit, heard: Instant::now() }
+    pub(super) fn new(reader: SocketReader, decoder: PacketDecoder, limit_ms: Arc<AtomicU64>) -> Self {
+        Self { reader, decoder, limit_ms, heard: Instant::now() }
+    }
+
+    fn limit(&self) -> Duration {
+        Duration::from_millis(self.limit_ms.load(Relaxed))
     }
 
     /// Reads once, and meanwhile sends the output queue. An error when the link has ended: it broke, received nothing for too long, or was
@@ -54,13 +61,14 @@ impl PacketReader {
             if status.is_streaming {
                 self.heard = Instant::now();
             }
-            let silent_at = self.heard + self.limit;
+            let limit = self.limit();
+            let silent_at = self.heard + limit;
             let Self { reader, decoder, .. } = self;
             tokio::select! {
                 read = timeout_at(silent_at, reader.read_buf(decoder.buffer())), if status.phase == LinkPhase::Open => {
                     // A learner sends nothing while it receives a snapshot.
                     let Ok(read) = read else {
-                        if status.is_streaming { continue }
+                        if status.is_streaming || self.limit() > limit { continue }
                         return Err(io::ErrorKind::TimedOut.into());
                     };
                     if read? == 0 {
@@ -69,7 +77,7 @@ impl PacketReader {
                     self.heard = Instant::now();
                     return Ok(ReadStop::Bytes);
                 }
-                ready = link.writable(self.limit), if status.is_blocked => ready?,
+                ready = link.writable(limit), if status.is_blocked => ready?,
                 () = link.woken_up() => {}
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
@@ -31,6 +31,7 @@ pub(super) struct QuorumLinks {
     pub(super) settings: Arc<PeerSettings>,
     /// Settings of the last reload: their time limits count for new links.
     reloaded: Mutex<Arc<PeerSettings>>,
+    silence_limit_ms: Arc<AtomicU64>,
     pub(super) inbox: Arc<dyn PeerInbox>,
     pub(super) snapshots: Arc<dyn SnapshotFactory>,
     pub(super) election: Arc<ElectionLinks>,
@@ -99,6 +100,7 @@ impl QuorumLinks {
         let table = QuorumLinkTable { members: settings.members.clone(), ..QuorumLinkTable::default() };
         let (runtime, learner_queue_bytes_max) = (Handle::current(), Arc::new(AtomicUsize::new(settings.queue_bytes_max)));
         let quorum = Arc::new(Self {
+            silence_limit_ms: Arc::new(AtomicU64::new(settings.silence_limit_ms)),
             reloaded: Mutex::new(Arc::clone(&settings)),
             settings,
             inbox,
@@ -223,6 +225,11 @@ impl QuorumLinks {
         Arc::clone(&self.learner_queue_bytes_max)
     }
 
+    /// The limit on the silence of each open link.
+    pub(super) fn silence_limit_ms(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.silence_limit_ms)
+    }
+
     pub(super) fn current_settings(&self) -> Arc<PeerSettings> {
         Arc::clone(&self.reloaded.lock())
     }
@@ -231,6 +238,7 @@ impl QuorumLinks {
         let &PeerSettings { leader_connect_timeout_ms, silence_limit_ms, observer_queue_bytes_max, .. } = new;
         let settings = PeerSettings { leader_connect_timeout_ms, silence_limit_ms, observer_queue_bytes_max, ..(*self.settings).clone() };
         *self.reloaded.lock() = Arc::new(settings);
+        self.silence_limit_ms.store(silence_limit_ms, Relaxed);
         self.share_queues(&self.table.lock());
     }
 
