@@ -123,6 +123,11 @@ def case_https_alone_with_renewal(rig):
     same([outcome(server, tls) for tls in (certificates.context(old), certificates.context(new), None)], [200, "closed", 400])
     new.issue("server").pem.replace(own.pem)
     wait_for(lambda: outcome(server, certificates.context(new)) == 200, "the new certificate", SECONDS)
-    without = rig.server({"admin.forceHttps": "true"}, start=False)
-    without.launch()
-    same((without.wait_end(SECONDS), "ssl.quorum.keyStore.location" in without.log_text()), (2, True))
+
+
+def case_https_without_a_key_store_closes_this_port_alone(rig):
+    for key in ("admin.forceHttps", "admin.portUnification"):
+        server = rig.server({key: "true"})
+        rig.client(server).create("/served")
+        wait_for(lambda server=server: "running without the AdminServer" in server.log_text(), "the warning", SECONDS)
+        same((outcome(server, None), "ssl.quorum.keyStore.location" in server.log_text()), ("closed", True))

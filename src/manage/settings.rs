@@ -47,7 +47,7 @@ fn check(examined: &Examined) -> ExitCode {
     for problem in &examined.problems {
         console::message(problem);
     }
-    let warn = |loaded: Credentials| loaded.logins.warnings.iter().for_each(console::message);
+    let warn = |loaded: Credentials| loaded.logins.warnings.iter().chain(&loaded.certificates.admin_warning).for_each(console::message);
     let is_usable = examined.problems.is_empty() && Credentials::load(&examined.settings).map(warn).map_err(console::message).is_ok();
     if is_usable { ExitCode::SUCCESS } else { ExitCode::from(INVALID_INVOCATION) }
 }

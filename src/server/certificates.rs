@@ -16,6 +16,8 @@ use crate::config::{ClientAuth, Settings, SslSettings, StoreSettings};
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
     all: Vec<PortStores>,
+    /// Why the AdminServer cannot have the HTTPS that is asked for. The server runs without that port then, as ZooKeeper does.
+    pub(crate) admin_warning: Option<String>,
 }
 
 /// The stores of one kind of port.
@@ -32,7 +34,7 @@ impl Certificates {
     /// Loads the stores of those ports that use TLS.
     ///
     /// # Errors
-    /// The first store that cannot be used.
+    /// The first store for clients or servers that cannot be used.
     pub(crate) fn load(settings: &Settings) -> Result<Self, paddock_tls::Error> {
         let (tls, http) = (&settings.tls, &settings.http);
         // The AdminServer has the stores of the quorum ports, as in ZooKeeper. It needs a trust store only to check clients.
@@ -43,13 +45,20 @@ impl Certificates {
             ("quorum", &tls.quorum, tls.serves_peers() && settings.ensemble.is_member),
             ("admin", &admin, http.enabled && (http.force_https || http.port_unification)),
         ];
-        let mut all = Vec::new();
+        let (mut all, mut admin_warning) = (Vec::new(), None);
         for (ports, ssl, _) in kinds.into_iter().filter(|(_, _, is_used)| *is_used) {
-            let stores = PortStores { ports, tls: Arc::new(Tls::load(tls_options(ssl))?), is_polled: ssl.reloads };
+            let tls = match Tls::load(tls_options(ssl)) {
+                Err(error) if ports == "admin" => {
+                    admin_warning = Some(format!("running without the AdminServer, whose stores for HTTPS cannot be used: {error}"));
+                    continue;
+                }
+                loaded => Arc::new(loaded?),
+            };
+            let stores = PortStores { ports, tls, is_polled: ssl.reloads };
             stores.log("certificates loaded");
             all.push(stores);
         }
-        Ok(Self { all })
+        Ok(Self { all, admin_warning })
     }
 
     /// The stores of the client ports.

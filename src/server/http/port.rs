@@ -33,10 +33,15 @@ pub(super) fn options(settings: &Settings) -> Options {
     }
 }
 
-/// Opens the port of the AdminServer; `None` if it is switched off, or if its default port is taken, as with several servers on a host.
+/// Opens the port of the AdminServer; `None` if it is switched off, if it lacks the stores for HTTPS, or if its default port is taken, as
+/// with several servers on a host.
 pub(super) fn open_admin(Services { settings, certificates, node, .. }: &Services) -> Result<Option<(TcpListener, Options)>, StartError> {
     let http = &settings.http;
     if !http.enabled {
+        return Ok(None);
+    }
+    if let Some(warning) = &certificates.admin_warning {
+        tracing::warn!("{warning}");
         return Ok(None);
     }
     let https = certificates.admin().map(|stores| AdminTls { stores, is_forced: http.force_https, stats: Arc::clone(&node.stats) });
