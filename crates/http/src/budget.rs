@@ -23,7 +23,7 @@ pub(crate) struct Share {
 }
 
 impl Budget {
-    const fn new(bytes_max: usize) -> Self {
+    pub(crate) const fn new(bytes_max: usize) -> Self {
         Self { used_bytes: AtomicUsize::new(0), bytes_max }
     }
 

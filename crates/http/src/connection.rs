@@ -47,7 +47,8 @@ async fn converse(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_sin
     let (is_secure, certificates) = (chain.is_some(), chain.unwrap_or_default());
     let is_admitted = is_secure || port.options.https.as_ref().is_none_or(|https| https.admit_plain());
     let socket = TokioIo::new(Socket::new(stream, Arc::clone(&idle_since), idle_timeout));
-    let service = hyper::service::service_fn(move |request| {
+    let service = hyper::service::service_fn(move |request: hyper::Request<_>| {
+        let is_read = request.method().is_safe();
         *idle_since.lock() = None;
         let (port, idle_since) = (Arc::clone(&port), Arc::clone(&idle_since));
         let request = Request::new(request, peer, is_secure, Arc::clone(&certificates), idle_timeout);
@@ -57,7 +58,7 @@ async fn converse(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_sin
                 Ok(request) => port.handler.handle(request).await,
                 Err(refusal) => refusal,
             };
-            Ok::<_, Infallible>(outgoing(counted(response), is_secure, idle_since))
+            Ok::<_, Infallible>(outgoing(counted(response, is_read, &budget::RESPONSES), is_secure, idle_since))
         }
     });
     let mut builder = http1::Builder::new();
@@ -65,11 +66,16 @@ async fn converse(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_sin
     builder.serve_connection(socket, service).await.map_err(io::Error::other)
 }
 
-fn counted(mut response: Response) -> Response {
+/// The response, or a short one if it has no room. Clients and proxies repeat a request after 503, so a write must not get that.
+fn counted(mut response: Response, is_read: bool, budget: &'static budget::Budget) -> Response {
     if let Content::Whole(bytes) = &mut response.content {
-        let mut share = budget::RESPONSES.share();
+        let mut share = budget.share();
         if !share.grow(bytes.len()) {
-            return Response::text(503, "too many large responses wait for their readers; try again").with_header("retry-after", "1");
+            let cause = "too many large responses wait for their readers";
+            return match is_read {
+                true => Response::text(503, format_args!("{cause}; try again")).with_header("retry-after", "1"),
+                false => Response::text(504, format_args!("the request ended with {}, but its response is lost: {cause}", response.status)),
+            };
         }
         *bytes = share.attach(std::mem::take(bytes));
     }
@@ -117,5 +123,18 @@ impl hyper::body::Body for Body {
 impl Drop for Body {
     fn drop(&mut self) {
         *self.idle_since.lock() = Some(Instant::now());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_whose_response_has_no_room_is_not_to_be_repeated() {
+        static BUDGET: budget::Budget = budget::Budget::new(1);
+        let large = |is_read| counted(Response::new(200, "text/plain", vec![0; 1 << 20]), is_read, &BUDGET);
+        let unread = large(false);
+        assert_eq!([unread.status, large(true).status, large(false).status], [200, 503, 504]);
     }
 }
