@@ -102,7 +102,8 @@ impl Acceptor {
         let now = clock::now();
         check(&ticket, &authenticator, now, self.clock_skew)?;
         let key = self.key(authenticator.subkey.unwrap_or(ticket.session_key))?;
-        let recorded = REPLAY_CACHE.lock().insert(request.authenticator.ciphertext, authenticator.time, now, self.clock_skew);
+        let recorded =
+            REPLAY_CACHE.lock().insert(&client.to_string(), request.authenticator.ciphertext, authenticator.time, now, self.clock_skew);
         recorded.map_err(|error| Error(format!("{client}: {error}")))?;
         let reply = if request.mutual { Some(gss::context_token(gss::AP_REPLY, &authenticator.encode_reply(&session_key)?)) } else { None };
         Ok((Context { client: ticket.client, key, sequence: authenticator.sequence }, reply))

@@ -47,7 +47,8 @@ impl NameRules {
     pub fn short_name(&self, principal: &str, default_realm: &str) -> Result<String> {
         let Some((name, realm)) = principal.split_once('@') else { return Ok(principal.into()) };
         let parts: Vec<&str> = std::iter::once(realm).chain(name.split('/')).collect();
-        if parts.len() > 3 || realm.contains(['/', '@']) {
+        // With an escaped slash, a name of one component would pass for service and host.
+        if parts.len() > 3 || name.contains(r"\/") || realm.contains(['/', '@']) {
             bail!("the principal {principal} has neither the form name@REALM nor service/host@REALM");
         }
         match self.0.iter().find_map(|rule| rule.apply(&parts, default_realm)) {

@@ -51,9 +51,12 @@ impl Principal {
         }
     }
 
-    /// Active Directory ignores case, and so does Java when it looks for a key.
+    /// Active Directory ignores case, and so does Java when it looks for a key. No text is built: anybody can send a name of 30,000
+    /// components, which is compared with each entry of the keytab.
     pub fn eq_ignore_case(&self, other: &Self) -> bool {
-        self.to_string().eq_ignore_ascii_case(&other.to_string())
+        self.realm.eq_ignore_ascii_case(&other.realm)
+            && self.components.len() == other.components.len()
+            && self.components.iter().zip(&other.components).all(|(own, other)| own.eq_ignore_ascii_case(other))
     }
 
     /// In all messages that are read here, the name follows the field of its realm.

@@ -36,12 +36,24 @@ fn the_ticket_is_valid_and_belongs_to_the_authenticator() {
 fn a_full_replay_cache_admits_new_requests_and_no_replay() {
     let mut cache = ReplayCache::new(3);
     for time in 0..10u8 {
-        cache.insert(&[time], time.into(), 10, 300).unwrap();
+        cache.insert("a", &[time], time.into(), 10, 300).unwrap();
     }
     for time in 0..10u8 {
-        assert_fails(cache.insert(&[time], time.into(), 300, 5), if time < 7 { "cache is full" } else { "is a replay" });
+        assert_fails(cache.insert("a", &[time], time.into(), 300, 5), if time < 7 { "cache is full" } else { "is a replay" });
     }
     for other in 0..3 {
-        cache.insert(&[other], 1000, 1000, 300).unwrap();
+        cache.insert("a", &[other], 1000, 1000, 300).unwrap();
     }
+}
+
+#[test]
+fn a_client_that_fills_the_replay_cache_ahead_of_time_locks_out_no_other() {
+    let mut cache = ReplayCache::new(3);
+    for request in 0..4 {
+        cache.insert("ahead", &[request], 300, 0, 300).unwrap();
+    }
+    assert_fails(cache.insert("ahead", &[4], 300, 0, 300), "cache is full");
+    cache.insert("other", &[5], 0, 0, 300).unwrap();
+    assert_fails(cache.insert("other", &[5], 0, 0, 300), "cache is full");
+    cache.insert("other", &[6], 1, 1, 300).unwrap();
 }

@@ -74,6 +74,13 @@ fn separators_within_a_component_stay_escaped() {
 }
 
 #[test]
+fn names_of_keys_may_differ_in_case_alone() {
+    let is_same = |name| Principal::parse(name).unwrap().eq_ignore_case(&Principal::parse("a/b@R").unwrap());
+    assert!(is_same("A/B@r"));
+    assert_eq!(["a@R", "a/b/c@R", "a/c@R", "a/b@S", r"a\/b@R"].map(is_same), [false; 5]);
+}
+
+#[test]
 fn the_first_rule_that_applies_gives_the_short_name() {
     let rules = r"RULE:[1:$1@$0](.*@\QB.ORG\E$)s/@.*// RULE:[2:$1@$0](nn@A|jn@A)s/.*/hdfs/RULE:[2:$2](a.b.c)s/\.(.)/_$1x/g
                   RULE:[1:$1](twice)s/.*/x/g RULE:[1:$1@$0](.*@C) DEFAULT";
@@ -86,6 +93,7 @@ fn the_first_rule_that_applies_gives_the_short_name() {
     assert_fails(rules.short_name("bob@BxORG", "A"), "no auth_to_local rule applies to bob@BxORG");
     assert_fails(rules.short_name("bob@C", "A"), "remove / and @");
     assert_fails(rules.short_name("a/b/c@A", "A"), "neither the form");
+    assert_fails(rules.short_name(r"s\/a.b.c@A", "A"), "neither the form");
     for bad in ["default", "RULE:[1:$2]", "RULE:[x:$1]", "RULE:[1:$1]([)", "RULE:[1:$1]s/a/$1/", "RULE:[1:$1]s/a/b"] {
         assert_fails(NameRules::parse(bad), bad);
     }
