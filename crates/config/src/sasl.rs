@@ -7,8 +7,8 @@ use super::settings::Settings;
 use super::text::as_typed;
 use super::values::{Fault, Outcome, property_bool, strict_bool};
 
-const REQUIRE_CLIENTS: &str = "sessionRequireClientSASLAuth";
-const ENABLE: &str = "quorum.auth.enableSasl";
+pub(super) const REQUIRE_CLIENTS: &str = "sessionRequireClientSASLAuth";
+pub(super) const ENABLE: &str = "quorum.auth.enableSasl";
 const LEARNER_REQUIRE: &str = "quorum.auth.learnerRequireSasl";
 const SERVER_REQUIRE: &str = "quorum.auth.serverRequireSasl";
 const PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";

@@ -353,6 +353,7 @@ impl Builder {
     fn complete(&mut self) {
         self.check_sessions();
         self.check_with(|settings| settings.tls.complete());
+        self.check_login_switches();
         self.check_enforced_auth();
         self.check_with(sasl::complete);
         self.check_members();
@@ -436,6 +437,18 @@ impl Builder {
         for (key, fault) in complete(&mut self.settings) {
             let value = self.seen.get(key).cloned().unwrap_or_else(|| Value::new(self.whole.clone(), String::new()));
             self.take_fault(key, &value, fault);
+        }
+    }
+
+    /// `yes`, or `true` with a comment behind it, counts as false. Where the rest of a login is set up, that leaves a port open by mistake.
+    fn check_login_switches(&mut self) {
+        let (has_jaas, has_schemes) = (self.settings.sasl.jaas_file.is_some(), self.seen.contains_key("enforce.auth.schemes"));
+        for (key, is_set_up) in [(sasl::REQUIRE_CLIENTS, has_jaas), (sasl::ENABLE, has_jaas), ("enforce.auth.enabled", has_schemes)] {
+            if let Some(value) = self.seen.get(key).filter(|_| is_set_up).cloned()
+                && let Err(fault) = super::values::property_bool(&mut false, &value.text)
+            {
+                self.take_fault(key, &value, fault);
+            }
         }
     }
 

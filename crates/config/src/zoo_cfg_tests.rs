@@ -155,6 +155,17 @@ fn protection_that_is_not_there_stops_the_start() {
 }
 
 #[test]
+fn a_login_that_is_off_by_mistake_is_warned_of() {
+    for key in ["sessionRequireClientSASLAuth", "quorum.auth.enableSasl", "enforce.auth.enabled"] {
+        let is_warned_of = |value| {
+            let loaded = with(&format!("java.security.auth.login.config=/j\nenforce.auth.schemes=sasl\n{key}={value}")).expect("loads");
+            loaded.notices.iter().any(|notice| notice.key == key && notice.level == Level::Warn)
+        };
+        assert_eq!(["yes", "true # since May", "True", "false"].map(is_warned_of), [true, true, false, false], "{key}");
+    }
+}
+
+#[test]
 fn bad_lines_are_named_with_file_line_key_and_reason() {
     assert_eq!(refusal("tickTime=0"), "zoo.cfg:3: tickTime=0: must be between 1 and 2147483647");
     assert!(refusal("standaloneEnabled=maybe").contains("must be true or false"));
