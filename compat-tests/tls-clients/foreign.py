@@ -8,6 +8,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
+import debian
 import deps
 import languages
 import stage
@@ -62,8 +63,12 @@ def build_c(folder, program=HERE / "attempt.c", more=()):
     source = folder / "zookeeper-client-c"
     (source / "include" / "config.h").write_text('#define PACKAGE_STRING "zookeeper C client"\n')
     flags = ["-w", "-D_GNU_SOURCE", "-DTHREADED", "-Iinclude", "-Igenerated", *(f"-DHAVE_{name}" for name in C_FEATURES.split())]
+    root = debian.unpacked("openssl", "libssl-dev")
+    libraries = next(root.glob("usr/lib/*/libssl.a")).parent
+    flags += [f"-I{root}/usr/include", f"-I{root}/usr/include/{libraries.name}"]
+    archives = [libraries / "libssl.a", libraries / "libcrypto.a"]
     files = [program, "generated/zookeeper.jute.c", *(f"src/{name}.c" for name in C_FILES.split())]
-    languages.command(["cc", *flags, *files, *more, "-o", folder / "attempt", "-lssl", "-lcrypto", "-lpthread", "-lm"], cwd=source)
+    languages.command(["cc", *flags, *files, *more, "-o", folder / "attempt", *archives, "-lpthread", "-lm"], cwd=source)
 
 
 def c(attempts):
