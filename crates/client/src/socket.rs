@@ -111,11 +111,11 @@ impl Socket {
         if input.len() >= bytes_max {
             return Err(io::Error::other(format!("it sent more than {bytes_max} bytes")));
         }
-        let start = input.len();
-        input.resize(start + CHUNK_BYTES.min(bytes_max - start), 0);
-        let outcome = self.read(&mut input[start..], deadline);
-        input.truncate(start + outcome.as_ref().map_or(0, |count| *count));
-        outcome.map(|count| count > 0)
+        // Not `Vec::resize`: in a crate optimized for size it fills byte by byte.
+        let mut chunk = [0; CHUNK_BYTES];
+        let count = self.read(&mut chunk[..CHUNK_BYTES.min(bytes_max - input.len())], deadline)?;
+        input.extend_from_slice(&chunk[..count]);
+        Ok(count > 0)
     }
 
     fn read(&mut self, chunk: &mut [u8], deadline: Instant) -> io::Result<usize> {
