@@ -3,6 +3,7 @@ import contextlib
 import http.client
 import itertools
 import json
+import signal
 import time
 
 import servers
@@ -129,6 +130,37 @@ def render_refuses_what_is_unknown(scene):
     assert scene.run("sh", text=scene.run(PADDOCK, "render", "/dev/stdin", text=template)) == "it's; $(x) [a;b] 0\n"
 
 
+def looped(start, step):
+    loops = "{% for _ in range(1000) %}" * 3
+    return "{% set n = namespace(v=" + start + ") %}" + loops + step + "{% endfor %}" * 3
+
+
+def excessive_templates_and_files_are_refused(scene):
+    for term in ("+1", "|int", ".a"):
+        scene.run(PADDOCK, "render", "/dev/stdin", text="{{ host" + term * 100_000 + " }}", code=2, says="too deeply nested")
+    refusals = {looped("'ab'", "{% set n.v = n.v ~ n.v %}"): "256 MiB", looped("0", "x" * 10**5): "16 MiB",
+                "{% macro m() %}{{ m() }}{% endmacro %}{{ m() }}": "recursion", looped("0", ""): "takes more than"}
+    for template, reason in refusals.items():
+        scene.run(PADDOCK, "render", "/dev/stdin", text=template, code=1, says=reason)
+    for text in ("a = " + "[" * 10**5, "a = " + "{a=" * 10**5, "a." * 10**5 + "a = 1"):
+        scene.run(PADDOCK, "agent", "check", scene.configure("web", text), code=2, says="web.toml:5")
+
+
+def the_agent_outlives_a_template_that_overflows_the_stack(scene):
+    nest = "{% set n.v = " + "[" * 20 + "n.v" + "]" * 20 + " %}"
+    template = "{% set n = namespace(v=1) %}{% for _ in range(get('/depth')) %}" + nest + "{% endfor %}{{ n.v | length }} deep"
+    scene.put("/depth", "20000")
+    scene.put("/paddock/roles/db/term", "[" * 4000)
+    agent = scene.agent("web", f'[role.db]\naddress = "127.0.0.11:3306"\n[[render]]\ntemplate = "{template}"\nto = "file"')
+    scene.wait_text(agent.log, "too deeply nested")
+    scene.wait_text(agent.log, "/paddock/roles/db/term: not a JSON object")
+    scene.configure("web", '[[render]]\nto = "file"\ntemplate = "{{ 1' + "+1" * 100_000 + ' }}"')
+    agent.send_signal(signal.SIGHUP)
+    scene.wait_text(agent.log, "the old configuration stays")
+    scene.put("/depth", "1")
+    scene.wait_text("file", "1 deep")
+
+
 def render_checks_renames_and_reloads(scene):
     assert "rate=100\n" in scene.run("sh", "-ec", blocks("templates.md", "sh")[0])
     file, render = scene.folder / "limits.conf", (PADDOCK, "render", "limits.j2", "--to", "link")
@@ -204,6 +236,20 @@ def the_copy_names_znodes_that_it_cannot_take(scene):
     scene.wait_text("web/copy/current/shop/secret/@data", "open")
 
 
+def a_large_copy_is_whole(scene):
+    """With more than 200 files and directories, the agent syncs the file system instead of each."""
+    values = {str(number): str(-number) for number in range(150)}
+    with scene.zk.transaction() as multi:
+        multi.create("/shop")
+        for name, value in values.items():
+            multi.create(f"/shop/{name}", value.encode())
+    scene.agent("web", '[copy]\npaths = ["/shop"]')
+    assert wait_state(scene, lambda state: not state["stale"])["problem"] is None
+    files = list(scene.folder.glob("web/copy/current/shop/*/@data"))
+    assert {file.parent.name: read(file) for file in files} == values
+    assert {file.stat().st_mode & 0o777 for file in files} == {0o444}
+
+
 def changes_reach_all_hosts(scene, hosts=2, count=300, rate=100):
     """Each change is a multi that replaces the only backend and writes its number; no file may show half of one."""
     scene.put("/shop/backends/0", "0")
@@ -244,4 +290,5 @@ reload = 'read now _ </proc/uptime; read line <"$PADDOCK_FILE"; echo $now $line 
 
 CASES = (nginx_follows_the_active_site, the_copy_stays_without_a_quorum_and_over_a_restart, each_file_chooses_what_staleness_does,
          nginx_never_gets_an_empty_or_wrong_upstream, the_copy_names_znodes_that_it_cannot_take, changes_reach_all_hosts,
-         render_refuses_what_is_unknown, render_checks_renames_and_reloads, bad_tables_are_refused_with_line_and_key)
+         render_refuses_what_is_unknown, render_checks_renames_and_reloads, bad_tables_are_refused_with_line_and_key,
+         excessive_templates_and_files_are_refused, the_agent_outlives_a_template_that_overflows_the_stack, a_large_copy_is_whole)

@@ -32,6 +32,7 @@ mod slot;
 mod snapshot;
 mod target;
 mod template;
+mod template_engine;
 mod tools;
 pub mod view;
 

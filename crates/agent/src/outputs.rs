@@ -12,9 +12,6 @@ use crate::mirror::Mirror;
 use crate::output_config::LocalCopy;
 use crate::{dns, render};
 
-/// The template engine recurses. Only the pages that it touches are resident.
-const STACK_BYTES: usize = 8 << 20;
-
 /// Returns the threads that end when the agent stops.
 pub fn start(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
     let (config, outputs) = (&agent.config, &agent.config.outputs);
@@ -27,7 +24,7 @@ pub fn start(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
     let mirror = Mirror::start(config.ensemble.clone())?;
     let woken = Arc::clone(&mirror);
     agent.on_change(Box::new(move || woken.wake()));
-    let builder = |name: &str| thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES);
+    let builder = |name: &str| thread::Builder::new().name(name.to_owned());
     let mut threads = Vec::new();
     if let Some(settings) = &outputs.copy {
         let (agent, mirror, store) = (Arc::clone(agent), Arc::clone(&mirror), open_store(config, settings)?);

@@ -1,32 +1,50 @@
 //! Jinja templates over roles and znodes. Whatever is missing or malformed is an error, never an empty text.
+//!
+//! `template_engine` runs them in a process of its own, and this side answers its calls.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::Path;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use minijinja::syntax::SyntaxConfig;
-use minijinja::value::Kwargs;
-use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value};
 use parking_lot::Mutex;
-use serde_json::Value as Json;
+use rustix::process::Signal;
+use serde_json::{Value as Json, json};
 
+use crate::process::{Group, own_program};
 use crate::snapshot::{Content, Part, Snapshot, Want};
 use crate::view::View;
 
-/// Instructions of one rendering.
-const FUEL: u64 = 5_000_000;
-const OUTPUT_BYTES_MAX: usize = 16 << 20;
 /// Of one znode, without `raw=true`.
 const DATA_BYTES_MAX: usize = 64 << 10;
 /// A server closes the connection of a request that is too large.
-const PATH_BYTES_MAX: usize = 4096;
+pub const PATH_BYTES_MAX: usize = 4096;
 /// Allowed in the name of a child beside letters and digits, without `raw=true`.
 const NAME_SIGNS: &str = "-_.:@=,+%[]";
-const NAME: &str = "template";
+const OWN_FILE: &str = "/proc/self/exe";
 
-/// A compiled template.
-#[derive(Clone)]
-pub struct Template(Environment<'static>);
+/// A template that compiles.
+pub struct Template {
+    source: String,
+    /// It stands while its calls have the same answers, so an idle agent starts no process.
+    last: Mutex<Option<Rendering>>,
+}
+
+impl Clone for Template {
+    fn clone(&self) -> Self {
+        Self { source: self.source.clone(), last: Mutex::default() }
+    }
+}
+
+struct Rendering {
+    job: Json,
+    /// In order, each with the hash of its answer.
+    calls: Vec<(Json, u64)>,
+    result: Result<Vec<u8>, String>,
+}
 
 /// What a template knows of the host on which it runs.
 #[derive(Clone)]
@@ -50,24 +68,8 @@ impl Template {
         if source.is_empty() {
             return Err("the template is empty; for an empty file write {# nothing #}".to_owned());
         }
-        let mut environment = Environment::new();
-        let syntax = SyntaxConfig::builder().keep_trailing_newline(true).build();
-        environment.set_syntax(syntax.map_err(|error| describe(&error))?);
-        environment.set_undefined_behavior(UndefinedBehavior::Strict);
-        environment.set_auto_escape_callback(|_| AutoEscape::None);
-        environment.set_formatter(|output, state, value| {
-            if value.is_none() {
-                Err(unknown("null", "cannot be printed; test for it, or use tojson"))
-            } else {
-                minijinja::escape_formatter(output, state, value)
-            }
-        });
-        environment.set_debug(true);
-        environment.set_fuel(Some(FUEL));
-        environment.set_recursion_limit(100);
-        environment.add_filter("quote", |text: String| format!("'{}'", text.replace('\'', r"'\''")));
-        environment.add_template_owned(NAME, source.to_owned()).map_err(|error| describe(&error))?;
-        Ok(Self(environment))
+        evaluate(json!({ "source": source }), &|_| encode(Ok(Json::Null)))?.result?;
+        Ok(Self { source: source.to_owned(), last: Mutex::default() })
     }
 
     /// Without `view`, roles come from the snapshot.
@@ -78,53 +80,52 @@ impl Template {
         view: Option<Arc<View>>,
         is_stale: bool,
     ) -> (Result<Vec<u8>, String>, Reads) {
-        let scope = Arc::new(Scope { snapshot, view, root: place.root.clone(), reads: Mutex::default() });
-        let function = |call: fn(&Scope, &str, &Kwargs) -> Result<Value, Error>| {
-            let scope = Arc::clone(&scope);
-            Value::from_function(move |name: String, options: Kwargs| {
-                let value = call(&scope, &name, &options)?;
-                options.assert_all_used().map(|()| value)
-            })
-        };
-        let context = Value::from_pairs([
-            ("host", Value::from(&place.host)),
-            ("site", place.site.as_ref().map(Value::from).unwrap_or_default()),
-            ("stale", Value::from(is_stale)),
-            ("role", function(Scope::role)),
-            ("held", function(Scope::held)),
-            ("get", function(Scope::get)),
-            ("text", function(Scope::text)),
-            ("children", function(Scope::children)),
-            ("exists", function(|scope, path, _| Ok(scope.read(path, Part::Data)?.is_some().into()))),
-        ]);
-        let mut output = Bounded(Vec::new());
-        let result = self.0.get_template(NAME).and_then(|template| template.render_captured_to(context, &mut output).map(drop));
-        (result.map(|()| output.0).map_err(|error| describe(&error)), std::mem::take(&mut *scope.reads.lock()))
+        let scope = Scope { snapshot, view, root: place.root.clone(), reads: Mutex::default() };
+        let job = json!({ "source": self.source, "host": place.host, "site": place.site, "stale": is_stale });
+        let (answer, mut last) = (|call: &Json| encode(scope.answer(call)), self.last.lock());
+        let kept = last.take().filter(|last| last.job == job && last.calls.iter().all(|(call, old)| hash(&answer(call)) == *old));
+        let result = kept.map_or_else(|| evaluate(job, &answer), Ok).and_then(|rendering| last.insert(rendering).result.clone());
+        (result, scope.reads.into_inner())
     }
 }
 
-fn describe(error: &Error) -> String {
-    let why = match (error.kind(), error.detail()) {
-        (ErrorKind::OutOfFuel, _) => format!("the template takes more than {FUEL} steps"),
-        (ErrorKind::WriteFailure, _) => format!("the result has more than {} MiB", OUTPUT_BYTES_MAX >> 20),
-        (ErrorKind::InvalidOperation, Some(detail)) => detail.to_owned(),
-        (kind, Some(detail)) => format!("{kind}: {detail}"),
-        (kind, None) => kind.to_string(),
-    };
-    // The line is not quoted: it may have a password, and problems are published in the host's znode.
-    error.line().map_or(why.clone(), |line| format!("{why} (line {line} of the template)"))
+fn hash(text: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    text.hash(&mut hasher);
+    hasher.finish()
 }
 
-struct Bounded(Vec<u8>);
+/// The line for an answer or a result.
+pub fn encode(result: Result<Json, String>) -> String {
+    format!("{}\n", result.map_or_else(|why| json!({ "error": why }), |value| json!({ "ok": value })))
+}
 
-impl Write for Bounded {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.len() + bytes.len() > OUTPUT_BYTES_MAX { Err(io::ErrorKind::FileTooLarge.into()) } else { self.0.write(bytes) }
-    }
+pub fn decode(mut line: Json) -> Result<Json, String> {
+    line.get_mut("ok").map(Json::take).ok_or_else(|| line["error"].as_str().unwrap_or("no answer").to_owned())
+}
 
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+/// Runs the engine, which limits its own time. Fails if another attempt could end differently.
+fn evaluate(job: Json, answer: &dyn Fn(&Json) -> String) -> Result<Rendering, String> {
+    // The link leads to this version of the program, also after an upgrade.
+    let mut command = if Path::new(OWN_FILE).exists() { Command::new(OWN_FILE) } else { own_program() };
+    command.arg0("paddock");
+    let mut engine = Group::spawn(command.arg("template-engine").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()))?;
+    let (mut input, output) = (engine.child().stdin.take().expect("piped"), engine.child().stdout.take().expect("piped"));
+    let (mut calls, mut result) = (Vec::new(), None);
+    let _ = input.write_all(format!("{job}\n").as_bytes());
+    for line in BufReader::new(output).lines().map_while(|line| serde_json::from_str::<Json>(&line.ok()?).ok()) {
+        if line["call"].is_null() {
+            result = Some(decode(line).map(|text| text.as_str().unwrap_or_default().into()));
+            break;
+        }
+        let reply = answer(&line);
+        calls.push((line, hash(&reply)));
+        let _ = input.write_all(reply.as_bytes());
     }
+    let status = engine.finish().map_err(|error| format!("cannot wait for the template engine: {error}"))?;
+    let has_crashed = [Signal::ABORT, Signal::SEGV].iter().any(|signal| status.signal() == Some(signal.as_raw()));
+    let crash = || has_crashed.then(|| Err("an expression or a value of the template is too long or too deeply nested".to_owned()));
+    Ok(Rendering { job, calls, result: result.or_else(crash).ok_or_else(|| format!("the template engine has ended ({status})"))? })
 }
 
 /// The data behind the functions of one rendering.
@@ -135,23 +136,31 @@ struct Scope {
     reads: Mutex<Reads>,
 }
 
-fn unknown(subject: &str, why: &str) -> Error {
-    Error::new(ErrorKind::InvalidOperation, format!("{:.200}: {why}", subject.escape_debug().to_string()))
-}
-
-fn is_raw(options: &Kwargs) -> Result<bool, Error> {
-    Ok(options.get::<Option<bool>>("raw")? == Some(true))
+pub fn unknown(subject: &str, why: &str) -> String {
+    format!("{:.200}: {why}", subject.escape_debug().to_string())
 }
 
 impl Scope {
-    fn note<T>(&self, path: &str, want: fn(String) -> Want, found: Option<T>) -> Result<T, Error> {
+    fn answer(&self, call: &Json) -> Result<Json, String> {
+        let (name, is_raw) = (call["name"].as_str().unwrap_or_default(), call["raw"] == true);
+        match call["call"].as_str().unwrap_or_default() {
+            "role" => self.role(name),
+            "held" => self.held(name),
+            "get" | "text" => self.data(name, is_raw).map(Json::from),
+            "children" => self.children(name, call["min"].as_u64().unwrap_or(0) as usize, is_raw),
+            "exists" => Ok(self.read(name, Part::Data)?.is_some().into()),
+            other => Err(unknown(other, "a function of another version of Paddock; restart this process")),
+        }
+    }
+
+    fn note<T>(&self, path: &str, want: fn(String) -> Want, found: Option<T>) -> Result<T, String> {
         let mut reads = self.reads.lock();
         reads.wants.insert(want(path.to_owned()));
         reads.is_incomplete |= found.is_none();
         found.ok_or_else(|| unknown(path, "not read yet"))
     }
 
-    fn read(&self, path: &str, part: Part) -> Result<Option<Arc<Content>>, Error> {
+    fn read(&self, path: &str, part: Part) -> Result<Option<Arc<Content>>, String> {
         if path.len() > PATH_BYTES_MAX || !paddock_proto::path::is_valid(path) {
             return Err(unknown(path, "not the path of a znode, such as /shop/limits"));
         }
@@ -159,7 +168,7 @@ impl Scope {
         self.note(path, want, self.snapshot.get(path, part))?.clone().map_err(|why| unknown(path, &why))
     }
 
-    fn data(&self, path: &str, is_raw: bool) -> Result<String, Error> {
+    fn data(&self, path: &str, is_raw: bool) -> Result<String, String> {
         let content = self.read(path, Part::Data)?.ok_or_else(|| unknown(path, "no such znode"))?;
         if content.data.len() > DATA_BYTES_MAX && !is_raw {
             return Err(unknown(path, &format!("more than {DATA_BYTES_MAX} bytes; raw=true allows that")));
@@ -168,19 +177,7 @@ impl Scope {
         Ok(if is_raw { text } else { text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) }.to_owned())
     }
 
-    fn text(&self, path: &str, options: &Kwargs) -> Result<Value, Error> {
-        let is_raw = is_raw(options)?;
-        convert(path, Json::String(self.data(path, is_raw)?), is_raw)
-    }
-
-    fn get(&self, path: &str, options: &Kwargs) -> Result<Value, Error> {
-        let is_raw = is_raw(options)?;
-        let json = serde_json::from_str(&self.data(path, is_raw)?);
-        convert(path, json.map_err(|error| unknown(path, &format!("not JSON ({error}); text() reads plain text")))?, is_raw)
-    }
-
-    fn children(&self, path: &str, options: &Kwargs) -> Result<Value, Error> {
-        let (min, is_raw) = (options.get::<Option<usize>>("min")?.unwrap_or(0), is_raw(options)?);
+    fn children(&self, path: &str, min: usize, is_raw: bool) -> Result<Json, String> {
         let names = &self.read(path, Part::Names)?.ok_or_else(|| unknown(path, "no such znode"))?.names;
         if names.len() < min {
             return Err(unknown(path, &format!("{} children, fewer than min={min}", names.len())));
@@ -189,15 +186,15 @@ impl Scope {
             Some(name) => {
                 Err(unknown(&format!("{path}/{name}"), &format!("the name has signs other than {NAME_SIGNS}; raw=true allows that")))
             }
-            None => Ok(names.iter().map(Value::from).collect()),
+            None => Ok(json!(names)),
         }
     }
 
-    fn view(&self) -> Result<&View, Error> {
+    fn view(&self) -> Result<&View, String> {
         self.view.as_deref().map_or_else(|| self.note(&self.root, Want::View, self.snapshot.view.as_deref()), Ok)
     }
 
-    fn held(&self, name: &str, _: &Kwargs) -> Result<Value, Error> {
+    fn held(&self, name: &str) -> Result<Json, String> {
         let role = self.view()?.roles.get(name);
         match role.and_then(|role| role.unknown.as_ref()) {
             Some(why) => Err(unknown(&format!("role {name}"), why)),
@@ -205,33 +202,14 @@ impl Scope {
         }
     }
 
-    fn role(&self, name: &str, _: &Kwargs) -> Result<Value, Error> {
+    fn role(&self, name: &str) -> Result<Json, String> {
         let view = self.view()?;
-        let term = view.holder(name).map_err(|why| Error::new(ErrorKind::InvalidOperation, why))?;
-        let mut fields = vec![("name", Value::from(&term.host)), ("term", term.number.into()), ("token", view.roles[name].token.into())];
-        fields.extend(term.site.as_ref().map(|site| ("site", site.into())));
+        let term = view.holder(name)?;
+        let mut fields = vec![("name", json!(term.host)), ("term", term.number.into()), ("token", view.roles[name].token.into())];
+        fields.extend(term.site.as_ref().map(|site| ("site", json!(site))));
         if let Some(address) = &term.address {
-            fields.extend([("address", address.to_string().into()), ("host", Value::from(&address.host)), ("port", address.port.into())]);
+            fields.extend([("address", address.to_string().into()), ("host", json!(address.host)), ("port", address.port.into())]);
         }
-        Ok(Value::from_pairs(fields))
+        Ok(Json::from_iter(fields))
     }
-}
-
-/// A line break in a value would let whoever writes the znode add lines to a configuration file.
-fn convert(path: &str, json: Json, is_raw: bool) -> Result<Value, Error> {
-    let inner = |json| convert(path, json, is_raw);
-    Ok(match json {
-        Json::Null => Value::from(()),
-        Json::Bool(value) => value.into(),
-        Json::Number(number) => number.as_i64().map(Value::from).or(number.as_u64().map(Value::from)).unwrap_or(number.as_f64().into()),
-        Json::String(text) if !is_raw && text.contains(char::is_control) => {
-            return Err(unknown(path, "has a line break or another control character; raw=true allows that"));
-        }
-        Json::String(text) => text.into(),
-        Json::Array(items) => items.into_iter().map(inner).collect::<Result<_, _>>()?,
-        Json::Object(fields) => {
-            let pairs = fields.into_iter().map(|(key, value)| Ok((inner(Json::String(key))?, inner(value)?)));
-            Value::from_pairs(pairs.collect::<Result<Vec<_>, Error>>()?)
-        }
-    })
 }

@@ -22,6 +22,9 @@ pub enum Tool {
     Render(Box<render::Arguments>),
     #[command(hide = true)]
     Supervise(supervisor::Arguments),
+    /// Internal: renders one template.
+    #[command(hide = true)]
+    TemplateEngine,
 }
 
 impl Tool {
@@ -33,6 +36,7 @@ impl Tool {
             Self::Watch(arguments) => arguments.run(),
             Self::Render(arguments) => arguments.run(),
             Self::Supervise(arguments) => arguments.run(),
+            Self::TemplateEngine => crate::template_engine::run().map(|()| 0).map_err(|error| (connection::FAILED, error.to_string())),
         };
         ExitCode::from(result.unwrap_or_else(|(code, why)| {
             connection::warn(&why);

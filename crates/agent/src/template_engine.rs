@@ -1,0 +1,161 @@
+//! The process that compiles and renders one template. MiniJinja limits steps, but not the stack, memory or time of one step, and a
+//! template that exhausts them must not end the agent.
+//!
+//! It exchanges lines of JSON with `template`: it gets the job, sends a `call` for each znode or role, and ends with `ok` or `error`.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::time::Duration;
+
+use minijinja::syntax::SyntaxConfig;
+use minijinja::value::Kwargs;
+use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value};
+use parking_lot::Mutex;
+use rustix::process::{Resource, Rlimit, setrlimit};
+use rustix::time::{ClockId, clock_gettime};
+use serde_json::{Value as Json, json};
+
+use crate::template::{self, PATH_BYTES_MAX, decode, encode};
+
+/// Instructions of one rendering.
+const FUEL: u64 = 5_000_000;
+const OUTPUT_BYTES_MAX: usize = 16 << 20;
+const RESIDENT_BYTES_MAX: usize = 256 << 20;
+const CPU_SECONDS_MAX: i64 = 10;
+const LIMITS_INTERVAL: Duration = Duration::from_millis(10);
+const NAME: &str = "template";
+
+/// The calls that have been answered.
+static ANSWERS: Mutex<BTreeMap<String, Value>> = Mutex::new(BTreeMap::new());
+
+/// Does the job on standard input.
+pub fn run() -> io::Result<()> {
+    let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
+    std::thread::Builder::new().spawn(enforce_limits)?;
+    let job = receive();
+    let source = job["source"].as_str().ok_or_else(|| io::Error::other("only the agent and `paddock render` start this command"))?;
+    let result = compile(source).and_then(|compiled| if job["host"].is_null() { Ok(Json::Null) } else { render(&compiled, &job) });
+    send(&encode(result.map_err(|error| describe(&error))));
+    Ok(())
+}
+
+fn receive() -> Json {
+    io::stdin().lines().next().and_then(|line| serde_json::from_str(&line.ok()?).ok()).unwrap_or_default()
+}
+
+fn send(line: &str) {
+    let _ = paddock_console::print_bytes(line.as_bytes());
+}
+
+/// The kernel's limits on memory count address space, of which the allocator reserves much more than it uses.
+fn enforce_limits() {
+    let excess = loop {
+        std::thread::sleep(LIMITS_INTERVAL);
+        let pages = std::fs::read_to_string("/proc/self/statm").ok().and_then(|text| text.split(' ').nth(1)?.parse().ok());
+        if pages.unwrap_or(0) > RESIDENT_BYTES_MAX / rustix::param::page_size() {
+            break format!("{} MiB of memory", RESIDENT_BYTES_MAX >> 20);
+        } else if clock_gettime(ClockId::ProcessCPUTime).tv_sec >= CPU_SECONDS_MAX {
+            break format!("{CPU_SECONDS_MAX} s of CPU time");
+        }
+    };
+    send(&encode(Err(format!("the template takes more than {excess}"))));
+    std::process::exit(1);
+}
+
+fn compile(source: &str) -> Result<Environment<'_>, Error> {
+    let mut environment = Environment::new();
+    let syntax = SyntaxConfig::builder().keep_trailing_newline(true).build();
+    environment.set_syntax(syntax?);
+    environment.set_undefined_behavior(UndefinedBehavior::Strict);
+    environment.set_auto_escape_callback(|_| AutoEscape::None);
+    environment.set_formatter(|output, state, value| {
+        if value.is_none() {
+            Err(unknown("null", "cannot be printed; test for it, or use tojson"))
+        } else {
+            minijinja::escape_formatter(output, state, value)
+        }
+    });
+    environment.set_debug(true);
+    environment.set_fuel(Some(FUEL));
+    environment.set_recursion_limit(100);
+    environment.add_filter("quote", |text: String| format!("'{}'", text.replace('\'', r"'\''")));
+    environment.add_template(NAME, source)?;
+    Ok(environment)
+}
+
+fn render(environment: &Environment<'_>, job: &Json) -> Result<Json, Error> {
+    let functions = ["role", "held", "get", "text", "children", "exists"]
+        .map(|function| (function, Value::from_function(move |name: String, options: Kwargs| call(function, &name, &options))));
+    let texts = ["host", "site"].map(|key| (key, job[key].as_str().map(Value::from).unwrap_or_default()));
+    let context = Value::from_pairs(functions.into_iter().chain(texts).chain([("stale", Value::from(job["stale"] == true))]));
+    let mut output = Bounded(Vec::new());
+    environment.get_template(NAME)?.render_captured_to(context, &mut output)?;
+    Ok(String::from_utf8_lossy(&output.0).into())
+}
+
+fn call(function: &str, name: &str, options: &Kwargs) -> Result<Value, Error> {
+    let is_raw = ["get", "text", "children"].contains(&function) && options.get::<Option<bool>>("raw")? == Some(true);
+    let min = if function == "children" { options.get::<Option<usize>>("min")? } else { None };
+    options.assert_all_used()?;
+    let name: String = name.chars().take(PATH_BYTES_MAX + 1).collect();
+    let line = format!("{}\n", json!({ "call": function, "name": name, "raw": is_raw, "min": min }));
+    if let Some(value) = ANSWERS.lock().get(&line) {
+        return Ok(value.clone());
+    }
+    send(&line);
+    let mut answer = decode(receive()).map_err(|why| Error::new(ErrorKind::InvalidOperation, why))?;
+    if function == "get" {
+        let parsed = serde_json::from_str(answer.as_str().unwrap_or_default());
+        answer = parsed.map_err(|error| unknown(&name, &format!("not JSON ({error}); text() reads plain text")))?;
+    }
+    let value = convert(&name, answer, is_raw)?;
+    ANSWERS.lock().insert(line, value.clone());
+    Ok(value)
+}
+
+fn unknown(subject: &str, why: &str) -> Error {
+    Error::new(ErrorKind::InvalidOperation, template::unknown(subject, why))
+}
+
+fn describe(error: &Error) -> String {
+    let why = match (error.kind(), error.detail()) {
+        (ErrorKind::OutOfFuel, _) => format!("the template takes more than {FUEL} steps"),
+        (ErrorKind::WriteFailure, _) => format!("the result has more than {} MiB", OUTPUT_BYTES_MAX >> 20),
+        (ErrorKind::InvalidOperation, Some(detail)) => detail.to_owned(),
+        (kind, Some(detail)) => format!("{kind}: {detail}"),
+        (kind, None) => kind.to_string(),
+    };
+    // The line is not quoted: it may have a password, and problems are published in the host's znode.
+    error.line().map_or(why.clone(), |line| format!("{why} (line {line} of the template)"))
+}
+
+struct Bounded(Vec<u8>);
+
+impl Write for Bounded {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.0.len() + bytes.len() > OUTPUT_BYTES_MAX { Err(io::ErrorKind::FileTooLarge.into()) } else { self.0.write(bytes) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A line break in a value would let whoever writes the znode add lines to a configuration file.
+fn convert(path: &str, json: Json, is_raw: bool) -> Result<Value, Error> {
+    let inner = |json| convert(path, json, is_raw);
+    Ok(match json {
+        Json::Null => Value::from(()),
+        Json::Bool(value) => value.into(),
+        Json::Number(number) => number.as_i64().map(Value::from).or(number.as_u64().map(Value::from)).unwrap_or(number.as_f64().into()),
+        Json::String(text) if !is_raw && text.contains(char::is_control) => {
+            return Err(unknown(path, "has a line break or another control character; raw=true allows that"));
+        }
+        Json::String(text) => text.into(),
+        Json::Array(items) => items.into_iter().map(inner).collect::<Result<_, _>>()?,
+        Json::Object(fields) => {
+            let pairs = fields.into_iter().map(|(key, value)| Ok((inner(Json::String(key))?, inner(value)?)));
+            Value::from_pairs(pairs.collect::<Result<Vec<_>, Error>>()?)
+        }
+    })
+}
