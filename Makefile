@@ -123,7 +123,7 @@ ensemble-chaos: build ## ensembles of three and five servers under faults for CH
 compositions: build ## faults in every mixture of three Java and Paddock servers, COMPOSITIONS (200) rounds
 	compat-tests/chaos/compositions --rounds $(COMPOSITIONS)
 
-hosts-long: build ## 50 agents under 20 changes a second; locks under ROUNDS (20) rounds of eight faults, 80 s each
+hosts-long: build ## 50 agents under 20 changes a second; locks under ROUNDS (20) rounds of ten faults, 2 minutes each
 	compat-tests/hosts/run --long --rounds $(ROUNDS)
 
 agent-faults: build ## MariaDB pairs under 200 faults, 100 deaths of members, Patroni; as root, 12 minutes; AGENT=--help

@@ -3,19 +3,24 @@ import collections
 import contextlib
 import itertools
 import os
+import pathlib
 import random
 import signal
+import subprocess
 import time
 
-from file_cases import changes_reach_all_hosts
+import debian
+from file_cases import changes_reach_all_hosts, looped
 from lock_cases import STUBBORN
 from members import Ensemble
-from scene import PADDOCK, Link, read, wait_for
+from scene import PADDOCK, SECONDS, Link, read, wait_for
 
 SETTINGS = {"tickTime": "2000", "syncLimit": "5"}
 SITES = (1, 2, 3)
 # The faults of a round hit all these locks at once.
 LOCKS = ("a", "b", "c", "d")
+# Its output is all that the command writes to a disk.
+ON_FULL_DISK = ("sh", "-c", 'exec "$@" >/dev/full 2>&1', "sh")
 
 
 def start(scene, ensemble):
@@ -28,6 +33,11 @@ def start(scene, ensemble):
 def fifty_hosts_and_twenty_changes_a_second(scene):
     start(scene, Ensemble(scene.options.kind, scene.folder, settings=SETTINGS))
     print(changes_reach_all_hosts(scene, hosts=50, count=1200, rate=20))
+
+
+def a_template_with_slow_steps_is_ended(scene):
+    template = looped("'ä' * 1000000", "{% set x = n.v[999999] %}")
+    scene.run(PADDOCK, "render", "/dev/stdin", text=template, code=1, says="10 s of CPU time")
 
 
 class Sites(Ensemble):
@@ -58,17 +68,31 @@ class Contest:
         self.scene, self.sites, self.processes = scene, start(scene, Sites(scene.options.kind, scene.folder, settings=SETTINGS)), {}
         self.ways = {(lock, site): [self.sites.link(site, sid, server.port) for sid, server in self.sites.servers.items()]
                      for lock, site in itertools.product(LOCKS, SITES)}
+        self.faketime = next(debian.unpacked("faketime", "libfaketime").glob("usr/lib/*/faketime/libfaketimeMT.so.1"))
+        self.wrapper, self.hours_behind = (), collections.Counter()
+
+    def environment(self, lock, site):
+        """Each contender has a wall clock of its own, which this sets."""
+        offset, new = self.scene.folder / f"offset-{lock}{site}", self.scene.folder / "offset"
+        new.write_text(f"-{self.hours_behind[lock, site]}h")
+        new.replace(offset)
+        return dict(self.scene.environment(), LD_PRELOAD=str(self.faketime), FAKETIME_TIMESTAMP_FILE=str(offset), FAKETIME_NO_CACHE="1",
+                    FAKETIME_DONT_FAKE_MONOTONIC="1", FAKETIME_FORCE_MONOTONIC_FIX="0", FAKETIME_DISABLE_SHM="1", NO_FAKE_STAT="1")
 
     def history(self, lock):
         return [Holder(*map(int, line.split()), lock) for line in read(self.scene.folder / lock).splitlines()]
+
+    def running(self):
+        return [holder for lock in LOCKS for holder in self.history(lock)[-1:] if os.path.exists(f"/proc/{holder.program}")]
 
     def holders(self):
         """Starts contenders that have ended, and gives the holders once each lock has one."""
         for (lock, site), links in self.ways.items():
             if (lock, site) not in self.processes or self.processes[lock, site].poll() is not None:
                 options = ("--server", ",".join(link.address for link in links))
-                self.processes[lock, site] = self.scene.start(PADDOCK, "lock", f"/{lock}", *options, "--", "sh", "-c", STUBBORN, lock, site)
-        holders = [holder for lock in LOCKS for holder in self.history(lock)[-1:] if os.path.exists(f"/proc/{holder.program}")]
+                command = (*self.wrapper, PADDOCK, "lock", f"/{lock}", *options, "--", "sh", "-c", STUBBORN, lock, site)
+                self.processes[lock, site] = self.scene.start(*command, env=self.environment(lock, site))
+        holders = self.running()
         return len(holders) == len(LOCKS) and holders
 
     def signal(self, holders, number, part=None):
@@ -109,6 +133,30 @@ class Contest:
         site = random.choice(holders).site
         self.cut([link for ends, link in self.sites.links if ends > {site}], [holder for holder in holders if holder.site == site])
 
+    def clock_set_back(self, holders):
+        """The hosts are cut off at the same time, so a deadline on the wall clock would come an hour late."""
+        links = [link for holder in holders for link in self.ways[holder.lock, holder.site]]
+        assert all("libfaketime" in read(pathlib.Path(f"/proc/{holder.supervisor}/maps")) for holder in holders)
+        for link in links:
+            link.tell("freeze")
+        for host in ((holder.lock, holder.site) for holder in holders):
+            self.hours_behind[host] += 1
+            shown = int(subprocess.check_output(["date", "+%s"], env=self.environment(*host)))
+            assert round((time.time() - shown) / 3600) == self.hours_behind[host]
+        self.cut(links, holders)
+
+    def disk_full(self, _):
+        """All contenders start again on a full disk. The holders are then cut off, which they want to report."""
+        for process in self.processes.values():
+            process.kill()
+            process.wait()
+        wait_for(lambda: not self.running(), "the end of the programs")
+        self.wrapper = ON_FULL_DISK
+        holders = wait_for(self.holders, "holders")
+        self.wrapper = ()
+        self.host_cut_off(holders)
+        assert {self.processes[holder.lock, holder.site].wait(SECONDS) for holder in holders} == {76}
+
     def leader_killed(self, _):
         self.outage([self.sites.leader()])
 
@@ -127,7 +175,7 @@ class Contest:
 def no_two_programs_are_alive_under_faults(scene):
     contest, changed = Contest(scene), collections.Counter()
     faults = [contest.program_killed, contest.supervisor_killed, contest.command_killed, contest.command_stopped, contest.host_cut_off,
-              contest.site_cut_off, contest.leader_killed, contest.quorum_lost]
+              contest.site_cut_off, contest.leader_killed, contest.quorum_lost, contest.clock_set_back, contest.disk_full]
     if scene.options.kind == "java":
         # The proxies do not stop all of Java's election traffic: the member that is cut off was elected again and again.
         faults.remove(contest.site_cut_off)
@@ -148,4 +196,4 @@ def no_two_programs_are_alive_under_faults(scene):
     print(f"{scene.options.rounds * len(faults)} faults, each on {len(LOCKS)} locks, no overlap; new holders: {dict(changed)}")
 
 
-CASES = (fifty_hosts_and_twenty_changes_a_second, no_two_programs_are_alive_under_faults)
+CASES = (fifty_hosts_and_twenty_changes_a_second, a_template_with_slow_steps_is_ended, no_two_programs_are_alive_under_faults)

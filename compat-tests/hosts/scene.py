@@ -74,12 +74,13 @@ class Scene(contextlib.ExitStack):
     def __init__(self, folder, options):
         super().__init__()
         self.folder, self.options, self.numbers = folder, options, itertools.count()
+        self.settings = {}
         (folder / "bin").mkdir(parents=True)
         (folder / "bin" / "paddock").symlink_to(PADDOCK)
 
     @functools.cached_property
     def server(self):
-        settings = {"tickTime": "500", "maxSessionTimeout": "60000", "forceSync": "no"}
+        settings = {"tickTime": "500", "maxSessionTimeout": "60000", "forceSync": "no", **self.settings}
         return self.enter_context(servers.Server(self.options.kind, self.folder / "server", settings))
 
     @functools.cached_property

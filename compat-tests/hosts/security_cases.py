@@ -1,0 +1,74 @@
+"""The agent and `paddock lock` over TLS and with a SASL login."""
+import certificates
+import servers
+from kazoo.security import make_acl
+from lock_cases import PATIENT
+from scene import PADDOCK, SECONDS, Link, end, wait_for
+
+
+def secure(scene):
+    """Gives the server a TLS port. Returns the way to it, the authority, and the certificate of ann."""
+    ca, port = certificates.Authority(scene.folder), servers.free_port()
+    scene.settings = {"secureClientPort": str(port), "secureClientPortAddress": servers.HOST,
+                      **certificates.settings(ca.issue("server"), ca)}
+    return Link(port), ca, ca.issue("ann", "/CN=ann")
+
+
+def reserve(scene, path, scheme, name):
+    scene.zk.create(path, acl=[make_acl(scheme, name, all=True), make_acl("world", "anyone", read=True)])
+
+
+def holds_over_a_new_connection(scene, link, *options):
+    scene.run(PADDOCK, "lock", "/lock", *PATIENT, "--", "true", code=125, says="NO_AUTH")
+    lock = (PADDOCK, "lock", "/lock", "--server", link.address, "--session-timeout", "12s", *options, "--")
+    holder = scene.start(*lock, "sh", "-c", "echo held; exec sleep 300")
+    scene.wait_text(holder.out, "held")
+    znode = "/lock/" + scene.zk.get_children("/lock")[0]
+    scene.zk.set_acls(znode, scene.zk.get_acls("/lock")[0])
+    link.tell("drop")
+    version = scene.zk.exists(znode).version
+    waiter = scene.start(*lock, "true")
+    wait_for(lambda: scene.zk.exists(znode).version >= version + 2, "proofs")
+    assert waiter.poll() is None
+    end(holder)
+    assert (holder.returncode, waiter.wait(SECONDS)) == (143, 0)
+
+
+def a_lock_over_tls(scene):
+    link, ca, ann = secure(scene)
+    reserve(scene, "/lock", "x509", "CN=ann")
+    options = ("--tls", "--tls-cert", ann.certificate, "--tls-key", ann.key, "--tls-ca")
+    holds_over_a_new_connection(scene, link, *options, ca.pem)
+    other = certificates.Authority(scene.folder, "other").pem
+    scene.run(PADDOCK, "lock", "/lock", "--server", link.address, "--wait=0", *PATIENT, *options, other, "--", "true",
+              code=75, says="certificate")
+
+
+def a_lock_with_sasl(scene):
+    jaas = scene.folder / "jaas.conf"
+    jaas.write_text('Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_ann="word"; };')
+    scene.settings = {"java.security.auth.login.config": str(jaas),
+                      "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"}
+    reserve(scene, "/lock", "sasl", "ann")
+    holds_over_a_new_connection(scene, Link(scene.server.port), "--sasl-user=ann", "--sasl-password=word")
+    scene.run(PADDOCK, "lock", "/lock", *PATIENT, "--sasl-user=ann", "--sasl-password=wrong", "--", "true", code=125, says="refused")
+
+
+def an_agent_over_tls(scene):
+    link, ca, ann = secure(scene)
+    reserve(scene, "/paddock", "x509", "CN=ann")
+    config = """[role.db]\naddress = "127.0.0.11:3306"\n[[render]]\ntemplate = "{{ role('db').name }} {{ text('/a') }}"\nto = "file"\n"""
+    config += f'[tls]\ncert = "{ann.certificate}"\nkey = "{ann.key}"\n'
+    scene.agent("db1", config + f'ca = "{ca.pem}"', link.address)
+    # The second value takes several TLS records.
+    for value in ("one", "x" * 60_000, "three"):
+        scene.put("/a", value)
+        scene.wait_text("file", f"db1 {value}")
+        link.tell("drop")
+    stranger = scene.agent("db2", config + f'ca = "{certificates.Authority(scene.folder, "other").pem}"', link.address)
+    scene.wait_text(stranger.log, "certificate")
+    scene.run(PADDOCK, "agent", "may-serve", "db", "--config", "db2.toml", code=1)
+    scene.run(PADDOCK, "agent", "check", scene.configure("db3", '[tls]\nca = "none.pem"'), code=2, says="none.pem")
+
+
+CASES = (a_lock_over_tls, a_lock_with_sasl, an_agent_over_tls)
