@@ -140,6 +140,11 @@ impl Replica {
         self.common.zab.set_timing(timing);
     }
 
+    /// See [`Zab::limit_syncs`].
+    pub fn limit_syncs(&mut self, snap_syncs_max: u32, diff_syncs_max: u32) {
+        self.common.zab.limit_syncs(snap_syncs_max, diff_syncs_max);
+    }
+
     /// See [`Zab::prefer_master`].
     pub fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
         self.common.zab.prefer_master(master)

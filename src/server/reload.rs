@@ -95,6 +95,7 @@ impl Reloader {
             replica.set_limits(settings.limits.sessions_max as usize, settings.tree.enforce_quota);
             if settings.ensemble.is_member {
                 replica.set_timing(join::timing(settings));
+                replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
             }
             let _tree = node.shared.tree.read();
             node.shared.watches.lock().set_limits(settings::watch_limits(settings));

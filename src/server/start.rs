@@ -217,13 +217,14 @@ fn new_node(
     shared.watches.lock().set_limits(settings::watch_limits(settings));
     let server_id_byte = if member.is_some() { server_id(settings).0 as u8 } else { STANDALONE_SERVER_ID };
     let replica_settings = settings::replica(settings, server_id_byte, seed);
-    let replica = match member {
+    let mut replica = match member {
         Some(member) => {
             let ensemble = (join::zab_settings(settings, seed, succeeded), member);
             Replica::member(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now())
         }
         None => Replica::standalone(replica_settings, Arc::clone(&shared), &sessions, clock.now()),
     };
+    replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
     let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush())?;
     Ok(Node::new(replica, shared, clock, event_writer, ensemble))
 }

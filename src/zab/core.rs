@@ -71,6 +71,9 @@ pub(super) struct Core {
     pub(super) timing: Timing,
     pub(super) reads_disk: bool,
     pub(super) forces_snapshot: bool,
+    /// Most learners that are synchronized at a time, by snapshot and by txns. Voters are exempt.
+    pub(super) snap_syncs_max: u32,
+    pub(super) diff_syncs_max: u32,
     pub(super) has_observer_masters: bool,
     /// The masters that an observer tries.
     masters: MasterRotation,
@@ -116,6 +119,8 @@ impl Core {
             timing: settings.timing,
             reads_disk: settings.reads_disk,
             forces_snapshot: settings.forces_snapshot,
+            snap_syncs_max: u32::MAX,
+            diff_syncs_max: u32::MAX,
             has_observer_masters: settings.has_observer_masters,
             masters: MasterRotation::default(),
             is_standalone: settings.is_standalone,

@@ -58,6 +58,33 @@ fn leader_with(settings: Settings) -> Zab {
     zab
 }
 
+#[test]
+fn observers_beyond_a_limit_on_synchronizations_are_disconnected() {
+    let is_throttled = |zab: &mut Zab, sid: i64, last_zxid: Zxid| {
+        let (link, mut outputs) = (LinkId(100 + sid as u64), Vec::new());
+        let info = Introduction {
+            accepted_epoch: Epoch(1),
+            sid: Some(ServerId(sid)),
+            config_version: 0,
+            is_paddock: true,
+            serves_observers: false,
+        };
+        zab.handle(Input::LearnerConnected(link), 0, &mut outputs);
+        for packet in [Packet::ObserverInfo(info), Packet::AckEpoch { last_zxid, current_epoch: Some(Epoch(1)) }] {
+            zab.handle(Input::LearnerPacket(link, packet), 0, &mut outputs);
+        }
+        outputs.contains(&Output::Network(NetworkOp::CloseLearner(link, CloseReason::Throttled)))
+    };
+    for (snap_syncs_max, diff_syncs_max, last_zxid) in [(2, 9, Zxid::ZERO), (9, 2, zxid(1, 9))] {
+        let mut zab = leader();
+        zab.limit_syncs(snap_syncs_max, diff_syncs_max);
+        assert_eq!([11, 12, 13].map(|sid| is_throttled(&mut zab, sid, last_zxid)), [false, false, true]);
+        zab.handle(Input::LearnerDisconnected(LinkId(111)), 0, &mut Vec::new());
+        assert!(!is_throttled(&mut zab, 13, last_zxid), "a place is free again");
+        assert!(!is_throttled(&mut zab, 2, last_zxid), "a voter is exempt");
+    }
+}
+
 /// Server 2 is elected by 1 while 3 is unreachable. Then 3 connects, which has a better history.
 #[test]
 fn whose_voters_change_their_minds_does_not_wait_for_them() {

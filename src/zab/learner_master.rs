@@ -47,7 +47,12 @@ pub(super) trait LearnerMaster {
     /// Chooses a plan for a learner and begins with it.
     fn synchronize(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
         let Some((peer, is_paddock)) = self.learners().get(&link).map(|handler| (handler.last_zxid, handler.is_paddock)) else { return };
+        let is_throttled =
+            self.is_throttled(link, core, core.diff_syncs_max, |stage| matches!(stage, Stage::Reading { .. } | Stage::Syncing));
         match choose(peer, is_paddock, &self.offer(core)) {
+            Plan::Diff { .. } | Plan::Trunc { .. } | Plan::DiffFromDisk { .. } if is_throttled => {
+                self.close(link, CloseReason::Throttled, outputs)
+            }
             Plan::Diff { after } => self.begin(link, Packet::Diff { zxid: core.history.delivered() }, after, core, outputs),
             Plan::Trunc { to } => self.begin(link, Packet::Trunc { zxid: to }, to, core, outputs),
             Plan::DiffFromDisk { after } => {
@@ -58,6 +63,14 @@ pub(super) trait LearnerMaster {
             Plan::Await => self.wait(link, core, outputs),
             Plan::Refuse => self.close(link, CloseReason::Misbehaved, outputs),
         }
+    }
+
+    /// Whether `limit` learners are in the stages that count, and this one is not needed for a quorum (`LearnerSyncThrottler`).
+    fn is_throttled(&mut self, link: LinkId, core: &Core, limit: u32, counts: fn(&Stage) -> bool) -> bool {
+        let learners = self.learners();
+        let observer = learners.get(&link).filter(|handler| handler.is_observer).and_then(|handler| handler.sid);
+        observer.is_some_and(|sid| !core.membership.is_participant(sid))
+            && learners.values().filter(|other| counts(&other.stage)).count() >= limit as usize
     }
 
     /// Tells a learner how it is synchronized, and sends the txns that are in memory.
@@ -80,6 +93,9 @@ pub(super) trait LearnerMaster {
     /// replayed (docs/protocol/quorum.md §6.3). Until the epoch is established that stamp stands for a history that may be dropped, and
     /// another leader of the epoch would take it for its own: so the learner waits, unless there is no quorum without it.
     fn snapshot(&mut self, link: LinkId, core: &Core, outputs: &mut Vec<Output>) {
+        if self.is_throttled(link, core, core.snap_syncs_max, |stage| matches!(stage, Stage::Freezing | Stage::Streaming { .. })) {
+            return self.close(link, CloseReason::Throttled, outputs);
+        }
         let may_stamp = self.may_stamp(link, core);
         let Some(handler) = self.learners().get_mut(&link) else { return };
         let needs_stamp = !handler.is_paddock && handler.last_zxid > core.history.delivered();

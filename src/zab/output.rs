@@ -111,6 +111,8 @@ pub enum CloseReason {
     Ahead,
     /// Its history is of a later epoch than that of an established leader: too many servers of that epoch have lost their data.
     OtherPast,
+    /// It is an observer, and too many learners are being synchronized.
+    Throttled,
     /// It was silent for too long, or took too long to synchronize.
     Silent,
     /// It connected again.

@@ -150,6 +150,12 @@ impl Zab {
         self.core.timing = timing;
     }
 
+    /// Limits the learners that are synchronized at a time. An observer beyond a limit is disconnected, and tries again.
+    pub fn limit_syncs(&mut self, snap_syncs_max: u32, diff_syncs_max: u32) {
+        self.core.snap_syncs_max = snap_syncs_max;
+        self.core.diff_syncs_max = diff_syncs_max;
+    }
+
     /// Has this observer try `master` first when its present link, which is returned, ends. `None` if it cannot observe through that server.
     pub fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
         let ZabRole::Learning(learner) = &self.role else { return None };

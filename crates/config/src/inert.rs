@@ -103,8 +103,6 @@ const TABLE: &[(Group, &[&str])] = &[
             "syncEnabled",
             "oraclePath",
             "leader.maxTimeToWaitForEpoch",
-            "leader.maxConcurrentSnapSyncs",
-            "leader.maxConcurrentDiffSyncs",
             "leader.ackLoggingFrequency",
             "leader.closeSocketAsync",
             "learner.closeSocketAsync",

@@ -80,6 +80,8 @@ fn set_peers(s: &mut Settings, key: &str, value: &str) -> Option<Outcome> {
         "fastleader.maxNotificationInterval" => keep(&mut ensemble.notification_max_ms, decode_u32(value, 1)),
         "observer.election.DelayMs" => keep(&mut ensemble.observer_delay_max_ms, decode_u32(value, 0)),
         "observer.reconnectDelayMs" => keep(&mut ensemble.observer_reconnect_delay_max_ms, decode_u32(value, 0)),
+        "leader.maxConcurrentSnapSyncs" => keep(&mut ensemble.snap_syncs_max, decode_u32(value, 1)),
+        "leader.maxConcurrentDiffSyncs" => keep(&mut ensemble.diff_syncs_max, decode_u32(value, 1)),
         "observerMaster.sizeLimit" => keep(&mut peers.observer_queue_bytes_max, decode_u32(value, 1)),
         _ => return None,
     })

@@ -39,6 +39,8 @@ pub const RELOADABLE_KEYS: &[&str] = &[
     "initLimit",
     "largeRequestMaxBytes",
     "largeRequestThreshold",
+    "leader.maxConcurrentDiffSyncs",
+    "leader.maxConcurrentSnapSyncs",
     "maxClientCnxns",
     "maxCnxns",
     "maxSessionTimeout",
@@ -71,6 +73,8 @@ fn take_reloadable(running: &mut Settings, new: &Settings) {
     running.ensemble.sync_limit_ticks = new.ensemble.sync_limit_ticks;
     running.ensemble.observer_delay_max_ms = new.ensemble.observer_delay_max_ms;
     running.ensemble.observer_reconnect_delay_max_ms = new.ensemble.observer_reconnect_delay_max_ms;
+    running.ensemble.snap_syncs_max = new.ensemble.snap_syncs_max;
+    running.ensemble.diff_syncs_max = new.ensemble.diff_syncs_max;
     running.limits.global_outstanding_limit = new.limits.global_outstanding_limit;
     running.limits.large_request_max_bytes = new.limits.large_request_max_bytes;
     running.limits.large_request_threshold_bytes = new.limits.large_request_threshold_bytes;

@@ -381,6 +381,10 @@ pub struct EnsembleSettings {
     pub observer_delay_max_ms: u32,
     /// `observer.reconnectDelayMs`, default 0: an observer waits up to so long before it connects to the leader, ms.
     pub observer_reconnect_delay_max_ms: u32,
+    /// `leader.maxConcurrentSnapSyncs`, default 10: snapshots being sent at which an observer that needs one is disconnected.
+    pub snap_syncs_max: u32,
+    /// `leader.maxConcurrentDiffSyncs`, default 100: the same for learners that are being sent txns.
+    pub diff_syncs_max: u32,
 }
 
 /// The links to other servers.
@@ -596,6 +600,8 @@ impl Default for EnsembleSettings {
             notification_max_ms: 60_000,
             observer_delay_max_ms: 200,
             observer_reconnect_delay_max_ms: 0,
+            snap_syncs_max: 10,
+            diff_syncs_max: 100,
             is_member: false,
         }
     }

@@ -40,6 +40,8 @@ pub(super) const EFFECTIVE: &[&str] = &[
     "observer.election.DelayMs",
     "observer.reconnectDelayMs",
     "observerMaster.sizeLimit",
+    "leader.maxConcurrentDiffSyncs",
+    "leader.maxConcurrentSnapSyncs",
     "snapCount",
     "snapSizeLimitInKb",
     "txnLogSizeLimitInKb",
