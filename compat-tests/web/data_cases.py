@@ -231,6 +231,11 @@ def a_server_that_demands_certificates_demands_them_here(folder):
             call(server, request, tls=client)
         call(server, "POST /page/data/own?acl=auth::cdrwa", b"", 201, tls=client)
         same(call(server, "GET /v1/acl/own", tls=client)["acl"], ["x509:CN=app,O=Paddock:cdrwa"])
+        for request in ("GET /commands/snapshot", "POST /commands/restore", "POST /commands/reload"):
+            call(server, request, b"x" if request.startswith("POST") else None, 403, login=ALICE)
+        call(server, "POST /commands/reload", tls=client, login=ALICE)
+        call(server, "PUT /v1/acl/", ["auth::cdrwa"], tls=client, login=ALICE)
+        call(server, "POST /commands/reload", login=ALICE)
 
 
 def followers_write_and_a_member_without_a_quorum_does_not(folder):

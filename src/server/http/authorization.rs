@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use paddock_http::Request;
 
 use super::Services;
+use crate::config::{ClientAuth, Settings};
 use crate::request::auth::Verdict;
 use crate::tree::acl::{Identity, perms};
 
@@ -20,6 +21,8 @@ pub(super) struct Refusal {
 const MISSING: Refusal = Refusal { status: 401, reason: "Auth info is missing for the command" };
 const NOT_AUTHENTICATED: Refusal = Refusal { status: 401, reason: "Not authenticated" };
 const NOT_ENFORCED_SCHEME: Refusal = Refusal { status: 401, reason: "Not authenticated with an enforced scheme, nor as a super user" };
+const NO_CERTIFICATE: Refusal =
+    Refusal { status: 403, reason: "Clients need a certificate here: present one, log in as a super user, or set an ACL on /" };
 const NOT_AUTHORIZED: Refusal = Refusal { status: 403, reason: "Not authorized" };
 
 /// The identities of `digest USER:PASSWORD`, `Basic ...` (the same, as `curl -u` sends it), `ip` or `x509`.
@@ -70,13 +73,21 @@ pub(super) fn require_root(services: &Services, request: &Request) -> Result<Vec
     if enforced.is_some_and(|schemes| !identities.iter().any(|who| who.scheme == "super" || schemes.contains(&who.scheme))) {
         return Err(refuse(services, request, &identities[0].scheme, None, NOT_ENFORCED_SCHEME));
     }
+    let each = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
+    let is_super = identities.iter().any(|who| who.scheme == "super");
+    if !is_super && lacks_certificate(services, request) {
+        let tree = services.node.shared.tree.read();
+        let is_open = tree.find("/").is_none_or(|root| each.iter().all(|&wanted| tree.acl(root).allows(wanted, &[])));
+        drop(tree);
+        if is_open || services.context.settings.skip_acl {
+            return Err(refuse(services, request, &identities[0].scheme, None, NO_CERTIFICATE));
+        }
+    }
     let is_allowed = services.context.settings.skip_acl || {
         let tree = services.node.shared.tree.read();
         // While a member's state is replaced, an empty tree with an open root stands in for it.
         let stands_in = tree.last_zxid().0 == 0 && !super::commands::has_role(services);
-        let each = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
-        identities.iter().any(|who| who.scheme == "super")
-            || (!stands_in && tree.find("/").is_some_and(|root| each.iter().all(|&wanted| tree.acl(root).allows(wanted, &identities))))
+        is_super || (!stands_in && tree.find("/").is_some_and(|root| each.iter().all(|&wanted| tree.acl(root).allows(wanted, &identities))))
     };
     if is_allowed {
         return Ok(identities);
@@ -87,6 +98,20 @@ pub(super) fn require_root(services: &Services, request: &Request) -> Result<Vec
     }
     let who = &identities[0];
     Err(refuse(services, request, &who.scheme, Some(crate::request::auth::user_name(who)), NOT_AUTHORIZED))
+}
+
+/// Whether the sender could connect as a client only with a certificate, and has shown none.
+fn lacks_certificate(services: &Services, request: &Request) -> bool {
+    let Settings { network, tls, .. } = &services.settings;
+    let has_plain_port = network.has_client_port && reaches(request.peer.ip(), network.client_port_address.as_deref());
+    let is_needed = !has_plain_port && tls.secure_client_port.is_some() && tls.client.client_auth == ClientAuth::Need;
+    is_needed && certificate_identities(services, request).is_empty()
+}
+
+/// Whether `peer` can connect to a port that listens on `host`.
+pub(super) fn reaches(peer: IpAddr, host: Option<&str>) -> bool {
+    let is_local = |host: &str| host.parse().map_or(host.eq_ignore_ascii_case("localhost"), |address: IpAddr| address.is_loopback());
+    peer.is_loopback() || !host.is_some_and(is_local)
 }
 
 fn refuse(services: &Services, request: &Request, scheme: &str, user: Option<&str>, refusal: Refusal) -> Refusal {

@@ -53,8 +53,7 @@ pub(super) async fn admit(services: &Arc<Services>, hosts: Option<&HostCheck>, r
 /// The page is on by default, so it must not show the tree to those whom the client ports keep out. Who enables data over HTTP has chosen
 /// another address for clients, but not weaker security.
 fn check_ports(Settings { network, tls, http, .. }: &Settings, peer: IpAddr, transport: Transport) -> Result<(), &'static str> {
-    let is_local = |host: &str| host.parse().map_or(host.eq_ignore_ascii_case("localhost"), |address: IpAddr| address.is_loopback());
-    let reaches = |host: &Option<String>| peer.is_loopback() || !host.as_deref().is_some_and(is_local);
+    let reaches = |host: &Option<String>| authorization::reaches(peer, host.as_deref());
     if network.has_client_port && reaches(&network.client_port_address) {
         return Ok(());
     }
