@@ -8,7 +8,7 @@ use super::command::Command;
 use super::ensemble::ConfigFiles;
 use super::ensemble::received_snapshots::ReceivedSnapshots;
 use super::node::Node;
-use super::restore::Prepared;
+use super::restore_job::Prepared;
 use super::snapshots::Snapshots;
 use crate::database::{Journal, Truncated};
 use crate::ids::Zxid;

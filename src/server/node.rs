@@ -14,7 +14,7 @@ use super::command::Command;
 use super::ensemble::{Ensemble, LearnerSnapshot};
 use super::event_writer::EventWriter;
 use super::execute::{Execute, Touched};
-use super::restore::Prepared;
+use super::restore_job::Prepared;
 use super::settings::SNAPSHOT_SLICE_BYTES;
 use crate::config::HostPort;
 use crate::database::{State, TreeWalk};

@@ -2,67 +2,34 @@
 //!
 //! ```text
 //! prepare   while clients are served: check and load the file, write it again under a zxid above the whole history
-//! replace   on the log thread, with the replica locked: keep the old files, install the new one, disconnect everybody
+//! replace   on the log thread, with the replica locked: keep the old files, install the new one, disconnect all clients
 //! confirm   a leader waits until a quorum has taken the snapshot from it
 //! ```
 //! To the ensemble a restore is the last proposal of the leader's epoch, logged by the leader alone. The next election commits it, as the
 //! longest history, or drops it. So a crash at any moment leaves all members with the old state or all with the new one. The leader first
-//! accepts the epoch of the snapshot: whoever serves the restored znodes does so with zxids above theirs.
+//! accepts the epoch of the snapshot: any leader that serves the restored znodes does so with zxids above theirs.
 //!
 //! All sessions end. A client that kept its session would not learn that the data went back, and would rely on its watches and locks.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-use thiserror::Error;
-
+use super::fatal::fatal;
 use super::node::Node;
+use super::restore_job::{Prepared, ReplacedData, RestoreError};
 use super::snapshots::Snapshots;
-use super::start::fatal;
 use crate::config::Settings;
 use crate::database::{Journal, Upload};
 use crate::ids::{Epoch, Zxid};
 use crate::net::peers;
 use crate::replica::{Input, Replica};
-use crate::storage::ReceivedSnapshot;
-use crate::tree::data_tree::DataTree;
 use crate::zab::RestorePoint;
 
 /// A snapshot of a later epoch would leave too few for elections.
 const EPOCH_MAX: Epoch = Epoch(Epoch::LAST.0 / 2);
 const CONFIRM_POLL: Duration = Duration::from_millis(20);
-
-#[derive(Debug, Error)]
-pub(super) enum RestoreError {
-    #[error("nothing was changed: {0}")]
-    Refused(&'static str),
-    #[error("nothing was changed: {0}")]
-    Failed(String),
-    #[error(
-        "no quorum has confirmed the restore: the ensemble has either the old data or the restored. Repeat it when there is a leader. \
-         The old data is kept in {}", kept.display()
-    )]
-    Unconfirmed { kept: PathBuf },
-}
-
-/// A prepared restore, queued for the log thread.
-pub(super) struct Prepared {
-    point: RestorePoint,
-    /// The newest epoch in the snapshot.
-    epoch: Epoch,
-    file: ReceivedSnapshot,
-    tree: DataTree,
-    done: Sender<Result<ReplacedData, RestoreError>>,
-}
-
-struct ReplacedData {
-    kept: PathBuf,
-    /// Freed by the caller: the log thread is needed for the election.
-    _old_tree: DataTree,
-    reload_count: u64,
-}
 
 /// Whether this server can restore now.
 pub(super) fn check(node: &Node) -> Result<RestorePoint, RestoreError> {

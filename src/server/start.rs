@@ -1,4 +1,4 @@
-//! Start and stop of a server, and its end when the disk fails.
+//! Start and stop of a server.
 //!
 //! ```text
 //! open      key stores; client ports and data directories, reserved for this process
@@ -7,7 +7,6 @@
 //! serve     ports for other servers, timers, client port; until a signal stops it
 //! ```
 
-use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
@@ -25,8 +24,8 @@ use super::ensemble::received_snapshots::ReceivedSnapshots;
 use super::ensemble::{ConfigFiles, Ensemble};
 use super::error::StartError;
 use super::event_writer::EventWriter;
+use super::fatal::fatal;
 use super::log_filter::{configured_filter, set_filter};
-use super::log_output::finish_log;
 use super::log_thread::LogThread;
 use super::node::Node;
 use super::reload::{Reloader, Source};
@@ -283,14 +282,6 @@ fn start_log_thread(mut log_thread: LogThread) -> Result<JoinHandle<()>, std::io
             fatal(&error);
         }
     })
-}
-
-/// Ends the process after a failure of the disk: nothing more may be acknowledged. The next start writes the records beyond the synced mark
-/// again, since the kernel may return bytes that never reached the disk.
-pub(super) fn fatal(error: &dyn Display) -> ! {
-    tracing::error!(%error, "Severe unrecoverable error, exiting");
-    finish_log();
-    std::process::exit(1);
 }
 
 /// Opens the ports and serves until the returned future is dropped.

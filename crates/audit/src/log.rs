@@ -36,7 +36,7 @@ struct Queue {
     drops_reported: Option<Instant>,
     /// The file to go on with, and the bytes of `lines` that are meant for the one before it.
     next_file: Option<(LogFile, usize)>,
-    /// Somebody waits until all lines are durable.
+    /// A caller waits until all lines are durable.
     is_finishing: bool,
 }
 

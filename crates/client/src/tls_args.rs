@@ -63,7 +63,7 @@ impl TlsArguments {
         stores.into_iter().chain(passwords).filter_map(|(flag, path)| Some((flag, path.as_ref()?))).collect()
     }
 
-    /// Whether the options ask for TLS. Whoever gives any of them does not expect plain text.
+    /// Whether the options ask for TLS. A user who gives any of them does not expect plain text.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.tls.unwrap_or(!self.files().is_empty() || self.tls_any_host)

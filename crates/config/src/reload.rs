@@ -11,7 +11,7 @@ use super::values::Fault;
 use super::zoo_cfg::{Loaded, may_be_secret};
 use super::{inert, keys, spelling};
 
-/// Keys that a running server takes. [`take_reloadable`] has their fields.
+/// Keys that a running server takes. `take_reloadable` has their fields.
 pub const RELOADABLE_KEYS: &[&str] = &[
     "4lw.commands.whitelist",
     "audit.enable",

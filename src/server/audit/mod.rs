@@ -130,7 +130,7 @@ impl Audit {
 /// Who gives a command.
 #[derive(Clone, Copy)]
 pub(super) enum Operator<'a> {
-    /// Somebody who may send signals to this process.
+    /// A user who may send signals to this process.
     Signal,
     /// A client of the AdminServer.
     Client(IpAddr, &'a [Identity]),

@@ -1,0 +1,41 @@
+//! A restore on its way to the log thread, and its result. `restore.rs` has the steps.
+
+use std::path::PathBuf;
+use std::sync::mpsc::Sender;
+
+use thiserror::Error;
+
+use crate::ids::Epoch;
+use crate::storage::ReceivedSnapshot;
+use crate::tree::data_tree::DataTree;
+use crate::zab::RestorePoint;
+
+#[derive(Debug, Error)]
+pub(super) enum RestoreError {
+    #[error("nothing was changed: {0}")]
+    Refused(&'static str),
+    #[error("nothing was changed: {0}")]
+    Failed(String),
+    #[error(
+        "no quorum has confirmed the restore: the ensemble has either the old data or the restored. Repeat it when there is a leader. \
+         The old data is kept in {}", kept.display()
+    )]
+    Unconfirmed { kept: PathBuf },
+}
+
+/// A prepared restore, queued for the log thread.
+pub(super) struct Prepared {
+    pub(super) point: RestorePoint,
+    /// The newest epoch in the snapshot.
+    pub(super) epoch: Epoch,
+    pub(super) file: ReceivedSnapshot,
+    pub(super) tree: DataTree,
+    pub(super) done: Sender<Result<ReplacedData, RestoreError>>,
+}
+
+pub(super) struct ReplacedData {
+    pub(super) kept: PathBuf,
+    /// Freed by the caller: the log thread is needed for the election.
+    pub(super) _old_tree: DataTree,
+    pub(super) reload_count: u64,
+}
