@@ -21,8 +21,10 @@ pub(super) struct Refusal {
 const MISSING: Refusal = Refusal { status: 401, reason: "Auth info is missing for the command" };
 const NOT_AUTHENTICATED: Refusal = Refusal { status: 401, reason: "Not authenticated" };
 const NOT_ENFORCED_SCHEME: Refusal = Refusal { status: 401, reason: "Not authenticated with an enforced scheme, nor as a super user" };
-const NO_CERTIFICATE: Refusal =
-    Refusal { status: 403, reason: "Clients need a certificate here: present one, log in as a super user, or set an ACL on /" };
+const NO_CERTIFICATE: Refusal = Refusal {
+    status: 403,
+    reason: "Clients need a certificate here: present one (admin.needClientAuth), log in as a super user, or set an ACL on /",
+};
 const NOT_AUTHORIZED: Refusal = Refusal { status: 403, reason: "Not authorized" };
 
 /// The identities of `digest USER:PASSWORD`, `Basic ...` (the same, as `curl -u` sends it), `ip` or `x509`.
