@@ -1,4 +1,4 @@
-//! The clock of all deadlines. Nobody can set it, it goes on while the machine sleeps, and all processes of one boot share it.
+//! The clock of all deadlines. It cannot be set, it goes on while the machine sleeps, and all processes of one boot share it.
 
 use std::ops::Add;
 use std::time::{Duration, SystemTime};

@@ -175,7 +175,7 @@ impl Link<'_> {
         Ok(is_proven)
     }
 
-    /// The proof of a host that holds no role. It writes a znode whose data nobody watches.
+    /// The proof of a host that holds no role. It writes a znode whose data is not watched.
     fn prove(&mut self) -> Result<(), Fault> {
         let (config, session) = (&self.agent.config, &mut self.session);
         let path = format!("{}/hosts", config.root);

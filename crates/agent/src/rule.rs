@@ -1,4 +1,4 @@
-//! The rule about time as a pure state machine: the holder of a role is off before anybody else can have it.
+//! The rule about time as a pure state machine: the holder of a role is off before another host can have it.
 //!
 //! S is the holder's session timeout, t the moment at which it sent its last proof that was answered.
 //!
@@ -7,8 +7,8 @@
 //!   successor   waits S/2 after it saw the role free, and S after it first saw the last proof; not at all after a goodbye
 //! ```
 //!
-//! A proof rewrites the role's persistent record, so whoever sees it knows that t has passed. Safety therefore does not depend on when
-//! the ensemble expires a session, and holds when somebody deletes the holder's znode.
+//! A proof rewrites the role's persistent record, so a host that sees it knows that t has passed. Safety therefore does not depend on when
+//! the ensemble expires a session, and holds when an operator deletes the holder's znode.
 
 use std::time::Duration;
 
@@ -52,9 +52,9 @@ pub enum Owner {
     Me(i64),
     /// Another session, or it cannot be told.
     Other,
-    /// Nobody, and the last holder may still be on.
+    /// No session, and the last holder may still be on.
     Vanished,
-    /// Nobody: the last holder turned off and said goodbye.
+    /// No session: the last holder turned off and said goodbye.
     Released,
 }
 

@@ -141,7 +141,7 @@ impl Write for Bounded {
     }
 }
 
-/// A line break in a value would let whoever writes the znode add lines to a configuration file.
+/// A line break in a value would let the writer of the znode add lines to a configuration file.
 fn convert(path: &str, json: Json, is_raw: bool) -> Result<Value, Error> {
     let inner = |json| convert(path, json, is_raw);
     Ok(match json {

@@ -13,7 +13,7 @@ use crate::agent::Agent;
 use crate::output_config::Dns;
 
 const QUERY_BYTES_MAX: u16 = 1232;
-/// One more closes the oldest, so idle connections lock nobody out.
+/// One more closes the oldest, so idle connections lock no client out.
 const CONNECTIONS_MAX: usize = 64;
 const IDLE: Duration = Duration::from_secs(5);
 const ERROR_PAUSE: Duration = Duration::from_millis(20);

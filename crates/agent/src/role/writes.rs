@@ -30,7 +30,7 @@ impl Seat {
         }
         state.machine.observe(Moment::now(), Sight { owner, stamp: versions.stamp, timeout });
         if versions.term.is_none() {
-            // Somebody has deleted or changed the record.
+            // Another client has deleted or changed the record.
             state.machine.resign();
         }
         (state.view, state.versions) = (view.clone(), versions);

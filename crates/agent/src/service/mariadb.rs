@@ -229,7 +229,7 @@ impl Service for MariaDb {
         let statements = self.sql("position", &[("instance", &fastrand::u32(1..))]) + "\n" + &self.sections["check"];
         let began = Moment::now();
         let row = self.query(&statements, limit, call).or_else(|why| {
-            // Somebody may have killed only the connection.
+            // An operator may have killed only the connection.
             if was_connected && Moment::now() < began + limit / 3 && !(call.cancelled)() {
                 self.query(&statements, limit, call)
             } else {

@@ -137,7 +137,7 @@ impl Contender {
         if places[at].sequence >= i32::MAX as u64 - MARKERS.len() as u64 {
             return Err(exhausted(path));
         } else if znodes.len() != markers.len() {
-            // Somebody has deleted one, so a library does not see this place. Queue again.
+            // Another client has deleted one, so a library does not see this place. Queue again.
             return znodes
                 .iter()
                 .try_for_each(|znode| unless(ErrorCode::NO_NODE, session.delete(znode, ANY_VERSION)).map(drop))
