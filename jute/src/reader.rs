@@ -158,7 +158,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// As for [`Self::read_buffer`].
-    #[inline(always)]
+    #[inline]
     pub fn read_ustring(&mut self) -> Result<Option<Cow<'a, str>>, DecodeError> {
         let Some(bytes) = self.read_buffer()? else { return Ok(None) };
         Ok(Some(if self.is_written_by_server { text::decode_written(bytes) } else { text::decode_lenient(bytes) }))
