@@ -42,6 +42,29 @@ pub trait Engine: Send + Sync {
 
     /// Stops the server, because the engine's files or their content are damaged.
     fn fail(&self, reason: &str) -> !;
+
+    /// Stops the server if a flush or a compaction has failed. A write finds that too; an idle server has to ask.
+    fn check(&self) {}
+
+    /// Numbers for operators.
+    fn figures(&self) -> EngineFigures {
+        EngineFigures::default()
+    }
+}
+
+/// Sizes and counts of an engine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EngineFigures {
+    /// Size of the table files.
+    pub disk_bytes: u64,
+    /// Estimate of what compactions have to rewrite.
+    pub pending_compaction_bytes: u64,
+    /// Memory of batches that are not flushed.
+    pub write_buffer_bytes: u64,
+    /// Memory of blocks, indexes and filters.
+    pub block_cache_bytes: u64,
+    /// Times that [`Engine::try_write`] refused.
+    pub refused_writes: u64,
 }
 
 /// The keys of one moment, whatever is written later.

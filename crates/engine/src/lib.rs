@@ -1,7 +1,28 @@
 //! The ordered key-value engine under the disk store. It knows nothing of znodes.
 
+mod access;
 mod batch;
+mod budget;
 mod engine;
+mod model;
 
+use std::path::Path;
+use std::sync::Arc;
+
+pub use access::{Access, EngineError, OnFailure};
 pub use batch::Batch;
-pub use engine::{Engine, EngineView, NeedsDisk, Visit};
+pub use budget::Budget;
+pub use engine::{Engine, EngineFigures, EngineView, NeedsDisk, Visit};
+pub use model::Model;
+
+/// Whether this program has RocksDB.
+pub const IS_AVAILABLE: bool = false;
+
+/// Opens RocksDB in a folder, which must keep its name until the engine and its views are dropped. Dropping does not flush.
+///
+/// # Errors
+/// See [`EngineError`].
+pub fn open(dir: &Path, access: Access, budget: Budget, on_failure: OnFailure) -> Result<Arc<dyn Engine>, EngineError> {
+    let _ = (dir, access, budget, on_failure);
+    Err(EngineError::Unavailable)
+}

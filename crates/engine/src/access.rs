@@ -1,0 +1,48 @@
+//! Ways to open an engine's folder, and what can go wrong with it.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// What the caller does with the folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Makes an empty store, and the folder if it is missing. Fails if there is a store.
+    Create,
+    /// Reads and writes an existing store. One engine at a time can.
+    Write,
+    /// Reads what is durable. Changes no file and takes no lock.
+    Read,
+}
+
+/// Why an engine does not open, or cannot go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EngineError {
+    /// The program has no RocksDB.
+    Unavailable,
+    /// The folder is missing or holds no store.
+    Missing,
+    /// The store is open for writing already.
+    Locked,
+    /// A file is missing, or its content is wrong.
+    Damaged(String),
+    /// The system refused an operation, as on a full disk.
+    Io(String),
+}
+
+impl fmt::Display for EngineError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unavailable => {
+                "this program was built without the feature disk-store. Use a package or the image, or build it with `make build-disk-store`"
+            }
+            Self::Missing => "the folder holds no store",
+            Self::Locked => "another server is using the store",
+            Self::Damaged(reason) | Self::Io(reason) => reason,
+        })
+    }
+}
+
+impl std::error::Error for EngineError {}
+
+/// Ends the process when an open engine fails. It runs on the thread that met the failure, which panics if it returns.
+pub type OnFailure = Arc<dyn Fn(&EngineError) + Send + Sync>;
