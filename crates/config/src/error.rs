@@ -211,4 +211,10 @@ pub enum Reason {
     /// A file named by a key that cannot be read.
     #[error("the file cannot be read: {0}")]
     FileUnreadable(String),
+    /// A cache that the process cannot hold.
+    #[error("is more than the memory that this process may use, {memory_mib} MiB; without the key the cache takes a quarter of it")]
+    LargerThanMemory {
+        /// The machine's memory, or the limit of the control group.
+        memory_mib: u64,
+    },
 }

@@ -13,6 +13,7 @@ pub(super) fn set(settings: &mut Settings, key: &str, value: &str) -> Option<Out
         set_parser_key,
         set_peers,
         set_storage,
+        super::store::set,
         set_limits,
         set_throttles,
         set_tree,

@@ -11,6 +11,7 @@ use super::http::HttpSettings;
 use super::logs::LogSettings;
 use super::members::Members;
 use super::metrics::MetricsSettings;
+use super::store::ZnodeStoreSettings;
 use super::tls::TlsSettings;
 
 /// Shortest accepted `tickTime`-derived default: a session lives at least this many ticks (`minSessionTimeout`).
@@ -101,6 +102,8 @@ pub struct StorageSettings {
     pub autopurge_snap_retain_count: u32,
     /// `autopurge.purgeInterval`, default off (`None`, 0 or less): hours between two purges.
     pub autopurge_purge_interval_hours: Option<u32>,
+    /// Whether znodes are in memory or on disk.
+    pub store: ZnodeStoreSettings,
 }
 
 /// How a new snapshot is written (`snapshot.compression.method`); reading goes by the file's own name.
@@ -471,6 +474,7 @@ impl StorageSettings {
             close_session_txn: true,
             autopurge_snap_retain_count: MIN_SNAP_RETAIN_COUNT,
             autopurge_purge_interval_hours: None,
+            store: ZnodeStoreSettings::default(),
         }
     }
 }

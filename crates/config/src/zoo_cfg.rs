@@ -12,7 +12,7 @@ use super::reload::Values;
 use super::settings::Settings;
 use super::text::{as_typed, decode, is_invisible, trim};
 use super::values::{Fault, strict_bool};
-use super::{ensemble, folders, inert, jvm_flags, keys, properties, sasl, spelling};
+use super::{ensemble, folders, inert, jvm_flags, keys, properties, sasl, spelling, store};
 
 /// The largest configuration file, bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -356,6 +356,7 @@ impl Builder {
         self.check_login_switches();
         self.check_enforced_auth();
         self.check_with(sasl::complete);
+        self.check_with(store::complete);
         self.check_members();
         self.check_presence();
         self.check_paths();
@@ -417,7 +418,7 @@ impl Builder {
 
     /// Warns of paths that name another folder or file than their author may think.
     fn check_paths(&mut self) {
-        for key in ["dataDir", "dataLogDir", "dynamicConfigFile"] {
+        for key in ["dataDir", "dataLogDir", "dynamicConfigFile", "paddock.storeDir"] {
             let Some(value) = self.seen.get(key).filter(|value| matches!(value.origin, Origin::Line { .. })).cloned() else { continue };
             if let Some(reason) = folders::oddity(&value.text, &value.typed).filter(|_| !self.is_bad(&[key])) {
                 let path = folders::absolute(Path::new(&value.text));

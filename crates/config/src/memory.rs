@@ -1,0 +1,45 @@
+//! How much memory this process may use.
+
+use std::fs;
+use std::path::Path;
+
+/// The machine's memory, or the lowest limit of the process's control group and its ancestors. `root` holds `proc` and `sys`.
+pub(super) fn limit_bytes(root: &Path) -> Option<u64> {
+    let read = |file: &Path| fs::read_to_string(root.join(file)).unwrap_or_default();
+    let machine = read(Path::new("proc/meminfo"));
+    let total_kb = machine.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok())?;
+    let mut lowest = total_kb.saturating_mul(1024);
+    for line in read(Path::new("proc/self/cgroup")).lines() {
+        let (mount, group, file) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("sys/fs/cgroup", group, "memory.max"),
+            [_, names, group] if names.split(',').any(|name| name == "memory") => ("sys/fs/cgroup/memory", group, "memory.limit_in_bytes"),
+            _ => continue,
+        };
+        // In a container the mount point itself is the group.
+        for folder in Path::new(group.trim_start_matches('/')).ancestors() {
+            lowest = lowest.min(read(&Path::new(mount).join(folder).join(file)).trim().parse().unwrap_or(u64::MAX));
+        }
+    }
+    Some(lowest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(groups: &str, limits: &[(&str, &str)]) -> Option<u64> {
+        let root = tempfile::tempdir().unwrap();
+        for (file, text) in [("proc/meminfo", "MemTotal:    1000 kB\n"), ("proc/self/cgroup", groups)].iter().chain(limits) {
+            fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
+            fs::write(root.path().join(file), text).unwrap();
+        }
+        limit_bytes(root.path())
+    }
+
+    #[test]
+    fn the_lowest_limit_counts() {
+        assert_eq!(limit("0::/a\n", &[("sys/fs/cgroup/a/memory.max", "max\n")]), Some(1_024_000));
+        assert_eq!(limit("0::/a/b\n", &[("sys/fs/cgroup/a/b/memory.max", "900\n"), ("sys/fs/cgroup/a/memory.max", "700\n")]), Some(700));
+        assert_eq!(limit("3:cpu:/x\n2:memory:/docker/1\n", &[("sys/fs/cgroup/memory/memory.limit_in_bytes", "500\n")]), Some(500));
+    }
+}

@@ -1,0 +1,166 @@
+//! Settings of the store of znodes: in memory or on disk.
+
+use std::path::{Path, PathBuf};
+
+use super::error::Reason;
+use super::memory;
+use super::settings::{Settings, StorageSettings};
+use super::values::{Fault, Outcome};
+
+/// Assumed where the system does not tell its memory.
+const MEMORY_BYTES_ASSUMED: u64 = 4 << 30;
+/// A smaller cache was probably meant in another unit.
+const CACHE_BYTES_SMALL: u64 = 16 << 20;
+
+/// The store of znodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ZnodeStoreSettings {
+    /// Whether `paddock.store` is `disk`; the default is `memory`.
+    pub on_disk: bool,
+    /// `paddock.storeDir`: see [`StorageSettings::store_dir`].
+    pub configured_dir: Option<PathBuf>,
+    /// `paddock.storeCache`: see [`Self::cache_bytes`].
+    pub configured_cache_bytes: Option<u64>,
+    /// `paddock.storeSnapshotInterval`, default never (`None`, 0): time between two snapshot files of a disk store.
+    pub snapshot_interval_ms: Option<u64>,
+}
+
+impl ZnodeStoreSettings {
+    /// The memory of a disk store as a whole: as configured, else a quarter of what the process may use.
+    #[must_use]
+    pub fn cache_bytes(&self) -> u64 {
+        self.configured_cache_bytes.unwrap_or_else(|| memory::limit_bytes(Path::new("/")).unwrap_or(MEMORY_BYTES_ASSUMED) / 4)
+    }
+}
+
+impl StorageSettings {
+    /// The folder of a disk store: as configured, else `paddock-store` in `dataDir`.
+    #[must_use]
+    pub fn store_dir(&self) -> PathBuf {
+        self.store.configured_dir.clone().unwrap_or_else(|| self.data_dir.join("paddock-store"))
+    }
+}
+
+/// Sets the key; `None` when it is not one of these.
+pub(super) fn set(settings: &mut Settings, key: &str, value: &str) -> Option<Outcome> {
+    let store = &mut settings.storage.store;
+    let taken = match key {
+        "paddock.store" => is_disk(value).map(|on_disk| store.on_disk = on_disk),
+        "paddock.storeDir" => (!value.is_empty()).then(|| store.configured_dir = Some(value.into())).ok_or(Reason::Empty),
+        "paddock.storeCache" => size_bytes(value).map(|bytes| store.configured_cache_bytes = Some(bytes)),
+        "paddock.storeSnapshotInterval" => interval_ms(value).map(|ms| store.snapshot_interval_ms = (ms > 0).then_some(ms)),
+        _ => return None,
+    };
+    Some(taken.map_err(Fault::Refuse))
+}
+
+/// Checks the cache against the memory, and warns of keys without an effect. A memory store uses `paddock.storeDir` to find a former disk store.
+pub(super) fn complete(settings: &mut Settings) -> Vec<(&'static str, Fault)> {
+    let store = &settings.storage.store;
+    let unused = || Fault::Taken("has no effect without paddock.store=disk".to_owned());
+    let cache = store.configured_cache_bytes.and_then(|bytes| if store.on_disk { cache_fault(bytes) } else { Some(unused()) });
+    let interval = (store.snapshot_interval_ms.is_some() && !store.on_disk).then(unused);
+    let faults = [("paddock.storeCache", cache), ("paddock.storeSnapshotInterval", interval)];
+    faults.into_iter().filter_map(|(key, fault)| Some((key, fault?))).collect()
+}
+
+fn cache_fault(bytes: u64) -> Option<Fault> {
+    match memory::limit_bytes(Path::new("/")) {
+        Some(limit) if bytes > limit => Some(Reason::LargerThanMemory { memory_mib: limit >> 20 }.into()),
+        _ if bytes < CACHE_BYTES_SMALL => Some(Fault::Taken(format!("{bytes} bytes cache few znodes or none; give it 16MiB or more"))),
+        _ => None,
+    }
+}
+
+fn is_disk(value: &str) -> Result<bool, Reason> {
+    match value.to_ascii_lowercase().as_str() {
+        "disk" => Ok(true),
+        "memory" => Ok(false),
+        _ => Err(Reason::NotOneOf { expected: "memory or disk" }),
+    }
+}
+
+/// A decimal number times the factor of the unit behind it.
+fn scaled(value: &str, factor: fn(&str) -> Option<u64>) -> Option<u64> {
+    let unit = value.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == '.');
+    let number: f64 = value[..value.len() - unit.len()].parse().ok()?;
+    if number == 0.0 && unit.is_empty() {
+        return Some(0);
+    }
+    let product = number * factor(&unit.trim_start().to_ascii_lowercase())? as f64;
+    (product < i64::MAX as f64).then_some(product as u64)
+}
+
+/// Units are powers of 1024 in every spelling, as in the JVM's `-Xmx`.
+fn size_bytes(value: &str) -> Result<u64, Reason> {
+    let bytes = scaled(value, |unit| match unit.strip_suffix('b').unwrap_or(unit) {
+        "" => Some(1),
+        "k" | "ki" => Some(1 << 10),
+        "m" | "mi" => Some(1 << 20),
+        "g" | "gi" => Some(1 << 30),
+        "t" | "ti" => Some(1 << 40),
+        _ => None,
+    });
+    bytes.ok_or(Reason::NotOneOf { expected: "a size that is not negative, such as 512MiB or 4GiB" })
+}
+
+fn interval_ms(value: &str) -> Result<u64, Reason> {
+    let ms = scaled(value, |unit| match unit {
+        "s" => Some(1000),
+        "m" | "min" => Some(60_000),
+        "h" => Some(3_600_000),
+        "d" => Some(86_400_000),
+        _ => None,
+    });
+    ms.ok_or(Reason::NotOneOf { expected: "a time with its unit (s, m, h or d), such as 6h, or 0 for never" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn load(lines: &str) -> Result<crate::Loaded, String> {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("zoo.cfg");
+        std::fs::write(&file, format!("{lines}\ndataDir={}\nclientPort=2181\n", dir.path().display())).unwrap();
+        crate::load(&file, &[]).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn sizes_have_units() {
+        for text in ["1610612736", "1536m", "1536 MB", "1536Mi", "1.5GiB", "1572864K"] {
+            assert_eq!(size_bytes(text), Ok(1536 << 20), "{text}");
+        }
+        for text in ["", "-1", "GiB", "1,5G", "1e3", "25%", "1.2.3", "99999999999T", "4é"] {
+            assert!(size_bytes(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn keys_and_defaults() {
+        let storage = load("").unwrap().settings.storage;
+        assert_eq!((storage.store.on_disk, storage.store_dir()), (false, storage.data_dir.join("paddock-store")));
+        let lines = "paddock.store=disk\npaddock.storeDir=/ssd\npaddock.storeCache=32M\npaddock.storeSnapshotInterval=2m";
+        let storage = load(lines).unwrap().settings.storage;
+        assert_eq!((storage.store.on_disk, storage.store_dir()), (true, "/ssd".into()));
+        assert_eq!((storage.store.cache_bytes(), storage.store.snapshot_interval_ms), (32 << 20, Some(120_000)));
+        for (lines, remark) in [("paddock.storeCache=1G", "no effect"), ("paddock.store=disk\npaddock.storeCache=512", "512 bytes")] {
+            assert!(load(lines).unwrap().notices.iter().any(|notice| notice.text.contains(remark)), "{lines}");
+        }
+    }
+
+    #[test]
+    fn a_bad_value_is_refused_with_file_line_key_and_reason() {
+        for (line, reason) in [
+            ("paddock.store=rocksdb", "must be memory or disk"),
+            ("paddock.storeDir=", "must not be empty"),
+            ("paddock.storeCache=-1G", "must be a size that is not negative"),
+            #[cfg(target_os = "linux")]
+            ("paddock.storeCache=900T", "is more than the memory"),
+            ("paddock.storeSnapshotInterval=6", "must be a time with its unit"),
+        ] {
+            let error = load(&format!("paddock.store=disk\n{line}")).unwrap_err();
+            assert!(error.contains(&format!("zoo.cfg:2: {line}: {reason}")), "{error}");
+        }
+    }
+}
