@@ -185,6 +185,7 @@ class Trouble:
         server = self.mesh.servers[self.random.choice([sid for sid in self.mesh.servers if sid != leader])]
         server.kill()
         shutil.rmtree(server.data_dir / "version-2")
+        server.remove_store()
         server.launch()
         self.recovered()
         return lambda: None

@@ -223,6 +223,7 @@ def comes_from_far(ensemble):
             server = ensemble.servers[observer]
             server.stop()
             if lost:
+                server.remove_store()
                 for file in (server.data_dir / "version-2").iterdir():
                     file.unlink()
             client = ensemble.client(ensemble.leader())

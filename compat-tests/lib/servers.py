@@ -32,6 +32,11 @@ DEFAULTS = {
     "4lw.commands.whitelist": "*",
     "admin.enableServer": "false",
 }
+# With TEST_STORE=disk every Paddock server gets these lines. It caches no znode that it may evict, so nearly each request needs a fetch.
+STORES = {"memory": {}, "disk": {"paddock.store": "disk", "paddock.storeCache": "0"}}
+STORE_SETTINGS = STORES[os.environ.get("TEST_STORE") or "memory"]
+# The same as words before a command, for suites that write zoo.cfg themselves.
+STORE_PREFIX = ["env", "JVMFLAGS=" + " ".join(f"-Dzookeeper.{key}={value}" for key, value in STORE_SETTINGS.items())]
 _launched = []
 _given = set()
 
@@ -127,12 +132,21 @@ class Server:
         """Process id while the server runs, else None."""
         return self.process.pid if self.running() else None
 
+    @property
+    def store_dir(self):
+        return pathlib.Path(self.settings.get("paddock.storeDir") or self.data_dir / "paddock-store")
+
+    def remove_store(self):
+        """Removes the disk store of a stopped server, if it has one."""
+        shutil.rmtree(self.store_dir, ignore_errors=True)
+
     def running(self):
         return self.process is not None and self.process.poll() is None
 
     def config_text(self):
         lines = dict(self.settings)
         if self.kind == "paddock":
+            lines |= {key: value for key, value in STORE_SETTINGS.items() if key not in lines}
             for item in self.properties:
                 name, value = item.split("=", 1)
                 lines[name.removeprefix("zookeeper.")] = value
