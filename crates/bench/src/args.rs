@@ -19,6 +19,8 @@ const CONNECTIONS_MAX: usize = 60_000;
 const OUTSTANDING_MAX: usize = 10_000;
 /// Maximum number of keys: every name fits in ten digits.
 const KEYS_MAX: u64 = 1_000_000_000;
+/// Maximum length of a run: a week.
+const DURATION_MAX: Duration = Duration::from_secs(604_800);
 
 const EXAMPLES: &str = "\
 WORKLOADS
@@ -31,6 +33,7 @@ WORKLOADS
   watch             --connections sessions watch one znode; from a set until all are notified; in rounds
   sessions          --connections sessions are opened, --outstanding at a time, then closed; in rounds
   failover          set; measures the longest time without an acknowledged write while servers fail
+  fill              creates --keys znodes below --tree by multis and leaves them; continues where it was interrupted
 
 EXAMPLES
   paddock bench get
@@ -41,9 +44,11 @@ EXAMPLES
   paddock bench failover zk1:2181,zk2:2181,zk3:2181 --duration 1m   then kill servers
   paddock bench get zk1:2181 --compare other:2181 --rounds 5      two targets in turns, and the ratio
   paddock bench get zk1:2181 --json > result.json
+  paddock bench fill zk1:2181 --tree /tree --keys 10000000        a large tree, for many runs
+  paddock bench get zk1:2181 --tree /tree --keys 10000000
 
-Everything happens below one znode /paddock-bench-XXXXXXXX (below the chroot, if there is one), which is removed at the end, also
-after Ctrl-C. Ctrl-C prints the result so far; a second one ends at once and leaves the znodes.
+Without --tree everything happens below one znode /paddock-bench-XXXXXXXX (below the chroot, if there is one), which is removed at the
+end, also after Ctrl-C. Ctrl-C prints the result so far; a second one ends at once and leaves the znodes.
 
 Exit codes: 0 done, 1 failed (nothing to measure, or replies out of order), 2 wrong arguments.";
 
@@ -51,12 +56,12 @@ Exit codes: 0 done, 1 failed (nothing to measure, or replies out of order), 2 wr
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct Arguments {
-    /// The workload: get, exists, children, set, create, delete, mixed, multi, watch, sessions or failover; explained below.
+    /// The workload: get, exists, children, set, create, delete, mixed, multi, watch, sessions, failover or fill; explained below.
     pub workload: Workload,
     /// The connection string: host:port,host:port/chroot. Connections are spread over the servers.
     #[arg(default_value = "127.0.0.1:2181")]
     pub servers: String,
-    /// Connections, each with its own session [default: 32; watch and sessions 1000, failover 8].
+    /// Connections, each with its own session [default: 32; watch and sessions 1000, failover 8, fill 1].
     #[arg(short, long, value_name = "N")]
     pub connections: Option<usize>,
     /// Requests in flight on each connection; with sessions: handshakes in flight [default: 16; sessions 100, failover 1].
@@ -68,6 +73,9 @@ pub struct Arguments {
     /// Number of znodes to choose from.
     #[arg(short, long, value_name = "N", default_value_t = 1000)]
     pub keys: u64,
+    /// Works on the first --keys znodes that fill has created below this path, writes random data, and removes nothing.
+    #[arg(long, value_name = "PATH")]
+    pub tree: Option<String>,
     /// Distribution of the keys: uniform, zipf (few hot ones), zipf:EXPONENT.
     #[arg(long, default_value = "uniform")]
     pub spread: Distribution,
@@ -128,6 +136,8 @@ pub struct RunPlan {
     pub size: usize,
     /// Number of keys, at least 1.
     pub keys: u64,
+    /// Root of the kept tree, if the run uses one.
+    pub tree: Option<String>,
     /// Distribution of the keys.
     pub spread: Distribution,
     /// Length of the measurement, in ns.
@@ -163,6 +173,7 @@ impl RunPlan {
             Workload::Watch => (1_000, 1),
             Workload::Sessions => (1_000, 100),
             Workload::Failover => (8, 1),
+            Workload::Fill => (1, 16),
             _ => (32, 16),
         };
         let connections = arguments.connections.unwrap_or(connections);
@@ -185,17 +196,21 @@ impl RunPlan {
         if let Workload::Multi(parts) = workload {
             check("--size times the parts of multi", arguments.size as u64 * u64::from(parts), 0, SIZE_MAX as u64)?;
         }
+        check_tree(arguments)?;
+        let (warm_up, duration) =
+            if workload == Workload::Fill { (Duration::ZERO, DURATION_MAX) } else { (arguments.warm_up, arguments.duration) };
         Ok(Self {
             workload,
             connections,
             outstanding,
             size: arguments.size,
             keys: arguments.keys,
+            tree: arguments.tree.clone(),
             spread: arguments.spread,
-            duration: arguments.duration.as_nanos() as u64,
+            duration: duration.as_nanos() as u64,
             operations: arguments.operations,
             rate: arguments.rate,
-            warm_up: arguments.warm_up.as_nanos() as u64,
+            warm_up: warm_up.as_nanos() as u64,
             session_timeout_ms: i32::try_from(arguments.session_timeout.as_millis()).unwrap_or(i32::MAX),
             auth: arguments.auth.iter().map(|text| parse_auth(text)).collect::<Result<_, _>>()?,
             transport: arguments
@@ -206,6 +221,20 @@ impl RunPlan {
             seed: arguments.seed.unwrap_or_else(|| fastrand::u64(..)),
             progress,
         })
+    }
+}
+
+fn check_tree(arguments: &Arguments) -> Result<(), BenchError> {
+    match (arguments.workload, &arguments.tree) {
+        (Workload::Fill, None) => Err(bad("fill", "needs --tree PATH")),
+        (Workload::Fill, _) if arguments.compare.is_some() || arguments.connections.is_some_and(|count| count > 1) => {
+            Err(bad("fill", "creates the keys in order, over one connection to one target"))
+        }
+        (workload @ (Workload::Children(_) | Workload::Delete | Workload::Watch | Workload::Sessions), Some(_)) => {
+            Err(bad("--tree", &format!("does not go with {workload}")))
+        }
+        (_, Some(path)) if !path.starts_with('/') || path.ends_with('/') => Err(bad("--tree", "is the path of a znode, such as /tree")),
+        _ => Ok(()),
     }
 }
 
@@ -236,7 +265,7 @@ fn parse_duration(text: &str) -> Result<Duration, String> {
         _ => return Err("the units are ms, s, m and h".to_owned()),
     };
     let seconds = number.parse::<f64>().map_err(|_| "a time looks like 500ms, 10s or 2m".to_owned())? * unit;
-    if seconds <= 604_800.0 { Ok(Duration::from_secs_f64(seconds)) } else { Err("that is more than a week".to_owned()) }
+    if seconds <= DURATION_MAX.as_secs_f64() { Ok(Duration::from_secs_f64(seconds)) } else { Err("that is more than a week".to_owned()) }
 }
 
 #[cfg(test)]
@@ -291,6 +320,10 @@ mod tests {
             ("get --auth digest", "--auth"),
             ("get --rounds 3", "--compare"),
             ("get -n 0", "--operations"),
+            ("fill", "needs --tree"),
+            ("fill --tree /t -c 2", "one connection"),
+            ("watch --tree /t", "does not go with watch"),
+            ("get --tree /", "path of a znode"),
             ("walk", "not one of get"),
         ] {
             let error = plan(line).expect_err(line);

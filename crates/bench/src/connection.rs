@@ -121,8 +121,13 @@ impl LoadConnection {
 
     /// Appends a request to the buffer, which is sent after the callbacks of this connection.
     pub fn send(&mut self, request: &Request<'_>, kind: OperationKind, since: u64) {
+        self.send_encoded(kind, since, |xid, out| request.encode(xid, out));
+    }
+
+    /// The same for the frame that `encode` appends with the given xid.
+    pub fn send_encoded(&mut self, kind: OperationKind, since: u64, encode: impl FnOnce(i32, &mut Vec<u8>)) {
         self.xid = if self.xid == i32::MAX { 1 } else { self.xid + 1 };
-        request.encode(self.xid, &mut self.out);
+        encode(self.xid, &mut self.out);
         self.outstanding.push_back(Sent { xid: self.xid, kind, since });
     }
 

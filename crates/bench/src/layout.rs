@@ -1,6 +1,7 @@
 //! Paths of a run's znodes. All lie below one root; folders keep lists of children short.
 
 use super::args::RunPlan;
+use super::kept_tree;
 use super::workload::Workload;
 
 /// Keys in one folder.
@@ -15,6 +16,8 @@ pub struct Layout {
     pub keys: u64,
     /// Keys in one folder.
     pub folder_keys: u64,
+    /// For a kept tree: how many of the keys exist before the run.
+    pub kept_keys: Option<u64>,
 }
 
 impl Layout {
@@ -28,7 +31,13 @@ impl Layout {
             workload if workload.uses_keys() => (plan.keys, FOLDER_KEYS),
             _ => (0, FOLDER_KEYS),
         };
-        Self { root, keys, folder_keys }
+        Self { root, keys, folder_keys, kept_keys: None }
+    }
+
+    /// The kept tree at `root`, which has `present` of the plan's keys.
+    #[must_use]
+    pub fn kept(root: String, plan: &RunPlan, present: u64) -> Self {
+        Self { root, keys: plan.keys, folder_keys: FOLDER_KEYS, kept_keys: Some(present) }
     }
 
     /// Number of folders of keys.
@@ -47,6 +56,9 @@ impl Layout {
 
     /// Writes the path of a key.
     pub fn key(&self, key: u64, path: &mut String) {
+        if self.kept_keys.is_some() {
+            return kept_tree::key_path(&self.root, key, path);
+        }
         self.folder(key / self.folder_keys, path);
         path.push_str("/k");
         push_number(path, key);
@@ -91,7 +103,7 @@ mod tests {
 
     #[test]
     fn paths_are_below_the_root() {
-        let layout = Layout { root: "/a/r".to_owned(), keys: 2_001, folder_keys: 1_000 };
+        let layout = Layout { root: "/a/r".to_owned(), keys: 2_001, folder_keys: 1_000, kept_keys: None };
         let mut path = "old".to_owned();
         layout.key(1_999, &mut path);
         assert_eq!(path, "/a/r/f1/k1999");

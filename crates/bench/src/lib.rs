@@ -12,6 +12,7 @@ mod distribution;
 mod error;
 mod event_loop;
 mod interrupt;
+mod kept_tree;
 mod layout;
 mod outcome;
 mod pauses;
@@ -78,7 +79,7 @@ fn run_all(arguments: &Arguments) -> Result<(String, bool), BenchError> {
         } else {
             format!("{}\n{}", report::headline(&plan, &servers.text), report::table(&outcome))
         };
-        return Ok((result, is_sound(&outcome)));
+        return Ok((result, is_sound(&plan, &outcome)));
     };
     let targets = [&servers, &other];
     let (outcomes, rounds) = run_in_turns(targets, &plan, arguments.rounds)?;
@@ -88,10 +89,13 @@ fn run_all(arguments: &Arguments) -> Result<(String, bool), BenchError> {
     } else {
         format!("{}\n{}", report::headline(&plan, "two targets in turns"), report::compare_table(names, outcomes, rounds))
     };
-    Ok((result, outcomes.into_iter().all(is_sound)))
+    Ok((result, outcomes.into_iter().all(|outcome| is_sound(&plan, outcome))))
 }
 
-fn is_sound(outcome: &RunResult) -> bool {
+fn is_sound(plan: &RunPlan, outcome: &RunResult) -> bool {
+    if plan.workload == Workload::Fill {
+        return outcome.stats.disorder == 0 && outcome.stats.failures() == 0 && !interrupt::requested();
+    }
     outcome.stats.disorder == 0 && outcome.stats.operations() > 0
 }
 
@@ -119,12 +123,15 @@ fn run_in_turns(targets: [&Servers; 2], plan: &RunPlan, rounds: u32) -> Result<(
     Ok((sums, rounds))
 }
 
-/// Creates the znodes, puts load on the servers, and deletes the znodes in any case.
+/// Creates the znodes, puts load on the servers, and deletes the znodes in any case, unless they are a kept tree.
 fn run_once(servers: &Servers, plan: &RunPlan) -> Result<RunResult, BenchError> {
     if plan.workload == Workload::Sessions {
         // Errors that stop every session are reported before thousands of them are tried.
         prepare::open(servers, plan)?.close()?;
         return started(session_load::run(servers, plan)?);
+    }
+    if let Some(path) = &plan.tree {
+        return started(steady_load::run(servers, plan, &prepare::open_tree(servers, plan, path)?)?);
     }
     let layout = Layout::new(&servers.chroot, plan);
     let created = match prepare::create_root(servers, plan, &layout) {

@@ -12,6 +12,7 @@ use paddock_proto::error_code::ErrorCode;
 use super::args::RunPlan;
 use super::error::BenchError;
 use super::interrupt;
+use super::kept_tree;
 use super::layout::Layout;
 use super::workload::Workload;
 
@@ -33,6 +34,26 @@ pub fn open(servers: &Servers, plan: &RunPlan) -> Result<Session, SessionError> 
         ..Options::default()
     };
     Session::open(&servers.hosts, options)
+}
+
+/// Finds the kept tree at `path`; for a fill, creates its first znodes.
+///
+/// # Errors
+/// When a server refuses, the connection breaks, or keys are missing that the run does not create.
+pub fn open_tree(servers: &Servers, plan: &RunPlan, path: &str) -> Result<Layout, BenchError> {
+    let root = format!("{}{path}", servers.chroot);
+    let mut session = open(servers, plan)?;
+    if plan.workload == Workload::Fill {
+        kept_tree::create_parents(&mut session, &root)?;
+    }
+    let present = kept_tree::count_keys(&mut session, &root, plan.keys)?;
+    // A session that cannot be closed ends by its timeout.
+    let _ = session.close();
+    if present < plan.keys && plan.workload != Workload::Fill {
+        let why = format!("{root} has {present} of {} keys: run the workload fill with the same --tree and --keys first", plan.keys);
+        return Err(BenchError::Argument { what: "--tree".to_owned(), why });
+    }
+    Ok(Layout::kept(root, plan, present))
 }
 
 /// Creates the root of the run. Gives the session for the rest.

@@ -1,5 +1,7 @@
 //! Steady workloads: each connection keeps a number of requests in flight, or a schedule sets the time of each.
 
+use std::ops::Range;
+
 use fastrand::Rng;
 use paddock_client::frames::{Reply, Request};
 use paddock_client::servers::Servers;
@@ -11,6 +13,7 @@ use super::distribution::Keys;
 use super::error::BenchError;
 use super::event_loop::{EventLoop, Load};
 use super::interrupt;
+use super::kept_tree;
 use super::layout::Layout;
 use super::outcome::{CONNECTION_LOSS, OPERATION_TIMEOUT, RunResult};
 use super::progress::ProgressLine;
@@ -50,6 +53,8 @@ struct SteadyLoad<'a> {
     path: String,
     parts: Vec<String>,
     makers: Vec<RequestBuilder>,
+    /// Keys that a fill has yet to create.
+    missing: Range<u64>,
     window: Window,
     schedule: Option<RateSchedule>,
     is_running: bool,
@@ -112,6 +117,7 @@ impl<'a> SteadyLoad<'a> {
             path: String::new(),
             parts: Vec::new(),
             makers: vec![RequestBuilder::default(); plan.connections],
+            missing: layout.kept_keys.unwrap_or(0)..layout.keys,
             window: Window::closed(),
             schedule: None,
             is_running: false,
@@ -178,7 +184,21 @@ impl<'a> SteadyLoad<'a> {
 
     /// Puts the next operation of this connection into its buffer.
     fn issue(&mut self, connection: &mut LoadConnection, since: u64, now: u64) {
+        let is_kept = self.layout.kept_keys.is_some();
+        if is_kept && !matches!(self.plan.workload, Workload::Get | Workload::Exists) {
+            self.random.fill(&mut self.data);
+        }
         match self.plan.workload {
+            // A fill that went on after a failure would leave a gap, which the next one does not find.
+            Workload::Fill if self.missing.is_empty() || self.stats.failures() > 0 => return self.window.close(now),
+            Workload::Fill => connection.send_encoded(OperationKind::Multi, since, |xid, out| {
+                kept_tree::encode_multi(&self.layout.root, &mut self.missing, &mut self.data, &mut self.random, xid, out);
+            }),
+            Workload::Create if is_kept => {
+                // Not from the seed: a repeated run needs new names.
+                kept_tree::sibling_path(&self.layout.root, self.keys.draw(&mut self.random), fastrand::u64(..), &mut self.path);
+                connection.send(&Request::Create(&self.path, &self.data), OperationKind::Create, since);
+            }
             Workload::Get => self.on_key(connection, OperationKind::Get, since),
             Workload::Exists => self.on_key(connection, OperationKind::Exists, since),
             Workload::Set | Workload::Failover => self.on_key(connection, OperationKind::Set, since),

@@ -39,6 +39,8 @@ pub enum Workload {
     Sessions,
     /// setData, to measure the longest time without an acknowledged write.
     Failover,
+    /// multis that create the missing keys of a kept tree.
+    Fill,
 }
 
 impl Workload {
@@ -84,9 +86,10 @@ impl FromStr for Workload {
             "watch" => Self::Watch,
             "sessions" => Self::Sessions,
             "failover" => Self::Failover,
+            "fill" => Self::Fill,
             _ => {
                 return Err("not one of get, exists, children[:N], set, create, delete, mixed[:READS], multi[:N], watch, sessions, \
-                            failover"
+                            failover, fill"
                     .to_owned());
             }
         };
@@ -108,6 +111,7 @@ impl fmt::Display for Workload {
             Self::Watch => write!(f, "watch"),
             Self::Sessions => write!(f, "sessions"),
             Self::Failover => write!(f, "failover"),
+            Self::Fill => write!(f, "fill"),
         }
     }
 }
