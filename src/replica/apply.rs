@@ -65,6 +65,9 @@ impl Replica {
         if let Role::Leading(leading) = &mut self.role {
             leading.overlay.applied(tree.last_zxid(), tree.digest());
         }
+        if !tree.is_braked() {
+            tree.write_layer();
+        }
         effects.batch_ended();
     }
 

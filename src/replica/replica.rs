@@ -82,7 +82,8 @@ impl Replica {
     #[must_use]
     pub fn standalone(settings: ReplicaSettings, shared: Arc<Shared>, sessions: &[(SessionId, i32)], now: Now) -> Self {
         let (last_zxid, digest) = {
-            let tree = shared.tree.read();
+            let mut tree = shared.tree.write();
+            tree.set_committed(true);
             (tree.last_zxid(), tree.digest())
         };
         let zab = standalone(&settings, last_zxid, now);

@@ -44,6 +44,7 @@ impl Replica {
     fn start_serving(&mut self, state: ServerState, now: Now) {
         // A snapshot of a Java leader may hold later txns than its zxid says. All of them are applied by now.
         self.shared.tree.write().set_fuzzy(false);
+        self.shared.tree.write().set_committed(true);
         self.role = if state == ServerState::Leading {
             self.common.sessions.start_leading(now.monotonic_ms);
             Role::Leading(Leading::new(self.common.settings.seed, self.shared.tree.read().digest()))
@@ -54,6 +55,7 @@ impl Replica {
     }
 
     fn stop_serving(&mut self, looking_since_ms: Option<i64>) {
+        self.shared.tree.write().set_committed(false);
         self.role = Role::Idle { looking_since_ms };
         self.common.syncs.clear();
         self.common.sessions.stop_serving();

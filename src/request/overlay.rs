@@ -12,6 +12,7 @@ use hashbrown::hash_table::Entry;
 use crate::ids::Zxid;
 use crate::tree::acl::AclList;
 use crate::tree::data_tree::{DataTree, listed_bytes};
+use crate::tree::path::canonical;
 use crate::tree::stat::StatFields;
 
 /// An existing znode, as the overlay or the tree has it.
@@ -123,13 +124,13 @@ impl Overlay {
         {
             return self.change(number).record.clone();
         }
-        let id = tree.find(key)?;
+        let znode = tree.get(key)?;
         Some(Record {
-            stat: tree.stat_fields(id),
-            child_count: tree.child_count(id),
-            acl: Arc::clone(tree.acl(id)),
-            data_len: tree.data(id).map_or(0, <[u8]>::len),
-            digest: tree.node_digest(id),
+            stat: znode.stat_fields(),
+            child_count: znode.child_count(),
+            acl: Arc::clone(znode.acl()),
+            data_len: znode.data_len(),
+            digest: znode.digest(),
         })
     }
 
@@ -251,10 +252,6 @@ impl Overlay {
             (&*change.path, change.record.is_some())
         })
     }
-}
-
-fn canonical(path: &str) -> &str {
-    if path == "/" { "" } else { path }
 }
 
 #[cfg(test)]

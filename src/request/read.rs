@@ -18,8 +18,8 @@ use crate::proto::reply::{PING_XID, encode_frame, encode_header};
 use crate::tree::acl::{Identity, perms};
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::acl_records;
-use crate::tree::store::NodeId;
 use crate::tree::watch::{WatchAccess, Watcher, modes};
+use crate::tree::znode::Znode;
 
 /// The zxid of events that setWatches sends for changes that the client missed.
 const CATCH_UP_ZXID: Zxid = Zxid(-1);
@@ -163,12 +163,12 @@ impl<'a> ReadContext<'a> {
         }
     }
 
-    fn readable(&self, id: NodeId, wanted: i32) -> Result<NodeId, ErrorCode> {
-        if self.skip_acl || self.tree.acl(id).allows(wanted, self.identities) { Ok(id) } else { Err(ErrorCode::NO_AUTH) }
+    fn readable(&self, znode: Znode<'a>, wanted: i32) -> Result<Znode<'a>, ErrorCode> {
+        if self.skip_acl || znode.acl().allows(wanted, self.identities) { Ok(znode) } else { Err(ErrorCode::NO_AUTH) }
     }
 
-    fn node(&self, path: &str, wanted: i32) -> Result<NodeId, ErrorCode> {
-        self.tree.find(path).ok_or(ErrorCode::NO_NODE).and_then(|id| self.readable(id, wanted))
+    fn node(&self, path: &str, wanted: i32) -> Result<Znode<'a>, ErrorCode> {
+        self.tree.get(path).ok_or(ErrorCode::NO_NODE).and_then(|znode| self.readable(znode, wanted))
     }
 
     fn watch(&mut self, path: &str, added: u8) {
@@ -180,14 +180,14 @@ impl<'a> ReadContext<'a> {
 
     fn get_data(&mut self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let (path, watch) = path_and_watch(reader)?;
-        let id = self.node(&path, perms::READ)?;
+        let znode = self.node(&path, perms::READ)?;
         if watch {
             self.watch(&path, modes::DATA);
         }
-        let data = self.tree.data(id);
-        writer::write_buffer(out, data);
-        self.tree.stat(id).encode(out);
-        self.tell(&path, data.map_or(0, <[u8]>::len));
+        let data = znode.data();
+        writer::write_buffer(out, data.as_deref());
+        znode.stat().encode(out);
+        self.tell(&path, data.as_deref().map_or(0, <[u8]>::len));
         Ok(())
     }
 
@@ -196,40 +196,41 @@ impl<'a> ReadContext<'a> {
         if path.contains('\0') {
             return Err(ErrorCode::BAD_ARGUMENTS.into());
         }
-        let found = self.tree.find(&path).map(|id| self.readable(id, perms::READ)).transpose()?;
+        let found = self.tree.get(&path).map(|znode| self.readable(znode, perms::READ)).transpose()?;
         if watch {
             self.watch(&path, modes::DATA);
         }
-        self.tree.stat(found.ok_or(ErrorCode::NO_NODE)?).encode(out);
+        found.ok_or(ErrorCode::NO_NODE)?.stat().encode(out);
         self.tell(&path, 0);
         Ok(())
     }
 
     fn get_children(&mut self, op: OpCode, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let (path, watch) = path_and_watch(reader)?;
-        let id = self.node(&path, perms::READ)?;
+        let znode = self.node(&path, perms::READ)?;
         if watch {
             self.watch(&path, modes::CHILD);
         }
-        let names_bytes = self.encode_children(id, out);
+        let names_bytes = self.encode_children(&znode, out);
         if op == OpCode::GET_CHILDREN2 {
-            self.tree.stat(id).encode(out);
+            znode.stat().encode(out);
         }
         self.tell(&path, names_bytes);
         Ok(())
     }
 
     /// Returns the total length of the names, bytes.
-    fn encode_children(&self, id: NodeId, out: &mut Vec<u8>) -> usize {
-        let (count, names) = (self.tree.child_count(id), self.tree.child_names(id));
-        (count as i32).encode(out);
-        if count < child_order::LONG { encode_names(child_order::sorted(names, count), out) } else { encode_names(names, out) }
+    fn encode_children(&self, znode: &Znode<'_>, out: &mut Vec<u8>) -> usize {
+        match znode.memory_id() {
+            Some(id) => encode_list(znode.child_count(), self.tree.child_names(id), out),
+            None => encode_list(znode.child_count(), znode.child_names().iter().map(AsRef::as_ref), out),
+        }
     }
 
     fn get_acl(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let path = records::GetAclRequest::decode(reader)?.path.ok_or(Failure::Undecodable)?;
-        let id = self.node(&path, perms::READ | perms::ADMIN)?;
-        let list = self.tree.acl(id);
+        let znode = self.node(&path, perms::READ | perms::ADMIN)?;
+        let list = znode.acl();
         let mut records = acl_records(list);
         if !self.skip_acl && !list.allows(perms::ADMIN, self.identities) {
             for id in records.iter_mut().map(|record| &mut record.id).filter(|id| id.scheme.as_deref() == Some("digest")) {
@@ -237,7 +238,7 @@ impl<'a> ReadContext<'a> {
             }
         }
         Some(records).encode(out);
-        self.tree.stat(id).encode(out);
+        znode.stat().encode(out);
         Ok(())
     }
 
@@ -255,9 +256,9 @@ impl<'a> ReadContext<'a> {
 
     fn get_all_children_number(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let path = records::GetAllChildrenNumberRequest::decode(reader)?.path.ok_or(Failure::Undecodable)?;
-        let id = self.node(&path, perms::READ)?;
+        let znode = self.node(&path, perms::READ)?;
         // Java counts the keys that begin with "path/": for "" that takes in "/" itself.
-        (self.tree.descendant_count(id) as i32 + i32::from(path.is_empty())).encode(out);
+        (znode.descendant_count() as i32 + i32::from(path.is_empty())).encode(out);
         Ok(())
     }
 
@@ -331,32 +332,32 @@ impl<'a> ReadContext<'a> {
     }
 
     fn catch_up(&mut self, path: &str, mode: u8, relative_zxid: i64, events: &mut Vec<u8>) {
-        let Some(id) = self.tree.find(path) else {
+        let Some(znode) = self.tree.get(path) else {
             encode_event(events, CATCH_UP_ZXID, EventType::NodeDeleted, path);
             return;
         };
-        let stat = self.tree.stat_fields(id);
+        let stat = znode.stat_fields();
         let (changed, event) = match mode {
             modes::DATA => (stat.mzxid, EventType::NodeDataChanged),
             _ => (stat.pzxid, EventType::NodeChildrenChanged),
         };
         if changed > relative_zxid {
-            self.send_if_readable(id, event, path, events);
+            self.send_if_readable(znode, event, path, events);
         } else {
             self.watch(path, mode);
         }
     }
 
     fn catch_up_exist(&mut self, path: &str, events: &mut Vec<u8>) {
-        match self.tree.find(path) {
-            Some(id) => self.send_if_readable(id, EventType::NodeCreated, path, events),
+        match self.tree.get(path) {
+            Some(znode) => self.send_if_readable(znode, EventType::NodeCreated, path, events),
             None => self.watch(path, modes::DATA),
         }
     }
 
     /// Since 3.9.6 a catch-up event is sent only to clients that may read the znode now.
-    fn send_if_readable(&self, id: NodeId, event: EventType, path: &str, events: &mut Vec<u8>) {
-        if self.readable(id, perms::READ).is_ok() {
+    fn send_if_readable(&self, znode: Znode<'a>, event: EventType, path: &str, events: &mut Vec<u8>) {
+        if self.readable(znode, perms::READ).is_ok() {
             encode_event(events, CATCH_UP_ZXID, event, path);
         }
     }
@@ -403,15 +404,15 @@ impl<'a> ReadContext<'a> {
                 records::MultiHeader { type_: -1, done: false, err: error.0 }.encode(out);
                 error.0.encode(out);
             }
-            Ok(id) => {
+            Ok(znode) => {
                 records::MultiHeader { type_: op.0, done: false, err: 0 }.encode(out);
                 let found_bytes = if op == OpCode::GET_DATA {
-                    let data = self.tree.data(id);
-                    writer::write_buffer(out, data);
-                    self.tree.stat(id).encode(out);
-                    data.map_or(0, <[u8]>::len)
+                    let data = znode.data();
+                    writer::write_buffer(out, data.as_deref());
+                    znode.stat().encode(out);
+                    data.as_deref().map_or(0, <[u8]>::len)
                 } else {
-                    self.encode_children(id, out)
+                    self.encode_children(&znode, out)
                 };
                 self.tell(path, found_bytes);
             }
@@ -425,6 +426,12 @@ const MULTI_END: records::MultiHeader = records::MultiHeader { type_: -1, done: 
 fn broken_multi(mut built: Vec<u8>) -> Failure {
     MULTI_END.encode(&mut built);
     Failure::BrokenMulti(built)
+}
+
+/// Appends `count` names, which come newest first, and returns their bytes.
+fn encode_list<'a>(count: u32, names: impl Iterator<Item = &'a str>, out: &mut Vec<u8>) -> usize {
+    (count as i32).encode(out);
+    if count < child_order::LONG { encode_names(child_order::sorted(names, count), out) } else { encode_names(names, out) }
 }
 
 /// Gives the bytes of all names.

@@ -331,9 +331,26 @@ impl AclTable {
 
     /// Counts one more use of an id.
     pub fn add_use(&mut self, id: AclId) {
+        self.add_uses(id, 1);
+    }
+
+    pub(super) fn add_uses(&mut self, id: AclId, uses: u64) {
         if let Some(interned) = self.by_id.get_mut(&id.0) {
-            interned.use_count += 1;
+            interned.use_count += uses;
         }
+    }
+
+    /// Counts the use by a znode of a snapshot. An id that the snapshot lacks gets a list that allows nothing.
+    pub(super) fn add_loaded_use(&mut self, id: AclId) {
+        if !self.contains(id) {
+            self.put(id.0, vec![AclEntry { perms: 0, who: Identity::new("world", "anyone") }]);
+        }
+        self.add_use(id);
+    }
+
+    /// The number of znodes with a list.
+    pub(super) fn use_count(&self, id: AclId) -> u64 {
+        self.by_id.get(&id.0).map_or(0, |interned| interned.use_count)
     }
 
     /// Counts one use less; the last one removes the list.

@@ -118,7 +118,7 @@ impl DataTree {
             Body::SetData(txn) => self.apply_set_data(header, op, txn, observer),
             Body::SetAcl(txn) => self.apply_set_acl(txn),
             Body::Check(_) => Applied::Checked,
-            Body::CreateSession(_) => Applied::Session,
+            Body::CreateSession(txn) => self.apply_session(header, Some(txn.time_out)),
             Body::CloseSession(txn) => self.apply_close(header, txn.as_ref(), observer),
             Body::Error(txn) => Applied::Failed(ErrorCode(txn.err)),
             Body::Multi(_) => Applied::Failed(ErrorCode::MARSHALLING_ERROR),
@@ -141,7 +141,7 @@ impl DataTree {
         let zxid = Zxid(header.zxid);
         let Some(parent) = self.parent_of(path) else { return Applied::Failed(ErrorCode::NO_NODE) };
         let acl = self.acls.intern_records(acl.as_deref().unwrap_or_default());
-        if let Some(existing) = self.find(path) {
+        if let Some(existing) = self.load(path) {
             self.set_acl(existing, acl, None);
             if op == OpCode::CREATE {
                 self.raise_cversion(parent, parent_cversion, zxid);
@@ -160,7 +160,7 @@ impl DataTree {
         let Some(parent) = self.parent_of(path) else {
             return Applied::Failed(ErrorCode::NO_NODE);
         };
-        let Some(id) = self.find(path).filter(|_| path.len() > 1) else {
+        let Some(id) = self.load(path).filter(|_| path.len() > 1) else {
             self.raise_pzxid(parent, pzxid);
             return Applied::Failed(ErrorCode::NO_NODE);
         };
@@ -181,10 +181,10 @@ impl DataTree {
         observer: &mut impl Observer,
     ) -> Applied<'a> {
         let path = text(&txn.path);
-        let Some(id) = self.find(path) else { return Applied::Failed(ErrorCode::NO_NODE) };
+        let Some(id) = self.load(path) else { return Applied::Failed(ErrorCode::NO_NODE) };
         let zxid = Zxid(header.zxid);
         self.set_data(id, path, txn.data.as_deref(), txn.version, zxid, header.time);
-        observer.written(path, self.data(id).map_or(0, <[u8]>::len));
+        observer.written(path, txn.data.as_deref().map_or(0, <[u8]>::len));
         observer.changed(EventType::NodeDataChanged, path, zxid, self.acl(id));
         let stat = self.stat(id);
         match op {
@@ -194,7 +194,7 @@ impl DataTree {
     }
 
     fn apply_set_acl(&mut self, txn: &records::SetAclTxn<'_>) -> Applied<'static> {
-        let Some(id) = self.find(text(&txn.path)) else { return Applied::Failed(ErrorCode::NO_NODE) };
+        let Some(id) = self.load(text(&txn.path)) else { return Applied::Failed(ErrorCode::NO_NODE) };
         let acl = self.acls.intern_records(txn.acl.as_deref().unwrap_or_default());
         self.set_acl(id, acl, Some(txn.version));
         Applied::Changed { op: OpCode::SET_ACL, stat: self.stat(id) }
@@ -223,6 +223,14 @@ impl DataTree {
             if self.apply_delete(zxid, pzxid, path, observer) == Applied::Deleted {
                 observer.ephemeral_deleted(SessionId(header.client_id), path, zxid);
             }
+        }
+        self.apply_session(header, None)
+    }
+
+    /// The replica has the table of sessions. A disk store keeps their timeouts with the znodes of the same zxid.
+    fn apply_session(&mut self, header: &TxnHeader, timeout_ms: Option<i32>) -> Applied<'static> {
+        if let Some(disk) = &mut self.disk {
+            disk.session_changed(header.client_id, timeout_ms);
         }
         Applied::Session
     }

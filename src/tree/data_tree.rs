@@ -8,6 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::acl::{AclEntry, AclId, AclList, AclTable, Identity, perms};
+use super::disk::DiskStore;
 use super::path;
 use super::quota::{self, QuotaIndex, StatsTrack};
 use super::snapshot_walk::{self, Frozen};
@@ -16,9 +17,6 @@ use super::store::{NewNode, NodeId, ROOT, Store};
 use crate::ids::{SessionId, Zxid};
 use crate::proto::limits::{CHILDREN_PER_QUICK_LIST_MAX, LONG_NAMES_KIB_PER_QUICK_LIST_MAX};
 use crate::proto::records::data::Stat;
-
-/// Subtrees with more znodes than this are counted only once.
-const LARGE_SUBTREE: i64 = 1000;
 
 /// Interval between two remembered digests, in zxids (`DataTree.DIGEST_LOG_INTERVAL`).
 const DIGEST_LOG_INTERVAL: i64 = 128;
@@ -30,7 +28,10 @@ const ZNODE_RECORD_BYTES: u64 = 8 + 8 + 60;
 
 /// The whole state that txns change.
 pub struct DataTree {
+    /// All znodes, or those that a disk store has cached.
     pub(super) store: Store,
+    /// `None` for the memory store.
+    pub(super) disk: Option<Box<DiskStore>>,
     pub(super) acls: AclTable,
     /// Snapshots in progress.
     pub(super) walks: Mutex<Vec<Frozen>>,
@@ -41,14 +42,15 @@ pub struct DataTree {
     pub(super) ephemerals: BTreeMap<i64, Owned>,
     pub(super) containers: BTreeSet<NodeId>,
     pub(super) ttls: BTreeSet<NodeId>,
-    digest: u64,
+    /// Kept also while digests are off: a disk store outlives the setting.
+    pub(super) digest: u64,
     digest_enabled: bool,
     digest_log: VecDeque<(Zxid, u64)>,
     /// The tree may contain effects of txns that are still to be applied: its digest belongs to no zxid.
-    is_fuzzy: bool,
+    pub(super) is_fuzzy: bool,
     last_zxid: Zxid,
     /// The last txn before the newest epoch; unknown after a snapshot was loaded, until the next epoch begins.
-    epoch_began: Option<Zxid>,
+    pub(super) epoch_began: Option<Zxid>,
     rules: OwnerRules,
 }
 
@@ -63,6 +65,18 @@ pub(super) struct Owned {
 #[must_use]
 pub fn listed_bytes(path: &str) -> usize {
     size_of::<i32>() + path.len()
+}
+
+/// Whether listing children of this number and total length of names may take long.
+pub(super) fn is_long_list(count: u32, names_bytes: u64) -> bool {
+    count > CHILDREN_PER_QUICK_LIST_MAX || names_bytes >> 10 > LONG_NAMES_KIB_PER_QUICK_LIST_MAX.into()
+}
+
+pub(super) fn data_len(store: &Store, disk: Option<&DiskStore>, id: NodeId) -> usize {
+    match disk {
+        None => store.data(id).map_or(0, <[u8]>::len),
+        Some(disk) => disk.slots[id].data_len as usize,
+    }
 }
 
 /// A znode that is about to be created.
@@ -100,6 +114,7 @@ impl DataTree {
     pub fn bare(seed: u64, rules: OwnerRules, digest_enabled: bool) -> Self {
         let mut tree = Self {
             store: Store::new(seed, AclId::OPEN),
+            disk: None,
             acls: AclTable::default(),
             walks: Mutex::default(),
             quotas: QuotaIndex::default(),
@@ -136,7 +151,7 @@ impl DataTree {
 
     /// Adds `/zookeeper/config` where a snapshot of an old server lacks it (`ZKDatabase.initConfigInZKDatabase`).
     pub fn ensure_config_node(&mut self) {
-        if self.store.find(path::CONFIG).is_some() || self.store.find(path::ZOOKEEPER).is_none() {
+        if self.store.find(path::CONFIG).is_some() || self.load(path::ZOOKEEPER).is_none() {
             return;
         }
         let readable = AclEntry { perms: perms::READ, who: Identity::new("world", "anyone") };
@@ -145,7 +160,7 @@ impl DataTree {
     }
 
     pub(super) fn digest_of(&self, id: NodeId) -> u64 {
-        if self.digest_enabled { self.store.digest(id).map_or(0, u64::from) } else { 0 }
+        self.store.digest(id).map_or(0, u64::from)
     }
 
     /// Links a node and adds it to the indexes.
@@ -153,22 +168,33 @@ impl DataTree {
         let id = self.store.insert(parent, new);
         self.resize_subtrees(id, 1, new.data.map_or(0, <[u8]>::len) as i64);
         self.digest = self.digest.wrapping_add(self.digest_of(id));
-        match self.rules.kind(new.stat.ephemeral_owner) {
-            OwnerKind::None => {}
-            OwnerKind::Container => {
+        if new.stat.ephemeral_owner != 0 {
+            self.index_owner(id, new.path, new.stat.ephemeral_owner);
+        }
+        if let Some(disk) = &mut self.disk {
+            disk.created(&self.store, parent, id, new, self.rules);
+            disk.acl_used(&self.acls, new.acl);
+        }
+        self.walks.get_mut().iter_mut().for_each(|frozen| frozen.created(id));
+        id
+    }
+
+    /// A disk store has its index of containers and TTL znodes in the engine.
+    pub(super) fn index_owner(&mut self, id: NodeId, path: &str, owner: i64) {
+        match self.rules.kind(owner) {
+            OwnerKind::Container if self.disk.is_none() => {
                 self.containers.insert(id);
             }
-            OwnerKind::Ttl(_) => {
+            OwnerKind::Ttl(_) if self.disk.is_none() => {
                 self.ttls.insert(id);
             }
             OwnerKind::Ephemeral(session) => {
                 let owned = self.ephemerals.entry(session).or_default();
                 owned.ids.insert(id);
-                owned.listed_bytes += listed_bytes(new.path);
+                owned.listed_bytes += listed_bytes(path);
             }
+            _ => {}
         }
-        self.walks.get_mut().iter_mut().for_each(|frozen| frozen.created(id));
-        id
     }
 
     /// Adds a node of a snapshot. Parents come first; the path "" is the root.
@@ -176,10 +202,7 @@ impl DataTree {
     /// # Errors
     /// When the parent is missing or the node is there already: the snapshot is damaged.
     pub fn load_node(&mut self, path: &str, data: Option<&[u8]>, acl: AclId, stat: StatFields) -> Result<(), String> {
-        if !self.acls.contains(acl) {
-            self.acls.put(acl.0, vec![AclEntry { perms: 0, who: Identity::new("world", "anyone") }]);
-        }
-        self.acls.add_use(acl);
+        self.acls.add_loaded_use(acl);
         if path.is_empty() || path == "/" {
             self.digest = self.digest.wrapping_sub(self.digest_of(ROOT));
             self.store.set_data(ROOT, "", data, &stat);
@@ -196,9 +219,14 @@ impl DataTree {
     }
 
     /// The parent of a path, if it is there and the path can name a znode: "//a" is no child of the root, whose own path is "".
-    pub(super) fn parent_of(&self, path: &str) -> Option<NodeId> {
+    pub(super) fn parent_of(&mut self, path: &str) -> Option<NodeId> {
         let (parent, name) = path::split(path)?;
-        if name.is_empty() || parent == "/" { None } else { self.store.find(parent) }
+        if name.is_empty() || parent == "/" { None } else { self.load(parent) }
+    }
+
+    /// The znode at a path, in order to change it: a disk store caches it first.
+    pub(super) fn load(&mut self, path: &str) -> Option<NodeId> {
+        self.store.find(path).or_else(|| if self.disk.is_some() { self.load_uncached(path) } else { None })
     }
 
     /// Sets whether the tree may contain effects of txns that are still to be applied, as a snapshot does that a server took while it
@@ -210,14 +238,19 @@ impl DataTree {
     /// Compares the digest with the one that the leader computed for the txn applied last. False when they differ in a tree that is not
     /// fuzzy. A fuzzy tree is exact from the first txn on at which they are equal.
     pub fn agrees_with(&mut self, digest: u64) -> bool {
-        let is_same = self.digest == digest;
+        let is_same = self.digest() == digest;
         self.is_fuzzy &= !is_same;
         is_same || self.is_fuzzy
     }
 
-    /// Called before a node changes or is removed, so that a snapshot in progress keeps its old form.
-    fn before_change(&mut self, id: NodeId) {
-        snapshot_walk::before_change(self.walks.get_mut(), &self.store, id);
+    /// Called before a node changes or is removed, so that a snapshot in progress keeps its old form, or the layer its new one.
+    pub(super) fn before_change(&mut self, id: NodeId) {
+        let walks = self.walks.get_mut();
+        if let Some(disk) = &mut self.disk {
+            disk.changing(&self.store, id);
+        } else if !walks.is_empty() {
+            snapshot_walk::before_change(walks, &self.store, id);
+        }
     }
 
     fn change_stat(&mut self, id: NodeId, old: &StatFields, new: &StatFields) {
@@ -251,7 +284,8 @@ impl DataTree {
 
     /// Removes a znode and its subtree: in replay over a fuzzy snapshot, its descendants come from later txns.
     pub(super) fn remove_subtree(&mut self, id: NodeId, path: &str) {
-        if self.store.child_count(id) > 0 {
+        if self.child_count(id) > 0 {
+            self.cache_subtree(id, usize::MAX);
             for below in self.descendants(id).into_iter().rev() {
                 let path = self.store.path(below);
                 self.remove(below, &path);
@@ -277,12 +311,15 @@ impl DataTree {
             self.before_change(parent);
         }
         self.quota_node_deleted(path);
-        let bytes = self.store.data(id).map_or(0, <[u8]>::len) as i64;
+        let bytes = self.data_len(id) as i64;
         self.count_in_quota(path, -1, -bytes);
         self.resize_subtrees(id, -1, -bytes);
         self.subtree_sizes.remove(&id);
         self.digest = self.digest.wrapping_sub(self.digest_of(id));
         self.forget_owner(id, path);
+        if let Some(disk) = &mut self.disk {
+            disk.deleting(&self.store, id, path);
+        }
         let acl = self.store.remove(id);
         self.acls.release(acl);
     }
@@ -319,131 +356,36 @@ impl DataTree {
     /// Replaces data and version.
     pub(super) fn set_data(&mut self, id: NodeId, path: &str, data: Option<&[u8]>, version: i32, zxid: Zxid, time_ms: i64) {
         self.before_change(id);
-        let old_len = self.store.data(id).map_or(0, <[u8]>::len) as i64;
+        let old_len = self.data_len(id) as i64;
         let mut stat = self.store.stat(id);
         self.digest = self.digest.wrapping_sub(self.digest_of(id));
         (stat.version, stat.mzxid, stat.mtime) = (version, zxid.0, time_ms);
-        self.store.set_data(id, path, data, &stat);
+        self.put_data(id, path, data, &stat);
         self.digest = self.digest.wrapping_add(self.digest_of(id));
         let more = data.map_or(0, <[u8]>::len) as i64 - old_len;
         self.resize_subtrees(id, 0, more);
         self.count_in_quota(path, 0, more);
     }
 
+    pub(super) fn put_data(&mut self, id: NodeId, path: &str, data: Option<&[u8]>, stat: &StatFields) {
+        if let Some(disk) = &mut self.disk {
+            disk.data_replaced(id, data.map_or(0, <[u8]>::len));
+        }
+        self.store.set_data(id, path, data, stat);
+    }
+
     /// Replaces the ACL by an interned one, counted as used, and the ACL version if a new one is given.
     pub(super) fn set_acl(&mut self, id: NodeId, acl: AclId, aversion: Option<i32>) {
         self.before_change(id);
         let old = self.store.set_acl(id, acl);
+        if let Some(disk) = &mut self.disk {
+            disk.acl_used(&self.acls, acl);
+            disk.acl_released(old);
+        }
         self.acls.release(old);
         if let Some(aversion) = aversion {
             let old = self.store.stat(id);
             self.change_stat(id, &old, &StatFields { aversion, ..old });
-        }
-    }
-
-    fn quota_node_created(&mut self, path: &str) {
-        if !path.starts_with(path::QUOTA) {
-            return;
-        }
-        match path::split(path) {
-            Some((parent, quota::LIMITS)) => self.quotas.add(quota::trim(parent)),
-            Some((parent, quota::STATS)) => self.recount_quota(quota::trim(parent)),
-            _ => {}
-        }
-    }
-
-    fn quota_node_deleted(&mut self, path: &str) {
-        if let Some((parent, quota::LIMITS)) = path::split(path).filter(|_| path.starts_with(path::QUOTA)) {
-            self.quotas.remove(quota::trim(parent));
-        }
-    }
-
-    fn count_in_quota(&mut self, path: &str, count: i64, bytes: i64) {
-        let Some(quota_path) = self.quotas.nearest(path) else { return };
-        let stats_path = quota::stats_path(quota_path);
-        let Some(id) = self.store.find(&stats_path) else { return };
-        let Some(track) = StatsTrack::parse(self.store.data(id)) else { return };
-        self.rewrite_quota_stats(id, &stats_path, &track.changed_by(count, bytes));
-    }
-
-    /// Rewrites a usage in place: neither version nor mzxid change, and no watch fires.
-    fn rewrite_quota_stats(&mut self, id: NodeId, stats_path: &str, track: &StatsTrack) {
-        self.before_change(id);
-        let (old_len, text) = (self.store.data(id).map_or(0, <[u8]>::len), track.to_text());
-        let stat = self.store.stat(id);
-        self.store.set_data(id, stats_path, Some(text.as_bytes()), &stat);
-        self.resize_subtrees(id, 0, text.len() as i64 - old_len as i64);
-    }
-
-    fn recount_quota(&mut self, of: &str) {
-        let stats_path = quota::stats_path(of);
-        let Some(id) = self.store.find(&stats_path) else { return };
-        let node = self.store.find(of).filter(|_| !of.is_empty());
-        let (count, bytes) = node.map_or((0, 0), |node| self.subtree_size(node));
-        self.rewrite_quota_stats(id, &stats_path, &StatsTrack::usage(count, bytes));
-    }
-
-    /// Number of znodes in a subtree, its root included, and the bytes of their data. A large subtree is counted once, together with the
-    /// large ones in it: each of them may have a quota.
-    fn subtree_size(&mut self, id: NodeId) -> (i64, i64) {
-        let (store, sizes) = (&self.store, &mut self.subtree_sizes);
-        if let Some(&size) = sizes.get(&id) {
-            return size;
-        }
-        let alone = |id| (1, store.data(id).map_or(0, <[u8]>::len) as i64);
-        let sum = |one: (i64, i64), other: (i64, i64)| (one.0 + other.0, one.1 + other.1);
-        let mut open = vec![(id, store.children(id), alone(id))];
-        loop {
-            let (parent, children, size) = open.last_mut().expect("it ends with the first");
-            if let Some(child) = children.next() {
-                match sizes.get(&child) {
-                    Some(&known) => *size = sum(*size, known),
-                    None if store.child_count(child) == 0 => *size = sum(*size, alone(child)),
-                    None => open.push((child, store.children(child), alone(child))),
-                }
-                continue;
-            }
-            let (counted, size) = (*parent, *size);
-            open.pop();
-            if counted == id || size.0 > LARGE_SUBTREE {
-                sizes.insert(counted, size);
-            }
-            match open.last_mut() {
-                Some((.., above)) => *above = sum(*above, size),
-                None => return size,
-            }
-        }
-    }
-
-    /// Adds to the size of a znode, and so to the sizes of all counted subtrees that contain it.
-    fn resize_subtrees(&mut self, id: NodeId, znodes: i64, bytes: i64) {
-        if self.subtree_sizes.is_empty() {
-            return;
-        }
-        let mut next = Some(id);
-        while let Some(id) = next {
-            if let Some(size) = self.subtree_sizes.get_mut(&id) {
-                *size = (size.0 + znodes, size.1 + bytes);
-            }
-            next = self.store.parent(id);
-        }
-    }
-
-    /// Finds all quotas and recounts them, after a snapshot was loaded and before the log is replayed (`DataTree.setupQuota`).
-    pub fn setup_quotas(&mut self) {
-        let Some(root) = self.store.find(path::QUOTA) else { return };
-        let mut pending = vec![root];
-        let mut found = Vec::new();
-        while let Some(id) = pending.pop() {
-            pending.extend(self.store.children(id));
-            if self.store.name(id) == quota::LIMITS && self.store.child_count(id) == 0 {
-                found.push(self.store.path(self.store.parent(id).expect("a limits node has a parent")));
-            }
-        }
-        for parent in found {
-            let of = quota::trim(&parent).to_owned();
-            self.quotas.add(&of);
-            self.recount_quota(&of);
         }
     }
 
@@ -475,7 +417,7 @@ impl DataTree {
         (self.last_zxid, self.epoch_began) = (zxid, None);
     }
 
-    /// The znode at a path; "" and "/" are the root.
+    /// The znode at a path; "" and "/" are the root. In a disk store ids reach only what is cached: [`Self::get`] reaches all.
     #[must_use]
     pub fn find(&self, path: &str) -> Option<NodeId> {
         self.store.find(path)
@@ -490,7 +432,11 @@ impl DataTree {
     /// The stat as clients see it.
     #[must_use]
     pub fn stat(&self, id: NodeId) -> Stat {
-        self.store.stat(id).visible(self.store.data(id).map_or(0, <[u8]>::len), self.store.child_count(id), self.rules)
+        self.store.stat(id).visible(self.data_len(id), self.child_count(id), self.rules)
+    }
+
+    pub(super) fn data_len(&self, id: NodeId) -> usize {
+        data_len(&self.store, self.disk.as_deref(), id)
     }
 
     /// The data; `None` is null.
@@ -507,26 +453,29 @@ impl DataTree {
     /// Number of children.
     #[must_use]
     pub fn child_count(&self, id: NodeId) -> u32 {
-        self.store.child_count(id)
+        self.disk.as_ref().map_or_else(|| self.store.child_count(id), |disk| disk.slots[id].child_count)
     }
 
     /// Whether listing a znode's children may take long, for their number or for their names.
     #[must_use]
     pub fn has_long_list(&self, id: NodeId) -> bool {
-        self.store.has_long_list(id, CHILDREN_PER_QUICK_LIST_MAX, LONG_NAMES_KIB_PER_QUICK_LIST_MAX)
+        match &self.disk {
+            None => self.store.has_long_list(id, CHILDREN_PER_QUICK_LIST_MAX, LONG_NAMES_KIB_PER_QUICK_LIST_MAX),
+            Some(disk) => is_long_list(disk.slots[id].child_count, disk.slots[id].names_bytes),
+        }
     }
 
-    /// Whether that has been so for any znode.
+    /// Whether that may have been so for any znode.
     #[must_use]
     pub fn had_long_list(&self) -> bool {
-        self.store.had_long_list(CHILDREN_PER_QUICK_LIST_MAX, LONG_NAMES_KIB_PER_QUICK_LIST_MAX)
+        self.disk.is_some() || self.store.had_long_list(CHILDREN_PER_QUICK_LIST_MAX, LONG_NAMES_KIB_PER_QUICK_LIST_MAX)
     }
 
     /// Number of descendants.
     #[must_use]
     pub fn descendant_count(&self, id: NodeId) -> usize {
         if id == ROOT {
-            return self.store.len() - 1;
+            return self.node_count() - 2;
         }
         self.descendants(id).len()
     }
@@ -576,16 +525,14 @@ impl DataTree {
     /// A container that never had a child is kept for `never_used_ms`, for ever if that is 0.
     #[must_use]
     pub fn reapable(&self, now_ms: i64, never_used_ms: i64, most: usize) -> Vec<String> {
-        let is_due_container = |id: &NodeId| {
-            let stat = self.store.stat(*id);
-            self.store.child_count(*id) == 0 && (stat.cversion > 0 || never_used_ms != 0 && now_ms - stat.mtime > never_used_ms)
-        };
-        let is_due_ttl = |id: &NodeId| {
-            let stat = self.store.stat(*id);
-            let OwnerKind::Ttl(ttl_ms) = self.rules.kind(stat.ephemeral_owner) else { return false };
-            self.store.child_count(*id) == 0 && now_ms - stat.mtime > ttl_ms
-        };
-        let due = self.containers.iter().filter(|id| is_due_container(id)).chain(self.ttls.iter().filter(|id| is_due_ttl(id)));
+        if let Some(frozen) = self.freeze() {
+            return frozen.reapable(now_ms, never_used_ms, most);
+        }
+        let due = self.containers.iter().chain(&self.ttls).filter(|&&id| {
+            let stat = self.store.stat(id);
+            self.store.child_count(id) == 0
+                && self.rules.kind(stat.ephemeral_owner).is_due(now_ms - stat.mtime, stat.cversion, never_used_ms)
+        });
         due.take(most).map(|&id| self.store.path(id)).collect()
     }
 
@@ -605,7 +552,7 @@ impl DataTree {
     /// The digest of the whole tree; 0 when digests are off.
     #[must_use]
     pub fn digest(&self) -> u64 {
-        self.digest
+        if self.digest_enabled { self.digest } else { 0 }
     }
 
     /// Whether digests are kept.
@@ -628,19 +575,19 @@ impl DataTree {
     /// Number of znodes as ZooKeeper counts them: the root twice.
     #[must_use]
     pub fn node_count(&self) -> usize {
-        self.store.len() + 1
+        self.disk.as_ref().map_or(self.store.len(), |disk| disk.znodes as usize) + 1
     }
 
     /// Bytes of all paths and data as ZooKeeper counts them: the root has the path `/` too.
     #[must_use]
     pub fn data_size(&self) -> u64 {
-        self.store.data_size() + 1
+        self.disk.as_ref().map_or(self.store.data_size(), |disk| disk.data_size) + 1
     }
 
     /// Approximate size of a snapshot in bytes, uncompressed.
     #[must_use]
     pub fn snapshot_bytes(&self) -> u64 {
-        self.store.data_size() + self.store.len() as u64 * ZNODE_RECORD_BYTES
+        self.data_size() - 1 + (self.node_count() as u64 - 1) * ZNODE_RECORD_BYTES
     }
 
     /// The table of ACLs.

@@ -15,9 +15,10 @@ const ZNODES_PER_TXN: usize = 4;
 const LOOKED_UP_BYTES_MAX: usize = 256;
 
 impl DataTree {
-    /// Checks a very small tree after each txn, and others after some, so that the mean time for a txn is the same.
+    /// Checks a very small tree after each txn, and others after some, so that the mean time for a txn is the same. A disk store is
+    /// checked by `FrozenTree::verify`.
     pub(super) fn check_at(&self, zxid: Zxid) {
-        if zxid.0 % (self.store.len() / ZNODES_PER_TXN + 1) as i64 == 0 {
+        if self.disk.is_none() && zxid.0 % (self.store.len() / ZNODES_PER_TXN + 1) as i64 == 0 {
             self.check();
         }
     }
@@ -30,7 +31,7 @@ impl DataTree {
         self.check_sizes(&nodes);
         self.check_owners(&nodes);
         let digest = nodes.iter().fold(0_u64, |sum, id| sum.wrapping_add(self.digest_of(*id)));
-        assert_eq!(self.digest(), digest, "the digest is the sum of those of the znodes");
+        assert_eq!(self.digest, digest, "the digest is the sum of those of the znodes");
         let mut uses = BTreeMap::<AclId, u64>::new();
         nodes.iter().for_each(|id| *uses.entry(self.store.acl(*id)).or_default() += 1);
         for (id, count) in self.acls().use_counts() {

@@ -17,6 +17,12 @@ pub fn split(path: &str) -> Option<(&str, &str)> {
     last_slash(path).map(|slash| (&path[..slash], &path[slash + 1..]))
 }
 
+/// The path under which a znode is kept: "" for the root.
+#[must_use]
+pub fn canonical(path: &str) -> &str {
+    if path == "/" { "" } else { path }
+}
+
 /// The parent as events name it: "/" for a child of the root.
 #[must_use]
 pub fn event_parent(path: &str) -> &str {

@@ -3,14 +3,18 @@
 //! The walk goes over the slots in slices, under the read lock. When a znode changes or is removed before the walk has reached it, its old
 //! form is saved; one that is created meanwhile is skipped. Every znode is written after its parent, as loaders require. Several walks may
 //! be in progress, each with its own zxid: one for the disk, others for learners. They share the old forms.
+//!
+//! A disk store needs none of that: its walk reads a frozen tree, without the lock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jute::Encode;
+use parking_lot::Mutex;
 
 use super::acl::{AclEntry, AclList};
 use super::data_tree::DataTree;
+use super::disk::FrozenTree;
 use super::stat::StatFields;
 use super::store::{NodeId, Store};
 use crate::ids::{SessionId, Zxid};
@@ -27,9 +31,36 @@ struct OldForm {
 
 /// The id of a walk, unique across all trees. A walk ends when no copy of its id is left.
 #[derive(Clone, Debug)]
-pub struct WalkId(Arc<()>);
+pub struct WalkId(Arc<Option<DiskWalk>>);
+
+/// A walk over a disk store: the tree, and the path that was written last. `None` once it is ended.
+struct DiskWalk(Mutex<Option<(FrozenTree, Option<String>)>>);
+
+impl std::fmt::Debug for DiskWalk {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str("DiskWalk")
+    }
+}
 
 impl WalkId {
+    /// As [`DataTree::continue_snapshot`] for a disk store, whose lock must not be held for it; `None` for the memory store.
+    pub fn continue_unlocked(&self, bytes: usize, out: &mut Vec<u8>) -> Option<Walked> {
+        let mut walk = (*self.0).as_ref()?.0.lock();
+        let Some((tree, last)) = &mut *walk else { return Some(Walked::Ended) };
+        tree.znodes(last.take().as_deref(), &mut |path, record| {
+            jute::writer::write_ustring(out, Some(path));
+            encode_rest(tree.data(path, record).as_deref(), record.acl.to_disk(), &record.stat, out);
+            *last = (out.len() >= bytes).then(|| path.to_owned());
+            last.is_none()
+        });
+        if last.is_some() {
+            return Some(Walked::More);
+        }
+        *walk = None;
+        jute::writer::write_ustring(out, Some("/"));
+        Some(Walked::Whole)
+    }
+
     fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -59,7 +90,7 @@ pub struct Frozen {
 impl Frozen {
     fn new(store: &Store) -> Self {
         let slot_count = store.slot_count();
-        let (id, done) = (WalkId(Arc::new(())), vec![0; slot_count as usize / 64 + 1]);
+        let (id, done) = (WalkId(Arc::new(None)), vec![0; slot_count as usize / 64 + 1]);
         let mut frozen = Self { id, done, saved: BTreeMap::new(), slot_count, next: 0 };
         store.vacant_slots().for_each(|slot| frozen.mark(slot));
         frozen
@@ -143,11 +174,7 @@ pub struct SnapshotStart {
 impl DataTree {
     /// Begins a snapshot of the tree as it is now. Appends the part before the znodes to `out`: sessions and ACLs.
     pub fn begin_snapshot(&mut self, sessions: &[(SessionId, i32)], out: &mut Vec<u8>) -> SnapshotStart {
-        let frozen = Frozen::new(&self.store);
-        let walk = frozen.id.clone();
-        let walks = self.walks.get_mut();
-        walks.retain(|frozen| Arc::strong_count(&frozen.id.0) > 1);
-        walks.push(frozen);
+        let walk = self.begin_walk();
         (sessions.len() as i32).encode(out);
         for (session, timeout_ms) in sessions {
             session.0.encode(out);
@@ -161,8 +188,23 @@ impl DataTree {
         SnapshotStart { walk, zxid: self.last_zxid(), digest: self.digest() }
     }
 
+    fn begin_walk(&mut self) -> WalkId {
+        if let Some(tree) = self.freeze() {
+            return WalkId(Arc::new(Some(DiskWalk(Mutex::new(Some((tree, None)))))));
+        }
+        let frozen = Frozen::new(&self.store);
+        let walk = frozen.id.clone();
+        let walks = self.walks.get_mut();
+        walks.retain(|frozen| Arc::strong_count(&frozen.id.0) > 1);
+        walks.push(frozen);
+        walk
+    }
+
     /// Appends the next znodes of a walk to `out`, until it holds `bytes`. Not called again once all are written.
     pub fn continue_snapshot(&self, walk: &WalkId, bytes: usize, out: &mut Vec<u8>) -> Walked {
+        if let Some(walked) = walk.continue_unlocked(bytes, out) {
+            return walked;
+        }
         let mut walks = self.walks.lock();
         let Some(frozen) = walks.iter_mut().find(|frozen| frozen.id.is(walk)) else { return Walked::Ended };
         while frozen.next < frozen.slot_count {

@@ -45,6 +45,17 @@ pub enum OwnerKind {
     Ephemeral(i64),
 }
 
+impl OwnerKind {
+    /// Whether a znode without children is due for removal, `idle_ms` after its data was last written.
+    pub(super) fn is_due(self, idle_ms: i64, cversion: i32, never_used_ms: i64) -> bool {
+        match self {
+            Self::Container => cversion > 0 || never_used_ms != 0 && idle_ms > never_used_ms,
+            Self::Ttl(ttl_ms) => idle_ms > ttl_ms,
+            Self::None | Self::Ephemeral(_) => false,
+        }
+    }
+}
+
 /// Rules for decoding owners: both switches come from the configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct OwnerRules {

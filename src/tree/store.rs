@@ -123,7 +123,12 @@ impl Store {
         self.nodes.get_mut(id.0).expect("a node id names a live node")
     }
 
-    fn hash_of(&self, path: &str) -> u32 {
+    /// The hash of a znode's path.
+    pub(super) fn hash(&self, id: NodeId) -> u32 {
+        if id == ROOT { self.hash_of("") } else { self.node(id).hash }
+    }
+
+    pub(super) fn hash_of(&self, path: &str) -> u32 {
         let mut hasher = self.hash.build_hasher();
         hasher.write(path.as_bytes());
         let hash = hasher.finish();
@@ -398,6 +403,18 @@ impl Store {
     pub fn digest(&self, id: NodeId) -> Option<u32> {
         let node = self.node(id);
         (node.name_and_flags & IN_DIGEST != 0).then_some(node.digest)
+    }
+
+    /// Sets a digest that is known already.
+    pub(super) fn set_digest(&mut self, id: NodeId, digest: Option<u32>) {
+        let node = self.node_mut(id);
+        node.digest = digest.unwrap_or(0);
+        node.name_and_flags = node.name_and_flags & !IN_DIGEST | digest.map_or(0, |_| IN_DIGEST);
+    }
+
+    /// Bytes of name and data.
+    pub(super) fn payload_len(&self, id: NodeId) -> usize {
+        self.node(id).payload.len()
     }
 
     /// Number of children.

@@ -1,0 +1,229 @@
+//! The cache of a disk store: how znodes enter the slab, and how they are evicted.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use paddock_engine::Engine;
+
+use super::absent::AbsentPaths;
+use super::head::Head;
+use super::layer::{Layer, WriteStamps};
+use super::layout::{Ranks, ZnodeRecord};
+use super::slots::{CHANGED, CacheSlot, CacheSlots, LACKS_DATA, NUMBERED_AHEAD, PINNED, STORED_APART};
+use crate::ids::Zxid;
+use crate::tree::data_tree::DataTree;
+use crate::tree::path;
+use crate::tree::stat::{OwnerKind, OwnerRules};
+use crate::tree::store::{NewNode, NodeId, ROOT, Store};
+
+/// Memory of a cached znode besides its last name and its data, bytes.
+pub const CACHED_ZNODE_BYTES: usize = 176;
+
+/// Eviction looks at one znode for this many bytes that entered the cache. So it never takes long, and a cache in which every znode was used
+/// exceeds its size by less than a tenth.
+const BYTES_PER_EVICTION_STEP: usize = 16;
+
+/// The state of a disk store beside the slab.
+pub(in crate::tree) struct DiskStore {
+    pub(super) engine: Arc<dyn Engine>,
+    /// Tells this tree from another over the same engine.
+    pub(super) identity: Arc<()>,
+    /// Each frozen tree holds a copy.
+    pub(super) views: Arc<()>,
+    pub(in crate::tree) slots: CacheSlots,
+    pub(super) absent: AbsentPaths,
+    pub(super) layer: Layer,
+    pub(super) stamps: WriteStamps,
+    pub(super) ranks: Ranks,
+    /// The head in the engine.
+    pub(super) written: Head,
+    pub(super) is_committed: bool,
+    pub(super) is_braked: bool,
+    pub(in crate::tree) znodes: u64,
+    pub(in crate::tree) data_size: u64,
+    /// Paths with a quota whose usage is still to be counted.
+    pub(super) uncounted: BTreeSet<String>,
+    /// The subtree that is being counted. Its entry in `subtree_sizes` holds only what changed since.
+    pub(super) counting: Option<NodeId>,
+    pub(super) waits: AtomicU64,
+    pub(super) fetched_znodes: u64,
+    evictions: u64,
+    bytes: usize,
+    bytes_max: usize,
+    /// Bytes that entered the cache since the last eviction.
+    added_bytes: usize,
+    /// The slot that eviction looked at last.
+    hand: u32,
+}
+
+/// Sizes and counts of a disk store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskFigures {
+    /// Znodes in the cache.
+    pub cached_znodes: u64,
+    /// Their memory.
+    pub cache_bytes: u64,
+    /// Changed and deleted znodes that the engine lacks.
+    pub layer_znodes: u64,
+    /// Their memory.
+    pub layer_bytes: u64,
+    /// Look-ups under the tree's lock that may have read the disk.
+    pub waits: u64,
+    /// Znodes that fetches brought into the cache.
+    pub fetched_znodes: u64,
+    /// Znodes that left the cache.
+    pub evictions: u64,
+    /// Frozen trees. The engine keeps old values for them.
+    pub open_views: u64,
+    /// Quotas whose usage is still to be counted.
+    pub uncounted_quotas: u64,
+    /// The last txn in the engine, flushed or not.
+    pub written_zxid: Zxid,
+}
+
+/// Whether a znode is one whose data the server itself reads. These stay in the cache, with their data.
+pub(super) fn is_of_server(path: &str) -> bool {
+    path == path::CONFIG || path.strip_prefix(path::QUOTA).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Whether a znode stays in the cache. The index of ephemerals names them by their ids.
+pub(super) fn is_pinned(path: &str, owner: i64, rules: OwnerRules) -> bool {
+    path.is_empty() || is_of_server(path) || matches!(rules.kind(owner), OwnerKind::Ephemeral(_))
+}
+
+pub(super) fn cached_bytes(store: &Store, id: NodeId) -> usize {
+    CACHED_ZNODE_BYTES + store.payload_len(id)
+}
+
+impl DiskStore {
+    pub(super) fn new(engine: Arc<dyn Engine>, head: Head, cache_bytes: usize) -> Self {
+        Self {
+            engine,
+            identity: Arc::new(()),
+            views: Arc::new(()),
+            slots: CacheSlots::default(),
+            absent: AbsentPaths::new(cache_bytes),
+            layer: Layer::default(),
+            stamps: WriteStamps::new(),
+            ranks: Ranks::default(),
+            written: head,
+            is_committed: false,
+            is_braked: false,
+            znodes: head.znodes,
+            data_size: head.data_size,
+            uncounted: BTreeSet::new(),
+            counting: None,
+            waits: AtomicU64::new(0),
+            fetched_znodes: 0,
+            evictions: 0,
+            bytes: 0,
+            bytes_max: cache_bytes,
+            added_bytes: 0,
+            hand: 0,
+        }
+    }
+
+    /// Something of `old` bytes in the cache has `new` bytes now.
+    pub(super) fn resize(&mut self, old: usize, new: usize) {
+        self.bytes = self.bytes + new - old;
+        self.added_bytes += new.saturating_sub(old);
+    }
+}
+
+impl DataTree {
+    pub(in crate::tree) fn disk(&self) -> &DiskStore {
+        self.disk.as_deref().expect("the caller has seen that there is a disk store")
+    }
+
+    pub(super) fn disk_and_slab(&mut self) -> (&mut DiskStore, &mut Store) {
+        (self.disk.as_deref_mut().expect("the caller has seen that there is a disk store"), &mut self.store)
+    }
+
+    /// The engine; `None` for the memory store.
+    #[must_use]
+    pub fn engine(&self) -> Option<&Arc<dyn Engine>> {
+        self.disk.as_ref().map(|disk| &disk.engine)
+    }
+
+    /// `None` for the memory store.
+    #[must_use]
+    pub fn disk_figures(&self) -> Option<DiskFigures> {
+        self.disk.as_ref().map(|disk| DiskFigures {
+            cached_znodes: self.store.len() as u64,
+            cache_bytes: disk.bytes as u64,
+            layer_znodes: disk.layer.len() as u64,
+            layer_bytes: disk.layer.bytes as u64,
+            waits: disk.waits.load(Relaxed),
+            fetched_znodes: disk.fetched_znodes,
+            evictions: disk.evictions,
+            open_views: Arc::strong_count(&disk.views) as u64 - 1,
+            uncounted_quotas: disk.uncounted.len() as u64,
+            written_zxid: disk.written.zxid,
+        })
+    }
+
+    /// Puts a znode into the cache that is not there, as the engine has it now. The root has no `parent`.
+    pub(super) fn cache(&mut self, parent: Option<NodeId>, path: &str, record: &ZnodeRecord<'_>) -> NodeId {
+        let &ZnodeRecord { stat, acl, child_count, names_bytes, rank, .. } = record;
+        if !self.acls.contains(acl) {
+            self.disk().engine.fail(&format!("a znode has the ACL {}, which is missing", acl.0));
+        }
+        let mut slot = CacheSlot { names_bytes, child_count, data_len: record.data_len as u32, rank, flags: 0, is_used: true.into() };
+        slot.set(STORED_APART | LACKS_DATA, record.is_apart());
+        slot.set(NUMBERED_AHEAD, record.has_child_numbered_ahead);
+        slot.set(PINNED, is_pinned(path, stat.ephemeral_owner, self.rules()));
+        let ((disk, store), data) = (self.disk_and_slab(), record.data.as_deref());
+        let id = match parent {
+            Some(parent) => store.insert(parent, &NewNode { path, data, acl, stat, in_digest: false }),
+            None => {
+                store.set_data(ROOT, path, data, &stat);
+                store.set_acl(ROOT, acl);
+                ROOT
+            }
+        };
+        store.set_digest(id, record.digest);
+        disk.slots.put(id, slot);
+        disk.resize(0, cached_bytes(store, id));
+        if record.is_apart() && is_of_server(path) {
+            let data = disk.read_data(path);
+            self.cache_data(id, path, &data);
+        }
+        if id != ROOT {
+            self.index_owner(id, path, stat.ephemeral_owner);
+        }
+        id
+    }
+
+    /// Adds the data that a cached znode lacks.
+    pub(super) fn cache_data(&mut self, id: NodeId, path: &str, data: &[u8]) {
+        let (disk, store) = self.disk_and_slab();
+        let digest = store.digest(id);
+        store.set_data(id, path, Some(data), &store.stat(id));
+        if store.digest(id) != digest {
+            disk.engine.fail(&format!("the data of {path:?} does not match its digest"));
+        }
+        disk.slots[id].set(LACKS_DATA, false);
+        disk.resize(0, data.len());
+    }
+
+    /// Makes room by the clock algorithm. A znode goes after its children, and never in the first call after its use.
+    pub(super) fn evict(&mut self) {
+        let Self { disk: Some(disk), store, subtree_sizes, .. } = self else { return };
+        let steps = 8 + std::mem::take(&mut disk.added_bytes) / BYTES_PER_EVICTION_STEP;
+        for _ in 0..steps.min(disk.slots.end as usize) {
+            if disk.bytes <= disk.bytes_max {
+                return;
+            }
+            disk.hand = (disk.hand + 1) % disk.slots.end;
+            let id = NodeId(disk.hand);
+            let slot = &mut disk.slots[id];
+            let stays = slot.has(CHANGED | PINNED) || std::mem::take(slot.is_used.get_mut());
+            if !stays && store.contains(id) && store.child_count(id) == 0 && !subtree_sizes.contains_key(&id) {
+                disk.resize(cached_bytes(store, id), 0);
+                disk.evictions += 1;
+                store.remove(id);
+            }
+        }
+    }
+}

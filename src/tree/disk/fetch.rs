@@ -1,0 +1,232 @@
+//! A fetch: znodes that are named under the tree's read lock, read from the engine without it, and admitted to the cache under the write lock.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use paddock_engine::Engine;
+
+use super::absent::ABSENT_PATH_BYTES_MAX;
+use super::layout::{self, DATA, ZNODE, path_key};
+use super::lookup::ancestors_beyond;
+use crate::proto::txn::{Body, Txn};
+use crate::tree::data_tree::{DataTree, is_long_list};
+use crate::tree::path;
+
+/// A fetch that has read this much leaves further ancestors, children and large data to the next one.
+const FETCH_BYTES_MAX: usize = 16 << 20;
+
+/// What a request will ask about a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// Whether there is a znode, and its stat and ACL.
+    Stat,
+    /// Its data too.
+    Data,
+    /// Its children too, unless their list is long.
+    Children,
+    /// As `Stat`, of a path that is expected to be free. The engine's filters, which are in memory, usually know.
+    Vacancy,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Want {
+    key: Vec<u8>,
+    need: Need,
+    /// Length of the path of the nearest cached ancestor.
+    cached_len: usize,
+}
+
+/// The tree that a fetch is for.
+#[derive(Clone)]
+struct FetchSource {
+    engine: Arc<dyn Engine>,
+    identity: Arc<()>,
+    /// The batches up to this one were written before anything was read.
+    stamp: u64,
+}
+
+/// Znodes to be read from the engine, and those that were.
+#[derive(Default)]
+pub struct Fetch {
+    source: Option<FetchSource>,
+    wants: Vec<Want>,
+    /// Values by key, so parents come first.
+    znodes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    data: Vec<(String, Vec<u8>)>,
+    bytes: usize,
+}
+
+impl Fetch {
+    /// Whether nothing is to be fetched.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.wants.is_empty()
+    }
+
+    /// Number of needs.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.wants.len()
+    }
+
+    fn is_for(&self, identity: &Arc<()>) -> bool {
+        self.source.as_ref().is_some_and(|source| Arc::ptr_eq(&source.identity, identity))
+    }
+
+    /// Adds the needs of a later fetch. Neither has run yet.
+    pub fn append(&mut self, mut later: Self) {
+        match &later.source {
+            Some(source) if self.is_for(&source.identity) => self.wants.append(&mut later.wants),
+            Some(_) => *self = later,
+            None => {}
+        }
+    }
+
+    /// Divides a fetch that has not run into at most `parts` of neighbouring keys.
+    #[must_use]
+    pub fn split(mut self, parts: usize) -> Vec<Self> {
+        self.wants.sort_unstable();
+        self.wants.dedup();
+        let (size, mut wants) = (self.wants.len().div_ceil(parts.max(1)), self.wants.into_iter());
+        let part = || Self { source: self.source.clone(), wants: wants.by_ref().take(size).collect(), ..Self::default() };
+        std::iter::repeat_with(part).take_while(|part| !part.is_empty()).collect()
+    }
+
+    /// Reads from the engine. The caller holds no lock.
+    pub fn run(&mut self) {
+        let Some(engine) = self.source.as_ref().map(|source| Arc::clone(&source.engine)) else { return };
+        let wants = std::mem::take(&mut self.wants);
+        let mut keys: Vec<&[u8]> = wants.iter().map(|want| want.key.as_slice()).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        let values = engine.get_many(&keys);
+        let mut served = vec![[false; 4]; keys.len()];
+        // In the order of the needs: if there is too much, the first requests can go on.
+        for want in &wants {
+            let at = keys.partition_point(|key| *key < want.key.as_slice());
+            if let Some(value) = values[at].as_ref().filter(|_| !std::mem::replace(&mut served[at][want.need as usize], true)) {
+                self.read_around(&*engine, want, value);
+            }
+        }
+        self.znodes.extend(keys.into_iter().map(<[u8]>::to_vec).zip(values));
+        self.wants = wants;
+    }
+
+    /// Reads the ancestors of a znode that exists, and its data or children.
+    fn read_around(&mut self, engine: &dyn Engine, want: &Want, value: &[u8]) {
+        let (path, record) = layout::znode_entry(engine, &want.key, value);
+        for key in ancestors_beyond(path, want.cached_len).map(|ancestor| path_key(ZNODE, ancestor)) {
+            if !self.znodes.contains_key(&key) && !self.keep(&key, engine.get(&key)) {
+                return;
+            }
+        }
+        match want.need {
+            _ if self.bytes > FETCH_BYTES_MAX => {}
+            Need::Data if record.is_apart() => {
+                self.bytes += record.data_len;
+                self.data.extend(engine.get(&path_key(DATA, path)).map(|data| (path.to_owned(), data)));
+            }
+            Need::Children if record.child_count > 0 && !is_long_list(record.child_count, record.names_bytes) => {
+                let [from, to] = layout::level_range(path, 1);
+                engine.view().scan(&from, &to, &mut |key, value| self.keep(key, Some(value.to_vec())));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether there is room for more.
+    fn keep(&mut self, key: &[u8], value: Option<Vec<u8>>) -> bool {
+        self.bytes += key.len() + value.as_ref().map_or(0, Vec::len);
+        self.znodes.insert(key.to_vec(), value);
+        self.bytes <= FETCH_BYTES_MAX
+    }
+}
+
+impl DataTree {
+    /// Adds to `fetch` what the cache lacks for a need, and keeps what it has there for a while. Reads no file.
+    pub fn need(&self, path: &str, need: Need, fetch: &mut Fetch) {
+        let (Some(disk), path) = (&self.disk, path::canonical(path)) else { return };
+        let want = if let Some(id) = self.store.find(path) {
+            let slot = &disk.slots[id];
+            slot.mark_used();
+            match need {
+                Need::Data if slot.lacks_data() => {}
+                Need::Children if !self.has_cached_children(id) && !self.has_long_list(id) => {
+                    self.store.children(id).for_each(|child| disk.slots[child].mark_used());
+                }
+                _ => return,
+            }
+            Want { key: path_key(ZNODE, path), need, cached_len: path.len() }
+        } else if self.is_known_absent(path) {
+            return;
+        } else {
+            let key = path_key(ZNODE, path);
+            if (need == Need::Vacancy || path.len() > ABSENT_PATH_BYTES_MAX) && disk.engine.get_cached(&key) == Ok(None) {
+                return disk.absent.insert(self.store.hash_of(path), path);
+            }
+            let (ancestor, cached_len) = self.cached_ancestor(path);
+            disk.slots[ancestor].mark_used();
+            Want { key, need, cached_len }
+        };
+        if !fetch.is_for(&disk.identity) {
+            let source = FetchSource { engine: Arc::clone(&disk.engine), identity: Arc::clone(&disk.identity), stamp: disk.stamps.now };
+            *fetch = Fetch { source: Some(source), ..Fetch::default() };
+        }
+        fetch.wants.push(want);
+    }
+
+    /// As [`Self::need`], for all that a txn needs to be applied.
+    pub fn need_for_txn(&self, txn: &Txn<'_>, fetch: &mut Fetch) {
+        self.need_for_body(&txn.body, fetch);
+    }
+
+    fn need_for_body(&self, body: &Body<'_>, fetch: &mut Fetch) {
+        let (path, need): (&Option<Cow<'_, str>>, _) = match body {
+            Body::Create(txn) => (&txn.path, Need::Vacancy),
+            Body::CreateContainer(txn) => (&txn.path, Need::Vacancy),
+            Body::CreateTtl(txn) => (&txn.path, Need::Vacancy),
+            Body::Delete(txn) => (&txn.path, Need::Stat),
+            Body::SetData(txn) => (&txn.path, Need::Stat),
+            Body::SetAcl(txn) => (&txn.path, Need::Stat),
+            Body::Multi(ops) => return ops.iter().for_each(|(_, body)| self.need_for_body(body, fetch)),
+            Body::Check(_) | Body::CreateSession(_) | Body::CloseSession(_) | Body::Error(_) => return,
+        };
+        let Some(path) = path else { return };
+        if let Some((parent, _)) = path::split(path).filter(|_| need == Need::Vacancy) {
+            self.need(parent, Need::Stat, fetch);
+        }
+        self.need(path, need, fetch);
+    }
+
+    /// Puts what a fetch has read into the cache. What was written meanwhile is taken from the engine's memory, or left out.
+    pub fn admit(&mut self, fetch: Fetch) {
+        let is_own = self.disk.as_ref().is_some_and(|disk| fetch.is_for(&disk.identity));
+        let Some(FetchSource { engine, stamp, .. }) = fetch.source.filter(|_| is_own) else { return };
+        let current = |tree: &Self, path: &str, key: &[u8], read| {
+            if tree.disk().stamps.is_unchanged(tree.store.hash_of(path), stamp) { Ok(read) } else { engine.get_cached(key) }
+        };
+        for (key, value) in fetch.znodes {
+            let path = layout::path_of(&*engine, &key);
+            if self.store.find(path).is_some() || self.disk().layer.has_deleted(path) {
+                continue;
+            }
+            match (current(self, path, &key, value), path::split(path).and_then(|(parent, _)| self.store.find(parent))) {
+                (Ok(None), _) => self.disk().absent.insert(self.store.hash_of(path), path),
+                (Ok(Some(value)), Some(parent)) => {
+                    self.cache(Some(parent), path, &layout::znode_entry(&*engine, &key, &value).1);
+                    self.disk_and_slab().0.fetched_znodes += 1;
+                }
+                _ => {}
+            }
+        }
+        for (path, data) in fetch.data {
+            if let Some(id) = self.store.find(&path).filter(|&id| self.disk().slots[id].lacks_data())
+                && let Ok(Some(data)) = current(self, &path, &path_key(DATA, &path), Some(data))
+            {
+                self.cache_data(id, &path, &data);
+            }
+        }
+        self.evict();
+    }
+}

@@ -1,0 +1,159 @@
+//! The tree of a disk store at one zxid, for work that takes long and holds no lock: snapshots, long lists, counts.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use paddock_engine::{Batch, Engine, EngineView, Visit};
+
+use super::head::Head;
+use super::layout::{self, DATA, OWNED, ZNODE, ZnodeRecord, path_key, sound};
+use crate::tree::data_tree::DataTree;
+use crate::tree::digest::node_digest;
+use crate::tree::path;
+use crate::tree::stat::{CONTAINER_OWNER, OwnerRules};
+
+/// Receives a znode, and returns whether it wants the next.
+type VisitZnode<'a> = &'a mut dyn FnMut(&str, &ZnodeRecord<'_>) -> bool;
+
+/// A view of the engine, and a copy of the layer over it.
+pub struct FrozenTree {
+    view: Box<dyn EngineView>,
+    layer: Batch,
+    engine: Arc<dyn Engine>,
+    head: Head,
+    rules: OwnerRules,
+    _counted: Arc<()>,
+}
+
+impl DataTree {
+    /// The tree as it is now; `None` for the memory store. Takes time for each znode of the layer.
+    #[must_use]
+    pub fn freeze(&self) -> Option<FrozenTree> {
+        let (disk, mut layer) = (self.disk.as_ref()?, Batch::default());
+        self.put_layer(&mut layer);
+        let (view, engine) = (disk.engine.view(), Arc::clone(&disk.engine));
+        Some(FrozenTree { view, layer, engine, head: self.head(), rules: self.rules(), _counted: Arc::clone(&disk.views) })
+    }
+}
+
+impl FrozenTree {
+    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        match self.layer.iter_from(key).next() {
+            Some((found, value)) if found == key => value.map(<[u8]>::to_vec),
+            _ => self.view.get(key),
+        }
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) {
+        let (mut changes, mut goes_on) = (self.layer.iter_from(from).take_while(|(key, _)| *key < to).peekable(), true);
+        self.view.scan(from, to, &mut |key, value| {
+            while let Some((changed, value)) = changes.next_if(|(changed, _)| *changed <= key) {
+                goes_on = value.is_none_or(|value| visit(changed, value));
+                if !goes_on || changed == key {
+                    return goes_on;
+                }
+            }
+            goes_on = visit(key, value);
+            goes_on
+        });
+        if goes_on {
+            changes.all(|(key, value)| value.is_none_or(|value| visit(key, value)));
+        }
+    }
+
+    fn scan_znodes(&self, from: &[u8], to: &[u8], visit: VisitZnode<'_>) {
+        self.scan(from, to, &mut |key, value| {
+            let (path, record) = layout::znode_entry(&*self.engine, key, value);
+            visit(path, &record)
+        });
+    }
+
+    /// Visits the children of a znode whose names come after `after`, each with its name, in the order of their bytes.
+    pub fn children(&self, path: &str, after: Option<&str>, visit: VisitZnode<'_>) {
+        let path = path::canonical(path);
+        let [mut from, to] = layout::level_range(path, 1);
+        from.extend(after.into_iter().flat_map(|name| name.bytes().chain([0])));
+        self.scan_znodes(&from, &to, &mut |child, record| visit(&child[path.len() + 1..], record));
+    }
+
+    /// Visits the znodes that come after the path `after`, each with its path, level by level. The root's path is "".
+    pub fn znodes(&self, after: Option<&str>, visit: VisitZnode<'_>) {
+        let from = after.map_or_else(|| vec![ZNODE], |after| [path_key(ZNODE, after), vec![0]].concat());
+        self.scan_znodes(&from, &[ZNODE + 1], visit);
+    }
+
+    /// The data of a znode that was visited; `None` is null.
+    #[must_use]
+    pub fn data<'a>(&self, path: &str, record: &'a ZnodeRecord<'_>) -> Option<Cow<'a, [u8]>> {
+        if !record.is_apart() {
+            return record.data.as_deref().map(Cow::Borrowed);
+        }
+        let key = path_key(DATA, path);
+        Some(sound(&*self.engine, &key, self.get(&key)).into())
+    }
+
+    /// Number of descendants.
+    #[must_use]
+    pub fn descendant_count(&self, path: &str) -> u64 {
+        if path::canonical(path).is_empty() { self.head.znodes - 1 } else { self.descendants_size(path).0 as u64 }
+    }
+
+    /// Number of descendants, and the bytes of their data.
+    pub(super) fn descendants_size(&self, path: &str) -> (i64, i64) {
+        let (mut size, mut level, mut goes_deeper) = ((0, 0), 0, true);
+        while std::mem::take(&mut goes_deeper) {
+            level += 1;
+            let [from, to] = layout::level_range(path, level);
+            self.scan_znodes(&from, &to, &mut |_, record| {
+                size = (size.0 + 1, size.1 + record.data_len as i64);
+                goes_deeper |= record.child_count > 0;
+                true
+            });
+        }
+        size
+    }
+
+    /// As [`DataTree::reapable`].
+    #[must_use]
+    pub fn reapable(&self, now_ms: i64, never_used_ms: i64, most: usize) -> Vec<String> {
+        let mut due = Vec::new();
+        // Their owners are the negative ones.
+        self.scan(&layout::number_key(OWNED, CONTAINER_OWNER), &[OWNED + 1], &mut |key, mut value| {
+            let entry = layout::split_number_key(key).zip(layout::take_numbers(&mut value));
+            let ((owner, path), [mtime, cversion, child_count]) = sound(&*self.engine, key, entry);
+            if due.len() < most && child_count == 0 && self.rules.kind(owner).is_due(now_ms - mtime, cversion as i32, never_used_ms) {
+                due.push(path.to_owned());
+            }
+            due.len() < most
+        });
+        due
+    }
+
+    /// Reads every znode, and compares its digest with its content and the sums with the head.
+    ///
+    /// # Errors
+    /// What differs.
+    pub fn verify(&self) -> Result<Head, String> {
+        let mut sums = Head { digest: 0, znodes: 0, data_size: 0, ..self.head };
+        let (mut promised, mut names_bytes, mut wrong) = ((1, 0), 0, None);
+        self.znodes(None, &mut |path, record| {
+            let data = self.data(path, record);
+            if record.digest != (!path::is_excluded_from_digest(path)).then(|| node_digest(path, data.as_deref(), &record.stat)) {
+                wrong = Some(format!("{path:?} does not match its digest"));
+            }
+            sums.digest = sums.digest.wrapping_add(record.digest.map_or(0, u64::from));
+            sums.znodes += 1;
+            sums.data_size += (path.len() + record.data_len) as u64;
+            promised = (promised.0 + u64::from(record.child_count), promised.1 + record.names_bytes);
+            names_bytes += path::split(path).map_or(0, |(_, name)| name.len() as u64);
+            wrong.is_none()
+        });
+        let figures = |head: &Head| format!("{} znodes, {} bytes and the digest {}", head.znodes, head.data_size, head.digest);
+        match wrong {
+            Some(wrong) => Err(wrong),
+            None if sums != self.head => Err(format!("it has {}, but its head says {}", figures(&sums), figures(&self.head))),
+            None if promised != (sums.znodes, names_bytes) => Err("the numbers of children do not match the znodes".to_owned()),
+            None => Ok(sums),
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! The layer of a disk store: applied changes that the engine lacks, and their way into it.
+//!
+//! Changed znodes stay in the cache until they are written. An engine cannot go back, so nothing is written that may be taken back.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use paddock_engine::Batch;
+
+use super::cache::{CACHED_ZNODE_BYTES, DiskStore, cached_bytes, is_pinned};
+use super::head::Head;
+use super::layout::{self, ACL, ACL_USES, DATA, INLINE_BYTES_MAX, SESSION, ZNODE, ZnodeRecord, number_key};
+use super::slots::{CHANGED, CacheSlot, DATA_CHANGED, LACKS_DATA, NEW, NUMBERED_AHEAD, PINNED, STORED_APART};
+use crate::tree::acl::{AclId, AclTable};
+use crate::tree::data_tree::DataTree;
+use crate::tree::stat::OwnerRules;
+use crate::tree::store::{NewNode, NodeId, Store};
+
+/// The memory of a larger batch is not kept for the next one.
+const BATCH_BYTES_KEPT: usize = 1 << 20;
+const STAMP_COUNT: usize = 1 << 14;
+
+/// The other keys of a deleted znode.
+struct Tombstone {
+    owner: i64,
+    is_apart: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Layer {
+    /// Ids that were marked as changed. Some may be deleted by now, or be there twice.
+    changed: Vec<NodeId>,
+    /// Znodes of the engine that are deleted. A znode of the same path may be in the cache again.
+    deleted: BTreeMap<Box<str>, Tombstone>,
+    /// ACLs whose number of uses has changed, and whether they are new.
+    acls: BTreeMap<AclId, bool>,
+    /// Timeouts of new sessions; `None` for closed ones.
+    sessions: BTreeMap<i64, Option<i32>>,
+    /// Quotas that became counted or uncounted.
+    pub(super) quotas: Vec<String>,
+    pub(super) bytes: usize,
+    spare: Batch,
+}
+
+impl Layer {
+    pub(super) fn len(&self) -> usize {
+        self.changed.len() + self.deleted.len()
+    }
+
+    pub(super) fn has_deleted(&self, path: &str) -> bool {
+        self.deleted.contains_key(path)
+    }
+}
+
+/// For each hash of a path the last batch that wrote such a znode: tells whether what a fetch read is still what the engine has.
+pub(super) struct WriteStamps {
+    /// Number of batches so far.
+    pub(super) now: u64,
+    by_hash: Vec<u64>,
+}
+
+impl WriteStamps {
+    pub(super) fn new() -> Self {
+        Self { now: 0, by_hash: vec![0; STAMP_COUNT] }
+    }
+
+    fn stamp(&mut self, hash: u32) {
+        self.by_hash[hash as usize % STAMP_COUNT] = self.now;
+    }
+
+    pub(super) fn is_unchanged(&self, hash: u32, since: u64) -> bool {
+        self.by_hash[hash as usize % STAMP_COUNT] <= since
+    }
+}
+
+/// The tree reports each change. None of this is inlined into the paths of the memory store.
+impl DiskStore {
+    /// A znode is about to change.
+    #[inline(never)]
+    pub(in crate::tree) fn changing(&mut self, store: &Store, id: NodeId) {
+        let slot = &mut self.slots[id];
+        if !slot.has(CHANGED) {
+            slot.set(CHANGED, true);
+            slot.mark_used();
+            self.layer.changed.push(id);
+            self.layer.bytes += cached_bytes(store, id);
+        }
+    }
+
+    /// A znode was created. Its parent has its new cversion.
+    #[inline(never)]
+    pub(in crate::tree) fn created(&mut self, store: &Store, parent: NodeId, id: NodeId, new: &NewNode<'_>, rules: OwnerRules) {
+        let data_len = new.data.map_or(0, <[u8]>::len);
+        let name = &new.path[new.path.len() + data_len - store.payload_len(id)..];
+        let rank = self.ranks.next(new.stat.czxid);
+        let mut slot = CacheSlot { data_len: data_len as u32, rank, flags: NEW | DATA_CHANGED, ..CacheSlot::default() };
+        slot.set(PINNED, is_pinned(new.path, new.stat.ephemeral_owner, rules));
+        self.slots.put(id, slot);
+        self.changing(store, parent);
+        self.changing(store, id);
+        let above = &mut self.slots[parent];
+        above.child_count += 1;
+        above.names_bytes += name.len() as u64;
+        if layout::is_numbered_ahead(name, store.stat(parent).cversion) {
+            above.set(NUMBERED_AHEAD, true);
+        }
+        self.absent.remove(store.hash(id), new.path);
+        self.znodes += 1;
+        self.data_size += (new.path.len() + data_len) as u64;
+        self.resize(0, cached_bytes(store, id));
+    }
+
+    /// A znode is about to be deleted.
+    #[inline(never)]
+    pub(in crate::tree) fn deleting(&mut self, store: &Store, id: NodeId, path: &str) {
+        let slot = std::mem::take(&mut self.slots[id]);
+        if !slot.has(NEW) {
+            self.layer.deleted.insert(path.into(), Tombstone { owner: store.stat(id).ephemeral_owner, is_apart: slot.has(STORED_APART) });
+            self.layer.bytes += path.len();
+        }
+        if let Some(parent) = store.parent(id) {
+            let above = &mut self.slots[parent];
+            above.child_count -= 1;
+            above.names_bytes -= store.name(id).len() as u64;
+        }
+        self.acl_released(store.acl(id));
+        self.counting.take_if(|counting| *counting == id);
+        self.znodes -= 1;
+        self.data_size -= path.len() as u64 + u64::from(slot.data_len);
+        self.resize(cached_bytes(store, id), 0);
+    }
+
+    /// The data of a changing znode is replaced by `len` bytes.
+    #[inline(never)]
+    pub(in crate::tree) fn data_replaced(&mut self, id: NodeId, len: usize) {
+        let slot = &mut self.slots[id];
+        let cached = if slot.lacks_data() { 0 } else { slot.data_len as usize };
+        self.data_size = self.data_size + len as u64 - u64::from(slot.data_len);
+        slot.data_len = len as u32;
+        slot.set(LACKS_DATA, false);
+        slot.set(DATA_CHANGED, true);
+        self.layer.bytes += len.saturating_sub(cached);
+        self.resize(cached, len);
+    }
+
+    /// One more znode has this ACL, which `table` has counted.
+    #[inline(never)]
+    pub(in crate::tree) fn acl_used(&mut self, table: &AclTable, acl: AclId) {
+        *self.layer.acls.entry(acl).or_default() |= table.use_count(acl) == 1;
+    }
+
+    /// One znode less has this ACL.
+    #[inline(never)]
+    pub(in crate::tree) fn acl_released(&mut self, acl: AclId) {
+        self.layer.acls.entry(acl).or_default();
+    }
+
+    /// A session was opened with this timeout, or closed.
+    #[inline(never)]
+    pub(in crate::tree) fn session_changed(&mut self, session: i64, timeout_ms: Option<i32>) {
+        self.layer.sessions.insert(session, timeout_ms);
+        self.layer.bytes += CACHED_ZNODE_BYTES;
+    }
+
+    /// Adds the deleted znodes to a batch, and then the changed ones, which may replace them.
+    fn put_znodes(&self, store: &Store, batch: &mut Batch) {
+        let (mut key, mut path) = (Vec::new(), Vec::new());
+        for (path, tombstone) in &self.layer.deleted {
+            for kind in [ZNODE].into_iter().chain(tombstone.is_apart.then_some(DATA)) {
+                layout::set_path_key(&mut key, kind, path.as_bytes());
+                batch.delete(&key);
+            }
+            if tombstone.owner != 0 {
+                batch.delete(&layout::owned_key(tombstone.owner, path.as_bytes()));
+            }
+        }
+        for (id, slot) in self.layer.changed.iter().map(|&id| (id, &self.slots[id])).filter(|(_, slot)| slot.has(CHANGED)) {
+            path.clear();
+            store.append_path(id, &mut path);
+            let record = ZnodeRecord {
+                stat: store.stat(id),
+                acl: store.acl(id),
+                child_count: slot.child_count,
+                names_bytes: slot.names_bytes,
+                data_len: slot.data_len as usize,
+                digest: store.digest(id),
+                data: store.data(id).map(Cow::Borrowed),
+                rank: slot.rank,
+                has_child_numbered_ahead: slot.has(NUMBERED_AHEAD),
+            };
+            record.put(&path, &mut key, batch);
+            if slot.has(DATA_CHANGED) && (record.is_apart() || slot.has(STORED_APART)) {
+                layout::set_path_key(&mut key, DATA, &path);
+                if record.is_apart() { batch.put(&key, store.data(id).unwrap_or_default()) } else { batch.delete(&key) }
+            }
+        }
+    }
+
+    /// The engine has taken the layer.
+    fn forget_layer(&mut self, store: &Store) {
+        let layer = std::mem::take(&mut self.layer);
+        self.stamps.now += 1;
+        layer.deleted.keys().for_each(|path| self.stamps.stamp(store.hash_of(path)));
+        for id in layer.changed {
+            let slot = &mut self.slots[id];
+            if slot.has(CHANGED) {
+                slot.set(CHANGED | DATA_CHANGED | NEW, false);
+                slot.set(STORED_APART, slot.data_len as usize > INLINE_BYTES_MAX);
+                self.stamps.stamp(store.hash(id));
+            }
+        }
+    }
+}
+
+impl DataTree {
+    /// Sets whether every applied txn is committed, and writes the layer if so.
+    pub fn set_committed(&mut self, is_committed: bool) {
+        if let Some(disk) = &mut self.disk {
+            (disk.is_committed, disk.is_braked) = (is_committed, false);
+            self.write_layer();
+        }
+    }
+
+    /// Whether the engine refused the layer when it was last offered. It is to be offered again soon, and new writes are to wait.
+    #[must_use]
+    pub fn is_braked(&self) -> bool {
+        self.disk.as_ref().is_some_and(|disk| disk.is_braked)
+    }
+
+    /// Writes a committed layer to the engine as one batch, without waiting. Returns false if the engine refused it.
+    pub fn write_layer(&mut self) -> bool {
+        let Some(disk) = self.disk.as_ref().filter(|disk| disk.is_committed) else { return true };
+        let head = self.head();
+        if disk.written == head && disk.layer.bytes == 0 && disk.layer.quotas.is_empty() {
+            return true;
+        }
+        let mut batch = std::mem::take(&mut self.disk_and_slab().0.layer.spare);
+        self.put_layer(&mut batch);
+        let (disk, store) = self.disk_and_slab();
+        disk.is_braked = !disk.engine.try_write(&batch);
+        if !disk.is_braked {
+            disk.written = head;
+            disk.forget_layer(store);
+        }
+        if batch.bytes() <= BATCH_BYTES_KEPT {
+            batch.clear();
+            disk.layer.spare = batch;
+        }
+        self.evict();
+        !self.is_braked()
+    }
+
+    pub(super) fn head(&self) -> Head {
+        let &DiskStore { znodes, data_size, .. } = self.disk();
+        Head { zxid: self.last_zxid(), digest: self.digest, znodes, data_size, is_fuzzy: self.is_fuzzy, epoch_began: self.epoch_began }
+    }
+
+    /// Fills an empty batch with the layer, sorted.
+    pub(super) fn put_layer(&self, batch: &mut Batch) {
+        let disk = self.disk();
+        self.head().put(batch);
+        for (&id, &is_new) in disk.layer.acls.iter().filter(|(id, _)| **id != AclId::OPEN) {
+            if !self.acls.contains(id) {
+                [ACL, ACL_USES].into_iter().for_each(|kind| batch.delete(&number_key(kind, id.0.into())));
+                continue;
+            }
+            if is_new {
+                layout::put_acl(batch, id, self.acls.list_ref(id).entries());
+            }
+            layout::put_pair(batch, ACL_USES, id.0.into(), self.acls.use_count(id) as i64);
+        }
+        for (&session, timeout_ms) in &disk.layer.sessions {
+            match *timeout_ms {
+                Some(timeout_ms) => layout::put_pair(batch, SESSION, session, timeout_ms.into()),
+                None => batch.delete(&number_key(SESSION, session)),
+            }
+        }
+        for path in &disk.layer.quotas {
+            let key = layout::uncounted_key(path);
+            if disk.uncounted.contains(path) { batch.put(&key, &[]) } else { batch.delete(&key) }
+        }
+        disk.put_znodes(&self.store, batch);
+        batch.sort();
+    }
+}

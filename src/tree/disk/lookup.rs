@@ -1,0 +1,160 @@
+//! Look-ups under the tree's lock of znodes that are not cached. They read the disk only if no fetch came before, and count it.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::sync::atomic::Ordering::Relaxed;
+
+use paddock_engine::NeedsDisk;
+
+use super::cache::DiskStore;
+use super::layout::{self, DATA, ZNODE, ZnodeRecord, path_key, sound};
+use super::slots::NUMBERED_AHEAD;
+use crate::tree::data_tree::DataTree;
+use crate::tree::path;
+use crate::tree::store::NodeId;
+
+/// Lists of up to this many children are in the order of the memory store, which replies show (`request/child_order.rs`).
+const ORDERED_LIST_MAX: usize = 64;
+
+impl DiskStore {
+    fn read(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.engine.get_cached(key).unwrap_or_else(|NeedsDisk| {
+            self.count_wait();
+            self.engine.get(key)
+        })
+    }
+
+    pub(in crate::tree) fn count_wait(&self) {
+        self.waits.fetch_add(1, Relaxed);
+    }
+
+    /// The data of a znode that lies apart, and that is not in the layer.
+    pub(in crate::tree) fn read_data(&self, path: &str) -> Vec<u8> {
+        let key = path_key(DATA, path);
+        sound(&*self.engine, &key, self.read(&key))
+    }
+}
+
+impl DataTree {
+    pub(in crate::tree) fn has_cached_children(&self, id: NodeId) -> bool {
+        self.child_count(id) == self.store.child_count(id)
+    }
+
+    /// Whether it is known without the engine that a path which is not cached names no znode.
+    pub(super) fn is_known_absent(&self, path: &str) -> bool {
+        let (disk, Some((parent, name))) = (self.disk(), path::split(path)) else { return true };
+        let rules_out = |parent| {
+            let slot = &disk.slots[parent];
+            slot.mark_used();
+            self.has_cached_children(parent)
+                || !slot.has(NUMBERED_AHEAD) && layout::is_numbered_ahead(name, self.store.stat(parent).cversion)
+        };
+        self.store.find(parent).is_some_and(rules_out)
+            || disk.absent.contains(self.store.hash_of(path), path)
+            || disk.layer.has_deleted(path)
+    }
+
+    /// The znode at a path that is not cached.
+    #[inline(never)]
+    pub(in crate::tree) fn read_uncached(&self, path: &str) -> Option<ZnodeRecord<'static>> {
+        if self.is_known_absent(path) {
+            return None;
+        }
+        let (disk, key) = (self.disk(), path_key(ZNODE, path));
+        let Some(value) = disk.read(&key) else {
+            disk.absent.insert(self.store.hash_of(path), path);
+            return None;
+        };
+        Some(sound(&*disk.engine, &key, ZnodeRecord::decode(&value)).into_owned())
+    }
+
+    /// Caches the znode at a path that is not cached, and its ancestors.
+    #[inline(never)]
+    pub(in crate::tree) fn load_uncached(&mut self, path: &str) -> Option<NodeId> {
+        let record = self.read_uncached(path)?;
+        let (mut parent, cached_len) = self.cached_ancestor(path);
+        for ancestor in ancestors_beyond(path, cached_len) {
+            let record = sound(&*self.disk().engine, ancestor.as_bytes(), self.read_uncached(ancestor));
+            parent = self.cache(Some(parent), ancestor, &record);
+        }
+        Some(self.cache(Some(parent), path, &record))
+    }
+
+    /// The nearest cached ancestor of a path, and the length of its own. By bisection: a path may have half a million names.
+    pub(super) fn cached_ancestor(&self, path: &str) -> (NodeId, usize) {
+        let cached = |len: usize| self.store.find(&path[..len]).map(|id| (id, len));
+        path::split(path).and_then(|(parent, _)| cached(parent.len())).unwrap_or_else(|| {
+            let lengths: Vec<usize> = ancestors_beyond(path, 0).map(str::len).collect();
+            let count = lengths.partition_point(|&len| cached(len).is_some());
+            cached(lengths[..count].last().copied().unwrap_or(0)).expect("it was found, or is the root")
+        })
+    }
+
+    /// Visits the children of a znode that are not cached, each with its path.
+    fn uncached_children(&self, path: &str, visit: &mut dyn FnMut(&str, ZnodeRecord<'_>)) {
+        let (disk, [from, to]) = (self.disk(), layout::level_range(path, 1));
+        disk.count_wait();
+        disk.engine.view().scan(&from, &to, &mut |key, value| {
+            let (path, record) = layout::znode_entry(&*disk.engine, key, value);
+            if self.store.find(path).is_none() && !disk.layer.has_deleted(path) {
+                visit(path, record);
+            }
+            true
+        });
+    }
+
+    /// The names of the children of a znode, newest first if they are few: those in the cache below `cached`, and the others below `path`.
+    pub(in crate::tree) fn stored_child_names(&self, cached: Option<NodeId>, path: Option<&str>) -> Vec<Cow<'_, str>> {
+        let mut children = Vec::new();
+        for child in cached.into_iter().flat_map(|id| self.store.children(id)) {
+            let slot = &self.disk().slots[child];
+            slot.mark_used();
+            children.push(((self.store.stat(child).czxid, slot.rank), Cow::Borrowed(self.store.name(child))));
+        }
+        if let Some(path) = path {
+            self.uncached_children(path, &mut |child, record| {
+                children.push(((record.stat.czxid, record.rank), Cow::Owned(child[path.len() + 1..].to_owned())));
+            });
+        }
+        if children.len() <= ORDERED_LIST_MAX {
+            children.sort_by_key(|(created, _)| Reverse(*created));
+        }
+        children.into_iter().map(|(_, name)| name).collect()
+    }
+
+    /// Caches all descendants of a znode, unless there are more than `most`. Returns whether all are cached.
+    pub(in crate::tree) fn cache_subtree(&mut self, id: NodeId, mut most: usize) -> bool {
+        let mut pending = vec![id];
+        while let Some(parent) = pending.pop() {
+            let Some(left) = most.checked_sub(self.child_count(parent) as usize) else { return false };
+            most = left;
+            if !self.has_cached_children(parent) {
+                let mut children = Vec::new();
+                self.uncached_children(&self.store.path(parent), &mut |path, record| children.push((path.to_owned(), record.into_owned())));
+                for (path, record) in children {
+                    self.cache(Some(parent), &path, &record);
+                }
+            }
+            pending.extend(self.store.children(parent));
+        }
+        true
+    }
+
+    /// Number of descendants, if the cache tells it from no more than `most` znodes.
+    pub(in crate::tree) fn cached_descendant_count(&self, id: NodeId, most: usize) -> Option<usize> {
+        let (mut pending, mut count) = (vec![id], 0);
+        while let Some(parent) = pending.pop() {
+            count += self.child_count(parent) as usize;
+            if count > most || !self.has_cached_children(parent) {
+                return None;
+            }
+            pending.extend(self.store.children(parent));
+        }
+        Some(count)
+    }
+}
+
+/// The ancestors of a path that are longer than `len`, from the top.
+pub(super) fn ancestors_beyond(path: &str, len: usize) -> impl Iterator<Item = &str> {
+    path.bytes().enumerate().skip(len + 1).filter(|&(_, byte)| byte == b'/').map(|(slash, _)| &path[..slash])
+}

@@ -1,0 +1,35 @@
+//! The disk store: all znodes in an [engine](paddock_engine::Engine), and the tree's slab as a cache of them.
+//!
+//! ```text
+//! cache    znodes in the slab, each with all its ancestors; txns are applied to them as in the memory store
+//! layer    the applied changes that the engine lacks; written as one batch once they are committed
+//! engine   the tree at one committed zxid
+//! ```
+//!
+//! A look-up asks them in this order, and is right whatever is cached. So that it does not read the disk under the tree's lock, callers name
+//! what they will need, [fetch](Fetch) it without the lock, and admit it to the cache.
+
+mod absent;
+mod cache;
+mod fetch;
+mod frozen;
+mod head;
+mod layer;
+mod layout;
+mod loader;
+mod lookup;
+mod open;
+mod quota_count;
+mod slots;
+#[cfg(test)]
+mod tests;
+
+pub(super) use cache::DiskStore;
+pub use cache::{CACHED_ZNODE_BYTES, DiskFigures};
+pub use fetch::{Fetch, Need};
+pub use frozen::FrozenTree;
+pub use head::{FORMAT_VERSION, Head, HeadError};
+pub use layout::ZnodeRecord;
+pub use loader::Loader;
+pub use open::DiskOptions;
+pub use quota_count::QuotaCount;

@@ -1,0 +1,189 @@
+//! A znode of either store, for requests that look at it.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use super::acl::AclList;
+use super::data_tree::{DataTree, is_long_list};
+use super::disk::ZnodeRecord;
+use super::stat::StatFields;
+use super::store::{NodeId, ROOT};
+use crate::proto::limits::CHILDREN_PER_QUICK_LIST_MAX;
+use crate::proto::records::data::Stat;
+
+/// A znode in a locked tree. What a disk store has not cached is read when it is asked for.
+pub struct Znode<'a> {
+    tree: &'a DataTree,
+    place: ZnodePlace,
+}
+
+enum ZnodePlace {
+    Slab(NodeId),
+    Engine(Box<Uncached>),
+}
+
+struct Uncached {
+    path: String,
+    record: ZnodeRecord<'static>,
+}
+
+impl DataTree {
+    /// The znode at a path; "" and "/" are the root.
+    #[must_use]
+    #[inline]
+    pub fn get(&self, path: &str) -> Option<Znode<'_>> {
+        let place = match (self.store.find(path), &self.disk) {
+            (found, None) => ZnodePlace::Slab(found?),
+            (Some(id), Some(disk)) => {
+                disk.slots[id].mark_used();
+                ZnodePlace::Slab(id)
+            }
+            (None, Some(_)) => ZnodePlace::Engine(self.uncached(path)?),
+        };
+        Some(Znode { tree: self, place })
+    }
+
+    #[inline(never)]
+    fn uncached(&self, path: &str) -> Option<Box<Uncached>> {
+        self.read_uncached(path).map(|record| Box::new(Uncached { path: path.to_owned(), record }))
+    }
+}
+
+impl<'a> Znode<'a> {
+    #[inline]
+    fn field<T>(&self, cached: impl FnOnce(&'a DataTree, NodeId) -> T, stored: impl FnOnce(&ZnodeRecord<'_>) -> T) -> T {
+        match &self.place {
+            ZnodePlace::Slab(id) => cached(self.tree, *id),
+            ZnodePlace::Engine(uncached) => stored(&uncached.record),
+        }
+    }
+
+    fn cached_id(&self) -> Option<NodeId> {
+        self.field(|_, id| Some(id), |_| None)
+    }
+
+    fn path(&self) -> Cow<'_, str> {
+        match &self.place {
+            ZnodePlace::Slab(id) => self.tree.path(*id).into(),
+            ZnodePlace::Engine(uncached) => uncached.path.as_str().into(),
+        }
+    }
+
+    /// Its id in the memory store; `None` in a disk store.
+    #[must_use]
+    pub fn memory_id(&self) -> Option<NodeId> {
+        self.cached_id().filter(|_| self.tree.disk.is_none())
+    }
+
+    /// The stored stat.
+    #[must_use]
+    #[inline]
+    pub fn stat_fields(&self) -> StatFields {
+        self.field(DataTree::stat_fields, |record| record.stat)
+    }
+
+    /// The stat as clients see it.
+    #[must_use]
+    #[inline]
+    pub fn stat(&self) -> Stat {
+        self.field(DataTree::stat, |record| record.stat.visible(record.data_len, record.child_count, self.tree.rules()))
+    }
+
+    /// The ACL.
+    #[must_use]
+    #[inline]
+    pub fn acl(&self) -> &'a Arc<AclList> {
+        self.tree.acls.list_ref(self.field(|tree, id| tree.store.acl(id), |record| record.acl))
+    }
+
+    /// Number of children.
+    #[must_use]
+    #[inline]
+    pub fn child_count(&self) -> u32 {
+        self.field(DataTree::child_count, |record| record.child_count)
+    }
+
+    /// Length of the data.
+    #[must_use]
+    #[inline]
+    pub fn data_len(&self) -> usize {
+        self.field(DataTree::data_len, |record| record.data_len)
+    }
+
+    /// The digest; `None` if it is not part of the tree's.
+    #[must_use]
+    #[inline]
+    pub fn digest(&self) -> Option<u32> {
+        self.field(DataTree::node_digest, |record| record.digest)
+    }
+
+    /// The data; `None` is null.
+    #[must_use]
+    #[inline]
+    pub fn data(&self) -> Option<Cow<'_, [u8]>> {
+        match &self.place {
+            ZnodePlace::Slab(id) if self.tree.disk.as_ref().is_none_or(|disk| !disk.slots[*id].lacks_data()) => {
+                self.tree.data(*id).map(Cow::Borrowed)
+            }
+            ZnodePlace::Engine(uncached) if !uncached.record.is_apart() => uncached.record.data.as_deref().map(Cow::Borrowed),
+            _ => Some(self.data_apart().into()),
+        }
+    }
+
+    #[inline(never)]
+    fn data_apart(&self) -> Vec<u8> {
+        self.tree.disk().read_data(&self.path())
+    }
+
+    /// Total length of the children's names. A disk store knows it without a look at them.
+    #[must_use]
+    pub fn names_bytes(&self) -> u64 {
+        match self.memory_id() {
+            Some(id) => self.tree.child_names(id).map(|name| name.len() as u64).sum(),
+            None => self.field(|tree, id| tree.disk().slots[id].names_bytes, |record| record.names_bytes),
+        }
+    }
+
+    /// As [`DataTree::has_long_list`].
+    #[must_use]
+    pub fn has_long_list(&self) -> bool {
+        self.field(DataTree::has_long_list, |record| is_long_list(record.child_count, record.names_bytes))
+    }
+
+    /// Whether all children are in memory.
+    #[must_use]
+    pub fn has_cached_children(&self) -> bool {
+        self.field(DataTree::has_cached_children, |record| record.child_count == 0)
+    }
+
+    /// Names of the children; newest first if they are few.
+    #[must_use]
+    pub fn child_names(&self) -> Vec<Cow<'a, str>> {
+        match self.memory_id() {
+            Some(id) => self.tree.child_names(id).map(Cow::Borrowed).collect(),
+            None => self.tree.stored_child_names(self.cached_id(), (!self.has_cached_children()).then(|| self.path()).as_deref()),
+        }
+    }
+
+    /// Number of descendants, if it can be had quickly and from memory.
+    #[must_use]
+    pub fn cached_descendant_count(&self) -> Option<usize> {
+        match self.cached_id() {
+            Some(ROOT) => Some(self.tree.descendant_count(ROOT)),
+            Some(id) => self.tree.cached_descendant_count(id, CHILDREN_PER_QUICK_LIST_MAX as usize),
+            None => (self.child_count() == 0).then_some(0),
+        }
+    }
+
+    /// Number of descendants.
+    #[must_use]
+    pub fn descendant_count(&self) -> usize {
+        if let Some(id) = self.memory_id() {
+            return self.tree.descendant_count(id);
+        }
+        self.cached_descendant_count().unwrap_or_else(|| {
+            self.tree.disk().count_wait();
+            self.tree.freeze().map_or(0, |frozen| frozen.descendant_count(&self.path()) as usize)
+        })
+    }
+}
