@@ -55,6 +55,8 @@ impl ReservedPort {
     /// As the system reports them.
     pub fn listen(self, backlog: i32) -> io::Result<Listener> {
         self.socket.set_reuse_address(true)?;
+        // Accepted connections inherit it.
+        self.socket.set_tcp_nodelay(true)?;
         self.socket.listen(if backlog > 0 { backlog } else { BACKLOG_DEFAULT })?;
         self.socket.set_nonblocking(true)?;
         Ok(Listener { socket: TcpListener::from_std(self.socket.into())? })
@@ -112,6 +114,7 @@ mod tests {
         let connection = TcpStream::connect(address).await.expect("somebody listens");
         reserve(address).map(drop).map_err(refused).expect_err("taken");
         let accepted = listener.socket.accept().await.expect("a connection");
+        assert!(accepted.0.nodelay().expect("an option"), "it is inherited");
         drop((accepted, listener, connection));
         reserve(address).and_then(|port| port.listen(0)).expect("what lingers does not keep it");
     }

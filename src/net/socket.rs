@@ -1,9 +1,7 @@
-//! Socket of one connection, to a client or to another server: writes an output queue without blocking, reads, closes.
+//! Socket of a connection to another server: writes an output queue without blocking, reads, closes.
 //!
-//! All bytes between this server and other hosts pass this file. After [`Socket::encrypt`] they pass `tls/session.rs` too; queues and
-//! callers see plain bytes either way.
-//!
-//! Writing and reading need no task of their own: an event loop can call both when the socket is ready.
+//! After [`Socket::encrypt`] all bytes pass `tls/session.rs`; queues and callers see plain bytes either way. Sockets of clients are in
+//! `clients/client_socket.rs`.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -15,7 +13,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
@@ -23,7 +20,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
 use super::output::OutputQueue;
-use super::tls::{Decrypter, Session};
+use super::tls::{Decrypter, NonBlocking, Session};
 
 /// The half that any thread may write to.
 #[derive(Debug)]
@@ -68,19 +65,13 @@ impl Socket {
     fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match self.tls.get() {
             None => self.half.try_write(bytes),
-            Some(session) => session.try_write(self.stream(), bytes),
+            Some(session) => session.try_write(&mut NonBlocking(self.stream()), bytes),
         }
     }
 
-    /// Writes `next`, which [`OutputQueue::begin_write`] gave, and the queue behind it, until the socket is full. `written` is called after each
-    /// write, under the lock of the state that holds the queue.
-    pub(super) fn write<S: AsMut<OutputQueue>>(&self, state: &Mutex<S>, mut next: Option<Bytes>, mut written: impl FnMut(&mut S)) {
-        while let Some(bytes) = next {
-            let result = self.try_write(&bytes);
-            let state = &mut *state.lock();
-            next = state.as_mut().written(bytes, &result);
-            written(state);
-        }
+    /// See [`write_queue`].
+    pub(super) fn write<S: AsMut<OutputQueue>>(&self, state: &Mutex<S>, next: Option<Bytes>, written: impl FnMut(&mut S)) {
+        write_queue(|bytes| self.try_write(bytes), state, next, written);
     }
 
     /// Writes all of `bytes`: a greeting, while the connection has no queue. The receiver may expect it in one piece, so it is sent with
@@ -101,19 +92,10 @@ impl Socket {
         self.half.writable().await
     }
 
-    /// Whether the other end has closed the connection and all that it sent was read. With TLS unread bytes do not count: they may be its
-    /// close_notify.
-    pub(super) fn is_at_end(&self) -> bool {
-        if self.is_encrypted() {
-            return poll(&mut [PollFd::new(self.stream(), PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1);
-        }
-        matches!(SockRef::from(self.stream()).peek(&mut [MaybeUninit::uninit()]), Ok(0))
-    }
-
     /// Tells the other end that nothing more will be sent. It may still send: see [`SocketReader::drain`].
     pub(super) fn end_output(&self) {
         if let Some(session) = self.tls.get() {
-            session.end_output(self.stream());
+            session.end_output(&mut NonBlocking(self.stream()));
         }
         let _ = SockRef::from(self.stream()).shutdown(Shutdown::Write);
     }
@@ -129,12 +111,23 @@ impl Socket {
     }
 }
 
-impl SocketReader {
-    /// Whether more may wait behind the read that went into `buffer`. A full buffer of records decrypts to less than a full buffer.
-    pub(super) fn may_have_more(&self, buffer: &ReadBuf<'_>) -> bool {
-        buffer.remaining() == 0 || self.tls.as_ref().is_some_and(|decrypter| decrypter.has_more)
+/// Writes `next`, which [`OutputQueue::begin_write`] gave, and the queue behind it, until the socket is full. `written` is called after each
+/// write, under the lock of the state that holds the queue.
+pub(super) fn write_queue<S: AsMut<OutputQueue>>(
+    try_write: impl Fn(&[u8]) -> io::Result<usize>,
+    state: &Mutex<S>,
+    mut next: Option<Bytes>,
+    mut written: impl FnMut(&mut S),
+) {
+    while let Some(bytes) = next {
+        let result = try_write(&bytes);
+        let state = &mut *state.lock();
+        next = state.as_mut().written(bytes, &result);
+        written(state);
     }
+}
 
+impl SocketReader {
     /// Drops what the other end still sends, until it closes too or `limit` is over. Closed with unread input, a connection is reset, and the
     /// other end may lose the last bytes that were sent to it.
     pub(super) async fn drain(mut self, limit: Duration) {
@@ -158,7 +151,7 @@ impl AsyncRead for SocketReader {
         let Self { half, tls } = &mut *self;
         match tls {
             None => Pin::new(half).poll_read(context, buffer),
-            Some(decrypter) => decrypter.poll_read(half, context, buffer),
+            Some(decrypter) => decrypter.poll_read(buffer, &mut |records| Pin::new(&mut *half).poll_read(context, records)),
         }
     }
 }

@@ -45,6 +45,8 @@ impl ClientPorts<Listener> {
         moves: watch::Receiver<Option<HostPort>>,
         started: Instant,
     ) -> std::io::Result<()> {
+        // A server whose threads cannot be started does not start.
+        context.event_loop()?;
         let took_ms = started.elapsed().as_millis() as u64;
         let tls = stores.map(|stores| Arc::new(ClientTls::new(stores, &settings.tls)));
         if let Some(listener) = &self.plain {

@@ -294,6 +294,10 @@ impl Inbox for Node {
         Self::submit(self, inputs);
     }
 
+    fn enqueue(&self, inputs: Vec<Input>) {
+        append(&mut self.inbox.lock(), inputs);
+    }
+
     fn is_current(&self, now_ms: i64) -> bool {
         Self::is_current(self, now_ms)
     }

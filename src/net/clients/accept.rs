@@ -1,20 +1,29 @@
 //! Accepting clients: limits on connections, socket options, and the start of each connection's task.
 
-use std::net::SocketAddr;
+use std::io;
+use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use socket2::SockRef;
-use tokio::net::TcpStream;
+use paddock_event_loop::{Handler, Next, Ready, Registration};
+use parking_lot::Mutex;
+use rustix::fs::OFlags;
+use socket2::{SockRef, Socket};
 
+use super::client_socket::ClientSocket;
 use super::connection::Connection;
 use super::connection_task;
 use super::context::Context;
 use super::tls::ClientTls;
 use crate::net::listener::Listener;
-use crate::net::socket::Socket;
 use crate::net::tls::Incoming;
+
+/// Connections that are accepted before other sockets have their turn.
+const ACCEPTS_AT_ONCE: usize = 128;
+
+/// SOCK_NONBLOCK and SOCK_CLOEXEC, which Linux defines as these.
+const ACCEPT_FLAGS: i32 = OFlags::NONBLOCK.union(OFlags::CLOEXEC).bits() as i32;
 
 /// Pause after an accept that failed for want of resources.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -27,15 +36,68 @@ impl Listener {
 
     /// The same for a server that may have TLS, with the kind of connections that this port takes.
     pub async fn accept_with(self, context: Arc<Context>, tls: Option<(Arc<ClientTls>, Incoming)>) {
-        loop {
-            match self.socket.accept().await {
-                Ok((stream, address)) => _ = admit(stream, canonical(address), &context, tls.as_ref()),
+        match self.open(context, tls) {
+            Ok(_port) => std::future::pending().await,
+            Err(error) => tracing::error!(%error, "cannot poll the client port: it is closed"),
+        }
+    }
+
+    fn open(self, context: Arc<Context>, tls: Option<(Arc<ClientTls>, Incoming)>) -> io::Result<OpenPort> {
+        let socket = Socket::from(self.into_std()?);
+        let descriptor = socket.as_raw_fd();
+        let mut port = OpenPort { socket: Arc::new(Mutex::new(Some(socket))), registration: None };
+        context.event_loop()?.add(descriptor, |registration| {
+            port.registration = Some(registration);
+            let socket = Arc::clone(&port.socket);
+            (Box::new(PortTask { socket, context, tls, retry_at: None }), Next::Wait(None))
+        })?;
+        Ok(port)
+    }
+}
+
+/// Closes the port when it is dropped, so that it can be bound again at once.
+struct OpenPort {
+    socket: Arc<Mutex<Option<Socket>>>,
+    registration: Option<Registration>,
+}
+
+impl Drop for OpenPort {
+    fn drop(&mut self) {
+        *self.socket.lock() = None;
+        self.registration.iter().for_each(Registration::wake);
+    }
+}
+
+/// Task of a port in the event loop.
+struct PortTask {
+    socket: Arc<Mutex<Option<Socket>>>,
+    context: Arc<Context>,
+    tls: Option<(Arc<ClientTls>, Incoming)>,
+    retry_at: Option<Instant>,
+}
+
+impl Handler for PortTask {
+    fn run(&mut self, _: Ready) -> Next {
+        self.retry_at.take_if(|time| *time <= Instant::now());
+        if self.retry_at.is_some() {
+            return Next::Wait(self.retry_at);
+        }
+        for _ in 0..ACCEPTS_AT_ONCE {
+            let Some(accepted) = self.socket.lock().as_ref().map(|socket| socket.accept4(ACCEPT_FLAGS)) else { return Next::Done };
+            match accepted {
+                Ok((socket, address)) => {
+                    let address = address.as_socket().expect("a TCP connection has an IP address");
+                    admit(socket.into(), canonical(address), &self.context, self.tls.as_ref());
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Next::Wait(None),
                 Err(error) => {
                     tracing::warn!(%error, "accept failed");
-                    tokio::time::sleep(ACCEPT_RETRY).await;
+                    self.retry_at = Some(Instant::now() + ACCEPT_RETRY);
+                    return Next::Wait(self.retry_at);
                 }
             }
         }
+        Next::Again
     }
 }
 
@@ -60,19 +122,18 @@ pub(super) fn admit(
     if settings.keep_alive {
         let _ = SockRef::from(&stream).set_keepalive(true);
     }
-    let (socket, reader) = Socket::new(stream);
     let established_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64);
     let limits = context.limits.admission();
     let added = context.table.add(address.ip(), limits.connections_per_address_max, limits.connections_max, |id| {
-        Arc::new(Connection::new(id, address, socket, Arc::clone(context), established_ms))
+        Arc::new(Connection::new(id, address, ClientSocket::default(), Arc::clone(context), established_ms))
     });
-    match added.clone() {
+    match &added {
         Some(connection) => {
             context.accepted(connection.id());
             match tls {
-                None => tokio::spawn(connection_task::serve(connection, reader)),
-                Some((tls, incoming)) => tokio::spawn(Arc::clone(tls).begin(*incoming, connection, reader)),
-            };
+                None => connection_task::start(connection, Ok(stream), None),
+                Some((tls, incoming)) => tls.begin(*incoming, connection, stream),
+            }
         }
         None => {
             context.stats.count_rejected();

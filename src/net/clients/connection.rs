@@ -8,19 +8,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
+use super::client_socket::ClientSocket;
 use super::context::Context;
 use super::memory_use::Share;
 use super::namespaces::{Direction, Namespaces};
 use super::state_lock::StateLock;
 use super::stats::Done;
+use super::wake::TaskWaker;
 use crate::admin::stats::Reply;
 use crate::admin::view::ConnectionView;
 use crate::admin::{ConnectionStats, Metrics};
 use crate::ids::{ConnectionId, Zxid};
 use crate::net::output::OutputQueue;
-use crate::net::socket::Socket;
 use crate::proto::connect::ConnectResponse;
 use crate::proto::limits::{
     OUTPUT_BYTES_MAX, OUTPUT_BYTES_PAUSE, OUTSTANDING_BYTES_PER_CONNECTION_MAX, OUTSTANDING_REQUESTS_PER_CONNECTION_MAX,
@@ -97,15 +97,15 @@ pub(super) struct State {
 pub struct Connection {
     id: ConnectionId,
     address: SocketAddr,
-    pub(super) socket: Socket,
+    pub(super) socket: ClientSocket,
     /// Wakes the connection's task.
-    pub(super) wake: Notify,
+    pub(super) wake: TaskWaker,
     pub(super) state: StateLock,
     pub(super) context: Arc<Context>,
 }
 
 impl Connection {
-    pub(super) fn new(id: ConnectionId, address: SocketAddr, socket: Socket, context: Arc<Context>, established_ms: i64) -> Self {
+    pub(super) fn new(id: ConnectionId, address: SocketAddr, socket: ClientSocket, context: Arc<Context>, established_ms: i64) -> Self {
         let state = State {
             phase: Phase::AwaitingConnect,
             output: OutputQueue::default(),
@@ -127,7 +127,7 @@ impl Connection {
             output_share: Share::default(),
             request_share: Share::default(),
         };
-        Self { id, address, socket, wake: Notify::new(), state: StateLock(Mutex::new(state)), context }
+        Self { id, address, socket, wake: TaskWaker::default(), state: StateLock(Mutex::new(state)), context }
     }
 
     /// Slot and generation in the table of connections.
@@ -163,7 +163,7 @@ impl Connection {
     }
 
     /// The session is open: answers the handshake and goes on with bytes received meanwhile. `is_read_only`: this server is in read-only
-    /// mode.
+    /// mode. The caller calls [`Self::flush`] next.
     pub fn opened(&self, session: Arc<SessionCell>, is_read_only: bool) {
         let mut state = self.state.lock();
         if state.phase != Phase::Connecting {
@@ -177,9 +177,11 @@ impl Connection {
         state.session = Some(session);
         state.phase = Phase::Open;
         state.heard(self.context.now_ms());
+        if std::mem::take(&mut state.is_paused) {
+            self.wake.notify_one();
+        }
         drop(state);
         self.context.stats.add_sent(1);
-        self.wake.notify_one();
     }
 
     /// The session cannot be resumed: answers so and closes.

@@ -1,78 +1,244 @@
-//! Task of one connection: reads the socket, waits until more can be done, and ends the connection.
+//! Task of one connection in the event loop: reads the socket, waits until more can be done, and ends the connection.
 
 use std::cell::RefCell;
 use std::io;
-use std::pin::Pin;
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::task::{Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
-use tokio::time::{Instant, timeout_at};
+use paddock_event_loop::{Handler, Next, Ready};
 
 use super::connection::{Connection, Phase};
 use super::memory_use::{FREE_BYTES, Share};
 use super::requests::{Handled, Wait};
-use crate::net::socket::SocketReader;
+use crate::net::tls::Decrypter;
 use crate::proto::limits::READ_BUFFER_BYTES;
 use crate::replica::Input;
 
-/// Time for which input is dropped after the last reply was sent.
+/// Time for which input is dropped after the last reply was sent. Closed with unread input, a connection is reset, and the client may
+/// lose that reply.
 const LINGER: Duration = Duration::from_millis(500);
 
 thread_local! {
-    /// Read buffer of a worker thread, shared by its connections: an idle connection owns none.
+    /// Read buffer of a thread, shared by all connections: an idle connection owns none.
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BUFFER_BYTES]);
 }
 
 /// Pause before another attempt ([`Wait::Retry`]).
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Serves a connection until its end.
-pub(super) async fn serve(connection: Arc<Connection>, mut reader: SocketReader) {
-    let mut kept = Vec::new();
-    let mut share = Share::default();
-    serve_until_end(&connection, &mut reader, &mut kept, &mut share).await;
-    share.set(&connection.context.stats.input, 0);
-    drop(kept);
-    let is_done = connection.is_done();
-    end(&connection);
-    if is_done {
-        reader.drain(LINGER).await;
+/// Serves a connection until its end. `tls` is the result of its TLS handshake.
+pub(super) fn start(connection: &Arc<Connection>, stream: io::Result<TcpStream>, tls: Option<Box<Decrypter>>) {
+    let added = stream.and_then(|stream| {
+        connection.socket.attach(stream, tls.as_deref());
+        connection.context.event_loop()?.add(connection.socket.descriptor()?, |registration| {
+            connection.wake.registration.get_or_init(|| registration);
+            let mut task = Box::new(ConnectionTask::new(Arc::clone(connection), tls));
+            // It may have been closed before it could be woken.
+            task.ready.is_woken = connection.state.lock().phase != Phase::AwaitingConnect;
+            let next = task.next();
+            (task, next)
+        })
+    });
+    if let Err(error) = added {
+        connection.context.stats.count_rejected();
+        tracing::warn!(address = %connection.address(), %error, "cannot poll one more socket (fs.epoll.max_user_watches, memory): closing");
+        end(connection);
     }
 }
 
-async fn serve_until_end(connection: &Arc<Connection>, reader: &mut SocketReader, kept: &mut Vec<u8>, share: &mut Share) {
-    let patience = Duration::from_millis(connection.context.settings.sessionless_timeout_ms);
-    let deadline = Instant::now() + patience;
-    let mut closing_deadline = None;
-    let mut next = Wait::Input;
-    loop {
-        share.set(&connection.context.stats.input, kept.capacity());
-        connection.flush();
-        let (phase, wait) = connection.wait_after(next, kept.len());
-        match phase {
-            Phase::Closed => return,
-            Phase::Closing if connection.is_done() => return,
-            _ if wait == Wait::Input && kept.len() > FREE_BYTES && connection.context.is_input_exceeded() => {
-                tracing::warn!(address = %connection.address(), bytes = kept.len(), "incomplete frames of all clients exceed their memory limit: closing");
-                return connection.close();
-            }
-            _ => {}
+struct ConnectionTask {
+    connection: Arc<Connection>,
+    tls: Option<Box<Decrypter>>,
+    /// Received bytes that are not handled yet.
+    kept: Vec<u8>,
+    share: Share,
+    /// Events that are not used up.
+    ready: Ready,
+    wait: Wait,
+    /// The phase when `wait` was chosen. `Closed` while the connection lingers.
+    phase: Phase,
+    /// When that phase must be over.
+    deadline: Option<Instant>,
+    /// When a [`Wait::Retry`] is over.
+    retry_at: Option<Instant>,
+    /// The event loop will tell when the socket takes bytes again.
+    awaits_writable: bool,
+    /// The input ended while the socket was full. The client may have closed its sending side only.
+    is_input_over: bool,
+}
+
+impl Handler for ConnectionTask {
+    fn run(&mut self, ready: Ready) -> Next {
+        self.ready.add(ready);
+        if self.phase == Phase::Closed {
+            return self.linger();
         }
-        let step = wait_and_handle(connection, reader, kept, wait);
-        let outcome = match phase {
-            Phase::AwaitingConnect => timeout_at(deadline, step).await.unwrap_or_else(|_| {
-                connection.context.stats.count_sessionless_expired();
-                None
-            }),
-            // The client may never read the last reply.
-            Phase::Closing => timeout_at(*closing_deadline.get_or_insert_with(|| Instant::now() + patience), step).await.unwrap_or(None),
-            _ => step.await,
+        if std::mem::take(&mut self.ready.is_woken) && self.wait != Wait::Turn {
+            let next = handle_kept(&self.connection, &mut self.kept);
+            if !self.settle(next) {
+                return self.finish();
+            }
+            if self.wait == Wait::Turn {
+                return Next::Again;
+            }
+        }
+        let goes_on = match self.step() {
+            Poll::Ready(next) => next.is_some_and(|next| self.settle(next)),
+            Poll::Pending => !self.expires(),
         };
-        let Some(wait) = outcome else { return };
-        next = wait;
+        if goes_on { self.next() } else { self.finish() }
     }
+}
+
+impl ConnectionTask {
+    fn new(connection: Arc<Connection>, tls: Option<Box<Decrypter>>) -> Self {
+        Self {
+            deadline: deadline(&connection),
+            connection,
+            tls,
+            kept: Vec::new(),
+            share: Share::default(),
+            ready: Ready::default(),
+            wait: Wait::Input,
+            phase: Phase::AwaitingConnect,
+            retry_at: None,
+            awaits_writable: false,
+            is_input_over: false,
+        }
+    }
+
+    /// Handles received bytes if the wait is over. Returns what to wait for next; `None` at the end of the stream.
+    fn step(&mut self) -> Poll<Option<Wait>> {
+        match self.wait {
+            Wait::Input => return self.read(),
+            Wait::Turn => {}
+            // This server does not read the client, so the client counts as alive.
+            Wait::Retry if has_passed(self.retry_at) => self.connection.heard(),
+            Wait::Retry | Wait::Wake => return Poll::Pending,
+            Wait::Writable if self.ready.is_writable => {
+                self.awaits_writable = false;
+                self.connection.state.lock().output.unblock();
+                self.connection.heard();
+            }
+            Wait::Writable => ready!(self.read_ahead()),
+        }
+        Poll::Ready(Some(handle_kept(&self.connection, &mut self.kept)))
+    }
+
+    /// Reads once and handles the bytes.
+    fn read(&mut self) -> Poll<Option<Wait>> {
+        SCRATCH.with_borrow_mut(|scratch| {
+            let Ok(bytes @ 1..) = ready!(self.connection.socket.read(self.tls.as_deref_mut(), &mut self.ready, scratch)) else {
+                self.connection.context.stats.count_drop();
+                return Poll::Ready(None);
+            };
+            Poll::Ready(Some(take(&self.connection, &mut self.kept, &scratch[..bytes])))
+        })
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        !self.is_input_over && self.kept.len() < READ_BUFFER_BYTES && !self.connection.context.is_input_exceeded()
+    }
+
+    /// While the socket is full, one buffer of input is read and kept: pings of a client that reads its replies slowly keep its session
+    /// alive.
+    fn read_ahead(&mut self) -> Poll<()> {
+        if !self.may_read_ahead() {
+            return Poll::Pending;
+        }
+        SCRATCH.with_borrow_mut(|scratch| {
+            let space = &mut scratch[self.kept.len()..];
+            let Ok(bytes @ 1..) = ready!(self.connection.socket.read(self.tls.as_deref_mut(), &mut self.ready, space)) else {
+                self.is_input_over = true;
+                return Poll::Pending;
+            };
+            self.kept.extend_from_slice(&space[..bytes]);
+            self.connection.heard();
+            Poll::Ready(())
+        })
+    }
+
+    /// Writes the output queue and chooses what to wait for, after [`Connection::handle`] returned `next`. False if the connection ends.
+    fn settle(&mut self, next: Wait) -> bool {
+        let (connection, kept) = (&self.connection, self.kept.len());
+        self.share.set(&connection.context.stats.input, self.kept.capacity());
+        connection.flush();
+        let (phase, wait) = connection.wait_after(next, kept);
+        if phase == Phase::Closed || (phase == Phase::Closing && connection.is_done()) {
+            return false;
+        }
+        if wait == Wait::Input && kept > FREE_BYTES && connection.context.is_input_exceeded() {
+            tracing::warn!(address = %connection.address(), bytes = kept, "incomplete frames of all clients exceed their memory limit: closing");
+            connection.close();
+            return false;
+        }
+        if phase != self.phase {
+            // The client may never read the last reply.
+            self.deadline = if phase == Phase::Closing { deadline(connection) } else { None };
+            // The session may have opened just after the requests behind its handshake were put aside.
+            self.ready.is_woken |= phase == Phase::Open && kept > 0;
+        }
+        (self.phase, self.wait) = (phase, wait);
+        self.retry_at = (wait == Wait::Retry).then(|| Instant::now() + RETRY_PAUSE);
+        wait != Wait::Writable || self.awaits_writable || self.await_writable().is_ok()
+    }
+
+    fn await_writable(&mut self) -> io::Result<()> {
+        (self.awaits_writable, self.ready.is_writable) = (true, false);
+        let registration = self.connection.wake.registration.get().expect("it is set before the task is made");
+        registration.await_writable(self.connection.socket.descriptor()?)
+    }
+
+    /// When the task runs again. If the socket holds more than one buffer, others have their turn first.
+    fn next(&self) -> Next {
+        let has_input = self.ready.is_readable || self.tls.as_ref().is_some_and(|decrypter| decrypter.has_input());
+        let is_due = match self.wait {
+            Wait::Turn => true,
+            Wait::Input => has_input,
+            Wait::Writable => self.ready.is_writable || (has_input && self.may_read_ahead()),
+            Wait::Retry | Wait::Wake => false,
+        };
+        if is_due || self.ready.is_woken { Next::Again } else { Next::Wait(self.deadline.into_iter().chain(self.retry_at).min()) }
+    }
+
+    /// Whether the phase has lasted too long.
+    fn expires(&self) -> bool {
+        let is_over = has_passed(self.deadline);
+        if is_over && self.phase == Phase::AwaitingConnect {
+            self.connection.context.stats.count_sessionless_expired();
+        }
+        is_over
+    }
+
+    fn finish(&mut self) -> Next {
+        self.share.set(&self.connection.context.stats.input, 0);
+        self.kept = Vec::new();
+        let is_done = self.connection.is_done();
+        end(&self.connection);
+        (self.phase, self.deadline) = (Phase::Closed, Some(Instant::now() + LINGER));
+        if is_done { self.linger() } else { Next::Done }
+    }
+
+    /// Drops what the client still sends, until it closes too or [`LINGER`] is over.
+    fn linger(&mut self) -> Next {
+        match SCRATCH.with_borrow_mut(|scratch| self.connection.socket.read(None, &mut self.ready, scratch)) {
+            Poll::Ready(Ok(0) | Err(_)) => Next::Done,
+            _ if has_passed(self.deadline) => Next::Done,
+            _ if self.ready.is_readable => Next::Again,
+            _ => Next::Wait(self.deadline),
+        }
+    }
+}
+
+/// The end of the time for the handshake, or for the last reply.
+fn deadline(connection: &Connection) -> Option<Instant> {
+    Instant::now().checked_add(Duration::from_millis(connection.context.settings.sessionless_timeout_ms))
+}
+
+fn has_passed(time: Option<Instant>) -> bool {
+    time.is_some_and(|time| time <= Instant::now())
 }
 
 impl Connection {
@@ -84,8 +250,11 @@ impl Connection {
             (Phase::Open | Phase::AwaitingConnect, Wait::Turn | Wait::Retry) => next,
             (Phase::AwaitingConnect, _) => Wait::Input,
             (Phase::Open, _) if !state.must_wait() => Wait::Input,
-            // Requests may follow the handshake at once. One buffer of them is read.
-            (Phase::Connecting, _) if kept < READ_BUFFER_BYTES => Wait::Input,
+            // Requests may follow the handshake at once. One buffer of them is read. Without any, the open session needs no wake-up.
+            (Phase::Connecting, _) if kept < READ_BUFFER_BYTES => {
+                state.is_paused = kept > 0;
+                Wait::Input
+            }
             _ => {
                 state.is_paused = true;
                 Wait::Wake
@@ -93,73 +262,6 @@ impl Connection {
         };
         (state.phase, wait)
     }
-}
-
-/// Waits, then handles received bytes. Returns what to wait for next; `None` when the connection has ended.
-async fn wait_and_handle(connection: &Arc<Connection>, reader: &mut SocketReader, kept: &mut Vec<u8>, wait: Wait) -> Option<Wait> {
-    match wait {
-        Wait::Turn => tokio::task::yield_now().await,
-        Wait::Retry => {
-            tokio::select! {
-                // This server does not read the client, so the client counts as alive.
-                () = tokio::time::sleep(RETRY_PAUSE) => connection.heard(),
-                () = connection.wake.notified() => {}
-            }
-        }
-        Wait::Wake => connection.wake.notified().await,
-        Wait::Writable => wait_until_writable(connection, reader, kept).await.ok()?,
-        Wait::Input => {
-            tokio::select! {
-                next = read(connection, reader, kept) => return next,
-                () = connection.wake.notified() => {}
-            }
-        }
-    }
-    Some(handle_kept(connection, kept))
-}
-
-/// Waits until the socket takes bytes again; an error when it is broken. Meanwhile one buffer of input is read and kept: pings of a client
-/// that reads its replies slowly keep its session alive.
-async fn wait_until_writable(connection: &Connection, reader: &mut SocketReader, kept: &mut Vec<u8>) -> io::Result<()> {
-    let mut has_input = true;
-    loop {
-        let has_room = kept.len() < READ_BUFFER_BYTES && !connection.context.is_input_exceeded();
-        tokio::select! {
-            result = connection.socket.writable() => {
-                connection.state.lock().output.unblock();
-                connection.heard();
-                return result;
-            }
-            () = connection.wake.notified() => return Ok(()),
-            read = reader.read_buf(kept), if has_input && has_room => {
-                if read.is_ok_and(|bytes| bytes > 0) {
-                    connection.heard();
-                    return Ok(());
-                }
-                // The client may have closed its sending side only.
-                has_input = false;
-            }
-        }
-    }
-}
-
-/// Reads once and handles the bytes. `None` at the end of the stream.
-async fn read(connection: &Arc<Connection>, reader: &mut SocketReader, kept: &mut Vec<u8>) -> Option<Wait> {
-    std::future::poll_fn(|context| {
-        SCRATCH.with_borrow_mut(|scratch| {
-            let mut buffer = ReadBuf::new(scratch);
-            let result = ready!(Pin::new(&mut *reader).poll_read(context, &mut buffer));
-            if result.is_err() || buffer.filled().is_empty() {
-                connection.context.stats.count_drop();
-                return Poll::Ready(None);
-            }
-            let next = take(connection, kept, buffer.filled());
-            // The socket may hold more than one buffer: others have their turn first.
-            let is_full = reader.may_have_more(&buffer) && next == Wait::Input;
-            Poll::Ready(Some(if is_full { Wait::Turn } else { next }))
-        })
-    })
-    .await
 }
 
 /// Handles bytes in the read buffer, without a copy, if none are kept from before. Keeps the rest.

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use paddock_event_loop::EventLoop;
 use parking_lot::RwLockReadGuard;
 
 use super::connection_throttle::{ConnectionThrottle, ThrottleSettings};
@@ -15,6 +16,7 @@ use super::slow_requests::SlowRequests;
 use super::state_lock::assert_not_locked;
 use super::stats::ServerStats;
 use super::table::ConnectionTable;
+use super::threads;
 use crate::admin::FourLetterWords;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::net::uptime::Uptime;
@@ -26,6 +28,11 @@ use crate::tree::data_tree::DataTree;
 pub trait Inbox: Send + Sync {
     /// Takes a batch. May run the replica at once, on the caller's thread: the caller holds no lock.
     fn submit(&self, inputs: Vec<Input>);
+
+    /// Takes a batch that may wait for the next call of [`Self::submit`], which the caller makes soon.
+    fn enqueue(&self, inputs: Vec<Input>) {
+        self.submit(inputs);
+    }
 
     /// Whether this server knows at `now_ms` that it may answer reads. If not, it finds out: while its process was stopped, the ensemble may
     /// have gone on without it. Connections may be closed then. The caller holds no lock.
@@ -107,6 +114,7 @@ pub struct Context {
     pub(super) sasl: Option<ClientSasl>,
     /// The permit for slow requests.
     pub(super) slow_requests: SlowRequests,
+    pub(super) event_loop: parking_lot::Mutex<Option<Arc<EventLoop>>>,
     /// The newest connections, oldest first: see [`Self::accepted`].
     newest: parking_lot::Mutex<VecDeque<ConnectionId>>,
 }
@@ -125,14 +133,14 @@ impl Context {
     ) -> Self {
         let (throttle, large) = (parking_lot::Mutex::default(), LargeRequests::default());
         let (slow_requests, newest) = (SlowRequests::default(), parking_lot::Mutex::default());
-        let limits = Limits::new(&settings);
-        Self { shared, inbox, words, table, stats, limits, sasl: None, settings, clock, throttle, large, slow_requests, newest }
+        let (limits, event_loop) = (Limits::new(&settings), parking_lot::Mutex::default());
+        Self { shared, inbox, words, table, stats, limits, sasl: None, settings, clock, throttle, large, slow_requests, event_loop, newest }
     }
 
     /// Passes inputs to the replica, which may call connections at once.
     pub(super) fn submit(&self, inputs: Vec<Input>) {
         assert_not_locked();
-        self.inbox.submit(inputs);
+        threads::submit(&*self.inbox, inputs);
     }
 
     /// Locks the tree for reading.

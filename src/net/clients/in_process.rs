@@ -1,12 +1,10 @@
 //! Client connections from within this process, on behalf of callers over HTTP. They are served and limited like all others.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-
-use tokio::net::TcpStream;
 
 use super::accept::admit;
 use super::context::Context;
@@ -14,7 +12,7 @@ use crate::tree::acl::Identity;
 
 impl Context {
     /// Adds a connection that counts as coming from `address`, with identities that are verified already, and returns the client's end.
-    /// Its task runs on the current runtime.
+    /// It must be called within the server's runtime.
     ///
     /// # Errors
     /// When a limit on connections or open files is reached.
@@ -22,9 +20,9 @@ impl Context {
         let (client, server) = UnixStream::pair()?;
         client.set_nonblocking(true)?;
         server.set_nonblocking(true)?;
-        // Reading, writing and shutdown are the same system calls for both kinds of socket. A second kind in `Socket` would cost every
+        // Reading, writing and shutdown are the same system calls for both kinds of socket. A second kind in `ClientSocket` would cost every
         // request of every client a branch.
-        let stream = TcpStream::from_std(OwnedFd::from(server).into())?;
+        let stream = TcpStream::from(OwnedFd::from(server));
         let Some(connection) = admit(stream, address, self, None) else {
             return Err(io::Error::other("maxClientCnxns, maxCnxns or the limit on open files is reached"));
         };

@@ -1,6 +1,7 @@
 //! Connections of clients: bytes become whole requests, and replies become bytes. It decides nothing about znodes.
 
 mod accept;
+mod client_socket;
 mod connection;
 mod connection_task;
 mod connection_throttle;
@@ -20,7 +21,9 @@ mod stats;
 mod table;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod tls;
+mod wake;
 
 pub use connection::Connection;
 pub use connection_throttle::{DropSettings, ThrottleSettings};

@@ -193,7 +193,7 @@ impl Connection {
         let reads = self.has_read(bytes);
         let now_ms = self.context.now_ms();
         if reads && !self.context.inbox.is_current(now_ms) {
-            return Handled { used: 0, next: Wait::Turn };
+            return Handled { used: 0, next: Wait::Retry };
         }
         let tree = reads.then(|| self.context.tree());
         let kept = Kept { bytes, frame_bytes_max: self.context.settings.frame_bytes_max, copy: None };

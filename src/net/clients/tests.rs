@@ -9,6 +9,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
+use super::client_socket::ClientSocket;
 use super::connection::{Connection, Phase};
 use super::connection_task;
 use super::context::{Context, Inbox, NetSettings};
@@ -19,7 +20,6 @@ use super::stats::{Done, ServerStats};
 use super::table::ConnectionTable;
 use crate::admin::{FourLetterWords, Word};
 use crate::ids::{Epoch, SessionId, Zxid};
-use crate::net::socket::Socket;
 use crate::net::uptime::Uptime;
 use crate::proto::limits::{
     HANDSHAKE_BYTES_MAX, OUTPUT_BYTES_MAX, OUTPUT_BYTES_PAUSE, OUTSTANDING_BYTES_PER_CONNECTION_MAX,
@@ -131,7 +131,9 @@ impl Bench {
             let peer = TcpStream::connect(listener.local_addr().expect("it is bound")).await.expect("it listens");
             self.peers.push(peer);
             let (stream, address) = listener.accept().await.expect("it is there");
-            (Socket::new(stream).0, address)
+            let socket = ClientSocket::default();
+            socket.attach(stream.into_std().expect("it is open"), None);
+            (socket, address)
         });
         let (context, settings) = (&self.context, &self.context.settings);
         let connection = context.table.add(address.ip(), settings.connections_per_address_max, settings.connections_max, |id| {
@@ -343,7 +345,7 @@ fn a_server_that_may_have_been_left_behind_answers_no_read() {
     let connection = bench.session();
     let read = frame(OpCode::EXISTS, 4);
     *bench.inbox.is_behind.lock() = true;
-    assert_eq!(connection.handle(&read), Handled { used: 0, next: Wait::Turn }, "the process was stopped: it asks again");
+    assert_eq!(connection.handle(&read), Handled { used: 0, next: Wait::Retry }, "the process was stopped: it asks again");
     assert_eq!(connection.handle(&frame(OpCode::SET_DATA, 4)).used, 16, "the leader decides about writes");
     *bench.inbox.is_behind.lock() = false;
     assert_eq!(connection.handle(&read).used, read.len());
@@ -449,17 +451,22 @@ fn a_client_that_reads_slowly_keeps_its_session() {
         let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.expect("the loopback has a free port");
         let mut peer = TcpStream::connect(listener.local_addr().expect("it is bound")).await.expect("it listens");
         let (stream, address) = listener.accept().await.expect("it is there");
-        let (socket, reader) = Socket::new(stream);
-        let make = |id| Arc::new(Connection::new(id, address, socket, Arc::clone(&bench.context), 0));
+        let make = |id| Arc::new(Connection::new(id, address, ClientSocket::default(), Arc::clone(&bench.context), 0));
         let connection = bench.context.table.add(address.ip(), 0, 0, make).expect("there is room");
-        tokio::spawn(connection_task::serve(Arc::clone(&connection), reader));
+        connection_task::start(&connection, stream.into_std(), None);
         peer.write_all(&handshake(44)).await.expect("it is read");
         while connection.session().is_none() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         tell(&connection, OUTPUT_BYTES_MAX / 2);
         connection.flush();
-        assert!(connection.is_blocked(), "the client does not read");
+        // A thread of the event loop may be the one that writes.
+        let blocks = async {
+            while !connection.is_blocked() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), blocks).await.expect("the client does not read");
         let session = connection.session().expect("it is open");
         for _ in 0..3 {
             tokio::time::sleep(Duration::from_millis(5)).await;

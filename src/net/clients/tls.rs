@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use paddock_tls::{Tls, rustls};
+use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 use super::connection::{Connection, Phase};
@@ -13,8 +14,7 @@ use super::handshake_slots::HandshakeSlots;
 use super::requests::with_identities;
 use crate::config::TlsSettings;
 use crate::net::peers::HostCheck;
-use crate::net::socket::SocketReader;
-use crate::net::tls::{Incoming, TlsEndpoint};
+use crate::net::tls::{Decrypter, Incoming, TlsEndpoint};
 
 /// What the client ports of a server with TLS share.
 pub struct ClientTls {
@@ -33,10 +33,23 @@ impl ClientTls {
 
     /// Begins a connection, then starts its task, which also ends one that has failed. It is in the table already, so the limits on
     /// connections count it during its handshake.
-    pub(super) async fn begin(self: Arc<Self>, incoming: Incoming, connection: Arc<Connection>, mut reader: SocketReader) {
+    pub(super) fn begin(self: &Arc<Self>, incoming: Incoming, connection: &Arc<Connection>, stream: std::net::TcpStream) {
+        if incoming == Incoming::Plain {
+            count_plain(connection);
+            return connection_task::start(connection, Ok(stream), None);
+        }
+        match TcpStream::from_std(stream) {
+            Ok(stream) => drop(tokio::spawn(Arc::clone(self).negotiate(incoming, Arc::clone(connection), stream))),
+            Err(error) => connection_task::start(connection, Err(error), None),
+        }
+    }
+
+    /// Runs outside the event loop: a handshake computes for a millisecond, and may wait for DNS.
+    async fn negotiate(self: Arc<Self>, incoming: Incoming, connection: Arc<Connection>, stream: TcpStream) {
+        let mut tls = None;
         connection.state.lock().is_secure = incoming == Incoming::Tls;
         let result = tokio::select! {
-            result = self.handshake(incoming, &connection, &mut reader) => result,
+            result = self.handshake(incoming, &connection, &stream, &mut tls) => result,
             () = sleep(Duration::from_millis(connection.context.settings.sessionless_timeout_ms)) => Err(io::ErrorKind::TimedOut.into()),
             () = closed(&connection) => Ok(()),
         };
@@ -44,19 +57,23 @@ impl ClientTls {
             self.report(&connection, &error);
             connection.state.lock().begin_closing();
         }
-        tokio::spawn(connection_task::serve(connection, reader));
+        connection_task::start(&connection, stream.into_std(), tls);
     }
 
-    async fn handshake(&self, incoming: Incoming, connection: &Connection, reader: &mut SocketReader) -> io::Result<()> {
-        let (socket, address, metrics) = (&connection.socket, connection.address().ip(), &connection.context.stats.metrics);
-        if !self.endpoint.detect(socket.stream(), incoming).await? {
-            let gauges = &metrics.gauges;
-            let plain = if address.is_loopback() { &gauges.non_mtls_local_conn_count } else { &gauges.non_mtls_remote_conn_count };
-            plain.add(1);
+    async fn handshake(
+        &self,
+        incoming: Incoming,
+        connection: &Connection,
+        stream: &TcpStream,
+        tls: &mut Option<Box<Decrypter>>,
+    ) -> io::Result<()> {
+        let (address, metrics) = (connection.address().ip(), &connection.context.stats.metrics);
+        if !self.endpoint.detect(stream, incoming).await? {
+            count_plain(connection);
             return Ok(());
         }
-        socket.encrypt(reader, self.slots.run(metrics, self.endpoint.accept(socket.stream())).await?);
-        let Some(certificate) = socket.peer_certificate() else { return Ok(()) };
+        let decrypter = tls.insert(Box::new(self.slots.run(metrics, self.endpoint.accept(stream)).await?));
+        let Some(certificate) = decrypter.session().peer_certificate() else { return Ok(()) };
         if self.endpoint.verifies_connecting_host {
             self.hosts.verify(&certificate, address).await?;
         }
@@ -83,9 +100,16 @@ impl ClientTls {
     }
 }
 
+fn count_plain(connection: &Connection) {
+    let gauges = &connection.context.stats.metrics.gauges;
+    let is_local = connection.address().ip().is_loopback();
+    let count = if is_local { &gauges.non_mtls_local_conn_count } else { &gauges.non_mtls_remote_conn_count };
+    count.add(1);
+}
+
 /// Waits until another thread closes the connection.
 async fn closed(connection: &Connection) {
     while connection.state.lock().phase != Phase::Closed {
-        connection.wake.notified().await;
+        connection.wake.handshake.notified().await;
     }
 }

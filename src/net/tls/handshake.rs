@@ -14,7 +14,7 @@ const HANDSHAKE_BYTES_MAX: usize = 128 << 10;
 pub(super) async fn complete(mut connection: Connection, stream: &TcpStream) -> io::Result<Decrypter> {
     let mut received_bytes = 0;
     while received_bytes <= HANDSHAKE_BYTES_MAX {
-        match send_records(&mut connection, stream) {
+        match send_records(&mut connection, &mut NonBlocking(stream)) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.writable().await?,
             Err(error) => return Err(error),
             Ok(()) if connection.is_handshaking() => received_bytes += receive(&mut connection, stream).await?,
@@ -34,7 +34,7 @@ async fn receive(connection: &mut Connection, stream: &TcpStream) -> io::Result<
     };
     if let Err(error) = process_records(connection) {
         // The alert tells the other end why.
-        let _ = send_records(connection, stream);
+        let _ = send_records(connection, &mut NonBlocking(stream));
         return Err(error);
     }
     Ok(bytes)

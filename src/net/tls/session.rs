@@ -6,16 +6,14 @@
 
 use std::cell::RefCell;
 use std::io::{self, BufRead, IoSlice, Read, Write};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Poll, ready};
 
 use bytes::{Buf, BytesMut};
 use paddock_tls::rustls::Connection;
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, ReadBuf};
+use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedReadHalf;
 
 /// Most bytes that are encrypted or decrypted at once. A connection holds no more than this outside its counted queues.
 const BATCH_BYTES_MAX: usize = 64 << 10;
@@ -44,7 +42,7 @@ impl Session {
     /// Writes as `TcpStream::try_write` does. Bytes count as written once their records are in the socket, so the output queue alone says
     /// whether something is left to send. After `WouldBlock` the next call must begin with the same bytes.
     #[inline(never)]
-    pub(in crate::net) fn try_write(&self, stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+    pub(in crate::net) fn try_write(&self, stream: &mut dyn Write, bytes: &[u8]) -> io::Result<usize> {
         let state = &mut *self.state.lock();
         if state.encrypted_bytes == 0 {
             state.encrypted_bytes = state.connection.writer().write(&bytes[..bytes.len().min(BATCH_BYTES_MAX)])?;
@@ -58,7 +56,7 @@ impl Session {
     }
 
     /// Sends close_notify, or the alert about a bad record, if the socket has space.
-    pub(in crate::net) fn end_output(&self, stream: &TcpStream) {
+    pub(in crate::net) fn end_output(&self, stream: &mut dyn Write) {
         let connection = &mut self.state.lock().connection;
         connection.send_close_notify();
         let _ = send_records(connection, stream);
@@ -76,8 +74,6 @@ pub(in crate::net) struct Decrypter {
     session: Arc<Session>,
     /// Decrypted bytes that the caller's buffer had no space for.
     overflow: BytesMut,
-    /// The last read took as many bytes from the socket as it could.
-    pub(in crate::net) has_more: bool,
     /// How the input has ended. It is told after the bytes in front of the end.
     end: Option<io::Result<()>>,
 }
@@ -87,7 +83,7 @@ impl Decrypter {
     pub(super) fn new(mut connection: Connection) -> Self {
         connection.set_buffer_limit(None);
         let session = Arc::new(Session { state: Mutex::new(RecordState { connection, encrypted_bytes: 0 }) });
-        let mut decrypter = Self { session, overflow: BytesMut::new(), has_more: false, end: None };
+        let mut decrypter = Self { session, overflow: BytesMut::new(), end: None };
         // Data may have come together with the end of the handshake.
         decrypter.decrypt(&[], &mut ReadBuf::new(&mut []));
         decrypter
@@ -97,13 +93,18 @@ impl Decrypter {
         Arc::clone(&self.session)
     }
 
-    /// Reads as `AsyncRead` does. An end without close_notify is an ordinary end: every frame has its length, so a cut one is noticed.
+    /// Whether a read has a result without more bytes from the socket.
+    pub(in crate::net) fn has_input(&self) -> bool {
+        !self.overflow.is_empty() || self.end.is_some()
+    }
+
+    /// Reads as `AsyncRead` does; `receive` reads the socket. An end without close_notify is an ordinary end: every frame has its length,
+    /// so a cut one is noticed.
     #[inline(never)]
     pub(in crate::net) fn poll_read(
         &mut self,
-        half: &mut OwnedReadHalf,
-        context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
+        receive: &mut dyn FnMut(&mut ReadBuf<'_>) -> Poll<io::Result<()>>,
     ) -> Poll<io::Result<()>> {
         let space = buffer.remaining();
         if !self.overflow.is_empty() {
@@ -120,11 +121,10 @@ impl Decrypter {
             }
             ready!(RECORDS.with_borrow_mut(|records| {
                 let mut records = ReadBuf::new(&mut records[..space.clamp(READ_BYTES_MIN, BATCH_BYTES_MAX)]);
-                match ready!(Pin::new(&mut *half).poll_read(context, &mut records)) {
+                match ready!(receive(&mut records)) {
                     Ok(()) if !records.filled().is_empty() => self.decrypt(records.filled(), buffer),
                     end => self.end = Some(end),
                 }
-                self.has_more = records.remaining() == 0;
                 Poll::Ready(())
             }));
         }
@@ -163,15 +163,15 @@ pub(super) fn process_records(connection: &mut Connection) -> io::Result<()> {
 }
 
 /// Writes all records that rustls holds; `WouldBlock` when the socket is full.
-pub(super) fn send_records(connection: &mut Connection, stream: &TcpStream) -> io::Result<()> {
+pub(super) fn send_records(connection: &mut Connection, stream: &mut dyn Write) -> io::Result<()> {
     while connection.wants_write() {
-        connection.write_tls(&mut NonBlocking(stream))?;
+        connection.write_tls(stream)?;
     }
     Ok(())
 }
 
 /// A socket of tokio behind the traits that rustls takes.
-pub(super) struct NonBlocking<'a>(pub(super) &'a TcpStream);
+pub(in crate::net) struct NonBlocking<'a>(pub(in crate::net) &'a TcpStream);
 
 impl Read for NonBlocking<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

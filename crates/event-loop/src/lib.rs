@@ -1,0 +1,245 @@
+//! Event loop for many sockets, run by as few threads as the load needs.
+//!
+//! There is one epoll instance and one run queue. A thread that finds the queue empty polls, or sleeps if another one polls. So one
+//! thread does all work while it keeps up, and wakes no other. More threads join in two cases:
+//!
+//! * A round takes long: the thread that takes the next handler wakes one.
+//! * A handler takes long: while there is work, one sleeping thread, the standby, checks at intervals that the sockets are polled.
+//!
+//! Sockets do not belong to threads, as they would with a loop for each core: there one slow request stalls all sockets of its loop.
+
+mod handler;
+mod run_queue;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::os::fd::RawFd;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use mio::unix::SourceFd;
+use mio::{Events, Interest, Poll, Registry, Token, Waker};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+pub use handler::{Handler, Next, Ready};
+use run_queue::RunQueue;
+
+/// Most sockets that one poll adds to a round. The kernel keeps the others in their order.
+const EVENTS_MAX: usize = 256;
+/// Age of a round from which more threads join. Waking one takes some ten µs.
+const LONG_ROUND: Duration = Duration::from_micros(250);
+/// Age of a batch from which it ends although more handlers are ready.
+const LONG_BATCH: Duration = Duration::from_micros(200);
+/// Time between two checks by the standby.
+const STANDBY_INTERVAL: Duration = Duration::from_millis(5);
+/// The token of the waker. No slot has it.
+const INTERRUPT: Token = Token(usize::MAX);
+
+/// The event loop. It has no threads of its own: see [`Self::run`].
+pub struct EventLoop {
+    /// No other lock is taken under this one, and no handler runs or is dropped.
+    state: Mutex<LoopState>,
+    sleepers: Condvar,
+    registry: Registry,
+    waker: Waker,
+}
+
+struct LoopState {
+    queue: RunQueue,
+    /// `None` while a thread polls.
+    poll: Option<(Poll, Events)>,
+    /// A thread polls with a timeout other than zero, and has not been interrupted.
+    is_poll_blocking: bool,
+    poll_deadline: Option<Instant>,
+    round_began: Instant,
+    sleeper_count: usize,
+    has_standby: bool,
+    /// A sleeping thread was notified and has not woken yet.
+    is_notified: bool,
+    is_stopped: bool,
+}
+
+/// The place of a handler in its loop.
+pub struct Registration {
+    event_loop: Arc<EventLoop>,
+    index: usize,
+}
+
+impl Registration {
+    /// Lets the handler run, once more if it is running. Any thread may call it, under any lock.
+    pub fn wake(&self) {
+        let mut state = self.event_loop.state.lock();
+        state.queue.schedule(self.index, Ready { is_woken: true, ..Ready::default() });
+        self.event_loop.unlock(state);
+    }
+
+    /// Asks for an event when the handler's socket takes bytes: at once if it does now.
+    ///
+    /// # Errors
+    /// As the system reports them.
+    pub fn await_writable(&self, socket: RawFd) -> io::Result<()> {
+        self.event_loop.registry.reregister(&mut SourceFd(&socket), Token(self.index), Interest::READABLE | Interest::WRITABLE)
+    }
+}
+
+impl EventLoop {
+    /// A loop without handlers.
+    ///
+    /// # Errors
+    /// When the process has no descriptors left.
+    pub fn new() -> io::Result<Arc<Self>> {
+        let poll = Poll::new()?;
+        let (registry, waker) = (poll.registry().try_clone()?, Waker::new(poll.registry(), INTERRUPT)?);
+        let state = LoopState {
+            queue: RunQueue::default(),
+            poll: Some((poll, Events::with_capacity(EVENTS_MAX))),
+            is_poll_blocking: false,
+            poll_deadline: None,
+            round_began: Instant::now(),
+            sleeper_count: 0,
+            has_standby: false,
+            is_notified: false,
+            is_stopped: false,
+        };
+        Ok(Arc::new(Self { state: Mutex::new(state), sleepers: Condvar::new(), registry, waker }))
+    }
+
+    /// Adds a non-blocking socket. `make` returns its handler, and when that runs first.
+    ///
+    /// # Errors
+    /// When the system refuses to poll one more socket. `make` is not called then.
+    pub fn add(self: &Arc<Self>, socket: RawFd, make: impl FnOnce(Registration) -> (Box<dyn Handler>, Next)) -> io::Result<()> {
+        let index = self.state.lock().queue.reserve();
+        let registered = self.registry.register(&mut SourceFd(&socket), Token(index), Interest::READABLE);
+        registered.inspect_err(|_| self.state.lock().queue.release(index))?;
+        let (handler, next) = make(Registration { event_loop: Arc::clone(self), index });
+        self.unlock(self.end_run(index, handler, next));
+        Ok(())
+    }
+
+    /// Works for the loop until it is stopped. Any number of threads may call it.
+    ///
+    /// `end_batch` finishes what handlers on this thread have deferred. It is called after a fraction of a millisecond of handlers, and
+    /// before the thread polls or sleeps.
+    pub fn run(&self, end_batch: &dyn Fn()) {
+        let mut batch_began = None;
+        let mut state = self.state.lock();
+        while !state.is_stopped {
+            let is_polled = state.poll.is_none();
+            let queue = &mut state.queue;
+            // The next round waits for a poll only if no other thread is in one.
+            let due = queue.round.pop_front().or_else(|| queue.next_round.pop_front_if(|_| is_polled));
+            if let Some(index) = due {
+                let (mut handler, ready) = queue.take(index);
+                let (now, is_last) = (Instant::now(), queue.round.is_empty());
+                self.notify_sleeper(&mut state, now);
+                self.unlock(state);
+                let next = handler.run(ready);
+                state = self.end_run(index, handler, next);
+                if !is_last && now - *batch_began.get_or_insert(now) < LONG_BATCH {
+                    continue;
+                }
+            } else if batch_began.is_none() {
+                match state.poll.take() {
+                    Some(poll) => Self::poll(&mut state, poll),
+                    None => self.sleep(&mut state),
+                }
+                continue;
+            }
+            batch_began = None;
+            self.unlock(state);
+            end_batch();
+            state = self.state.lock();
+        }
+    }
+
+    /// Drops all handlers, and lets the threads return when their current one has.
+    pub fn stop(&self) {
+        let mut state = self.state.lock();
+        state.is_stopped = true;
+        let handlers = state.queue.take_all();
+        drop(state);
+        self.sleepers.notify_all();
+        let _ = self.waker.wake();
+        drop(handlers);
+    }
+
+    fn end_run(&self, index: usize, handler: Box<dyn Handler>, next: Next) -> MutexGuard<'_, LoopState> {
+        if next != Next::Done {
+            let mut state = self.state.lock();
+            if !state.is_stopped {
+                state.queue.put_back(index, handler, next);
+                return state;
+            }
+        }
+        drop(handler);
+        let mut state = self.state.lock();
+        state.queue.release(index);
+        state
+    }
+
+    /// Releases the lock, and interrupts a poll that would last beyond the time of a handler.
+    fn unlock(&self, mut state: MutexGuard<'_, LoopState>) {
+        let is_earlier = |timer| state.poll_deadline.is_none_or(|deadline| timer < deadline);
+        if state.is_poll_blocking && (!state.queue.next_round.is_empty() || state.queue.first_timer().is_some_and(is_earlier)) {
+            state.is_poll_blocking = false;
+            drop(state);
+            self.waker.wake().expect("an open eventfd takes a write");
+        }
+    }
+
+    /// Waits for events, unless handlers are due, and begins a round.
+    fn poll(state: &mut MutexGuard<'_, LoopState>, (mut poll, mut events): (Poll, Events)) {
+        state.is_poll_blocking = state.queue.next_round.is_empty();
+        state.poll_deadline = state.queue.first_timer();
+        let timeout = match state.is_poll_blocking {
+            true => state.poll_deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())),
+            false => Some(Duration::ZERO),
+        };
+        // After a signal, and after the process was stopped, timers must not fire ahead of the bytes that came meanwhile.
+        let polled = MutexGuard::unlocked(state, || poll.poll(&mut events, timeout));
+        match polled {
+            Ok(()) => {
+                let now = Instant::now();
+                state.queue.begin_round(events.iter().map(|event| (event.token().0, Ready::of(event))), now);
+                state.round_began = now;
+            }
+            Err(error) => assert_eq!(error.kind(), io::ErrorKind::Interrupted, "epoll_wait has valid arguments"),
+        }
+        state.is_poll_blocking = false;
+        state.poll = Some((poll, events));
+    }
+
+    /// Before a handler runs: wakes a thread if the round is long, or if there is no standby.
+    fn notify_sleeper(&self, state: &mut LoopState, now: Instant) {
+        if state.sleeper_count == 0 {
+            return;
+        }
+        let is_long = !state.queue.round.is_empty() && now - state.round_began >= LONG_ROUND;
+        if !state.is_notified && (is_long || !state.has_standby) {
+            state.is_notified = true;
+            self.sleepers.notify_one();
+        }
+    }
+
+    /// Sleeps until this thread is needed. After an interval without a round the standby sleeps without a timeout too.
+    fn sleep(&self, state: &mut MutexGuard<'_, LoopState>) {
+        state.sleeper_count += 1;
+        loop {
+            let is_busy = state.poll.is_some() || state.round_began.elapsed() < STANDBY_INTERVAL;
+            if is_busy && !state.has_standby {
+                state.has_standby = true;
+                self.sleepers.wait_for(state, STANDBY_INTERVAL);
+                state.has_standby = false;
+            } else {
+                self.sleepers.wait(state);
+            }
+            state.is_notified = false;
+            if state.is_stopped || (state.poll.is_some() && state.round_began.elapsed() >= LONG_ROUND) {
+                break;
+            }
+        }
+        state.sleeper_count -= 1;
+    }
+}

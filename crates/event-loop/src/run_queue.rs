@@ -1,0 +1,115 @@
+//! Handlers by slot, their timers, and the order in which they run: in rounds, each at most once in a round.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Instant;
+
+use crate::handler::{Handler, Next, Ready};
+
+#[derive(Default)]
+struct Slot {
+    /// `None` while it runs, and in a free slot.
+    handler: Option<Box<dyn Handler>>,
+    ready: Ready,
+    /// It is in a round, or goes into one when its run ends.
+    is_due: bool,
+    timer: Option<Instant>,
+}
+
+/// All handlers of an event loop.
+#[derive(Default)]
+pub(crate) struct RunQueue {
+    slots: Vec<Slot>,
+    free: Vec<usize>,
+    timers: BTreeSet<(Instant, usize)>,
+    /// Slots of this round that have not run yet.
+    pub(crate) round: VecDeque<usize>,
+    /// Slots that became due since this round began.
+    pub(crate) next_round: VecDeque<usize>,
+}
+
+impl RunQueue {
+    /// A new slot. It counts as running until [`Self::put_back`].
+    pub(crate) fn reserve(&mut self) -> usize {
+        let index = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(Slot::default());
+            self.slots.len() - 1
+        });
+        self.slots[index] = Slot::default();
+        index
+    }
+
+    /// Frees the slot of a handler that was running.
+    pub(crate) fn release(&mut self, index: usize) {
+        self.set_timer(index, None);
+        self.free.push(index);
+    }
+
+    /// Notes events. True if the caller has to put the slot into a round.
+    fn mark(&mut self, index: usize, ready: Ready) -> bool {
+        let Some(slot) = self.slots.get_mut(index) else { return false };
+        slot.ready.add(ready);
+        !std::mem::replace(&mut slot.is_due, true) && slot.handler.is_some()
+    }
+
+    /// Lets a handler run in the next round, unless it waits for a run already.
+    pub(crate) fn schedule(&mut self, index: usize, ready: Ready) {
+        if self.mark(index, ready) {
+            self.next_round.push_back(index);
+        }
+    }
+
+    /// Begins a round. Sockets with events come first: most of the other handlers have just run.
+    pub(crate) fn begin_round(&mut self, events: impl Iterator<Item = (usize, Ready)>, now: Instant) {
+        for (index, ready) in events {
+            if self.mark(index, ready) {
+                self.round.push_back(index);
+            }
+        }
+        while let Some(&(_, index)) = self.timers.first().filter(|(time, _)| *time <= now) {
+            self.set_timer(index, None);
+            self.schedule(index, Ready::default());
+        }
+        self.round.append(&mut self.next_round);
+    }
+
+    /// Takes the handler of a slot from a round, to run it.
+    pub(crate) fn take(&mut self, index: usize) -> (Box<dyn Handler>, Ready) {
+        let slot = &mut self.slots[index];
+        slot.is_due = false;
+        (slot.handler.take().expect("a slot is in a round once, and not while it runs"), std::mem::take(&mut slot.ready))
+    }
+
+    /// Ends a run.
+    pub(crate) fn put_back(&mut self, index: usize, handler: Box<dyn Handler>, next: Next) {
+        let slot = &mut self.slots[index];
+        slot.handler = Some(handler);
+        slot.is_due |= next == Next::Again;
+        if slot.is_due {
+            self.next_round.push_back(index);
+        }
+        if let Next::Wait(timer) = next {
+            self.set_timer(index, timer);
+        }
+    }
+
+    fn set_timer(&mut self, index: usize, timer: Option<Instant>) {
+        let former = std::mem::replace(&mut self.slots[index].timer, timer);
+        if former == timer {
+            return;
+        }
+        if let Some(time) = former {
+            self.timers.remove(&(time, index));
+        }
+        self.timers.extend(timer.map(|time| (time, index)));
+    }
+
+    /// The time of the earliest timer.
+    pub(crate) fn first_timer(&self) -> Option<Instant> {
+        self.timers.first().map(|&(time, _)| time)
+    }
+
+    /// Takes all handlers that are not running. No round may follow.
+    pub(crate) fn take_all(&mut self) -> Vec<Box<dyn Handler>> {
+        self.slots.iter_mut().filter_map(|slot| slot.handler.take()).collect()
+    }
+}

@@ -1,0 +1,114 @@
+//! Socket of a client: reads and writes without blocking, through TLS if the connection has it. Callers see plain bytes either way.
+
+use std::io::{self, IoSlice, Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::os::fd::{AsRawFd, RawFd};
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+
+use bytes::Bytes;
+use paddock_event_loop::Ready;
+use parking_lot::Mutex;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use tokio::io::ReadBuf;
+
+use crate::net::output::OutputQueue;
+use crate::net::socket::write_queue;
+use crate::net::tls::{Decrypter, Session};
+
+/// The socket, which any thread may write to. It is empty until [`Self::attach`]: a TLS handshake owns the stream while it lasts.
+#[derive(Debug, Default)]
+pub(super) struct ClientSocket(OnceLock<(TcpStream, Option<Arc<Session>>)>);
+
+impl ClientSocket {
+    /// Takes a non-blocking stream, and the result of its TLS handshake.
+    pub(super) fn attach(&self, stream: TcpStream, tls: Option<&Decrypter>) {
+        assert!(self.0.set((stream, tls.map(Decrypter::session))).is_ok(), "a connection has one stream");
+    }
+
+    fn stream(&self) -> io::Result<&TcpStream> {
+        self.0.get().map(|(stream, _)| stream).ok_or_else(|| io::ErrorKind::NotConnected.into())
+    }
+
+    pub(super) fn descriptor(&self) -> io::Result<RawFd> {
+        self.stream().map(AsRawFd::as_raw_fd)
+    }
+
+    /// See [`write_queue`].
+    pub(super) fn write<S: AsMut<OutputQueue>>(&self, state: &Mutex<S>, next: Option<Bytes>, written: impl FnMut(&mut S)) {
+        let try_write = |bytes: &[u8]| match self.0.get() {
+            Some((stream, Some(session))) => session.try_write(&mut RecordWriter(stream), bytes),
+            _ => self.stream()?.write(bytes),
+        };
+        write_queue(try_write, state, next, written);
+    }
+
+    /// Reads with one system call at most, and updates `ready`. Zero bytes are the end of the input.
+    pub(super) fn read(&self, tls: Option<&mut Decrypter>, ready: &mut Ready, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+        let Some(decrypter) = tls else { return self.receive(ready, buffer) };
+        let (mut plain, mut unused) = (ReadBuf::new(buffer), Some(ready));
+        let read = decrypter.poll_read(&mut plain, &mut |records| match unused.take() {
+            Some(ready) => self.receive(ready, records.initialize_unfilled()).map_ok(|bytes| records.advance(bytes)),
+            None => Poll::Pending,
+        });
+        read.map_ok(|()| plain.filled().len())
+    }
+
+    fn receive(&self, ready: &mut Ready, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+        if !ready.is_readable {
+            return Poll::Pending;
+        }
+        match self.stream()?.read(buffer) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                (ready.is_readable, ready.is_read_closed) = (false, false);
+                Poll::Pending
+            }
+            // A short read has emptied the socket (epoll(7)), so no second call has to find that out.
+            Ok(bytes) if (1..buffer.len()).contains(&bytes) => {
+                ready.is_readable = ready.is_read_closed;
+                Poll::Ready(Ok(bytes))
+            }
+            read => Poll::Ready(read),
+        }
+    }
+
+    /// Whether the client has closed the connection and all that it sent was read. With TLS unread bytes do not count: they may be its
+    /// close_notify.
+    pub(super) fn is_at_end(&self) -> bool {
+        match self.0.get() {
+            Some((stream, Some(_))) => poll(&mut [PollFd::new(stream, PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1),
+            Some((stream, None)) => matches!(stream.peek(&mut [0]), Ok(0)),
+            None => false,
+        }
+    }
+
+    /// Tells the client that nothing more will be sent. It may still send.
+    pub(super) fn end_output(&self) {
+        let Some((stream, tls)) = self.0.get() else { return };
+        if let Some(session) = tls {
+            session.end_output(&mut RecordWriter(stream));
+        }
+        let _ = stream.shutdown(Shutdown::Write);
+    }
+}
+
+/// Sends TLS records.
+struct RecordWriter<'a>(&'a TcpStream);
+
+impl Write for RecordWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
+        match records {
+            // send(2) does not pass the file layer of the kernel, as writev(2) does.
+            [record] => self.0.write(record),
+            _ => self.0.write_vectored(records),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
