@@ -236,7 +236,7 @@ def the_copy_names_znodes_that_it_cannot_take(scene):
     scene.wait_text("web/copy/current/shop/secret/@data", "open")
 
 
-def a_large_copy_is_whole(scene):
+def a_large_copy_and_a_large_rendering_are_whole(scene):
     """With more than 200 files and directories, the agent syncs the file system instead of each."""
     values = {str(number): str(-number) for number in range(150)}
     with scene.zk.transaction() as multi:
@@ -248,6 +248,8 @@ def a_large_copy_is_whole(scene):
     files = list(scene.folder.glob("web/copy/current/shop/*/@data"))
     assert {file.parent.name: read(file) for file in files} == values
     assert {file.stat().st_mode & 0o777 for file in files} == {0o444}
+    template = "{% for number in range(150) %}{{ text('/shop/' ~ number) }} {% endfor %}"
+    assert scene.run(PADDOCK, "render", "/dev/stdin", text=template).split() == list(values.values())
 
 
 def changes_reach_all_hosts(scene, hosts=2, count=300, rate=100):
@@ -291,4 +293,5 @@ reload = 'read now _ </proc/uptime; read line <"$PADDOCK_FILE"; echo $now $line 
 CASES = (nginx_follows_the_active_site, the_copy_stays_without_a_quorum_and_over_a_restart, each_file_chooses_what_staleness_does,
          nginx_never_gets_an_empty_or_wrong_upstream, the_copy_names_znodes_that_it_cannot_take, changes_reach_all_hosts,
          render_refuses_what_is_unknown, render_checks_renames_and_reloads, bad_tables_are_refused_with_line_and_key,
-         excessive_templates_and_files_are_refused, the_agent_outlives_a_template_that_overflows_the_stack, a_large_copy_is_whole)
+         excessive_templates_and_files_are_refused, the_agent_outlives_a_template_that_overflows_the_stack,
+         a_large_copy_and_a_large_rendering_are_whole)

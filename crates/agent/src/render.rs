@@ -1,6 +1,7 @@
 //! The loop that keeps one rendered file current. Each file has its own thread, so a hook that hangs holds up no other.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -8,9 +9,9 @@ use crate::agent::Agent;
 use crate::clock::Moment;
 use crate::mirror::Mirror;
 use crate::output_config::{Render, WhenStale};
-use crate::snapshot::Want;
+use crate::snapshot::{Part, Snapshot, Want};
 use crate::target::RenderError;
-use crate::template::{HostFacts, Template};
+use crate::template::{HostFacts, Reads, Template};
 
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
@@ -72,9 +73,29 @@ impl<'a> Renderer<'a> {
         roles.into_iter().chain((!self.wants.is_empty()).then(|| self.mirror.state().fresh_until)).min().unwrap_or_default()
     }
 
+    /// Waits for missing znodes only while the present data is fresh, so that staleness is acted on in time.
+    fn evaluate(&self, template: &Template, is_stale: bool) -> (Result<Vec<u8>, String>, Reads) {
+        let state = self.mirror.state();
+        let deadline = self.fresh_until().min(state.fresh_until);
+        let fetch = |wants: &BTreeSet<Want>, path: &str, part| self.fetch(wants, path, part, deadline);
+        template.render(&self.place, state.snapshot, self.agent.map(Agent::view), is_stale, &fetch)
+    }
+
+    fn fetch(&self, wants: &BTreeSet<Want>, path: &str, part: Part, deadline: Moment) -> Option<Arc<Snapshot>> {
+        if Moment::now() >= deadline {
+            return None;
+        }
+        self.mirror.want(wants | &self.wants);
+        let found = || Some(self.mirror.state().snapshot).filter(|snapshot| snapshot.get(path, part).is_some());
+        pause(deadline, &|| found().is_some());
+        // The caller waits for the unpark that the pause has taken.
+        thread::current().unpark();
+        found()
+    }
+
     /// `None` while znodes are being fetched; the thread is unparked when they are there.
     pub fn render(&mut self, template: &Template, is_stale: bool) -> Option<Result<Vec<u8>, RenderError>> {
-        let (result, mut reads) = template.render(&self.place, self.mirror.state().snapshot, self.agent.map(Agent::view), is_stale);
+        let (result, mut reads) = self.evaluate(template, is_stale);
         if reads.is_incomplete || is_stale {
             reads.wants.extend(self.wants.iter().cloned());
         }
@@ -84,7 +105,7 @@ impl<'a> Renderer<'a> {
 
     /// As `render`, and has the mirror read what the fallback needs while there is a quorum.
     fn prepare(&mut self, template: &Template, fallback: &Template) -> Option<Result<Vec<u8>, RenderError>> {
-        let (_, reads) = fallback.render(&self.place, self.mirror.state().snapshot, self.agent.map(Agent::view), true);
+        let (_, reads) = self.evaluate(fallback, true);
         self.reserve = reads.wants;
         self.render(template, false)
     }

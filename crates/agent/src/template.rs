@@ -59,9 +59,12 @@ pub struct HostFacts {
 #[derive(Default)]
 pub struct Reads {
     pub wants: BTreeSet<Want>,
-    /// Whether it stopped at something that the snapshot does not have yet.
+    /// Whether it needed something that the snapshot did not have.
     pub is_incomplete: bool,
 }
+
+/// Waits for a snapshot that has this part of this znode, which is among the wants.
+pub type Fetch<'a> = &'a dyn Fn(&BTreeSet<Want>, &str, Part) -> Option<Arc<Snapshot>>;
 
 impl Template {
     pub fn parse(source: &str) -> Result<Self, String> {
@@ -72,15 +75,17 @@ impl Template {
         Ok(Self { source: source.to_owned(), last: Mutex::default() })
     }
 
-    /// Without `view`, roles come from the snapshot.
+    /// Without `view`, roles come from the snapshot. What the snapshot lacks is asked of `fetch`, so that one run of the engine finds all
+    /// that the template reads. That result mixes states and counts as incomplete; the next call checks it against one snapshot.
     pub fn render(
         &self,
         place: &HostFacts,
         snapshot: Arc<Snapshot>,
         view: Option<Arc<View>>,
         is_stale: bool,
+        fetch: Fetch<'_>,
     ) -> (Result<Vec<u8>, String>, Reads) {
-        let scope = Scope { snapshot, view, root: place.root.clone(), reads: Mutex::default() };
+        let scope = Scope { snapshot: Mutex::new(snapshot), fetch, view, root: place.root.clone(), reads: Mutex::default() };
         let job = json!({ "source": self.source, "host": place.host, "site": place.site, "stale": is_stale });
         let (answer, mut last) = (|call: &Json| encode(scope.answer(call)), self.last.lock());
         let kept = last.take().filter(|last| last.job == job && last.calls.iter().all(|(call, old)| hash(&answer(call)) == *old));
@@ -129,8 +134,9 @@ fn evaluate(job: Json, answer: &dyn Fn(&Json) -> String) -> Result<Rendering, St
 }
 
 /// The data behind the functions of one rendering.
-struct Scope {
-    snapshot: Arc<Snapshot>,
+struct Scope<'a> {
+    snapshot: Mutex<Arc<Snapshot>>,
+    fetch: Fetch<'a>,
     view: Option<Arc<View>>,
     root: String,
     reads: Mutex<Reads>,
@@ -140,7 +146,7 @@ pub fn unknown(subject: &str, why: &str) -> String {
     format!("{:.200}: {why}", subject.escape_debug().to_string())
 }
 
-impl Scope {
+impl Scope<'_> {
     fn answer(&self, call: &Json) -> Result<Json, String> {
         let (name, is_raw) = (call["name"].as_str().unwrap_or_default(), call["raw"] == true);
         match call["call"].as_str().unwrap_or_default() {
@@ -165,7 +171,13 @@ impl Scope {
             return Err(unknown(path, "not the path of a znode, such as /shop/limits"));
         }
         let want = if part == Part::Data { Want::Data } else { Want::Children };
-        self.note(path, want, self.snapshot.get(path, part))?.clone().map_err(|why| unknown(path, &why))
+        let mut snapshot = self.snapshot.lock();
+        if self.note(path, want, snapshot.get(path, part)).is_err()
+            && let Some(newer) = (self.fetch)(&self.reads.lock().wants, path, part)
+        {
+            *snapshot = newer;
+        }
+        self.note(path, want, snapshot.get(path, part))?.clone().map_err(|why| unknown(path, &why))
     }
 
     fn data(&self, path: &str, is_raw: bool) -> Result<String, String> {
@@ -190,12 +202,13 @@ impl Scope {
         }
     }
 
-    fn view(&self) -> Result<&View, String> {
-        self.view.as_deref().map_or_else(|| self.note(&self.root, Want::View, self.snapshot.view.as_deref()), Ok)
+    fn view(&self) -> Result<Arc<View>, String> {
+        self.view.clone().map_or_else(|| self.note(&self.root, Want::View, self.snapshot.lock().view.clone()), Ok)
     }
 
     fn held(&self, name: &str) -> Result<Json, String> {
-        let role = self.view()?.roles.get(name);
+        let view = self.view()?;
+        let role = view.roles.get(name);
         match role.and_then(|role| role.unknown.as_ref()) {
             Some(why) => Err(unknown(&format!("role {name}"), why)),
             None => Ok(role.is_some_and(|role| role.active().is_some()).into()),
