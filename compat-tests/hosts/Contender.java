@@ -4,14 +4,16 @@ import java.util.concurrent.TimeUnit;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.leader.LeaderLatch;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.recipes.locks.InterProcessSemaphoreV2;
 import org.apache.curator.retry.RetryForever;
 
-/** Curator's lock and latch, driven by words on standard input. */
+/** Curator's lock, semaphore and latch, driven by words on standard input. */
 public class Contender {
     public static void main(String[] arguments) throws Exception {
         var client = CuratorFrameworkFactory.newClient(arguments[0], new RetryForever(100));
         client.start();
         var lock = new InterProcessMutex(client, "/lock");
+        var semaphore = new InterProcessSemaphoreV2(client, "/slots", 2);
         var latch = new LeaderLatch(client, "/latch", "curator");
         var input = new BufferedReader(new InputStreamReader(System.in));
         for (String word; (word = input.readLine()) != null;) {
@@ -20,6 +22,8 @@ public class Contender {
                 case "try" -> answer = lock.acquire(200, TimeUnit.MILLISECONDS);
                 case "acquire" -> lock.acquire();
                 case "release" -> lock.release();
+                case "lease" -> semaphore.acquire();
+                case "try-lease" -> answer = semaphore.acquire(500, TimeUnit.MILLISECONDS) != null;
                 case "join" -> latch.start();
                 case "leader" -> answer = latch.getLeader().getId() + " " + latch.await(200, TimeUnit.MILLISECONDS);
                 case "await" -> latch.await();

@@ -66,6 +66,31 @@ def curator_and_the_commands_exclude_each_other(scene):
     scene.wait_text(follower.out, "elected")
     assert [line["leader"] for line in lines(follower.out)] == ["one", "curator", "two"]
     assert (leader.returncode, [line["event"] for line in lines(leader.out)]) == (0, ["elected", "resigned"])
+    shared = ("/slots", "--slots=2", "--semaphore=curator")
+    scene.wait_text((holder := hold(scene, *shared)).out, "held")
+    curator.stdin.write(b"lease\ntry-lease\n")
+    scene.wait_text(curator.out, "lease done\ntry-lease false")
+    scene.run(PADDOCK, "lock", *shared, "--wait=0", *PATIENT, "--", "true", code=75, says="held by")
+    curator.stdin.write(b"lease\n")
+    queued(scene, "/slots/leases", 3)
+    scene.run(PADDOCK, "lock", *shared, "--wait=0", *PATIENT, "--", "true", code=75, says="held by")
+    holder.stdin.close()
+    scene.wait_text(curator.out, "false\nlease done")
+
+
+def slots_are_shared_with_kazoo(scene):
+    shared = ("/slots", "--slots=2", "--semaphore=kazoo")
+    scene.wait_text((first := hold(scene, *shared)).out, "held")
+    scene.run(PADDOCK, "lock", "/slots", "--slots=3", "--semaphore=kazoo", *PATIENT, "--", "true", code=125, says="it has 2")
+    one, other = (scene.zk.Semaphore("/slots", "kazoo", max_leases=2) for _ in range(2))
+    assert one.acquire(timeout=SECONDS) and not other.acquire(blocking=False)
+    scene.run(PADDOCK, "lock", *shared, "--wait=0", *PATIENT, "--", "true", code=75, says="held by")
+    second = hold(scene, *shared)
+    queued(scene, "/slots-__lock__", 2)
+    one.release()
+    scene.wait_text(second.out, "held")
+    first.stdin.close()
+    assert other.acquire(timeout=SECONDS) and len(other.lease_holders()) == 2
 
 
 def kazoo_and_the_commands_exclude_each_other(scene):
@@ -211,4 +236,4 @@ def watch_runs_one_program_at_a_time(scene):
 CASES = (curator_and_the_commands_exclude_each_other, the_program_is_dead_before_kazoo_has_the_lock,
          a_lock_outlasts_its_timeout_and_broken_connections, kazoo_and_the_commands_exclude_each_other,
          the_program_ends_with_both_processes_and_with_its_znode, slots_admit_so_many, streams_exit_codes_and_the_page,
-         watch_says_what_differs_after_a_gap, watch_runs_one_program_at_a_time)
+         watch_says_what_differs_after_a_gap, watch_runs_one_program_at_a_time, slots_are_shared_with_kazoo)

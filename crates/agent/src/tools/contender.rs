@@ -11,8 +11,9 @@ use std::time::Duration;
 use paddock_client::session::{Session, SessionError};
 use paddock_proto::error_code::ErrorCode;
 
+use super::semaphore::SemaphoreLayout;
 use crate::clock::Moment;
-use crate::ensemble::{ANY_VERSION, Ensemble, Write, ensure_path, multi, unless};
+use crate::ensemble::{ANY_VERSION, EPHEMERAL, Ensemble, Write, ensure_path, multi, unless};
 use crate::process::wait_readable;
 use crate::rule::Lease;
 
@@ -70,6 +71,7 @@ pub struct Contender {
     pub ensemble: Ensemble,
     pub path: String,
     pub slots: u16,
+    pub semaphore: Option<SemaphoreLayout>,
     pub value: String,
     pub is_election: bool,
     pub tell: Box<dyn Fn(News) + Send>,
@@ -115,11 +117,38 @@ impl Contender {
 
     /// Takes one step towards the lock.
     fn contend(&self, session: &mut Session) -> Result<Option<Held>, SessionError> {
-        let (path, owner) = (&self.path, format!("paddock-{:x}-{}-", session.id().0, self.slots));
-        let markers = &MARKERS[..if self.is_election { 3 } else { 2 }];
         // A multi whose answer was lost may have been committed.
-        session.sync(path)?;
+        session.sync(&self.path)?;
         while session.next_event().is_some() {}
+        match self.semaphore {
+            Some(layout) => self.contend_for_lease(session, layout),
+            None => self.contend_in_queue(session, &self.path, self.slots),
+        }
+    }
+
+    /// Takes the semaphore's inner lock, and exchanges it for a lease when a slot is free.
+    fn contend_for_lease(&self, session: &mut Session, layout: SemaphoreLayout) -> Result<Option<Held>, SessionError> {
+        let (parent, acl) = (layout.leases(&self.path), self.ensemble.acl());
+        let lease = format!("{parent}/paddock-{:x}-lease", session.id().0);
+        if let Some(stat) = session.exists(&lease, false)? {
+            return Ok(Some(Held { parent, znodes: vec![lease], token: stat.czxid, proven: None }));
+        }
+        let Some(inner) = self.contend_in_queue(session, &layout.lock(&self.path), 1)? else { return Ok(None) };
+        let Some(leases) = unless(ErrorCode::NO_NODE, session.children(&parent, true))? else {
+            return ensure_path(session, &parent, &acl).map(|()| None);
+        };
+        layout.agree_on_slots(session, &self.path, self.slots)?;
+        if leases.len() >= self.slots.into() {
+            return self.wait_behind(session, Some(&format!("{parent}/{}", leases[0]))).map(|()| None);
+        }
+        let release = inner.znodes.iter().map(|znode| Write::Delete(znode, ANY_VERSION));
+        let writes: Vec<_> = release.chain([Write::Create(&lease, self.value.as_bytes(), &acl, EPHEMERAL)]).collect();
+        unless(ErrorCode::NO_NODE, multi(session, &format!("create {lease}"), &writes)).map(|_| None)
+    }
+
+    fn contend_in_queue(&self, session: &mut Session, path: &str, slots: u16) -> Result<Option<Held>, SessionError> {
+        let owner = format!("paddock-{:x}-{slots}-", session.id().0);
+        let markers = &MARKERS[..if self.is_election { 3 } else { 2 }];
         let children = unless(ErrorCode::NO_NODE, session.children(path, true))?.unwrap_or_default();
         let places = queue(&children);
         let Some(at) = places.iter().position(|place| place.owner == owner) else {
@@ -143,26 +172,43 @@ impl Contender {
                 .try_for_each(|znode| unless(ErrorCode::NO_NODE, session.delete(znode, ANY_VERSION)).map(drop))
                 .map(|()| None);
         } else if is_admitted(&places[..=at]) {
-            return Ok(session.exists(&znodes[0], false)?.map(|stat| Held { znodes, token: stat.czxid, proven: None }));
+            return Ok(session.exists(&znodes[0], false)?.map(|stat| Held {
+                parent: path.to_owned(),
+                znodes,
+                token: stat.czxid,
+                proven: None,
+            }));
         }
-        let first = unless(ErrorCode::NO_AUTH, session.get(&format!("{path}/{}", places[0].names[0]), false));
-        let Some(first) = unless(ErrorCode::NO_NODE, first)? else { return Ok(None) };
-        (self.tell)(News::Behind(String::from_utf8_lossy(&first.and_then(|(data, _)| data).unwrap_or_default()).into_owned()));
+        let mut holder = Some(format!("{path}/{}", places[0].names[0]));
+        if let Some(parent) = self.semaphore.map(|layout| layout.leases(&self.path)) {
+            // While a slot is free the inner lock is held for a moment only, which must not end `--wait 0`.
+            let leases = unless(ErrorCode::NO_NODE, session.children(&parent, true))?.unwrap_or_default();
+            holder = (leases.len() >= self.slots.into()).then(|| format!("{parent}/{}", leases[0]));
+        }
+        self.wait_behind(session, holder.as_deref()).map(|()| None)
+    }
+
+    /// Tells the value of the holder's znode, and waits for an event.
+    fn wait_behind(&self, session: &mut Session, holder: Option<&str>) -> Result<(), SessionError> {
+        if let Some(holder) = holder {
+            let Some(first) = unless(ErrorCode::NO_NODE, unless(ErrorCode::NO_AUTH, session.get(holder, false)))? else { return Ok(()) };
+            (self.tell)(News::Behind(String::from_utf8_lossy(&first.and_then(|(data, _)| data).unwrap_or_default()).into_owned()));
+        }
         while !self.wait(session, Moment::now() + session.timeout() / 6)? {
-            session.sync(path)?;
+            session.sync(&self.path)?;
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Writes the znodes, which needs a quorum on any server, and waits until the next proof is due.
     fn prove(&self, session: &mut Session, held: &mut Held) -> Result<(), SessionError> {
         // The watch tells at once when the znodes are deleted.
-        let children = session.children(&self.path, true)?;
-        if let Some(znode) = held.znodes.iter().find(|znode| !children.iter().any(|name| *name == znode[self.path.len() + 1..])) {
+        let children = session.children(&held.parent, true)?;
+        if let Some(znode) = held.znodes.iter().find(|znode| !children.iter().any(|name| *name == znode[held.parent.len() + 1..])) {
             return Err(SessionError::Refused { what: format!("renew {znode}"), code: ErrorCode::NO_NODE });
         }
         // A waiting `LeaderLatch` does not renew its watch after a change of data, and would never lead.
-        let written = held.znodes.iter().filter(|znode| !znode[self.path.len()..].contains(LATCH));
+        let written = held.znodes.iter().filter(|znode| !znode[held.parent.len()..].contains(LATCH));
         let (sent, timeout) = (Moment::now(), session.timeout());
         let writes: Vec<_> = written.map(|znode| Write::Set(znode, self.value.as_bytes(), ANY_VERSION)).collect();
         multi(session, "renew the lock's znodes", &writes)?;
@@ -186,6 +232,7 @@ impl Contender {
 }
 
 struct Held {
+    parent: String,
     znodes: Vec<String>,
     token: i64,
     /// When the last answered proof was sent.

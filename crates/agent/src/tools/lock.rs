@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::connection::{Connection, Exit, print, warn};
 use super::contender::{Contender, News};
+use super::semaphore::SemaphoreLayout;
 use super::signals;
 use super::supervisor::{BROKEN, LOST, Supervisor, TICK, kill_at};
 use crate::clock::{Moment, parse_duration};
@@ -33,6 +34,9 @@ pub struct Lock {
     /// How many may hold the lock at a time.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     slots: u16,
+    /// Shares the slots with this library's semaphore on the same path, instead of excluding its lock.
+    #[arg(long, value_name = "LIBRARY")]
+    semaphore: Option<SemaphoreLayout>,
     #[command(flatten)]
     queue: Queue,
     /// The program and its arguments. No shell reads them.
@@ -70,13 +74,13 @@ struct Queue {
 impl Lock {
     pub fn run(&self) -> Result<u8, Exit> {
         let value = format!("{} pid {}", rustix::system::uname().nodename().to_string_lossy(), std::process::id());
-        self.queue.run(self.slots, &value, false, &self.program)
+        self.queue.run(self.slots, self.semaphore, &value, false, &self.program)
     }
 }
 
 impl Elect {
     pub fn run(&self) -> Result<u8, Exit> {
-        self.queue.run(1, &self.value, true, &self.program)
+        self.queue.run(1, None, &self.value, true, &self.program)
     }
 }
 
@@ -90,13 +94,21 @@ fn broken(error: io::Error) -> Exit {
 }
 
 impl Queue {
-    fn run(&self, slots: u16, value: &str, is_election: bool, program: &[OsString]) -> Result<u8, Exit> {
+    fn run(
+        &self,
+        slots: u16,
+        semaphore: Option<SemaphoreLayout>,
+        value: &str,
+        is_election: bool,
+        program: &[OsString],
+    ) -> Result<u8, Exit> {
         let ensemble = self.connection.ensemble()?;
         let (timeout, (sender, inputs), (release, own_end)) = (ensemble.timeout, mpsc::channel(), UnixStream::pair().map_err(broken)?);
         let news = sender.clone();
         signals::handle(signals::SUPERVISED, Box::new(move |signal| _ = sender.send(LockInput::Signal(signal)))).map_err(broken)?;
         let tell = Box::new(move |told| _ = news.send(LockInput::News(told)));
-        let contender = Contender { ensemble, path: self.path.clone(), slots, value: value.to_owned(), is_election, tell, release };
+        let contender =
+            Contender { ensemble, path: self.path.clone(), slots, semaphore, value: value.to_owned(), is_election, tell, release };
         thread::Builder::new().name("session".to_owned()).spawn(move || contender.run()).map_err(broken)?;
         let mut last = Value::Null;
         let mut announce = |line: Value| {

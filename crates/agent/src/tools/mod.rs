@@ -4,6 +4,7 @@ mod connection;
 mod contender;
 mod lock;
 mod render;
+mod semaphore;
 mod signals;
 mod supervisor;
 mod watch;

@@ -1,0 +1,40 @@
+//! The znodes of Curator's `InterProcessSemaphoreV2` and kazoo's `Semaphore`. In both, only the holder of an inner lock may add a lease.
+
+use clap::ValueEnum;
+use paddock_client::session::{Session, SessionError};
+use paddock_proto::error_code::ErrorCode;
+
+/// The library with which slots are shared. No layout suits both: kazoo counts Curator's two children as leases.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum SemaphoreLayout {
+    Curator,
+    Kazoo,
+}
+
+impl SemaphoreLayout {
+    /// The path of the inner lock.
+    pub fn lock(self, path: &str) -> String {
+        format!("{path}{}", if self == Self::Curator { "/locks" } else { "-__lock__" })
+    }
+
+    /// The parent of the leases.
+    pub fn leases(self, path: &str) -> String {
+        format!("{path}{}", if self == Self::Curator { "/leases" } else { "" })
+    }
+
+    /// kazoo keeps the number of slots in the znode, and refuses a contender with another. Curator keeps none.
+    pub fn agree_on_slots(self, session: &mut Session, path: &str, slots: u16) -> Result<(), SessionError> {
+        if self == Self::Curator {
+            return Ok(());
+        }
+        let data = session.get(path, false)?.0.unwrap_or_default();
+        match String::from_utf8_lossy(&data).parse::<u64>() {
+            Ok(found) if found != u64::from(slots) => Err(SessionError::Refused {
+                what: format!("use {path} with --slots {slots}, since it has {found}"),
+                code: ErrorCode::BAD_ARGUMENTS,
+            }),
+            _ if data.is_empty() => session.set(path, Some(slots.to_string().as_bytes()), crate::ensemble::ANY_VERSION).map(drop),
+            _ => Ok(()),
+        }
+    }
+}
