@@ -10,20 +10,19 @@ use crate::answers::{self, Answer};
 use crate::clock::Moment;
 use crate::records::Condition;
 use crate::role::State;
+use crate::view::View;
 
 pub(crate) fn respond(agent: &Agent, request: &Request) -> Response {
     if request.method != Method::Get {
         return Response::method_not_allowed("GET, HEAD");
     }
-    let is_role = |name: &str| agent.config.roles.contains_key(name) || agent.view().roles.contains_key(name);
+    let view = agent.view();
+    let is_role = |name: &str| agent.config.roles.contains_key(name) || view.roles.contains_key(name);
     match request.path.trim_matches('/').splitn(4, '/').collect::<Vec<_>>()[..] {
-        ["role", name, "writable"] if is_role(name) => reply(agent, Some(name), &answers::writable(agent, name)),
-        ["role", name, "readable"] if is_role(name) => reply(agent, Some(name), &answers::readable(agent, name)),
-        ["role", name] => {
-            let view = agent.view();
-            reply(agent, Some(name), &answers::fresh(agent, &view).and_then(|until| view.holder(name).map(|_| until)))
-        }
-        ["serve", name] if agent.config.serves.contains_key(name) => reply(agent, None, &answers::serve(agent, &agent.config.serves[name])),
+        ["role", name, "writable"] if is_role(name) => reply(&view, Some(name), &answers::writable(agent, name)),
+        ["role", name, "readable"] if is_role(name) => reply(&view, Some(name), &answers::readable(agent, name)),
+        ["role", name] => reply(&view, Some(name), &answers::fresh(agent, &view).and_then(|until| view.holder(name).map(|_| until))),
+        ["serve", name] if agent.config.serves.contains_key(name) => reply(&view, None, &answers::serve(agent, &agent.config.serves[name])),
         ["state"] => Response::json(200, &state(agent)),
         ["metrics"] => Response::new(200, "text/plain; version=0.0.4; charset=utf-8", metrics(agent)),
         _ => {
@@ -41,8 +40,8 @@ fn body(answer: &Answer) -> Value {
     }
 }
 
-fn reply(agent: &Agent, role: Option<&str>, answer: &Answer) -> Response {
-    let (view, mut body) = (agent.view(), body(answer));
+fn reply(view: &View, role: Option<&str>, answer: &Answer) -> Response {
+    let mut body = body(answer);
     body["last_heard_ms"] = json!(view.lease.map(|lease| lease.sent.unix_ms()));
     if !view.is_fresh(Moment::now()) {
         body["cut_off_since_ms"] = json!(view.lease.map(|lease| lease.off_at().unix_ms()));

@@ -34,6 +34,8 @@ pub struct MirrorState {
     pub fresh_until: Moment,
     /// Why it is not renewed.
     pub error: Option<String>,
+    /// Whether the servers have refused the credentials.
+    pub is_denied: bool,
 }
 
 /// The consumers' handle.
@@ -107,6 +109,10 @@ impl Mirror {
             if matches!(error, SessionError::Expired(_)) || Moment::now() > self.state().fresh_until + ensemble.timeout {
                 ticket = None;
             }
+            if matches!(error, SessionError::AuthFailed { .. } | SessionError::Sasl { .. }) && !self.state().is_denied {
+                let mut state = self.state.lock();
+                (state.error, state.is_denied) = (None, true);
+            }
             self.fail(error.to_string());
             thread::sleep(RECONNECT_PAUSE);
         }
@@ -130,7 +136,10 @@ impl Mirror {
                 continue;
             }
             let snapshot = if is_changed { Arc::new(cache.snapshot.clone()) } else { self.state().snapshot };
-            let old = std::mem::replace(&mut *self.state.lock(), MirrorState { snapshot, fresh_until: lease.off_at(), error: None });
+            let old = std::mem::replace(
+                &mut *self.state.lock(),
+                MirrorState { snapshot, fresh_until: lease.off_at(), error: None, is_denied: false },
+            );
             if is_changed || old.fresh_until <= Moment::now() {
                 self.wake();
                 wait_readable(&[rung], BURST_PAUSE);

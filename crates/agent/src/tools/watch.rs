@@ -58,6 +58,9 @@ impl Arguments {
         let (mut reported, mut was_stale, mut seen) = (None::<Znodes>, false, Arc::default());
         while !is_stopping() {
             let state = mirror.state();
+            if let Some(why) = state.error.as_ref().filter(|_| state.is_denied && reported.is_none()) {
+                return Err((FAILED, why.clone()));
+            }
             let is_stale = Moment::now() >= state.fresh_until && (reported.is_some() || state.error.is_some());
             if is_stale != std::mem::replace(&mut was_stale, is_stale) {
                 if is_stale {
@@ -97,7 +100,7 @@ impl Arguments {
         })
     }
 
-    /// Returns whether anybody still listens.
+    /// Returns whether the output still has a reader.
     fn deliver(&self, line: String, is_stopping: &dyn Fn() -> bool) -> Result<bool, Exit> {
         let Some((program, arguments)) = self.program.split_first() else { return print(line) };
         let mut group = Group::spawn(Command::new(program).args(arguments).stdin(Stdio::piped())).map_err(|why| (FAILED, why))?;
