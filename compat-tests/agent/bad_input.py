@@ -14,6 +14,7 @@ WRONG = {
     "session_timeout = 6": ":5: session_timeout: expected a time",
     'session_timeout = "2s"': ":5: session_timeout: 2s is shorter than the ensemble allows",
     'name = "../x"': ":5: name: not a name",
+    'writers = ["db1"]': ":5: writers: list one or more as SCHEME:ID",
     "site = a": ":5: ",
     '[role.a]\npath = "/x"\n[role.b]\npath = "/x"': ":8: role.b.path: role a uses /x",
     '[role.a.hooks]\npromote = "true"': ":5: role.a.hooks.demote: missing",
@@ -87,3 +88,17 @@ def bad_hooks(network):
     with network.cut(stuck):
         active([candidate(network, 4).start_agent()])
     assert "h3 fence" in journal(network)
+
+
+def last_resort(network):
+    """Each host has a role of its own."""
+    network.start_ensemble(1)
+    fences = {"exit 1": "db\n", "sleep 1000": "db\n", "true": ""}
+    role = "last_resort = 'echo $PADDOCK_ROLE >> on'"
+    hosts = [candidate(network, number, f'root = "/{number}"\nsession_timeout = "12s"', role, promote="touch on", demote="[ ! -e on ]",
+                       fence=fence).start_agent() for number, fence in enumerate(fences)]
+    for host in hosts:
+        active([host]).end_agent()
+    wait("the guard ends after a good fence", lambda: not hosts[2].processes())
+    wait("fence is repeated", lambda: hosts[0].log().count("MAY STILL BE ON") >= 4)
+    wait("one run for each bad fence", lambda: [(host.folder / "on").read_text() for host in hosts] == list(fences.values()))

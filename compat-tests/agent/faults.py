@@ -1,6 +1,7 @@
 """Two databases in two sites under faults, while clients write through HAProxy, DNS and a rendered file, and to each directly."""
 import contextlib
 import json
+import os
 import pathlib
 import re
 import signal
@@ -167,8 +168,44 @@ class Pair:
     def agent_and_guard_killed(self):
         """Only the event in the database is left, and the standby acknowledges nothing."""
         with self.network.cut(self.master):
-            send([pid for pid in self.master.processes() if pid != self.master.server.pid], signal.SIGKILL)
+            send(self.beside_server(), signal.SIGKILL)
             self.fails_over()
+
+    def beside_server(self):
+        return [pid for pid in self.master.processes() if pid != self.master.server.pid]
+
+    def killed_and_clock_set_back(self):
+        """The event's next run is an hour away, and no agent makes it anew."""
+        with self.network.cut(self.master):
+            send(self.beside_server(), signal.SIGKILL)
+            self.set_clock_back()
+            self.fails_over()
+
+    def stopped_and_clock_set_back(self):
+        """The same, but the agent's connection stays open."""
+        send(pids := self.beside_server(), signal.SIGSTOP)
+        self.set_clock_back()
+        self.fails_over()
+        send(pids, signal.SIGCONT)
+
+    def agent_killed_and_shutdown_hangs(self):
+        """The server has closed its ports, but not yet its clients' connections."""
+        self.master.end_agent()
+        self.master.server.terminate()
+        wait("the socket is gone", lambda: not os.path.exists(f"/proc/{self.master.anchor.pid}/root/run/mysqld/mysqld.sock"), pause=0)
+        self.master.server.send_signal(signal.SIGSTOP)
+        self.fails_over()
+        assert self.master.server.poll() is not None, "the guard has left the server running"
+
+    def agent_restarted(self):
+        """Its successor also notices what my.cnf has lost."""
+        cnf, spans = self.master.cnf.read_text(), sum(len(watcher.spans) for watcher in self.watchers)
+        self.master.cnf.write_text(cnf.replace("read-only=1", ""))
+        self.master.end_agent(signal.SIGUSR2)
+        self.master.start_agent().says("add read-only=1")
+        self.master.cnf.write_text(cnf)
+        wait("the problem is gone", lambda: "add read-only=1" not in self.master.get("/state")[1])
+        self.figures["interruptions"] = sum(len(watcher.spans) for watcher in self.watchers) - spans
 
     def agent_stopped(self):
         self.master.agent.send_signal(signal.SIGSTOP)
@@ -191,6 +228,13 @@ class Pair:
     def site_cut_off(self):
         with self.network.cut(self.master, self.network.members[self.both.index(self.master)].machine):
             self.fails_over()
+
+    def cut_off_with_leader(self):
+        """The next leader gives the master's session its whole timeout again. The standby must not wait for that."""
+        before = self.standby.log().count("its holder is silent")
+        with self.network.cut(self.master, self.network.leader().machine):
+            self.fails_over()
+        self.figures["freed by the standby"] = self.standby.log().count("its holder is silent") - before
 
     def standby_killed(self):
         self.standby.kill_server()
@@ -232,12 +276,16 @@ class Pair:
         # MariaDB would try its write again only after a minute.
         self.master.kill_server()
 
-    def clock_set_back(self):
-        """The event must still end the lease afterwards."""
-        offset, before = self.master.folder / "offset", int(self.master.sql("SELECT UNIX_TIMESTAMP()"))
+    def set_clock_back(self):
+        offset = self.master.folder / "offset"
         offset.with_suffix(".new").write_text(str(int(offset.read_text()) - 3600))
         offset.with_suffix(".new").replace(offset)
-        wait("the old time", lambda: int(self.master.sql("SELECT UNIX_TIMESTAMP()")) < before - 3000)
+        is_set = f"SELECT UNIX_TIMESTAMP() < {time.time() + int(offset.read_text()) + 600}"
+        wait("the old time", lambda: self.master.sql(is_set, code=None) == "1")
+
+    def clock_set_back(self):
+        """The database must still end the lease afterwards."""
+        self.set_clock_back()
         time.sleep(2)
         self.settle()
         self.agent_and_guard_killed()
@@ -251,7 +299,7 @@ class Pair:
 def run(network, kind, mode, seconds, *faults):
     """Begins no fault after `seconds`."""
     deadline = time.monotonic() + float(seconds)
-    pair = Pair(network, kind, mode == "lossless", "clock_set_back" in faults)
+    pair = Pair(network, kind, mode == "lossless", any("clock_set_back" in fault for fault in faults))
     pair.start_clients()
     for fault in faults:
         if time.monotonic() < deadline:

@@ -44,7 +44,7 @@ def a_lock_over_tls(scene):
               code=75, says="certificate")
 
 
-def a_lock_with_sasl(scene):
+def a_lock_and_agents_with_sasl(scene):
     jaas = scene.folder / "jaas.conf"
     jaas.write_text('Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_ann="word"; };')
     scene.settings = {"java.security.auth.login.config": str(jaas),
@@ -52,6 +52,13 @@ def a_lock_with_sasl(scene):
     reserve(scene, "/lock", "sasl", "ann")
     holds_over_a_new_connection(scene, Link(scene.server.port), "--sasl-user=ann", "--sasl-password=word")
     scene.run(PADDOCK, "lock", "/lock", *PATIENT, "--sasl-user=ann", "--sasl-password=wrong", "--", "true", code=125, says="refused")
+    scene.run(PADDOCK, "watch", "/lock", *PATIENT, "--sasl-user=ann", "--sasl-password=wrong", code=1, says="refused")
+    (scene.folder / "password").write_text("word")
+    for name, key, writers in (("own", "", ["ann"]), ("listed", 'writers = ["sasl:ann", "sasl:bob"]', ["ann", "bob"])):
+        scene.agent(name, f'root = "/{name}"\n{key}\n[sasl]\nuser = "ann"\npassword_file = "password"\n[role.db]\naddress = "127.0.0.1:1"')
+        wait_for(lambda name=name: scene.zk.exists(f"/{name}/roles/db/candidates/{name}"), "the agent's znodes")
+        for path in (f"/{name}", f"/{name}/roles/db", f"/{name}/roles/db/candidates/{name}"):
+            assert {acl.id.id: acl.perms for acl in scene.zk.get_acls(path)[0]} == {"anyone": 1, **dict.fromkeys(writers, 31)}
 
 
 def an_agent_over_tls(scene):
@@ -71,4 +78,4 @@ def an_agent_over_tls(scene):
     scene.run(PADDOCK, "agent", "check", scene.configure("db3", '[tls]\nca = "none.pem"'), code=2, says="none.pem")
 
 
-CASES = (a_lock_over_tls, a_lock_with_sasl, an_agent_over_tls)
+CASES = (a_lock_over_tls, a_lock_and_agents_with_sasl, an_agent_over_tls)

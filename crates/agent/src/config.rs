@@ -10,8 +10,9 @@ use paddock_client::sasl_args::SaslArguments;
 use paddock_client::servers;
 use paddock_client::tls_args::TlsArguments;
 use paddock_client::transport::Transport;
+use paddock_proto::records::data::Acl;
 
-use crate::ensemble::Ensemble;
+use crate::ensemble::{CREATOR, Ensemble, acl_for};
 use crate::names;
 use crate::output_config::Outputs;
 use crate::records::TIMEOUTS;
@@ -31,6 +32,7 @@ const KEYS: &[&str] = &[
     "root",
     "proof",
     "auth_file",
+    "writers",
     "tls",
     "sasl",
     "role",
@@ -78,6 +80,8 @@ pub struct Config {
     /// The `[serve.NAME]` tables.
     pub serves: BTreeMap<String, Serve>,
     pub(crate) outputs: Outputs,
+    /// Of new znodes.
+    pub(crate) acl: Vec<Acl<'static>>,
 }
 
 /// Reads a small text file, without a byte order mark.
@@ -112,6 +116,7 @@ impl Config {
             roles: roles(&top)?,
             serves: serves(&top)?,
             outputs: Outputs::parse(&top, read_text)?,
+            acl: acl(&top, &ensemble)?,
             ensemble,
             file: file.to_owned(),
             text: text.clone(),
@@ -168,6 +173,15 @@ pub(crate) fn ensemble(top: &Section<'_>) -> Result<Ensemble, String> {
         auth.push(("digest".to_owned(), credentials.to_owned()));
     }
     Ok(Ensemble { hosts, chroot, timeout: timeout(top)?, auth, transport: with_sasl(top, transport(top)?)? })
+}
+
+fn acl(top: &Section<'_>, ensemble: &Ensemble) -> Result<Vec<Acl<'static>>, String> {
+    let Some(writers) = top.strings("writers")? else {
+        return Ok(if ensemble.transport.sasl().is_some() { acl_for(&[CREATOR]) } else { ensemble.acl() });
+    };
+    let ids = writers.iter().map(|text| text.split_once(':').filter(|(scheme, id)| !scheme.is_empty() && !id.is_empty()));
+    let ids = ids.collect::<Option<Vec<_>>>().filter(|ids| !ids.is_empty());
+    ids.map(|ids| acl_for(&ids)).ok_or_else(|| top.error("writers", "list one or more as SCHEME:ID, such as \"sasl:db1\""))
 }
 
 fn with_sasl(top: &Section<'_>, transport: Transport) -> Result<Transport, String> {

@@ -60,7 +60,8 @@ fn bind(config: &Config) -> Result<TcpListener, String> {
 fn start_parts(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
     let mut threads = outputs::start(agent)?;
     for (name, seat) in &agent.seats {
-        let (service, agent, name) = (service::open(&seat.role, &agent.config.name, &agent.config.dir)?, Arc::clone(agent), name.clone());
+        let (service, agent, name) =
+            (service::open(&seat.role, &agent.config.name, &agent.config.dir, &agent.config.run_dir)?, Arc::clone(agent), name.clone());
         threads.push(spawn("role", move || worker::run(&agent, &agent.seats[&name], service))?);
     }
     Ok(threads)

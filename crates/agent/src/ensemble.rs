@@ -20,6 +20,9 @@ pub const PERSISTENT: i32 = 0;
 pub const EPHEMERAL: i32 = 1;
 /// Matches every version of a znode.
 pub const ANY_VERSION: i32 = -1;
+const ANYONE: (&str, &str) = ("world", "anyone");
+/// The identities of the session that creates a znode.
+pub(crate) const CREATOR: (&str, &str) = ("auth", "");
 const PERMS_READ: i32 = 1;
 const PERMS_ALL: i32 = 31;
 
@@ -69,13 +72,7 @@ impl Ensemble {
 
     /// The ACL of new znodes: with credentials, others may only read.
     pub fn acl(&self) -> Vec<Acl<'static>> {
-        let entry =
-            |perms, scheme: &'static str, id: &'static str| Acl { perms, id: Id { scheme: Some(scheme.into()), id: Some(id.into()) } };
-        if self.auth.is_empty() {
-            vec![entry(PERMS_ALL, "world", "anyone")]
-        } else {
-            vec![entry(PERMS_ALL, "auth", ""), entry(PERMS_READ, "world", "anyone")]
-        }
+        acl_for(&[if self.auth.is_empty() { ANYONE } else { CREATOR }])
     }
 
     /// Whether `sync` proves a quorum: all servers, with the leader among them, say that they are Paddock. It can take seconds, and holds
@@ -88,6 +85,12 @@ impl Ensemble {
             text.contains("-paddock-")
         }) && has_leader
     }
+}
+
+/// All rights for these schemes and ids. Others may read.
+pub(crate) fn acl_for(writers: &[(&str, &str)]) -> Vec<Acl<'static>> {
+    let entry = |perms, (scheme, id): (&str, &str)| Acl { perms, id: Id { scheme: Some(scheme.into()), id: Some(id.into()) } }.into_owned();
+    writers.iter().map(|writer| entry(PERMS_ALL, *writer)).chain((!writers.contains(&ANYONE)).then(|| entry(PERMS_READ, ANYONE))).collect()
 }
 
 /// Turns one error code into `None`.
@@ -112,7 +115,7 @@ pub fn ensure_path(session: &mut Session, path: &str, acl: &[Acl<'_>]) -> Result
 pub fn explain(error: &SessionError) -> String {
     match error {
         SessionError::Refused { code: ErrorCode::NO_AUTH, .. } => {
-            format!("{error}; give credentials in auth_file, or change the znode's ACL")
+            format!("{error}; give credentials in auth_file or [sasl], or add this host to the znode's ACL and to writers")
         }
         _ => error.to_string(),
     }

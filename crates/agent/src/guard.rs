@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -14,7 +15,7 @@ use serde_json::{Value, json};
 use crate::agent::log;
 use crate::clock::Moment;
 use crate::config::{self, Config};
-use crate::process::{POLL, own_program, wait_readable};
+use crate::process::{self, Output, POLL, own_program, wait_readable};
 use crate::role_config::Role;
 use crate::rule::Lease;
 use crate::section::Section;
@@ -129,12 +130,14 @@ struct Guard {
     role: Role,
     run_dir: PathBuf,
     service: Box<dyn Service>,
+    /// The last lease for which `last_resort` was scheduled, and its thread.
+    escalation: Option<(Lease, JoinHandle<()>)>,
 }
 
 impl Guard {
     fn new(top: &Section<'_>, role: Role) -> Result<Self, String> {
         let run_dir = config::run_dir(top)?;
-        Ok(Self { service: service::open(&role, &config::host_name(top)?, &run_dir)?, role, run_dir })
+        Ok(Self { service: service::open(&role, &config::host_name(top)?, &run_dir, &run_dir)?, role, run_dir, escalation: None })
     }
 
     fn watch(&mut self, id: Option<u32>, is_orphan: &dyn Fn() -> bool) {
@@ -149,6 +152,7 @@ impl Guard {
             let is_relieved = |orders: &Orders| is_orphan && Some(orders.guard_id) != id && orders.lease.sent > began;
             let Some(orders) = last.filter(|orders| done != Some(orders.lease.sent) && !is_relieved(orders)) else {
                 if is_orphan {
+                    let _ = self.escalation.take().map(|(_, thread)| thread.join());
                     return;
                 }
                 wait_readable(&[&io::stdin()], interval);
@@ -160,8 +164,6 @@ impl Guard {
             if now >= fence_at {
                 if fenced(&self.run_dir, &self.role.name) == Some(lease.sent) || self.act(&orders, true) {
                     done = Some(lease.sent);
-                    let _ =
-                        Slot::open(&fenced_path(&self.run_dir, &self.role.name), 0o600).and_then(|slot| slot.write(&json!(lease.sent.0)));
                 } else {
                     std::thread::sleep(interval);
                 }
@@ -173,6 +175,27 @@ impl Guard {
         }
     }
 
+    /// Runs `last_resort` in S/7 unless the service is off or the lease renewed by then. That is after the S/8 that `fence` may take, and
+    /// before S. It has a thread of its own, since `fence` may hang.
+    fn schedule_last_resort(&mut self, lease: Lease) {
+        let is_new = self.escalation.as_ref().is_none_or(|(old, _)| *old != lease);
+        let Some(program) = self.role.last_resort.clone().filter(|_| is_new) else { return };
+        let (run_dir, role, limit) = (self.run_dir.clone(), self.role.name.clone(), self.role.hook_timeout);
+        let escalate = move || {
+            std::thread::sleep(lease.timeout / 7);
+            let path = Orders::path(&run_dir, &role);
+            let _lock = std::fs::File::open(&path).inspect(|file| drop(file.try_lock_shared()));
+            if fenced(&run_dir, &role) != Some(lease.sent) && Orders::read(&path).is_some_and(|orders| orders.lease == lease) {
+                let result = process::run(program.command().env("PADDOCK_ROLE", &role), limit, &|| false).and_then(Output::success);
+                log(format_args!(
+                    "guard of role {role}: fence has not succeeded; last_resort {}",
+                    result.err().as_deref().unwrap_or("has run")
+                ));
+            }
+        };
+        self.escalation = std::thread::Builder::new().spawn(escalate).ok().map(|thread| (lease, thread));
+    }
+
     /// Gives whether it succeeded. It logs only afterwards, since a log that blocks may be what has stopped the agent.
     fn act(&mut self, orders: &Orders, is_fence: bool) -> bool {
         let path = Orders::path(&self.run_dir, &self.role.name);
@@ -181,9 +204,16 @@ impl Guard {
             return true;
         }
         orders.kill_hook();
+        if is_fence {
+            self.schedule_last_resort(orders.lease);
+        }
         let is_late = || !is_fence && Moment::now() >= orders.lease.fence_at();
         let call = Call { token: Some(orders.token), cancelled: &is_late, ..Call::PLAIN };
         let result = if is_fence { self.service.fence(&call) } else { self.service.demote(&call) };
+        if is_fence && result.is_ok() {
+            let _ =
+                Slot::open(&fenced_path(&self.run_dir, &self.role.name), 0o600).and_then(|slot| slot.write(&json!(orders.lease.sent.0)));
+        }
         if is_fence {
             let outcome = result.as_ref().map_or_else(|why| format!("THE SERVICE MAY STILL BE ON: {why}"), |()| "fenced".to_owned());
             log(format_args!("guard of role {}: the lease has ended; {outcome}", self.role.name));

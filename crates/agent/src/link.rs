@@ -58,7 +58,15 @@ pub(crate) fn run(agent: &Agent, bell: &UnixDatagram, saved: &Slot) -> Result<()
                     saved.write(&json!({ "identity": config.identity(), "id": session.id().0, "password": password })).err(),
                 );
                 log(format_args!("session {} {}", session.id(), if ticket.is_some() { "resumed" } else { "opened" }));
-                let mut link = Link { agent, session, reader: Reader::default(), due: Moment(0), sync_is_proof: Arc::default(), ip: None };
+                let mut link = Link {
+                    agent,
+                    session,
+                    reader: Reader::default(),
+                    due: Moment(0),
+                    proven_since: None,
+                    sync_is_proof: Arc::default(),
+                    ip: None,
+                };
                 let Err(error) = link.keep(bell, &mut report) else {
                     if agent.is_leaving() && !agent.seats.values().any(Seat::is_armed) && link.session.close().is_ok() {
                         let _ = saved.write(&Value::Null);
@@ -86,6 +94,8 @@ struct Link<'a> {
     reader: Reader,
     /// When the next proof is due.
     due: Moment,
+    /// Since when the proofs of this connection have had no gap.
+    proven_since: Option<Moment>,
     /// Found out beside the session, for each connection.
     sync_is_proof: Arc<OnceLock<bool>>,
     /// The address from which this host reaches the servers.
@@ -114,7 +124,7 @@ impl Link<'_> {
     fn serve(&mut self, bell: &UnixDatagram, report: &mut dyn FnMut(Option<&SessionError>)) -> Result<(), SessionError> {
         let socket: Option<TcpStream> = self.session.socket();
         self.ip = socket.as_ref().and_then(|socket| socket.local_addr().ok()).map(|address| address.ip());
-        (self.due, self.sync_is_proof) = (Moment(0), Arc::default());
+        (self.due, self.proven_since, self.sync_is_proof) = (Moment(0), None, Arc::default());
         // A write that had no answer may have been committed, and a restarted agent may have come to a server that lags.
         self.session.sync("/")?;
         self.read(None)?;
@@ -146,6 +156,7 @@ impl Link<'_> {
         let lease = Lease { sent: Moment::now(), timeout: agent.config.ensemble.timeout };
         let (is_due, mut is_proven) = (lease.sent >= self.due, false);
         self.take_events();
+        self.proven_since.take_if(|_| !agent.view().is_fresh(lease.sent));
         for (name, seat) in &agent.seats {
             let result = split(self.write_role(seat, is_due))?;
             is_proven |= result == Ok(true);
@@ -161,6 +172,7 @@ impl Link<'_> {
         if is_due {
             self.due = lease.renew_at();
         }
+        self.proven_since = self.proven_since.or(is_proven.then_some(lease.sent));
         self.read(is_proven.then_some(lease))?;
         agent.set_problem("host", split(self.write_host())?.err());
         Ok(())
@@ -171,7 +183,10 @@ impl Link<'_> {
         let (config, report) = (&self.agent.config, seat.state.lock().report.json());
         let is_proven = seat.prove(&mut self.session, is_due)?;
         self.write_own(&format!("{}/candidates", seat.role.path), &report)?;
-        seat.claim_or_release(&mut self.session, &config.ensemble.acl())?;
+        seat.claim_or_release(&mut self.session, &config.acl)?;
+        if let Some(since) = self.proven_since {
+            seat.evict_silent_holder(&mut self.session, since)?;
+        }
         Ok(is_proven)
     }
 
@@ -182,7 +197,7 @@ impl Link<'_> {
         if self.sync_is_proof.get() == Some(&true) {
             session.sync(&path)?;
         } else if unless(ErrorCode::NO_NODE, session.set(&path, Some(b""), ANY_VERSION))?.is_none() {
-            ensure_path(session, &path, &config.ensemble.acl())?;
+            ensure_path(session, &path, &config.acl)?;
             session.set(&path, Some(b""), ANY_VERSION)?;
         }
         Ok(())
@@ -210,8 +225,8 @@ impl Link<'_> {
             Some((old, _)) if old == data => {}
             Some(_) => drop(session.set(&path, Some(&data), ANY_VERSION)?),
             None => {
-                ensure_path(session, parent, &config.ensemble.acl())?;
-                session.create(&path, Some(&data), &config.ensemble.acl(), EPHEMERAL)?;
+                ensure_path(session, parent, &config.acl)?;
+                session.create(&path, Some(&data), &config.acl, EPHEMERAL)?;
             }
         }
         Ok(())

@@ -9,7 +9,7 @@ use crate::process::Program;
 use crate::section::Section;
 
 const COMMON_KEYS: &[&str] =
-    &["recipe", "path", "address", "peers", "prefer", "failback", "max_lag", "rebuild", "hook_timeout", "rebuild_timeout"];
+    &["recipe", "path", "address", "peers", "prefer", "failback", "max_lag", "rebuild", "hook_timeout", "rebuild_timeout", "last_resort"];
 const MARIADB_KEYS: &[&str] = &["lossless", "socket", "defaults_file", "password_file", "client", "dump", "statements"];
 const HOOKS: &[&str] = &["promote", "demote", "fence", "follow", "position", "rejoin", "rebuild", "check"];
 /// The database's event runs once a second, and must find time between S/2 and 3S/4.
@@ -56,6 +56,8 @@ pub struct Role {
     pub(crate) timeout: Duration,
     pub(crate) hook_timeout: Duration,
     pub(crate) rebuild_timeout: Duration,
+    /// What the guard runs when `fence` fails or hangs.
+    pub(crate) last_resort: Option<Program>,
 }
 
 impl Role {
@@ -79,6 +81,7 @@ impl Role {
             timeout,
             hook_timeout: time("hook_timeout", 30)?,
             rebuild_timeout: time("rebuild_timeout", 86_400)?,
+            last_resort: section.program("last_resort")?,
         };
         let is_mariadb = matches!(role.recipe, Recipe::MariaDb(_));
         let lacks_rebuild = matches!(&role.recipe, Recipe::Hooks(hooks) if !hooks.contains_key("rebuild"));

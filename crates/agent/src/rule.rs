@@ -160,6 +160,11 @@ impl Machine {
         }
     }
 
+    /// Since when this host has seen the record unchanged.
+    pub(crate) fn unchanged_since(&self) -> Moment {
+        self.stamp_seen
+    }
+
     /// Whether this host may serve as the holder.
     pub fn is_on(&self, now: Moment) -> bool {
         self.phase == Phase::On && self.has_lease(now)

@@ -9,7 +9,7 @@ use crate::service;
 pub(crate) fn load(file: &Path) -> Result<Config, String> {
     let config = Config::load(file)?;
     for role in config.roles.values().filter(|role| role.is_candidate()) {
-        service::open(role, &config.name, &config.dir)?;
+        service::open(role, &config.name, &config.dir, &config.run_dir)?;
     }
     Ok(config)
 }

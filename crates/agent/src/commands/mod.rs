@@ -172,7 +172,7 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
                 .roles
                 .get(&target.role)
                 .ok_or_else(|| Failure::Invalid(format!("{} has no [role.{}]", file.display(), target.role)))?;
-            MariaDb::new(role, &config.dir).map_err(Failure::Invalid)?.setup(*replace_data)?
+            MariaDb::new(role, &config.dir, &config.run_dir).map_err(Failure::Invalid)?.setup(*replace_data)?
         }
     };
     let text = if arguments.json { json!({ "ok": true, "result": result }).to_string() } else { result };

@@ -74,7 +74,7 @@ impl Operator {
             return Err(self.failure(&format!("{host} is no candidate, or its agent does not run")));
         }
         let request = Request { action, host: host.to_owned(), term: self.role.number(), id: fastrand::u32(1..).into() };
-        let (path, acl) = (format!("{}/request", self.path), self.config.ensemble.acl());
+        let (path, acl) = (format!("{}/request", self.path), self.config.acl.clone());
         let created =
             unless(ErrorCode::NODE_EXISTS, self.session().create(&path, Some(request.json().to_string().as_bytes()), &acl, EPHEMERAL))?;
         Ok(created
@@ -147,7 +147,7 @@ impl Operator {
     }
 
     pub fn pause(&mut self, is_paused: bool) -> Result<String, Failure> {
-        let (path, acl) = (format!("{}/paused", self.path), self.config.ensemble.acl());
+        let (path, acl) = (format!("{}/paused", self.path), self.config.acl.clone());
         if is_paused {
             unless(ErrorCode::NODE_EXISTS, self.session().create(&path, Some(b""), &acl, PERSISTENT))?;
             return Ok(format!("role {0} is paused: no other host takes it until `paddock agent resume {0}`", self.name));

@@ -195,6 +195,7 @@ impl Worker<'_> {
     fn turn(&mut self, step: Step) -> Result<(), String> {
         let probe = self.call(|service, call| service.probe(call));
         if let Ok(probe) = &probe {
+            self.agent.set_problem(&format!("service of {}", self.seat.role.name), probe.warning.clone());
             (self.report.position, self.report.instance, self.report.term) = (probe.position.clone(), probe.instance, self.view.number());
             let mut state = self.seat.state.lock();
             if probe.is_writable.is_some_and(|is_writable| is_writable != (state.machine.phase() == Phase::On)) {

@@ -5,6 +5,7 @@ use paddock_proto::error_code::ErrorCode;
 use paddock_proto::records::data::Acl;
 
 use super::Seat;
+use crate::agent::log;
 use crate::clock::Moment;
 use crate::ensemble::{ANY_VERSION, EPHEMERAL, PERSISTENT, Write, multi};
 use crate::reader::Versions;
@@ -96,6 +97,27 @@ impl Seat {
             _ => set.into_iter().chain([Write::Delete(&holder, ANY_VERSION)]).collect(),
         };
         self.commit(session, &writes).map(drop)
+    }
+
+    /// Frees the role of a holder that has been silent for S, of which this host has seen the quorum work for S/2 or more. A new leader of
+    /// the ensemble would give that session its whole timeout again. The successor's wait follows as after an expiry.
+    pub fn evict_silent_holder(&self, session: &mut Session, proven_since: Moment) -> Result<(), SessionError> {
+        let state = self.state.lock();
+        let is_silent =
+            |term: &Term| Moment::now() >= (state.machine.unchanged_since() + term.timeout).max(proven_since + term.timeout / 2);
+        let is_successor =
+            state.view.token.is_some() && state.machine.token().is_none() && state.report.is_ready() && !state.view.is_paused;
+        if !is_successor || !state.view.term.as_ref().is_some_and(is_silent) {
+            return Ok(());
+        }
+        let (stamp, [_, holder]) = (state.versions.stamp, self.paths());
+        drop(state);
+        if let Some(stat) = session.exists(&holder, false)?.filter(|stat| stat.mzxid == stamp)
+            && self.commit(session, &[Write::Delete(&holder, stat.version)])?
+        {
+            log(format_args!("role {}: freed, since its holder is silent", self.role.name));
+        }
+        Ok(())
     }
 
     fn paths(&self) -> [String; 2] {

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
-
 use super::mariadb_client::{Client, Row};
+use super::mariadb_process::ServerProcess;
 use super::{Call, Probe, Replication, Service};
 use crate::agent::log;
 use crate::clock::Moment;
 use crate::config::read_text;
+use crate::guard::Orders;
 use crate::names::Address;
 use crate::position::Position;
 use crate::process::POLL;
@@ -28,13 +28,17 @@ const EVENT_SILENCE_MAX: Duration = Duration::from_millis(2500);
 const EVENT_MARGIN: Duration = Duration::from_millis(100);
 /// How long `demote` waits for running commits before it kills their connections.
 const COMMIT_GRACE: Duration = Duration::from_millis(100);
+const OPTIONS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The database's two clocks, read before `at`.
+/// The database's clocks, read before `at`.
 #[derive(Clone, Copy, Default)]
 struct Reading {
     at: Moment,
     clock_ms: u64,
     ticks: u64,
+    /// The id of the scheduler's thread, and its age.
+    scheduler: u64,
+    uptime_ms: u64,
     instance: u64,
 }
 
@@ -42,6 +46,7 @@ pub(crate) struct MariaDb {
     pub(super) role: Role,
     pub(super) settings: MariaDbSettings,
     pub(super) dir: PathBuf,
+    run_dir: PathBuf,
     sections: BTreeMap<String, String>,
     client: Option<Client>,
     reading: Reading,
@@ -49,6 +54,9 @@ pub(crate) struct MariaDb {
     ticked_at: Moment,
     /// The result of the last probe.
     status: Row,
+    /// When the option files are read again, and what they said.
+    options_due: Moment,
+    starts_writable: bool,
 }
 
 fn sections(text: &str) -> BTreeMap<String, String> {
@@ -57,7 +65,7 @@ fn sections(text: &str) -> BTreeMap<String, String> {
 }
 
 impl MariaDb {
-    pub fn new(role: &Role, dir: &Path) -> Result<Self, String> {
+    pub fn new(role: &Role, dir: &Path, run_dir: &Path) -> Result<Self, String> {
         let Recipe::MariaDb(settings) = role.recipe.clone() else { return Err(format!("role {} has not the recipe mariadb", role.name)) };
         let mut all = sections(STATEMENTS);
         if let Some(file) = &settings.statements {
@@ -67,8 +75,9 @@ impl MariaDb {
             }
             all.extend(own);
         }
-        let (client, reading, ticked_at, status) = Default::default();
-        Ok(Self { role: role.clone(), settings, dir: dir.to_owned(), sections: all, client, reading, ticked_at, status })
+        let (client, reading, ticked_at, status, options_due, starts_writable) = Default::default();
+        let (role, dir, run_dir) = (role.clone(), dir.to_owned(), run_dir.to_owned());
+        Ok(Self { role, settings, dir, run_dir, sections: all, client, reading, ticked_at, status, options_due, starts_writable })
     }
 
     /// A client program with the options for this host's database.
@@ -114,6 +123,29 @@ impl MariaDb {
         runtime.block_on(async { Ok(tokio::net::UnixStream::connect(&self.settings.socket).await?.peer_cred()?.pid()) })
     }
 
+    fn listening_process(&self) -> Option<ServerProcess> {
+        ServerProcess::find(self.listener().ok()??)
+    }
+
+    fn process_file(&self) -> PathBuf {
+        self.run_dir.join(format!("{}.process", self.role.name))
+    }
+
+    /// Leaves the server's process for the guard and for later agents, and reads its option files from time to time.
+    fn inspect_process(&mut self, is_new: bool, call: &Call<'_>) -> Result<(), String> {
+        // With socket activation the listener is systemd.
+        let from_file = || ServerProcess::find(read_text(Path::new(self.status.text("pid_file"))).ok()?.trim().parse().ok()?);
+        if is_new && let Some(process) = self.listening_process().or_else(from_file) {
+            process.save(&self.process_file())?;
+        }
+        if is_new || Moment::now() >= self.options_due {
+            let found = ServerProcess::load(&self.process_file()).and_then(|process| process.would_start_writable(call.cancelled));
+            self.starts_writable = found.unwrap_or(self.starts_writable);
+            self.options_due = Moment::now() + if self.starts_writable { self.role.timeout } else { OPTIONS_INTERVAL };
+        }
+        Ok(())
+    }
+
     /// Whether the database is certain not to run. It starts read-only.
     fn is_down(&self) -> bool {
         let refuses = |address: &Address| {
@@ -121,10 +153,10 @@ impl MariaDb {
             TcpStream::connect_timeout(&(ip, address.port).into(), COMMIT_GRACE)
                 .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
         };
-        // A server that shuts down closes its ports before its clients' connections, and deletes its pid file last.
-        let has_process = || read_text(Path::new(self.status.text("pid_file"))).is_ok_and(|pid| pid.trim().parse().is_ok_and(is_server));
+        // A server that shuts down closes its ports before its clients' connections.
+        let has_process = || ServerProcess::load(&self.process_file()).is_some();
         match self.listener().map_err(|error| error.kind()) {
-            Err(ErrorKind::ConnectionRefused) => true,
+            Err(ErrorKind::ConnectionRefused) => !has_process(),
             Err(ErrorKind::NotFound) => self.role.address.as_ref().is_some_and(refuses) && !has_process(),
             _ => false,
         }
@@ -134,7 +166,7 @@ impl MariaDb {
         let (mut client, mut second) = (self.client.take().map_or_else(|| self.connect(), Ok)?, None);
         let kill_at = Moment::now() + COMMIT_GRACE;
         let kill = format!("IF @@read_only = 0 THEN {}; END IF;;", self.sections["kill_clients"]);
-        client.send(&self.sql("demote", &[]));
+        client.send(&[self.sql("demote", &[]), self.sql("disarm", &[])].join("\n"));
         while client.receive()?.is_none() {
             if is_over() {
                 return Err("MariaDB did not become read-only in time".to_owned());
@@ -218,15 +250,11 @@ impl MariaDb {
     }
 }
 
-fn is_server(pid: i32) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    (stat.contains(" (mariadbd) ") || stat.contains(" (mysqld) ")) && !stat.contains(") Z ")
-}
-
 impl Service for MariaDb {
     fn probe(&mut self, call: &Call<'_>) -> Result<Probe, String> {
         let (limit, was_connected) = (self.role.timeout / 2, self.client.is_some());
-        let statements = self.sql("position", &[("instance", &fastrand::u32(1..))]) + "\n" + &self.sections["check"];
+        let statements =
+            self.sql("position", &[("instance", &fastrand::u32(1..))]) + "\n" + &self.sections["check"] + "\n" + &self.sections["uptime"];
         let began = Moment::now();
         let row = self.query(&statements, limit, call).or_else(|why| {
             // An operator may have killed only the connection.
@@ -240,10 +268,14 @@ impl Service for MariaDb {
             at: Moment::now(),
             clock_ms: row.number("clock_ms")?,
             ticks: row.number("ticks")?,
+            // The scheduler is off during a rebuild.
+            scheduler: row.number("scheduler").unwrap_or(0),
+            uptime_ms: row.number("uptime_ms").unwrap_or(0),
             instance: row.number("instance")?,
         };
         self.status = row;
         self.check()?;
+        self.inspect_process(reading.instance != self.reading.instance, call)?;
         self.tend_event(reading, call)?;
         let row = &self.status;
         let error = [row.text("Last_SQL_Error"), row.text("Last_IO_Error")].into_iter().find(|error| !error.is_empty());
@@ -252,6 +284,9 @@ impl Service for MariaDb {
             replication: self.replication(),
             // The statement may hold the application's data, and the report is public.
             remark: error.and_then(|error| error.split("Query:").next()).map(|error| format!(" ({error})")).unwrap_or_default(),
+            warning: self
+                .starts_writable
+                .then(|| "add read-only=1 to my.cnf: after a restart MariaDB would be writable without the role".to_owned()),
             is_writable: Some(row.number("read_only")? == 0),
             instance: reading.instance,
             origin: row.number("server_id")?,
@@ -284,12 +319,26 @@ impl Service for MariaDb {
     }
 
     fn renew(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String> {
-        let Reading { at, clock_ms, ticks, instance } = self.reading;
-        let until_ms = clock_ms + lease.off_at().since(at).as_millis() as u64;
+        let Reading { at, clock_ms, ticks, scheduler, uptime_ms, instance } = self.reading;
+        let [until_ms, until_uptime_ms] = [clock_ms, uptime_ms].map(|read| read + lease.off_at().since(at).as_millis() as u64);
+        let idle_seconds = lease.off_at().remaining().as_millis().div_ceil(1000).max(1);
         let until_tick = ticks + lease.fence_at().since(at + EVENT_MARGIN).as_secs();
-        let values: [(&str, &dyn ToString); 4] =
-            [("until_tick", &until_tick), ("until_ms", &until_ms), ("instance", &instance), ("synchronous", &is_synchronous)];
-        self.query(&self.sql("renew", &values), self.role.timeout / 2, call).map(drop)
+        let values: [(&str, &dyn ToString); 7] = [
+            ("idle_seconds", &idle_seconds),
+            ("scheduler", &scheduler),
+            ("until_uptime_ms", &until_uptime_ms),
+            ("until_tick", &until_tick),
+            ("until_ms", &until_ms),
+            ("instance", &instance),
+            ("synchronous", &is_synchronous),
+        ];
+        for sections in [["arm", "renew"], ["watchdog", "arm"]] {
+            let statements = sections.map(|section| self.sql(section, &values)).join("\n");
+            if self.query(&statements, self.role.timeout / 2, call)?.text("watched") == "1" {
+                return Ok(());
+            }
+        }
+        Err("the event paddock_agent.watchdog does not run; see MariaDB's error log".to_owned())
     }
 
     fn demote(&mut self, call: &Call<'_>) -> Result<(), String> {
@@ -298,10 +347,13 @@ impl Service for MariaDb {
 
     fn fence(&mut self, call: &Call<'_>) -> Result<(), String> {
         let Err(why) = self.turn_off(self.role.timeout / 8, call) else { return Ok(()) };
-        let Some(pid) = self.listener().ok().flatten().filter(|pid| is_server(*pid)).and_then(Pid::from_raw) else {
+        // A shutdown may take its time for as long as the lease is renewed.
+        let orders = Orders::read(&Orders::path(&self.run_dir, &self.role.name));
+        let is_late = orders.is_none_or(|orders| Moment::now() >= orders.lease.fence_at());
+        let Some(process) = self.listening_process().or_else(|| ServerProcess::load(&self.process_file()).filter(|_| is_late)) else {
             return Err(format!("{why}; and no mariadbd was found at its socket"));
         };
-        kill_process(pid, Signal::KILL).map_err(|error| format!("{why}; and mariadbd cannot be killed: {error}"))?;
+        process.kill().map_err(|error| format!("{why}; and mariadbd cannot be killed: {error}"))?;
         log(format_args!("role {}: killed mariadbd: {why}", self.role.name));
         Ok(())
     }

@@ -17,7 +17,7 @@ GRANT REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, EVENT, TRIGG
 SET sql_log_bin = 0;;
 
 -- [leased]
--- The count ends a lease when the clock is set back, the clock when the machine was frozen.
+-- The count ends a lease when the clock runs slow, the clock when the machine was frozen.
 -- Both limits are absolute, so a renewal that arrives late gains nothing.
 EXISTS (SELECT 1 FROM lease WHERE ticks < until_tick AND UNIX_TIMESTAMP(SYSDATE(3)) * 1000 < until_ms)
 
@@ -50,6 +50,56 @@ CREATE OR REPLACE EVENT end_lease ON SCHEDULE EVERY 1 SECOND DO run: BEGIN
     END WHILE;
   END IF;
 END;;
+
+-- [watchdog]
+-- Schedules, SLEEP and lock timeouts follow the wall clock, and stall when it is set back. This thread needs none of them: it waits for
+-- the lock of the agent's connection, which ends with the agent or by wait_timeout. It then spins until an agent is back or the lease is over.
+ALTER TABLE lease ADD IF NOT EXISTS scheduler BIGINT INVISIBLE, ADD IF NOT EXISTS until_uptime_ms BIGINT INVISIBLE;;
+CREATE OR REPLACE EVENT watchdog ON SCHEDULE AT CURRENT_TIMESTAMP ON COMPLETION PRESERVE DO run: BEGIN
+  DECLARE is_over BOOL DEFAULT FALSE;
+  SET sql_log_bin = 0, lock_wait_timeout = 0, max_statement_time = 0;
+  IF (@@read_only AND IS_FREE_LOCK('paddock_agent_alive')) OR NOT GET_LOCK('paddock_agent_watchdog', 0) THEN LEAVE run; END IF;
+  WHILE NOT is_over DO
+    DO RELEASE_LOCK('paddock_agent_alive'), BENCHMARK(10000, MD5(RAND()));
+    IF GET_LOCK('paddock_agent_alive', 2) THEN BEGIN
+      DECLARE CONTINUE HANDLER FOR SQLEXCEPTION SET is_over = TRUE;
+      DECLARE CONTINUE HANDLER FOR 1205 BEGIN END;
+      SET is_over = @@read_only OR NOT EXISTS (
+        SELECT 1 FROM lease, information_schema.processlist AS thread WHERE thread.id = scheduler AND time_ms < until_uptime_ms
+      );
+    END; END IF;
+  END WHILE;
+  WHILE @@read_only = 0 DO BEGIN
+    DECLARE CONTINUE HANDLER FOR 1205 DO BENCHMARK(10000, MD5(RAND()));
+    {kill_clients};
+    SET GLOBAL read_only = 1;
+  END; END WHILE;
+-- Before the other lock, so that no agent relies on a watchdog that is ending.
+  DO RELEASE_LOCK('paddock_agent_watchdog');
+END;;
+FOR attempt IN 1..500 DO
+  IF IS_FREE_LOCK('paddock_agent_watchdog') THEN DO SLEEP(0.004); END IF;
+END FOR;;
+
+-- [uptime]
+-- The age of the scheduler's thread is measured with the monotonic clock.
+SELECT id AS scheduler, FLOOR(time_ms) AS uptime_ms FROM information_schema.processlist
+WHERE user = 'event_scheduler' AND command = 'Daemon' LIMIT 1;;
+
+-- [arm]
+-- Before each renew. Unless it gives `watched`, the agent starts the watchdog and repeats it.
+SET SESSION wait_timeout = {idle_seconds};;
+IF IF(IS_USED_LOCK('paddock_agent_alive') <=> CONNECTION_ID(), 1, GET_LOCK('paddock_agent_alive', 1)) THEN
+  IF IS_USED_LOCK('paddock_agent_watchdog') THEN
+    UPDATE lease SET scheduler = {scheduler}, until_uptime_ms = {until_uptime_ms} WHERE instance = {instance};
+    SELECT 1 AS watched;
+  END IF;
+END IF;;
+
+-- [disarm]
+-- After demote.
+SET SESSION wait_timeout = DEFAULT;;
+DO RELEASE_LOCK('paddock_agent_alive');;
 
 -- [position]
 IF NOT EXISTS (SELECT 1 FROM lease) THEN INSERT INTO lease VALUES (1, {instance}, 0, 0, 0); END IF;;

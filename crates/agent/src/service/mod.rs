@@ -3,6 +3,7 @@
 mod hooks;
 pub(crate) mod mariadb;
 mod mariadb_client;
+mod mariadb_process;
 mod mariadb_setup;
 
 use std::path::Path;
@@ -48,6 +49,8 @@ pub(crate) struct Probe {
     pub replication: Replication,
     /// An error of replication in brackets behind a blank, or empty.
     pub remark: String,
+    /// What an operator should correct, though the service works.
+    pub warning: Option<String>,
     pub is_writable: Option<bool>,
     pub instance: u64,
     /// The server id.
@@ -79,9 +82,9 @@ pub(crate) trait Service: Send {
 }
 
 /// The service of a role on the host `name`. Dumps go into `dir`.
-pub(crate) fn open(role: &Role, name: &str, dir: &Path) -> Result<Box<dyn Service>, String> {
+pub(crate) fn open(role: &Role, name: &str, dir: &Path, run_dir: &Path) -> Result<Box<dyn Service>, String> {
     match &role.recipe {
         Recipe::Hooks(programs) => Ok(Box::new(hooks::Hooks { role: role.clone(), name: name.to_owned(), programs: programs.clone() })),
-        _ => Ok(Box::new(mariadb::MariaDb::new(role, dir)?)),
+        _ => Ok(Box::new(mariadb::MariaDb::new(role, dir, run_dir)?)),
     }
 }
