@@ -18,7 +18,9 @@ SIDE_BY_SIDE ?=
 INSTRUCTIONS ?=
 
 .DEFAULT_GOAL := build
-.PHONY: packages packages-long run run-ensemble test build help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
+# Cargo runs its jobs in parallel itself, and `build-disk-store` must not run beside `build`.
+.NOTPARALLEL:
+.PHONY: packages packages-long run run-ensemble test build build-disk-store engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
 	agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls products zookeeper-suite
 
@@ -28,10 +30,13 @@ run: build ## builds and starts a server on port 2181, data in ./data
 run-ensemble: build ## three servers on client ports 2181 to 2183 (FIRST_PORT), data in ./data-ensemble; Ctrl-C stops them
 	tools/run-ensemble $(PADDOCK)
 
-test: format lint lint-scripts unit docs build compat ## everything that has to hold; each part below is a target of its own
+test: format lint lint-scripts unit engine docs build compat ## everything that has to hold; each part below is a target of its own
 
 build: ## the server, target/release/paddock
 	$(CARGO) build --release --locked
+
+build-disk-store: ## the server with paddock.store=disk, target/disk-store/paddock; needs Maven
+	tools/build-disk-store
 
 packages: ## image, Debian package, tarball and chart in target/packages; PACKAGES="tarball deb" for some
 ifeq ($(origin PADDOCK),command line)
@@ -65,11 +70,15 @@ lint-scripts: ## ruff, mypy, go vet and shellcheck on newer scripts
 unit: ## unit, property and simulation tests
 	$(CARGO) test --workspace --locked
 
+engine: ## clippy and tests of the code that only the feature disk-store compiles
+	tools/with-rocksdb $(CARGO) clippy -p paddock-engine --features disk-store --all-targets --locked -- -D warnings
+	tools/with-rocksdb $(CARGO) test -p paddock-engine --features disk-store --locked
+
 docs: ## the documentation of the code builds without warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked
 
 # A stage that cannot run says what is missing and is skipped; in CI nothing may be skipped.
-compat: build ## clients, test suites and servers of other projects: compat-tests/README.md
+compat: build build-disk-store ## clients, test suites and servers of other projects: compat-tests/README.md
 	compat-tests/run
 
 ##@ Measurements

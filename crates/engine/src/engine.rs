@@ -46,6 +46,9 @@ pub trait Engine: Send + Sync {
     /// Stops the server if a flush or a compaction has failed. A write finds that too; an idle server has to ask.
     fn check(&self) {}
 
+    /// Removes the engine's folder once the engine and its views are dropped.
+    fn discard(&self) {}
+
     /// Numbers for operators.
     fn figures(&self) -> EngineFigures {
         EngineFigures::default()

@@ -3,8 +3,12 @@
 mod access;
 mod batch;
 mod budget;
+#[cfg(test)]
+mod contract;
 mod engine;
 mod model;
+#[cfg(feature = "disk-store")]
+mod rocks;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,13 +20,18 @@ pub use engine::{Engine, EngineFigures, EngineView, NeedsDisk, Visit};
 pub use model::Model;
 
 /// Whether this program has RocksDB.
-pub const IS_AVAILABLE: bool = false;
+pub const IS_AVAILABLE: bool = cfg!(feature = "disk-store");
 
 /// Opens RocksDB in a folder, which must keep its name until the engine and its views are dropped. Dropping does not flush.
 ///
 /// # Errors
 /// See [`EngineError`].
 pub fn open(dir: &Path, access: Access, budget: Budget, on_failure: OnFailure) -> Result<Arc<dyn Engine>, EngineError> {
-    let _ = (dir, access, budget, on_failure);
-    Err(EngineError::Unavailable)
+    #[cfg(feature = "disk-store")]
+    return rocks::open(dir, access, budget, on_failure);
+    #[cfg(not(feature = "disk-store"))]
+    {
+        let _ = (dir, access, budget, on_failure);
+        Err(EngineError::Unavailable)
+    }
 }

@@ -1,0 +1,102 @@
+//! RocksDB's options for a memory budget.
+
+use std::sync::{Mutex, PoisonError};
+
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LruCacheOptions, Options};
+
+use crate::Budget;
+
+const MIB: usize = 1 << 20;
+/// With more than three, RocksDB delays writes itself: see [`super::pace`].
+const WRITE_BUFFERS: usize = 3;
+/// Files in level 0 at which all writes are refused. Pacing begins far below.
+const LEVEL_0_FILES_MAX: i32 = 64;
+/// About one false positive in a hundred.
+pub(super) const FILTER_BITS_PER_KEY: u32 = 10;
+
+/// Options without a setter in the crate.
+const NAMED: [&str; 5] = [
+    // A failed flush stops the server.
+    "max_bgerror_resume_count=0",
+    // Bounds the dirty pages that an fdatasync of the txn log may have to wait for.
+    "strict_bytes_per_sync=true",
+    "allow_fallocate=false",
+    "avoid_flush_during_shutdown=true",
+    // The search for a key's place begins at the last key of the same kind and depth.
+    "memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.2",
+];
+
+/// Engines with the same budget share a cache, so that a received snapshot does not double it.
+pub(super) fn block_cache(bytes: usize) -> Cache {
+    static CACHES: Mutex<Vec<(usize, Cache)>> = Mutex::new(Vec::new());
+    let mut caches = CACHES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, cache)) = caches.iter().find(|(size, _)| *size == bytes) {
+        return cache.clone();
+    }
+    let mut options = LruCacheOptions::default();
+    options.set_capacity(bytes);
+    // A shard must have room for many whole filters.
+    options.set_num_shard_bits((bytes / (32 * MIB)).clamp(1, 64).ilog2().cast_signed());
+    let cache = Cache::new_lru_cache_opts(&options);
+    caches.push((bytes, cache.clone()));
+    cache
+}
+
+pub(super) fn for_budget(budget: Budget) -> Result<Options, rocksdb::Error> {
+    let mut options = Options::default().get_options_from_string(NAMED.join(";"))?;
+    // Without its own log, RocksDB promises a prefix of the batches only with this.
+    options.set_atomic_flush(true);
+    options.set_avoid_unnecessary_blocking_io(true);
+    options.set_bytes_per_sync(MIB as u64);
+    options.set_max_manifest_file_size(MIB);
+    options.set_stats_dump_period_sec(0);
+    options.set_stats_persist_period_sec(0);
+    // All files stay open, so a reader keeps those that a running server's compaction removes.
+    options.set_max_open_files(-1);
+    options.set_max_file_opening_threads(4);
+
+    let buffer = budget.write_buffers / WRITE_BUFFERS;
+    options.set_write_buffer_size(buffer);
+    options.set_max_write_buffer_number(WRITE_BUFFERS as i32);
+    options.set_allow_concurrent_memtable_write(false);
+    options.set_memtable_whole_key_filtering(true);
+    options.set_memtable_prefix_bloom_ratio(0.015);
+
+    set_compaction(&mut options, buffer);
+    options.set_block_based_table_factory(&table(budget));
+    Ok(options)
+}
+
+fn set_compaction(options: &mut Options, buffer: usize) {
+    // The threads keep their normal priority: they take a mutex that a write needs while the tree is locked.
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    options.set_max_background_jobs((cores / 2).min(buffer / (4 * MIB)).clamp(2, 6) as i32);
+    options.set_level_zero_file_num_compaction_trigger(6);
+    options.set_max_bytes_for_level_base(6 * buffer as u64);
+    options.set_target_file_size_base((2 * buffer).clamp(16 * MIB, 64 * MIB) as u64);
+    options.set_compaction_readahead_size((buffer / 16).min(2 * MIB));
+    options.set_level_zero_slowdown_writes_trigger(LEVEL_0_FILES_MAX);
+    options.set_level_zero_stop_writes_trigger(LEVEL_0_FILES_MAX);
+    options.set_soft_pending_compaction_bytes_limit(0);
+    options.set_hard_pending_compaction_bytes_limit(0);
+    // The last level holds nine tenths of the bytes; the others are soon rewritten.
+    options.set_compression_type(DBCompressionType::None);
+    options.set_bottommost_compression_type(DBCompressionType::Lz4);
+    // A drained queue leaves a run of deletions, which each scan of its children has to pass.
+    options.add_compact_on_deletion_collector_factory(50_000, 45_000, 0.0);
+}
+
+fn table(budget: Budget) -> BlockBasedOptions {
+    let mut table = BlockBasedOptions::default();
+    table.set_block_cache(&block_cache(budget.block_cache));
+    // Fixed, so that a newer library writes nothing that this one cannot read.
+    table.set_format_version(7);
+    table.set_block_size(8192);
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table.set_index_block_restart_interval(8);
+    // On every level, since each create asks for an absent key.
+    table.set_bloom_filter(FILTER_BITS_PER_KEY.into(), false);
+    table.set_cache_index_and_filter_blocks(true);
+    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    table
+}

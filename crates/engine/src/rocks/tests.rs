@@ -1,0 +1,164 @@
+//! Tests with the real library.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::contract::{self, all};
+use crate::{Access, Batch, Budget, Engine, EngineError, NeedsDisk};
+
+fn open(dir: &Path, access: Access) -> Result<Arc<dyn Engine>, EngineError> {
+    crate::open(dir, access, Budget::split(0), Arc::new(|error| resume_unwind(Box::new(error.clone()))))
+}
+
+/// What the failure handler was given during `work`.
+fn caught<T>(work: impl FnOnce() -> T) -> Result<T, EngineError> {
+    catch_unwind(AssertUnwindSafe(work)).map_err(|error| *error.downcast().expect("a failure of the engine"))
+}
+
+fn batch(keys: impl IntoIterator<Item = u32>, value: &[u8]) -> Batch {
+    let mut batch = Batch::default();
+    keys.into_iter().for_each(|key| batch.put(&key.to_be_bytes(), value));
+    batch
+}
+
+/// A store with one table file for each flush.
+fn store(flushes: u8) -> (tempfile::TempDir, Arc<dyn Engine>) {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), Access::Create).unwrap();
+    for round in 0..flushes {
+        engine.write(&batch([0, round.into(), 9], &[round]));
+        engine.flush();
+    }
+    (dir, engine)
+}
+
+fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    fs::read_dir(dir).unwrap().map(|file| file.unwrap().path()).map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+}
+
+fn file(dir: &Path, part: &str) -> (PathBuf, Vec<u8>) {
+    files(dir).into_iter().rfind(|(path, _)| path.file_name().unwrap().to_string_lossy().contains(part)).unwrap()
+}
+
+#[test]
+fn rocksdb_keeps_the_contract() {
+    let (dir, _) = store(0);
+    contract::check(&mut || open(dir.path(), Access::Write).unwrap());
+}
+
+#[test]
+fn each_access_does_only_what_it_says() {
+    let (dir, engine) = store(2);
+    let flushed = all(&*engine.view());
+    engine.write(&batch([5], b"not flushed"));
+    assert_eq!(open(dir.path(), Access::Write).err(), Some(EngineError::Locked));
+    assert_eq!(all(&*open(dir.path(), Access::Read).unwrap().view()), flushed);
+    drop(engine);
+    let before = files(dir.path());
+    assert_eq!(all(&*open(dir.path(), Access::Read).unwrap().view()), flushed);
+    assert!(open(dir.path(), Access::Create).is_err());
+    for access in [Access::Read, Access::Write] {
+        assert_eq!(open(&dir.path().join("other"), access).err(), Some(EngineError::Missing));
+    }
+    assert!(files(dir.path()) == before);
+    for part in [".sst", "MANIFEST", "CURRENT"] {
+        fs::remove_file(file(dir.path(), part).0).unwrap();
+        assert!(matches!(open(dir.path(), Access::Write), Err(EngineError::Damaged(_))), "{part}");
+    }
+}
+
+#[test]
+fn a_discarded_store_goes_with_its_last_view() {
+    let (dir, engine) = store(1);
+    let view = engine.view();
+    engine.discard();
+    drop(engine);
+    assert!(all(&*view).len() == 2 && dir.path().exists());
+    drop(view);
+    assert!(!dir.path().exists());
+}
+
+#[test]
+fn a_flipped_bit_is_refused_or_harmless() {
+    let (dir, engine) = store(2);
+    let expected = all(&*engine.view());
+    drop(engine);
+    let mut refused = 0;
+    for (path, bytes) in files(dir.path()) {
+        // Every bit of the small files.
+        for bit in (0..8 * bytes.len()).step_by(if bytes.len() < 800 { 1 } else { (bytes.len() / 64) | 1 }) {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            std::io::Write::write_all(&mut fs::File::options().write(true).open(&path).unwrap(), &flipped).unwrap();
+            match open(dir.path(), Access::Read).and_then(|engine| caught(|| all(&*engine.view()))) {
+                Err(EngineError::Damaged(_)) => refused += 1,
+                found => assert_eq!(found.as_ref(), Ok(&expected), "bit {bit} of {}", path.display()),
+            }
+        }
+        fs::write(path, bytes).unwrap();
+    }
+    assert!(refused > 1000);
+}
+
+#[test]
+fn a_manifest_that_a_crash_cut_off_opens_at_the_flush_before() {
+    let (dir, engine) = store(2);
+    let (path, bytes) = file(dir.path(), "MANIFEST");
+    drop(engine);
+    // A short record follows the one that names the table file.
+    fs::write(path, &bytes[..bytes.len() - 50]).unwrap();
+    assert_eq!(open(dir.path(), Access::Write).unwrap().get(&[0; 4]), Some(vec![0]));
+}
+
+#[test]
+fn damage_that_a_compaction_finds_stops_an_idle_engine() {
+    let (dir, engine) = store(5);
+    let (path, mut bytes) = file(dir.path(), ".sst");
+    bytes[5] ^= 1;
+    fs::write(path, bytes).unwrap();
+    engine.write(&batch([0, 9], b""));
+    // The flush that starts the compaction may learn of its failure too.
+    let _ = caught(|| engine.flush());
+    let failure = (0..6000).find_map(|_| {
+        std::thread::sleep(Duration::from_millis(10));
+        caught(|| engine.check()).err()
+    });
+    assert!(matches!(&failure, Some(EngineError::Damaged(reason)) if reason.contains("checksum mismatch")), "{failure:?}");
+}
+
+#[test]
+fn a_full_disk_stops_a_writer() {
+    let (dir, engine) = store(0);
+    for number in 0..100 {
+        std::os::unix::fs::symlink("/dev/full", dir.path().join(format!("{number:06}.sst"))).unwrap();
+    }
+    let failure = caught(|| (0..100).for_each(|_| engine.write(&batch(0..1000, &[0; 1000]))));
+    assert!(matches!(&failure, Err(EngineError::Io(reason)) if reason.contains("No space left")), "{failure:?}");
+}
+
+/// Each batch is larger than all write buffers, and the filters outgrow their part of the cache.
+#[test]
+fn a_store_far_beyond_its_budget_never_denies_a_key() {
+    let (dir, engine) = store(0);
+    for round in 0..5 {
+        engine.write(&batch((0..200_000).map(|key| key * 6 + round), &[1; 16]));
+    }
+    engine.flush();
+    assert!(String::from_utf8_lossy(&file(dir.path(), "OPTIONS").1).contains("partition_filters=true"));
+    assert!(engine.figures().disk_bytes > 1_000_000);
+    drop(engine);
+    let engine = open(dir.path(), Access::Write).unwrap();
+    let mut from_disk = 0;
+    for key in (0..1_200_000_u32).step_by(499) {
+        let found = engine.get_cached(&key.to_be_bytes()).unwrap_or_else(|NeedsDisk| {
+            from_disk += 1;
+            engine.get(&key.to_be_bytes())
+        });
+        assert_eq!(found.is_some(), key % 6 < 5);
+    }
+    assert!(from_disk > 100);
+}

@@ -1,0 +1,44 @@
+//! A snapshot of RocksDB that keeps its database open.
+
+use std::sync::Arc;
+
+use rocksdb::{ReadOptions, Snapshot};
+
+use super::database::Database;
+use crate::{EngineView, Visit};
+
+self_cell::self_cell!(
+    pub(super) struct RocksView {
+        owner: Arc<Database>,
+        #[covariant]
+        dependent: Snapshot,
+    }
+);
+
+/// A walk over the tree must not displace the blocks that clients use.
+fn uncached() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.fill_cache(false);
+    options
+}
+
+impl EngineView for RocksView {
+    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        // Through the cache, or each call would read a filter again.
+        self.borrow_owner().or_fail(self.borrow_dependent().get(key))
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) {
+        if from >= to {
+            return;
+        }
+        let mut options = uncached();
+        options.set_iterate_upper_bound(to);
+        let mut cursor = self.borrow_dependent().raw_iterator_opt(options);
+        cursor.seek(from);
+        while cursor.item().is_some_and(|(key, value)| visit(key, value)) {
+            cursor.next();
+        }
+        self.borrow_owner().or_fail(cursor.status());
+    }
+}
