@@ -125,12 +125,12 @@ fn compression(path: &Path) -> Result<Compression> {
 }
 
 /// Head of an answer.
-struct Head {
+struct AnswerHead {
     status: u16,
     headers: Vec<(String, String)>,
 }
 
-impl Head {
+impl AnswerHead {
     /// `None` while its end has not come. Returns its length too.
     fn parse(bytes: &[u8]) -> Option<(Self, usize)> {
         let length = bytes.windows(4).position(|end| end == b"\r\n\r\n")? + 4;
@@ -205,9 +205,9 @@ impl Exchange {
         self.socket.receive(&mut self.input, CHUNK_BYTES_MAX, Instant::now() + SILENCE_MAX)
     }
 
-    fn head(&mut self) -> io::Result<Head> {
+    fn head(&mut self) -> io::Result<AnswerHead> {
         loop {
-            if let Some((head, length)) = Head::parse(&self.input) {
+            if let Some((head, length)) = AnswerHead::parse(&self.input) {
                 self.input.drain(..length);
                 return Ok(head);
             }
@@ -236,9 +236,9 @@ mod tests {
     #[test]
     fn a_head_is_read_when_it_is_complete() {
         let text = b"HTTP/1.1 200 OK\r\nlast_zxid: 0x1f\r\n\r\nbody";
-        assert!(Head::parse(&text[..30]).is_none());
-        let (head, length) = Head::parse(text).expect("complete");
+        assert!(AnswerHead::parse(&text[..30]).is_none());
+        let (head, length) = AnswerHead::parse(text).expect("complete");
         assert_eq!((head.status, head.get("last_zxid"), &text[length..]), (200, Some("0x1f"), &b"body"[..]));
-        assert_eq!(Head::parse(b"nonsense\r\n\r\n").map(|(head, _)| head.status), Some(0));
+        assert_eq!(AnswerHead::parse(b"nonsense\r\n\r\n").map(|(head, _)| head.status), Some(0));
     }
 }
