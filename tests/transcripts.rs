@@ -388,6 +388,7 @@ impl Cluster {
             Output::FromLeader(packet) if packet.kind == SessionPacketKind::Ping => {
                 self.input(id, Input::ToLeader(answer_ping(&packet, Some(Bytes::new()))));
             }
+            Output::Failover(op) => panic!("fast failover is off: {op:?}"),
             Output::SyncConfirmed(SyncId(sync)) => self.say(&format!("  {id} answers sync {sync}")),
             Output::FromLearner(..) => {}
             other => panic!("not handled: {other:?}"),

@@ -36,15 +36,18 @@ fn votes(bytes: &[u8], chunk: usize) {
     let (mut buffer, mut parts) = (BytesMut::new(), Notifications::default());
     for chunk in bytes.chunks(chunk) {
         buffer.extend_from_slice(chunk);
-        let Notifications { newest, skipped, bad_length } = take_notifications(&mut buffer);
+        let Notifications { newest, skipped, bad_length, signals } = take_notifications(&mut buffer);
         parts.newest = newest.or(parts.newest);
         parts.skipped = skipped.or(parts.skipped);
         parts.bad_length = bad_length;
+        parts.signals.extend(signals);
         if bad_length.is_some() {
             break;
         }
     }
-    assert_eq!(parts, whole);
+    // Of the signals that are read together, the last of each kind is kept.
+    assert!(whole.signals.iter().all(|signal| parts.signals.contains(signal)));
+    assert_eq!(Notifications { signals: whole.signals.clone(), ..parts }, whole);
     let Some(newest) = whole.newest else { return };
     // An encoded notification has the newest form.
     let frame = notification_frame(&newest);

@@ -290,6 +290,14 @@ registry! {
         paddock_audit_events_dropped,
         /// Reloads of the configuration that were refused.
         paddock_reload_failures,
+        /// Times that this server found its leader silent and asked the other voters.
+        paddock_leader_suspicions,
+        /// Suspicions that a quorum shared, so that an election followed.
+        paddock_leader_suspicions_confirmed,
+        /// Suspicions that ended because the leader was heard again.
+        paddock_leader_suspicions_withdrawn,
+        /// Times that this leader made reads wait because no quorum had renewed its lease.
+        paddock_leader_lease_lapses,
     }
 }
 

@@ -10,7 +10,7 @@ use crate::tree::acl::AclList;
 use crate::tree::apply::Applied;
 use crate::tree::data_tree::DataTree;
 use crate::tree::watch::{EventType, WatchAccess, Watcher};
-use crate::zab::{ConfigurationChange, LearnerOp, NetworkOp, RoleChange, StorageOp};
+use crate::zab::{ConfigurationChange, FailoverOp, LearnerOp, NetworkOp, RoleChange, StorageOp};
 
 /// The applied state at the moment of an effect. It keeps the tree locked.
 pub struct View<'a> {
@@ -36,6 +36,9 @@ pub trait Effects {
 
     /// The role changed. The replica has done its part.
     fn role_changed(&mut self, change: RoleChange);
+
+    /// Work of fast failover. A receiver that turns it on in `zab::Timing` must carry it out.
+    fn failover(&mut self, _op: FailoverOp) {}
 
     /// Replies to a request. Reads that the same connection sent after it are due now, before the next txn is applied.
     fn reply(&mut self, view: &mut View<'_>, connection: ConnectionId, xid: i32, applied: &Applied<'_>);

@@ -127,6 +127,8 @@ impl Replica {
     fn expire_sessions(&mut self, step: &mut Step<'_, impl Effects>) {
         self.common.expire_local(step);
         match &mut self.role {
+            // Without the lease no PINGs are sent, so learners report no sessions.
+            Role::Leading(_) if step.now.monotonic_ms > self.common.zab.lease_until_ms() => {}
             Role::Leading(leading) => LeaderTurn { leading, common: &mut self.common, step }.expire_sessions(),
             Role::ReadOnly(read_only) => read_only.expire_sessions(step),
             Role::Learning(_) | Role::Idle { .. } => {}
@@ -141,6 +143,7 @@ impl Replica {
                 Output::Storage(op) => effects.storage(op),
                 Output::Network(op) => effects.network(op),
                 Output::Learner(op) => effects.learner(op),
+                Output::Failover(op) => effects.failover(op),
                 Output::Deliver { payload, .. } => self.delivered.push(payload),
                 Output::FromLearner(link, packet) => {
                     let (common, tree) = (&mut self.common, shared.tree.read());

@@ -20,7 +20,9 @@ use crate::session::SessionCell;
 use crate::tree::acl::AclList;
 use crate::tree::apply::Applied;
 use crate::tree::watch::{EventType, Watcher};
-use crate::zab::{ConfigurationChange, LearnerOp, LinkId, NetworkOp, Packet, RoleChange, SessionPacket, SessionPacketKind, StorageOp};
+use crate::zab::{
+    ConfigurationChange, FailoverOp, LearnerOp, LinkId, NetworkOp, Packet, RoleChange, SessionPacket, SessionPacketKind, StorageOp,
+};
 
 /// Work of a follower for its observers in a turn.
 #[derive(Default)]
@@ -221,6 +223,10 @@ impl Effects for Execute<'_> {
         self.post(ensemble);
         ensemble.configuration_changed(self.node, &change);
         self.commands.push(Command::Configuration(change));
+    }
+
+    fn failover(&mut self, op: FailoverOp) {
+        self.ensemble().failover(&self.node.stats.metrics, op);
     }
 
     fn role_changed(&mut self, change: RoleChange) {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::notification::Notification;
 use super::packet::{Packet, SessionPacket};
+use super::signal::Signal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// A connection on the quorum port. No id is reused while a process runs.
@@ -41,6 +42,13 @@ pub enum Input {
         /// The vote.
         notification: Notification,
     },
+    /// A signal of fast failover came.
+    Signal {
+        /// The sender.
+        from: ServerId,
+        /// The signal.
+        signal: Signal,
+    },
     /// There is a connection to this peer's election port.
     PeerReachable(ServerId),
     /// The connection to this peer broke, or an attempt to connect was refused.
@@ -65,6 +73,8 @@ pub enum Input {
     SnapshotReceived(LinkId),
     /// The connection broke or could not be made.
     LeaderDisconnected(LinkId),
+    /// The `FailoverOp::Probe` with this stamp found no host.
+    ProbeFailed(i64),
     /// A session packet for the leader. Ignored when there is none.
     ToLeader(SessionPacket),
 

@@ -16,9 +16,11 @@ use super::discovery::{Discovery, HistorySummary};
 use super::input::{Input, LinkId};
 use super::learner_handler::{LearnerHandler, Stage};
 use super::learner_master::LearnerMaster;
+use super::lease::Lease;
 use super::notification::{Notification, ServerState};
 use super::output::{CloseReason, NetworkOp, Output, Reason, RoleChange};
 use super::packet::{Packet, SessionPacketKind};
+use super::signal::Signal;
 use super::sync_confirmation::Confirmations;
 use crate::ids::{Epoch, ServerId, Zxid};
 
@@ -69,6 +71,7 @@ pub(super) struct Leader {
     /// are stale by no more than the time since then.
     followed_ms: i64,
     ping_at_ms: i64,
+    pub(super) lease: Lease,
     /// The reconfigurations that this leader committed, each with its designated leader.
     pub(super) activated: Vec<(Zxid, ServerId)>,
     /// A reconfiguration ends this leadership.
@@ -104,6 +107,7 @@ impl Leader {
             confirmations: Confirmations::default(),
             followed_ms: now_ms,
             ping_at_ms: now_ms,
+            lease: Lease::new(),
             activated: Vec::new(),
             dismissed: None,
         }
@@ -142,8 +146,8 @@ impl Leader {
         if core.is_standalone {
             return None;
         }
-        let limit_ms = self.phase_began_ms + core.timing.init_limit_ms() + 1;
-        Some(if self.phase == LeaderPhase::Broadcasting { self.ping_at_ms } else { self.ping_at_ms.min(limit_ms) })
+        let is_established = self.phase == LeaderPhase::Broadcasting;
+        Some(self.ping_at_ms.min(if is_established { self.lease.due_ms } else { self.phase_began_ms + core.timing.init_limit_ms() + 1 }))
     }
 
     pub(super) fn enter(&mut self, phase: LeaderPhase) {
@@ -203,6 +207,9 @@ impl Leader {
         let Some(handler) = self.learners.get_mut(&link) else { return };
         handler.serves(self.now_ms);
         handler.send(Packet::UpToDate, outputs);
+        if handler.heartbeats.is_some() {
+            self.lease.hasten(self.now_ms);
+        }
         if !handler.is_observer && core.history.delivered() > handler.told {
             let told = handler.told;
             for &(zxid, designated) in self.activated.iter().filter(|(zxid, _)| *zxid > told) {
@@ -236,6 +243,7 @@ impl Leader {
             Input::LearnerPacket(link, packet) => self.packet(link, packet, core, outputs),
             Input::LearnerDisconnected(link) => {
                 self.learners.remove(&link);
+                self.count_grants(core, outputs);
                 self.lost_learner(core, outputs)
             }
             Input::ToLearner(link, packet) => {
@@ -290,6 +298,7 @@ impl Leader {
         if self.phase != LeaderPhase::Broadcasting && self.now_ms - self.phase_began_ms > init_limit_ms {
             return Err(Reason::QuorumNeverCame);
         }
+        self.beat(core, outputs);
         if self.now_ms < self.ping_at_ms {
             return Ok(());
         }
@@ -389,8 +398,15 @@ impl Leader {
                 outputs.push(Output::FromLearner(link, packet));
                 Ok(())
             }
-            // Unknown packets are from a later release; session packets before UPTODATE are dropped, since the learner has no clients yet.
-            (Packet::Unknown { .. } | Packet::Session(_), stage) if stage != Stage::Connected => Ok(()),
+            (Packet::Unknown { type_code, data, .. }, stage) if stage != Stage::Connected => {
+                // Other unknown packets are from a later release.
+                if let Some(signal) = Signal::of_packet(type_code, data) {
+                    self.signalled(link, signal, core, outputs);
+                }
+                Ok(())
+            }
+            // Session packets before UPTODATE are dropped, since the learner has no clients yet.
+            (Packet::Session(_), stage) if stage != Stage::Connected => Ok(()),
             _ => {
                 self.close(link, CloseReason::Misbehaved, outputs);
                 self.lost_learner(core, outputs)

@@ -133,7 +133,12 @@ impl Leader {
         }
     }
 
+    /// A PING tells a learner that its sessions are safe. Without the lease they are not: another leader may be counting their timeouts.
     pub(super) fn ping(&mut self, outputs: &mut Vec<Output>) {
+        if self.now_ms > self.lease.until_ms {
+            self.lease.owes_ping = true;
+            return;
+        }
         for handler in self.learners.values_mut().filter(|handler| handler.is_forwarding()) {
             handler.send(Packet::Session(handler.ping(self.last_proposed)), outputs);
             // Before UPTODATE a learner does not answer PINGs.

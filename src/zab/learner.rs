@@ -23,6 +23,8 @@ use super::observer_master::ObserverMaster;
 use super::output::{NetworkOp, Output, Reason, SyncMode};
 use super::packet::{Packet, SessionPacket, SessionPacketKind};
 use super::ping_answers::PingAnswers;
+use super::signal::Signal;
+use super::suspicion::LeaderMonitor;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// A leader that still refuses connections after this time, ms, is none. A Java leader opens its quorum port after its own finalize wait; a
@@ -82,6 +84,7 @@ pub(super) struct Learner {
     pub(super) now_ms: i64,
     pub(super) heard_ms: i64,
     ping_answers: PingAnswers,
+    pub(super) monitor: LeaderMonitor,
 }
 
 impl Learner {
@@ -107,6 +110,7 @@ impl Learner {
             now_ms,
             heard_ms: now_ms,
             ping_answers: PingAnswers::default(),
+            monitor: LeaderMonitor::new(),
         };
         learner.choose_master(core, outputs);
         learner
@@ -191,7 +195,7 @@ impl Learner {
         match self.phase {
             LearnerPhase::Connecting { retry_at_ms: Some(retry_at_ms) } => retry_at_ms,
             LearnerPhase::Connecting { .. } => self.began_ms.saturating_add(self.answer_limit_ms(core)).saturating_add(1),
-            _ => self.patience_ends_ms(core) + 1,
+            _ => self.monitor.due_ms.min(self.patience_ends_ms(core) + 1),
         }
     }
 
@@ -252,6 +256,10 @@ impl Learner {
                 core.untruncatable = Some(self.epoch);
                 Err(Reason::TruncationRefused)
             }
+            Input::ProbeFailed(stamp_ms) => {
+                self.host_is_gone(stamp_ms);
+                self.check_silence(core, outputs)
+            }
             Input::InstallationRefused(_) => Err(Reason::LeaderMisbehaved),
             other => {
                 if let Some(master) = self.observer_master() {
@@ -290,7 +298,7 @@ impl Learner {
         } else if self.now_ms > self.patience_ends_ms(core) {
             return Err(Reason::LeaderSilent);
         }
-        Ok(())
+        self.check_silence(core, outputs)
     }
 
     pub(super) fn packet(&mut self, packet: Packet, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
@@ -328,8 +336,15 @@ impl Learner {
                 outputs.push(Output::FromLeader(packet));
                 Ok(())
             }
-            // A repeated UPTODATE has no effect, and unknown packets are from a later release.
-            Packet::UpToDate | Packet::Unknown { .. } => Ok(()),
+            Packet::Unknown { type_code, data, .. } => {
+                // Other unknown packets are from a later release.
+                if let Some(grant) = Signal::of_packet(type_code, data).and_then(|signal| self.heartbeat(signal, core, outputs)) {
+                    self.send(grant.packet(), outputs);
+                }
+                Ok(())
+            }
+            // A repeated UPTODATE has no effect.
+            Packet::UpToDate => Ok(()),
             packet => self.history(packet, core, outputs),
         }
     }

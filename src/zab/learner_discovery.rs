@@ -108,6 +108,7 @@ impl Learner {
             (true, false) => Zxid::ZERO,
             _ => core.last_zxid(),
         };
+        self.say_hello(core, outputs);
         self.send(Packet::AckEpoch { last_zxid, current_epoch }, outputs);
         outputs.push(Output::Role(RoleChange::Discovered { epoch: self.epoch, took_ms: self.now_ms - self.began_ms }));
         self.began_ms = self.now_ms;

@@ -17,6 +17,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::input::LinkId;
+use super::lease::Heartbeats;
 use super::output::{CloseReason, NetworkOp, Output};
 use super::packet::{Introduction, Packet, SessionPacket, SessionPacketKind};
 use super::reconfiguration::inform_and_activate;
@@ -87,6 +88,8 @@ pub(super) struct LearnerHandler {
     /// arrives proves nothing, since that may have been in flight for long.
     pub(super) followed_ms: i64,
     pub(super) packets: PacketCounts,
+    /// `None` unless it takes part in fast failover.
+    pub(super) heartbeats: Option<Box<Heartbeats>>,
 }
 
 /// PINGs closer together than this, ms, are recorded as one.
@@ -115,6 +118,7 @@ impl LearnerHandler {
             serves_since_ms: now_ms,
             followed_ms: now_ms,
             packets: PacketCounts::default(),
+            heartbeats: None,
         }
     }
 

@@ -217,6 +217,13 @@ impl LearnerMaster for Leader {
         &mut self.learners
     }
 
+    fn close(&mut self, link: LinkId, reason: CloseReason, outputs: &mut Vec<Output>) {
+        if let Some(handler) = self.learners.remove(&link) {
+            self.lease.release(&handler, self.now_ms, outputs);
+            handler.close(reason, outputs);
+        }
+    }
+
     fn offer<'a>(&self, core: &'a Core) -> Offer<'a> {
         Offer {
             history: &core.history,

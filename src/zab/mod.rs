@@ -12,6 +12,7 @@
 //!   applied while [`Zab::is_serving`]: only then is it committed.
 //! * Clients are served from `RoleChange::Serving` on, until `RoleChange::Looking`; a leader admits a client only after a quorum has
 //!   answered it since the client connected, with a txn or by a `Sync`: the epoch may have been established with old acks.
+//! * A read is answered only if the clock is not past the last `FailoverOp::Lease`. Otherwise it waits.
 //! * Packets of one link arrive in order, each at most once. When a link breaks, packets in flight are lost. The driver closes a link whose
 //!   queue of unsent bytes exceeds its limit.
 //! * On the election port only the newest notification to each peer counts. A peer that is connected has received the newest.
@@ -34,6 +35,7 @@ mod learner_handler;
 mod learner_master;
 mod learner_progress;
 mod learner_sync;
+mod lease;
 mod master_rotation;
 mod membership;
 mod notification;
@@ -44,6 +46,8 @@ mod ping_answers;
 mod quorum;
 mod reconfiguration;
 mod restore_point;
+mod signal;
+mod suspicion;
 mod sync_confirmation;
 mod synchronization;
 mod timing;
@@ -61,10 +65,13 @@ pub use learner_progress::LearnerProgress;
 pub(crate) use learner_sync::UNCOMMITTED_BYTES_MAX;
 pub use membership::{Configuration, ConfigurationReader, Membership};
 pub use notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notification, NotificationError, ServerState, Vote};
-pub use output::{CloseReason, ConfigurationChange, LearnerOp, NetworkOp, Output, Reason, RoleChange, StorageOp, SyncMode};
+pub use output::{
+    CloseReason, ConfigurationChange, FailoverEvent, FailoverOp, LearnerOp, NetworkOp, Output, Reason, RoleChange, StorageOp, SyncMode,
+};
 pub use packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
 pub use quorum::QuorumVerifier;
 pub use restore_point::RestorePoint;
+pub use signal::{Signal, SignalKind};
 pub use synchronization::{Offer, Plan, choose};
 pub use timing::Timing;
 pub use traffic::{ObserverTraffic, PacketCounts};

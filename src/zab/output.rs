@@ -10,6 +10,7 @@ use super::input::{LinkId, SyncId};
 use super::membership::Configuration;
 use super::notification::{Notification, ServerState};
 use super::packet::{Packet, SessionPacket};
+use super::signal::Signal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// How a learner was brought up to date.
@@ -55,6 +56,8 @@ pub enum Reason {
     },
     /// An operator has restored a snapshot on this leader.
     Restored,
+    /// A quorum agrees that the leader is silent.
+    LeaderSuspected,
 }
 
 /// A change of role, for the replica and for the log. Durations in ms.
@@ -212,7 +215,56 @@ pub enum ConfigurationChange {
     Activated(Box<Configuration>),
 }
 
-/// One effect. The first three groups are for the disk, the network and the server; the others are for the replica.
+/// Work of fast failover. There is none while `Timing::leader_timeout_ms` is 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailoverOp {
+    /// Send a signal to a peer's election port, or drop it if that is not possible now.
+    Signal {
+        /// The peer.
+        to: ServerId,
+        /// The signal.
+        signal: Signal,
+    },
+    /// Find out whether the leader's host accepts connections; answer with `Input::ProbeFailed` if it does not.
+    Probe {
+        /// The name of the probe.
+        stamp_ms: i64,
+        /// The time for it.
+        limit_ms: i64,
+    },
+    /// From now on reads wait while the clock is past this time.
+    Lease {
+        /// `i64::MAX` on a server that needs no lease.
+        until_ms: i64,
+    },
+    /// For the log and the metrics.
+    Event(FailoverEvent),
+}
+
+/// What operators are told of fast failover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailoverEvent {
+    /// This leader has turned it on or off.
+    Switched {
+        /// Whether it is on now.
+        is_on: bool,
+    },
+    /// No quorum has renewed this leader's lease in time.
+    LeaseLapsed,
+    /// This learner suspects its leader.
+    Suspected {
+        /// The time since the leader was heard.
+        silence_ms: i64,
+        /// Whether its host is silent too.
+        is_host_gone: bool,
+    },
+    /// The suspected leader was heard again.
+    Withdrawn,
+    /// A quorum shares the suspicion.
+    Confirmed,
+}
+
+/// One effect. The first four groups are for the disk, the network and the server; the others are for the replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// For the disk.
@@ -221,6 +273,8 @@ pub enum Output {
     Network(NetworkOp),
     /// For a learner that is being synchronized.
     Learner(LearnerOp),
+    /// For fast failover.
+    Failover(FailoverOp),
 
     /// A txn to be applied: each once, in zxid order, without gaps. While the role serves, it is committed. Before that it may be the
     /// history of a leader that fails to establish its epoch: then `Truncate` or `InstallSnapshot` takes it back, and no client has seen

@@ -123,6 +123,12 @@ impl Leader {
             handler.sid.into_iter().for_each(|sid| core.note_kind(sid, handler.is_paddock));
         }
         self.had_quorum = self.has_quorum(core);
+        // The grants must be those of a new quorum, and a leader that hands over has no use for any.
+        if designated == Some(core.own) {
+            self.count_grants(core, outputs);
+        } else {
+            self.lease.give_up(outputs);
+        }
         let told = designated.unwrap_or(core.own);
         self.activated.push((zxid, told));
         for handler in self.learners.values_mut().filter(|handler| handler.is_forwarding()) {

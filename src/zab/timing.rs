@@ -23,6 +23,9 @@ pub struct Timing {
     pub connect_limit_ms: i64,
     /// How long a learner waits before it dials the leader again, ms.
     pub connect_retry_ms: i64,
+    /// `paddock.leaderTimeoutMs`: silence of the leader's host, beside some round trips, after which it is suspected. 0, as from
+    /// [`Timing::new`], turns fast failover off.
+    pub leader_timeout_ms: i64,
 }
 
 impl Timing {
@@ -41,6 +44,7 @@ impl Timing {
             observer_reconnect_max_ms: 0,
             connect_limit_ms: tick_ms.saturating_mul(init_limit_ticks),
             connect_retry_ms: 20,
+            leader_timeout_ms: 0,
         }
     }
 
@@ -54,6 +58,16 @@ impl Timing {
     #[must_use]
     pub fn sync_limit_ms(&self) -> i64 {
         self.tick_ms.saturating_mul(self.sync_limit_ticks)
+    }
+
+    /// The time between two heartbeats of a leader, ms.
+    pub(super) fn heartbeat_interval_ms(&self) -> i64 {
+        (self.leader_timeout_ms / 4).max(1)
+    }
+
+    /// The further silence that a leader is allowed while its host answers, ms.
+    pub(super) fn leader_pause_ms(&self) -> i64 {
+        2 * self.leader_timeout_ms + self.heartbeat_interval_ms() / 4
     }
 
     /// The time between two PINGs of a leader, ms.

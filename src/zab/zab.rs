@@ -20,10 +20,12 @@ use super::learner::Learner;
 use super::learner_handler::LearnerHandler;
 use super::learner_master::LearnerMaster;
 use super::learner_progress::LearnerProgress;
+use super::lease::UNLIMITED;
 use super::membership::{Configuration, Membership};
 use super::notification::{Notification, ServerState, Vote};
-use super::output::{NetworkOp, Output, Reason, RoleChange};
+use super::output::{FailoverEvent, FailoverOp, NetworkOp, Output, Reason, RoleChange};
 use super::restore_point::RestorePoint;
+use super::signal::{Signal, SignalKind};
 use super::timing::Timing;
 use super::traffic::{ObserverTraffic, PacketCounts};
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -89,6 +91,7 @@ impl Zab {
                 return;
             }
             Input::Notification { from, notification } => self.notification(from, notification, now_ms, outputs),
+            Input::Signal { from, signal } => self.signalled(from, signal, now_ms, outputs),
             Input::PeerReachable(peer) => {
                 self.greet(peer, outputs);
                 Ok(())
@@ -257,12 +260,48 @@ impl Zab {
                 };
                 if is_participant && notification.state == ServerState::Looking && notification.election_epoch > core.vote_round {
                     self.missed.insert(from, (now_ms, notification));
+                    if let ZabRole::Learning(learner) = &mut self.role {
+                        // It would agree now, so the next round of the pre-vote need not be awaited.
+                        learner.now_ms = now_ms;
+                        learner.ask(from, core, outputs);
+                    }
                 }
                 return result;
             }
             ZabRole::Stopped => {}
         }
         Ok(())
+    }
+
+    /// A signal of fast failover came over the election port.
+    #[cold]
+    fn signalled(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        if let SignalKind::PreVote(leader) = signal.kind {
+            if self.core.timing.leader_timeout_ms > 0 && self.has_lost(leader, signal.epoch) {
+                outputs.push(Output::Failover(FailoverOp::Signal { to: from, signal: Signal { kind: SignalKind::Agree, ..signal } }));
+            }
+            return Ok(());
+        }
+        match (self.learner_link(from), &mut self.role) {
+            (Some(link), ZabRole::Leading(leader)) => {
+                leader.now_ms = now_ms;
+                leader.signalled(link, signal, &self.core, outputs);
+                Ok(())
+            }
+            (_, ZabRole::Learning(learner)) => {
+                learner.now_ms = now_ms;
+                learner.signalled(from, signal, &self.core, outputs)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The answer to a pre-vote: whether this server suspects that leader too, or does not follow it.
+    fn has_lost(&self, leader: ServerId, epoch: Epoch) -> bool {
+        match &self.role {
+            ZabRole::Learning(learner) => learner.leader() != leader || learner.epoch() > epoch || learner.suspects(),
+            _ => self.core.own != leader,
+        }
     }
 
     /// There is a new connection to a peer, which may have missed this server's vote.
@@ -284,8 +323,10 @@ impl Zab {
         };
         let is_turned_away =
             reason == Reason::LeaderLost && matches!(&self.role, ZabRole::Learning(learner) if learner.is_turned_away(&self.core));
+        let granted_until_ms = self.end_monitoring(reason, outputs);
         self.leave(outputs);
         self.core.state = ServerState::Looking;
+        let had_lease = self.lease_until_ms() != UNLIMITED;
         self.missed.retain(|_, (came_ms, _)| now_ms - *came_ms <= MISSED_MS);
         let designated = if let Reason::Reconfigured { designated } = reason { designated } else { None };
         let is_urgent = self.core.is_participant() || designated.is_some();
@@ -293,13 +334,32 @@ impl Zab {
         // A role that failed is not tried again at once: a leader that refuses a history would do so each time, in a busy loop.
         let pause_ms = if self.core.is_patient || is_turned_away { self.core.timing.connect_retry_ms } else { 0 };
         let until_ms = now_ms + pause_ms + self.core.chance(delay_ms as u64 + 1) as i64;
-        self.role = ZabRole::Pausing { until_ms, designated };
+        self.role = ZabRole::Pausing { until_ms: until_ms.max(granted_until_ms), designated };
         outputs.push(Output::Role(RoleChange::Looking { reason }));
+        if had_lease {
+            // Only now: the clients of the old role are disconnected.
+            outputs.push(Output::Failover(FailoverOp::Lease { until_ms: UNLIMITED }));
+        }
     }
 
-    fn leave(&self, outputs: &mut Vec<Output>) {
-        match &self.role {
-            ZabRole::Leading(_) => outputs.push(Output::Network(NetworkOp::CloseQuorumPort)),
+    /// A learner leaves its leader. Returns the time before which it must not vote.
+    fn end_monitoring(&mut self, reason: Reason, outputs: &mut Vec<Output>) -> i64 {
+        let ZabRole::Learning(learner) = &self.role else { return i64::MIN };
+        if reason == Reason::LeaderSuspected {
+            // The election does not wait for its vote.
+            self.core.unreachable.insert(learner.leader());
+            outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::Confirmed)));
+        }
+        // A leader that closes the link or commits another role for this server has stopped counting the grant.
+        if matches!(reason, Reason::LeaderLost | Reason::Reconfigured { .. }) { i64::MIN } else { learner.monitor.granted_until_ms }
+    }
+
+    fn leave(&mut self, outputs: &mut Vec<Output>) {
+        match &mut self.role {
+            ZabRole::Leading(leader) => {
+                leader.lease.give_up(outputs);
+                outputs.push(Output::Network(NetworkOp::CloseQuorumPort));
+            }
             ZabRole::Learning(learner) => {
                 if learner.observer_counts().is_some() {
                     outputs.push(Output::Network(NetworkOp::CloseQuorumPort));
@@ -455,6 +515,12 @@ impl Zab {
             ZabRole::Learning(learner) => learner.heard_of_ms(),
             _ => None,
         }
+    }
+
+    /// The end of this leader's lease, ms of the monotonic clock; `i64::MAX` on a server that needs none.
+    #[must_use]
+    pub fn lease_until_ms(&self) -> i64 {
+        if let ZabRole::Leading(leader) = &self.role { leader.lease.until_ms } else { UNLIMITED }
     }
 
     /// Whether the applied state is one that the ensemble had: false while it is being replaced, and after the database was lost.

@@ -6,4 +6,5 @@ mod hostile;
 mod names;
 mod observers;
 mod quorum;
+mod signals;
 mod snapshots;

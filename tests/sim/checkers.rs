@@ -57,6 +57,11 @@ impl Checkers {
         }
     }
 
+    /// Whether a later epoch is established.
+    pub fn is_replaced(&self, epoch: Epoch) -> bool {
+        self.newest.is_some_and(|(newest, _)| newest > epoch)
+    }
+
     /// A leader broadcasts a txn.
     pub fn broadcast(&mut self, node: usize, run: u64, id: u64, zxid: Zxid) {
         assert_eq!(self.leaders.get(&zxid.epoch()), Some(&(node, run)), "only the leader of its epoch broadcasts {zxid}");

@@ -29,7 +29,17 @@ const FAULTS_MS: i64 = 4000;
 
 /// One run. Panics when an invariant is broken; returns how many events there were, how many txns, and how many proposals of other members.
 fn run(seed: u64, changes: bool, trace: bool) -> (u64, usize, usize) {
-    let mut world = World::new(seed, changes, trace);
+    strike_and_recover(World::new(seed, changes, trace))
+}
+
+/// The same with fast failover, whose timeout is a fifth of syncLimit.
+fn run_with_failover(seed: u64, trace: bool) -> (u64, usize, usize) {
+    let mut world = World::new(seed, seed % 11 < 4, trace);
+    world.turn_on_failover(100);
+    strike_and_recover(world)
+}
+
+fn strike_and_recover(mut world: World) -> (u64, usize, usize) {
     let faults = Faults::new(&mut world.random);
     world.after(400, Event::Fault);
     while let Some(event) = world.run_until(FAULTS_MS) {
@@ -91,12 +101,17 @@ fn environment(name: &str) -> Option<u64> {
 
 #[test]
 fn invariants_hold_under_every_fault() {
-    hold(false);
+    hold(|seed, trace| run(seed, false, trace));
 }
 
 #[test]
 fn invariants_hold_while_members_change() {
-    hold(true);
+    hold(|seed, trace| run(seed, true, trace));
+}
+
+#[test]
+fn invariants_hold_with_fast_failover() {
+    hold(run_with_failover);
 }
 
 #[test]
@@ -124,9 +139,9 @@ fn attacks(name: &str, run: fn(u64) -> usize) {
 }
 
 /// Runs the fixed seeds and the fresh ones.
-fn hold(with_changes: bool) {
+fn hold(run: fn(u64, bool) -> (u64, usize, usize)) {
     if let Some(seed) = environment("SIM_SEED") {
-        let (events, txns, changes) = run(seed, with_changes, environment("SIM_TRACE").is_some());
+        let (events, txns, changes) = run(seed, environment("SIM_TRACE").is_some());
         println!("seed {seed}: {events} events, {txns} txns, {changes} proposals of other members");
         return;
     }
@@ -136,7 +151,7 @@ fn hold(with_changes: bool) {
     let (started, mut events, mut txns, mut changes, mut count) = (Instant::now(), 0, 0, 0, 0);
     let mut failed = Vec::new();
     for seed in seeds {
-        match catch_unwind(AssertUnwindSafe(|| run(seed, with_changes, false))) {
+        match catch_unwind(AssertUnwindSafe(|| run(seed, false))) {
             Ok((seed_events, seed_txns, seed_changes)) => {
                 events += seed_events;
                 txns += seed_txns;

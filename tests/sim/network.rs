@@ -47,6 +47,8 @@ pub struct Mailbox {
 #[derive(Debug)]
 pub struct Network {
     pub streams: Vec<Stream>,
+    /// So many of the first streams deliver nothing, though their paths work.
+    pub stalled_streams: usize,
     /// `cut[from][to]`.
     pub cut: Vec<Vec<bool>>,
     pub mailboxes: Vec<Vec<Mailbox>>,
@@ -59,6 +61,7 @@ impl Network {
     pub fn new(count: usize, latency_max_ms: i64, late_percent: i64) -> Self {
         Self {
             streams: Vec::new(),
+            stalled_streams: 0,
             cut: vec![vec![false; count]; count],
             mailboxes: vec![vec![Mailbox::default(); count]; count],
             latency_max_ms,

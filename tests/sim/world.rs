@@ -1,5 +1,8 @@
 //! Simulated ensemble: N cores over a simulated network, disks and clocks. One queue of events and one seed determine the run.
 
+#[path = "failover.rs"]
+mod failover;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
@@ -71,6 +74,7 @@ pub struct Node {
     keeps_file: bool,
     /// Its process stands still until then.
     stopped_until: Option<i64>,
+    failover: failover::Failover,
 }
 
 pub struct World {
@@ -312,7 +316,7 @@ impl World {
             membership,
             reader: self.changes.as_ref().map(|_| members::READER),
             is_standalone: false,
-            timing: self.timing,
+            timing: self.timing_of(node),
             history: self.limits,
             reads_disk: self.reads_disk,
             forces_snapshot: self.forces_snapshot,
@@ -356,6 +360,7 @@ impl World {
         let links = std::mem::take(&mut self.nodes[node].links);
         self.nodes[node].leader_link = None;
         for (stream, end) in links.into_values() {
+            self.void_grant(stream);
             self.close(stream, end, clean);
         }
         for peer in 0..self.nodes.len() {
@@ -372,6 +377,7 @@ impl World {
     /// A clean stop: the core gives up its role first.
     pub fn shut_down(&mut self, node: usize) {
         if self.nodes[node].zab.is_some() {
+            self.nodes[node].links.clone().into_values().for_each(|(stream, _)| self.void_grant(stream));
             self.input(node, Input::Shutdown);
             self.crash(node, true);
         }
@@ -476,6 +482,7 @@ impl World {
                 self.checkers.synced(before, &self.nodes[node].state);
                 self.nodes[node].has_clients = true;
             }
+            Output::Failover(op) => self.failover(node, op),
             Output::Role(change) => self.role(node, change),
         }
     }
@@ -508,6 +515,7 @@ impl World {
                 self.nodes[node].has_clients = false;
                 if state == ServerState::Leading {
                     self.checkers.established(node, run, epoch, &self.nodes[node].state, self.now);
+                    self.check_leases();
                 }
                 self.checkers.served(node, &self.nodes[node].state, 0);
             }
@@ -709,7 +717,7 @@ impl World {
         if queue.front().is_none_or(|(arrival, _)| *arrival > self.now) {
             return;
         }
-        if self.network.cut[from][node] {
+        if self.network.cut[from][node] || stream < self.network.stalled_streams {
             self.after(STALL_MS, Event::Stream { stream, end });
             return;
         }
@@ -749,6 +757,7 @@ impl World {
             (0..self.network.streams.len()).filter(|&s| self.network.streams[s].ends.iter().all(|end| end.is_open)).collect();
         let Some(stream) = self.random.pick(&open) else { return };
         self.say(|| format!("stream {stream} breaks"));
+        self.void_grant(stream);
         for end in 0..2 {
             let length = self.network.streams[stream].queues[end].len() as i64;
             let kept = self.random.between(0, length) as usize;
@@ -895,6 +904,7 @@ impl Node {
             file: None,
             keeps_file: true,
             stopped_until: None,
+            failover: failover::Failover::default(),
         }
     }
 

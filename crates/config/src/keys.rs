@@ -124,6 +124,11 @@ fn leader_serves(target: &mut bool, value: &str) -> Outcome {
     Ok(())
 }
 
+/// 0 turns fast failover off. A very short time would turn the delays of a scheduler into elections.
+fn leader_timeout(value: &str) -> Result<u32, Fault> {
+    if matches!(decode_u32(value, 0), Ok(0)) { Ok(0) } else { decode_u32(value, 100) }
+}
+
 fn set_limits(s: &mut Settings, key: &str, value: &str) -> Option<Outcome> {
     Some(match key {
         "jute.maxbuffer" => keep(&mut s.limits.jute_max_buffer_bytes, decode_u32(value, 1)),
@@ -142,6 +147,7 @@ fn set_limits(s: &mut Settings, key: &str, value: &str) -> Option<Outcome> {
         "nio.sessionlessCnxnTimeout" => keep(&mut s.network.sessionless_cnxn_timeout_ms, decode_u64(value)),
         "clientTcpKeepAlive" => property_bool(&mut s.network.client_tcp_keep_alive, value),
         "4lw.commands.whitelist" => keep(&mut s.admin.four_letter_whitelist, Ok(value.to_owned())),
+        "paddock.leaderTimeoutMs" => keep(&mut s.ensemble.leader_timeout_ms, leader_timeout(value)),
         "leaderServes" => leader_serves(&mut s.ensemble.leader_serves, value),
         "readonlymode.enabled" => property_bool(&mut s.ensemble.read_only_mode_enabled, value),
         _ => return None,

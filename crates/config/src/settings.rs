@@ -357,6 +357,8 @@ pub struct EnsembleSettings {
     pub local_sessions_upgrading_enabled: bool,
     /// `leaderServes`, default true: the leader of an ensemble accepts clients.
     pub leader_serves: bool,
+    /// `paddock.leaderTimeoutMs`, default 400: silence of the leader's host after which it is suspected; 0 turns fast failover off.
+    pub leader_timeout_ms: u32,
     /// `readonlymode.enabled`, default false: a member without a leader serves reads to clients that put up with it. Adds `isro` to the
     /// whitelist.
     pub read_only_mode_enabled: bool,
@@ -593,6 +595,7 @@ impl Default for EnsembleSettings {
             config_version: 0,
             config_file: None,
             leader_serves: true,
+            leader_timeout_ms: 400,
             read_only_mode_enabled: false,
             members: Members::default(),
             init_limit_ticks: 0,

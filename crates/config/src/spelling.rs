@@ -62,6 +62,7 @@ pub(super) const EFFECTIVE: &[&str] = &[
     "largeRequestThreshold",
     "paddock.maxSocketsBeforeHandshake",
     "paddock.maxSessions",
+    "paddock.leaderTimeoutMs",
     "paddock.maxWatches",
     "paddock.maxWatchBytes",
     "paddock.maxInputBytes",

@@ -15,12 +15,13 @@ use super::election_links::ElectionLinks;
 use super::frame::take_notifications;
 use super::handshake::Greeting;
 use super::limits::RESOURCE_PAUSE;
-use super::peer::{ElectionLink, Peer};
+use super::peer::{ElectionLink, ElectionWriter, Peer};
 use super::pending_handshakes::PendingHandshake;
 use super::sasl::Channel;
 use super::tls;
 use crate::net::output::OutputQueue;
 use crate::net::socket::{Socket, SocketReader};
+use crate::zab::Input;
 
 /// Bytes read at once: votes are small and few.
 const READ_BYTES: usize = 4 << 10;
@@ -66,7 +67,7 @@ pub(super) async fn serve(
     election: Arc<ElectionLinks>,
     peer: Arc<Peer>,
     link: Arc<ElectionLink>,
-    socket: (Socket, SocketReader),
+    socket: (Arc<ElectionWriter>, SocketReader),
     buffer: BytesMut,
 ) {
     election.report(&peer);
@@ -79,12 +80,12 @@ async fn exchange(
     election: &ElectionLinks,
     peer: &Peer,
     link: &ElectionLink,
-    (socket, mut reader): (Socket, SocketReader),
+    (writer, mut reader): (Arc<ElectionWriter>, SocketReader),
     mut buffer: BytesMut,
 ) -> io::Result<()> {
-    let output = Mutex::new(OutputQueue::default());
+    let ElectionWriter { socket, output } = &*writer;
     take(election, peer, link, &mut buffer).await?;
-    while send_votes(peer, link, &socket, &output) {
+    while send_votes(peer, link, socket, output) {
         let is_blocked = output.lock().is_blocked();
         buffer.reserve(READ_BYTES);
         tokio::select! {
@@ -125,21 +126,26 @@ fn send_votes(peer: &Peer, link: &ElectionLink, socket: &Socket, output: &Mutex<
     }
 }
 
-/// Passes received votes to the replica.
+/// Passes received votes and signals to the replica.
 async fn take(election: &ElectionLinks, peer: &Peer, link: &ElectionLink, buffer: &mut BytesMut) -> io::Result<()> {
     let taken = take_notifications(buffer);
     if let Some(error) = taken.skipped {
         tracing::info!(sid = %peer.sid, %error, "skipping an invalid frame on the election port");
     }
-    if let Some(notification) = taken.newest {
-        election.deliver(peer, link, notification);
-    }
+    let from = peer.sid;
+    let vote = taken.newest.map(|notification| Input::Notification { from, notification });
+    let has_vote = vote.is_some();
+    election.deliver(peer, link, vote.into_iter().chain(taken.signals.into_iter().map(|signal| Input::Signal { from, signal })).collect());
     if let Some(length) = taken.bad_length {
         tracing::info!(sid = %peer.sid, length, "a frame with an invalid length on the election port: closing");
         return Err(io::ErrorKind::InvalidData.into());
     }
     while election.is_full() {
         sleep(RESOURCE_PAUSE).await;
+        // Signals are only slowed down: a server whose disk is behind must go on hearing its leader.
+        if !has_vote {
+            break;
+        }
     }
     Ok(())
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
@@ -19,12 +20,12 @@ use super::frame::notification_frame;
 use super::handshake::{ANONYMOUS, Greeting};
 use super::limits::{CALL_BACK_WAIT, OUTSIDERS_MAX};
 use super::names::Names;
-use super::peer::{ElectionLink, Peer, Reported};
+use super::peer::{ElectionLink, ElectionWriter, Peer, Reported};
 use super::settings::{Addresses, PeerSettings, election_addresses};
 use super::{dialer, election_link};
 use crate::ids::ServerId;
 use crate::net::socket::{Socket, SocketReader};
-use crate::zab::{Input, Notification};
+use crate::zab::{Input, Notification, Signal, SignalKind};
 
 /// All election links of a server.
 pub(super) struct ElectionLinks {
@@ -113,6 +114,26 @@ impl ElectionLinks {
         }
     }
 
+    /// Sends a signal, if there is a connection.
+    pub(super) fn signal(&self, to: ServerId, signal: Signal) {
+        let Some(peer) = self.peers.lock().by_sid.get(&to).cloned() else { return };
+        if let SignalKind::Heartbeat(window_ms) = signal.kind {
+            peer.state.lock().heartbeat = (window_ms > 0).then(|| (signal, Instant::now()));
+        }
+        peer.signal(&signal);
+    }
+
+    /// Sends the last heartbeat again to each peer that has had no new one for `age`.
+    pub(super) fn repeat_heartbeats(&self, age: Duration) {
+        let peers: Vec<Arc<Peer>> = self.peers.lock().by_sid.values().cloned().collect();
+        for peer in peers {
+            let heartbeat = peer.state.lock().heartbeat;
+            if let Some((signal, _)) = heartbeat.filter(|(_, sent)| sent.elapsed() >= age) {
+                peer.signal(&signal);
+            }
+        }
+    }
+
     /// Whether the last attempt to connect has failed.
     pub(super) fn is_unreachable(&self, sid: ServerId) -> bool {
         let peer = self.peers.lock().by_sid.get(&sid).cloned();
@@ -181,13 +202,15 @@ impl ElectionLinks {
         if state.is_removed {
             return;
         }
+        let writer = Arc::new(ElectionWriter { socket, output: Mutex::default() });
+        state.writer = Arc::downgrade(&writer);
         let before = state.set_link(Arc::clone(&link));
         drop(state);
         if let Some(before) = before {
             before.wake.notify_one();
         }
         peer.wake.notify_one();
-        self.runtime.spawn(election_link::serve(Arc::clone(self), Arc::clone(peer), link, (socket, reader), rest));
+        self.runtime.spawn(election_link::serve(Arc::clone(self), Arc::clone(peer), link, (writer, reader), rest));
     }
 
     /// A connection has ended. Unless it was replaced, informs the replica and makes a new one.
@@ -235,11 +258,11 @@ impl ElectionLinks {
         self.inbox.submit(vec![input]);
     }
 
-    /// Passes a vote to the replica, unless its connection was replaced.
-    pub(super) fn deliver(&self, peer: &Peer, link: &ElectionLink, notification: Notification) {
+    /// Passes inputs to the replica, unless their connection was replaced.
+    pub(super) fn deliver(&self, peer: &Peer, link: &ElectionLink, inputs: Vec<Input>) {
         let _order = peer.reporting.lock();
-        if peer.state.lock().is_link(link.number) {
-            self.inbox.submit(vec![Input::Notification { from: peer.sid, notification }]);
+        if !inputs.is_empty() && peer.state.lock().is_link(link.number) {
+            self.inbox.submit(inputs);
         }
     }
 

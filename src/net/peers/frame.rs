@@ -1,15 +1,19 @@
-//! Frames of the election port: `int length` and a notification (docs/protocol/quorum.md §2.3).
+//! Frames of the election port: `int length` and a notification or a signal (docs/protocol/quorum.md §2.3).
+
+use std::mem::discriminant;
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::limits::ELECTION_FRAME_BYTES_MAX;
-use crate::zab::{Notification, NotificationError};
+use crate::zab::{Notification, NotificationError, Signal};
 
 /// Result of decoding the front of a buffer.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Notifications {
     /// The last notification, which replaces those before it.
     pub newest: Option<Notification>,
+    /// The last signal of each kind.
+    pub signals: Vec<Signal>,
     /// The error of the last skipped frame.
     pub skipped: Option<NotificationError>,
     /// A length out of bounds: the caller closes the connection.
@@ -29,7 +33,13 @@ pub fn take_notifications(buffer: &mut BytesMut) -> Notifications {
             return taken;
         }
         buffer.advance(4);
-        match Notification::decode(&buffer.split_to(size).freeze()) {
+        let frame = buffer.split_to(size).freeze();
+        if let Some(signal) = Signal::decode(&frame) {
+            taken.signals.retain(|earlier| discriminant(&earlier.kind) != discriminant(&signal.kind));
+            taken.signals.push(signal);
+            continue;
+        }
+        match Notification::decode(&frame) {
             Ok(notification) => taken.newest = Some(notification),
             Err(error) => taken.skipped = Some(error),
         }
@@ -45,6 +55,13 @@ pub fn notification_frame(notification: &Notification) -> Bytes {
     let length = (frame.len() - 4) as i32;
     frame[..4].copy_from_slice(&length.to_be_bytes());
     frame.into()
+}
+
+/// Appends the frame of a signal.
+pub(super) fn put_signal(signal: &Signal, out: &mut Vec<u8>) {
+    let bytes = signal.encode();
+    out.extend_from_slice(&(bytes.len() as i32).to_be_bytes());
+    out.extend_from_slice(&bytes);
 }
 
 #[cfg(test)]

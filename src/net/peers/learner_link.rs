@@ -22,6 +22,11 @@ use crate::zab::{Input, Packet};
 /// Serves a connection until its end. The replica is informed with the first packet.
 pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: TcpStream, address: SocketAddr, pending: PendingHandshake) {
     let settings = quorum.current_settings();
+    // A probe (`probe.rs`) sends nothing, and is no failed login.
+    if !matches!(timeout(settings.silence_limit(), stream.peek(&mut [0])).await, Ok(Ok(1..))) {
+        tracing::debug!(%address, ?port, "a connection without a packet");
+        return;
+    }
     let mut decoder = PacketDecoder::new(FIRST_PACKET_DATA_BYTES_MAX);
     let Some((socket, mut reader)) = tls::accept(&quorum.election, stream, address, settings.silence_limit()).await else { return };
     let channel = Channel { socket: &socket, reader: &mut reader, input: decoder.buffer() };

@@ -20,6 +20,7 @@ mod election_links;
 mod endpoints;
 mod frame;
 mod handshake;
+mod heartbeat_repeater;
 mod host_check;
 mod leader_link;
 mod learner_link;
@@ -30,6 +31,7 @@ mod packet_reader;
 mod peer;
 mod pending_handshakes;
 mod port;
+mod probe;
 mod quorum_link;
 mod quorum_links;
 mod sasl;
@@ -40,6 +42,7 @@ mod tls;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
@@ -58,6 +61,7 @@ pub use settings::{Addresses, PeerSettings, data_bytes_max};
 pub use tls::PeerTls;
 
 use self::election_links::ElectionLinks;
+use self::heartbeat_repeater::HeartbeatRepeater;
 use self::limits::BIND_PAUSE;
 use self::names::Names;
 use self::pending_handshakes::PendingHandshakes;
@@ -65,7 +69,7 @@ use self::port::{Port, PortRules};
 use self::quorum_links::{LearnerPort, QuorumLinks};
 use crate::config::HostPort;
 use crate::ids::ServerId;
-use crate::zab::{CloseReason, LinkId, NetworkOp};
+use crate::zab::{CloseReason, LinkId, NetworkOp, Signal, SignalKind};
 
 /// Why the links cannot be started.
 #[derive(Debug, Error)]
@@ -94,6 +98,8 @@ pub struct Peers {
     quorum: Arc<QuorumLinks>,
     /// `None` once it is shut down.
     election_port: parking_lot::Mutex<Option<Port>>,
+    /// From the first heartbeat of a leadership to its end.
+    repeater: parking_lot::Mutex<Option<HeartbeatRepeater>>,
 }
 
 impl Peers {
@@ -118,7 +124,7 @@ impl Peers {
         let port = election_port(&settings, addresses, bound, &election);
         election.set_members(&settings.members);
         let quorum = QuorumLinks::start(settings, inbox, snapshots, Arc::clone(&election));
-        Ok(Arc::new(Self { election, quorum, election_port: parking_lot::Mutex::new(Some(port)) }))
+        Ok(Arc::new(Self { election, quorum, election_port: parking_lot::Mutex::new(Some(port)), repeater: parking_lot::Mutex::default() }))
     }
 
     /// Carries out an operation. Never blocks, from any thread.
@@ -130,7 +136,10 @@ impl Peers {
                 tracing::info!(port = self.election.settings.observer_master_port, "serving observers");
                 self.quorum.open(LearnerPort::ObserverMaster);
             }
-            NetworkOp::CloseQuorumPort => self.quorum.close(),
+            NetworkOp::CloseQuorumPort => {
+                *self.repeater.lock() = None;
+                self.quorum.close();
+            }
             NetworkOp::ToLearner(link, packet) | NetworkOp::ToLeader(link, packet) => {
                 let mut outbox = Outbox::default();
                 outbox.put(*link, packet);
@@ -153,6 +162,20 @@ impl Peers {
             }
             NetworkOp::DisconnectLeader(link) => self.quorum.disconnect_leader(*link),
         }
+    }
+
+    /// Carries out `FailoverOp::Signal`. Never blocks, from any thread.
+    pub fn signal(&self, to: ServerId, signal: Signal) {
+        if let SignalKind::Heartbeat(window_ms @ 1..) = signal.kind {
+            let period = Duration::from_millis(window_ms.into());
+            self.repeater.lock().get_or_insert_with(|| HeartbeatRepeater::start(Arc::downgrade(&self.election), period));
+        }
+        self.election.signal(to, signal);
+    }
+
+    /// Carries out `FailoverOp::Probe`.
+    pub fn probe_leader(&self, stamp_ms: i64, limit_ms: i64) {
+        self.quorum.probe_leader(stamp_ms, Duration::from_millis(limit_ms.unsigned_abs()));
     }
 
     /// Takes the time limits of quorum links, and the limit on the queues of observers.
@@ -227,6 +250,7 @@ impl Peers {
     /// Closes all ports and connections. Later outputs are ignored.
     pub fn shutdown(&self) {
         *self.election_port.lock() = None;
+        *self.repeater.lock() = None;
         self.quorum.stop();
         self.election.stop();
     }

@@ -1,12 +1,18 @@
 //! Another server on the election port: its addresses, the connection to it, and the newest vote for it.
 
+use std::sync::Weak;
+
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::frame::put_signal;
 use crate::config::HostPort;
 use crate::ids::ServerId;
+use crate::net::output::OutputQueue;
+use crate::net::socket::Socket;
+use crate::zab::Signal;
 
 /// Connection between two election ports.
 #[derive(Debug)]
@@ -16,6 +22,14 @@ pub(super) struct ElectionLink {
     /// Wakes the connection's task: there is a vote to send, or the connection was replaced.
     pub(super) wake: Notify,
     pub(super) since: Instant,
+}
+
+/// Sending half of an [`ElectionLink`]. The task of the connection owns it.
+#[derive(Debug)]
+pub(super) struct ElectionWriter {
+    pub(super) socket: Socket,
+    /// Locked before the state of the peer.
+    pub(super) output: Mutex<OutputQueue>,
 }
 
 /// State of a peer that the replica was informed of.
@@ -46,6 +60,9 @@ pub(super) struct PeerState {
     /// Addresses in its greeting.
     pub(super) named: Vec<HostPort>,
     pub(super) link: Option<std::sync::Arc<ElectionLink>>,
+    pub(super) writer: Weak<ElectionWriter>,
+    /// The last heartbeat of this leader over the present connection, and when the replica sent it.
+    pub(super) heartbeat: Option<(Signal, Instant)>,
     /// The newest vote that is not sent yet.
     pub(super) pending: Option<Bytes>,
     /// The last vote, sent or not. A new connection begins with it.
@@ -67,6 +84,8 @@ impl Peer {
             configured,
             named: Vec::new(),
             link: None,
+            writer: Weak::new(),
+            heartbeat: None,
             pending: None,
             last: None,
             reported: Reported::Nothing,
@@ -82,6 +101,26 @@ impl Peer {
     pub(super) fn unlink(&self) {
         let link = self.state.lock().link.take();
         if let Some(link) = link {
+            link.wake.notify_one();
+        }
+    }
+
+    /// Writes a signal on this thread, since the connection's task may wait behind others. It is dropped if the socket is full.
+    pub(super) fn signal(&self, signal: &Signal) {
+        let Some(writer) = self.state.lock().writer.upgrade() else { return };
+        let next = {
+            let mut output = writer.output.lock();
+            if output.is_blocked() {
+                return;
+            }
+            put_signal(signal, output.queue());
+            output.begin_write()
+        };
+        writer.socket.write(&writer.output, next, |_| {});
+        // The task leaves a vote pending while another thread writes.
+        let is_blocked = writer.output.lock().is_blocked();
+        let state = self.state.lock();
+        if let Some(link) = state.link.as_ref().filter(|_| is_blocked || state.pending.is_some()) {
             link.wake.notify_one();
         }
     }
@@ -120,6 +159,7 @@ impl PeerState {
             self.pending = self.last.clone();
         }
         self.has_failed = false;
+        self.heartbeat = None;
         self.link.replace(link)
     }
 

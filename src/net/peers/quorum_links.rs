@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
@@ -18,7 +19,7 @@ use super::pending_handshakes::PendingHandshakes;
 use super::port::{Port, PortRules};
 use super::quorum_link::Link;
 use super::settings::{Addresses, PeerSettings, observer_master_addresses, quorum_addresses};
-use super::{leader_link, learner_link, snapshot};
+use super::{leader_link, learner_link, probe, snapshot};
 use crate::config::{HostPort, MemberAddress};
 use crate::ids::ServerId;
 use crate::zab::{CloseReason, Input, LinkId};
@@ -293,6 +294,17 @@ impl QuorumLinks {
     pub(super) fn leader(&self) -> Option<Arc<Link>> {
         let table = self.table.lock();
         table.link(table.leader.as_ref()?.0).cloned()
+    }
+
+    /// Informs the replica if the other end of the link to the leader accepts no further connection within `limit`.
+    pub(super) fn probe_leader(&self, stamp_ms: i64, limit: Duration) {
+        let Some((address, _)) = self.leader().and_then(|link| link.peer()) else { return };
+        let inbox = Arc::clone(&self.inbox);
+        self.runtime.spawn(async move {
+            if probe::is_host_gone(address, limit).await {
+                inbox.submit(vec![Input::ProbeFailed(stamp_ms)]);
+            }
+        });
     }
 
     /// Connects to the leader, and closes the link to an earlier one.

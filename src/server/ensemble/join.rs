@@ -53,6 +53,7 @@ pub(crate) fn timing(settings: &Settings) -> Timing {
         connect_limit_ms: i64::from(settings.session.tick_time_ms).saturating_mul(i64::from(connect_limit_ticks)),
         observer_delay_max_ms: i64::from(ensemble.observer_delay_max_ms),
         observer_reconnect_max_ms: i64::from(ensemble.observer_reconnect_delay_max_ms),
+        leader_timeout_ms: i64::from(ensemble.leader_timeout_ms),
         ..Timing::new(i64::from(settings.session.tick_time_ms), i64::from(ensemble.init_limit_ticks), i64::from(ensemble.sync_limit_ticks))
     }
 }

@@ -3,6 +3,7 @@
 
 mod buffered_inbox;
 mod config_files;
+mod failover;
 pub(crate) mod join;
 mod learner_snapshot;
 mod members;

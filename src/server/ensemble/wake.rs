@@ -1,4 +1,4 @@
-//! Time at which the ordering core wants its next tick.
+//! Time at which the ordering core wants its next tick, and until which reads may be answered without one.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -15,12 +15,21 @@ const LATE_MS: i64 = 100;
 /// The time at which the core is due, ms of the monotonic clock.
 pub(crate) struct Wake {
     at_ms: AtomicI64,
+    /// The end of a leader's lease.
+    lease_until_ms: AtomicI64,
+    /// The earlier of that and the time at which a tick is overdue, so that a read needs one comparison.
+    current_until_ms: AtomicI64,
     changed: Notify,
 }
 
 impl Default for Wake {
     fn default() -> Self {
-        Self { at_ms: AtomicI64::new(NEVER), changed: Notify::new() }
+        Self {
+            at_ms: AtomicI64::new(NEVER),
+            lease_until_ms: AtomicI64::new(NEVER),
+            current_until_ms: AtomicI64::new(NEVER),
+            changed: Notify::new(),
+        }
     }
 }
 
@@ -28,15 +37,30 @@ impl Wake {
     /// Sets the time of the next tick. Called at the end of every turn.
     pub(crate) fn set(&self, at_ms: Option<i64>) {
         let at_ms = at_ms.unwrap_or(NEVER);
-        // A later time needs no notification: the timer checks it when it wakes.
-        if self.at_ms.swap(at_ms, Ordering::AcqRel) > at_ms {
-            self.changed.notify_one();
+        let before_ms = self.at_ms.swap(at_ms, Ordering::AcqRel);
+        if before_ms != at_ms {
+            self.publish();
+            // A later time needs no notification: the timer checks it when it wakes.
+            if before_ms > at_ms {
+                self.changed.notify_one();
+            }
         }
     }
 
-    /// Whether a tick is overdue.
+    /// Sets the end of the lease. Called in a turn.
+    pub(crate) fn set_lease(&self, until_ms: i64) {
+        self.lease_until_ms.store(until_ms, Ordering::Release);
+        self.publish();
+    }
+
+    fn publish(&self) {
+        let late_ms = self.at_ms.load(Ordering::Acquire).saturating_add(LATE_MS);
+        self.current_until_ms.store(late_ms.min(self.lease_until_ms.load(Ordering::Acquire)), Ordering::Release);
+    }
+
+    /// Whether a tick is overdue, or the lease has lapsed. Reads wait in both cases.
     pub(crate) fn is_late(&self, now_ms: i64) -> bool {
-        now_ms > self.at_ms.load(Ordering::Acquire).saturating_add(LATE_MS)
+        now_ms > self.current_until_ms.load(Ordering::Acquire)
     }
 
     /// Waits until the core is due, or until that time changes. Returns whether it is due at `now_ms`.
@@ -52,6 +76,16 @@ impl Wake {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tick_does_not_make_up_for_a_lapsed_lease() {
+        let wake = Wake::default();
+        wake.set_lease(500);
+        wake.set(Some(1000));
+        assert!(!wake.is_late(500) && wake.is_late(501));
+        wake.set_lease(NEVER);
+        assert!(!wake.is_late(1000 + LATE_MS) && wake.is_late(1001 + LATE_MS));
+    }
 
     #[test]
     fn a_core_that_was_not_told_the_time_is_late() {

@@ -37,9 +37,14 @@ fn leader(Services { node, view, settings, .. }: &Services) -> Result<&'static s
     match view.mode() {
         Mode::Standalone => Ok("standalone"),
         Mode::Leader => {
+            let has_lease = node.is_current(node.clock.now().monotonic_ms);
             let confirmed_ms = node.with_replica(|replica| replica.leadership_confirmed_ms());
             let oldest_ms = node.clock.now().monotonic_ms - CONFIRMED_TICKS * i64::from(settings.session.tick_time_ms);
-            if confirmed_ms >= Some(oldest_ms) { Ok("leader") } else { Err("not the leader: no quorum has confirmed it lately") }
+            if confirmed_ms >= Some(oldest_ms) && has_lease {
+                Ok("leader")
+            } else {
+                Err("not the leader: no quorum has confirmed it lately")
+            }
         }
         _ => Err("not the leader"),
     }

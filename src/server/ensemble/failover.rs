@@ -1,0 +1,42 @@
+//! Carries out the operations of fast failover, and shows its events in the log and the metrics.
+
+use super::Ensemble;
+use crate::admin::Metrics;
+use crate::zab::{FailoverEvent, FailoverOp};
+
+impl Ensemble {
+    /// Carries out an operation. The caller is in a turn.
+    #[cold]
+    pub(crate) fn failover(&self, metrics: &Metrics, op: FailoverOp) {
+        let Some(peers) = self.peers.get() else { return };
+        match op {
+            FailoverOp::Signal { to, signal } => peers.signal(to, signal),
+            FailoverOp::Probe { stamp_ms, limit_ms } => peers.probe_leader(stamp_ms, limit_ms),
+            FailoverOp::Lease { until_ms } => self.wake.set_lease(until_ms),
+            FailoverOp::Event(event) => report(metrics, event),
+        }
+    }
+}
+
+fn report(metrics: &Metrics, event: FailoverEvent) {
+    let counters = &metrics.own;
+    match event {
+        FailoverEvent::Switched { is_on: true } => tracing::info!("fast failover is on"),
+        FailoverEvent::Switched { is_on: false } => {
+            tracing::info!("fast failover is off: a member does not take part or answers too slowly, or every quorum needs this server")
+        }
+        FailoverEvent::LeaseLapsed => {
+            counters.paddock_leader_lease_lapses.inc();
+            tracing::info!("the lease has lapsed: reads wait until a quorum answers");
+        }
+        FailoverEvent::Suspected { silence_ms, is_host_gone } => {
+            counters.paddock_leader_suspicions.inc();
+            tracing::warn!(silence_ms, is_host_gone, "the leader is silent: asking the other voters");
+        }
+        FailoverEvent::Withdrawn => {
+            counters.paddock_leader_suspicions_withdrawn.inc();
+            tracing::info!("the leader is heard again");
+        }
+        FailoverEvent::Confirmed => counters.paddock_leader_suspicions_confirmed.inc(),
+    }
+}

@@ -1,0 +1,213 @@
+//! The leader's side of fast failover: heartbeats, and the lease under which it answers reads (docs/protocol/quorum.md §7.5).
+//!
+//! A follower that answers a heartbeat takes part in no election for the window that the heartbeat names, counted from its arrival. The leader
+//! counts a shorter time from the departure. Every election needs a server of each quorum, so there is no other leader while a quorum's grants
+//! last. A grant ends with its link. The order of txns and `sync` do not depend on any of this.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::core::Core;
+use super::input::LinkId;
+use super::leader::{Leader, LeaderPhase};
+use super::learner_handler::{LearnerHandler, Stage};
+use super::output::{FailoverEvent, FailoverOp, Output};
+use super::signal::{Signal, SignalKind};
+use super::timing::Timing;
+use crate::ids::ServerId;
+
+/// The end of a lease that is not needed.
+pub(super) const UNLIMITED: i64 = i64::MAX;
+/// The end of a lease that no quorum has granted.
+const NO_LEASE: i64 = i64::MIN;
+
+/// The part of a grant that the leader uses. A follower's clock may run 17 % faster than the leader's.
+const USED_PERCENT: i64 = 85;
+/// Round trips that a window has beside the configured timeout.
+const WINDOW_ROUND_TRIPS: i64 = 4;
+/// Number of round trips whose median counts: one pause of a learner must not widen its window.
+const ROUND_TRIPS_KEPT: usize = 7;
+
+/// The heartbeats of one learner that takes part.
+#[derive(Debug, Default)]
+pub(super) struct Heartbeats {
+    /// Stamp of the first one since the link was made or fast failover was turned on or off. Answers to earlier ones do not count.
+    first_ms: Option<i64>,
+    sent_ms: i64,
+    answered_ms: Option<i64>,
+    granted_until_ms: Option<i64>,
+    /// The last round trip since the last heartbeat.
+    round_trip_ms: Option<i64>,
+    round_trips_ms: VecDeque<i64>,
+}
+
+impl Heartbeats {
+    fn window_ms(&self, timing: &Timing) -> i64 {
+        let mut sorted = Vec::from(self.round_trips_ms.clone());
+        sorted.sort_unstable();
+        timing.leader_timeout_ms + WINDOW_ROUND_TRIPS * sorted.get(sorted.len().saturating_sub(1) / 2).unwrap_or(&0)
+    }
+
+    /// A heartbeat leaves. False if the one before it is not answered.
+    fn sent(&mut self, now_ms: i64) -> bool {
+        self.round_trips_ms.extend(self.round_trip_ms.take());
+        if self.round_trips_ms.len() > ROUND_TRIPS_KEPT {
+            self.round_trips_ms.pop_front();
+        }
+        self.first_ms.get_or_insert(now_ms);
+        self.answered_ms == Some(std::mem::replace(&mut self.sent_ms, now_ms))
+    }
+
+    fn granted(&mut self, stamp_ms: i64, window_ms: u32, now_ms: i64) {
+        if self.first_ms.is_none_or(|first_ms| stamp_ms < first_ms) || stamp_ms > self.sent_ms || Some(stamp_ms) <= self.answered_ms {
+            return;
+        }
+        (self.answered_ms, self.round_trip_ms) = (Some(stamp_ms), Some(now_ms - stamp_ms));
+        let until_ms = if window_ms == 0 { UNLIMITED } else { stamp_ms + i64::from(window_ms) * USED_PERCENT / 100 };
+        self.granted_until_ms = self.granted_until_ms.max(Some(until_ms));
+    }
+}
+
+/// The lease of a leader.
+#[derive(Debug)]
+pub(super) struct Lease {
+    /// Reads may be answered until this time.
+    pub(super) until_ms: i64,
+    /// When heartbeats are due.
+    pub(super) due_ms: i64,
+    /// Stamp of the last heartbeats. Stamps grow strictly, so a learner can tell the newest.
+    stamp_ms: i64,
+    is_on: bool,
+    has_lapsed: bool,
+    /// PINGs were held back for want of the lease.
+    pub(super) owes_ping: bool,
+    /// Members that did not take part when they were linked last. One that is away may be in a long pause, and still have clients.
+    slow_members: BTreeSet<ServerId>,
+}
+
+impl Lease {
+    pub(super) fn new() -> Self {
+        Self {
+            until_ms: UNLIMITED,
+            due_ms: i64::MAX,
+            stamp_ms: i64::MIN,
+            is_on: false,
+            has_lapsed: false,
+            owes_ping: false,
+            slow_members: BTreeSet::new(),
+        }
+    }
+
+    /// Makes heartbeats due now.
+    pub(super) fn hasten(&mut self, now_ms: i64) {
+        self.due_ms = now_ms.max(self.stamp_ms + 1);
+    }
+
+    fn set(&mut self, until_ms: i64, outputs: &mut Vec<Output>) {
+        if std::mem::replace(&mut self.until_ms, until_ms) != until_ms {
+            outputs.push(Output::Failover(FailoverOp::Lease { until_ms }));
+        }
+    }
+
+    /// The leadership ends.
+    pub(super) fn give_up(&mut self, outputs: &mut Vec<Output>) {
+        if self.is_on || self.until_ms != UNLIMITED {
+            self.set(NO_LEASE, outputs);
+        }
+    }
+
+    /// A link is about to be closed, which frees its learner: if the lease may rest on it, there is none until the next tick.
+    pub(super) fn release(&mut self, handler: &LearnerHandler, now_ms: i64, outputs: &mut Vec<Output>) {
+        let granted_until_ms = handler.heartbeats.as_ref().and_then(|heartbeats| heartbeats.granted_until_ms);
+        if self.until_ms != UNLIMITED && !handler.is_observer && granted_until_ms >= Some(now_ms) {
+            self.set(NO_LEASE, outputs);
+            self.hasten(now_ms);
+        }
+    }
+}
+
+impl Leader {
+    /// Sends heartbeats if they are due.
+    pub(super) fn beat(&mut self, core: &Core, outputs: &mut Vec<Output>) {
+        if self.now_ms < self.lease.due_ms {
+            return;
+        }
+        // A leader that every quorum needs, as one of two voters, cannot be replaced.
+        let others = core.membership.participants().into_iter().filter(|&sid| sid != core.own).collect();
+        let is_on = self.all_take_part(core) && core.membership.committed().verifier.contains_quorum(&others);
+        if is_on != std::mem::replace(&mut self.lease.is_on, is_on) {
+            outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::Switched { is_on })));
+            for heartbeats in self.learners.values_mut().filter_map(|handler| handler.heartbeats.as_mut()) {
+                heartbeats.first_ms = None;
+                heartbeats.granted_until_ms.take_if(|until_ms| *until_ms == UNLIMITED);
+            }
+        }
+        self.count_grants(core, outputs);
+        let interval_ms = if is_on { core.timing.heartbeat_interval_ms() } else { core.timing.leader_timeout_ms };
+        (self.lease.stamp_ms, self.lease.due_ms) = (self.now_ms, self.now_ms + interval_ms.max(1));
+        for handler in self.learners.values_mut().filter(|handler| handler.stage == Stage::Synced) {
+            let (Some(to), Some(heartbeats)) = (handler.sid, &mut handler.heartbeats) else { continue };
+            let was_answered = heartbeats.sent(self.now_ms);
+            let window_ms = if is_on { heartbeats.window_ms(&core.timing).try_into().unwrap_or(u32::MAX) } else { 0 };
+            let signal = Signal { kind: SignalKind::Heartbeat(window_ms), epoch: self.epoch, stamp_ms: self.now_ms };
+            // The election link has no queue of txns. The quorum link helps out while that one waits for a retransmission, or is down.
+            outputs.push(Output::Failover(FailoverOp::Signal { to, signal }));
+            if !was_answered {
+                handler.send(signal.packet(), outputs);
+            }
+        }
+    }
+
+    /// Whether every learner would notice a fast failover. One that would not serves on while the new leader expires its sessions.
+    fn all_take_part(&mut self, core: &Core) -> bool {
+        let slow = &mut self.lease.slow_members;
+        slow.retain(|&sid| core.membership.is_member(sid));
+        for handler in self.learners.values().filter(|handler| handler.stage >= Stage::Promised) {
+            let Some(sid) = handler.sid else { continue };
+            if handler.heartbeats.as_ref().is_some_and(|heartbeats| heartbeats.window_ms(&core.timing) < core.timing.sync_limit_ms()) {
+                slow.remove(&sid);
+            } else {
+                slow.insert(sid);
+            }
+        }
+        slow.is_empty()
+    }
+
+    /// Derives the lease from the grants of the linked followers. With fast failover off it is needed until a quorum knows that.
+    pub(super) fn count_grants(&mut self, core: &Core, outputs: &mut Vec<Output>) {
+        let lease = &mut self.lease;
+        if !lease.is_on && lease.until_ms == UNLIMITED {
+            return;
+        }
+        if lease.until_ms != NO_LEASE && lease.until_ms < self.now_ms && !std::mem::replace(&mut lease.has_lapsed, true) {
+            outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::LeaseLapsed)));
+        }
+        let grant = |handler: &LearnerHandler| match &handler.heartbeats {
+            Some(heartbeats) => heartbeats.granted_until_ms,
+            None => (!lease.is_on).then_some(UNLIMITED),
+        };
+        let followers = self.learners.values().filter(|handler| handler.is_in_sync());
+        let mut grants: BTreeMap<ServerId, i64> = followers.filter_map(|handler| Some((handler.sid?, grant(handler)?))).collect();
+        grants.insert(core.own, UNLIMITED);
+        lease.set(core.membership.reached_by_quorum(&grants).unwrap_or(NO_LEASE), outputs);
+        if self.now_ms <= lease.until_ms {
+            lease.has_lapsed = false;
+            if std::mem::take(&mut lease.owes_ping) {
+                self.ping(outputs);
+            }
+        }
+    }
+
+    /// A signal of the learner with this link, over either port.
+    #[cold]
+    pub(super) fn signalled(&mut self, link: LinkId, signal: Signal, core: &Core, outputs: &mut Vec<Output>) {
+        let Some(handler) = self.learners.get_mut(&link).filter(|_| signal.epoch == self.epoch) else { return };
+        match (signal.kind, &mut handler.heartbeats) {
+            (SignalKind::Hello, None) if core.timing.leader_timeout_ms > 0 => handler.heartbeats = Some(Box::default()),
+            (SignalKind::Grant(window_ms), Some(heartbeats)) if self.phase == LeaderPhase::Broadcasting => {
+                heartbeats.granted(signal.stamp_ms, window_ms, self.now_ms);
+                self.count_grants(core, outputs);
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! The learner's side of fast failover: it grants the lease, notices a silent leader, and asks the voters before it leaves
+//! (docs/protocol/quorum.md §7.5).
+//!
+//! ```text
+//!                                      ┌─ the host is gone: after the window ──────────┐
+//!  TRUSTING ─ half a window ─► PROBING ┤                                               ├─► SUSPECTING ─ a quorum agrees ─► election
+//!      ▲       of silence              └─ it answers: after the longest pause as well ─┘
+//!      └── anything from the leader, in every state
+//! ```
+//! Silence alone cannot tell a pause from a failure. The kernel of a paused process still accepts connections, and a lost host does not.
+
+use std::collections::BTreeMap;
+
+use super::core::Core;
+use super::learner::{Learner, LearnerPhase};
+use super::output::{FailoverEvent, FailoverOp, Output, Reason};
+use super::signal::{Signal, SignalKind};
+use crate::ids::ServerId;
+
+/// What a learner knows of the life of its leader.
+#[derive(Debug)]
+pub(super) struct LeaderMonitor {
+    /// When the silence is looked at next.
+    pub(super) due_ms: i64,
+    /// This server takes part in no election before this time.
+    pub(super) granted_until_ms: i64,
+    /// Stamp and window of the newest heartbeat. The window is 0 while fast failover is off.
+    stamp_ms: i64,
+    window_ms: i64,
+    silence: Silence,
+}
+
+/// The time since the leader was heard last.
+#[derive(Debug, Default)]
+struct Silence {
+    since_ms: i64,
+    /// The part of it in which this server did not run: what the leader sent may wait in a socket.
+    paused_ms: i64,
+    probed_ms: Option<i64>,
+    is_host_gone: bool,
+    suspected_ms: Option<i64>,
+    /// Voters that agree, with the time at which each was asked.
+    agreed: BTreeMap<ServerId, i64>,
+}
+
+impl LeaderMonitor {
+    pub(super) fn new() -> Self {
+        Self { due_ms: i64::MAX, granted_until_ms: i64::MIN, stamp_ms: i64::MIN, window_ms: 0, silence: Silence::default() }
+    }
+
+    fn heard(&mut self, heard_ms: i64, outputs: &mut Vec<Output>) {
+        if self.silence.suspected_ms.is_some() {
+            outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::Withdrawn)));
+        }
+        self.silence = Silence { since_ms: heard_ms, ..Silence::default() };
+        self.due_ms = if self.window_ms == 0 { i64::MAX } else { heard_ms + self.window_ms / 2 };
+    }
+}
+
+impl Learner {
+    /// Tells a Paddock leader that this server takes part. A release without fast failover ignores the packet.
+    pub(super) fn say_hello(&self, core: &Core, outputs: &mut Vec<Output>) {
+        if self.is_paddock && self.master.is_none() && core.timing.leader_timeout_ms > 0 {
+            self.send(Signal { kind: SignalKind::Hello, epoch: self.epoch, stamp_ms: 0 }.packet(), outputs);
+        }
+    }
+
+    /// Takes a heartbeat of the leader, and returns the grant.
+    #[cold]
+    pub(super) fn heartbeat(&mut self, signal: Signal, core: &Core, outputs: &mut Vec<Output>) -> Option<Signal> {
+        let SignalKind::Heartbeat(asked_ms) = signal.kind else { return None };
+        let monitor = &mut self.monitor;
+        let takes_part = self.phase >= LearnerPhase::Adopted && core.timing.leader_timeout_ms > 0;
+        if !takes_part || signal.epoch != self.epoch || signal.stamp_ms < monitor.stamp_ms {
+            return None;
+        }
+        let window_ms = asked_ms.min(core.timing.sync_limit_ms().try_into().unwrap_or(u32::MAX));
+        (monitor.stamp_ms, monitor.window_ms) = (signal.stamp_ms, window_ms.into());
+        monitor.granted_until_ms = monitor.granted_until_ms.max(self.now_ms + monitor.window_ms);
+        monitor.heard(self.now_ms, outputs);
+        Some(Signal { kind: SignalKind::Grant(window_ms), ..signal })
+    }
+
+    /// Whether this server suspects its leader.
+    pub(super) fn suspects(&self) -> bool {
+        self.monitor.silence.suspected_ms.is_some() && self.heard_ms <= self.monitor.silence.since_ms
+    }
+
+    /// Probes the leader's host or asks the voters, if the silence has lasted long enough.
+    pub(super) fn check_silence(&mut self, core: &Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        let (monitor, now_ms) = (&mut self.monitor, self.now_ms);
+        if self.heard_ms > monitor.silence.since_ms {
+            monitor.heard(self.heard_ms, outputs);
+        }
+        if now_ms < monitor.due_ms {
+            return Ok(());
+        }
+        let (silence, interval_ms) = (&mut monitor.silence, core.timing.heartbeat_interval_ms());
+        if now_ms - monitor.due_ms > interval_ms {
+            silence.paused_ms += now_ms - monitor.due_ms + interval_ms;
+        }
+        monitor.due_ms = now_ms + interval_ms;
+        if silence.probed_ms.is_none() {
+            silence.probed_ms = Some(now_ms);
+            outputs.push(Output::Failover(FailoverOp::Probe { stamp_ms: now_ms, limit_ms: monitor.window_ms / 2 }));
+        }
+        let limit_ms = monitor.window_ms + if silence.is_host_gone { 0 } else { core.timing.leader_pause_ms() };
+        let suspect_at_ms = silence.since_ms + silence.paused_ms + limit_ms;
+        if now_ms < suspect_at_ms {
+            monitor.due_ms = monitor.due_ms.min(suspect_at_ms);
+            return Ok(());
+        }
+        if silence.suspected_ms.is_none() {
+            silence.suspected_ms = Some(now_ms);
+            let event = FailoverEvent::Suspected { silence_ms: now_ms - silence.since_ms, is_host_gone: silence.is_host_gone };
+            outputs.push(Output::Failover(FailoverOp::Event(event)));
+        }
+        for to in core.membership.participants() {
+            self.ask(to, core, outputs);
+        }
+        self.count_agreed(core)
+    }
+
+    /// Sends a voter the pre-vote, if this server suspects its leader.
+    pub(super) fn ask(&self, to: ServerId, core: &Core, outputs: &mut Vec<Output>) {
+        if self.suspects() && to != core.own && to != self.leader {
+            let signal = Signal { kind: SignalKind::PreVote(self.leader), epoch: self.epoch, stamp_ms: self.now_ms };
+            outputs.push(Output::Failover(FailoverOp::Signal { to, signal }));
+        }
+    }
+
+    /// The probe with this stamp found no host.
+    pub(super) fn host_is_gone(&mut self, stamp_ms: i64) {
+        if self.monitor.silence.probed_ms == Some(stamp_ms) {
+            self.monitor.silence.is_host_gone = true;
+            self.monitor.due_ms = self.monitor.due_ms.min(self.now_ms);
+        }
+    }
+
+    /// A heartbeat or an agreement came over the election port.
+    pub(super) fn signalled(&mut self, from: ServerId, signal: Signal, core: &Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        if from == self.leader {
+            let grant = self.heartbeat(signal, core, outputs);
+            outputs.extend(grant.map(|signal| Output::Failover(FailoverOp::Signal { to: from, signal })));
+            return Ok(());
+        }
+        let silence = &mut self.monitor.silence;
+        let was_asked = silence.suspected_ms.is_some_and(|since_ms| (since_ms..=self.now_ms).contains(&signal.stamp_ms));
+        if signal.kind == SignalKind::Agree && signal.epoch == self.epoch && was_asked && core.membership.is_participant(from) {
+            silence.agreed.insert(from, signal.stamp_ms);
+        }
+        self.count_agreed(core)
+    }
+
+    /// Ends the role if a quorum has lost the leader. An old agreement does not count: its sender may have heard the leader since.
+    fn count_agreed(&self, core: &Core) -> Result<(), Reason> {
+        let recent = self.monitor.silence.agreed.iter().filter(|(_, asked_ms)| self.now_ms - **asked_ms <= self.monitor.window_ms);
+        let agreed = recent.map(|(&sid, _)| sid).chain([core.own]).collect();
+        if self.suspects() && core.membership.contains_quorum(&agreed) { Err(Reason::LeaderSuspected) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,41 @@
+//! Signals and probes of fast failover (docs/protocol/quorum.md §7.5).
+
+use std::sync::atomic::Ordering::SeqCst;
+
+use paddock::ids::{Epoch, ServerId};
+use paddock::zab::{Input, NetworkOp, Signal, SignalKind};
+
+use crate::harness::*;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn heartbeats_pass_a_full_inbox_and_are_repeated_for_a_busy_replica() {
+    let members = members(1..=2);
+    let (follower, leader) = (start(1, &members).await, start(2, &members).await);
+    leader.reachable(1).await;
+    follower.inbox.is_full.store(true, SeqCst);
+    let signal = Signal { kind: SignalKind::Heartbeat(10), epoch: Epoch(1), stamp_ms: 5 };
+    leader.peers.signal(ServerId(1), signal);
+    let heard = Input::Signal { from: ServerId(2), signal };
+    follower.inbox.until("three heartbeats", |inputs| inputs.iter().filter(|input| **input == heard).nth(2).map(|_| ())).await;
+    leader.notify(1, 7);
+    follower.vote_from(2, 7).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_probe_fails_only_if_the_kernel_accepts_no_connection() {
+    let members = members(1..=2);
+    let follower = start(1, &members).await;
+    // Like a paused leader, it accepts the link and nothing after it.
+    let port = tokio::net::TcpListener::bind(("127.0.0.1", quorum_port(&members, 2))).await.expect("a free port");
+    follower.peers.carry_out(&NetworkOp::ConnectLeader { link: LINK, leader: ServerId(2) });
+    let _link = soon("the link", port.accept()).await.expect("a connection");
+    follower.inbox.expect(Input::LeaderConnected(LINK)).await;
+    follower.peers.probe_leader(1, 600);
+    tokio::time::sleep(std::time::Duration::from_millis(700)).await;
+    let (probe, _) = soon("the probe", port.accept()).await.expect("a connection");
+    soon("its end", probe.readable()).await.expect("it is closed");
+    drop(port);
+    follower.peers.probe_leader(2, 60);
+    follower.inbox.expect(Input::ProbeFailed(2)).await;
+    assert!(!follower.inbox.all().contains(&Input::ProbeFailed(1)));
+}

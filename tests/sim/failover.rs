@@ -1,0 +1,259 @@
+//! Fast failover in the simulated world: signals, probes, the check of the lease, and scenarios with the default time limits.
+
+use paddock::zab::{FailoverEvent, FailoverOp, Input, ServerState, Timing};
+
+use super::{Event, World};
+use crate::{faults, members};
+
+/// What the world keeps of one server's fast failover.
+#[derive(Default)]
+pub struct Failover {
+    /// Its lease, by its own clock; `None` while it needs none.
+    lease_until_ms: Option<i64>,
+    /// Until this time its lease may rest on a grant that a crash or a reset has ended without its knowledge.
+    excused_until: i64,
+    events: Vec<FailoverEvent>,
+}
+
+impl World {
+    /// Turns it on for the Paddock servers, and sets each clock to one of two rates that are more than 10 % apart.
+    pub fn turn_on_failover(&mut self, leader_timeout_ms: i64) {
+        self.timing.leader_timeout_ms = leader_timeout_ms;
+        let is_mixed = self.random.chance(25);
+        for node in &mut self.nodes {
+            node.rate = if self.random.chance(50) { 950 } else { 1050 };
+            node.is_java = is_mixed && self.random.chance(25);
+        }
+    }
+
+    pub(super) fn timing_of(&self, node: usize) -> Timing {
+        if self.nodes[node].is_java { Timing { leader_timeout_ms: 0, ..self.timing } } else { self.timing }
+    }
+
+    pub(super) fn failover(&mut self, node: usize, op: FailoverOp) {
+        assert!(self.timing_of(node).leader_timeout_ms > 0, "fast failover is off: {op:?}");
+        match op {
+            FailoverOp::Signal { to, signal } => {
+                let (from, to) = (self.nodes[node].id, to.0 as usize - 1);
+                let late = if self.random.chance(self.network.late_percent) { self.random.between(20, 250) } else { 0 };
+                let delay = self.network.latency(&mut self.random) + late;
+                if !self.network.is_cut(node, to) {
+                    self.after(delay, Event::Answer { node: to, run: self.nodes[to].run, input: Input::Signal { from, signal } });
+                }
+            }
+            FailoverOp::Probe { stamp_ms, limit_ms } => {
+                let Some(&(stream, _)) = self.nodes[node].leader_link.and_then(|link| self.nodes[node].links.get(&link)) else { return };
+                let leader = self.network.streams[stream].ends[1].node;
+                let is_cut = self.network.is_cut(node, leader) || self.network.is_cut(leader, node);
+                if is_cut || self.nodes[leader].zab.is_none() || self.network.latency_max_ms > limit_ms {
+                    // An early answer must do no harm.
+                    let delay = self.random.between(0, limit_ms);
+                    self.after(delay, Event::Answer { node, run: self.nodes[node].run, input: Input::ProbeFailed(stamp_ms) });
+                }
+            }
+            FailoverOp::Lease { until_ms } => {
+                self.nodes[node].failover.lease_until_ms = (until_ms != i64::MAX).then_some(until_ms);
+                self.check_leases();
+            }
+            FailoverOp::Event(event) => self.nodes[node].failover.events.push(event),
+        }
+    }
+
+    /// A stream ends by the will of neither server.
+    pub(super) fn void_grant(&mut self, stream: usize) {
+        let leader = self.network.streams[stream].ends[1];
+        if leader.is_open {
+            self.nodes[leader.node].failover.excused_until = self.now + self.timing.sync_limit_ms();
+        }
+    }
+
+    /// No leader has a lease once a later epoch is established. That holds for a stopped one too: it may answer a read first when it wakes.
+    pub(super) fn check_leases(&self) {
+        for node in self.nodes.iter().filter(|node| node.failover.excused_until < self.now) {
+            if let Some((ServerState::Leading, epoch)) = node.serving {
+                let has_lease = node.failover.lease_until_ms >= Some(node.local(self.now));
+                assert!(!has_lease || !self.checkers.is_replaced(epoch), "Lease: server {} answers reads beside a later leader", node.id);
+            }
+        }
+    }
+}
+
+/// A healthy ensemble with the default time limits: three or five voters, and an observer as the last server.
+struct Scene {
+    world: World,
+    leader: usize,
+    others: Vec<usize>,
+}
+
+impl Scene {
+    fn each(prepare: fn(&mut World), scenario: fn(&mut Self)) {
+        for seed in 0..crate::environment("SIM_SEEDS").map_or(8, |seeds| seeds / 100) {
+            println!("seed {seed}");
+            let mut world = World::new(seed, false, crate::environment("SIM_TRACE").is_some());
+            let voters = [3, 5][seed as usize % 2];
+            world.events.clear();
+            world.first = members::first(voters, 1);
+            world.nodes = (1..=voters as i64 + 1).map(|id| super::Node::new(paddock::ids::ServerId(id), false, 1000)).collect();
+            world.network = super::Network::new(voters + 1, 1, 0);
+            (world.timing, world.losses, world.has_observer_masters) = (Timing::new(2000, 10, 5), None, false);
+            world.turn_on_failover(400);
+            world.nodes.iter_mut().for_each(|node| node.is_java = false);
+            prepare(&mut world);
+            (0..=voters).for_each(|node| world.restart(node));
+            while !world.is_serving() {
+                world.run_until(world.now + 100);
+            }
+            world.run_until(world.now + 2000 + seed as i64 * 37 % 1000);
+            let leader = (0..voters).find(|&node| world.is_leading(node)).expect("one leads");
+            scenario(&mut Self { world, leader, others: (0..=voters).filter(|&node| node != leader).collect() });
+        }
+    }
+
+    fn pass(&mut self, ms: i64) {
+        self.world.run_until(self.world.now + ms);
+    }
+
+    fn cut(&mut self, left: &[usize], right: &[usize]) {
+        self.world.network.cut_paths(left, right);
+        self.world.network.cut_paths(right, left);
+    }
+
+    fn unplug_leader(&mut self) {
+        self.cut(&[self.leader], &self.others.clone());
+    }
+
+    fn pause(&mut self, node: usize, ms: i64) {
+        self.world.nodes[node].stopped_until = Some(self.world.now + ms);
+    }
+
+    fn answers_reads(&self) -> bool {
+        let node = &self.world.nodes[self.leader];
+        self.world.is_leading(self.leader) && node.failover.lease_until_ms.is_none_or(|until_ms| node.local(self.world.now) <= until_ms)
+    }
+
+    fn expect_new_leader_within(&mut self, ms: i64) {
+        let deadline = self.world.now + ms;
+        while !self.others.iter().any(|&node| self.world.is_leading(node)) {
+            assert!(self.world.now < deadline, "no new leader in {ms} ms");
+            self.pass(1);
+        }
+        assert!(!self.answers_reads(), "the old leader answers reads");
+    }
+
+    fn expect_all_serving_for(&mut self, ms: i64) {
+        for _ in 0..ms {
+            self.pass(1);
+            assert!(self.world.is_serving() && self.world.is_leading(self.leader), "{}", self.world.describe());
+        }
+    }
+
+    fn has_seen(&self, node: usize, event: FailoverEvent) -> bool {
+        self.world.nodes[node].failover.events.contains(&event)
+    }
+}
+
+fn as_it_is(_: &mut World) {}
+
+#[test]
+fn an_unplugged_leader_is_replaced_and_all_learners_move() {
+    Scene::each(as_it_is, |scene| {
+        scene.unplug_leader();
+        scene.expect_new_leader_within(600);
+        scene.pass(500);
+        assert!(scene.world.is_serving() && scene.others.iter().all(|&node| scene.has_seen(node, FailoverEvent::Confirmed)));
+    });
+}
+
+#[test]
+fn a_stopped_leader_is_replaced() {
+    Scene::each(as_it_is, |scene| {
+        scene.pause(scene.leader, 2000);
+        scene.expect_new_leader_within(1500);
+        scene.pass(2000);
+        assert!(scene.world.is_serving() && !scene.world.is_leading(scene.leader));
+    });
+}
+
+#[test]
+fn pauses_and_slow_disks_cause_no_election() {
+    Scene::each(as_it_is, |scene| {
+        scene.world.nodes.iter_mut().for_each(|node| node.disk_max_ms = 2000);
+        scene.world.after(1, Event::Workload);
+        let all = (0..scene.world.nodes.len()).collect();
+        for (nodes, ms) in [(vec![scene.leader], 1000), (scene.others.clone(), 3000), (all, 3000)] {
+            nodes.into_iter().for_each(|node| scene.pause(node, ms));
+            scene.expect_all_serving_for(ms + 200);
+            assert!(scene.answers_reads() && scene.has_seen(scene.leader, FailoverEvent::LeaseLapsed));
+        }
+    });
+}
+
+#[test]
+fn a_minority_with_bad_cables_unseats_no_leader() {
+    Scene::each(as_it_is, |scene| {
+        let minority = scene.others[scene.others.len() / 2..].to_vec();
+        scene.cut(&[scene.leader], &minority);
+        scene.expect_all_serving_for(3000);
+        faults::heal(&mut scene.world);
+        scene.expect_all_serving_for(500);
+        assert!(minority.iter().all(|&node| scene.has_seen(node, FailoverEvent::Withdrawn)));
+        assert!(!scene.has_seen(scene.leader, FailoverEvent::LeaseLapsed));
+    });
+}
+
+/// The replica disconnects clients by this time, before the new leader may expire their sessions.
+#[test]
+fn a_learner_of_a_replaced_leader_knows_that_it_is_isolated() {
+    Scene::each(as_it_is, |scene| {
+        let observer = scene.others.pop().expect("the last server");
+        scene.cut(&[scene.leader, observer], &scene.others.clone());
+        scene.expect_new_leader_within(600);
+        let replaced_ms = scene.world.nodes[observer].local(scene.world.now);
+        scene.pass(4000);
+        assert!(scene.world.nodes[observer].zab.as_ref().expect("it runs").heard_of_ms() < Some(replaced_ms));
+    });
+}
+
+/// Heartbeats are answered until the followers, whose clocks are fast, leave at syncLimit.
+#[test]
+fn a_follower_that_leaves_keeps_its_grant() {
+    let prepare = |world: &mut World| {
+        let leader = world.nodes.len() - 2;
+        world.nodes.iter_mut().enumerate().for_each(|(index, node)| node.rate = if index == leader { 950 } else { 1050 });
+    };
+    Scene::each(prepare, |scene| {
+        scene.world.network.stalled_streams = scene.world.network.streams.len();
+        while scene.others.iter().rev().skip(1).all(|&node| scene.world.nodes[node].serving.is_some()) {
+            scene.pass(1);
+        }
+        scene.unplug_leader();
+        scene.expect_new_leader_within(25_000);
+    });
+}
+
+#[test]
+fn long_round_trips_widen_the_lease() {
+    Scene::each(as_it_is, |scene| {
+        for latency_max_ms in [50, 100, 200, 400] {
+            scene.world.network.latency_max_ms = latency_max_ms;
+            scene.expect_all_serving_for(2000);
+        }
+        for _ in 0..200 {
+            scene.expect_all_serving_for(10);
+            assert!(scene.answers_reads());
+        }
+    });
+}
+
+#[test]
+fn beside_a_java_member_the_old_limits_hold() {
+    let prepare = |world: &mut World| {
+        let java = world.random.pick(&[0, world.nodes.len() - 1]).expect("a follower or the observer");
+        world.nodes[java].is_java = true;
+    };
+    Scene::each(prepare, |scene| {
+        scene.unplug_leader();
+        scene.expect_all_serving_for(7000);
+        assert!(scene.answers_reads());
+    });
+}
