@@ -43,7 +43,8 @@ ifeq ($(origin PADDOCK),command line)
 	packaging/build $(PADDOCK) target/packages $(PACKAGES)
 else
 	$(CARGO) build --profile dist --locked
-	packaging/build target/dist/paddock target/packages $(PACKAGES)
+	tools/build-disk-store dist target/dist/disk-store
+	DISK_STORE=target/dist/disk-store/paddock packaging/build target/dist/paddock target/packages $(PACKAGES)
 endif
 
 help: ## this list
@@ -70,15 +71,17 @@ lint-scripts: ## ruff, mypy, go vet and shellcheck on newer scripts
 unit: ## unit, property and simulation tests
 	$(CARGO) test --workspace --locked
 
+# Exit code 77: RocksDB cannot be fetched here.
 engine: ## clippy and tests of the code that only the feature disk-store compiles
-	tools/with-rocksdb $(CARGO) clippy -p paddock-engine --features disk-store --all-targets --locked -- -D warnings
-	tools/with-rocksdb $(CARGO) test -p paddock-engine --features disk-store --locked
+	tools/with-rocksdb $(CARGO) clippy -p paddock-engine --features disk-store --all-targets --locked -- -D warnings || [ $$? -eq 77 ]
+	tools/with-rocksdb $(CARGO) test -p paddock-engine --features disk-store --locked || [ $$? -eq 77 ]
 
 docs: ## the documentation of the code builds without warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked
 
 # A stage that cannot run says what is missing and is skipped; in CI nothing may be skipped.
-compat: build build-disk-store ## clients, test suites and servers of other projects: compat-tests/README.md
+compat: build ## clients, test suites and servers of other projects: compat-tests/README.md
+	tools/build-disk-store || [ $$? -eq 77 ]
 	compat-tests/run
 
 ##@ Measurements
