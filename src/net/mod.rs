@@ -1,6 +1,7 @@
 //! Sockets: those of clients in `clients`, those between the servers of an ensemble in `peers`.
 
 mod clients;
+mod fetcher;
 mod listener;
 mod log_limit;
 mod output;
@@ -13,6 +14,7 @@ pub use clients::{
     ClientTls, Connection, ConnectionTable, Context, Direction, Done, DropSettings, IdleConnections, Inbox, Limits, Namespaces,
     NetSettings, ServerStats, ThrottleSettings, namespace,
 };
+pub use fetcher::{BRAKED_LAYER_BYTES_MAX, FetchStats, Fetcher, Priority};
 pub use listener::{Listener, ReservedPort, reserve};
 pub use tls::Incoming;
 pub use uptime::Uptime;

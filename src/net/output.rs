@@ -28,6 +28,8 @@ pub(super) struct OutputQueue {
     is_writing: bool,
     /// The socket is full. The connection's task waits until it takes bytes again.
     is_blocked: bool,
+    /// A frame is inserted piece by piece: the last buffer waits behind it.
+    is_held: bool,
 }
 
 impl Default for OutputQueue {
@@ -46,7 +48,7 @@ impl OutputQueue {
     /// An empty queue that keeps a buffer of up to `kept_bytes` for the next frames.
     pub(super) fn keeping(kept_bytes: usize) -> Self {
         let (left_over, queued) = (VecDeque::new(), Vec::new());
-        Self { kept_bytes, left_over, left_over_bytes: 0, queued, spent_bytes: 0, is_writing: false, is_blocked: false }
+        Self { kept_bytes, left_over, left_over_bytes: 0, queued, spent_bytes: 0, is_writing: false, is_blocked: false, is_held: false }
     }
 
     /// The buffer to append frames to.
@@ -81,7 +83,7 @@ impl OutputQueue {
 
     /// Whether everything is written.
     pub(super) fn is_idle(&self) -> bool {
-        self.len() == 0 && !self.is_writing
+        self.len() == 0 && !self.is_writing && !self.is_held
     }
 
     /// Takes the next bytes to write. `None` when there are none, another thread is writing, or the socket is full.
@@ -99,7 +101,7 @@ impl OutputQueue {
             self.left_over_bytes -= bytes.len();
             return Some(bytes);
         }
-        (!self.queued.is_empty()).then(|| self.take_queued())
+        (!self.queued.is_empty() && !self.is_held).then(|| self.take_queued())
     }
 
     /// Takes the last buffer, without much unused memory behind it.
@@ -113,11 +115,35 @@ impl OutputQueue {
 
     /// Begins a new buffer if the last one is full: a buffer that grows without limit takes up to twice the memory of its content.
     pub(super) fn seal(&mut self) {
-        if self.queued.len() >= SEALED_BYTES {
-            self.left_over_bytes += self.queued.len();
+        if self.queued.len() >= SEALED_BYTES && !self.is_held {
             let sealed = self.take_queued();
-            self.left_over.push_back(sealed);
+            self.insert(sealed);
         }
+    }
+
+    /// Holds back the frames that are queued from now on, until [`Self::release`].
+    pub(super) fn hold(&mut self) {
+        let sealed = self.take_queued();
+        self.insert(sealed);
+        self.is_held = true;
+    }
+
+    /// Adds bytes in front of the last buffer.
+    pub(super) fn insert(&mut self, bytes: Bytes) {
+        if !bytes.is_empty() {
+            self.left_over_bytes += bytes.len();
+            self.left_over.push_back(bytes);
+        }
+    }
+
+    /// Unsent bytes in front of the last buffer.
+    pub(super) fn sealed_bytes(&self) -> usize {
+        self.left_over_bytes
+    }
+
+    /// The inserted frame is complete.
+    pub(super) fn release(&mut self) {
+        self.is_held = false;
     }
 
     /// Puts back the rest after a write. Returns the next bytes to write; `None` when the thread is done.

@@ -52,4 +52,5 @@ pub use input::{Input, Now, Request};
 pub use local_sessions::LocalSessions;
 pub use replica::{Replica, ReplicaSettings};
 pub use restore::Restored;
+pub use session_packets::forwarded_request;
 pub use shared::Shared;

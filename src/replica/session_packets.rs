@@ -28,6 +28,12 @@ pub(super) struct Forwarded {
     pub(super) body: Bytes,
 }
 
+/// Op code and body of the request in a REQUEST.
+#[must_use]
+pub fn forwarded_request(packet: &SessionPacket) -> Option<(OpCode, Bytes)> {
+    Forwarded::read(packet).map(|request| (request.op, request.body))
+}
+
 impl Forwarded {
     /// A new session.
     pub(super) fn create_session(session: SessionId, timeout_ms: i32) -> Self {

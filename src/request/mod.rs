@@ -3,8 +3,10 @@
 pub mod auth;
 mod child_order;
 pub mod decode;
+pub mod needs;
 pub mod overlay;
 pub mod prepare;
 pub mod read;
 pub mod reply;
 pub mod size_limits;
+pub mod streamed_reply;

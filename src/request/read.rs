@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use jute::{Decode, DecodeError, Encode, Reader, writer};
 
 use super::auth::user_name;
+use super::streamed_reply::{Gap, GapContent, is_streamed_list};
 use super::{child_order, decode};
 use crate::ids::{SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
@@ -14,9 +15,10 @@ use crate::proto::event::{EventType, encode_event};
 use crate::proto::limits::{MULTI_OPS_MAX, MULTI_READ_REPLY_BYTES_MAX};
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client as records;
-use crate::proto::reply::{PING_XID, encode_frame, encode_header};
+use crate::proto::reply::{HEADER_BYTES, PING_XID, encode_frame, encode_header};
 use crate::tree::acl::{Identity, perms};
 use crate::tree::data_tree::DataTree;
+use crate::tree::disk::DescendantCount;
 use crate::tree::snapshot_walk::acl_records;
 use crate::tree::watch::{WatchAccess, Watcher, modes};
 use crate::tree::znode::Znode;
@@ -55,6 +57,8 @@ pub struct ReadContext<'a> {
     skip_acl: bool,
     has_too_many_watches: bool,
     traffic: Option<&'a mut dyn Traffic>,
+    /// `None` unless the reply may be streamed.
+    gaps: Option<&'a mut Vec<Gap>>,
 }
 
 /// What happens to the connection after a request.
@@ -97,13 +101,39 @@ impl<'a> ReadContext<'a> {
         identities: &'a [Identity],
         skip_acl: bool,
     ) -> Self {
-        Self { tree, watches, watcher, session, identities, skip_acl, has_too_many_watches: false, traffic: None }
+        Self { tree, watches, watcher, session, identities, skip_acl, has_too_many_watches: false, traffic: None, gaps: None }
     }
 
     /// Reports the traffic of the reads to `traffic`.
     #[must_use]
     pub fn telling(self, traffic: &'a mut dyn Traffic) -> Self {
         Self { traffic: Some(traffic), ..self }
+    }
+
+    /// Lets a read of a disk store leave what would take long as `gaps`. The buffer for its reply must be empty.
+    #[must_use]
+    pub fn leaving(self, gaps: Option<&'a mut Vec<Gap>>) -> Self {
+        Self { gaps, ..self }
+    }
+
+    fn gap_bytes(&self) -> u64 {
+        self.gaps.as_ref().map_or(0, |gaps| Gap::total_bytes(gaps))
+    }
+
+    fn leave_gap(&mut self, offset: usize, bytes: u64, content: GapContent) {
+        let total_bytes = self.gap_bytes() + bytes;
+        if let Some(gaps) = &mut self.gaps {
+            gaps.push(Gap { offset, total_bytes, content });
+        }
+    }
+
+    /// Fails if a reply of `bytes` and its gaps exceed `bytes_max`.
+    fn check_length(&mut self, bytes: usize, bytes_max: usize) -> Result<(), Failure> {
+        if bytes as u64 + self.gap_bytes() <= bytes_max as u64 {
+            return Ok(());
+        }
+        self.gaps.iter_mut().for_each(|gaps| gaps.clear());
+        Err(Failure::Undecodable)
     }
 
     fn tell(&mut self, path: &str, bytes: usize) {
@@ -211,18 +241,24 @@ impl<'a> ReadContext<'a> {
         if watch {
             self.watch(&path, modes::CHILD);
         }
-        let names_bytes = self.encode_children(&znode, out);
+        let names_bytes = self.encode_children(&path, &znode, 0, out);
         if op == OpCode::GET_CHILDREN2 {
             znode.stat().encode(out);
         }
         self.tell(&path, names_bytes);
-        Ok(())
+        self.check_length(out.len(), i32::MAX as usize)
     }
 
-    /// Returns the total length of the names, bytes.
-    fn encode_children(&self, znode: &Znode<'_>, out: &mut Vec<u8>) -> usize {
+    /// Returns the total length of the names, bytes. `out` will lie at `offset` in the frame.
+    fn encode_children(&mut self, path: &str, znode: &Znode<'_>, offset: usize, out: &mut Vec<u8>) -> usize {
         match znode.memory_id() {
             Some(id) => encode_list(znode.child_count(), self.tree.child_names(id), out),
+            None if self.gaps.is_some() && is_streamed_list(znode) => {
+                (znode.child_count() as i32).encode(out);
+                let bytes = 4 * u64::from(znode.child_count()) + znode.names_bytes();
+                self.leave_gap(offset + out.len(), bytes, GapContent::Names { path: path.to_owned(), after: None });
+                znode.names_bytes() as usize
+            }
             None => encode_list(znode.child_count(), znode.child_names().iter().map(AsRef::as_ref), out),
         }
     }
@@ -254,9 +290,13 @@ impl<'a> ReadContext<'a> {
         Ok(())
     }
 
-    fn get_all_children_number(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
+    fn get_all_children_number(&mut self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let path = records::GetAllChildrenNumberRequest::decode(reader)?.path.ok_or(Failure::Undecodable)?;
         let znode = self.node(&path, perms::READ)?;
+        if self.gaps.is_some() && znode.cached_descendant_count().is_none() {
+            self.leave_gap(out.len(), 4, GapContent::Descendants(DescendantCount::new(&path)));
+            return Ok(());
+        }
         // Java counts the keys that begin with "path/": for "" that takes in "/" itself.
         (znode.descendant_count() as i32 + i32::from(path.is_empty())).encode(out);
         Ok(())
@@ -386,9 +426,7 @@ impl<'a> ReadContext<'a> {
         for (op, path) in &reads {
             let Some(path) = path else { return Err(broken_multi(built)) };
             self.read_in_multi(*op, path, &mut built);
-            if built.len() > MULTI_READ_REPLY_BYTES_MAX {
-                return Err(Failure::Undecodable);
-            }
+            self.check_length(built.len(), MULTI_READ_REPLY_BYTES_MAX)?;
         }
         if writes > 0 {
             return Err(broken_multi(built));
@@ -412,7 +450,7 @@ impl<'a> ReadContext<'a> {
                     znode.stat().encode(out);
                     data.as_deref().map_or(0, <[u8]>::len)
                 } else {
-                    self.encode_children(&znode, out)
+                    self.encode_children(path, &znode, 4 + HEADER_BYTES, out)
                 };
                 self.tell(path, found_bytes);
             }

@@ -12,6 +12,8 @@ mod error;
 mod event_writer;
 mod execute;
 mod fatal;
+#[cfg(test)]
+mod fetch_tests;
 mod http;
 mod limits;
 mod log_filter;

@@ -37,7 +37,7 @@ use crate::admin::CommandResponder;
 use crate::config::{Loaded, Settings, Values};
 use crate::database::{self, DatabaseSettings, Journal, RestoredDatabase};
 use crate::net::peers;
-use crate::net::{Connection, Context, ReservedPort};
+use crate::net::{Connection, Context, Fetcher, ReservedPort};
 use crate::replica::{Replica, Shared};
 use crate::storage::{Directories, FileSystem, RealFileSystem, RecoveryReport, StorageError, directory};
 use crate::zab;
@@ -311,7 +311,8 @@ async fn serve(
         settings::net(settings),
         node.clock.monotonic(),
     );
-    let context = Arc::new(context.with_sasl(logins.clients.clone()));
+    let fetcher = Fetcher::start(&node.shared, &node.stats.fetches)?;
+    let context = Arc::new(context.with_sasl(logins.clients.clone()).with_fetcher(fetcher.clone()));
     let reloader = Arc::new(Reloader {
         source: Mutex::new(source),
         node: Arc::clone(node),
@@ -324,12 +325,21 @@ async fn serve(
     // A member may learn at once that its client port has moved.
     let moves = node.client_port.subscribe();
     if let (Some(ensemble), Some(received_snapshots)) = (&node.ensemble, received_snapshots) {
-        join::join(node, ensemble, settings, Arc::clone(received_snapshots), certificates.quorum(), credentials.peer_sasl(node)).await?;
+        join::join(
+            node,
+            ensemble,
+            settings,
+            Arc::clone(received_snapshots),
+            certificates.quorum(),
+            credentials.peer_sasl(node),
+            fetcher.clone(),
+        )
+        .await?;
         tokio::spawn(timers::wake(Arc::clone(node)));
     }
     tokio::spawn(reload_on(hangup, reloader));
     tokio::spawn(timers::tick(Arc::clone(node), i64::from(settings.session.tick_time_ms)));
-    tokio::spawn(timers::sweep(Arc::clone(node), settings.tree.clone()));
+    tokio::spawn(timers::sweep(Arc::clone(node), settings.tree.clone(), fetcher));
     if let Some(hours) = settings.storage.autopurge_purge_interval_hours {
         let retain = settings.storage.autopurge_snap_retain_count as usize;
         tokio::spawn(purge::run(Arc::clone(&data.fs), Arc::clone(&data.directories), retain, hours));

@@ -8,8 +8,10 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::node::Node;
 use crate::config::TreeSettings;
-use crate::net::IdleConnections;
+use crate::ids::Zxid;
+use crate::net::{Fetcher, IdleConnections, Priority};
 use crate::replica::Input;
+use crate::tree::disk::Need;
 use crate::zab;
 
 /// Pause before the next tick of a core that is still due: another thread is in a turn, or does what the core waits for.
@@ -41,8 +43,23 @@ pub(super) async fn wake(node: Arc<Node>) {
     }
 }
 
+/// The znodes that are due for removal, and the last txn at that time. A disk store is read without the tree's lock.
+async fn find_due(node: &Node, never_used_ms: i64, most: usize) -> (Vec<String>, Zxid) {
+    let now_ms = node.clock.now().wall_ms;
+    let leads = node.ensemble.as_ref().is_none_or(|ensemble| ensemble.status().serving == Some(zab::ServerState::Leading));
+    if !leads {
+        return (Vec::new(), Zxid::ZERO);
+    }
+    let (frozen, seen) = {
+        let tree = node.shared.tree.read();
+        let Some(frozen) = tree.freeze() else { return (tree.reapable(now_ms, never_used_ms, most), tree.last_zxid()) };
+        (frozen, tree.last_zxid())
+    };
+    (tokio::task::spawn_blocking(move || frozen.reapable(now_ms, never_used_ms, most)).await.unwrap_or_default(), seen)
+}
+
 /// Proposes the removal of empty containers and expired TTL znodes, one by one and no faster than the limit.
-pub(super) async fn sweep(node: Arc<Node>, settings: TreeSettings) {
+pub(super) async fn sweep(node: Arc<Node>, settings: TreeSettings, fetcher: Option<Arc<Fetcher>>) {
     let period = Duration::from_millis(settings.container_check_interval_ms.max(1));
     let gap = Duration::from_millis(60_000 / u64::from(settings.container_max_per_minute.max(1)));
     let never_used_ms = settings.container_max_never_used_interval_ms.map_or(0, |ms| ms as i64);
@@ -54,12 +71,15 @@ pub(super) async fn sweep(node: Arc<Node>, settings: TreeSettings) {
     loop {
         timer.tick().await;
         let reload_count = node.reload_count.load(SeqCst);
-        let (due, seen) = {
-            let tree = node.shared.tree.read();
-            (tree.reapable(node.clock.now().wall_ms, never_used_ms, most), tree.last_zxid())
-        };
-        // After a restore the paths name other znodes.
-        for path in due.into_iter().take_while(|_| node.reload_count.load(SeqCst) == reload_count) {
+        let (due, seen) = find_due(&node, never_used_ms, most).await;
+        for path in due {
+            if let Some(fetcher) = &fetcher {
+                fetcher.load(Priority::Low, &|tree, missing| tree.need(&path, Need::Stat, missing)).await;
+            }
+            // After a restore the paths name other znodes.
+            if node.reload_count.load(SeqCst) != reload_count || fetcher.as_ref().is_some_and(|fetcher| fetcher.is_layer_full()) {
+                break;
+            }
             node.submit(vec![Input::Reap { path, seen }]);
             sleep(gap).await;
         }

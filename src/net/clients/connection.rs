@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::client_socket::ClientSocket;
 use super::context::Context;
+use super::disk_wait::DiskWait;
 use super::memory_use::Share;
 use super::namespaces::{Direction, Namespaces};
 use super::state_lock::StateLock;
@@ -89,6 +90,7 @@ pub(super) struct State {
     pub(super) has_final_request: bool,
     /// The last slow request was this connection's own: see [`super::slow_requests`].
     pub(super) had_slow_request: bool,
+    pub(super) disk: DiskWait,
     output_share: Share,
     request_share: Share,
 }
@@ -124,6 +126,7 @@ impl Connection {
             has_left: false,
             has_final_request: false,
             had_slow_request: false,
+            disk: DiskWait::default(),
             output_share: Share::default(),
             request_share: Share::default(),
         };
@@ -280,7 +283,7 @@ impl Connection {
         bytes > 0
     }
 
-    fn drop_output(&self, state: &mut State) {
+    pub(super) fn drop_output(&self, state: &mut State) {
         self.context.stats.metrics.own.paddock_slow_readers_closed.inc();
         state.phase = Phase::Closed;
         state.output.discard();
@@ -390,11 +393,11 @@ impl Connection {
         debug_assert!(identities.is_some() || state.pending.is_empty(), "replies leave in the order of requests");
         let before = state.output.len();
         let skip_acl = self.context.settings.skip_acl;
-        let State { output, identities: current, namespaces, .. } = state;
+        let State { output, identities: current, namespaces, disk, .. } = state;
         let identities = identities.unwrap_or(current);
         let mut traffic = ConnectionTraffic { namespaces, metrics: &self.context.stats.metrics };
         let read = ReadContext::new(view.tree, view.watches.reborrow(), (self.id.slot, session), identities, skip_acl);
-        let after = read.telling(&mut traffic).answer(xid, op, body, output.queue());
+        let after = read.telling(&mut traffic).leaving(disk.gaps.as_mut()).answer(xid, op, body, output.queue());
         done.count_read(now_ms - received_ms);
         done.count_reply(output.len() - before);
         state.stats.replied(Reply { xid, zxid: view.tree.last_zxid(), op_code: op, received_ms, answered_ms: now_ms });
@@ -527,7 +530,7 @@ impl State {
 
     /// Whether nothing is read from the client until pending requests are done or replies are written.
     pub(super) fn must_wait(&self) -> bool {
-        !self.has_room() || (self.is_paused && !self.pending.is_empty())
+        !self.has_room() || self.disk.is_waiting || (self.is_paused && !self.pending.is_empty())
     }
 
     /// Number of pending writes, and bytes of all pending requests, counted anew: to check the running counts.

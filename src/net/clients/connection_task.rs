@@ -249,6 +249,8 @@ impl Connection {
             _ if state.output.is_blocked() => Wait::Writable,
             (Phase::Open | Phase::AwaitingConnect, Wait::Turn | Wait::Retry) => next,
             (Phase::AwaitingConnect, _) => Wait::Input,
+            // A fetch has ended already: the requests that waited for it come before more input.
+            (Phase::Open, Wait::Wake) if !state.must_wait() && self.context.fetcher.is_some() => Wait::Turn,
             (Phase::Open, _) if !state.must_wait() => Wait::Input,
             // Requests may follow the handshake at once. One buffer of them is read. Without any, the open session needs no wake-up.
             (Phase::Connecting, _) if kept < READ_BUFFER_BYTES => {

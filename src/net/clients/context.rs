@@ -19,6 +19,7 @@ use super::table::ConnectionTable;
 use super::threads;
 use crate::admin::FourLetterWords;
 use crate::ids::{ConnectionId, SessionId, Zxid};
+use crate::net::fetcher::Fetcher;
 use crate::net::uptime::Uptime;
 use crate::replica::{Input, Shared};
 use crate::request::auth::AuthRules;
@@ -109,6 +110,8 @@ pub struct Context {
     pub limits: Limits,
     /// The monotonic clock.
     pub clock: Uptime,
+    /// `None` with the memory store.
+    pub fetcher: Option<Arc<Fetcher>>,
     pub(super) throttle: parking_lot::Mutex<ConnectionThrottle>,
     pub(super) large: LargeRequests,
     pub(super) sasl: Option<ClientSasl>,
@@ -134,7 +137,29 @@ impl Context {
         let (throttle, large) = (parking_lot::Mutex::default(), LargeRequests::default());
         let (slow_requests, newest) = (SlowRequests::default(), parking_lot::Mutex::default());
         let (limits, event_loop) = (Limits::new(&settings), parking_lot::Mutex::default());
-        Self { shared, inbox, words, table, stats, limits, sasl: None, settings, clock, throttle, large, slow_requests, event_loop, newest }
+        Self {
+            shared,
+            inbox,
+            words,
+            table,
+            stats,
+            limits,
+            sasl: None,
+            fetcher: None,
+            settings,
+            clock,
+            throttle,
+            large,
+            slow_requests,
+            event_loop,
+            newest,
+        }
+    }
+
+    /// Lets requests wait for the disk store without the tree's lock.
+    #[must_use]
+    pub fn with_fetcher(self, fetcher: Option<Arc<Fetcher>>) -> Self {
+        Self { fetcher, ..self }
     }
 
     /// Passes inputs to the replica, which may call connections at once.

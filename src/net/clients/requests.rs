@@ -13,12 +13,14 @@ use super::handshake::First;
 use super::memory_use::FREE_BYTES;
 use super::stats::Done;
 use crate::ids::Zxid;
+use crate::net::fetcher::Fetcher;
 use crate::proto::error_code::ErrorCode;
 use crate::proto::limits::{AUTH_BYTES_PER_CONNECTION_MAX, AUTH_IDS_PER_CONNECTION_MAX, HANDSHAKE_BYTES_MAX, QUICK_SET_WATCHES_BYTES_MAX};
 use crate::proto::op_code::{OpCode, OpKind};
 use crate::proto::records::client::AuthPacket;
 use crate::replica::{Input, Request, View};
 use crate::request::auth::Verdict;
+use crate::request::streamed_reply::is_streamed_list;
 use crate::tree::acl::Identity;
 use crate::tree::data_tree::DataTree;
 use crate::tree::watch::WatchAccess;
@@ -44,6 +46,15 @@ fn header(frame: &[u8]) -> Option<(i32, OpCode, &[u8])> {
     let (xid, rest) = frame.split_first_chunk::<4>()?;
     let (op, body) = rest.split_first_chunk::<4>()?;
     Some((i32::from_be_bytes(*xid), OpCode(i32::from_be_bytes(*op)), body))
+}
+
+/// Op code and body of the complete requests at the front of `bytes`.
+fn requests(mut bytes: &[u8], frame_bytes_max: usize) -> impl Iterator<Item = (OpCode, &[u8])> {
+    std::iter::from_fn(move || {
+        let Cut::Frame(frame) = cut(bytes, frame_bytes_max) else { return None };
+        bytes = &bytes[4 + frame.len()..];
+        header(frame).map(|(_, op, body)| (op, body))
+    })
 }
 
 /// Request bodies that outlive the read buffer. They share one copy of all complete frames from the first of them on.
@@ -90,9 +101,9 @@ fn is_slow(frame: &[u8], tree: &DataTree) -> bool {
         OpCode::GET_ALL_CHILDREN_NUMBER | OpCode::GET_EPHEMERALS | OpCode::MULTI_READ => true,
         OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => body.len() > QUICK_SET_WATCHES_BYTES_MAX,
         // Few trees have such a long list: in others the path is looked up only once.
-        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 if tree.had_long_list() => {
+        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 if tree.had_long_list() || tree.engine().is_some() => {
             let path = Option::<Cow<'_, str>>::decode(&mut Reader::new(body)).ok().flatten();
-            path.and_then(|path| tree.find(&path)).is_some_and(|id| tree.has_long_list(id))
+            path.and_then(|path| tree.get(&path)).is_some_and(|znode| znode.has_long_list() || is_streamed_list(&znode))
         }
         _ => false,
     }
@@ -195,7 +206,8 @@ impl Connection {
         if reads && !self.context.inbox.is_current(now_ms) {
             return Handled { used: 0, next: Wait::Retry };
         }
-        let tree = reads.then(|| self.context.tree());
+        let on_disk = self.context.fetcher.is_some();
+        let tree = (reads || on_disk).then(|| self.context.tree());
         let kept = Kept { bytes, frame_bytes_max: self.context.settings.frame_bytes_max, copy: None };
         let mut turn = Turn { now_ms, kept, tree, permit: None, inputs: Vec::new(), received: 0, done: Done::default() };
         let mut state = self.state.lock();
@@ -206,6 +218,9 @@ impl Connection {
         }
         self.count_memory(&mut state);
         state.stats.received += turn.received;
+        if on_disk {
+            self.count_hits(&mut state, turn.received);
+        }
         state.namespaces.flush(&self.context.stats.metrics);
         drop(state);
         let Turn { inputs, received, done, tree, permit, .. } = turn;
@@ -241,6 +256,11 @@ impl Connection {
                     state.phase = Phase::Closed;
                 }
                 Cut::Frame(frame) => {
+                    if let Some(fetcher) = &self.context.fetcher
+                        && let Some(next) = self.disk_obstacle(state, turn, fetcher, &bytes[used..])
+                    {
+                        return Handled { used, next };
+                    }
                     if let Some(next) = self.obstacle(state, turn, frame) {
                         return Handled { used, next };
                     }
@@ -252,6 +272,19 @@ impl Connection {
         }
         // No request is executed behind one that ends the connection.
         Handled { used: bytes.len(), next: Wait::Input }
+    }
+
+    /// What the first request in `bytes` has to wait for because of the disk store, if anything.
+    #[inline(never)]
+    fn disk_obstacle(&self, state: &mut State, turn: &Turn<'_>, fetcher: &Fetcher, bytes: &[u8]) -> Option<Wait> {
+        if state.disk.is_waiting {
+            return Some(Wait::Wake);
+        }
+        let requests = || requests(bytes, self.context.settings.frame_bytes_max);
+        if fetcher.is_layer_full() && requests().next().is_some_and(|(op, _)| op.kind() == OpKind::Write && op != OpCode::SYNC) {
+            return Some(Wait::Retry);
+        }
+        (self.satisfies_enforced_auth(state) && self.begin_fetch(state, fetcher, turn.tree.as_ref()?, requests())).then_some(Wait::Wake)
     }
 
     /// What this request has to wait for, if anything.
@@ -268,6 +301,9 @@ impl Connection {
             return Some(Wait::Turn);
         }
         if is_slow {
+            if self.context.are_streams_exceeded() {
+                return Some(Wait::Retry);
+            }
             turn.permit = self.context.slow_requests.begin(&mut state.had_slow_request, turn.now_ms);
             return turn.permit.is_none().then_some(Wait::Retry);
         }
@@ -346,7 +382,17 @@ impl Connection {
         let tree = turn.tree.as_ref().expect("the tree is locked when there is a read among the frames");
         let mut view = View { tree, watches: WatchAccess::Free(&self.context.shared.watches) };
         let times = (turn.now_ms, turn.now_ms);
-        self.answer_read(state, &mut view, (xid, op, &turn.kept.bytes[body]), None, times, &mut turn.done);
+        let request = (xid, op, &turn.kept.bytes[body]);
+        // A slow request is the first of its time slice.
+        if turn.permit.is_some()
+            && turn.received == 1
+            && let Some(fetcher) = &self.context.fetcher
+        {
+            state.expect_gaps();
+            self.answer_read(state, &mut view, request, None, times, &mut turn.done);
+            return self.stream_reply(state, fetcher, tree);
+        }
+        self.answer_read(state, &mut view, request, None, times, &mut turn.done);
     }
 
     fn satisfies_enforced_auth(&self, state: &State) -> bool {

@@ -1,10 +1,12 @@
 //! Counters of the whole server, which connections update for many requests at a time.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::memory_use::MemoryUse;
 use crate::admin::summary::{Batch, Runs};
 use crate::admin::{Metrics, ResettableStats};
+use crate::net::fetcher::FetchStats;
 use crate::request::auth::Verdict;
 use crate::tree::watch::EventType;
 
@@ -22,6 +24,10 @@ pub struct ServerStats {
     pub requests: MemoryUse,
     /// Unsent replies and events.
     pub output: MemoryUse,
+    /// Replies that are being read from the disk store.
+    pub streams: MemoryUse,
+    /// Waits for the disk store.
+    pub fetches: Arc<FetchStats>,
 }
 
 /// Counts of the requests that one thread has answered, for [`ServerStats::add_done`].

@@ -18,6 +18,7 @@ mod driver;
 mod election_link;
 mod election_links;
 mod endpoints;
+mod fetching_inbox;
 mod frame;
 mod handshake;
 mod heartbeat_repeater;
@@ -49,6 +50,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
+pub use self::fetching_inbox::{FetchingInbox, QueueingInbox};
 pub use decoder::PacketDecoder;
 pub use driver::{PeerInbox, SnapshotFactory, SnapshotSink, SnapshotSource};
 pub use frame::{Notifications, notification_frame, take_notifications};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::net::peers::PeerInbox;
+use crate::net::Inbox;
+use crate::net::peers::{PeerInbox, QueueingInbox};
 use crate::replica::Input;
 use crate::server::node::Node;
 use crate::zab;
@@ -28,6 +29,16 @@ impl BufferedInbox {
     pub(super) fn open(&self, mut first: Vec<Input>) {
         first.extend(self.early.lock().take().unwrap_or_default());
         self.node.submit(first);
+    }
+}
+
+impl QueueingInbox for BufferedInbox {
+    fn enqueue(&self, inputs: Vec<zab::Input>) {
+        let inputs = inputs.into_iter().map(Input::Zab);
+        match &mut *self.early.lock() {
+            Some(early) => early.extend(inputs),
+            None => self.node.enqueue(inputs.collect()),
+        }
     }
 }
 

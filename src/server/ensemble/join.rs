@@ -8,7 +8,8 @@ use super::received_snapshots::ReceivedSnapshots;
 use crate::config::Settings;
 use crate::database::RestoredDatabase;
 use crate::ids::ServerId;
-use crate::net::peers::{PeerSasl, PeerSettings, PeerTls, Peers, PeersError};
+use crate::net::Fetcher;
+use crate::net::peers::{FetchingInbox, PeerInbox, PeerSasl, PeerSettings, PeerTls, Peers, PeersError};
 use crate::replica::{self, Input};
 use crate::server::node::Node;
 use crate::server::settings::kept_history;
@@ -108,11 +109,16 @@ pub(crate) async fn join(
     received_snapshots: Arc<ReceivedSnapshots>,
     stores: Option<Arc<paddock_tls::Tls>>,
     sasl: Option<Arc<PeerSasl>>,
+    fetcher: Option<Arc<Fetcher>>,
 ) -> Result<(), PeersError> {
     let inbox = Arc::new(BufferedInbox::new(Arc::clone(node)));
     let tls = stores.map(|stores| PeerTls::new(stores, &settings.tls));
     let peer_settings = PeerSettings { tls, sasl, ..PeerSettings::new(settings, server_id(settings)) };
-    let peers = Peers::start(peer_settings, Arc::clone(&inbox) as _, received_snapshots).await?;
+    let first_inbox: Arc<dyn PeerInbox> = match fetcher {
+        Some(fetcher) => FetchingInbox::new(Arc::clone(&inbox) as _, fetcher),
+        None => Arc::clone(&inbox) as _,
+    };
+    let peers = Peers::start(peer_settings, first_inbox, received_snapshots).await?;
     assert!(ensemble.peers.set(peers).is_ok(), "a server joins once");
     inbox.open(vec![Input::Zab(zab::Input::Tick)]);
     Ok(())

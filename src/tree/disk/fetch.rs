@@ -15,6 +15,10 @@ use crate::tree::path;
 
 /// A fetch that has read this much leaves further ancestors, children and large data to the next one.
 const FETCH_BYTES_MAX: usize = 16 << 20;
+/// The same for a part, which begins no further list or large data: those of later requests would evict those of the first.
+const PART_BYTES_MAX: usize = 256 << 10;
+/// Znodes in a slice.
+const SLICE_ZNODES: usize = 64;
 
 /// What a request will ask about a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +59,7 @@ pub struct Fetch {
     znodes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     data: Vec<(String, Vec<u8>)>,
     bytes: usize,
+    is_part: bool,
 }
 
 impl Fetch {
@@ -89,7 +94,7 @@ impl Fetch {
         self.wants.sort_unstable();
         self.wants.dedup();
         let (size, mut wants) = (self.wants.len().div_ceil(parts.max(1)), self.wants.into_iter());
-        let part = || Self { source: self.source.clone(), wants: wants.by_ref().take(size).collect(), ..Self::default() };
+        let part = || Self { source: self.source.clone(), wants: wants.by_ref().take(size).collect(), is_part: true, ..Self::default() };
         std::iter::repeat_with(part).take_while(|part| !part.is_empty()).collect()
     }
 
@@ -113,6 +118,17 @@ impl Fetch {
         self.wants = wants;
     }
 
+    /// Takes so little of what was read that its admission holds the write lock only briefly. `None` when nothing is left.
+    pub fn take_slice(&mut self) -> Option<Self> {
+        let mut slice = Self { source: self.source.clone(), ..Self::default() };
+        match self.znodes.len() {
+            0 => slice.data.push(self.data.pop()?),
+            1..=SLICE_ZNODES => slice.znodes = std::mem::take(&mut self.znodes),
+            _ => slice.znodes.extend(std::iter::from_fn(|| self.znodes.pop_first()).take(SLICE_ZNODES)),
+        }
+        Some(slice)
+    }
+
     /// Reads the ancestors of a znode that exists, and its data or children.
     fn read_around(&mut self, engine: &dyn Engine, want: &Want, value: &[u8]) {
         let (path, record) = layout::znode_entry(engine, &want.key, value);
@@ -122,7 +138,7 @@ impl Fetch {
             }
         }
         match want.need {
-            _ if self.bytes > FETCH_BYTES_MAX => {}
+            _ if self.bytes > if self.is_part { PART_BYTES_MAX } else { FETCH_BYTES_MAX } => {}
             Need::Data if record.is_apart() => {
                 self.bytes += record.data_len;
                 self.data.extend(engine.get(&path_key(DATA, path)).map(|data| (path.to_owned(), data)));

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use paddock_engine::{Batch, Engine, EngineView, Visit};
 
 use super::head::Head;
-use super::layout::{self, DATA, OWNED, ZNODE, ZnodeRecord, path_key, sound};
+use super::layout::{self, ACL, DATA, OWNED, ZNODE, ZnodeRecord, path_key, sound};
+use crate::tree::acl::{AclId, AclList, AclTable};
 use crate::tree::data_tree::DataTree;
 use crate::tree::digest::node_digest;
 use crate::tree::path;
@@ -34,6 +35,44 @@ impl DataTree {
         let (view, engine) = (disk.engine.view(), Arc::clone(&disk.engine));
         Some(FrozenTree { view, layer, engine, head: self.head(), rules: self.rules(), _counted: Arc::clone(&disk.views) })
     }
+}
+
+/// A count of descendants in steps, level by level.
+pub struct DescendantCount {
+    path: String,
+    level: u32,
+    /// The first key of the next step, within a level.
+    from: Option<Vec<u8>>,
+    goes_deeper: bool,
+    count: u64,
+}
+
+impl DescendantCount {
+    /// Begins below a znode.
+    #[must_use]
+    pub fn new(path: &str) -> Self {
+        Self { path: path::canonical(path).to_owned(), level: 1, from: None, goes_deeper: false, count: 0 }
+    }
+
+    /// Reads up to `most` znodes. Returns the number when it is complete.
+    pub fn step(&mut self, tree: &FrozenTree, most: usize) -> Option<u64> {
+        let ([first, to], end) = (layout::level_range(&self.path, self.level), self.count + most as u64);
+        tree.scan_znodes(&self.from.take().unwrap_or(first), &to, &mut |path, record| {
+            self.count += 1;
+            self.goes_deeper |= record.child_count > 0;
+            self.from = (self.count >= end).then(|| key_behind(path));
+            self.from.is_none()
+        });
+        if self.from.is_some() {
+            return None;
+        }
+        self.level += 1;
+        (!std::mem::take(&mut self.goes_deeper)).then_some(self.count)
+    }
+}
+
+fn key_behind(path: &str) -> Vec<u8> {
+    [path_key(ZNODE, path), vec![0]].concat()
 }
 
 impl FrozenTree {
@@ -68,6 +107,23 @@ impl FrozenTree {
         });
     }
 
+    /// The znode at a path.
+    #[must_use]
+    pub fn znode(&self, path: &str) -> Option<ZnodeRecord<'static>> {
+        let key = path_key(ZNODE, path::canonical(path));
+        Some(layout::znode_entry(&*self.engine, &key, &self.get(&key)?).1.into_owned())
+    }
+
+    /// The ACL of one of its znodes.
+    #[must_use]
+    pub fn acl(&self, id: AclId) -> Arc<AclList> {
+        if id == AclId::OPEN {
+            return AclTable::default().list(id);
+        }
+        let key = layout::number_key(ACL, id.0.into());
+        Arc::new(AclList::new(sound(&*self.engine, &key, self.get(&key).and_then(|value| layout::decode_acl(&value)))))
+    }
+
     /// Visits the children of a znode whose names come after `after`, each with its name, in the order of their bytes.
     pub fn children(&self, path: &str, after: Option<&str>, visit: VisitZnode<'_>) {
         let path = path::canonical(path);
@@ -78,7 +134,7 @@ impl FrozenTree {
 
     /// Visits the znodes that come after the path `after`, each with its path, level by level. The root's path is "".
     pub fn znodes(&self, after: Option<&str>, visit: VisitZnode<'_>) {
-        let from = after.map_or_else(|| vec![ZNODE], |after| [path_key(ZNODE, after), vec![0]].concat());
+        let from = after.map_or_else(|| vec![ZNODE], key_behind);
         self.scan_znodes(&from, &[ZNODE + 1], visit);
     }
 

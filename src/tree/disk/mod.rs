@@ -27,7 +27,7 @@ mod tests;
 pub(super) use cache::DiskStore;
 pub use cache::{CACHED_ZNODE_BYTES, DiskFigures};
 pub use fetch::{Fetch, Need};
-pub use frozen::FrozenTree;
+pub use frozen::{DescendantCount, FrozenTree};
 pub use head::{FORMAT_VERSION, Head, HeadError};
 pub use layout::ZnodeRecord;
 pub use loader::Loader;

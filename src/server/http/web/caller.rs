@@ -8,7 +8,7 @@ use paddock_http::blocking;
 use paddock_web::{Caller, Error, Pending, Selection};
 
 use super::{Services, search};
-use crate::tree::acl::{Identity, perms};
+use crate::tree::acl::{AclList, Identity, perms};
 use crate::tree::data_tree::DataTree;
 use crate::tree::store::NodeId;
 
@@ -22,7 +22,11 @@ pub(super) struct HttpCaller {
 
 impl HttpCaller {
     pub(super) fn may(&self, wanted: i32, tree: &DataTree, id: NodeId) -> bool {
-        self.services.context.settings.skip_acl || tree.acl(id).allows(wanted, &self.identities)
+        self.is_allowed(wanted, tree.acl(id))
+    }
+
+    pub(super) fn is_allowed(&self, wanted: i32, acl: &AclList) -> bool {
+        self.services.context.settings.skip_acl || acl.allows(wanted, &self.identities)
     }
 
     /// Whether it could learn the path of a znode by listing children from the root down.
@@ -51,8 +55,15 @@ impl Caller for HttpCaller {
         let (caller, path) = (self.clone(), path.to_owned());
         Box::pin(blocking(move || {
             let tree = caller.services.node.shared.tree.read();
+            let acl = match tree.freeze() {
+                Some(frozen) => {
+                    drop(tree);
+                    frozen.znode(&path).map(|znode| frozen.acl(znode.acl))
+                }
+                None => tree.get(&path).map(|znode| Arc::clone(znode.acl())),
+            };
             let all = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
-            Ok(tree.find(&path).map_or(0, |id| all.into_iter().filter(|&bit| caller.may(bit, &tree, id)).sum()))
+            Ok(acl.map_or(0, |acl| all.into_iter().filter(|&bit| caller.is_allowed(bit, &acl)).sum()))
         }))
     }
 

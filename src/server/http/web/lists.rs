@@ -6,9 +6,10 @@ use paddock_web::Error;
 use serde_json::{Value, json};
 
 use super::caller::HttpCaller;
+use super::disk_search::DiskSearch;
 use super::{ROWS_MAX, steps};
 use crate::admin::ServerView;
-use crate::tree::acl::perms;
+use crate::tree::acl::{AclList, perms};
 use crate::tree::data_tree::DataTree;
 use crate::tree::scan::STEP_UNITS;
 use crate::tree::watch::modes;
@@ -101,7 +102,7 @@ pub(super) async fn watches(caller: HttpCaller, text: String) -> Result<Value, E
         let tree = node.shared.tree.read();
         for (position, path, modes) in node.shared.watches.lock().iter_after(after) {
             let path = &path[..path.floor_char_boundary(PATH_BYTES_MAX)];
-            if is_visible(&caller, &tree, path) {
+            if tree.engine().is_some() || is_visible(&caller, &tree, path) {
                 batch.entry(position.0).or_default().push((path.to_owned(), modes));
             }
             (after, units) = (Some(position), units + 1 + path.len() / 2);
@@ -109,7 +110,12 @@ pub(super) async fn watches(caller: HttpCaller, text: String) -> Result<Value, E
                 break;
             }
         }
+        let may_read = |acl: &AclList| caller.is_allowed(perms::READ, acl);
+        let search = DiskSearch::new(&tree, &may_read);
         drop(tree);
+        if let Some(search) = search {
+            batch.values_mut().for_each(|watched| watched.retain(|(path, _)| search.may_discover(path)));
+        }
         for (slot, watched) in batch {
             let Some(connection) = node.table.in_slot(slot) else { continue };
             let (address, session) = (connection.address().to_string(), connection.session().map(|session| session.id().to_string()));

@@ -2,6 +2,7 @@
 
 mod access;
 mod caller;
+mod disk_search;
 mod lists;
 mod search;
 mod status;

@@ -1,0 +1,273 @@
+//! Threads that read the disk store for connections and links, so that no thread reads the disk with the tree's lock held.
+//!
+//! Fetch threads take no lock of the server, so those for clients can have a low priority without delaying cached reads. The cache thread
+//! has the normal priority: it puts their results into the cache, and retries a write that the engine has refused.
+//!
+//! The queues are first in, first out. They are bounded by their callers: a connection has one fetch or one streamed reply at a time, and a
+//! link is not read while too many of its packets wait.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use parking_lot::{Mutex, RwLockWriteGuard};
+use tokio::sync::oneshot;
+
+use crate::admin::histogram::Histogram;
+use crate::admin::summary::Counter;
+use crate::replica::Shared;
+use crate::tree::data_tree::DataTree;
+use crate::tree::disk::Fetch;
+
+/// Bytes of changes that the engine has refused above which no writes are taken. They are written with the tree's lock held.
+pub const BRAKED_LAYER_BYTES_MAX: u64 = 1 << 20;
+/// Threads for each [`Priority`]. They mostly wait for the disk.
+const THREADS: usize = 8;
+/// Threads that work on one fetch at a time: the others stay free for other callers.
+const THREADS_PER_FETCH_MAX: usize = THREADS / 2;
+/// Paths that are worth waking a further thread.
+const PART_PATHS_MIN: usize = 8;
+/// Paths that are read before other callers have their turn.
+const PART_PATHS_MAX: usize = 32;
+/// Nice value of [`Priority::Low`], relative to the process: about a tenth of a core that another thread wants too.
+const LOW_PRIORITY_NICE: i32 = 10;
+/// Pause between two looks at the brake and at postponed jobs, while there is neither.
+const IDLE_PAUSE: Duration = Duration::from_millis(20);
+/// The same pause otherwise.
+const RETRY_PAUSE: Duration = Duration::from_millis(2);
+/// Fetches without progress after which a caller goes on: the cache cannot hold all that it needs.
+const FUTILE_ROUNDS_MAX: u8 = 3;
+
+/// Counters of the waits for the disk store.
+#[derive(Debug, Default)]
+pub struct FetchStats {
+    /// Requests of clients that needed no fetch.
+    pub hits: Counter,
+    /// Requests of clients that waited for a fetch.
+    pub misses: Counter,
+    /// Fetches, each for one or many requests or txns.
+    pub fetches: Counter,
+    /// Duration of a fetch, with its time in the queue.
+    pub time: Histogram,
+    /// Replies that were read from the disk while they were sent.
+    pub streamed_replies: Counter,
+    /// How often the engine began to refuse writes.
+    pub brakes: Counter,
+    /// For how long it refused them, ms.
+    pub braked_ms: Counter,
+}
+
+/// The threads that a job runs on.
+#[derive(Clone, Copy, Debug)]
+pub enum Priority {
+    /// One client waits for it.
+    Low,
+    /// A link to another server waits for it, and with it many clients.
+    Normal,
+}
+
+/// Work in short steps, each of which reads the disk.
+pub(super) trait DiskJob: Send {
+    /// Reads, on a fetch thread. It takes no lock of the server.
+    fn read(&mut self);
+
+    /// Passes on what was read, on the cache thread.
+    fn deliver(&mut self, shared: &Shared) -> NextStep;
+}
+
+/// What follows [`DiskJob::deliver`].
+pub(super) enum NextStep {
+    Read(Priority),
+    /// The same call after a pause.
+    Deliver,
+    Done,
+}
+
+/// Progress of the fetches for one purpose. One may not be enough: it reads a bounded number of bytes, and the tree changes meanwhile.
+#[derive(Debug, Default)]
+pub(super) struct Rounds {
+    fewest_missing: Option<usize>,
+    futile: u8,
+}
+
+impl Rounds {
+    pub(super) fn is_first(&self) -> bool {
+        self.fewest_missing.is_none()
+    }
+
+    /// Whether `missing` is worth another fetch.
+    pub(super) fn should_fetch(&mut self, missing: &Fetch) -> bool {
+        if self.fewest_missing.is_some_and(|fewest| missing.len() >= fewest) {
+            self.futile = self.futile.saturating_add(1);
+        } else {
+            *self = Self { fewest_missing: Some(missing.len()), futile: 0 };
+        }
+        !missing.is_empty() && self.futile < FUTILE_ROUNDS_MAX
+    }
+}
+
+/// The parts of a fetch that are read one after the other.
+struct FetchJob {
+    parts: Vec<Fetch>,
+    priority: Priority,
+    /// Shared by the jobs of one fetch: the last one calls it.
+    done: Option<Arc<Box<dyn FnOnce() + Send + Sync>>>,
+}
+
+impl DiskJob for FetchJob {
+    fn read(&mut self) {
+        if let Some(part) = self.parts.last_mut() {
+            part.run();
+        }
+    }
+
+    fn deliver(&mut self, shared: &Shared) -> NextStep {
+        let mut part = self.parts.pop().unwrap_or_default();
+        while let Some(slice) = part.take_slice() {
+            let mut tree = shared.tree.write();
+            tree.admit(slice);
+            // Waiting readers come before the next slice.
+            RwLockWriteGuard::unlock_fair(tree);
+        }
+        if !self.parts.is_empty() {
+            return NextStep::Read(self.priority);
+        }
+        if let Some(done) = self.done.take().and_then(Arc::into_inner) {
+            done();
+        }
+        NextStep::Done
+    }
+}
+
+/// The fetch threads and the cache thread. They end when this is dropped.
+pub struct Fetcher {
+    pub(super) shared: Arc<Shared>,
+    stats: Arc<FetchStats>,
+    /// By [`Priority`].
+    queues: [Sender<Box<dyn DiskJob>>; 2],
+    is_layer_full: AtomicBool,
+}
+
+impl Fetcher {
+    /// Starts the threads; `None` with the memory store.
+    ///
+    /// # Errors
+    /// When a thread cannot be started.
+    pub fn start(shared: &Arc<Shared>, stats: &Arc<FetchStats>) -> io::Result<Option<Arc<Self>>> {
+        if shared.tree.read().engine().is_none() {
+            return Ok(None);
+        }
+        let (results, read) = sync_channel(THREADS);
+        let queues = [start_threads(Priority::Low, &results)?, start_threads(Priority::Normal, &results)?];
+        let fetcher =
+            Arc::new(Self { shared: Arc::clone(shared), stats: Arc::clone(stats), queues, is_layer_full: AtomicBool::new(false) });
+        let weak = Arc::downgrade(&fetcher);
+        thread::Builder::new().name("cache".to_owned()).spawn(move || run_cache_thread(&weak, &read))?;
+        Ok(Some(fetcher))
+    }
+
+    /// Whether writes have to wait until the engine takes changes again.
+    pub fn is_layer_full(&self) -> bool {
+        self.is_layer_full.load(Relaxed)
+    }
+
+    pub(super) fn queue(&self, job: Box<dyn DiskJob>, priority: Priority) {
+        self.queues[priority as usize].send(job).expect("the threads run as long as the fetcher exists");
+    }
+
+    /// Reads znodes into the cache, then calls `done` on the cache thread, which holds no lock then. The caller may hold any.
+    pub(super) fn fetch(&self, fetch: Fetch, priority: Priority, done: impl FnOnce() + Send + Sync + 'static) {
+        let (stats, began) = (Arc::clone(&self.stats), Instant::now());
+        let done: Box<dyn FnOnce() + Send + Sync> = Box::new(move || {
+            stats.fetches.inc();
+            stats.time.record(began.elapsed());
+            done();
+        });
+        let threads = (fetch.len() / PART_PATHS_MIN).clamp(1, THREADS_PER_FETCH_MAX);
+        let count = fetch.len().div_ceil(PART_PATHS_MAX).max(threads);
+        let mut parts = fetch.split(count);
+        for (index, done) in std::iter::repeat_n(Some(Arc::new(done)), threads).enumerate() {
+            let parts = parts.split_off(parts.len() - parts.len() / (threads - index));
+            self.queue(Box::new(FetchJob { parts, priority, done }), priority);
+        }
+    }
+
+    /// Returns when the cache has what `needs` asks for, as far as it can hold it.
+    pub async fn load(&self, priority: Priority, needs: &(dyn Fn(&DataTree, &mut Fetch) + Sync)) {
+        let mut rounds = Rounds::default();
+        loop {
+            let mut missing = Fetch::default();
+            needs(&self.shared.tree.read(), &mut missing);
+            if !rounds.should_fetch(&missing) {
+                return;
+            }
+            let (done, fetched) = oneshot::channel();
+            self.fetch(missing, priority, move || _ = done.send(()));
+            let _ = fetched.await;
+        }
+    }
+
+    /// Offers the layer to an engine that has refused it. `counted`: up to when the present brake is counted, if there is one.
+    fn retry_write(&self, counted: &mut Option<Instant>) {
+        if !self.shared.tree.read().is_braked() {
+            *counted = None;
+            return self.is_layer_full.store(false, Relaxed);
+        }
+        let counted = counted.get_or_insert_with(|| {
+            self.stats.brakes.inc();
+            Instant::now()
+        });
+        let ms = counted.elapsed().as_millis() as u64;
+        self.stats.braked_ms.add(ms);
+        *counted += Duration::from_millis(ms);
+        let mut tree = self.shared.tree.write();
+        let is_full = !tree.write_layer() && tree.disk_figures().is_some_and(|figures| figures.layer_bytes > BRAKED_LAYER_BYTES_MAX);
+        self.is_layer_full.store(is_full, Relaxed);
+    }
+}
+
+fn start_threads(priority: Priority, results: &SyncSender<Box<dyn DiskJob>>) -> io::Result<Sender<Box<dyn DiskJob>>> {
+    let (queue, jobs) = channel::<Box<dyn DiskJob>>();
+    let jobs = Arc::new(Mutex::new(jobs));
+    for _ in 0..THREADS {
+        let (jobs, results) = (Arc::clone(&jobs), results.clone());
+        thread::Builder::new().name("fetch".to_owned()).spawn(move || {
+            // Only on Linux is the nice value that of one thread. If it cannot be set, the thread works all the same.
+            if matches!(priority, Priority::Low) && cfg!(target_os = "linux") {
+                let _ = rustix::process::nice(LOW_PRIORITY_NICE);
+            }
+            loop {
+                let Ok(mut job) = jobs.lock().recv() else { return };
+                job.read();
+                let Ok(()) = results.send(job) else { return };
+            }
+        })?;
+    }
+    Ok(queue)
+}
+
+fn run_cache_thread(fetcher: &Weak<Fetcher>, read: &Receiver<Box<dyn DiskJob>>) {
+    let (mut due, mut postponed, mut brake) = (Vec::new(), Vec::new(), None);
+    let (mut looked, mut retry_pause) = (Instant::now(), RETRY_PAUSE);
+    loop {
+        let pause = if brake.is_none() && postponed.is_empty() { IDLE_PAUSE } else { retry_pause };
+        due.extend(read.recv_timeout(pause.saturating_sub(looked.elapsed())));
+        let Some(fetcher) = fetcher.upgrade() else { return };
+        if looked.elapsed() >= pause {
+            let began = Instant::now();
+            fetcher.retry_write(&mut brake);
+            // Each attempt holds the write lock: reads get most of the time.
+            (looked, retry_pause) = (Instant::now(), (began.elapsed() * 8).clamp(RETRY_PAUSE, IDLE_PAUSE));
+            due.append(&mut postponed);
+        }
+        for mut job in due.drain(..) {
+            match job.deliver(&fetcher.shared) {
+                NextStep::Read(priority) => fetcher.queue(job, priority),
+                NextStep::Deliver => postponed.push(job),
+                NextStep::Done => {}
+            }
+        }
+    }
+}

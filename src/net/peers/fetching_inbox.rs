@@ -1,0 +1,244 @@
+//! Inbox of the links of a server with the disk store: fetches the znodes that packets need before the replica looks at them.
+//!
+//! A proposal passes at once and is logged during its fetch; its commit waits for the end of that. A forwarded write waits itself. What
+//! follows on the link waits behind them, so to the replica this is a delay in the network. Only heartbeats and the ACKs of a learner
+//! overtake: their place among requests, proposals and commits means nothing, and a slow disk must not look like a lost server.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use super::driver::PeerInbox;
+use crate::ids::Zxid;
+use crate::net::fetcher::{Fetcher, Priority};
+use crate::proto::txn::Txn;
+use crate::replica::forwarded_request;
+use crate::request::needs::add_needs;
+use crate::tree::data_tree::DataTree;
+use crate::tree::disk::Fetch;
+use crate::zab::{Input, LinkId, Packet, SessionPacket, SessionPacketKind};
+
+/// Bytes of the waiting packets of one link above which links are not read.
+const WAITING_BYTES_MAX: usize = 16 << 20;
+/// Fetches for one link above which links are not read: what is fetched far ahead may be evicted before its use.
+const FETCHES_MAX: usize = 1024;
+/// Pause between two looks at a full layer.
+const BRAKE_PAUSE: Duration = Duration::from_millis(2);
+
+/// An inbox that can take inputs from a caller that holds a lock.
+pub trait QueueingInbox: PeerInbox {
+    /// Takes a batch without running the replica. The next [`PeerInbox::submit`] does that, also with an empty batch.
+    fn enqueue(&self, inputs: Vec<Input>);
+}
+
+/// Links to learners and to the leader are numbered independently.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LinkTo {
+    Leader(LinkId),
+    Learner(LinkId),
+}
+
+/// The inputs of one link that wait, and its fetches. Both have the number of the batch in which they came.
+#[derive(Default)]
+struct LinkQueue {
+    batch: u64,
+    waiting: VecDeque<(u64, Input)>,
+    bytes: usize,
+    /// Waiting inputs that nothing overtakes: those of a synchronization, a reconfiguration, or the end of the link.
+    barriers: usize,
+    /// Each with the first txn that needs it.
+    fetches: BTreeMap<u64, Zxid>,
+    /// A task looks at the full layer again after a pause.
+    is_polled: bool,
+}
+
+impl LinkQueue {
+    fn must_wait(&self, batch: u64, input: &Input, is_layer_full: bool) -> bool {
+        let oldest_fetch = self.fetches.first_key_value().filter(|(number, _)| **number <= batch).map(|(_, zxid)| zxid);
+        // The end of a link does not wait for the engine.
+        let is_braked = is_layer_full && self.barriers == 0;
+        match packet(input) {
+            Some(Packet::Commit { zxid } | Packet::Inform { zxid, .. }) => is_braked || oldest_fetch.is_some_and(|first| first <= zxid),
+            Some(Packet::Session(SessionPacket { kind: SessionPacketKind::Request, .. })) => is_braked || oldest_fetch.is_some(),
+            Some(Packet::NewLeader { .. } | Packet::UpToDate | Packet::CommitAndActivate { .. }) => oldest_fetch.is_some(),
+            _ => false,
+        }
+    }
+
+    fn add(&mut self, input: Input, is_layer_full: bool, ready: &mut Vec<Input>) {
+        let overtakes = matches!(
+            packet(&input),
+            Some(Packet::Ack { .. } | Packet::Unknown { .. } | Packet::Session(SessionPacket { kind: SessionPacketKind::Ping, .. }))
+        );
+        if (overtakes && self.barriers == 0) || (self.waiting.is_empty() && !self.must_wait(self.batch, &input, is_layer_full)) {
+            return ready.push(input);
+        }
+        self.bytes += bytes(&input);
+        self.barriers += usize::from(is_barrier(&input));
+        self.waiting.push_back((self.batch, input));
+    }
+
+    fn take_ready(&mut self, is_layer_full: bool, ready: &mut Vec<Input>) {
+        while self.waiting.front().is_some_and(|(batch, input)| !self.must_wait(*batch, input, is_layer_full))
+            && let Some((_, input)) = self.waiting.pop_front()
+        {
+            self.bytes -= bytes(&input);
+            self.barriers -= usize::from(is_barrier(&input));
+            ready.push(input);
+        }
+    }
+}
+
+/// The inbox in front of the replica's.
+pub struct FetchingInbox {
+    inbox: Arc<dyn QueueingInbox>,
+    fetcher: Arc<Fetcher>,
+    runtime: Handle,
+    /// Only links with waiting inputs or a fetch.
+    links: Mutex<BTreeMap<LinkTo, LinkQueue>>,
+    own: Weak<Self>,
+}
+
+impl FetchingInbox {
+    /// Inputs that had to wait are submitted on the current runtime.
+    #[must_use]
+    pub fn new(inbox: Arc<dyn QueueingInbox>, fetcher: Arc<Fetcher>) -> Arc<Self> {
+        Arc::new_cyclic(|own| Self { inbox, fetcher, runtime: Handle::current(), links: Mutex::default(), own: own.clone() })
+    }
+
+    fn handle(&self) -> Arc<Self> {
+        self.own.upgrade().expect("the caller holds a reference")
+    }
+
+    /// The packets that need znodes which are not cached.
+    fn misses(&self, inputs: &[Input]) -> Vec<Packet> {
+        let mut tree = None;
+        let is_miss = |packet: &&Packet| {
+            let mut missing = Fetch::default();
+            add_packet_needs(tree.get_or_insert_with(|| self.fetcher.shared.tree.read()), packet, &mut missing);
+            !missing.is_empty()
+        };
+        inputs.iter().filter_map(packet).filter(|packet| has_needs(packet)).filter(is_miss).cloned().collect()
+    }
+
+    fn submit_of_link(&self, link: LinkTo, inputs: Vec<Input>) {
+        let misses = self.misses(&inputs);
+        self.update(link, |queue, ready| {
+            queue.batch += 1;
+            if let Some(first) = misses.first() {
+                let zxid = if let Packet::Proposal { zxid, .. } | Packet::Inform { zxid, .. } = first { *zxid } else { Zxid::ZERO };
+                queue.fetches.insert(queue.batch, zxid);
+                self.runtime.spawn(self.handle().fetch(link, queue.batch, misses));
+            }
+            ready.reserve(inputs.len());
+            inputs.into_iter().for_each(|input| queue.add(input, self.fetcher.is_layer_full(), ready));
+        });
+    }
+
+    async fn fetch(self: Arc<Self>, link: LinkTo, batch: u64, packets: Vec<Packet>) {
+        let needs = |tree: &DataTree, missing: &mut Fetch| packets.iter().for_each(|packet| add_packet_needs(tree, packet, missing));
+        self.fetcher.load(Priority::Normal, &needs).await;
+        self.update(link, |queue, _| _ = queue.fetches.remove(&batch));
+    }
+
+    fn poll_later(&self, link: LinkTo) {
+        let own = self.handle();
+        self.runtime.spawn(async move {
+            tokio::time::sleep(BRAKE_PAUSE).await;
+            own.update(link, |queue, _| queue.is_polled = false);
+        });
+    }
+
+    /// Changes the queue of a link, and submits what need not wait any more.
+    fn update(&self, link: LinkTo, change: impl FnOnce(&mut LinkQueue, &mut Vec<Input>)) {
+        let (mut links, mut ready) = (self.links.lock(), Vec::new());
+        let queue = links.entry(link).or_default();
+        change(queue, &mut ready);
+        queue.take_ready(self.fetcher.is_layer_full(), &mut ready);
+        if queue.fetches.is_empty() && !queue.is_polled {
+            if queue.waiting.is_empty() {
+                links.remove(&link);
+            } else {
+                queue.is_polled = true;
+                self.poll_later(link);
+            }
+        }
+        if !ready.is_empty() {
+            // Under the lock, which keeps the order between threads.
+            self.inbox.enqueue(ready);
+            drop(links);
+            self.inbox.submit(Vec::new());
+        }
+    }
+}
+
+impl PeerInbox for FetchingInbox {
+    fn submit(&self, mut inputs: Vec<Input>) {
+        while let Some(first) = inputs.first().map(link_of) {
+            let others = inputs.split_off(inputs.iter().take_while(|input| link_of(input) == first).count());
+            match first {
+                Some(link) => self.submit_of_link(link, inputs),
+                None => self.inbox.submit(inputs),
+            }
+            inputs = others;
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.inbox.is_full() || self.links.lock().values().any(|queue| queue.bytes > WAITING_BYTES_MAX || queue.fetches.len() > FETCHES_MAX)
+    }
+}
+
+fn link_of(input: &Input) -> Option<LinkTo> {
+    match input {
+        Input::LearnerConnected(link) | Input::LearnerPacket(link, _) | Input::LearnerDisconnected(link) => Some(LinkTo::Learner(*link)),
+        Input::LeaderPacket(link, _) | Input::SnapshotReceived(link) | Input::LeaderDisconnected(link) => Some(LinkTo::Leader(*link)),
+        _ => None,
+    }
+}
+
+fn packet(input: &Input) -> Option<&Packet> {
+    if let Input::LearnerPacket(_, packet) | Input::LeaderPacket(_, packet) = input { Some(packet) } else { None }
+}
+
+/// A heartbeat or an ACK that waits is a barrier too: they keep their order among themselves.
+fn is_barrier(input: &Input) -> bool {
+    match packet(input) {
+        Some(Packet::Proposal { .. } | Packet::Commit { .. } | Packet::Inform { .. }) => false,
+        Some(Packet::Session(packet)) => packet.kind == SessionPacketKind::Ping,
+        _ => true,
+    }
+}
+
+fn bytes(input: &Input) -> usize {
+    let content = match packet(input) {
+        Some(Packet::Proposal { payload, .. } | Packet::Inform { payload, .. } | Packet::InformAndActivate { payload, .. }) => {
+            Some(payload)
+        }
+        Some(Packet::Session(SessionPacket { data, .. }) | Packet::Unknown { data, .. } | Packet::NewLeader { config: data, .. }) => {
+            data.as_ref()
+        }
+        _ => None,
+    };
+    size_of::<Input>() + content.map_or(0, |content| content.len())
+}
+
+fn has_needs(packet: &Packet) -> bool {
+    matches!(
+        packet,
+        Packet::Proposal { .. } | Packet::Inform { .. } | Packet::Session(SessionPacket { kind: SessionPacketKind::Request, .. })
+    )
+}
+
+fn add_packet_needs(tree: &DataTree, packet: &Packet, missing: &mut Fetch) {
+    match packet {
+        Packet::Proposal { payload, .. } | Packet::Inform { payload, .. } => {
+            Txn::decode(payload).iter().for_each(|txn| tree.need_for_txn(txn, missing))
+        }
+        Packet::Session(request) => forwarded_request(request).iter().for_each(|(op, body)| add_needs(tree, *op, body, missing)),
+        _ => {}
+    }
+}

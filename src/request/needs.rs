@@ -1,0 +1,79 @@
+//! The znodes that a request will look at, so that the disk store can fetch them before the request takes the tree's lock.
+//!
+//! A znode that is left out here is still found, but with the lock held. Errors in a request are left to its execution.
+
+use std::borrow::Cow;
+
+use jute::{Decode, DecodeError, Reader};
+
+use super::decode::{self, Write};
+use crate::proto::limits::MULTI_OPS_MAX;
+use crate::proto::op_code::{OpCode, OpKind};
+use crate::proto::records::client as records;
+use crate::tree::data_tree::DataTree;
+use crate::tree::disk::{Fetch, Need};
+use crate::tree::path;
+
+/// Adds to `fetch` what the request needs and the cache lacks.
+pub fn add_needs(tree: &DataTree, op: OpCode, body: &[u8], fetch: &mut Fetch) {
+    let reader = &mut Reader::new(body);
+    let _ = match op {
+        OpCode::GET_DATA => add_path(tree, Need::Data, reader, fetch),
+        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => add_path(tree, Need::Children, reader, fetch),
+        OpCode::EXISTS | OpCode::GET_ACL | OpCode::GET_ALL_CHILDREN_NUMBER | OpCode::SET_DATA => add_path(tree, Need::Stat, reader, fetch),
+        OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => add_watches(tree, reader, fetch),
+        OpCode::MULTI_READ => add_multi_read(tree, reader, fetch),
+        _ if op.kind() == OpKind::Write => return decode::decode(op, body).iter().for_each(|write| add_write(tree, write, fetch)),
+        _ => Ok(()),
+    };
+}
+
+fn add_path(tree: &DataTree, need: Need, reader: &mut Reader<'_>, fetch: &mut Fetch) -> Result<(), DecodeError> {
+    if let Some(path) = Option::<Cow<'_, str>>::decode(reader)? {
+        tree.need(&path, need, fetch);
+    }
+    Ok(())
+}
+
+fn add_watches(tree: &DataTree, reader: &mut Reader<'_>, fetch: &mut Fetch) -> Result<(), DecodeError> {
+    let request = records::SetWatches::decode(reader)?;
+    for paths in [request.data_watches, request.exist_watches, request.child_watches].iter().flatten() {
+        paths.iter().flatten().for_each(|path| tree.need(path, Need::Stat, fetch));
+    }
+    Ok(())
+}
+
+fn add_multi_read(tree: &DataTree, reader: &mut Reader<'_>, fetch: &mut Fetch) -> Result<(), DecodeError> {
+    for _ in 0..MULTI_OPS_MAX {
+        let need = match OpCode(records::MultiHeader::decode(reader)?.type_) {
+            OpCode::GET_DATA => Need::Data,
+            OpCode::GET_CHILDREN => Need::Children,
+            _ => break,
+        };
+        add_path(tree, need, reader, fetch)?;
+        bool::decode(reader)?;
+    }
+    Ok(())
+}
+
+fn add_write(tree: &DataTree, write: &Write<'_>, fetch: &mut Fetch) {
+    let path = match write {
+        Write::Create(_, request) => &request.path,
+        Write::Delete(request) => &request.path,
+        Write::SetData(request) => &request.path,
+        Write::SetAcl(request) => &request.path,
+        Write::Check(request) => &request.path,
+        Write::Multi(ops) => return ops.iter().for_each(|op| add_write(tree, op, fetch)),
+        // The configuration and ephemerals are always cached.
+        Write::Reconfig(_) | Write::CloseSession => return,
+    };
+    let Some(path) = path else { return };
+    if matches!(write, Write::Create(..) | Write::Delete(_)) {
+        tree.need(path::event_parent(path), Need::Stat, fetch);
+    }
+    match write {
+        Write::Create(_, request) if decode::is_sequential(request.flags) => {}
+        Write::Create(..) => tree.need(path, Need::Vacancy, fetch),
+        _ => tree.need(path, Need::Stat, fetch),
+    }
+}

@@ -1,0 +1,140 @@
+//! One step of a page of children or of a search in the disk store. It reads a frozen tree: it holds no lock, and leaves the cache alone.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use paddock_web::Selection;
+
+use crate::proto::error_code::ErrorCode;
+use crate::tree::acl::AclList;
+use crate::tree::data_tree::DataTree;
+use crate::tree::disk::{FrozenTree, ZnodeRecord};
+use crate::tree::path;
+use crate::tree::scan::{BYTES_PER_UNIT, STEP_UNITS};
+use crate::tree::stat::OwnerRules;
+
+/// The tree as one caller may see it. `after` is the place between steps: `None` before the first and after the last.
+pub(super) struct DiskSearch<'a> {
+    tree: FrozenTree,
+    rules: OwnerRules,
+    allows_reading: &'a dyn Fn(&AclList) -> bool,
+    /// Its answers by the id of the ACL.
+    readable: RefCell<BTreeMap<u32, bool>>,
+    /// The last path whose ancestors were all readable. Neighbours share most of them.
+    discovered: RefCell<String>,
+}
+
+impl<'a> DiskSearch<'a> {
+    /// `None` with the memory store.
+    pub(super) fn new(tree: &DataTree, allows_reading: &'a dyn Fn(&AclList) -> bool) -> Option<Self> {
+        Some(Self {
+            tree: tree.freeze()?,
+            rules: tree.rules(),
+            allows_reading,
+            readable: RefCell::default(),
+            discovered: RefCell::default(),
+        })
+    }
+
+    fn may_read(&self, znode: &ZnodeRecord<'_>) -> bool {
+        *self.readable.borrow_mut().entry(znode.acl.0).or_insert_with(|| (self.allows_reading)(&self.tree.acl(znode.acl)))
+    }
+
+    /// 0 for a znode whose stat the caller may not read.
+    fn child_count(&self, znode: &ZnodeRecord<'_>) -> u32 {
+        if znode.child_count > 0 && self.may_read(znode) { znode.child_count } else { 0 }
+    }
+
+    /// Whether the caller may read every ancestor that exists.
+    pub(super) fn may_discover(&self, path: &str) -> bool {
+        let mut discovered = self.discovered.borrow_mut();
+        let shared = path.bytes().zip(discovered.bytes()).take_while(|(one, other)| one == other).count();
+        let unchecked = path.match_indices('/').filter(|(end, _)| *end >= shared);
+        let may = unchecked.map_while(|(end, _)| self.tree.znode(&path[..end])).all(|ancestor| self.may_read(&ancestor));
+        if may {
+            path.clone_into(&mut discovered);
+        }
+        may
+    }
+
+    /// Offers the next children, and returns the number of all.
+    pub(super) fn children(&self, path: &str, after: &mut Option<String>, selection: &mut Selection) -> Result<u32, ErrorCode> {
+        let (listed, mut units) = (self.tree.znode(path).ok_or(ErrorCode::NO_NODE)?, 0);
+        if !self.may_read(&listed) {
+            return Err(ErrorCode::NO_AUTH);
+        }
+        self.tree.children(path, after.take().as_deref(), &mut |name, child| {
+            if selection.matches(name) {
+                selection.offer(name, self.child_count(child));
+            }
+            goes_on(&mut units, name, after)
+        });
+        Ok(listed.child_count)
+    }
+
+    /// Offers the next znodes whose name matches, or that have this owner.
+    pub(super) fn find(&self, owner: Option<u64>, after: &mut Option<String>, selection: &mut Selection) {
+        let mut units = 0;
+        self.tree.znodes(after.take().as_deref(), &mut |path, znode| {
+            let is_owned = |owner| znode.stat.visible(0, 0, self.rules).ephemeral_owner == owner as i64 && self.may_read(znode);
+            if path::split(path).is_some_and(|(_, name)| selection.matches(name) || owner.is_some_and(is_owned)) && self.may_discover(path)
+            {
+                selection.offer(path, self.child_count(znode));
+            }
+            goes_on(&mut units, path, after)
+        });
+    }
+}
+
+/// Counts the work for a name or path, which becomes the place if the step ends with it.
+fn goes_on(units: &mut usize, visited: &str, after: &mut Option<String>) -> bool {
+    *units += 1 + visited.len() / BYTES_PER_UNIT;
+    *after = (*units >= STEP_UNITS).then(|| visited.to_owned());
+    after.is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use paddock_engine::Model;
+    use serde_json::json;
+
+    use super::*;
+    use crate::ids::Zxid;
+    use crate::tree::acl::{AclEntry, AclId, Identity, perms};
+    use crate::tree::disk::{DiskOptions, Loader};
+    use crate::tree::stat::StatFields;
+
+    #[test]
+    fn steps_find_each_uncached_znode_once_and_none_that_an_acl_hides() {
+        let engine = Arc::new(Model::default());
+        let mut loader = Loader::new(engine.clone());
+        loader.predefined();
+        loader.acl(AclId(9), vec![AclEntry { perms: perms::ALL, who: Identity::new("digest", "other:x") }]);
+        let few = ["/a", "/ab", "/ab/n", "/ab/n/n"].map(str::to_owned);
+        for path in few.into_iter().chain((0..=STEP_UNITS).map(|number| format!("/a/n{number}"))) {
+            let acl = if path == "/ab" { AclId(9) } else { AclId::OPEN };
+            loader.znode(&path, None, acl, StatFields::created(1, 1, 0)).expect("a path");
+        }
+        loader.finish(Zxid(1), false).expect("a tree");
+        let tree = DataTree::open(engine, DiskOptions::default()).expect("a store").0;
+        let search = DiskSearch::new(&tree, &|acl| acl.allows(perms::READ, &[])).expect("on disk");
+        let in_two_steps = |step: &dyn Fn(&mut Option<String>, &mut Selection)| {
+            let (mut after, mut selection) = (None, Selection::new("n", "", 1));
+            for is_last in [false, true] {
+                step(&mut after, &mut selection);
+                assert_eq!(after.is_none(), is_last);
+            }
+            selection.to_json()
+        };
+        let found = in_two_steps(&|after, selection| search.find(None, after, selection));
+        assert_eq!(found, json!({"rows": [["/a/n0", 0]], "count": STEP_UNITS + 2, "more": true}), "with /zookeeper/config");
+        let listed = in_two_steps(&|after, selection| assert_eq!(search.children("/a", after, selection), Ok(STEP_UNITS as u32 + 1)));
+        assert_eq!(listed["count"], STEP_UNITS + 1);
+        let mut page = Selection::new("a", "", 9);
+        let totals = ["/", "/ab", "/x"].map(|path| search.children(path, &mut None, &mut page));
+        assert_eq!(totals, [Ok(3), Err(ErrorCode::NO_AUTH), Err(ErrorCode::NO_NODE)]);
+        assert_eq!(page.to_json()["rows"], json!([["a", STEP_UNITS + 1], ["ab", 0]]));
+    }
+}
