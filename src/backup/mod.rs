@@ -10,6 +10,7 @@ mod args;
 mod data_dir;
 mod folder;
 mod history;
+mod large_snapshot;
 mod leader;
 mod manifest;
 mod restore;
@@ -132,7 +133,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     let folder = Folder::open(&arguments.folder)?;
     let partial = folder.begin()?;
     console::status(format_args!("reading {source}"));
-    let origin = match &source {
+    let mut origin = match &source {
         BackupSource::Directory(directory) => data_dir::read(directory)?,
         BackupSource::Ensemble(addresses, transport) => leader::receive(addresses, transport, &partial)?,
         BackupSource::AdminServer(address) => admin_server::fetch(address, &partial)?,
@@ -141,11 +142,17 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     let options = partial.options();
     console::status("writing the snapshot");
     partial.check_room(origin.state.snapshot_bytes())?;
+    let is_large = origin.state.is_on_disk() && origin.state.snapshot_bytes() > large_snapshot::LARGE_BYTES;
+    if is_large && arguments.history > 0 {
+        origin.notes.push("the backup has no history: that is verified in memory, and this tree is a large one on disk".to_owned());
+    }
     // Not among the files of the backup yet: the history is verified without it.
     origin.state.write(&partial.exact(), &source.form())?;
     let mut first = summary.last;
     console::status("copying the log");
-    if let BackupSource::Directory(directory) = &source {
+    if let BackupSource::Directory(directory) = &source
+        && !is_large
+    {
         first = history::copy(directory, &partial, &summary, arguments.history)?.unwrap_or(first);
     }
     partial.add_exact()?;
@@ -164,7 +171,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
 
 /// Reads the backup as a start of the server would, and compares it with the state that was written.
 fn verify(partial: &Partial, expected: &StateSummary) -> Result<StateSummary> {
-    let found = state::load(&partial.options())?.summary();
+    let found = large_snapshot::summarize(&partial.options(), expected.last)?;
     if found == *expected {
         return Ok(found);
     }

@@ -11,12 +11,13 @@ use serde_json::json;
 
 use super::args::{DataPaths, RestoreArguments};
 use super::folder::{check_room, list, sync};
+use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use super::manifest::{self, Manifest, SavedEpochs};
-use super::state::{self, LoadedState};
+use super::state::{self, SnapshotSections, StateSummary};
 use super::{BackupError, BackupReport, Result, history};
 use crate::console;
 use crate::ids::Zxid;
-use crate::storage::{FileSystem, RealFileSystem, RecoveryOptions};
+use crate::storage::{FileSystem, IDENTITY_NAME, RealFileSystem, RecoveryOptions, StorageError};
 use crate::times;
 
 /// The folder in the data directory in which the new database is prepared.
@@ -86,7 +87,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     console::status(format_args!("checking {}", backup.display()));
     manifest.check_files(&backup)?;
     let state = read(&backup, &manifest, zxid)?;
-    let summary = state.summary();
+    let summary = state.summary;
     let epochs = SavedEpochs::read(&options(&backup).snap_dir)?;
     console::status(format_args!("writing {}", target.data_dir.display()));
     write(state, &epochs, &target)?;
@@ -129,10 +130,26 @@ fn choose(path: &Path, limit: &RestoreLimit) -> Result<(PathBuf, Manifest, Zxid)
     Err(BackupError::new(format!("no backup can be restored to that point: {}", ranges.join("; "))))
 }
 
-fn read(backup: &Path, manifest: &Manifest, zxid: Zxid) -> Result<LoadedState> {
+/// Writes a snapshot into a directory.
+type WriteSnapshot = Box<dyn FnOnce(&Path, &SnapshotSections) -> std::result::Result<(), StorageError>>;
+
+/// The state to restore, in memory or in a file.
+struct Chosen {
+    summary: StateSummary,
+    snapshot_bytes: u64,
+    write: WriteSnapshot,
+}
+
+fn read(backup: &Path, manifest: &Manifest, zxid: Zxid) -> Result<Chosen> {
     let options = options(backup);
-    let state = if zxid == manifest.last { state::load(&options)? } else { state::load_up_to(&options, zxid)? };
-    let found = state.summary();
+    let large = if zxid == manifest.last { LargeSnapshot::read(&options.snap_dir, zxid, LARGE_BYTES)? } else { None };
+    let state = if let Some(large) = large {
+        Chosen { summary: large.summary, snapshot_bytes: large.bytes, write: Box::new(move |dir, form| large.write(dir, form)) }
+    } else {
+        let state = if zxid == manifest.last { state::load(&options)? } else { state::load_up_to(&options, zxid)? };
+        Chosen { summary: state.summary(), snapshot_bytes: state.snapshot_bytes(), write: Box::new(|dir, form| state.write(dir, form)) }
+    };
+    let found = state.summary;
     if zxid == manifest.last && !manifest.is_of(&found) {
         return Err(BackupError::new(format!(
             "{} does not read back as it was written: {found}. Restore another backup",
@@ -157,7 +174,9 @@ fn check_empty(target: &DataPaths) -> Result<()> {
             } else {
                 "Give an empty directory".to_owned()
             };
-            return Err(BackupError::new(format!("{} is not empty: it holds {}. {advice}", dir.display(), names.join(", "))));
+            let has_store = names.iter().any(|name| dir.join(name).join(IDENTITY_NAME).exists());
+            let store = if has_store { ". Move the disk store out of the directory too: it is built again" } else { "" };
+            return Err(BackupError::new(format!("{} is not empty: it holds {}. {advice}{store}", dir.display(), names.join(", "))));
         }
     }
     Ok(())
@@ -172,7 +191,7 @@ fn names(dir: &Path) -> Result<Vec<String>> {
 }
 
 /// Writes the database, reads it back as a start of the server would, and puts it in its place.
-fn write(state: LoadedState, epochs: &SavedEpochs, target: &DataPaths) -> Result<()> {
+fn write(state: Chosen, epochs: &SavedEpochs, target: &DataPaths) -> Result<()> {
     let (final_dir, temporary) = (target.options().snap_dir, target.data_dir.join(TEMPORARY));
     let prepared = options(&temporary);
     let create = |dir: &Path| fs::create_dir_all(dir).map_err(|error| BackupError::io("create", dir, &error));
@@ -180,11 +199,11 @@ fn write(state: LoadedState, epochs: &SavedEpochs, target: &DataPaths) -> Result
     create(&target.options().log_dir)?;
     remove(&temporary)?;
     create(&prepared.snap_dir)?;
-    let (expected, form) = (state.summary(), target.form);
-    let written = check_room(&target.data_dir, state.snapshot_bytes()).and_then(|()| {
-        state.write(&prepared.snap_dir, &form)?;
+    let (expected, form) = (state.summary, target.form);
+    let written = check_room(&target.data_dir, state.snapshot_bytes).and_then(|()| {
+        (state.write)(&prepared.snap_dir, &form)?;
         epochs.store(&prepared.snap_dir, expected.last)?;
-        let found = state::load(&prepared)?.summary();
+        let found = summarize(&prepared, expected.last)?;
         if found != expected {
             return Err(BackupError::new(format!("the database does not read back as it was written: {found} instead of {expected}")));
         }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::database::{self, DatabaseSettings, RestoredDatabase};
+use crate::database::{self, DatabaseSettings, Extent, RestoredDatabase};
 use crate::ids::{SessionId, Zxid};
 use crate::replica::Restored;
 use crate::storage::{
@@ -60,7 +60,7 @@ pub(super) const LOG_OPTIONS: TxnLogOptions = TxnLogOptions { prealloc_size_byte
 
 /// Reads the state that a start of the server would find. Changes nothing.
 pub(super) fn load(options: &RecoveryOptions) -> Result<LoadedState, StorageError> {
-    let found = database::inspect(&RealFileSystem, options, &DatabaseSettings::for_tools(options.trust_empty), fastrand::u64(..))?;
+    let found = database::inspect_either(&RealFileSystem, options, &DatabaseSettings::for_tools(options.trust_empty), Extent::All)?;
     let RestoredDatabase { tree, sessions, .. } = found;
     Ok(LoadedState { tree, sessions })
 }
@@ -87,6 +87,10 @@ impl LoadedState {
     pub(super) fn summary(&self) -> StateSummary {
         let Self { tree, sessions } = self;
         StateSummary { last: tree.last_zxid(), znodes: tree.node_count(), sessions: sessions.len(), digest: tree.digest() }
+    }
+
+    pub(super) fn is_on_disk(&self) -> bool {
+        self.tree.engine().is_some()
     }
 
     /// Bytes of its snapshot.

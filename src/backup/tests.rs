@@ -171,3 +171,16 @@ fn a_source_without_its_log_or_with_damage_is_refused() {
     let left = fs::read_dir(place.path("backups")).expect("a folder").count();
     assert_eq!(left, 1, "only the lock");
 }
+
+#[test]
+fn a_snapshot_that_is_not_loaded_is_summed_up_and_copied_all_the_same() {
+    let place = Place::new(9);
+    place.back_up(None).expect("a sound source");
+    let large = super::large_snapshot::LargeSnapshot::read(&place.newest().join("version-2"), Zxid(9), 0).expect("sound").expect("there");
+    let copy = place.options("copy");
+    fs::create_dir_all(&copy.snap_dir).expect("writable");
+    large.write(&copy.snap_dir, &state::SnapshotSections::default()).expect("writable");
+    for options in [place.options("data"), copy] {
+        assert_eq!(state::load(&options).expect("a database").summary(), large.summary);
+    }
+}

@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::flush_due::FlushDue;
 use super::restore::State;
 use super::settings::DatabaseSettings;
 use super::snapshot_due::SnapshotDue;
+use super::store::DiskStore;
+use super::store_dir::Generation;
 use super::upload::keep_files;
 use crate::ids::{Epoch, Zxid};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
@@ -15,6 +18,9 @@ use crate::storage::{
     Directories, FileSystem, FilesLock, ReceivedSnapshot, RecoveryOptions, StorageError, Truncation, TxnLog, rebuild, truncate,
     truncate_and_rebuild,
 };
+
+/// Size of a snapshot up to which `snapCount` alone decides with a disk store.
+const SMALL_SNAPSHOT_BYTES: u64 = 64 << 20;
 
 /// Result of a written batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +52,7 @@ pub struct Journal {
     due: SnapshotDue,
     /// Content of the file `currentEpoch`; `None` if there is no such file.
     current_epoch: Option<i64>,
+    store: Option<(Arc<DiskStore>, FlushDue)>,
 }
 
 impl Journal {
@@ -57,7 +64,20 @@ impl Journal {
         let (options, files) = (settings.recovery_options(directories), Arc::clone(directories.files()));
         // The start of a member has checked this file already; a standalone server does without.
         let current_epoch = epoch_file::read(fs.as_ref(), directories.snap_dir(), CURRENT_EPOCH).ok().flatten();
-        Self { fs, options, settings: settings.clone(), files, seed, log, due, current_epoch }
+        Self { fs, options, settings: settings.clone(), files, seed, log, due, current_epoch, store: None }
+    }
+
+    /// Makes a new journal that of a disk store. Snapshots are due only with an explicit `snapCount` then.
+    #[must_use]
+    pub fn with_store(mut self, store: Arc<DiskStore>) -> Self {
+        // A member that has lost its store still has the log.
+        self.log.reset(store.last_logged());
+        if !store.settings().has_schedule || self.settings.snap_count.is_none() {
+            self.due = SnapshotDue::new(Some(u64::MAX), None, self.seed);
+        }
+        self.due.large_bytes = Some(SMALL_SNAPSHOT_BYTES);
+        let flush = FlushDue::new(store.settings().flush_bytes);
+        Self { store: Some((store, flush)), ..self }
     }
 
     /// Writes a batch and makes it durable; `None` for an empty one. `snapshot_bytes` is the size that a snapshot would have now.
@@ -76,12 +96,23 @@ impl Journal {
             }
             self.log.append(zxid, payload)?;
             last = Some(zxid);
+            if let Some((_, flush)) = &mut self.store {
+                flush.count(payload);
+            }
         }
         let Some(last) = last else { return Ok(None) };
         let written = self.log.commit()?;
         let is_snapshot_due = self.due.count(written.record_count, written.bytes, snapshot_bytes);
         if is_snapshot_due {
             self.log.roll()?;
+        }
+        if let Some((store, flush)) = &mut self.store {
+            let is_flush_due = flush.take();
+            if is_flush_due {
+                // A start reads the log from the beginning of a file.
+                self.log.roll()?;
+            }
+            store.note_logged(last, is_flush_due);
         }
         Ok(Some(Written { last, is_snapshot_due }))
     }
@@ -125,6 +156,14 @@ impl Journal {
         self.log.settle()?;
         let files = Arc::clone(&self.files);
         let _files = files.lock()?;
+        if let Some((store, _)) = &self.store {
+            let state_at = |zxid| (applied > to).then(|| store.read_back(zxid)).transpose();
+            if store.truncate(to)? == Truncation::Refused {
+                return state_at(applied).map(Truncated::Refused);
+            }
+            self.log.reset(to);
+            return Ok(state_at(to)?.map_or(Truncated::Kept, Truncated::Reloaded));
+        }
         if applied <= to {
             return Ok(match truncate(self.fs.as_ref(), &self.options, to)? {
                 Truncation::Refused => Truncated::Refused(None),
@@ -153,19 +192,38 @@ impl Journal {
         self.log.settle()?;
         let files = Arc::clone(&self.files);
         let _files = files.lock()?;
-        let mut target = self.settings.empty_state(self.seed);
-        if let Err(error) = received.load(&mut target) {
-            tracing::error!(zxid = %received.zxid(), %error, "the snapshot from the leader cannot be loaded");
-            return self.read_back(applied).map(Err);
-        }
         let zxid = received.zxid();
-        received.install(&self.options)?;
-        self.log.reset(zxid);
+        let (generation, state) = match self.load(&received) {
+            Ok(loaded) => loaded,
+            Err(error) => {
+                tracing::error!(%zxid, %error, "the snapshot from the leader cannot be loaded");
+                return self.read_back(applied).map(Err);
+            }
+        };
+        self.replace(received, generation)?;
         if self.current_epoch.is_some_and(|current| zxid.epoch().0 > current) {
             // As for the first txn of an epoch: the server may stop before it is told to store this epoch.
             self.store_current_epoch(zxid.epoch())?;
         }
-        Ok(Ok(target.finish()))
+        Ok(Ok(state))
+    }
+
+    fn load(&self, received: &ReceivedSnapshot) -> Result<(Option<Generation>, State), StorageError> {
+        if let Some((store, _)) = &self.store {
+            return store.load(received).map(|(generation, state)| (Some(generation), state));
+        }
+        let mut target = self.settings.empty_state(self.seed);
+        received.load(&mut target).map(|()| (None, target.finish()))
+    }
+
+    fn replace(&mut self, snapshot: ReceivedSnapshot, generation: Option<Generation>) -> Result<(), StorageError> {
+        let zxid = snapshot.zxid();
+        match self.store.as_ref().zip(generation) {
+            Some(((store, _), generation)) => store.install(snapshot, generation)?,
+            None => snapshot.install(&self.options)?,
+        }
+        self.log.reset(zxid);
+        Ok(())
     }
 
     /// Replaces the whole durable history by a restored snapshot whose znodes are of epochs up to `epoch`, which is accepted first. Returns
@@ -173,7 +231,12 @@ impl Journal {
     ///
     /// # Errors
     /// As [`Self::write`].
-    pub(crate) fn restore(&mut self, restored: ReceivedSnapshot, epoch: Epoch) -> Result<Result<PathBuf, StorageError>, StorageError> {
+    pub(crate) fn restore(
+        &mut self,
+        restored: ReceivedSnapshot,
+        generation: Option<Generation>,
+        epoch: Epoch,
+    ) -> Result<Result<PathBuf, StorageError>, StorageError> {
         self.log.settle()?;
         let (files, zxid) = (Arc::clone(&self.files), restored.zxid());
         let _files = files.lock()?;
@@ -182,8 +245,7 @@ impl Journal {
             if epoch_file::read(self.fs.as_ref(), &self.options.snap_dir, ACCEPTED_EPOCH)?.is_some_and(|accepted| accepted < epoch.0) {
                 self.store_accepted_epoch(epoch)?;
             }
-            restored.install(&self.options)?;
-            self.log.reset(zxid);
+            self.replace(restored, generation)?;
         }
         Ok(kept)
     }
@@ -196,6 +258,9 @@ impl Journal {
 
     /// Reads the state up to `applied` back. Later txns of the log are applied when they are committed, if ever.
     fn read_back(&self, applied: Zxid) -> Result<State, StorageError> {
+        if let Some((store, _)) = &self.store {
+            return store.read_back(applied);
+        }
         let mut target = self.settings.empty_state(self.seed);
         if rebuild(self.fs.as_ref(), &self.options, applied, &mut target)? {
             return Ok(target.finish());

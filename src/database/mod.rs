@@ -2,17 +2,32 @@
 //!
 //! A start calls [`restore`] once. After that the log thread writes through a [`Journal`], and the snapshot thread through a
 //! [`SnapshotJob`]. Offline tools read with [`inspect`], which changes nothing.
+//!
+//! With the znodes on disk a start calls [`DiskStore::restore`] instead. Its replay alone uses threads, to read ahead.
 
+mod engines;
+mod flush_due;
 mod journal;
 mod restore;
 mod settings;
 mod snapshot_due;
 mod snapshot_job;
+mod store;
+mod store_dir;
+mod store_inspect;
+mod store_load;
+mod store_start;
 mod upload;
 
+pub use engines::Engines;
+pub(crate) use engines::RealEngines;
 pub use journal::{Journal, Truncated, Written};
 pub use restore::{RestoredDatabase, State, inspect, restore};
 pub use settings::DatabaseSettings;
 pub use snapshot_job::SnapshotJob;
-pub(crate) use snapshot_job::TreeWalk;
+pub(crate) use snapshot_job::{TreeWalk, write_tree};
+pub use store::DiskStore;
+pub use store_dir::StoreSettings;
+pub(crate) use store_dir::{Generation, generation_number, rebuild_advice};
+pub(crate) use store_inspect::{Extent, REPLAY_THREADS, inspect_either};
 pub(crate) use upload::Upload;

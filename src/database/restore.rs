@@ -11,7 +11,7 @@ use crate::proto::records::data::StatPersisted;
 use crate::replica::Restored;
 use crate::storage::{
     self, Directories, FileSystem, RecoveryOptions, RecoveryReport, Restore, Sections, SnapshotAclEntry, SnapshotVisitor, StorageError,
-    recover,
+    StoreLink, recover,
 };
 use crate::tree::data_tree::DataTree;
 use crate::tree::stat::StatFields;
@@ -56,9 +56,24 @@ pub fn restore(
     seed: u64,
 ) -> Result<RestoredDatabase, StorageError> {
     let _files = directories.files().lock()?;
+    refuse_without_store(fs.as_ref(), &settings.recovery_options(directories))?;
     let mut target = WithRecent::new(settings.empty_state(seed), settings.kept);
     let report = recover(fs, &settings.recovery_options(directories), &mut target)?;
+    StoreLink::outdate(fs.as_ref(), directories.snap_dir())?;
     Ok(target.finish(report))
+}
+
+/// Refuses a log whose beginning only a disk store has, whatever `snapshot.trust.empty` says.
+fn refuse_without_store(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
+    let snap_dir = &options.snap_dir;
+    let Some(link) = StoreLink::in_use(fs, snap_dir)? else { return Ok(()) };
+    if !storage::list_snapshots(fs, snap_dir)?.is_empty() || storage::behind_store::is_installing(fs, options)? {
+        return Ok(());
+    }
+    let problem = format!("it holds the znodes, and {} has no snapshot for the memory store", snap_dir.display());
+    let advice = "Set paddock.store=disk; or run `paddock snapshot take --config zoo.cfg`, then start again. Only if the data was removed \
+                  on purpose, remove version-2/paddock.store";
+    Err(StorageError::store(&link.store_dir(snap_dir), &problem, advice))
 }
 
 /// Reads the state back as [`restore`] does, but takes no lock and changes no file: for tools that look at the data of a server, running or
@@ -73,6 +88,7 @@ pub fn inspect(
     seed: u64,
 ) -> Result<RestoredDatabase, StorageError> {
     let mut target = WithRecent::new(settings.empty_state(seed), settings.kept);
+    refuse_without_store(fs, options)?;
     let report = storage::inspect(fs, options, &mut target)?;
     Ok(target.finish(report))
 }
@@ -108,19 +124,19 @@ impl Restore for Restored {
 }
 
 /// A state being restored, and the newest txns of its log.
-struct WithRecent {
-    state: Restored,
+pub(super) struct WithRecent {
+    pub(super) state: Restored,
     limits: HistoryLimits,
     recent: VecDeque<(Zxid, Bytes)>,
     bytes: usize,
 }
 
 impl WithRecent {
-    fn new(state: Restored, limits: HistoryLimits) -> Self {
+    pub(super) fn new(state: Restored, limits: HistoryLimits) -> Self {
         Self { state, limits, recent: VecDeque::new(), bytes: 0 }
     }
 
-    fn finish(self, report: RecoveryReport) -> RestoredDatabase {
+    pub(super) fn finish(self, report: RecoveryReport) -> RestoredDatabase {
         let (digest_mismatches, succeeded) = (self.state.digest_mismatches(), self.state.succeeded().cloned());
         let (tree, sessions) = self.state.finish();
         RestoredDatabase { tree, sessions, report, digest_mismatches, recent: self.recent.into(), succeeded }

@@ -11,6 +11,8 @@ const SNAP_COUNT_DEFAULT: u64 = 100_000;
 pub(super) struct SnapshotDue {
     snap_count: u64,
     is_count_given: bool,
+    /// A larger snapshot waits for a log of its size, whatever else is set.
+    pub(super) large_bytes: Option<u64>,
     snap_bytes: Option<u64>,
     txns: u64,
     bytes: u64,
@@ -21,17 +23,21 @@ impl SnapshotDue {
     pub(super) fn new(snap_count: Option<u64>, snap_bytes: Option<u64>, seed: u64) -> Self {
         let is_count_given = snap_count.is_some();
         let snap_count = snap_count.unwrap_or(SNAP_COUNT_DEFAULT).max(2);
-        Self { snap_count, is_count_given, snap_bytes, txns: 0, bytes: 0, chance: seed | 1 }
+        Self { snap_count, is_count_given, large_bytes: None, snap_bytes, txns: 0, bytes: 0, chance: seed | 1 }
     }
 
     /// Counts a batch. Returns whether a snapshot is due. `snapshot_bytes` is its size.
     pub(super) fn count(&mut self, txns: u64, bytes: u64, snapshot_bytes: impl FnOnce() -> u64) -> bool {
         self.txns += txns;
         self.bytes += bytes;
+        let snapshot_bytes = std::cell::LazyCell::new(snapshot_bytes);
         let half = self.snap_count / 2;
-        let by_count = self.txns > half + self.chance % half.max(1) && (self.is_count_given || self.bytes > snapshot_bytes());
+        let by_count = self.txns > half + self.chance % half.max(1) && (self.is_count_given || self.bytes > *snapshot_bytes);
         let by_bytes = self.snap_bytes.is_some_and(|limit| self.bytes > limit / 2 + self.chance % (limit / 2).max(1));
         if by_count || by_bytes {
+            if self.large_bytes.is_some_and(|large| *snapshot_bytes > large.max(self.bytes)) {
+                return false;
+            }
             (self.txns, self.bytes) = (0, 0);
             // A linear congruential generator is enough: the servers only have to differ.
             self.chance = self.chance.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1) >> 1;

@@ -1,12 +1,13 @@
 //! Snapshot of the tree, written slice by slice while requests go on.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::settings::DatabaseSettings;
-use crate::ids::Zxid;
+use crate::ids::{SessionId, Zxid};
 use crate::replica::Shared;
 use crate::storage::{Directories, FileSystem, Sections, SnapshotWriter, StorageError};
+use crate::tree::data_tree::DataTree;
 use crate::tree::digest::DIGEST_VERSION;
 use crate::tree::snapshot_walk::{SnapshotStart, WalkId, Walked};
 
@@ -34,13 +35,16 @@ impl SnapshotJob {
         start: SnapshotStart,
         head: Vec<u8>,
     ) -> Result<Self, StorageError> {
+        let sections = sections(settings, &start);
         let walk = TreeWalk { shared, id: start.walk };
         let writer = SnapshotWriter::new(Arc::clone(fs), directories.snap_dir(), start.zxid, settings.compression)?;
-        let sections = Sections {
-            digest: settings.with_digest.then_some((start.zxid, DIGEST_VERSION, start.digest as i64)),
-            last_zxid: settings.with_last_zxid.then_some(start.zxid),
-        };
         Ok(Self { walk: Some(walk), zxid: start.zxid, sections, writer, slice: head, slice_bytes: settings.slice_bytes })
+    }
+
+    /// The last txn in it.
+    #[must_use]
+    pub fn zxid(&self) -> Zxid {
+        self.zxid
     }
 
     /// Writes the next slice. Returns whether there are more.
@@ -49,7 +53,7 @@ impl SnapshotJob {
     /// When the disk refuses, or the tree was replaced.
     pub fn step(&mut self) -> Result<bool, StorageError> {
         let Some(walk) = &self.walk else { return Ok(false) };
-        let walked = walk.shared.tree.read().continue_snapshot(&walk.id, self.slice_bytes, &mut self.slice);
+        let walked = walk.advance(self.slice_bytes, &mut self.slice);
         match walked {
             Walked::More => {}
             Walked::Whole => self.walk = None,
@@ -70,10 +74,45 @@ impl SnapshotJob {
     }
 }
 
+fn sections(settings: &DatabaseSettings, start: &SnapshotStart) -> Sections {
+    Sections {
+        digest: settings.with_digest.then_some((start.zxid, DIGEST_VERSION, start.digest as i64)),
+        last_zxid: settings.with_last_zxid.then_some(start.zxid),
+    }
+}
+
+/// Writes a snapshot of a tree that is not shared.
+pub(crate) fn write_tree(
+    fs: &Arc<dyn FileSystem>,
+    dir: &Path,
+    settings: &DatabaseSettings,
+    tree: &mut DataTree,
+    sessions: &[(SessionId, i32)],
+) -> Result<PathBuf, StorageError> {
+    let mut slice = Vec::new();
+    let start = tree.begin_snapshot(sessions, &mut slice);
+    let mut writer = SnapshotWriter::new(Arc::clone(fs), dir, start.zxid, settings.compression)?;
+    let mut has_more = true;
+    while has_more {
+        has_more = tree.continue_snapshot(&start.walk, settings.slice_bytes, &mut slice) == Walked::More;
+        writer.write(&slice)?;
+        slice.clear();
+    }
+    drop(tree.end_snapshot(&start.walk));
+    writer.finish(sections(settings, &start))
+}
+
 /// A walk over the tree of one zxid. While it lives, the tree keeps the old form of each znode that changes and was not visited yet.
 pub(crate) struct TreeWalk {
     pub(crate) shared: Arc<Shared>,
     pub(crate) id: WalkId,
+}
+
+impl TreeWalk {
+    /// Appends about `bytes` of znodes. A disk store is read without the tree's lock.
+    pub(crate) fn advance(&self, bytes: usize, out: &mut Vec<u8>) -> Walked {
+        self.id.continue_unlocked(bytes, out).unwrap_or_else(|| self.shared.tree.read().continue_snapshot(&self.id, bytes, out))
+    }
 }
 
 impl Drop for TreeWalk {

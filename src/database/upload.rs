@@ -4,6 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::settings::DatabaseSettings;
+use super::store::DiskStore;
+use super::store_dir::Generation;
+use super::store_load::write_through;
 use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
 use crate::storage::{
@@ -18,6 +21,8 @@ pub(crate) struct Upload {
     pub(crate) tree: DataTree,
     /// The newest txn that the snapshot shows.
     pub(crate) last_zxid: Zxid,
+    /// Where the tree is, with a disk store.
+    pub(crate) generation: Option<Generation>,
 }
 
 /// Finds the newest zxid of all znodes: snapshots before ZooKeeper 3.9 do not tell their own.
@@ -38,9 +43,15 @@ impl SnapshotVisitor for Newest {
 
 impl Upload {
     /// Checks the whole file before it takes memory for the tree.
-    pub(crate) fn load(fs: &Arc<dyn FileSystem>, path: &Path, settings: &DatabaseSettings, seed: u64) -> Result<Self, String> {
+    pub(crate) fn load(
+        fs: &Arc<dyn FileSystem>,
+        path: &Path,
+        settings: &DatabaseSettings,
+        store: Option<&DiskStore>,
+        seed: u64,
+    ) -> Result<Self, String> {
         let explain = |error| match error {
-            StorageError::SnapshotDamaged { reason, .. } => {
+            StorageError::SnapshotDamaged { reason, .. } | StorageError::SnapshotNoTree { reason, .. } => {
                 format!("the body is not a whole snapshot ({reason}); send a snapshot file unchanged, as with curl --data-binary @FILE")
             }
             other => other.to_string(),
@@ -48,14 +59,18 @@ impl Upload {
         let (compression, mut newest) = (compression_of(fs.as_ref(), path).map_err(explain)?, Newest(0));
         let sections = read_snapshot(fs.as_ref(), path, compression, &mut newest).map_err(explain)?;
         let last_zxid = sections.last_zxid.unwrap_or_default().max(Zxid(newest.0));
-        let mut target = settings.empty_state(seed);
-        target.reset(true);
-        read_snapshot(fs.as_ref(), path, compression, &mut target).map_err(explain)?;
-        target.snapshot_loaded(last_zxid, None);
-        let (mut tree, _) = target.finish();
+        let (generation, (mut tree, _)) = if let Some(store) = store {
+            store.load_upload(path, compression, last_zxid).map(|(generation, state)| (Some(generation), state)).map_err(explain)?
+        } else {
+            let mut target = settings.empty_state(seed);
+            target.reset(true);
+            read_snapshot(fs.as_ref(), path, compression, &mut target).map_err(explain)?;
+            target.snapshot_loaded(last_zxid, None);
+            (None, target.finish())
+        };
         tree.set_fuzzy(false);
         tree.find("/").ok_or("the snapshot has no root znode")?;
-        Ok(Self { tree, last_zxid })
+        Ok(Self { tree, last_zxid, generation })
     }
 
     /// Writes the tree as a follower would receive it, and so under the same limit on a field.
@@ -66,6 +81,7 @@ impl Upload {
         settings: &DatabaseSettings,
         field_bytes_max: u32,
     ) -> Result<ReceivedSnapshot, String> {
+        write_through(&mut self.tree);
         let mut slice = Vec::new();
         let start = self.tree.begin_snapshot(&[], &mut slice);
         let mut receiver = SnapshotReceiver::new(Arc::clone(fs), directories.snap_dir(), start.zxid, settings.compression, field_bytes_max)

@@ -9,8 +9,9 @@ use clap::Args;
 
 use super::examine;
 use crate::console;
-use crate::storage::RealFileSystem;
+use crate::database::generation_number;
 use crate::storage::directory::{MARKER_NAME, VERSION_DIR, is_in_use};
+use crate::storage::{FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem};
 
 /// Makes the data directories of a new server.
 ///
@@ -42,7 +43,7 @@ pub fn initialize(arguments: &Initialize) -> ExitCode {
     if arguments.force {
         said.push_str("Force enabled, data/txnlog directories will be re-initialized\n");
     }
-    let code = match make(&storage.data_dir, &storage.data_log_dir, arguments) {
+    let code = match make_with_store(&storage.data_dir, &storage.data_log_dir, &storage.store_dir(), arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => return console::finish(format_args!("{said}{why}\n"), ExitCode::FAILURE),
     };
@@ -54,6 +55,21 @@ pub fn initialize(arguments: &Initialize) -> ExitCode {
         }
     }
     console::finish(said, code)
+}
+
+/// Of the store's directory only its own files go: it may be the root of a disk.
+fn make_with_store(data_dir: &Path, log_dir: &Path, store_dir: &Path, arguments: &Initialize) -> Result<(), String> {
+    let entries = store_dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    let parts: Vec<PathBuf> = entries.filter(|path| path.ends_with(IDENTITY_NAME) || generation_number(path).is_some()).collect();
+    let dir = store_dir.display();
+    if !parts.is_empty() && !arguments.force && !data_dir.join(VERSION_DIR).exists() {
+        return Err(format!("a disk store already exists at {dir} (or use --force to force re-initialization)"));
+    }
+    if !parts.is_empty() && arguments.force && matches!(RealFileSystem.lock(&store_dir.join(LOCK_NAME)), Ok(None)) {
+        return Err(format!("{dir} is in use by a running server: stop it first"));
+    }
+    make(data_dir, log_dir, arguments)?;
+    parts.iter().try_for_each(|path| remove(path)).map_err(|error| format!("cannot initialize {dir}: {error}"))
 }
 
 fn make(data_dir: &Path, log_dir: &Path, arguments: &Initialize) -> Result<(), String> {

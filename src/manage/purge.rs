@@ -23,6 +23,7 @@ EXAMPLES
   paddock purge /disk2/log /var/lib/zookeeper -n 3       dataLogDir first
 
 The newest COUNT undamaged snapshots stay, and every log file that one of them needs.
+With a disk store and no schedule of snapshots, at least COUNT log files before the store stay; older snapshots go.
 autopurge.purgeInterval in zoo.cfg does the same from within the server.";
 
 /// Removes old snapshots and logs. The server may be running.

@@ -24,8 +24,9 @@ EXAMPLES
   paddock snapshot compare backup/snapshot.1a data/version-2/snapshot.2b
   paddock snapshot summary data/version-2/snapshot.0 / --depth 1
   paddock snapshot convert data/version-2/snapshot.0 --to gz --output .
+  paddock snapshot take --config zoo.cfg
 
-The files may be of Paddock, or of ZooKeeper 3.4 to 3.9; plain, .gz or .snappy. A server may be running: nothing is locked or changed.
+The files may be of Paddock, or of ZooKeeper 3.4 to 3.9; plain, .gz or .snappy. A server may be running: only take changes its files.
 
 Exit codes: 0 all is well, 1 a file is damaged or the trees differ, 2 wrong arguments, 3 a file cannot be read or written.";
 
@@ -113,8 +114,10 @@ pub struct SnapshotArguments {
 pub enum SnapshotAction {
     /// Prints znodes and sessions, in the order of the file.
     Print(SnapshotPrint),
-    /// Checks every checksum, and that the znodes are a tree.
+    /// Checks every checksum, and that the znodes are a tree. Of a data directory, checks its disk store.
     Verify(Verify),
+    /// Writes a snapshot of a disk store beside its log, for the memory store or ZooKeeper. The server may be running.
+    Take(SnapshotTake),
     /// Compares two trees: data, ACL and stat of each znode.
     Compare(SnapshotCompare),
     /// Prints the number of znodes and the bytes of data below each znode.
@@ -130,6 +133,20 @@ pub enum SnapshotAction {
     /// Takes the arguments of ZooKeeper's SnapshotRecursiveSummary and prints what it prints.
     #[command(hide = true, disable_help_flag = true)]
     RecursiveSummary(JavaArguments),
+}
+
+/// Arguments of `paddock snapshot take`.
+#[derive(Args, Clone, Debug)]
+pub struct SnapshotTake {
+    /// The server's dataDir.
+    #[arg(value_name = "DIRECTORY", required_unless_present = "config", conflicts_with = "config")]
+    pub data_dir: Option<PathBuf>,
+    /// The server's zoo.cfg, for its directories and the form of its snapshots.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Print a JSON object.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Arguments of `paddock snapshot print`.

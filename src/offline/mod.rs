@@ -5,6 +5,7 @@
 mod args;
 mod compare;
 mod convert;
+mod disk_store;
 mod failure;
 mod java_comparer;
 mod java_log;
@@ -49,6 +50,7 @@ pub fn run_snapshot(arguments: &SnapshotArguments) -> ExitCode {
     run(prints, |fs, printer| match &arguments.action {
         SnapshotAction::Print(arguments) => snapshot_print::run(fs, arguments, printer),
         SnapshotAction::Verify(arguments) => verify::run_snapshots(fs, arguments, printer),
+        SnapshotAction::Take(arguments) => disk_store::take(fs, arguments, printer),
         SnapshotAction::Compare(arguments) => compare::run(fs, arguments, printer),
         SnapshotAction::Summary(arguments) => summary::run(fs, arguments, printer),
         SnapshotAction::Convert(arguments) => convert::run(fs, arguments, printer),

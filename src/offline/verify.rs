@@ -5,12 +5,14 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::args::Verify;
+use super::disk_store;
 use super::failure::{DAMAGED, OK, ToolError};
 use super::outline::Outline;
 use super::printer::{Printer, json_line, one_line};
 use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
 use crate::proto::txn::Txn;
+use crate::storage::directory::VERSION_DIR;
 use crate::storage::{
     FileSystem, LogEnd, LogEntry, LogReader, Sections, SnapshotAclEntry, SnapshotVisitor, StorageError, compression_of,
     parse_snapshot_name, read_snapshot,
@@ -233,8 +235,9 @@ pub(super) fn run_snapshots(fs: &dyn FileSystem, arguments: &Verify, printer: &m
     let mut code = OK;
     for file in &arguments.files {
         let name = file.to_string_lossy();
-        let (is_sound, text, value) = match snapshot(fs, file) {
-            Ok(facts) => (facts.digest_check != DigestCheck::Wrong, snapshot_text(&name, &facts), snapshot_json(&name, &facts)),
+        let (is_sound, text, value) = match (!file.join(VERSION_DIR).is_dir()).then(|| snapshot(fs, file)).transpose() {
+            Ok(None) => disk_store::verify(fs, file)?,
+            Ok(Some(facts)) => (facts.digest_check != DigestCheck::Wrong, snapshot_text(&name, &facts), snapshot_json(&name, &facts)),
             Err(StorageError::SnapshotDamaged { offset, reason, .. }) => {
                 let text = format!("{}: DAMAGED at byte {offset} of the uncompressed content: {}\n", one_line(&name), one_line(&reason));
                 (false, text, json!({ "file": name, "isSound": false, "offset": offset, "reason": reason }))

@@ -32,6 +32,15 @@ impl Restored {
         Self { seed, rules, digest_enabled, tree, sessions: BTreeMap::new(), promised: None, digest_mismatches: 0, succeeded: None }
     }
 
+    /// Goes on from the state of a disk store.
+    pub(crate) fn with_state(self, tree: DataTree, sessions: Vec<(SessionId, i32)>) -> Self {
+        Self { tree, sessions: sessions.into_iter().collect(), ..self }
+    }
+
+    pub(crate) fn tree_mut(&mut self) -> &mut DataTree {
+        &mut self.tree
+    }
+
     /// Clears the state, so that nothing of an earlier attempt remains.
     pub fn reset(&mut self, for_snapshot: bool) {
         *self = Self::new(self.seed, self.rules, self.digest_enabled);
@@ -50,13 +59,18 @@ impl Restored {
     /// # Errors
     /// When no server assigns such an id.
     pub fn acl(&mut self, id: i64, entries: Vec<(i32, Option<String>, Option<String>)>) -> Result<(), String> {
+        let (AclId(number), entries) = Self::acl_of_snapshot(id, entries)?;
+        self.tree.acls_mut().put(number, entries);
+        Ok(())
+    }
+
+    pub(crate) fn acl_of_snapshot(id: i64, entries: Vec<(i32, Option<String>, Option<String>)>) -> Result<(AclId, Vec<AclEntry>), String> {
         let entry = |(perms, scheme, id): (i32, Option<String>, Option<String>)| AclEntry {
             perms,
             who: Identity { scheme: scheme.unwrap_or_default(), id: id.unwrap_or_default() },
         };
-        let AclId(number) = AclId::from_disk(id).filter(|&id| id != AclId::OPEN).ok_or_else(|| format!("ACL id {id} is out of range"))?;
-        self.tree.acls_mut().put(number, entries.into_iter().map(entry).collect());
-        Ok(())
+        let id = AclId::from_disk(id).filter(|&id| id != AclId::OPEN).ok_or_else(|| format!("ACL id {id} is out of range"))?;
+        Ok((id, entries.into_iter().map(entry).collect()))
     }
 
     /// A znode of the snapshot.
@@ -76,6 +90,11 @@ impl Restored {
         self.tree.set_last_zxid(zxid);
         // A leader may have written a snapshot without a digest while it applied later txns.
         self.tree.set_fuzzy(digest.is_none());
+        self.expect_digest(zxid, digest);
+    }
+
+    /// Notes the digest in the snapshot of `zxid`.
+    pub(crate) fn expect_digest(&mut self, zxid: Zxid, digest: Option<(Zxid, i32, i64)>) {
         self.promised = digest
             .filter(|&(at, version, value)| version == crate::tree::digest::DIGEST_VERSION && at >= zxid && !is_blank(at, value))
             .map(|(at, _, digest)| (at, digest as u64));

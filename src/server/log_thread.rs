@@ -160,9 +160,11 @@ impl LogThread {
         tracing::info!(%zxid, is_refused = matches!(answer, zab::Input::InstallationRefused(_)), "snapshot of the leader installed");
         self.node.reload(state);
         // The received snapshot has no digest, and a Java leader's is not of a single zxid: one of our own replaces it once this server
-        // serves.
+        // serves. A disk store has both.
         drop(paused);
-        self.snapshots.start(&self.node);
+        if self.snapshots.store.is_none() {
+            self.snapshots.start(&self.node);
+        }
         self.tell(answer);
         Ok(())
     }

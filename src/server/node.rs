@@ -199,7 +199,8 @@ impl Node {
         let zxid = start.zxid;
         let walk = TreeWalk { shared: Arc::clone(&self.shared), id: start.walk };
         if let Some(ensemble) = &self.ensemble {
-            ensemble.keep(link, LearnerSnapshot { walk, zxid, head, slice_bytes: SNAPSHOT_SLICE_BYTES });
+            let view_opened = self.shared.tree.read().engine().map(|_| std::time::Instant::now());
+            ensemble.keep(link, LearnerSnapshot { walk, zxid, head, slice_bytes: SNAPSHOT_SLICE_BYTES, view_opened });
             self.inbox.lock().push(Input::Zab(zab::Input::SnapshotTaken(link, zxid)));
         }
     }

@@ -38,7 +38,8 @@ pub(super) fn check(node: &Node) -> Result<RestorePoint, RestoreError> {
 
 /// Restores a file, and blocks until that is durable on a quorum. Returns the last zxid in it, and the folder of the old data.
 pub(super) fn run(node: &Node, snapshots: &Snapshots, settings: &Settings, path: &Path) -> Result<(Zxid, PathBuf), RestoreError> {
-    let mut upload = Upload::load(&snapshots.fs, path, &snapshots.settings, fastrand::u64(..)).map_err(RestoreError::Failed)?;
+    let mut upload = Upload::load(&snapshots.fs, path, &snapshots.settings, snapshots.store.as_deref(), fastrand::u64(..))
+        .map_err(RestoreError::Failed)?;
     let (point, last) = (check(node)?, upload.last_zxid);
     if last.epoch() > EPOCH_MAX {
         return Err(RestoreError::Failed(format!("the snapshot ends in {last}, and too few zxids would be left after it")));
@@ -49,8 +50,14 @@ pub(super) fn run(node: &Node, snapshots: &Snapshots, settings: &Settings, path:
     upload.tree.set_last_zxid(zxid);
     let field_bytes_max = u32::try_from(peers::data_bytes_max(&settings.limits)).unwrap_or(u32::MAX);
     let file = upload.write(&snapshots.fs, &snapshots.directories, &snapshots.settings, field_bytes_max).map_err(RestoreError::Failed)?;
+    if snapshots.store.is_some() {
+        // The old data is kept as snapshots and log.
+        let taken = snapshots.take(node).map_err(|error| RestoreError::Failed(format!("the old data cannot be kept: {error}")))?;
+        taken.ok_or(RestoreError::Refused("the leader changed meanwhile; try again"))?;
+    }
     let (done, result) = channel();
-    node.log.lock().restore = Some(Box::new(Prepared { point, epoch: last.epoch(), file, tree: upload.tree, done }));
+    node.log.lock().restore =
+        Some(Box::new(Prepared { point, epoch: last.epoch(), file, tree: upload.tree, generation: upload.generation, done }));
     node.log_wakes.notify_one();
     let ReplacedData { kept, reload_count, .. } =
         result.recv().map_err(|_| RestoreError::Failed("the server is stopping".to_owned()))??;
@@ -85,13 +92,13 @@ impl Prepared {
     ///
     /// A disk that fails during the installation ends the process here, before the replica can acknowledge more of the old history.
     pub(super) fn replace(self: Box<Self>, node: &Node, replica: &mut Replica, journal: &mut Journal) {
-        let Self { point, epoch, file, tree, done } = *self;
+        let Self { point, epoch, file, tree, generation, done } = *self;
         let zxid = file.zxid();
         if replica.restore_point().as_ref() != Ok(&point) {
             let _ = done.send(Err(RestoreError::Refused("the leader or the members changed meanwhile; try again")));
             return;
         }
-        let installed = journal.restore(file, epoch).unwrap_or_else(|error| fatal(&error));
+        let installed = journal.restore(file, generation, epoch).unwrap_or_else(|error| fatal(&error));
         let replaced = installed.map(|kept| {
             tracing::warn!(%zxid, kept = %kept.display(), "a snapshot has replaced all data, and all sessions have ended");
             let old_tree = node.restore(replica, tree, epoch);

@@ -5,6 +5,7 @@ use std::sync::mpsc::Sender;
 
 use thiserror::Error;
 
+use crate::database::Generation;
 use crate::ids::Epoch;
 use crate::storage::ReceivedSnapshot;
 use crate::tree::data_tree::DataTree;
@@ -30,6 +31,7 @@ pub(super) struct Prepared {
     pub(super) epoch: Epoch,
     pub(super) file: ReceivedSnapshot,
     pub(super) tree: DataTree,
+    pub(super) generation: Option<Generation>,
     pub(super) done: Sender<Result<ReplacedData, RestoreError>>,
 }
 

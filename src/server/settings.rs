@@ -119,7 +119,7 @@ fn prealloc_size_bytes(configured: u64) -> u64 {
     configured.min(PREALLOC_SIZE_BYTES_MAX)
 }
 
-pub(super) fn database(settings: &Settings) -> DatabaseSettings {
+pub(crate) fn database(settings: &Settings) -> DatabaseSettings {
     let storage = &settings.storage;
     DatabaseSettings {
         log: TxnLogOptions {

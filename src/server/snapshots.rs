@@ -3,14 +3,17 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex};
 
 use super::node::Node;
-use crate::database::{DatabaseSettings, SnapshotJob};
+use crate::database::{DatabaseSettings, DiskStore, SnapshotJob};
 use crate::ids::Zxid;
 use crate::storage::{Directories, FileSystem, StorageError, list_snapshots};
+
+/// Time between two looks whether the engine has taken the txns of a snapshot.
+const BRAKE_POLL: Duration = Duration::from_millis(10);
 
 /// State of the thread.
 #[derive(Debug, Default)]
@@ -32,6 +35,8 @@ pub(super) struct Snapshots {
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) directories: Arc<Directories>,
     pub(super) settings: Arc<DatabaseSettings>,
+    /// `None` with the memory store.
+    pub(super) store: Option<Arc<DiskStore>>,
     work: Arc<Mutex<Work>>,
     ended: Arc<Condvar>,
 }
@@ -48,7 +53,7 @@ impl Drop for Paused {
 impl Snapshots {
     /// Snapshots are not allowed yet.
     pub(super) fn new(fs: Arc<dyn FileSystem>, directories: Arc<Directories>, settings: Arc<DatabaseSettings>) -> Self {
-        Self { fs, directories, settings, work: Arc::default(), ended: Arc::default() }
+        Self { fs, directories, settings, store: None, work: Arc::default(), ended: Arc::default() }
     }
 
     /// Allows snapshots: every applied txn is committed from now on. Takes the snapshot that was requested before.
@@ -161,14 +166,17 @@ impl Snapshots {
                 return Ok(None);
             }
         }
-        job.finish().map(Some)
+        let Some(store) = &self.store else { return job.finish().map(Some) };
+        let is_unwritten = || node.shared.tree.read().disk_figures().is_some_and(|figures| figures.written_zxid < job.zxid());
+        while is_unwritten() && matches!(*self.work.lock(), Work { is_allowed: true, is_cancelled: false, .. }) {
+            thread::sleep(BRAKE_POLL);
+        }
+        store.finish_snapshot(job).map(Some)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::super::testing::TestNode;
     use super::*;
     use crate::storage::RealFileSystem;

@@ -32,10 +32,10 @@ use super::reload::{Reloader, Source};
 use super::signals::{handle_other_signals, reload_on, reload_signal, stop_signals};
 use super::snapshots::Snapshots;
 use super::view::NodeView;
-use super::{http, notify, open_files, purge, settings, timers};
+use super::{disk_store, http, notify, open_files, purge, settings, timers};
 use crate::admin::CommandResponder;
 use crate::config::{Loaded, Settings, Values};
-use crate::database::{self, DatabaseSettings, Journal, RestoredDatabase};
+use crate::database::{self, DatabaseSettings, DiskStore, Journal, RestoredDatabase};
 use crate::net::peers;
 use crate::net::{Connection, Context, Fetcher, ReservedPort};
 use crate::replica::{Replica, Shared};
@@ -98,6 +98,7 @@ struct Data {
 /// State read back from disk.
 struct RecoveredData {
     database: RestoredDatabase,
+    store: Option<Arc<DiskStore>>,
     /// Epochs and history of a member of an ensemble.
     member: Option<zab::Recovered>,
     /// Keys the hashes, so that clients cannot collide keys on purpose.
@@ -115,6 +116,7 @@ struct Server {
 
 /// Reserves the client port before the data is touched: a process that listens there, perhaps a ZooKeeper server, may be using the data.
 fn open(settings: &Settings) -> Result<(ClientPorts<ReservedPort>, Data), StartError> {
+    disk_store::check_available(settings)?;
     let ports = ClientPorts::reserve(settings)?;
     let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
     let storage = &settings.storage;
@@ -124,14 +126,18 @@ fn open(settings: &Settings) -> Result<(ClientPorts<ReservedPort>, Data), StartE
 
 fn recover(data: &Data, settings: &Settings, started: Instant) -> Result<RecoveredData, StartError> {
     let seed = random_seed();
-    let mut database = database::restore(&data.fs, &data.directories, &data.settings, seed)?;
+    let (store, mut database) = if settings.storage.store.on_disk {
+        disk_store::restore(&data.fs, &data.directories, &data.settings, settings, seed).map(|(store, database)| (Some(store), database))?
+    } else {
+        (None, database::restore(&data.fs, &data.directories, &data.settings, seed)?)
+    };
     let may_begin = may_begin(data, settings, database.is_empty())?;
     report_recovery(&database, &data.directories, started);
     let member = match settings.ensemble.is_member {
         true => Some(join::recovered(data.fs.as_ref(), &data.directories, &mut database, may_begin)?),
         false => None,
     };
-    Ok(RecoveredData { database, member, seed })
+    Ok(RecoveredData { database, store, member, seed })
 }
 
 /// Whether an empty database may be created, if none was found. If not, a standalone server does not start, and a member of an ensemble has
@@ -171,14 +177,15 @@ fn report_recovery(database: &RestoredDatabase, directories: &Directories, start
 
 fn assemble(
     data: Data,
-    RecoveredData { database, member, seed }: RecoveredData,
+    RecoveredData { database, store, member, seed }: RecoveredData,
     settings: &Settings,
     runtime: &Handle,
     started: Instant,
 ) -> Result<Server, StartError> {
     let report = database.report.clone();
     let is_missing = member.as_ref().is_some_and(|member| member.is_uninitialized);
-    let snapshots = Snapshots::new(Arc::clone(&data.fs), Arc::clone(&data.directories), Arc::clone(&data.settings));
+    let mut snapshots = Snapshots::new(Arc::clone(&data.fs), Arc::clone(&data.directories), Arc::clone(&data.settings));
+    snapshots.store.clone_from(&store);
     let ensemble = member.is_some().then(|| {
         let history = join::history_reader(&data.fs, &data.directories, settings);
         Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())
@@ -186,7 +193,14 @@ fn assemble(
     let node = new_node(settings, seed, database, member, ensemble)?;
     node.stats.add_start(started.elapsed().as_millis() as u64, report.txn_count);
     take_first_snapshot(&node, &data, &snapshots, settings, &report, is_missing)?;
-    let journal = Journal::new(Arc::clone(&data.fs), &data.directories, &data.settings, report.last_zxid, seed);
+    let mut journal = Journal::new(Arc::clone(&data.fs), &data.directories, &data.settings, report.last_zxid, seed);
+    if let Some(store) = store {
+        if report.snapshot.is_none() {
+            store.flush()?;
+        }
+        journal = journal.with_store(Arc::clone(&store));
+        disk_store::start(store, Arc::clone(&node), snapshots.clone(), settings)?;
+    }
     let received_snapshots = node.ensemble.as_ref().map(|_| {
         let field_bytes_max = u32::try_from(peers::data_bytes_max(&settings.limits)).unwrap_or(u32::MAX);
         Arc::new(ReceivedSnapshots::new(Arc::clone(&data.fs), Arc::clone(&data.directories), data.settings.compression, field_bytes_max))
@@ -239,7 +253,9 @@ fn take_first_snapshot(
     is_missing: bool,
 ) -> Result<(), StorageError> {
     let (fs, is_member) = (data.fs.as_ref(), settings.ensemble.is_member);
-    let needs_snapshot = report.needs_snapshot(is_member) && !is_missing;
+    // A flush does for a disk store what a snapshot behind a replay does for the memory store.
+    let on_disk = snapshots.store.is_some();
+    let needs_snapshot = report.needs_snapshot(is_member || on_disk) && !is_missing;
     if needs_snapshot || report.txn_count > 0 {
         let write = || if needs_snapshot { snapshots.write(node).map(drop) } else { data.directories.check_room(fs) };
         write().or_else(|error| purge::make_room(error, fs, &data.directories, &settings.storage).and_then(|()| write()))?;
@@ -247,7 +263,7 @@ fn take_first_snapshot(
     if !is_member {
         // Every txn that a standalone server has applied is committed.
         snapshots.allow(node);
-    } else if report.txn_count > 0 {
+    } else if report.txn_count > 0 && !on_disk {
         // It is taken once this server serves: until then the replayed txns may be uncommitted.
         snapshots.start(node);
     }
@@ -350,12 +366,15 @@ async fn serve(
 }
 
 impl Server {
-    /// Writes what is queued for the log, and ends the log thread.
+    /// Writes what is queued for the log, ends the log thread, and flushes a disk store.
     fn stop(self) {
         self.node.log.lock().is_stopping = true;
         self.node.log_wakes.notify_one();
         if self.log_thread.join().is_err() {
             tracing::error!("the log thread ended in a panic");
+        }
+        if let Some(Err(error)) = self.snapshots.store.as_ref().map(|store| store.flush()) {
+            fatal(&error);
         }
         self.node.audit.server_stopped();
         tracing::info!("stopped");

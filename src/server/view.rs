@@ -286,7 +286,9 @@ impl ServerView for NodeView {
 
     fn directory_sizes(&self) -> DirectorySizes {
         let size = |dir| size_bytes(self.fs.as_ref(), dir).unwrap_or(0);
-        DirectorySizes { data_dir_bytes: size(&self.snap_dir), log_dir_bytes: size(&self.log_dir) }
+        let engine = self.node.shared.tree.read().engine().cloned();
+        let store_bytes = engine.map_or(0, |engine| engine.figures().disk_bytes);
+        DirectorySizes { data_dir_bytes: size(&self.snap_dir) + store_bytes, log_dir_bytes: size(&self.log_dir) }
     }
 
     fn quotas(&self) -> Vec<QuotaView> {

@@ -9,6 +9,7 @@ use super::files_lock::FilesLock;
 use super::fs::{File, FileSystem};
 use super::log_reader::{LogReader, last_txn};
 use super::names::{LOCK_NAME, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, list_logs, list_snapshots};
+use super::store_link::StoreLink;
 use super::whole_file;
 
 /// Directory of the only format there is, below `dataDir` and `dataLogDir`.
@@ -85,7 +86,7 @@ impl Directories {
 fn check_log_dir(fs: &dyn FileSystem, data_dir: &Path, snap_dir: &Path, log_dir: &Path) -> Result<(), StorageError> {
     let exists = |path: &Path| fs.exists(path).context("look for", path);
     let lock = snap_dir.join(LOCK_NAME);
-    if !exists(&lock)? || list_snapshots(fs, snap_dir)?.is_empty() {
+    if !exists(&lock)? || (list_snapshots(fs, snap_dir)?.is_empty() && StoreLink::in_use(fs, snap_dir)?.is_none()) {
         return Ok(());
     }
     let before = noted_log_dir(fs, &lock, data_dir)?.unwrap_or_else(|| snap_dir.to_path_buf());
@@ -145,6 +146,13 @@ fn noted_log_dir(fs: &dyn FileSystem, lock: &Path, data_dir: &Path) -> Result<Op
     Ok((!is_copy).then(|| Path::new(log_dir).join(VERSION_DIR)))
 }
 
+/// The `dataLogDir` with which a Paddock server has last used the data directory.
+pub(crate) fn log_dir_of_last_run(fs: &dyn FileSystem, data_dir: &Path) -> Result<PathBuf, StorageError> {
+    let lock = data_dir.join(VERSION_DIR).join(LOCK_NAME);
+    let noted = if fs.exists(&lock).context("look for", &lock)? { noted_log_dir(fs, &lock, data_dir)? } else { None };
+    Ok(noted.as_deref().and_then(Path::parent).unwrap_or(data_dir).to_path_buf())
+}
+
 /// Whether a Paddock server uses the data directory.
 ///
 /// # Errors
@@ -154,7 +162,8 @@ pub fn is_in_use(fs: &dyn FileSystem, data_dir: &Path) -> Result<bool, StorageEr
     Ok(fs.exists(&lock).context("look for", &lock)? && fs.lock(&lock).context("lock", &lock)?.is_none())
 }
 
-fn open_one(fs: &dyn FileSystem, dir: &Path, create: bool) -> Result<Box<dyn File>, StorageError> {
+/// Opens or creates a directory, and locks it.
+pub(crate) fn open_one(fs: &dyn FileSystem, dir: &Path, create: bool) -> Result<Box<dyn File>, StorageError> {
     let missing = missing_ancestors(fs, dir)?;
     if !missing.is_empty() {
         if !create {

@@ -322,9 +322,36 @@ pub enum StorageError {
         /// The log file.
         path: PathBuf,
     },
+    /// A disk store cannot be used with these files.
+    #[error("disk store {path}: {problem}. {advice}")]
+    Store {
+        /// Its directory, or one of its files.
+        path: PathBuf,
+        /// What was found, and what was expected.
+        problem: String,
+        /// What to do.
+        advice: String,
+    },
+    /// The checksums of a snapshot are right, but no disk store can be built from it.
+    #[error("the snapshot of {zxid} is not a tree: {reason}. Move it away, so that an older one is used, or restore a backup")]
+    SnapshotNoTree {
+        /// The zxid of the snapshot.
+        zxid: Zxid,
+        /// The znode that does not fit.
+        reason: String,
+    },
 }
 
 impl StorageError {
+    pub(crate) fn store(path: &Path, problem: &str, advice: &str) -> Self {
+        Self::Store { path: path.to_path_buf(), problem: problem.to_owned(), advice: advice.to_owned() }
+    }
+
+    pub(crate) fn newer_store(path: &Path, format: u64) -> Self {
+        let problem = format!("found format {format} of a newer version of Paddock, expected format {}", crate::tree::disk::FORMAT_VERSION);
+        Self::store(path, &problem, "Start that version; or let it take a snapshot, and remove the store and version-2/paddock.store")
+    }
+
     /// An error of the system, with the operation and the file it was about.
     pub(crate) fn io(operation: &'static str, path: &Path, source: io::Error) -> Self {
         Self::Io { operation, path: path.to_path_buf(), source: Arc::new(source) }

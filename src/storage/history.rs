@@ -13,11 +13,18 @@ use super::fs::FileSystem;
 use super::log_reader::{LogEnd, LogEntry, LogReader};
 use super::mark::read_mark;
 use super::names::{is_bridged, list_logs, list_snapshots};
+use super::store_link::StoreLink;
 use crate::ids::Zxid;
 use crate::zab::{HistorySlice, follows};
 
 /// Number of places in the log that are remembered: one for each learner that is catching up.
 const PLACES_MAX: usize = 32;
+
+/// Size from which a learner may lose its link while it loads a snapshot into a disk store. It must then get what was logged meanwhile, or
+/// it would load one snapshot after the other.
+const SLOW_SNAPSHOT_BYTES: u64 = 64 << 20;
+/// Most bytes of log that are read in the place of such a snapshot. A learner keeps their znodes in memory until it is in step.
+const BEHIND_STORE_BYTES_MAX: u64 = 2 << 30;
 
 /// Limits of a read.
 #[derive(Clone, Copy, Debug)]
@@ -184,6 +191,14 @@ impl HistoryReader {
 
     /// Bytes of log worth reading: a part of the size of the snapshot that is sent otherwise.
     fn bytes_max(&self) -> Result<u64, StorageError> {
+        if let Some(link) = StoreLink::in_use(self.fs.as_ref(), &self.snap_dir)?.filter(|_| self.settings.size_factor > 0.0) {
+            let share = (link.snapshot_bytes as f64 * self.settings.size_factor) as u64;
+            return Ok(if link.snapshot_bytes > SLOW_SNAPSHOT_BYTES {
+                share.max(link.snapshot_bytes * 2).min(BEHIND_STORE_BYTES_MAX)
+            } else {
+                share
+            });
+        }
         let Some(newest) = list_snapshots(self.fs.as_ref(), &self.snap_dir)?.into_iter().next() else { return Ok(0) };
         let path = self.snap_dir.join(newest.name);
         Ok((self.fs.len(&path).context("stat", &path)? as f64 * self.settings.size_factor) as u64)

@@ -48,12 +48,22 @@ impl ReceivedSnapshot {
     ///
     /// # Errors
     /// When the disk refuses. Either the old history is still there then, or the next start completes the installation.
-    pub fn install(mut self, options: &RecoveryOptions) -> Result<(), StorageError> {
+    pub fn install(self, options: &RecoveryOptions) -> Result<(), StorageError> {
+        self.install_with(options, &mut || Ok(()))
+    }
+
+    /// As [`Self::install`]. `switch` is called when the new history counts, before anything of the old one is removed.
+    pub(crate) fn install_with(
+        mut self,
+        options: &RecoveryOptions,
+        switch: &mut dyn FnMut() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         let (fs, zxid, compression) = (Arc::clone(&self.fs), self.zxid, self.compression);
         let path = options.snap_dir.join(install_name(zxid, compression));
         fs.rename(&self.path, &path).context("rename", &self.path)?;
         self.is_installed = true;
         fs.sync_dir(&options.snap_dir).context("sync", &options.snap_dir)?;
+        switch()?;
         carry_out(fs.as_ref(), options, zxid, compression)
     }
 }

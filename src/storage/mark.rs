@@ -46,7 +46,7 @@ pub(super) fn read_mark(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Mark>,
 ///
 /// # Errors
 /// When a file is there and cannot be read.
-pub(super) fn is_of_other_files(fs: &dyn FileSystem, dir: &Path) -> Result<bool, StorageError> {
+pub(crate) fn is_of_other_files(fs: &dyn FileSystem, dir: &Path) -> Result<bool, StorageError> {
     let path = dir.join(MARK_NAME);
     if !fs.exists(&path).context("look for", &path)? {
         return Ok(false);

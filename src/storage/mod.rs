@@ -3,6 +3,7 @@
 //! Contract: txns for which [`TxnLog::commit`] has returned survive any crash; a failed commit is final. A snapshot exists under its
 //! name only when it is whole and durable. After each create, rename and remove the directory is synced too.
 
+pub(crate) mod behind_store;
 pub mod directory;
 pub mod epoch_file;
 mod error;
@@ -23,7 +24,10 @@ mod replay;
 mod snapshot;
 mod snapshot_codec;
 mod snapshot_copy;
+pub(crate) mod snapshot_request;
 mod snapshot_stream;
+mod store_identity;
+mod store_link;
 mod stream_parser;
 #[cfg(test)]
 mod tests;
@@ -40,6 +44,8 @@ pub use history::{HistoryReader, HistoryReaderSettings};
 pub use install::ReceivedSnapshot;
 pub use layout::log_header;
 pub use log_reader::{LogEnd, LogEntry, LogHeader, LogReader, RawEntry, RawRecord};
+pub(crate) use mark::is_of_other_files;
+pub(crate) use names::log_name;
 pub use names::{LOCK_NAME, MARK_NAME, SnapshotName, list_logs, list_snapshots, parse_snapshot_name, snapshot_name};
 pub use purge::purge;
 pub use recovery::{RecoveryOptions, RecoveryReport, Restore, inspect, rebuild, recover};
@@ -48,5 +54,7 @@ pub use snapshot::{Sections, SnapshotAclEntry, SnapshotVisitor, SnapshotWriter, 
 pub use snapshot_codec::{Compression, compression_of};
 pub use snapshot_copy::copy_snapshot;
 pub use snapshot_stream::{ReceiveError, Received, SnapshotReceiver, put_signature};
+pub(crate) use store_identity::{IDENTITY_NAME, StoreIdentity};
+pub use store_link::{Anchor, STORE_LINK_NAME, StoreLink};
 pub use truncate::{Truncation, truncate, truncate_and_rebuild};
 pub use txn_log::{CommitStats, TxnLog, TxnLogOptions};

@@ -92,6 +92,12 @@ pub fn parse_truncate_name(name: &str) -> Option<Zxid> {
     parse_hex(name.strip_prefix(TRUNCATE_PREFIX)?.strip_prefix('.')?)
 }
 
+/// The zxid in the name of a snapshot that is being written.
+#[must_use]
+pub fn parse_temporary_snapshot_name(name: &str) -> Option<Zxid> {
+    parse_hex(name.strip_prefix(TEMPORARY_PREFIX)?.strip_prefix('.')?.strip_suffix(TEMPORARY_SUFFIX)?)
+}
+
 fn parse_compressed(name: &str, prefix: &str) -> Option<(Zxid, Compression)> {
     let rest = name.strip_prefix(prefix)?.strip_prefix('.')?;
     let (hex, compression) = match rest.split_once('.') {

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::behind_store;
 use super::error::StorageError;
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
@@ -10,7 +11,7 @@ use super::replacement;
 use super::snapshot::is_sound;
 
 /// Keeps the newest `retain` undamaged snapshots and the log files since the oldest of them, and returns the removed files. Damaged
-/// snapshots do not count, so the older files that replace them are kept.
+/// snapshots do not count, so the older files that replace them are kept. Behind a disk store that writes no snapshots the log goes too.
 ///
 /// Reading the snapshots may take long. Files are removed under the lock `files`, which truncations and installations hold too, and only if
 /// the snapshots to be kept are still there and the history is not being replaced: the next start then completes that.
@@ -18,6 +19,21 @@ use super::snapshot::is_sound;
 /// # Errors
 /// When a directory cannot be listed, a snapshot not read, or a file not removed.
 pub fn purge(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, retain: usize, files: &FilesLock) -> Result<Vec<PathBuf>, StorageError> {
+    let mut removed = purge_by_snapshots(fs, snap_dir, log_dir, retain, files)?;
+    removed.extend(behind_store::purge(fs, snap_dir, log_dir, retain, files)?);
+    Ok(removed)
+}
+
+fn purge_by_snapshots(
+    fs: &dyn FileSystem,
+    snap_dir: &Path,
+    log_dir: &Path,
+    retain: usize,
+    files: &FilesLock,
+) -> Result<Vec<PathBuf>, StorageError> {
+    if list_snapshots(fs, snap_dir)?.len() < retain {
+        return Ok(Vec::new());
+    }
     let kept = newest_sound(fs, snap_dir, &list_snapshots(fs, snap_dir)?, retain)?;
     let Some(oldest_kept) = kept.last().filter(|_| kept.len() == retain).map(|snapshot| snapshot.zxid) else { return Ok(Vec::new()) };
     let files = files.lock()?;

@@ -82,16 +82,21 @@ impl RecoveryReport {
 /// When something durable is missing or damaged; the message says where, and what to do.
 pub fn recover(fs: &Arc<dyn FileSystem>, options: &RecoveryOptions, target: &mut impl Restore) -> Result<RecoveryReport, StorageError> {
     let fs = fs.as_ref();
+    prepare(fs, options)?;
+    let (mut recovered, clean_up) = read_back(fs, options, target)?;
+    recovered.cut_bytes = clean_up.cut_bytes(fs)?;
+    clean_up.run(fs, &options.log_dir)?;
+    Ok(recovered)
+}
+
+/// The repairs before anything is read.
+pub(super) fn prepare(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
     check_places(fs, options)?;
     replacement::complete(fs, options)?;
     for dir in [&options.snap_dir, &options.log_dir] {
         remove_left_overs(fs, dir)?;
     }
-    sync_directories(fs, options)?;
-    let (mut recovered, clean_up) = read_back(fs, options, target)?;
-    recovered.cut_bytes = clean_up.cut_bytes(fs)?;
-    clean_up.run(fs, &options.log_dir)?;
-    Ok(recovered)
+    sync_directories(fs, options)
 }
 
 /// Reads into `target` what [`recover`] would find, and changes nothing: a torn end of the log is left out, not cut off. The result is of

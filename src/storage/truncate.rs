@@ -13,6 +13,7 @@ use super::recovery::{RecoveryOptions, RecoveryReport, Restore, rebuild};
 use super::replacement::{conclude, mark_end, remove_logs_above, remove_snapshots};
 use super::replay::{needed_logs, replay_to};
 use super::snapshot::Nothing;
+use super::store_link::StoreLink;
 use crate::ids::Zxid;
 
 /// Result of a truncation.
@@ -59,7 +60,7 @@ pub fn truncate(fs: &dyn FileSystem, options: &RecoveryOptions, to: Zxid) -> Res
 }
 
 /// Damage below a newer snapshot does not matter to a start. Then the truncation is refused, and the error is only logged.
-fn decide(
+pub(super) fn decide(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,
     to: Zxid,
@@ -100,6 +101,7 @@ pub(super) fn carry_out(fs: &dyn FileSystem, options: &RecoveryOptions, to: Zxid
 /// Cuts every file that a start reads behind its last record up to `to`.
 fn cut_logs(fs: &dyn FileSystem, options: &RecoveryOptions, to: Zxid) -> Result<(), StorageError> {
     let base = list_snapshots(fs, &options.snap_dir)?.first().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
+    let base = StoreLink::in_use(fs, &options.snap_dir)?.map_or(base, |link| link.durable.min(to).max(base));
     let logs = list_logs(fs, &options.log_dir)?;
     for (_, name) in needed_logs(fs, options, &logs, base)? {
         let mut log = LogReader::open(fs, &options.log_dir.join(name))?;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::acl::{AclEntry, AclId, AclList, AclTable, Identity, perms};
-use super::disk::DiskStore;
+use super::disk::DiskState;
 use super::path;
 use super::quota::{self, QuotaIndex, StatsTrack};
 use super::snapshot_walk::{self, Frozen};
@@ -31,7 +31,7 @@ pub struct DataTree {
     /// All znodes, or those that a disk store has cached.
     pub(super) store: Store,
     /// `None` for the memory store.
-    pub(super) disk: Option<Box<DiskStore>>,
+    pub(super) disk: Option<Box<DiskState>>,
     pub(super) acls: AclTable,
     /// Snapshots in progress.
     pub(super) walks: Mutex<Vec<Frozen>>,
@@ -72,7 +72,7 @@ pub(super) fn is_long_list(count: u32, names_bytes: u64) -> bool {
     count > CHILDREN_PER_QUICK_LIST_MAX || names_bytes >> 10 > LONG_NAMES_KIB_PER_QUICK_LIST_MAX.into()
 }
 
-pub(super) fn data_len(store: &Store, disk: Option<&DiskStore>, id: NodeId) -> usize {
+pub(super) fn data_len(store: &Store, disk: Option<&DiskState>, id: NodeId) -> usize {
     match disk {
         None => store.data(id).map_or(0, <[u8]>::len),
         Some(disk) => disk.slots[id].data_len as usize,

@@ -64,11 +64,15 @@ fn replace(member: &Member, plan: &Plan, target: Target) -> Vec<String> {
     };
     let id = member.id.map_or_else(|| member.address.clone(), |id| id.to_string());
     let role = member.mode().unwrap_or("role unknown");
-    vec![
+    let mut steps = vec![
         format!("on {name}, {role}: {stop}, and wait until it has ended"),
         format!("on {name}: {start}    as the same user, with the same files"),
         format!("paddock migrate verify {servers} --member {id}{option}"),
-    ]
+    ];
+    if matches!(target, Target::Java) && member.number("paddock_store_disk_bytes").is_some() {
+        steps.insert(1, format!("on {name}: paddock snapshot take --config {config}    its znodes are in a disk store"));
+    }
+    steps
 }
 
 #[cfg(test)]

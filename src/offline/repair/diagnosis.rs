@@ -53,10 +53,15 @@ pub(super) enum FileAction {
 
 /// Reads everything as a start does, and changes nothing.
 pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataFolders) -> Result<Diagnosis, ToolError> {
-    match database::inspect(fs, &place.options, &DatabaseSettings::for_tools(false), 0) {
+    match database::inspect_either(fs, &place.options, &DatabaseSettings::for_tools(false), database::Extent::All) {
         Ok(found) => Ok(match left_to_repair(fs, place, &found)? {
             Some(step) => Diagnosis::Repairable(step),
-            None => Diagnosis::Sound(Box::new(found)),
+            None => match found.tree.freeze().map(|store| store.verify()) {
+                Some(Err(reason)) => {
+                    Diagnosis::Hopeless(format!("the disk store is damaged: {reason}. Use --refetch, or restore a backup"))
+                }
+                _ => Diagnosis::Sound(Box::new(found)),
+            },
         }),
         Err(error) => explain(fs, place, error),
     }

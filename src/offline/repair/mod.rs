@@ -21,7 +21,8 @@ use crate::config;
 use crate::database::{self, DatabaseSettings};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::{
-    Directories, FileSystem, IoContext, LOCK_NAME, MARK_NAME, RealFileSystem, RecoveryOptions, StorageError, list_logs, list_snapshots,
+    Directories, FileSystem, IoContext, LOCK_NAME, MARK_NAME, RealFileSystem, RecoveryOptions, StorageError, StoreLink, behind_store,
+    list_logs, list_snapshots,
 };
 
 /// The directories of a server.
@@ -250,7 +251,13 @@ impl FileEditor<'_> {
                     }
                 }
                 let directories = self.locks.as_ref().expect("they are locked");
-                database::restore(&real, directories, &DatabaseSettings::for_tools(false), 0)?;
+                let (options, settings) = (&self.place.options, DatabaseSettings::for_tools(false));
+                if StoreLink::in_use(fs, &options.snap_dir)?.is_some() {
+                    let base = database::inspect_either(fs, options, &settings, database::Extent::Store)?.report.snapshot;
+                    behind_store::repair_files(fs, options, base.unwrap_or_default())?;
+                } else {
+                    database::restore(&real, directories, &settings, 0)?;
+                }
             }
         }
         self.keep_access(fs)?;

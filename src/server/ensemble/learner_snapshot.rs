@@ -1,12 +1,17 @@
 //! Snapshot of the applied state, sent to a learner slice by slice.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use crate::database::TreeWalk;
 use crate::ids::Zxid;
 use crate::net::peers::SnapshotSource;
 use crate::storage::put_signature;
 use crate::tree::snapshot_walk::Walked;
+
+/// Longest time for which a learner may hold a view of a disk store, which keeps every replaced value on disk. A learner that reads nothing
+/// loses its link much earlier.
+const VIEW_TIME_MAX: Duration = Duration::from_secs(2 * 3600);
 
 /// The state at one zxid.
 pub(crate) struct LearnerSnapshot {
@@ -16,6 +21,8 @@ pub(crate) struct LearnerSnapshot {
     pub(crate) head: Vec<u8>,
     /// Bytes of znodes copied under one hold of the tree's read lock.
     pub(crate) slice_bytes: usize,
+    /// `None` with the memory store.
+    pub(crate) view_opened: Option<Instant>,
 }
 
 impl SnapshotSource for LearnerSnapshot {
@@ -24,8 +31,10 @@ impl SnapshotSource for LearnerSnapshot {
             out.append(&mut self.head);
             return Ok(true);
         }
-        let tree = self.walk.shared.tree.read();
-        match tree.continue_snapshot(&self.walk.id, self.slice_bytes, out) {
+        if self.view_opened.is_some_and(|opened| opened.elapsed() > VIEW_TIME_MAX) {
+            return Err(io::Error::other(format!("it has not taken the state at {} within {} s", self.zxid, VIEW_TIME_MAX.as_secs())));
+        }
+        match self.walk.advance(self.slice_bytes, out) {
             Walked::More => Ok(true),
             Walked::Whole => {
                 put_signature(out);

@@ -25,7 +25,7 @@ pub const CACHED_ZNODE_BYTES: usize = 176;
 const BYTES_PER_EVICTION_STEP: usize = 16;
 
 /// The state of a disk store beside the slab.
-pub(in crate::tree) struct DiskStore {
+pub(in crate::tree) struct DiskState {
     pub(super) engine: Arc<dyn Engine>,
     /// Tells this tree from another over the same engine.
     pub(super) identity: Arc<()>,
@@ -96,7 +96,7 @@ pub(super) fn cached_bytes(store: &Store, id: NodeId) -> usize {
     CACHED_ZNODE_BYTES + store.payload_len(id)
 }
 
-impl DiskStore {
+impl DiskState {
     pub(super) fn new(engine: Arc<dyn Engine>, head: Head, cache_bytes: usize) -> Self {
         Self {
             engine,
@@ -132,11 +132,11 @@ impl DiskStore {
 }
 
 impl DataTree {
-    pub(in crate::tree) fn disk(&self) -> &DiskStore {
+    pub(in crate::tree) fn disk(&self) -> &DiskState {
         self.disk.as_deref().expect("the caller has seen that there is a disk store")
     }
 
-    pub(super) fn disk_and_slab(&mut self) -> (&mut DiskStore, &mut Store) {
+    pub(super) fn disk_and_slab(&mut self) -> (&mut DiskState, &mut Store) {
         (self.disk.as_deref_mut().expect("the caller has seen that there is a disk store"), &mut self.store)
     }
 

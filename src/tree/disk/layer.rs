@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use paddock_engine::Batch;
 
-use super::cache::{CACHED_ZNODE_BYTES, DiskStore, cached_bytes, is_pinned};
+use super::cache::{CACHED_ZNODE_BYTES, DiskState, cached_bytes, is_pinned};
 use super::head::Head;
 use super::layout::{self, ACL, ACL_USES, DATA, INLINE_BYTES_MAX, SESSION, ZNODE, ZnodeRecord, number_key};
 use super::slots::{CHANGED, CacheSlot, DATA_CHANGED, LACKS_DATA, NEW, NUMBERED_AHEAD, PINNED, STORED_APART};
@@ -74,7 +74,7 @@ impl WriteStamps {
 }
 
 /// The tree reports each change. None of this is inlined into the paths of the memory store.
-impl DiskStore {
+impl DiskState {
     /// A znode is about to change.
     #[inline(never)]
     pub(in crate::tree) fn changing(&mut self, store: &Store, id: NodeId) {
@@ -251,7 +251,7 @@ impl DataTree {
     }
 
     pub(super) fn head(&self) -> Head {
-        let &DiskStore { znodes, data_size, .. } = self.disk();
+        let &DiskState { znodes, data_size, .. } = self.disk();
         Head { zxid: self.last_zxid(), digest: self.digest, znodes, data_size, is_fuzzy: self.is_fuzzy, epoch_began: self.epoch_began }
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use paddock_engine::NeedsDisk;
 
-use super::cache::DiskStore;
+use super::cache::DiskState;
 use super::layout::{self, DATA, ZNODE, ZnodeRecord, path_key, sound};
 use super::slots::NUMBERED_AHEAD;
 use crate::tree::data_tree::DataTree;
@@ -16,7 +16,7 @@ use crate::tree::store::NodeId;
 /// Lists of up to this many children are in the order of the memory store, which replies show (`request/child_order.rs`).
 const ORDERED_LIST_MAX: usize = 64;
 
-impl DiskStore {
+impl DiskState {
     fn read(&self, key: &[u8]) -> Option<Vec<u8>> {
         self.engine.get_cached(key).unwrap_or_else(|NeedsDisk| {
             self.count_wait();

@@ -24,7 +24,7 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-pub(super) use cache::DiskStore;
+pub(super) use cache::DiskState;
 pub use cache::{CACHED_ZNODE_BYTES, DiskFigures};
 pub use fetch::{Fetch, Need};
 pub use frozen::{DescendantCount, FrozenTree};

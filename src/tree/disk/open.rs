@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use paddock_engine::Engine;
 
-use super::cache::DiskStore;
+use super::cache::DiskState;
 use super::fetch::{Fetch, Need};
 use super::head::{Head, HeadError};
 use super::layout::{self, ACL, ACL_USES, OWNED, SESSION, UNCOUNTED, ZNODE, sound, split_number_key};
@@ -91,7 +91,7 @@ impl DataTree {
 
     pub(super) fn open_without_sessions(engine: &Arc<dyn Engine>, options: DiskOptions) -> Result<Self, HeadError> {
         let head = Head::read(&**engine)?;
-        let (mut disk, engine) = (DiskStore::new(Arc::clone(engine), head, options.cache_bytes), &**engine);
+        let (mut disk, engine) = (DiskState::new(Arc::clone(engine), head, options.cache_bytes), &**engine);
         disk.uncounted.extend(entries(engine, UNCOUNTED, |key, _| String::from_utf8(key[1..].to_vec()).ok()));
         let mut tree = Self::bare(options.seed, options.rules, options.digest_enabled);
         tree.disk = Some(Box::new(disk));

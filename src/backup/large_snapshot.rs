@@ -1,0 +1,72 @@
+//! A backup whose tree may not fit into memory, as that of a disk store: its snapshot is checked and copied as a stream.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::state::{self, SnapshotSections, StateSummary};
+use crate::ids::Zxid;
+use crate::proto::records::data::StatPersisted;
+use crate::storage::{
+    Compression, RealFileSystem, RecoveryOptions, Sections, SnapshotAclEntry, SnapshotVisitor, SnapshotWriter, StorageError, copy_snapshot,
+    read_snapshot, snapshot_name,
+};
+use crate::tree::digest::{DIGEST_VERSION, node_digest};
+use crate::tree::path::is_excluded_from_digest;
+use crate::tree::stat::StatFields;
+
+/// Size above which a snapshot is not loaded.
+pub(super) const LARGE_BYTES: u64 = 256 << 20;
+
+/// A snapshot of exactly one txn, as a backup has it.
+pub(super) struct LargeSnapshot {
+    path: PathBuf,
+    pub(super) bytes: u64,
+    pub(super) summary: StateSummary,
+}
+
+impl LargeSnapshot {
+    /// Reads the snapshot of `last`; `None` unless there is one of more than `bytes_min`.
+    pub(super) fn read(snap_dir: &Path, last: Zxid, bytes_min: u64) -> Result<Option<Self>, StorageError> {
+        let path = snap_dir.join(snapshot_name(last, Compression::None));
+        let Some(bytes) = path.metadata().ok().map(|file| file.len()).filter(|bytes| *bytes > bytes_min) else { return Ok(None) };
+        // A server counts the root twice.
+        let mut summary = StateSummary { last, znodes: 1, sessions: 0, digest: 0 };
+        read_snapshot(&RealFileSystem, &path, Compression::None, &mut summary)?;
+        Ok(Some(Self { path, bytes, summary }))
+    }
+
+    pub(super) fn write(&self, snap_dir: &Path, form: &SnapshotSections) -> Result<(), StorageError> {
+        let StateSummary { last, digest, .. } = self.summary;
+        let writer = SnapshotWriter::new(Arc::new(RealFileSystem), snap_dir, last, Compression::None)?;
+        let (digest, last_zxid) = (form.with_digest.then_some((last, DIGEST_VERSION, digest as i64)), form.with_last_zxid.then_some(last));
+        copy_snapshot(&RealFileSystem, &self.path, Compression::None, writer, |_| Sections { digest, last_zxid }).map(drop)
+    }
+}
+
+/// What the database in a directory holds, whose newest snapshot is of its last txn.
+pub(super) fn summarize(options: &RecoveryOptions, last: Zxid) -> Result<StateSummary, StorageError> {
+    match LargeSnapshot::read(&options.snap_dir, last, LARGE_BYTES)? {
+        Some(large) => Ok(large.summary),
+        None => Ok(state::load(options)?.summary()),
+    }
+}
+
+impl SnapshotVisitor for StateSummary {
+    fn session(&mut self, _: i64, _: i32) {
+        self.sessions += 1;
+    }
+
+    fn acl(&mut self, _: i64, _: Vec<SnapshotAclEntry>) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn znode(&mut self, path: &str, data: Option<&[u8]>, _: i64, stat: StatPersisted) -> Result<(), String> {
+        self.znodes += 1;
+        if !is_excluded_from_digest(path) {
+            let StatPersisted { czxid, mzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner, pzxid } = stat;
+            let stat = StatFields { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner };
+            self.digest = self.digest.wrapping_add(node_digest(path, data, &stat).into());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+//! Folders of engines: the trait that simulations implement over a model, and its implementation over RocksDB.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+use paddock_engine::{Access, Budget, Engine, OnFailure};
+use parking_lot::Mutex;
+
+use crate::storage::{FileSystem, RealFileSystem};
+
+/// Makes, opens and removes engines. An error is the reason, without the path.
+#[expect(clippy::missing_errors_doc, reason = "it is the same for all")]
+pub trait Engines: Send + Sync {
+    /// A new and empty engine, whose name is durable.
+    fn create(&self, dir: &Path) -> Result<Arc<dyn Engine>, String>;
+
+    /// An existing engine.
+    fn open(&self, dir: &Path) -> Result<Arc<dyn Engine>, String>;
+
+    /// As [`Self::open`], without a change of its files.
+    fn open_to_read(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
+        self.open(dir)
+    }
+
+    /// The folders in a directory; none if it is missing.
+    fn list(&self, store_dir: &Path) -> Result<Vec<PathBuf>, String>;
+
+    /// Removes an engine. If it is open, its users go on, and it is removed after them.
+    fn remove(&self, dir: &Path) -> Result<(), String>;
+}
+
+/// Engines on the disk.
+pub(crate) struct RealEngines {
+    budget: Budget,
+    on_failure: OnFailure,
+    created_or_opened: Mutex<Vec<(PathBuf, Weak<dyn Engine>)>>,
+}
+
+impl RealEngines {
+    pub(crate) fn new(budget: Budget, on_failure: OnFailure) -> Self {
+        Self { budget, on_failure, created_or_opened: Mutex::default() }
+    }
+
+    fn open_with(&self, dir: &Path, access: Access) -> Result<Arc<dyn Engine>, String> {
+        let engine = paddock_engine::open(dir, access, self.budget, Arc::clone(&self.on_failure)).map_err(|error| error.to_string())?;
+        self.created_or_opened.lock().push((dir.to_path_buf(), Arc::downgrade(&engine)));
+        Ok(engine)
+    }
+}
+
+impl Engines for RealEngines {
+    fn create(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
+        let engine = self.open_with(dir, Access::Create)?;
+        dir.ancestors().take(2).try_for_each(|dir| RealFileSystem.sync_dir(dir)).map_err(|error| error.to_string())?;
+        Ok(engine)
+    }
+
+    fn open(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
+        self.open_with(dir, Access::Write)
+    }
+
+    fn open_to_read(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
+        self.open_with(dir, Access::Read)
+    }
+
+    fn list(&self, store_dir: &Path) -> Result<Vec<PathBuf>, String> {
+        match store_dir.read_dir().and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+            Ok(entries) => Ok(entries.iter().map(std::fs::DirEntry::path).filter(|path| path.is_dir()).collect()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    fn remove(&self, dir: &Path) -> Result<(), String> {
+        let open = self.created_or_opened.lock().extract_if(.., |(path, _)| path == dir).find_map(|(_, engine)| engine.upgrade());
+        let Some(engine) = open else { return std::fs::remove_dir_all(dir).map_err(|error| error.to_string()) };
+        engine.discard();
+        Ok(())
+    }
+}

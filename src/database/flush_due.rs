@@ -1,0 +1,101 @@
+//! Schedule of the flushes of a disk store, which bounds the time of the replay after a crash.
+
+use crate::proto::op_code::OpCode;
+
+/// Cost of a replay at which a flush is due: 50,000 znodes from disk, which take two cores under two seconds.
+const COST_MAX: u64 = 250_000;
+/// A new name is mostly answered by a filter in memory.
+const CREATE_COST: u64 = 1;
+const READ_COST: u64 = 5;
+const SEEN_WORDS: usize = 1 << 13;
+/// Offset of the type in a txn. The record follows it.
+const TYPE_OFFSET: usize = 28;
+
+/// Counts the bytes of the log, and the different znodes that its replay would read.
+pub(super) struct FlushDue {
+    bytes_max: u64,
+    bytes: u64,
+    cost: u64,
+    /// A bit for each hash of a path.
+    seen: Vec<u64>,
+}
+
+impl FlushDue {
+    pub(super) fn new(bytes_max: u64) -> Self {
+        Self { bytes_max, bytes: 0, cost: 0, seen: vec![0; SEEN_WORDS] }
+    }
+
+    pub(super) fn count(&mut self, payload: &[u8]) {
+        self.bytes += payload.len() as u64;
+        let Some((kind, record)) = payload.get(TYPE_OFFSET..).and_then(int) else { return };
+        if OpCode(kind) != OpCode::MULTI {
+            return self.count_record(OpCode(kind), record);
+        }
+        let mut rest = record.get(4..).unwrap_or_default();
+        while let Some((kind, behind)) = int(rest)
+            && let Some((part, behind)) = buffer(behind)
+        {
+            self.count_record(OpCode(kind), part);
+            rest = behind;
+        }
+    }
+
+    fn count_record(&mut self, kind: OpCode, record: &[u8]) {
+        let Some((path, _)) = buffer(record) else { return };
+        let parent = || &path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)];
+        match kind {
+            OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL => {
+                self.cost += CREATE_COST;
+                self.read(parent());
+            }
+            OpCode::DELETE | OpCode::DELETE_CONTAINER => [path, parent()].into_iter().for_each(|path| self.read(path)),
+            _ => self.read(path),
+        }
+    }
+
+    fn read(&mut self, path: &[u8]) {
+        let hash = crc32fast::hash(path) as usize;
+        let (word, bit) = (&mut self.seen[hash / 64 % SEEN_WORDS], 1 << (hash % 64));
+        self.cost += if *word & bit == 0 { READ_COST } else { 0 };
+        *word |= bit;
+    }
+
+    /// Whether a flush is due. If so, the count begins anew.
+    pub(super) fn take(&mut self) -> bool {
+        let is_due = self.bytes >= self.bytes_max || self.cost >= COST_MAX;
+        if is_due {
+            *self = Self::new(self.bytes_max);
+        }
+        is_due
+    }
+}
+
+fn int(bytes: &[u8]) -> Option<(i32, &[u8])> {
+    bytes.split_first_chunk().map(|(number, rest)| (i32::from_be_bytes(*number), rest))
+}
+
+fn buffer(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    int(bytes).and_then(|(length, rest)| rest.split_at_checked(length.max(0) as usize))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::records::txn::SetDataTxn;
+    use crate::proto::txn::{self, Body, TxnHeader};
+
+    #[test]
+    fn different_znodes_make_a_flush_due_before_the_bytes_do() {
+        let sets_until_due = |znodes: usize| {
+            let mut due = FlushDue::new(5_200_000);
+            (1..).find(|index| {
+                let header = TxnHeader { client_id: 1, cxid: 1, zxid: 1, time: 1, type_: OpCode::SET_DATA.0 };
+                let set = SetDataTxn { path: Some(format!("/{:07}", index % znodes).into()), data: None, version: 1 };
+                due.count(&txn::encode(&header, &Body::SetData(set), None));
+                due.take()
+            })
+        };
+        assert_eq!(sets_until_due(1000), Some(100_000));
+        assert!(matches!(sets_until_due(1_000_000), Some(50_000..60_000)));
+    }
+}

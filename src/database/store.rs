@@ -1,0 +1,235 @@
+//! The disk store of a running server: its flushes, truncations, and its replacement by a snapshot.
+//!
+//! ```text
+//! flush          engine durable ─► link
+//! installation   next generation durable ─► paddock-install.<zxid> ─► link ─► old files go ─► that name goes ─► old generation goes
+//! ```
+//! A start that finds `paddock-install.<zxid>` builds the store from it. Locks are taken in this order: files, link, generation.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
+
+use paddock_engine::Engine;
+use parking_lot::Mutex;
+
+use super::engines::Engines;
+use super::restore::{RestoredDatabase, State};
+use super::settings::DatabaseSettings;
+use super::snapshot_job::SnapshotJob;
+use super::store_dir::{Generation, StoreDir, StoreSettings};
+use super::store_load::StoreLoad;
+use super::store_start::StartedStore;
+use crate::ids::Zxid;
+use crate::storage::behind_store::{end_of_files, is_log_kept_behind};
+use crate::storage::{
+    Anchor, Compression, Directories, File, FileSystem, FilesLock, ReceivedSnapshot, RecoveryReport, Restore, Sections, StorageError,
+    StoreIdentity, StoreLink, Truncation, list_snapshots, read_snapshot,
+};
+use crate::tree::disk::Head;
+
+/// No flush is due.
+const NEVER: i64 = i64::MAX;
+/// Bytes of a znode in a snapshot beside path and data.
+const ZNODE_OVERHEAD_BYTES: u64 = 76;
+
+/// A disk store. Its directory is locked while this lives.
+pub struct DiskStore {
+    dir: StoreDir,
+    files: Arc<FilesLock>,
+    /// As it is on disk. Locked during a flush.
+    link: Mutex<StoreLink>,
+    generation: Mutex<Generation>,
+    /// The log is durable up to this txn.
+    logged: AtomicI64,
+    /// A flush is due when the engine has this txn.
+    due: AtomicI64,
+    _lock: Box<dyn File>,
+}
+
+impl DiskStore {
+    /// As [`restore`](super::restore()), with the znodes on disk. The store is built if there is none, or an outdated one. The tree is not
+    /// committed, and `report.snapshot` is the txn at which the replay began.
+    ///
+    /// # Errors
+    /// When the store does not belong to these files, or something durable is missing or damaged.
+    pub fn restore(
+        fs: &Arc<dyn FileSystem>,
+        directories: &Directories,
+        database: &DatabaseSettings,
+        settings: StoreSettings,
+        engines: Arc<dyn Engines>,
+        seed: u64,
+    ) -> Result<(Arc<Self>, RestoredDatabase), StorageError> {
+        let (_files, options) = (directories.files().lock()?, database.recovery_options(directories));
+        let dir = StoreDir { fs: Arc::clone(fs), options, database: database.clone(), settings, engines, seed, newest: AtomicU64::new(0) };
+        let StartedStore { lock, mut link, mut generation, database, is_lost } = dir.start()?;
+        let logged = if is_lost { end_of_files(fs.as_ref(), &dir.options)? } else { database.report.last_zxid };
+        if !is_lost {
+            if !generation.is_linked {
+                generation.seal(link.database);
+            }
+            link = dir.link_to(&link, generation.number, generation.engine.as_ref(), logged)?;
+            dir.write_link(&link, &mut generation)?;
+            dir.remove_all_but(generation.number)?;
+        }
+        let store = Self {
+            dir,
+            files: Arc::clone(directories.files()),
+            link: Mutex::new(link),
+            generation: Mutex::new(generation),
+            logged: AtomicI64::new(logged.0),
+            due: AtomicI64::new(if database.report.txn_count > 0 { logged.0 } else { NEVER }),
+            _lock: lock,
+        };
+        Ok((Arc::new(store), database))
+    }
+
+    pub(super) fn settings(&self) -> &StoreSettings {
+        &self.dir.settings
+    }
+
+    /// The engine of the current generation.
+    #[must_use]
+    pub fn engine(&self) -> Arc<dyn Engine> {
+        Arc::clone(&self.generation.lock().engine)
+    }
+
+    /// Makes all that the engine has durable, and lets the log before it be purged.
+    ///
+    /// # Errors
+    /// When the disk refuses.
+    pub fn flush(&self) -> Result<(), StorageError> {
+        let (mut link, engine) = (self.link.lock(), self.engine());
+        if self.generation.lock().number != link.generation {
+            return Ok(());
+        }
+        engine.flush();
+        let next = self.dir.link_to(&link, link.generation, engine.as_ref(), self.last_logged())?;
+        if next != *link {
+            next.write(self.dir.fs.as_ref(), &self.dir.options.snap_dir)?;
+            *link = next;
+        }
+        Ok(())
+    }
+
+    /// Whether so much was logged, and has reached the engine, that the caller should flush now.
+    pub fn take_flush_due(&self) -> bool {
+        let due = self.due.load(SeqCst);
+        let is_due = due != NEVER && Head::read(self.engine().as_ref()).is_ok_and(|head| head.zxid.0 >= due);
+        if is_due {
+            self.due.store(NEVER, SeqCst);
+        }
+        is_due
+    }
+
+    pub(super) fn last_logged(&self) -> Zxid {
+        Zxid(self.logged.load(SeqCst))
+    }
+
+    pub(super) fn note_logged(&self, last: Zxid, is_flush_due: bool) {
+        self.logged.store(last.0, SeqCst);
+        if is_flush_due {
+            self.due.fetch_min(last.0, SeqCst);
+        }
+    }
+
+    /// Finishes a snapshot behind a flush: a start takes a snapshot that is newer than the store for another server's.
+    ///
+    /// # Errors
+    /// When the disk refuses, or the log behind the snapshot was purged meanwhile.
+    pub fn finish_snapshot(&self, mut job: SnapshotJob) -> Result<(Zxid, PathBuf), StorageError> {
+        while job.step()? {}
+        self.flush()?;
+        let _files = self.files.lock()?;
+        if !is_log_kept_behind(self.dir.fs.as_ref(), &self.dir.options, job.zxid())? {
+            return Err(StorageError::SnapshotGivenUp { zxid: job.zxid() });
+        }
+        job.finish()
+    }
+
+    pub(super) fn truncate(&self, to: Zxid) -> Result<Truncation, StorageError> {
+        let _no_flush = self.link.lock();
+        let tail = self.dir.tail(&self.generation.lock())?;
+        let truncation = tail.truncate(to)?;
+        if truncation == Truncation::Done {
+            self.note_logged(to, true);
+        }
+        Ok(truncation)
+    }
+
+    /// The state at `to`: the engine's, and the log behind it.
+    pub(super) fn read_back(&self, to: Zxid) -> Result<State, StorageError> {
+        let generation = self.generation.lock();
+        let mut load = StoreLoad::over(&self.dir, self.dir.state(&generation)?);
+        if !self.dir.tail(&generation)?.replay_to(to, &mut load)? {
+            return Err(StorageError::HistoryLost { last: to });
+        }
+        let RestoredDatabase { tree, sessions, .. } = load.finish(RecoveryReport::default());
+        Ok((tree, sessions))
+    }
+
+    /// Loads a received snapshot into a generation beside the current one.
+    pub(super) fn load(&self, received: &ReceivedSnapshot) -> Result<(Generation, State), StorageError> {
+        let mut load = StoreLoad::new(&self.dir);
+        let read = received.load(&mut load).map(|()| RecoveryReport::default());
+        load.finish_build(read).map(|(generation, loaded)| (generation, (loaded.tree, loaded.sessions)))
+    }
+
+    /// As [`Self::load`], for an operator's file and without its sessions.
+    pub(super) fn load_upload(&self, path: &Path, compression: Compression, zxid: Zxid) -> Result<(Generation, State), StorageError> {
+        let mut load = StoreLoad::new(&self.dir);
+        load.reset(true);
+        load.skips_sessions = true;
+        read_snapshot(self.dir.fs.as_ref(), path, compression, &mut load)?;
+        load.snapshot_loaded(zxid, Sections { digest: None, last_zxid: None });
+        load.finish_build(Ok(RecoveryReport::default())).map(|(generation, loaded)| (generation, (loaded.tree, loaded.sessions)))
+    }
+
+    /// Makes a snapshot the whole history, and the generation that holds it the store. The caller holds the lock of the files.
+    pub(super) fn install(&self, received: ReceivedSnapshot, mut generation: Generation) -> Result<(), StorageError> {
+        let (mut link, zxid) = (self.link.lock(), received.zxid());
+        generation.seal(link.database);
+        let head = self.dir.head(&generation)?;
+        assert_eq!(head.zxid, zxid, "the generation holds the snapshot");
+        let (anchor, snapshot_bytes) = (Some(Anchor::Snapshot(zxid)), snapshot_bytes(&head));
+        let next = StoreLink { generation: generation.number, durable: zxid, anchor, snapshot_bytes, ..link.clone() };
+        // No flush may link the old generation again, also after an error. The next start removes it then.
+        let before = std::mem::replace(&mut *link, next);
+        received.install_with(&self.dir.options, &mut || self.dir.write_link(&link, &mut generation))?;
+        self.note_logged(zxid, false);
+        self.due.store(NEVER, SeqCst);
+        let mut old = std::mem::replace(&mut *self.generation.lock(), generation);
+        old.is_linked = false;
+        if old.number != before.generation && self.dir.generations()?.contains(&before.generation) {
+            self.dir.remove(before.generation);
+        }
+        Ok(())
+    }
+}
+
+fn snapshot_bytes(head: &Head) -> u64 {
+    head.data_size + head.znodes * ZNODE_OVERHEAD_BYTES
+}
+
+impl StoreDir {
+    /// The link to the durable state of an engine.
+    fn link_to(&self, before: &StoreLink, generation: u64, engine: &dyn Engine, logged: Zxid) -> Result<StoreLink, StorageError> {
+        let (fs, snap_dir) = (self.fs.as_ref(), &self.options.snap_dir);
+        let head = Head::read_durable(engine).map_err(|error| self.head_error(error))?;
+        // A database begins with its first snapshot.
+        let anchor = match before.anchor.is_none() && list_snapshots(fs, snap_dir)?.is_empty() {
+            true => None,
+            false => Anchor::find(fs, snap_dir, &self.options.log_dir, head.zxid.min(logged))?.or(before.anchor),
+        };
+        Ok(StoreLink { generation, durable: head.zxid, anchor, snapshot_bytes: snapshot_bytes(&head), ..before.clone() })
+    }
+
+    fn write_link(&self, link: &StoreLink, generation: &mut Generation) -> Result<(), StorageError> {
+        // Also a write that fails may have replaced the file.
+        generation.is_linked = true;
+        link.write(self.fs.as_ref(), &self.options.snap_dir)?;
+        let identity = StoreIdentity { database: link.database, server: self.settings.server, generation: link.generation };
+        identity.write(self.fs.as_ref(), &self.settings.dir)
+    }
+}

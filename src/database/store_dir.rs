@@ -1,0 +1,172 @@
+//! The directory of a disk store, with its generations: each is one engine, and a build or a received snapshot makes the next.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use paddock_engine::{Access, Batch, Engine};
+
+use super::engines::Engines;
+use super::settings::DatabaseSettings;
+use crate::replica::Restored;
+use crate::storage::{FileSystem, RecoveryOptions, StorageError, list_snapshots};
+use crate::tree::data_tree::DataTree;
+use crate::tree::disk::{DiskOptions, Head, HeadError};
+
+const GENERATION_PREFIX: &str = "generation.";
+/// Key of database and generation. It is written when the generation is complete.
+const SEAL_KEY: &[u8] = b"i";
+
+/// Where and how a disk store is kept.
+#[derive(Clone, Debug)]
+pub struct StoreSettings {
+    /// `paddock.storeDir`.
+    pub dir: PathBuf,
+    /// The id of a member; `None` on a standalone server.
+    pub server: Option<i64>,
+    /// Bytes of the cache of znodes.
+    pub cache_bytes: usize,
+    /// Bytes of txns after which a flush is due.
+    pub flush_bytes: u64,
+    /// Threads that read ahead in a replay; 1: the caller's alone.
+    pub fetch_threads: usize,
+    /// Whether snapshots are written by a schedule. A purge then keeps them and their log, as with the memory store.
+    pub has_schedule: bool,
+}
+
+/// What an operator can do about a store that is of no use.
+pub(crate) fn rebuild_advice(fs: &dyn FileSystem, snap_dir: &Path, settings: &StoreSettings) -> String {
+    let dir = settings.dir.display();
+    match (list_snapshots(fs, snap_dir).unwrap_or_default().first(), settings.server) {
+        (Some(newest), _) => format!("Remove {dir}: the next start builds it again from the snapshot {} and the log", newest.name),
+        (None, Some(_)) => format!(
+            "There is no snapshot here. If the other members are healthy, remove {dir}: the next start builds it again from the leader"
+        ),
+        (None, None) => "There is neither a snapshot nor a leader to build the store again from: restore a backup".to_owned(),
+    }
+}
+
+/// The number in the name of a generation's folder.
+pub(crate) fn generation_number(path: &Path) -> Option<u64> {
+    path.file_name()?.to_str()?.strip_prefix(GENERATION_PREFIX)?.parse().ok()
+}
+
+/// An open generation.
+pub(crate) struct Generation {
+    pub(super) number: u64,
+    pub(super) engine: Arc<dyn Engine>,
+    /// Whether the store link may name it. If not, it is removed when this is dropped.
+    pub(super) is_linked: bool,
+    path: PathBuf,
+    engines: Arc<dyn Engines>,
+}
+
+impl Generation {
+    fn seal_bytes(&self, database: u64) -> Vec<u8> {
+        [database.to_be_bytes(), self.number.to_be_bytes()].concat()
+    }
+
+    /// Marks it as complete, and makes it durable.
+    pub(super) fn seal(&self, database: u64) {
+        let mut batch = Batch::default();
+        batch.put(SEAL_KEY, &self.seal_bytes(database));
+        self.engine.write(&batch);
+        self.engine.flush();
+    }
+}
+
+impl Drop for Generation {
+    fn drop(&mut self) {
+        if !self.is_linked {
+            remove(self.engines.as_ref(), &self.path);
+        }
+    }
+}
+
+fn remove(engines: &dyn Engines, path: &Path) {
+    if let Err(error) = engines.remove(path) {
+        tracing::warn!(path = %path.display(), error, "cannot remove an unused part of the disk store: the next start tries again");
+    }
+}
+
+/// The directory, and the files that belong to it.
+pub(super) struct StoreDir {
+    pub(super) fs: Arc<dyn FileSystem>,
+    pub(super) options: RecoveryOptions,
+    pub(super) database: DatabaseSettings,
+    pub(super) settings: StoreSettings,
+    pub(super) engines: Arc<dyn Engines>,
+    pub(super) seed: u64,
+    /// The highest number of a generation so far.
+    pub(super) newest: AtomicU64,
+}
+
+impl StoreDir {
+    fn path(&self, number: u64) -> PathBuf {
+        self.settings.dir.join(format!("{GENERATION_PREFIX}{number}"))
+    }
+
+    pub(super) fn generations(&self) -> Result<Vec<u64>, StorageError> {
+        let dir = &self.settings.dir;
+        let folders = self.engines.list(dir).map_err(|reason| StorageError::io("list", dir, std::io::Error::other(reason)))?;
+        Ok(folders.iter().filter_map(|folder| generation_number(folder)).collect())
+    }
+
+    /// Removes what interrupted builds and switches have left.
+    pub(super) fn remove_all_but(&self, kept: u64) -> Result<(), StorageError> {
+        self.generations()?.into_iter().filter(|number| *number != kept).for_each(|number| self.remove(number));
+        Ok(())
+    }
+
+    pub(super) fn remove(&self, number: u64) {
+        remove(self.engines.as_ref(), &self.path(number));
+    }
+
+    pub(super) fn create(&self) -> Result<Generation, StorageError> {
+        let number = self.newest.fetch_add(1, Relaxed).wrapping_add(1);
+        let path = self.path(number);
+        let engine = self.engines.create(&path).map_err(|reason| StorageError::io("create", &path, std::io::Error::other(reason)))?;
+        Ok(Generation { number, engine, is_linked: false, path, engines: Arc::clone(&self.engines) })
+    }
+
+    pub(super) fn open(&self, database: u64, number: u64, access: Access) -> Result<Generation, StorageError> {
+        let path = self.path(number);
+        let opened = if matches!(access, Access::Read) { self.engines.open_to_read(&path) } else { self.engines.open(&path) };
+        let engine = opened.map_err(|reason| self.unusable(&format!("{} cannot be opened: {reason}", path.display())))?;
+        let generation = Generation { number, engine, is_linked: true, path, engines: Arc::clone(&self.engines) };
+        self.head(&generation)?;
+        match generation.engine.get(SEAL_KEY) {
+            Some(seal) if seal == generation.seal_bytes(database) => Ok(generation),
+            Some(_) => {
+                Err(self.unusable(&format!("found the files of another store, expected generation {number} of database {database:x}")))
+            }
+            None => Err(self.head_error(HeadError::Missing)),
+        }
+    }
+
+    /// The head of the last batch.
+    pub(super) fn head(&self, generation: &Generation) -> Result<Head, StorageError> {
+        Head::read(generation.engine.as_ref()).map_err(|error| self.head_error(error))
+    }
+
+    /// The state at the last batch.
+    pub(super) fn state(&self, generation: &Generation) -> Result<Restored, StorageError> {
+        let (seed, rules, digest_enabled) = (self.seed, self.database.owner_rules, self.database.digest_enabled);
+        let options = DiskOptions { seed, rules, digest_enabled, cache_bytes: self.settings.cache_bytes };
+        let (tree, sessions) = DataTree::open(Arc::clone(&generation.engine), options).map_err(|error| self.head_error(error))?;
+        Ok(self.database.empty_state(seed).with_state(tree, sessions))
+    }
+
+    pub(super) fn head_error(&self, error: HeadError) -> StorageError {
+        match error {
+            HeadError::Newer(format) => StorageError::newer_store(&self.settings.dir, format),
+            HeadError::Missing => self.unusable("found a half built store, expected a complete one"),
+            HeadError::Damaged => self.unusable("found a damaged record, expected the state of a tree"),
+        }
+    }
+
+    /// The error of a store that has to be built again.
+    pub(super) fn unusable(&self, problem: &str) -> StorageError {
+        StorageError::store(&self.settings.dir, problem, &rebuild_advice(self.fs.as_ref(), &self.options.snap_dir, &self.settings))
+    }
+}

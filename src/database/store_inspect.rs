@@ -1,0 +1,90 @@
+//! Reading of a data directory with either store, for tools. Nothing is locked or changed.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use paddock_engine::{Budget, EngineError};
+
+use super::engines::RealEngines;
+use super::restore::{RestoredDatabase, inspect};
+use super::settings::DatabaseSettings;
+use super::store_dir::{StoreDir, StoreSettings, rebuild_advice};
+use super::store_load::StoreLoad;
+use super::store_start::Standing;
+use crate::console;
+use crate::storage::{FileSystem, RealFileSystem, RecoveryOptions, RecoveryReport, StorageError, StoreIdentity, StoreLink, list_snapshots};
+
+/// Memory of a tool for the caches of a store.
+const TOOL_CACHE_BYTES: u64 = 256 << 20;
+/// Threads that read ahead in a replay. They wait for the disk most of the time.
+pub(crate) const REPLAY_THREADS: usize = 16;
+
+/// How much of the history is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extent {
+    /// What the disk store holds, which is committed. Without a current one, everything.
+    Store,
+    /// The log behind it too.
+    All,
+}
+
+/// As [`inspect`], but from the disk store if a start would use one. Damage that its engine finds later ends the process with code 1.
+pub(crate) fn inspect_either(
+    fs: &dyn FileSystem,
+    options: &RecoveryOptions,
+    settings: &DatabaseSettings,
+    extent: Extent,
+) -> Result<RestoredDatabase, StorageError> {
+    let of_files = || inspect(fs, options, settings, fastrand::u64(..));
+    let Some(link) = StoreLink::in_use(fs, &options.snap_dir)? else { return of_files() };
+    let dir = for_reading(options, settings, link.store_dir(&options.snap_dir))?;
+    if dir.is_installing()? || (!paddock_engine::IS_AVAILABLE && !list_snapshots(fs, &options.snap_dir)?.is_empty()) {
+        return of_files();
+    }
+    if !paddock_engine::IS_AVAILABLE {
+        return Err(StorageError::store(&dir.settings.dir, "it holds the znodes", &EngineError::Unavailable.to_string()));
+    }
+    dir.check_identity(Some(&link))?;
+    match dir.standing(&link)? {
+        Standing::Current(generation) => {
+            let (tail, mut load) = (dir.tail(&generation)?, StoreLoad::over(&dir, dir.state(&generation)?));
+            if extent == Extent::Store {
+                return Ok(load.finish(RecoveryReport { last_zxid: tail.base, snapshot: Some(tail.base), ..RecoveryReport::default() }));
+            }
+            let (report, _) = tail.replay(&mut load)?;
+            if StoreLink::in_use(fs, &options.snap_dir)?.is_none_or(|now| now.generation != link.generation) {
+                return Err(StorageError::store(&dir.settings.dir, "it was replaced while it was read", "Try again"));
+            }
+            Ok(load.finish(report))
+        }
+        Standing::Stale { reason, reached } => {
+            of_files().and_then(|found| dir.check_reached(&reason, found.report.last_zxid, reached).map(|()| found))
+        }
+        Standing::Lost => {
+            Err(StorageError::store(&dir.settings.dir, "it or its log is missing", "Start the member: it gets its leader's data"))
+        }
+    }
+}
+
+fn for_reading(options: &RecoveryOptions, database: &DatabaseSettings, dir: PathBuf) -> Result<StoreDir, StorageError> {
+    let (server, budget) = (StoreIdentity::read(&RealFileSystem, &dir)?.and_then(|found| found.server), Budget::split(TOOL_CACHE_BYTES));
+    let (cache_bytes, fetch_threads) = (budget.znode_cache, REPLAY_THREADS);
+    let settings = StoreSettings { dir: dir.clone(), server, cache_bytes, flush_bytes: u64::MAX, fetch_threads, has_schedule: false };
+    let advice = rebuild_advice(&RealFileSystem, &options.snap_dir, &settings);
+    let on_failure = Arc::new(move |error: &EngineError| {
+        let advice = if matches!(error, EngineError::Damaged(_)) { &advice } else { "Check the disk, and try again" };
+        console::message(format_args!("paddock: {}", StorageError::store(&dir, &error.to_string(), advice)));
+        std::process::exit(1);
+    });
+    let (fs, engines) = (Arc::new(RealFileSystem), Arc::new(RealEngines::new(budget, on_failure)));
+    Ok(StoreDir {
+        fs,
+        options: options.clone(),
+        database: database.clone(),
+        settings,
+        engines,
+        seed: fastrand::u64(..),
+        newest: AtomicU64::new(0),
+    })
+}

@@ -1,0 +1,202 @@
+//! Filling of a disk store: a snapshot goes into a new generation, and txns are applied in batches whose znodes are read ahead.
+
+use std::sync::Arc;
+
+use super::restore::{RestoredDatabase, WithRecent};
+use super::store_dir::{Generation, StoreDir};
+use crate::ids::{SessionId, Zxid};
+use crate::proto::records::data::StatPersisted;
+use crate::proto::txn::Txn;
+use crate::replica::Restored;
+use crate::storage::{RecoveryReport, Restore, Sections, SnapshotAclEntry, SnapshotVisitor, StorageError};
+use crate::tree::acl::AclId;
+use crate::tree::data_tree::DataTree;
+use crate::tree::disk::{Fetch, Loader};
+use crate::tree::stat::StatFields;
+
+/// Bytes of txns whose znodes are read together: some 10,000 small ones.
+const READ_AHEAD_BYTES: usize = 2 << 20;
+/// Znodes for which another thread is worth its start.
+const ZNODES_PER_THREAD: usize = 64;
+/// Znodes or txns between two lines of progress.
+const PROGRESS_STEP: u64 = 500_000;
+
+/// Receives a snapshot, the txns behind it, or both.
+pub(super) struct StoreLoad<'a> {
+    dir: &'a StoreDir,
+    loader: Option<Loader>,
+    pub(super) skips_sessions: bool,
+    target: WithRecent,
+    /// The generation that is being built. Txns reach no other: the log may not be durable yet.
+    built: Option<Generation>,
+    /// The first error of a call that cannot return one.
+    failure: Option<StorageError>,
+    waiting: Vec<(Zxid, Vec<u8>)>,
+    waiting_bytes: usize,
+    fetch: Fetch,
+    last: Zxid,
+    znodes: u64,
+    txns: u64,
+}
+
+impl<'a> StoreLoad<'a> {
+    /// For a new generation.
+    pub(super) fn new(dir: &'a StoreDir) -> Self {
+        Self::over(dir, dir.database.empty_state(dir.seed))
+    }
+
+    /// For the txns behind an existing one.
+    pub(super) fn over(dir: &'a StoreDir, state: Restored) -> Self {
+        let (target, fetch, last) = (WithRecent::new(state, dir.database.kept), Fetch::default(), Zxid::ZERO);
+        Self {
+            dir,
+            loader: None,
+            skips_sessions: false,
+            target,
+            built: None,
+            failure: None,
+            waiting: Vec::new(),
+            waiting_bytes: 0,
+            fetch,
+            last,
+            znodes: 0,
+            txns: 0,
+        }
+    }
+
+    /// The state after all txns.
+    pub(super) fn finish(mut self, report: RecoveryReport) -> RestoredDatabase {
+        self.apply_waiting();
+        self.target.finish(report)
+    }
+
+    /// The new generation and its state. `read` is the result of reading the files.
+    pub(super) fn finish_build(
+        mut self,
+        read: Result<RecoveryReport, StorageError>,
+    ) -> Result<(Generation, RestoredDatabase), StorageError> {
+        let report = self.failure.take().map_or(read, Err)?;
+        self.apply_waiting();
+        let built = self.built.take().expect("a build begins with a reset, which makes a generation or fails");
+        Ok((built, self.finish(report)))
+    }
+
+    fn end_load(&mut self, zxid: Zxid, is_fuzzy: bool) {
+        let (Some(loader), Some(built)) = (self.loader.take(), &self.built) else { return };
+        let no_tree = |reason| StorageError::SnapshotNoTree { zxid, reason };
+        match loader.finish(zxid, is_fuzzy).map_err(no_tree).and_then(|_| self.dir.state(built)) {
+            Ok(state) => (self.target.state, self.last) = (state, zxid),
+            Err(error) => self.failure = Some(error),
+        }
+    }
+
+    fn apply_waiting(&mut self) {
+        let fetch = std::mem::take(&mut self.fetch);
+        if !fetch.is_empty() {
+            let threads = fetch.len().div_ceil(ZNODES_PER_THREAD).min(self.dir.settings.fetch_threads);
+            let mut parts = fetch.split(threads.max(1));
+            run_together(&mut parts);
+            parts.into_iter().for_each(|part| self.target.state.tree_mut().admit(part));
+        }
+        for (zxid, payload) in self.waiting.drain(..) {
+            self.target.txn(zxid, &payload).expect("it was decoded before");
+        }
+        self.waiting_bytes = 0;
+        if self.built.is_some() && self.dir.settings.server.is_none() {
+            // Every txn in the log of a standalone server is committed.
+            write_through(self.target.state.tree_mut());
+        }
+    }
+}
+
+/// Writes the layer of a tree that is not served yet, however long the engine takes.
+pub(super) fn write_through(tree: &mut DataTree) {
+    tree.set_committed(true);
+    while tree.is_braked() {
+        tree.engine().into_iter().for_each(|engine| engine.flush());
+        std::thread::yield_now();
+        tree.write_layer();
+    }
+    tree.set_committed(false);
+}
+
+fn run_together(parts: &mut [Fetch]) {
+    let Some((own, others)) = parts.split_first_mut() else { return };
+    std::thread::scope(|scope| {
+        for part in others {
+            scope.spawn(|| part.run());
+        }
+        own.run();
+    });
+}
+
+impl SnapshotVisitor for StoreLoad<'_> {
+    fn session(&mut self, id: i64, timeout_ms: i32) {
+        if let Some(loader) = self.loader.as_mut().filter(|_| !self.skips_sessions) {
+            loader.session(SessionId(id), timeout_ms);
+        }
+    }
+
+    fn acl(&mut self, id: i64, entries: Vec<SnapshotAclEntry>) -> Result<(), String> {
+        let (id, entries) = Restored::acl_of_snapshot(id, entries)?;
+        if let Some(loader) = &mut self.loader {
+            loader.acl(id, entries);
+        }
+        Ok(())
+    }
+
+    fn znode(&mut self, path: &str, data: Option<&[u8]>, acl: i64, stat: StatPersisted) -> Result<(), String> {
+        let StatPersisted { czxid, mzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner, pzxid } = stat;
+        let stat = StatFields { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner };
+        let acl = AclId::from_disk(acl).ok_or_else(|| format!("ACL id {acl} of {path} is out of range"))?;
+        self.znodes += 1;
+        if self.znodes.is_multiple_of(PROGRESS_STEP) {
+            tracing::info!(znodes = self.znodes, "building the disk store: reading the snapshot");
+        }
+        self.loader.as_mut().map_or(Ok(()), |loader| loader.znode(path, data, acl, stat))
+    }
+}
+
+impl Restore for StoreLoad<'_> {
+    fn reset(&mut self, for_snapshot: bool) {
+        *self = Self::new(self.dir);
+        match self.dir.create() {
+            Ok(built) => (self.loader, self.built) = (Some(Loader::new(Arc::clone(&built.engine))), Some(built)),
+            Err(error) => self.failure = Some(error),
+        }
+        if !for_snapshot {
+            self.loader.iter_mut().for_each(Loader::predefined);
+            self.end_load(Zxid::ZERO, false);
+        }
+    }
+
+    fn snapshot_loaded(&mut self, zxid: Zxid, sections: Sections) {
+        tracing::info!(znodes = self.znodes, %zxid, "building the disk store: checking the tree");
+        self.end_load(zxid, sections.digest.is_none_or(|(at, ..)| at > zxid));
+        if self.failure.is_none() {
+            self.target.state.expect_digest(zxid, sections.digest);
+        }
+    }
+
+    fn txn(&mut self, zxid: Zxid, payload: &[u8]) -> Result<(), String> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.to_string());
+        }
+        let txn = Txn::decode(payload).map_err(|error| error.to_string())?;
+        if self.built.is_some() && zxid.epoch() > self.last.epoch() {
+            // A leader proposes only when the history before its epoch is committed.
+            self.apply_waiting();
+            write_through(self.target.state.tree_mut());
+        }
+        self.target.state.tree_mut().need_for_txn(&txn, &mut self.fetch);
+        self.waiting.push((zxid, payload.to_vec()));
+        (self.last, self.txns, self.waiting_bytes) = (zxid, self.txns + 1, self.waiting_bytes + payload.len());
+        if self.waiting_bytes >= READ_AHEAD_BYTES {
+            self.apply_waiting();
+        }
+        if self.txns.is_multiple_of(PROGRESS_STEP) {
+            tracing::info!(txns = self.txns, %zxid, "replaying the log behind the disk store");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,206 @@
+//! Start with a disk store: whether it belongs to the files and is current, then the replay behind it, or its build.
+//!
+//! Snapshots and log never lead to an old state: they lead to the end of the history, or there is no snapshot. So a store in doubt is built
+//! again from them. The old one goes only when the new one has reached it.
+
+use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
+
+use paddock_engine::Access;
+
+use super::restore::RestoredDatabase;
+use super::snapshot_job::write_tree;
+use super::store_dir::{Generation, StoreDir, rebuild_advice};
+use super::store_load::StoreLoad;
+use crate::ids::Zxid;
+use crate::storage::behind_store::{LogTail, complete_replacement, end_of_files, is_installing};
+use crate::storage::epoch_file::Epochs;
+use crate::storage::{
+    Anchor, File, IDENTITY_NAME, RecoveryReport, Restore, StorageError, StoreIdentity, StoreLink, directory, is_of_other_files, list_logs,
+    list_snapshots, log_name, recover,
+};
+
+/// How the store stands to the files.
+pub(super) enum Standing {
+    /// The log continues it. It is open for reading.
+    Current(Generation),
+    /// It is to be built from the files, which must reach `reached`.
+    Stale { reason: String, reached: Zxid },
+    /// A member has to get its data from the leader.
+    Lost,
+}
+
+/// Result of a start.
+pub(super) struct StartedStore {
+    pub(super) lock: Box<dyn File>,
+    pub(super) link: StoreLink,
+    pub(super) generation: Generation,
+    pub(super) database: RestoredDatabase,
+    /// The generation is an empty stand-in. The files stay as they are until a leader's snapshot replaces them: a disk may only be unmounted.
+    pub(super) is_lost: bool,
+}
+
+impl StoreDir {
+    pub(super) fn start(&self) -> Result<StartedStore, StorageError> {
+        let (fs, dir, snap_dir) = (self.fs.as_ref(), &self.settings.dir, &self.options.snap_dir);
+        let found = StoreLink::read(fs, snap_dir)?;
+        let identity = self.check_identity(found.as_ref())?;
+        if let (Some(link), None) = (&found, identity) {
+            // A refusal leaves no empty directory in the place of the store.
+            self.standing(link).map(drop).or_else(|error| if self.is_installing()? { Ok(()) } else { Err(error) })?;
+        }
+        let lock = directory::open_one(fs, dir, true)?;
+        complete_replacement(fs, &self.options)?;
+        let mut link = StoreLink::read(fs, snap_dir)?.unwrap_or(StoreLink { database: self.seed, ..StoreLink::default() });
+        link.has_schedule = self.settings.has_schedule;
+        let below = snap_dir.parent().and_then(|data_dir| dir.strip_prefix(data_dir).ok());
+        link.dir = below.map_or_else(|| std::path::absolute(dir).unwrap_or_else(|_| dir.clone()), Path::to_path_buf);
+        let standing = self.standing(&link)?;
+        self.newest.store(self.generations()?.into_iter().fold(link.generation, u64::max), Relaxed);
+        if found.is_none() {
+            // Before the identity, which alone would be that of another database.
+            link.write(fs, snap_dir)?;
+        }
+        if identity.is_none() {
+            StoreIdentity { database: link.database, server: self.settings.server, generation: 0 }.write(fs, dir)?;
+        }
+        self.remove_all_but(link.generation)?;
+        let is_lost = matches!(standing, Standing::Lost);
+        let (generation, database) = match standing {
+            Standing::Current(checked) => {
+                drop(checked);
+                let generation = self.open(link.database, link.generation, Access::Write)?;
+                self.resume(&generation).map(|database| (generation, database))?
+            }
+            Standing::Stale { reason, reached } => self.build(&reason, reached)?,
+            Standing::Lost => {
+                let mut load = StoreLoad::new(self);
+                load.reset(false);
+                load.finish_build(Ok(RecoveryReport::default()))?
+            }
+        };
+        Ok(StartedStore { lock, link, generation, database, is_lost })
+    }
+
+    pub(super) fn is_installing(&self) -> Result<bool, StorageError> {
+        is_installing(self.fs.as_ref(), &self.options)
+    }
+
+    pub(super) fn check_identity(&self, link: Option<&StoreLink>) -> Result<Option<StoreIdentity>, StorageError> {
+        let (dir, files) = (&self.settings.dir, self.options.snap_dir.display());
+        let refuse = |problem: String| {
+            let advice =
+                format!("Correct paddock.storeDir or dataDir; or, if the data in {} is no longer wanted, remove it", dir.display());
+            Err(StorageError::store(dir, &problem, &advice))
+        };
+        let Some(identity) = StoreIdentity::read(self.fs.as_ref(), dir)? else {
+            let problem = format!("found a half built or half copied store, expected the file {IDENTITY_NAME} in it");
+            return if self.generations()?.is_empty() { Ok(None) } else { Err(self.unusable(&problem)) };
+        };
+        let StoreIdentity { database, server, generation } = identity;
+        if let Some((found, own)) = server.zip(self.settings.server).filter(|(found, own)| found != own) {
+            let advice = format!(
+                "Correct paddock.storeDir or myid; or, if all data of a stopped member was copied on purpose, write server={own} into {}",
+                dir.join(IDENTITY_NAME).display()
+            );
+            return Err(StorageError::store(dir, &format!("found the store of server {found}, expected that of server {own}"), &advice));
+        }
+        match link {
+            None => refuse(format!("found the store of another database ({database:x}), expected none: {files} has never had one")),
+            Some(link) if link.database != database => {
+                refuse(format!("found the store of another database ({database:x}), expected that of {files} ({:x})", link.database))
+            }
+            Some(link) if link.generation < generation => {
+                refuse(format!("found generation {generation}, expected {}: {files} is an older copy", link.generation))
+            }
+            Some(_) => Ok(Some(identity)),
+        }
+    }
+
+    pub(super) fn standing(&self, link: &StoreLink) -> Result<Standing, StorageError> {
+        let (fs, snap_dir, log_dir) = (self.fs.as_ref(), &self.options.snap_dir, &self.options.log_dir);
+        let Some(anchor) = link.anchor else {
+            return Ok(Standing::Stale { reason: "there is no current one".to_owned(), reached: Zxid::ZERO });
+        };
+        let (snapshots, logs) = (list_snapshots(fs, snap_dir)?, list_logs(fs, log_dir)?);
+        let is_there = self.generations()?.contains(&link.generation);
+        let may_wait = self.settings.server.is_some() && snapshots.is_empty() && (!is_there || logs.is_empty());
+        if may_wait && Epochs::read(fs, snap_dir, Zxid::ZERO)?.has_history() {
+            return Ok(Standing::Lost);
+        }
+        let stale = |reason: String, reached| match snapshots.is_empty() {
+            true => Err(self.mismatch(&reason)),
+            false => Ok(Standing::Stale { reason, reached }),
+        };
+        if !is_there {
+            // Nothing is left to protect, and the log of a member may end before what its store had.
+            let reached = if self.settings.server.is_some() { Zxid::ZERO } else { link.durable };
+            return stale(format!("found no store, expected one at transaction {}", link.durable), reached);
+        }
+        let missing = match anchor {
+            Anchor::Log(name, _) if Anchor::of_log(fs, log_dir, name)?.is_some_and(|found| found != anchor) => {
+                let log = log_dir.join(log_name(name));
+                return Err(self.mismatch(&format!("found the log of another database in {}, expected that of the store", log.display())));
+            }
+            Anchor::Log(name, _) => logs.iter().all(|(other, _)| *other != name).then(|| log_dir.join(log_name(name))),
+            Anchor::Snapshot(zxid) => {
+                snapshots.iter().all(|other| other.zxid != zxid).then(|| snap_dir.join(format!("snapshot.{:x}", zxid.0)))
+            }
+        };
+        if let Some(path) = missing {
+            return stale(format!("found no {}, expected the history from there on", path.display()), link.durable);
+        }
+        let generation = self.open(link.database, link.generation, Access::Read)?;
+        let zxid = self.head(&generation)?.zxid;
+        // The store is flushed before a snapshot of this server gets its name, so a later one is another server's.
+        let expected = snapshots.first().map_or(link.durable, |newest| newest.zxid.max(link.durable));
+        if zxid < expected {
+            return stale(format!("found a store at transaction {zxid}, expected one at {expected} or later"), expected);
+        }
+        let end = if is_of_other_files(fs, log_dir)? { end_of_files(fs, &self.options)? } else { zxid };
+        if end < zxid {
+            return Err(self.mismatch(&format!("found a store at transaction {zxid}, expected {end} at most: the log is an older copy")));
+        }
+        Ok(Standing::Current(generation))
+    }
+
+    fn mismatch(&self, problem: &str) -> StorageError {
+        let advice = rebuild_advice(self.fs.as_ref(), &self.options.snap_dir, &self.settings);
+        StorageError::store(&self.settings.dir, problem, &format!("Check paddock.storeDir, dataDir, dataLogDir and their mounts. {advice}"))
+    }
+
+    pub(super) fn tail(&self, generation: &Generation) -> Result<LogTail<'_>, StorageError> {
+        Ok(LogTail { fs: self.fs.as_ref(), options: &self.options, base: self.head(generation)?.zxid })
+    }
+
+    fn resume(&self, generation: &Generation) -> Result<RestoredDatabase, StorageError> {
+        let (tail, mut load) = (self.tail(generation)?, StoreLoad::over(self, self.state(generation)?));
+        let (report, repairs) = tail.replay(&mut load)?;
+        // A member applies what a quorum has logged, also before its own log has it.
+        let is_ahead = report.txn_count == 0 && end_of_files(self.fs.as_ref(), &self.options)? < tail.base;
+        tail.repair(repairs)?;
+        let mut database = load.finish(report);
+        if is_ahead {
+            // The log goes on behind a hole. Learners and other servers know of such a hole by the snapshot in it.
+            tracing::warn!(zxid = %tail.base, "the disk store is ahead of the log: writing a snapshot");
+            generation.engine.flush();
+            write_tree(&self.fs, &self.options.snap_dir, &self.database, &mut database.tree, &database.sessions)?;
+        }
+        Ok(database)
+    }
+
+    fn build(&self, reason: &str, reached: Zxid) -> Result<(Generation, RestoredDatabase), StorageError> {
+        tracing::info!(dir = %self.settings.dir.display(), reason, "building the disk store from snapshot and log; this can be interrupted");
+        let mut load = StoreLoad::new(self);
+        let read = recover(&self.fs, &self.options, &mut load);
+        let (generation, database) = load.finish_build(read)?;
+        self.check_reached(reason, database.report.last_zxid, reached)?;
+        Ok((generation, database))
+    }
+
+    pub(super) fn check_reached(&self, reason: &str, last: Zxid, reached: Zxid) -> Result<(), StorageError> {
+        let problem = format!("{reason}; snapshots and log lead only to transaction {last}, expected {reached} or later");
+        let advice = "Put the missing files back. Only if the older state is wanted, remove the store and version-2/paddock.store";
+        if last < reached { Err(StorageError::store(&self.settings.dir, &problem, advice)) } else { Ok(()) }
+    }
+}

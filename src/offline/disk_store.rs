@@ -1,0 +1,113 @@
+//! The tools for a disk store: `paddock snapshot take`, and `paddock snapshot verify` of a data directory.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::args::SnapshotTake;
+use super::failure::{OK, ToolError};
+use super::printer::{Printer, json_line, one_line};
+use crate::config;
+use crate::database::{DatabaseSettings, Extent, inspect_either, write_tree};
+use crate::ids::Zxid;
+use crate::storage::directory::{is_in_use, log_dir_of_last_run, open_one};
+use crate::storage::{
+    FileSystem, FilesLock, IoContext, RealFileSystem, RecoveryOptions, STORE_LINK_NAME, StorageError, StoreLink, list_snapshots,
+    snapshot_request,
+};
+use crate::tree::disk::Head;
+
+const ANSWER_POLL: Duration = Duration::from_millis(50);
+
+/// `paddock snapshot take`.
+pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
+    let (data_dir, data_log_dir, settings) = match (&arguments.config, &arguments.data_dir) {
+        (Some(file), _) => {
+            let settings = config::load(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()))?.settings;
+            let database = crate::server::database_settings(&settings);
+            (settings.storage.data_dir, settings.storage.data_log_dir, database)
+        }
+        (None, Some(dir)) => (dir.clone(), log_dir_of_last_run(fs, dir)?, DatabaseSettings::for_tools(false)),
+        (None, None) => return Err(ToolError::Arguments("a data directory is missing".to_owned())),
+    };
+    let options = RecoveryOptions::new(&data_dir, &data_log_dir, false);
+    let store = store_dir(fs, &options)?;
+    let zxid = if is_in_use(fs, &data_dir)? {
+        ask_server(fs, &data_dir, &options.snap_dir)?
+            .map_err(|reason| StorageError::store(&store, "the server took no snapshot", &reason))?
+    } else {
+        let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
+        let (_no_server, files) = (open_one(fs, &options.snap_dir, false)?, FilesLock::new(Arc::clone(&real), options.snap_dir.clone()));
+        let _no_purge = files.lock()?;
+        write_stopped(&real, &options, &settings)?
+    };
+    let snapshot = list_snapshots(fs, &options.snap_dir)?.into_iter().find(|snapshot| snapshot.zxid == zxid);
+    let path = options.snap_dir.join(snapshot.ok_or(StorageError::SnapshotGivenUp { zxid })?.name);
+    let name = path.to_string_lossy();
+    let text = format!("{}: snapshot of transaction {zxid}; later ones are in the log\n", one_line(&name));
+    printer.print(&if arguments.json { json_line(&json!({ "file": name, "zxid": zxid.to_string() })) } else { text })?;
+    Ok(OK)
+}
+
+fn store_dir(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<PathBuf, ToolError> {
+    let (link, dir) = (StoreLink::in_use(fs, &options.snap_dir)?, options.snap_dir.display());
+    link.map(|link| link.store_dir(&options.snap_dir)).ok_or_else(|| {
+        ToolError::Arguments(format!("{dir} has no disk store in use: give the dataDir of a server with paddock.store=disk. The memory store writes snapshots by itself"))
+    })
+}
+
+fn ask_server(fs: &dyn FileSystem, data_dir: &Path, snap_dir: &Path) -> Result<Result<Zxid, String>, StorageError> {
+    let id = fastrand::u64(..);
+    snapshot_request::ask(fs, snap_dir, id)?;
+    while is_in_use(fs, data_dir)? {
+        std::thread::sleep(ANSWER_POLL);
+        if let Some(answer) = snapshot_request::collect(fs, snap_dir, id)? {
+            return Ok(answer);
+        }
+    }
+    Ok(Err("It has stopped; try again".to_owned()))
+}
+
+/// Leaves the log out: its end may not be committed.
+fn write_stopped(fs: &Arc<dyn FileSystem>, options: &RecoveryOptions, settings: &DatabaseSettings) -> Result<Zxid, StorageError> {
+    let mut found = inspect_either(fs.as_ref(), options, settings, Extent::Store)?;
+    let Some(engine) = found.tree.engine() else {
+        // The store is outdated, and a newer snapshot is there.
+        return Ok(found.report.snapshot.unwrap_or_default());
+    };
+    let is_exact = Head::read(engine.as_ref()).is_ok_and(|head| !head.is_fuzzy);
+    // A snapshot without sections is read as one that may show later txns.
+    let settings = DatabaseSettings {
+        with_digest: settings.with_digest && is_exact,
+        with_last_zxid: settings.with_last_zxid && is_exact,
+        ..settings.clone()
+    };
+    let path = write_tree(fs, &options.snap_dir, &settings, &mut found.tree, &found.sessions)?;
+    fs.copy_access(&options.snap_dir.join(STORE_LINK_NAME), &path).context("set the permissions of", &path)?;
+    Ok(found.report.last_zxid)
+}
+
+/// Reads every znode of the store, without the log. Returns whether it is sound, and the result as text and as JSON.
+pub(super) fn verify(fs: &dyn FileSystem, data_dir: &Path) -> Result<(bool, String, Value), ToolError> {
+    let options = RecoveryOptions::new(data_dir, &log_dir_of_last_run(fs, data_dir)?, false);
+    let store = store_dir(fs, &options)?;
+    let (name, found) = (store.to_string_lossy(), inspect_either(fs, &options, &DatabaseSettings::for_tools(false), Extent::Store)?);
+    let outdated =
+        || StorageError::store(&store, "it is outdated or missing, or this program cannot read it", "Snapshots and log are sound");
+    Ok(match found.tree.freeze().ok_or_else(outdated)?.verify() {
+        Ok(head) => {
+            let (zxid, znodes, sessions, digest) =
+                (head.zxid.to_string(), head.znodes, found.sessions.len(), format!("{:#x}", head.digest));
+            let text =
+                format!("{}: sound, {znodes} znodes, {sessions} sessions and digest {digest} at transaction {zxid}\n", one_line(&name));
+            (true, text, json!({ "file": name, "isSound": true, "zxid": zxid, "znodes": znodes, "sessions": sessions, "digest": digest }))
+        }
+        Err(reason) => (
+            false,
+            format!("{}: DAMAGED: {}\n", one_line(&name), one_line(&reason)),
+            json!({ "file": name, "isSound": false, "reason": reason }),
+        ),
+    })
+}

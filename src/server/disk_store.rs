@@ -1,0 +1,129 @@
+//! The disk store in the server process: its settings, and the thread that flushes it and starts its long jobs.
+
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use paddock_engine::{Budget, EngineError};
+
+use super::fatal::fatal;
+use super::node::Node;
+use super::purge::make_room;
+use super::snapshots::Snapshots;
+use crate::config::Settings;
+use crate::database::{DatabaseSettings, DiskStore, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, rebuild_advice};
+use crate::storage::{Directories, FileSystem, RealFileSystem, StorageError, snapshot_request};
+
+const FLUSH_BYTES: u64 = 64 << 20;
+const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
+/// Time between two looks whether a flush or a count is due.
+const POLL: Duration = Duration::from_millis(50);
+/// Time between two looks at the engine's errors, the schedule and requests for a snapshot.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Refuses `paddock.store=disk` in a program without an engine.
+pub(super) fn check_available(settings: &Settings) -> Result<(), StorageError> {
+    if settings.storage.store.on_disk && !paddock_engine::IS_AVAILABLE {
+        return Err(StorageError::store(&settings.storage.store_dir(), "paddock.store=disk is set", &EngineError::Unavailable.to_string()));
+    }
+    Ok(())
+}
+
+/// Opens or builds the store.
+pub(super) fn restore(
+    fs: &Arc<dyn FileSystem>,
+    directories: &Directories,
+    database: &DatabaseSettings,
+    settings: &Settings,
+    seed: u64,
+) -> Result<(Arc<DiskStore>, RestoredDatabase), StorageError> {
+    let (storage, ensemble) = (&settings.storage, &settings.ensemble);
+    // Opening an engine writes.
+    directories.check_room(fs.as_ref()).or_else(|error| make_room(error, fs.as_ref(), directories, storage))?;
+    let budget = Budget::split(storage.store.cache_bytes());
+    let store = StoreSettings {
+        dir: storage.store_dir(),
+        server: ensemble.is_member.then_some(ensemble.server_id),
+        cache_bytes: budget.znode_cache,
+        flush_bytes: FLUSH_BYTES,
+        fetch_threads: REPLAY_THREADS,
+        has_schedule: storage.snap_count.is_some() || storage.store.snapshot_interval_ms.is_some(),
+    };
+    let (failed, snap_dir) = (store.clone(), directories.snap_dir().to_path_buf());
+    let on_failure = Arc::new(move |error: &EngineError| {
+        let advice = match error {
+            EngineError::Damaged(_) => rebuild_advice(&RealFileSystem, &snap_dir, &failed),
+            _ => "Make room on the disk or repair it, then start the server again".to_owned(),
+        };
+        fatal(&StorageError::store(&failed.dir, &error.to_string(), &advice));
+    });
+    DiskStore::restore(fs, directories, database, store, Arc::new(RealEngines::new(budget, on_failure)), seed)
+}
+
+/// Starts the store's thread, which runs until the process ends.
+pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots, settings: &Settings) -> std::io::Result<()> {
+    let interval = settings.storage.store.snapshot_interval_ms.map(Duration::from_millis);
+    let (mut flushed, mut checked, mut scheduled) = (Instant::now(), Instant::now(), None::<Instant>);
+    let (mut counting, mut answering) = (None, None);
+    let run = move || loop {
+        thread::sleep(POLL);
+        if store.take_flush_due() || flushed.elapsed() >= FLUSH_INTERVAL {
+            flushed = Instant::now();
+            store.flush().unwrap_or_else(|error| fatal(&error));
+        }
+        if node.shared.tree.read().disk_figures().is_some_and(|figures| figures.uncounted_quotas > 0) {
+            let node = Arc::clone(&node);
+            spawn_once(&mut counting, "quota count", Box::new(move || count_quotas(&node)));
+        }
+        if checked.elapsed() < CHECK_INTERVAL {
+            continue;
+        }
+        checked = Instant::now();
+        store.engine().check();
+        if interval
+            .is_some_and(|interval| scheduled.is_none_or(|at| at.elapsed() >= interval) && is_snapshot_due(&node, &snapshots, interval))
+        {
+            scheduled = Some(Instant::now());
+            snapshots.start(&node);
+        }
+        if snapshot_request::is_waiting(snapshots.fs.as_ref(), snapshots.directories.snap_dir()) {
+            let (node, snapshots) = (Arc::clone(&node), snapshots.clone());
+            spawn_once(&mut answering, "snapshot", Box::new(move || answer_request(&node, &snapshots)));
+        }
+    };
+    thread::Builder::new().name("store".to_owned()).spawn(run).map(drop)
+}
+
+/// Starts a job, unless the last one still runs. Flushes must not wait for it.
+fn spawn_once(last: &mut Option<JoinHandle<()>>, name: &str, job: Box<dyn FnOnce() + Send>) {
+    if last.as_ref().is_none_or(JoinHandle::is_finished) {
+        // If no thread can start, the next round tries again.
+        *last = thread::Builder::new().name(name.to_owned()).spawn(job).ok();
+    }
+}
+
+fn count_quotas(node: &Node) {
+    loop {
+        let Some(mut count) = node.shared.tree.write().begin_count() else { return };
+        count.run();
+        node.shared.tree.write().end_count(count);
+    }
+}
+
+/// By the age of the newest file, so that restarts do not put it off.
+fn is_snapshot_due(node: &Node, snapshots: &Snapshots, interval: Duration) -> bool {
+    let now_s = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
+    let applied = node.shared.tree.read().last_zxid();
+    snapshots.newest().is_none_or(|(zxid, written_s)| zxid < applied && now_s.abs_diff(written_s) >= interval.as_secs())
+}
+
+fn answer_request(node: &Node, snapshots: &Snapshots) {
+    let take = || match snapshots.take(node) {
+        Ok(Some((zxid, _))) => Ok(zxid),
+        Ok(None) => Err("It is not in step with a leader; try again, or stop it first".to_owned()),
+        Err(error) => Err(error.to_string()),
+    };
+    if let Err(error) = snapshot_request::answer(snapshots.fs.as_ref(), snapshots.directories.snap_dir(), &take) {
+        tracing::warn!(%error, "cannot answer a request for a snapshot");
+    }
+}

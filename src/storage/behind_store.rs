@@ -1,0 +1,156 @@
+//! The log behind a disk store, which stands in for the snapshot: its replay, its truncation, and the purge of what lies before it.
+
+use std::path::{Path, PathBuf};
+
+use super::error::{IoContext, StorageError};
+use super::files_lock::FilesLock;
+use super::fs::FileSystem;
+use super::log_reader::{LogReader, last_txn};
+use super::names::{list_logs, list_snapshots, parse_temporary_snapshot_name, remove_files};
+use super::recovery::{RecoveryOptions, RecoveryReport, Restore, prepare};
+use super::replacement::{self, Replacement};
+use super::replay::{CleanUp, replay, replay_to};
+use super::snapshot::Nothing;
+use super::store_identity::StoreIdentity;
+use super::store_link::{Anchor, StoreLink};
+use super::truncate::{Truncation, decide};
+use crate::ids::Zxid;
+
+/// Most bytes of log that a purge keeps for learners beyond its count of files.
+const KEPT_BYTES_MAX: u64 = 1 << 30;
+
+/// The log behind a store that is at `base`.
+pub(crate) struct LogTail<'a> {
+    pub(crate) fs: &'a dyn FileSystem,
+    pub(crate) options: &'a RecoveryOptions,
+    pub(crate) base: Zxid,
+}
+
+/// What a crash left at the end of the log.
+pub(crate) struct TailRepairs(CleanUp);
+
+impl LogTail<'_> {
+    fn report(&self) -> RecoveryReport {
+        RecoveryReport { last_zxid: self.base, snapshot: Some(self.base), ..RecoveryReport::default() }
+    }
+
+    /// Reads it to its end, or to that of an unfinished truncation. Changes nothing.
+    pub(crate) fn replay(&self, target: &mut impl Restore) -> Result<(RecoveryReport, Option<TailRepairs>), StorageError> {
+        let (fs, options, mut report) = (self.fs, self.options, self.report());
+        if let Some(Replacement::Truncation(to)) = replacement::unfinished(fs, options)? {
+            replay_to(fs, options, to, target, &mut report)?;
+            return if report.last_zxid == to { Ok((report, None)) } else { Err(StorageError::HistoryLost { last: to }) };
+        }
+        let clean_up = replay(fs, options, &list_logs(fs, &options.log_dir)?, target, &mut report)?;
+        report.cut_bytes = clean_up.cut_bytes(fs)?;
+        Ok((report, Some(TailRepairs(clean_up))))
+    }
+
+    /// Cuts off a torn end, and makes what was read durable.
+    pub(crate) fn repair(&self, repairs: Option<TailRepairs>) -> Result<(), StorageError> {
+        repairs.map_or(Ok(()), |TailRepairs(clean_up)| clean_up.run(self.fs, &self.options.log_dir))
+    }
+
+    /// Reads up to `to`. Returns whether it leads to exactly that.
+    pub(crate) fn replay_to(&self, to: Zxid, target: &mut impl Restore) -> Result<bool, StorageError> {
+        let mut report = self.report();
+        replay_to(self.fs, self.options, to, target, &mut report).map(|()| report.last_zxid == to)
+    }
+
+    /// Removes the txns above `to`. A target below the store is refused.
+    pub(crate) fn truncate(&self, to: Zxid) -> Result<Truncation, StorageError> {
+        decide(self.fs, self.options, to, self.replay_to(to, &mut Nothing))
+    }
+}
+
+/// Whether a crash interrupted the installation of a snapshot. Which history the store has is unknown then.
+pub(crate) fn is_installing(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<bool, StorageError> {
+    Ok(matches!(replacement::unfinished(fs, options)?, Some(Replacement::Installation(..))))
+}
+
+/// Completes a truncation or an installation, and removes temporary files.
+pub(crate) fn complete_replacement(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
+    if is_installing(fs, options)? {
+        StoreLink::outdate(fs, &options.snap_dir)?;
+    }
+    prepare(fs, options)
+}
+
+/// Repairs the files as a start does, without the store.
+pub(crate) fn repair_files(fs: &dyn FileSystem, options: &RecoveryOptions, base: Zxid) -> Result<(), StorageError> {
+    complete_replacement(fs, options)?;
+    let tail = LogTail { fs, options, base };
+    tail.repair(tail.replay(&mut Nothing)?.1)
+}
+
+/// The last txn that snapshots and log hold.
+pub(crate) fn end_of_files(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<Zxid, StorageError> {
+    let snapshot = list_snapshots(fs, &options.snap_dir)?.first().map_or(Zxid::ZERO, |newest| newest.zxid);
+    for (_, name) in list_logs(fs, &options.log_dir)?.iter().rev() {
+        let last = last_txn(&mut LogReader::open(fs, &options.log_dir.join(name))?)?;
+        if last > Zxid::ZERO {
+            return Ok(last.max(snapshot));
+        }
+    }
+    Ok(snapshot)
+}
+
+/// Whether no log file behind a new snapshot was purged. The caller holds the lock of the files.
+pub(crate) fn is_log_kept_behind(fs: &dyn FileSystem, options: &RecoveryOptions, zxid: Zxid) -> Result<bool, StorageError> {
+    let has_older = list_snapshots(fs, &options.snap_dir)?.iter().any(|snapshot| snapshot.zxid <= zxid);
+    Ok(has_older || list_logs(fs, &options.log_dir)?.first().is_none_or(|(name, _)| *name <= zxid.next()))
+}
+
+/// Removes log files that a store without scheduled snapshots does not need, and before them the snapshots that need them.
+///
+/// The anchor stays, so a server without the store finds a txn and no snapshot, and refuses to start. For learners `retain` files before it
+/// stay too, and more while they are smaller than a snapshot.
+pub(super) fn purge(
+    fs: &dyn FileSystem,
+    snap_dir: &Path,
+    log_dir: &Path,
+    retain: usize,
+    files: &FilesLock,
+) -> Result<Vec<PathBuf>, StorageError> {
+    if StoreLink::in_use(fs, snap_dir)?.is_none() {
+        return Ok(Vec::new());
+    }
+    let files = files.lock()?;
+    let link = StoreLink::read(fs, snap_dir)?.unwrap_or_default();
+    let Some(Anchor::Log(anchor, _)) = link.anchor.filter(|_| !link.has_schedule) else { return Ok(Vec::new()) };
+    let (snapshots, logs) = (list_snapshots(fs, snap_dir)?, list_logs(fs, log_dir)?);
+    let is_stale = snapshots.iter().any(|snapshot| snapshot.zxid > link.durable) || Anchor::of_log(fs, log_dir, anchor)? != link.anchor;
+    if is_stale || files.is_contended() || replacement::marker(fs, snap_dir)?.is_some() || !has_store(fs, snap_dir, &link)? {
+        return Ok(Vec::new());
+    }
+    let names = fs.list(snap_dir).context("list", snap_dir)?;
+    let needed = names.iter().filter_map(|name| parse_temporary_snapshot_name(name)).fold(anchor, Zxid::min);
+    let first_needed = logs.iter().rposition(|(name, _)| *name <= needed).unwrap_or(0);
+    let (mut first_kept, mut bytes) = (first_needed, 0);
+    while first_kept > 0 {
+        let path = log_dir.join(&logs[first_kept - 1].1);
+        bytes += fs.len(&path).context("stat", &path)?;
+        if first_needed - first_kept >= retain && bytes > link.snapshot_bytes.min(KEPT_BYTES_MAX) {
+            break;
+        }
+        first_kept -= 1;
+    }
+    if first_kept == 0 {
+        return Ok(Vec::new());
+    }
+    let doomed = snapshots.iter().rev().filter(|snapshot| snapshot.zxid.next() < logs[first_kept].0);
+    let mut removed: Vec<PathBuf> = doomed.map(|snapshot| snap_dir.join(&snapshot.name)).collect();
+    // The oldest first, and each durably: an older snapshot may lie before a hole of the log that a newer one bridges.
+    removed.iter().try_for_each(|path| remove_files(fs, snap_dir, [path]))?;
+    for path in logs[..first_kept].iter().map(|(_, name)| log_dir.join(name)) {
+        remove_files(fs, log_dir, [&path])?;
+        removed.push(path);
+    }
+    Ok(removed)
+}
+
+/// An operator may have removed the store, to have it built again from these files.
+fn has_store(fs: &dyn FileSystem, snap_dir: &Path, link: &StoreLink) -> Result<bool, StorageError> {
+    let found = StoreIdentity::read(fs, &link.store_dir(snap_dir))?;
+    Ok(found.is_some_and(|found| (found.database, found.generation) == (link.database, link.generation)))
+}

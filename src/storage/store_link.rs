@@ -1,0 +1,180 @@
+//! The store link, `paddock.store`: which disk store belongs to these snapshots and this log, and from which file on it needs the log.
+//!
+//! It is written after the store is durable, so it may be behind the store and is never ahead of it. It holds the same line twice, each with
+//! a checksum: without it the only copy of a tree could not be matched with its log.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use super::error::{IoContext, StorageError};
+use super::fs::FileSystem;
+use super::log_reader::{LogEntry, LogReader};
+use super::names::{list_logs, list_snapshots, log_name};
+use super::whole_file;
+use crate::ids::Zxid;
+use crate::tree::disk::FORMAT_VERSION;
+
+/// Name of the file, beside the snapshots.
+pub const STORE_LINK_NAME: &str = "paddock.store";
+const LINK_BYTES_MAX: usize = 64 << 10;
+
+/// The file at which the history behind a store begins. Another server that purges or replaces the history removes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Anchor {
+    /// A log file, and the CRC-32 of its first txn.
+    Log(Zxid, u32),
+    /// A snapshot, while no txn of the store is in the log.
+    Snapshot(Zxid),
+}
+
+impl Anchor {
+    /// The anchor of a store whose txns up to `zxid` are durable in these files too.
+    pub(crate) fn find(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, zxid: Zxid) -> Result<Option<Self>, StorageError> {
+        for (name, _) in list_logs(fs, log_dir)?.into_iter().rev().filter(|(name, _)| *name <= zxid) {
+            if let Some(anchor) = Self::of_log(fs, log_dir, name)? {
+                return Ok(Some(anchor));
+            }
+        }
+        Ok(list_snapshots(fs, snap_dir)?.into_iter().find(|snapshot| snapshot.zxid <= zxid).map(|snapshot| Self::Snapshot(snapshot.zxid)))
+    }
+
+    /// `None` if the file is missing or does not begin with a txn.
+    pub(crate) fn of_log(fs: &dyn FileSystem, log_dir: &Path, name: Zxid) -> Result<Option<Self>, StorageError> {
+        let path = log_dir.join(log_name(name));
+        if !fs.exists(&path).context("look for", &path)? {
+            return Ok(None);
+        }
+        Ok(match LogReader::open(fs, &path)?.read_next()? {
+            LogEntry::Record { payload, .. } => Some(Self::Log(name, crc32fast::hash(payload))),
+            LogEntry::End(_) => None,
+        })
+    }
+}
+
+/// Content of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoreLink {
+    /// Random number that the store has too.
+    pub database: u64,
+    /// `paddock.storeDir`; relative to `dataDir` if it is below it, so that tools find the store of a copy.
+    pub dir: PathBuf,
+    /// Number of the store's current folder.
+    pub generation: u64,
+    /// The store is durable at least up to this txn.
+    pub durable: Zxid,
+    /// `None`: the store is unfinished or outdated, and snapshots and log alone count.
+    pub anchor: Option<Anchor>,
+    /// Size that a snapshot would have.
+    pub snapshot_bytes: u64,
+    /// Whether the server writes snapshots by a schedule.
+    pub has_schedule: bool,
+}
+
+impl StoreLink {
+    /// Reads the link; `None` if there is none.
+    ///
+    /// # Errors
+    /// When it cannot be read, is damaged, or is of a newer version.
+    pub fn read(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Option<Self>, StorageError> {
+        let path = snap_dir.join(STORE_LINK_NAME);
+        if !fs.exists(&path).context("look for", &path)? {
+            return Ok(None);
+        }
+        let bytes = whole_file::read(fs, &path, LINK_BYTES_MAX)?;
+        let (first, second) = bytes.split_at(bytes.len() / 2);
+        let value = checked_line(first).or_else(|| checked_line(second)).unwrap_or_default();
+        if let Some(format) = value["format"].as_u64().filter(|format| *format > FORMAT_VERSION) {
+            return Err(StorageError::newer_store(&path, format));
+        }
+        let advice = "Restore it from a backup; or, if there is a snapshot beside it, remove it and the store, which is then built again";
+        Self::parse(&value).map(Some).ok_or_else(|| StorageError::store(&path, "found a damaged file, expected the store link", advice))
+    }
+
+    /// The link, if the store holds a part of the history.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn in_use(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Option<Self>, StorageError> {
+        Ok(Self::read(fs, snap_dir)?.filter(|link| link.anchor.is_some()))
+    }
+
+    fn parse(value: &Value) -> Option<Self> {
+        let hex = |key: &str| u64::from_str_radix(value[key].as_str()?, 16).ok();
+        let zxid = |key| hex(key).map(|number| Zxid(number as i64));
+        Some(Self {
+            database: hex("database")?,
+            dir: value["dir"].as_str()?.into(),
+            generation: value["generation"].as_u64()?,
+            durable: zxid("durable")?,
+            anchor: match zxid("log") {
+                Some(name) => Some(Anchor::Log(name, hex("firstTxnCrc")? as u32)),
+                None => zxid("snapshot").map(Anchor::Snapshot),
+            },
+            snapshot_bytes: value["snapshotBytes"].as_u64()?,
+            has_schedule: value["hasSchedule"].as_bool()?,
+        })
+    }
+
+    /// Replaces the file durably, in one step.
+    pub(crate) fn write(&self, fs: &dyn FileSystem, snap_dir: &Path) -> Result<(), StorageError> {
+        let hex = |number: i64| Value::from(format!("{number:x}"));
+        let mut value = json!({
+            "format": FORMAT_VERSION,
+            "database": hex(self.database as i64),
+            "dir": self.dir.to_string_lossy(),
+            "generation": self.generation,
+            "durable": hex(self.durable.0),
+            "snapshotBytes": self.snapshot_bytes,
+            "hasSchedule": self.has_schedule,
+        });
+        match self.anchor {
+            Some(Anchor::Log(name, crc)) => (value["log"], value["firstTxnCrc"]) = (hex(name.0), hex(crc.into())),
+            Some(Anchor::Snapshot(zxid)) => value["snapshot"] = hex(zxid.0),
+            None => {}
+        }
+        let text = value.to_string();
+        let line = format!("{:08x} {text}\n", crc32fast::hash(text.as_bytes()));
+        whole_file::write(fs, &snap_dir.join(STORE_LINK_NAME), line.repeat(2).as_bytes())
+    }
+
+    /// Notes that the history goes on without the store, if there is one.
+    pub(crate) fn outdate(fs: &dyn FileSystem, snap_dir: &Path) -> Result<(), StorageError> {
+        Self::in_use(fs, snap_dir)?.map_or(Ok(()), |link| Self { anchor: None, ..link }.write(fs, snap_dir))
+    }
+
+    /// Where the store was at the last start.
+    #[must_use]
+    pub fn store_dir(&self, snap_dir: &Path) -> PathBuf {
+        snap_dir.parent().unwrap_or(snap_dir).join(&self.dir)
+    }
+}
+
+fn checked_line(bytes: &[u8]) -> Option<Value> {
+    let (crc, text) = str::from_utf8(bytes).ok()?.trim_end().split_once(' ')?;
+    serde_json::from_str(text).ok().filter(|_| u32::from_str_radix(crc, 16) == Ok(crc32fast::hash(text.as_bytes())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::RealFileSystem;
+
+    #[test]
+    fn a_link_survives_damage_of_one_of_its_lines() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let anchor = Some(Anchor::Log(Zxid(5), u32::MAX));
+        let link = StoreLink { database: u64::MAX, dir: "a \"b\"\n".into(), durable: Zxid(9), anchor, ..StoreLink::default() };
+        link.write(&RealFileSystem, dir.path()).expect("writable");
+        let path = dir.path().join(STORE_LINK_NAME);
+        let whole = std::fs::read(&path).expect("readable");
+        let read_flipped = |places: &[usize]| {
+            let mut bytes = whole.clone();
+            places.iter().for_each(|at| bytes[*at] ^= 1);
+            std::fs::write(&path, bytes).expect("writable");
+            StoreLink::read(&RealFileSystem, dir.path())
+        };
+        (0..whole.len()).for_each(|at| assert_eq!(read_flipped(&[at]).expect("one line is whole").as_ref(), Some(&link)));
+        assert!(read_flipped(&[20, whole.len() - 20]).is_err());
+    }
+}
