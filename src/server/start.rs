@@ -62,7 +62,7 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
     configured_filter(settings.logs.level.as_deref()).map_or_else(|wrong| tracing::warn!("{wrong}"), set_filter);
     let started = Instant::now();
     open_files::raise_limit();
-    let runtime = start_runtime()?;
+    let runtime = Runtime::new()?;
     let stop = stop_signals(&runtime)?;
     let reload = (Source { running: loaded, file }, reload_signal(&runtime)?);
     let view = Arc::default();
@@ -279,17 +279,6 @@ fn config_files(fs: &Arc<dyn FileSystem>, settings: &Settings) -> Option<ConfigF
 fn random_seed() -> u64 {
     use std::hash::{BuildHasher, RandomState};
     RandomState::new().hash_one(std::process::id())
-}
-
-/// The numbers keep a thousand busy connections fair: a worker takes no more events at a time than its queue holds, and polls for new ones
-/// when every task in the queue had its turn. With tokio's defaults some connections wait several times as long as others.
-fn start_runtime() -> Result<Runtime, std::io::Error> {
-    const WORKER_QUEUE_TASKS: u32 = 256;
-    tokio::runtime::Builder::new_multi_thread()
-        .max_io_events_per_tick(WORKER_QUEUE_TASKS as usize)
-        .event_interval(WORKER_QUEUE_TASKS)
-        .enable_all()
-        .build()
 }
 
 fn start_log_thread(mut log_thread: LogThread) -> Result<JoinHandle<()>, std::io::Error> {

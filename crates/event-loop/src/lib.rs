@@ -3,7 +3,7 @@
 //! There is one epoll instance and one run queue. A thread that finds the queue empty polls, or sleeps if another one polls. So one
 //! thread does all work while it keeps up, and wakes no other. More threads join in two cases:
 //!
-//! * A round takes long: the thread that takes the next handler wakes one.
+//! * A round has many handlers left, or takes long: the thread that takes the next handler wakes one.
 //! * A handler takes long: while there is work, one sleeping thread, the standby, checks at intervals that the sockets are polled.
 //!
 //! Sockets do not belong to threads, as they would with a loop for each core: there one slow request stalls all sockets of its loop.
@@ -29,6 +29,8 @@ use run_queue::RunQueue;
 const EVENTS_MAX: usize = 256;
 /// Age of a round from which more threads join. Waking one takes some ten µs.
 const LONG_ROUND: Duration = Duration::from_micros(250);
+/// Handlers left in a round from which more threads join at once.
+const BACKLOG: usize = 32;
 /// Age of a batch from which it ends although more handlers are ready.
 const LONG_BATCH: Duration = Duration::from_micros(200);
 /// Time between two checks by the standby.
@@ -58,6 +60,13 @@ struct LoopState {
     /// A sleeping thread was notified and has not woken yet.
     is_notified: bool,
     is_stopped: bool,
+}
+
+impl LoopState {
+    /// Whether another thread should join.
+    fn is_behind(&self, now: Instant) -> bool {
+        self.poll.is_some() && (self.queue.round.len() >= BACKLOG || now - self.round_began >= LONG_ROUND)
+    }
 }
 
 /// The place of a handler in its loop.
@@ -216,7 +225,7 @@ impl EventLoop {
         if state.sleeper_count == 0 {
             return;
         }
-        let is_long = !state.queue.round.is_empty() && now - state.round_began >= LONG_ROUND;
+        let is_long = !state.queue.round.is_empty() && state.is_behind(now);
         if !state.is_notified && (is_long || !state.has_standby) {
             state.is_notified = true;
             self.sleepers.notify_one();
@@ -236,7 +245,7 @@ impl EventLoop {
                 self.sleepers.wait(state);
             }
             state.is_notified = false;
-            if state.is_stopped || (state.poll.is_some() && state.round_began.elapsed() >= LONG_ROUND) {
+            if state.is_stopped || state.is_behind(Instant::now()) {
                 break;
             }
         }
