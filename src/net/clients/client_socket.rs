@@ -10,11 +10,16 @@ use bytes::Bytes;
 use paddock_event_loop::Ready;
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use socket2::SockRef;
 use tokio::io::ReadBuf;
 
 use crate::net::output::OutputQueue;
 use crate::net::socket::write_queue;
 use crate::net::tls::{Decrypter, Session};
+
+/// Flags of send(2), the same on every architecture of Linux.
+const MSG_NOSIGNAL: i32 = 0x4000;
+const MSG_MORE: i32 = 0x8000;
 
 /// The socket, which any thread may write to. It is empty until [`Self::attach`]: a TLS handshake owns the stream while it lasts.
 #[derive(Debug, Default)]
@@ -34,10 +39,11 @@ impl ClientSocket {
         self.stream().map(AsRawFd::as_raw_fd)
     }
 
-    /// See [`write_queue`].
-    pub(super) fn write<S: AsMut<OutputQueue>>(&self, state: &Mutex<S>, next: Option<Bytes>, written: impl FnMut(&mut S)) {
+    /// See [`write_queue`]. `is_last`: [`Self::end_output`] follows, so the last bytes and the FIN can share a packet.
+    pub(super) fn write<S: AsMut<OutputQueue>>(&self, state: &Mutex<S>, next: Option<Bytes>, is_last: bool, written: impl FnMut(&mut S)) {
         let try_write = |bytes: &[u8]| match self.0.get() {
             Some((stream, Some(session))) => session.try_write(&mut RecordWriter(stream), bytes),
+            Some((stream, None)) if is_last => SockRef::from(stream).send_with_flags(bytes, MSG_MORE | MSG_NOSIGNAL),
             _ => self.stream()?.write(bytes),
         };
         write_queue(try_write, state, next, written);

@@ -423,18 +423,18 @@ impl Connection {
 
     /// Writes the output queue until it is empty or the socket is full. Any thread may call it; one writes at a time.
     pub fn flush(&self) {
-        let next = self.begin_flush();
-        self.socket.write(&self.state.0, next, |state| self.written(state));
+        let (next, phase) = self.begin_flush();
+        self.socket.write(&self.state.0, next, phase == Phase::Closing, |state| self.written(state));
         self.context.close_slow_readers();
     }
 
-    fn begin_flush(&self) -> Option<Bytes> {
+    fn begin_flush(&self) -> (Option<Bytes>, Phase) {
         let mut state = self.state.lock();
         let next = state.output.begin_write();
         if next.is_none() {
             self.count_memory(&mut state);
         }
-        next
+        (next, state.phase)
     }
 
     /// Updates counters after a write, and wakes the task if it has something to do now.

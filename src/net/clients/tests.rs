@@ -482,3 +482,43 @@ fn a_client_that_reads_slowly_keeps_its_session() {
         assert!(connection.is_blocked());
     });
 }
+
+impl Bench {
+    /// Runs a blocking client against a port in the event loop. `early` and the end of its input are in the socket before it is accepted.
+    fn replies_to(&self, early: Vec<u8>) -> Vec<u8> {
+        use std::io::{Read, Write};
+        self.runtime.block_on(async {
+            let listener = crate::net::reserve(SocketAddr::from(([127, 0, 0, 1], 0))).and_then(|port| port.listen(0)).expect("a free port");
+            let address = listener.address().expect("it is bound");
+            let mut peer = std::net::TcpStream::connect(address).expect("it listens");
+            peer.set_read_timeout(Some(Duration::from_secs(30))).expect("an option");
+            peer.write_all(&early).and_then(|()| peer.shutdown(std::net::Shutdown::Write)).expect("the socket takes it");
+            let accepting = tokio::spawn(listener.accept(Arc::clone(&self.context)));
+            let read = tokio::task::spawn_blocking(move || {
+                let mut replies = Vec::new();
+                peer.read_to_end(&mut replies).map(|_| replies)
+            });
+            let replies = read.await.expect("it does not panic").expect("the server closes the connection");
+            accepting.abort();
+            replies
+        })
+    }
+}
+
+/// There is one event for all of it: a short read must not hide the end behind it.
+#[test]
+fn a_handshake_requests_and_the_end_may_come_at_once() {
+    let bench = Bench::new(settings());
+    let replies = bench.replies_to([handshake(44), frame(OpCode::PING, 0).repeat(100)].concat());
+    assert_eq!(replies.len(), 40 + 100 * 20);
+    assert!(bench.context.table.is_empty());
+    assert_eq!(bench.context.stats.metrics.counters.connection_drop_count.value(), 1);
+}
+
+#[test]
+fn the_last_reply_comes_before_the_end() {
+    let bench = Bench::new(settings());
+    let replies = bench.replies_to([handshake(44), frame(OpCode(9999), 0), frame(OpCode::PING, 0)].concat());
+    assert_eq!(replies[40 + 16..], crate::proto::error_code::ErrorCode::UNIMPLEMENTED.0.to_be_bytes());
+    assert_eq!(bench.context.stats.metrics.counters.connection_drop_count.value(), 0);
+}
