@@ -34,6 +34,14 @@ def paddock_binary():
     return pathlib.Path(chosen).resolve() if chosen else ROOT / "target" / "release" / "paddock"
 
 
+def disk_store_binary():
+    """A server with the feature disk-store: DISK_STORE of the environment, else that of `make build-disk-store`."""
+    binary = pathlib.Path(os.environ.get("DISK_STORE") or ROOT / "target" / "disk-store" / "paddock").resolve()
+    if not binary.exists():
+        raise Missing(f"no server at {binary}: make build-disk-store, or set DISK_STORE")
+    return binary
+
+
 def need(*tools):
     """Raises Missing unless every tool is on the PATH."""
     absent = [tool for tool in tools if shutil.which(tool) is None]

@@ -227,3 +227,29 @@ tests:
             exp_annotations:
               summary: Events are missing from the audit log of bad.
               description: Check the free space and the speed of the disk that holds the audit log.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_store_fetch_time_us_total{job="zk",instance="bad"}', values: '0+6000000x30'}
+      - {series: 'paddock_store_fetch_time_us_total{job="zk",instance="good"}', values: '0+100000x30'}
+      - {series: 'paddock_store_fetches_total{job="zk",instance="bad"}', values: '0+100x30'}
+      - {series: 'paddock_store_fetches_total{job="zk",instance="good"}', values: '0+100x30'}
+    alert_rule_test:
+      - alertname: PaddockStoreFetchesSlow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: Fetches from the disk store of bad take more than 50 ms.
+              description: Raise paddock.storeCache, or put paddock.storeDir on a faster disk.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_store_braked_ms_total{job="zk",instance="bad"}', values: '0+30000x30'}
+      - {series: 'paddock_store_braked_ms_total{job="zk",instance="good"}', values: '0+600x30'}
+    alert_rule_test:
+      - alertname: PaddockStoreCompactionBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: Writes on bad wait for compaction more than a quarter of the time.
+              description: The disk or the CPU is too slow for this rate of writes, or paddock.storeCache is very small.

@@ -116,3 +116,17 @@ groups:
         annotations:
           summary: 'Events are missing from the audit log of {{ $labels.instance }}.'
           description: Check the free space and the speed of the disk that holds the audit log.
+      - alert: PaddockStoreFetchesSlow
+        expr: 'rate(paddock_store_fetch_time_us_total[5m]) / rate(paddock_store_fetches_total[5m]) > 50000'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Fetches from the disk store of {{ $labels.instance }} take more than 50 ms.'
+          description: Raise paddock.storeCache, or put paddock.storeDir on a faster disk.
+      - alert: PaddockStoreCompactionBehind
+        expr: 'rate(paddock_store_braked_ms_total[5m]) > 250'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Writes on {{ $labels.instance }} wait for compaction more than a quarter of the time.'
+          description: The disk or the CPU is too slow for this rate of writes, or paddock.storeCache is very small.

@@ -27,6 +27,7 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     all.extend(of_queues(view, &holdings));
     all.extend(of_learners(learners));
     all.extend(of_certificates(view));
+    all.extend(view.store().into_iter().flat_map(|store| store.values).map(|(name, help, value)| single(name, help, value)));
     all
 }
 

@@ -134,6 +134,9 @@ impl Page<'_> {
         let histograms = &view.metrics().histograms;
         self.histogram("paddock_fsync_duration_seconds", "Time to write and sync a batch of txns.", &histograms.fsync);
         self.histogram("paddock_apply_duration_seconds", "Time to apply a batch of committed txns.", &histograms.apply);
+        if let Some(store) = view.store() {
+            self.histogram("paddock_store_fetch_duration_seconds", "Time to fetch znodes from the disk store.", store.fetch_times);
+        }
     }
 
     fn summary(&mut self, labels: &[(&str, &str)], quantiles: &[f64], recent: &Distribution, values: Values) {

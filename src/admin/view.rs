@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use super::environment::Environment;
+use super::histogram::Histogram;
 use super::metrics::Metrics;
 use super::stats::ResettableStats;
 use crate::ids::{SessionId, Zxid};
@@ -284,6 +285,14 @@ pub struct EnsembleView {
     pub synced_observers: Option<u64>,
 }
 
+/// Metrics of a disk store.
+pub struct StoreView<'a> {
+    /// Name behind `paddock_`, description and value.
+    pub values: Vec<(&'static str, &'static str, u64)>,
+    /// Durations of fetches.
+    pub fetch_times: &'a Histogram,
+}
+
 /// Read access to a running server. Each method returns a copy and takes its locks itself, so values of different methods may be of
 /// different moments.
 pub trait ServerView {
@@ -370,6 +379,11 @@ pub trait ServerView {
     /// The queues between the threads of the server, and to its leader. Those of clients are in [`Self::holdings`].
     fn queues(&self) -> Vec<QueueView> {
         Vec::new()
+    }
+
+    /// `None` unless the znodes are on disk.
+    fn store(&self) -> Option<StoreView<'_>> {
+        None
     }
 
     /// The environment of the process.

@@ -32,6 +32,7 @@ mod settings;
 mod signals;
 mod snapshots;
 mod start;
+mod store_metrics;
 #[cfg(test)]
 mod testing;
 mod timers;

@@ -10,9 +10,10 @@ use super::backlog;
 use super::clock::wall_ms;
 use super::limits;
 use super::node::Node;
+use super::store_metrics;
 use crate::admin::view::{
     ConfView, ConnectionExpiryView, ConnectionView, DirectorySizes, EnsembleView, ExpiryBucket, GlobalSessionsView, LeadershipView,
-    LearnerView, Mode, ProposalSizes, QueueView, QuotaView, SessionCounts, SessionsView, TreeStats, WatchSummary,
+    LearnerView, Mode, ProposalSizes, QueueView, QuotaView, SessionCounts, SessionsView, StoreView, TreeStats, WatchSummary,
 };
 use crate::admin::{Metrics, ResettableStats, ServerView};
 use crate::config::Settings;
@@ -165,6 +166,10 @@ impl ServerView for NodeView {
 
     fn queues(&self) -> Vec<QueueView> {
         backlog::queues(&self.node)
+    }
+
+    fn store(&self) -> Option<StoreView<'_>> {
+        store_metrics::view(&self.node)
     }
 
     fn proposal_sizes(&self) -> Option<ProposalSizes> {

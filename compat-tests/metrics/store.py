@@ -1,0 +1,35 @@
+"""The metrics of a server with a disk store."""
+import stage
+import zkwire as zk
+from members import wait_for
+from scraping import SECONDS, Page, mntr, with_metrics
+from servers import HOST, Server
+
+
+def start(folder):
+    server = with_metrics(Server("paddock", folder, {"paddock.store": "disk", "paddock.storeCache": "32MiB"}))
+    server.command = lambda: [str(stage.disk_store_binary()), "server", str(server.config_path)]
+    return server.start()
+
+
+def figures_follow_the_work(folder, manual):
+    def figure(name):
+        return int(mntr(server)[f"paddock_store_{name}"])
+
+    server, paths = start(folder), [f"/n{number}" for number in range(50)]
+    with zk.Client(HOST, server.port, 600000) as client:
+        for path in paths:
+            client.create(path)
+    wait_for(lambda: figure("written_zxid") > len(paths), "the txns in RocksDB", SECONDS)
+    assert server.stop() == 0
+    server.start()
+    assert figure("durable_zxid") > len(paths) and figure("disk_bytes") > 0
+    with zk.Client(HOST, server.port, 600000) as client:
+        for path in paths * 3:
+            client.get_data(path)
+    assert figure("cache_misses_total") == len(paths) and figure("cache_hits_total") >= 2 * len(paths)
+    assert figure("cached_znodes") > len(paths) and figure("fetch_time_us_total") > 0
+    page = Page(server)
+    assert page.value("paddock_store_fetch_duration_seconds_count") == figure("fetches_total") > 0
+    assert not [name for name in page.families if name.startswith("paddock_store_") and f"`{name}`" not in manual.read_text()]
+    server.stop()
