@@ -154,6 +154,23 @@ impl Scene {
 
 fn as_it_is(_: &mut World) {}
 
+/// The clock of the last voter, which is elected first, is the slow one.
+fn with_slow_leader(world: &mut World) {
+    let leader = world.nodes.len() - 2;
+    world.nodes.iter_mut().enumerate().for_each(|(index, node)| node.rate = if index == leader { 950 } else { 1050 });
+}
+
+#[test]
+fn a_lease_on_a_slow_clock_ends_before_the_fastest_election() {
+    Scene::each(with_slow_leader, |scene| {
+        scene.world.network.latency_max_ms = 0;
+        scene.world.nodes.iter_mut().for_each(|node| node.disk_max_ms = 0);
+        scene.pass(1000);
+        scene.unplug_leader();
+        scene.expect_new_leader_within(450);
+    });
+}
+
 #[test]
 fn an_unplugged_leader_is_replaced_and_all_learners_move() {
     Scene::each(as_it_is, |scene| {
@@ -185,6 +202,7 @@ fn pauses_and_slow_disks_cause_no_election() {
             scene.expect_all_serving_for(ms + 200);
             assert!(scene.answers_reads() && scene.has_seen(scene.leader, FailoverEvent::LeaseLapsed));
         }
+        assert!(scene.others.iter().all(|&node| !scene.has_seen(node, FailoverEvent::Withdrawn)), "the leader was suspected");
     });
 }
 
@@ -198,6 +216,34 @@ fn a_minority_with_bad_cables_unseats_no_leader() {
         scene.expect_all_serving_for(500);
         assert!(minority.iter().all(|&node| scene.has_seen(node, FailoverEvent::Withdrawn)));
         assert!(!scene.has_seen(scene.leader, FailoverEvent::LeaseLapsed));
+    });
+}
+
+#[test]
+fn a_minority_renews_no_lease() {
+    Scene::each(as_it_is, |scene| {
+        let mut minority = scene.others.split_off(scene.others.len() / 2 + 1);
+        minority.push(scene.leader);
+        scene.cut(&minority, &scene.others.clone());
+        scene.expect_new_leader_within(900);
+    });
+}
+
+/// Grants wait in the socket of a paused leader.
+#[test]
+fn old_grants_renew_no_lease() {
+    Scene::each(as_it_is, |scene| {
+        scene.world.network.latency_max_ms = 20;
+        let leader = scene.leader;
+        let is_grant = |event: &Event| matches!(event, Event::Answer { node, input: Input::Signal { .. }, .. } if *node == leader);
+        while !scene.world.events.values().any(is_grant) {
+            scene.pass(1);
+        }
+        scene.pause(leader, 2000);
+        scene.pass(50);
+        scene.unplug_leader();
+        scene.expect_new_leader_within(1500);
+        scene.pass(2000);
     });
 }
 
@@ -217,11 +263,7 @@ fn a_learner_of_a_replaced_leader_knows_that_it_is_isolated() {
 /// Heartbeats are answered until the followers, whose clocks are fast, leave at syncLimit.
 #[test]
 fn a_follower_that_leaves_keeps_its_grant() {
-    let prepare = |world: &mut World| {
-        let leader = world.nodes.len() - 2;
-        world.nodes.iter_mut().enumerate().for_each(|(index, node)| node.rate = if index == leader { 950 } else { 1050 });
-    };
-    Scene::each(prepare, |scene| {
+    Scene::each(with_slow_leader, |scene| {
         scene.world.network.stalled_streams = scene.world.network.streams.len();
         while scene.others.iter().rev().skip(1).all(|&node| scene.world.nodes[node].serving.is_some()) {
             scene.pass(1);
