@@ -21,7 +21,7 @@ INSTRUCTIONS ?=
 # Cargo runs its jobs in parallel itself, and `build-disk-store` must not run beside `build`.
 .NOTPARALLEL:
 .PHONY: packages packages-long run run-ensemble test build build-disk-store engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
-	sim sim-replicas power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
+	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
 	agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls products zookeeper-suite
 
 run: build ## builds and starts a server on port 2181, data in ./data
@@ -97,6 +97,12 @@ side-by-side-tls: build ## one server beside ZooKeeper through mutual TLS; SIDE_
 
 side-by-side-ensemble: build ## three servers beside ZooKeeper, an observer, a follower that catches up; SIDE_BY_SIDE=--help
 	benches/ensemble $(SIDE_BY_SIDE)
+
+failover: build ## time without a write when the leader falls silent, into docs/performance.md; as root; FAILOVER=--help
+	benches/failover faults $(FAILOVER)
+
+failover-calm: build ## an hour of pauses, slow disks and busy cores, which must cause no election; as root
+	benches/failover calm $(FAILOVER)
 
 instructions: build ## instructions per get, set and create (callgrind); INSTRUCTIONS="--compare OTHER" adds another binary
 	benches/instructions $(INSTRUCTIONS)
