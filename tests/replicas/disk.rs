@@ -10,6 +10,8 @@ use paddock::tree::data_tree::DataTree;
 use paddock::tree::stat::OwnerRules;
 use paddock::zab::{HistorySlice, Input, Recovered};
 
+use crate::store::Store;
+
 pub type History = Vec<(Zxid, Bytes)>;
 
 /// A write in the queue.
@@ -31,6 +33,8 @@ pub struct Disk {
     end: Zxid,
     queue: VecDeque<Write>,
     install_count: u32,
+    /// `None` with the memory store.
+    pub store: Option<Store>,
 }
 
 /// Of this many snapshots of a leader one cannot be loaded.
@@ -53,6 +57,15 @@ impl Disk {
     }
 
     pub fn crash(&mut self) {
+        if let Some(store) = &mut self.store {
+            store.crash();
+            // Others committed what this log still lacks. A start then writes a snapshot of the store.
+            let stored = store.zxid();
+            if stored > self.end {
+                self.history = self.history_to(stored);
+                self.end = self.history.last().map_or(self.end, |(last, _)| self.end.max(*last));
+            }
+        }
         self.queue.clear();
     }
 
@@ -72,9 +85,7 @@ impl Disk {
                 self.current_epoch = Some(epoch);
                 (Input::CurrentEpochStored(epoch), None)
             }
-            Write::Truncate(to) if to != Zxid::ZERO && !self.history.iter().any(|(zxid, _)| *zxid == to) => {
-                (Input::TruncationRefused(to), (applied > to).then(|| self.state_to(applied)))
-            }
+            Write::Truncate(to) if !self.can_end_at(to) => (Input::TruncationRefused(to), (applied > to).then(|| self.state_to(applied))),
             Write::Truncate(to) => {
                 self.history.retain(|(zxid, _)| *zxid <= to);
                 self.end = to;
@@ -83,10 +94,19 @@ impl Disk {
             Write::Install(zxid, _) if self.is_bad_snapshot() => (Input::InstallationRefused(zxid), Some(self.state_to(applied))),
             Write::Install(zxid, history) => {
                 (self.history, self.end) = (history, zxid);
+                if let Some(mut store) = self.store.take() {
+                    store.install(&self.state());
+                    self.store = Some(store);
+                }
                 (Input::SnapshotInstalled(zxid), Some(self.state()))
             }
         };
         Some(Done { answer, reload })
+    }
+
+    fn can_end_at(&self, to: Zxid) -> bool {
+        let is_known = to == Zxid::ZERO || self.history.iter().any(|(zxid, _)| *zxid == to);
+        is_known && self.store.as_ref().is_none_or(|store| store.zxid() <= to)
     }
 
     fn is_bad_snapshot(&mut self) -> bool {
@@ -106,7 +126,12 @@ impl Disk {
             restored.txn(payload).expect("a txn");
         }
         assert_eq!(restored.digest_mismatches(), 0, "replay gives the digests of the leader");
-        restored.finish()
+        let replayed = restored.finish();
+        let Some(store) = &self.store else { return replayed };
+        let stored = store.state(&self.history, to);
+        let summary = |(tree, sessions): &(DataTree, Vec<_>)| (tree.last_zxid(), tree.digest(), sessions.clone());
+        assert_eq!(summary(&stored), summary(&replayed), "the store and the log behind it give what the whole log gives");
+        stored
     }
 
     /// Everything that is durable.

@@ -1,7 +1,7 @@
 //! Simulation of ensembles of complete replicas with clients, under crashes and network faults, from a seed.
 //!
-//! `REPLICA_SEEDS=5000 cargo test --release --test replicas` runs 5,000 seeds, with fixed members and with changing ones. A seed that fails
-//! prints how to replay it.
+//! `REPLICA_SEEDS=5000 cargo test --release --test replicas` runs 5,000 seeds, with fixed members, changing ones and disk stores.
+//! A seed that fails prints how to replay it.
 
 mod clients;
 mod disk;
@@ -11,6 +11,7 @@ mod promises;
 #[path = "../sim/random.rs"]
 mod random;
 mod requests;
+mod store;
 mod watches;
 mod world;
 
@@ -19,7 +20,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use clients::Clients;
 use random::Random;
-use world::{Event, World, names};
+use world::{Event, Variant, World, names};
 
 const FIXED_SEEDS: u64 = 16;
 /// Duration of the faults, ms.
@@ -57,9 +58,9 @@ fn run_to(world: &mut World, clients: &mut Clients, until: i64, (has_faults, has
     }
 }
 
-/// One run. Returns the number of acknowledged creates, of watches that fired, and of committed reconfigurations.
-fn run(seed: u64, changes: bool, trace: bool) -> [usize; 3] {
-    let mut world = World::new(seed, changes, trace);
+/// One run. Returns the number of acknowledged creates, of watches that fired, of committed reconfigurations, and of engines' batches.
+fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 4] {
+    let mut world = World::new(seed, variant, trace);
     let mut clients = Clients::new(seed, Random::new(seed).between(2, 6) as usize);
     world.at(500, Event::Workload);
     world.at(1000, Event::Fault);
@@ -74,7 +75,9 @@ fn run(seed: u64, changes: bool, trace: bool) -> [usize; 3] {
     let fired = promises.fired.len();
     let model = promises.check(world.nodes[0].disk.history());
     world.nodes.iter().for_each(|node| model.compare(&node.shared.tree.read()));
-    [acknowledged.len(), fired, model.member_changes]
+    let batches =
+        world.nodes.iter().filter_map(|node| Some(node.disk.store.as_ref()?.check(&node.shared.tree.read(), node.disk.history())));
+    [acknowledged.len(), fired, model.member_changes, batches.sum()]
 }
 
 fn check(world: &World, acknowledged: &BTreeSet<String>) {
@@ -98,36 +101,45 @@ fn environment(name: &str) -> Option<u64> {
 
 #[test]
 fn clients_may_believe_what_they_are_told() {
-    believe(false);
+    believe("what_they", Variant { changes: false, has_disk_stores: false });
 }
 
 #[test]
 fn clients_may_believe_it_while_members_change() {
-    believe(true);
+    believe("while_members", Variant { changes: true, has_disk_stores: false });
 }
 
-fn believe(changes: bool) {
+#[test]
+fn clients_may_believe_it_with_disk_stores() {
+    for changes in [false, true] {
+        believe("disk_stores", Variant { changes, has_disk_stores: true });
+    }
+}
+
+fn believe(test: &str, variant: Variant) {
     if let Some(seed) = environment("REPLICA_SEED") {
-        println!("seed {seed}: {:?}", run(seed, changes, environment("REPLICA_TRACE").is_some()));
+        println!("seed {seed}: {:?}", run(seed, variant, environment("REPLICA_TRACE").is_some()));
         return;
     }
     let count = environment("REPLICA_SEEDS").unwrap_or(FIXED_SEEDS);
-    let (mut totals, mut failed) = ([0; 3], Vec::new());
+    let (mut totals, mut failed) = ([0; 4], Vec::new());
     for seed in 0..count {
-        match catch_unwind(AssertUnwindSafe(|| run(seed, changes, false))) {
+        match catch_unwind(AssertUnwindSafe(|| run(seed, variant, false))) {
             Ok(counts) => totals.iter_mut().zip(counts).for_each(|(total, count)| *total += count),
             Err(_) => {
                 println!(
-                    "seed {seed} failed; replay it with: REPLICA_SEED={seed} REPLICA_TRACE=1 cargo test --test replicas {} -- --nocapture",
-                    if changes { "while_members" } else { "what_they" }
+                    "seed {seed} failed; replay it with: REPLICA_SEED={seed} REPLICA_TRACE=1 cargo test --test replicas {test} -- --nocapture"
                 );
                 failed.push(seed);
             }
         }
     }
-    let [acknowledged, fired, changed] = totals;
-    println!("{count} seeds, {acknowledged} acknowledged writes, {fired} watches that fired, {changed} changes of members");
+    let [acknowledged, fired, changed, batches] = totals;
+    println!(
+        "{count} seeds, {acknowledged} acknowledged writes, {fired} watches that fired, {changed} changes of members, {batches} batches"
+    );
     assert!(failed.is_empty(), "seeds that broke a promise: {failed:?}");
     assert!(acknowledged > 0 && fired > 0, "creates were acknowledged, and watches fired");
-    assert_eq!(changed > 0, changes, "members change where they may");
+    assert_eq!(changed > 0, variant.changes, "members change where they may");
+    assert_eq!(batches > 0, variant.has_disk_stores, "engines are written to");
 }

@@ -160,12 +160,12 @@ impl Model {
             assert_eq!(String::from_utf8_lossy(shown), String::from_utf8_lossy(&self.members), "the members that were committed last");
         }
         for (path, znode) in &self.znodes {
-            let id = tree.find(path).unwrap_or_else(|| panic!("{path} is missing"));
-            let stat = tree.stat(id);
-            let data = tree.data(id).unwrap_or_default();
-            let shown = (stat.ephemeral_owner, stat.version, data);
+            let found = tree.get(path).unwrap_or_else(|| panic!("{path} is missing"));
+            let stat = found.stat();
+            let data = found.data().unwrap_or_default();
+            let shown = (stat.ephemeral_owner, stat.version, &*data);
             assert_eq!(shown, (znode.owner, znode.version, &*znode.data), "owner, version and data of {path}");
-            let children: BTreeSet<String> = tree.child_names(id).filter(|name| *name != "zookeeper").map(Into::into).collect();
+            let children: BTreeSet<String> = found.child_names().into_iter().filter(|name| name != "zookeeper").map(Into::into).collect();
             assert_eq!(children, znode.children, "children of {path}");
         }
     }

@@ -22,6 +22,7 @@ use crate::disk::{Disk, History, Write};
 use crate::members;
 use crate::random::Random;
 use crate::requests::Read;
+use crate::store::Store;
 
 pub const TICK_MS: i64 = 100;
 /// Maximum number of events in a run.
@@ -170,7 +171,7 @@ impl Effects for Turn {
 
 /// The znodes below the root.
 pub fn names(tree: &DataTree) -> Vec<String> {
-    tree.find("/").map(|root| tree.child_names(root).map(str::to_owned).collect()).unwrap_or_default()
+    tree.get("/").expect("the root").child_names().into_iter().map(Into::into).collect()
 }
 
 pub struct Node {
@@ -195,6 +196,15 @@ struct Link {
     leader: End,
     /// When the last packet to each arrives.
     arrivals: [i64; 2],
+}
+
+/// What a run has beside crashes and faults of the network.
+#[derive(Clone, Copy)]
+pub struct Variant {
+    /// Clients reconfigure the ensemble.
+    pub changes: bool,
+    /// Three servers in four have a disk store.
+    pub has_disk_stores: bool,
 }
 
 pub struct World {
@@ -227,8 +237,7 @@ pub struct World {
 }
 
 impl World {
-    /// With `changes` clients reconfigure the ensemble.
-    pub fn new(seed: u64, changes: bool, trace: bool) -> Self {
+    pub fn new(seed: u64, Variant { changes, has_disk_stores }: Variant, trace: bool) -> Self {
         let mut random = Random::new(seed);
         let (voters, observers) = (random.pick(&[3, 3, 5]).expect("there are some"), random.between(0, 1));
         let ids: Vec<ServerId> = (1..=voters + observers).map(ServerId).collect();
@@ -261,6 +270,9 @@ impl World {
             count: 0,
             trace,
         };
+        for node in &mut world.nodes {
+            node.disk.store = (has_disk_stores && world.random.chance(75)).then(|| Store::new(world.random.next()));
+        }
         (0..ids.len()).for_each(|node| world.start(node));
         world.at(TICK_MS, Event::Tick);
         world
@@ -469,6 +481,10 @@ impl World {
         for (connection, told) in turn.told {
             self.tell(connection, told);
         }
+        let Node { disk, shared, .. } = &mut self.nodes[node];
+        if let Some(store) = &mut disk.store {
+            store.between_turns(&mut shared.tree.write());
+        }
         self.schedule(node);
     }
 
@@ -570,7 +586,7 @@ impl World {
             Output::Learner(LearnerOp::StreamSnapshot(link)) => self.stream(node, link),
             Output::Role(change) => self.role(node, change),
             Output::Configuration(ConfigurationChange::Proposed(_)) | Output::Configuration(ConfigurationChange::Activated(_)) => {}
-            Output::Deliver { .. } | Output::FromLearner(..) | Output::FromLeader(_) | Output::SyncConfirmed(_) => {
+            _ => {
                 unreachable!("the replica uses these up itself")
             }
         }
