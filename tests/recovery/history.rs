@@ -36,15 +36,15 @@ impl State {
 }
 
 fn hash_below(tree: &DataTree, path: &str, hasher: &mut DefaultHasher) {
-    let id = tree.find(path).expect("a child is found by its path");
-    (path, tree.data(id)).hash(hasher);
-    let stat = tree.stat_fields(id);
+    let znode = tree.get(path).expect("a child is found by its path");
+    (path, znode.data(), znode.child_count()).hash(hasher);
+    let stat = znode.stat_fields();
     (stat.czxid, stat.mzxid, stat.pzxid, stat.ctime, stat.mtime).hash(hasher);
     (stat.version, stat.cversion, stat.aversion, stat.ephemeral_owner).hash(hasher);
-    for entry in tree.acl(id).entries() {
+    for entry in znode.acl().entries() {
         (entry.perms, &entry.who.scheme, &entry.who.id).hash(hasher);
     }
-    let mut names: Vec<&str> = tree.child_names(id).collect();
+    let mut names = znode.child_names();
     names.sort_unstable();
     for name in names {
         hash_below(tree, &format!("{path}/{name}"), hasher);

@@ -20,9 +20,15 @@ const TELLING_SEEDS: [u64; 1] = [19];
 const IMAGES_PER_MOMENT_EXHAUSTIVE: u64 = 3_000;
 /// Steps of a short workload.
 const STEPS_EXHAUSTIVE: u64 = 12;
+/// Images at one moment of a workload with a disk store at most: the oldest, the newest and a random one.
+const IMAGES_PER_MOMENT_DISK_STORE: u64 = 3;
 
 fn run(seed: u64, steps: u64, images_per_moment: u64) -> Counts {
-    let mut workload = Workload::new(seed, images_per_moment);
+    run_with(Workload::new, seed, steps, images_per_moment)
+}
+
+fn run_with(new: fn(u64, u64) -> Workload, seed: u64, steps: u64, images_per_moment: u64) -> Counts {
+    let mut workload = new(seed, images_per_moment);
     if let Err(violation) = workload.run(steps) {
         panic!(
             "seed {seed}, {steps} steps, {images_per_moment} images: {violation}\nagain: POWER_CUT_SEED={seed} cargo test --test recovery power_cuts"
@@ -32,7 +38,8 @@ fn run(seed: u64, steps: u64, images_per_moment: u64) -> Counts {
 }
 
 fn report(what: &str, first_seed: u64, counts: Counts, started: Instant) {
-    let Counts { workloads, images, every_byte, every_sector, sampled, txns, starts, purged, truncations, installations, epochs } = counts;
+    let Counts { workloads, images, every_byte, every_sector, sampled, txns, starts, purged, truncations, installations, epochs, .. } =
+        counts;
     let seconds = started.elapsed().as_secs_f64();
     println!(
         "{what}: seeds from {first_seed}, {workloads} workloads, {txns} txns, {starts} starts, {purged} files purged, {truncations} truncations, \
@@ -64,10 +71,22 @@ fn fixed_seeds() {
         for (steps, images_per_moment) in [(STEPS, IMAGES_PER_MOMENT), (STEPS_EXHAUSTIVE, IMAGES_PER_MOMENT_EXHAUSTIVE)] {
             run(seed, steps, images_per_moment);
         }
+        run_with(Workload::with_disk_store, seed, STEPS, IMAGES_PER_MOMENT_DISK_STORE);
         return;
     }
     TELLING_SEEDS.into_iter().for_each(|seed| _ = run(seed, STEPS, IMAGES_PER_MOMENT));
     run_until("fixed seeds", 1, wanted(), STEPS, IMAGES_PER_MOMENT);
+}
+
+#[test]
+fn with_a_disk_store() {
+    let (started, mut counts) = (Instant::now(), Counts::default());
+    while counts.images < wanted() {
+        counts = counts.plus(run_with(Workload::with_disk_store, 1 + counts.workloads, STEPS, IMAGES_PER_MOMENT_DISK_STORE));
+    }
+    let Counts { store_changes, without_snapshot, truncations, installations, .. } = counts;
+    report(&format!("disk store ({store_changes} changes of the store, {without_snapshot} images without a snapshot)"), 1, counts, started);
+    assert!(![store_changes, without_snapshot, truncations, installations].contains(&0), "the workloads leave something out: {counts:?}");
 }
 
 #[test]

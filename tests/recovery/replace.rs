@@ -3,17 +3,19 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use paddock::database::{Journal, State as Restored, Truncated};
+use paddock::database::{DiskStore, Journal, State as Restored, Truncated};
 use paddock::ids::Zxid;
 use paddock::replica::Now;
 use paddock::storage::{Compression, Directories, FileSystem, StorageError, TxnLog, TxnLogOptions, put_signature};
 
+use super::engines::EngineFailure;
 use super::history::{self, History, State};
 use super::random::Random;
-use super::server::{DATA_DIR, Server, Setup, inspect_and_recover, receive};
+use super::server::{DATA_DIR, STORE_DIR, Server, Setup, inspect_and_recover, receive};
 use crate::sim_fs::{Disk, Fault, Faults, Image, SimFileSystem, images};
 
 const NOW: Now = Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 };
@@ -74,6 +76,17 @@ fn rest(seed: u64, setup: Setup) -> Rest {
     Rest { image: Image { files: sim.files(), dirs }, setup, history, last, found: RefCell::default() }
 }
 
+/// The directory of a member after its first start with a disk store, and the zxid of that store. The log behind it is not committed.
+fn rest_with_disk_store(seed: u64, setup: Setup) -> (Rest, Zxid) {
+    let mut rest = rest(seed, member(setup));
+    rest.setup.store = Some(rest.setup.random_store(&mut Random(seed)));
+    let sim = SimFileSystem::from_image(&rest.image);
+    let (_, start) = inspect_and_recover(&rest.setup, &sim).expect("a sound disk");
+    rest.image.files = sim.files();
+    rest.image.dirs.push(STORE_DIR.into());
+    (rest, start.tree.disk_figures().expect("a disk store").written_zxid)
+}
+
 /// Starts on the files; with `inspects`, an inspection must find the same before.
 fn find(setup: &Setup, sim: &SimFileSystem, inspects: bool) -> Result<Found, StorageError> {
     let (_, start) =
@@ -91,6 +104,9 @@ fn stream(seed: u64) -> (Vec<u8>, Found) {
     (history::stream(&mut start.tree, &start.sessions), found)
 }
 
+/// The directories and the disk store of a server.
+type Opened = (Directories, Option<Arc<DiskStore>>);
+
 /// A replacement of the history.
 #[derive(Clone)]
 enum Act {
@@ -100,8 +116,8 @@ enum Act {
 
 impl Act {
     /// Does it. `None`: it was refused.
-    fn run(&self, fs: &Arc<dyn FileSystem>, directories: &Directories, rest: &Rest) -> Result<Option<Restored>, StorageError> {
-        let mut journal = Journal::new(Arc::clone(fs), directories, &rest.setup.database, rest.last, 1);
+    fn run(&self, fs: &Arc<dyn FileSystem>, (directories, store): &Opened, rest: &Rest) -> Result<Option<Restored>, StorageError> {
+        let mut journal = rest.setup.journal(fs, directories, store.clone(), rest.last);
         match self {
             Self::Truncate(to) => match journal.truncate(*to, rest.last)? {
                 Truncated::Reloaded(state) => Ok(Some(state)),
@@ -111,7 +127,8 @@ impl Act {
             Self::Install(zxid, bytes) => {
                 let received = receive(fs, directories, &rest.setup, *zxid, bytes)?;
                 let installed = journal.install(received, rest.last)?;
-                Ok(Some(installed.ok().expect("the snapshot of a sound server loads")))
+                assert!(installed.is_ok() || store.is_some(), "the snapshot of a sound server loads, unless that needs the disk");
+                Ok(installed.ok())
             }
         }
     }
@@ -170,7 +187,7 @@ impl<'a> Check<'a> {
         let mut random = self.random.clone();
         for op in sim.take_journal() {
             disk.apply(&op);
-            images(&disk, 12, &mut |limit| random.below(limit), |image| {
+            images(&disk, self.limit(12), &mut |limit| random.below(limit), |image| {
                 let fingerprint = image.fingerprint();
                 let known = self.rest.found.borrow().get(&fingerprint).copied();
                 let again = known.map_or_else(|| find(&self.rest.setup, &SimFileSystem::from_image(&image), false), Ok);
@@ -185,24 +202,35 @@ impl<'a> Check<'a> {
     fn power_cuts(&mut self, act: &Act, what: &str) {
         let (sim, fs) = self.sim();
         let directories = self.open(&fs);
-        sim.take_journal();
+        let opening = sim.take_journal();
         let (tree, sessions) = act.run(&fs, &directories, self.rest).expect("a sound disk").expect("not refused");
         assert_eq!((tree.last_zxid(), State::of(&tree, sessions.into_iter())), self.new, "{what}: the state that is handed over");
         let mut disk = Disk::from_image(&self.rest.image);
+        if self.rest.setup.store.is_some() {
+            opening.iter().for_each(|op| disk.apply(op));
+        }
         let mut random = self.random.clone();
         for op in sim.take_journal() {
             disk.apply(&op);
-            images(&disk, IMAGES_PER_MOMENT, &mut |limit| random.below(limit), |image| self.check(&image, true, what));
+            images(&disk, self.limit(IMAGES_PER_MOMENT), &mut |limit| random.below(limit), |image| self.check(&image, true, what));
         }
-        images(&disk, IMAGES_PER_MOMENT, &mut |limit| random.below(limit), |image| self.check(&image, false, what));
+        images(&disk, self.limit(IMAGES_PER_MOMENT), &mut |limit| random.below(limit), |image| self.check(&image, false, what));
         let (old, new) = self.outcomes.get();
         assert!(old > 0 && new > 0, "{what}: {old} before, {new} after");
         let left = disk.everything().files.into_keys().filter_map(|path| path.file_name()?.to_str().map(str::to_owned));
         assert_eq!(left.filter(|name| name.starts_with("paddock-")).count(), 0, "{what}: nothing is left over");
     }
 
-    fn open(&self, fs: &Arc<dyn FileSystem>) -> Directories {
-        Directories::open(fs, DATA_DIR.as_ref(), self.rest.setup.log_dir.as_ref(), true).expect("a sound disk")
+    /// With a disk store there are more moments, and each start costs more.
+    fn limit(&self, images: u64) -> u64 {
+        if self.rest.setup.store.is_some() { (images / 40).max(2) } else { images }
+    }
+
+    fn open(&self, fs: &Arc<dyn FileSystem>) -> Opened {
+        let setup = &self.rest.setup;
+        let directories = Directories::open(fs, DATA_DIR.as_ref(), setup.log_dir.as_ref(), true).expect("a sound disk");
+        let store = setup.store.as_ref().and_then(|_| setup.restore(fs, &directories).expect("a sound disk").0);
+        (directories, store)
     }
 
     /// Every change of an act fails in a way: the process ends, and a start finds the one history or the other.
@@ -213,18 +241,22 @@ impl<'a> Check<'a> {
             let directories = self.open(&fs);
             let before = sim.change_count();
             sim.set_faults(Faults { at_change: Some((before + change, fault)), no_links, ..Faults::default() });
-            let done = act.run(&fs, &directories, self.rest);
+            let is_done = match catch_unwind(AssertUnwindSafe(|| act.run(&fs, &directories, self.rest))) {
+                Ok(done) => done.is_ok_and(|state| state.is_some() || self.rest.setup.store.is_none()),
+                Err(failure) if failure.is::<EngineFailure>() => false,
+                Err(panic) => resume_unwind(panic),
+            };
             let is_over = sim.change_count() <= before + change;
             let what = format!("{what}, {fault:?} at change {change}");
             let mut disk = Disk::from_image(&self.rest.image);
             sim.take_journal().iter().for_each(|op| disk.apply(op));
             let mut random = self.random.clone();
             if !no_links {
-                images(&disk, 40, &mut |limit| random.below(limit), |image| self.check(&image, done.is_err(), &what));
+                images(&disk, self.limit(40), &mut |limit| random.below(limit), |image| self.check(&image, !is_done, &what));
             }
-            self.check(&disk.everything(), done.is_err(), &what);
+            self.check(&disk.everything(), !is_done, &what);
             if is_over {
-                assert!(done.is_ok(), "{what}: nothing failed");
+                assert!(is_done, "{what}: nothing failed");
                 return;
             }
             change += 1;
@@ -290,6 +322,28 @@ fn truncations_and_installations_survive_faults() {
     for (act, new) in acts {
         for fault in [Fault::Error, Fault::Short(5), Fault::Full(0), Fault::Full(20)] {
             Check::new(&rest, new).faults(&act, fault, false, &format!("{} on a faulty disk", new.0));
+        }
+    }
+}
+
+#[test]
+fn replacements_with_a_disk_store_survive_power_cuts_and_faults() {
+    let ((rest, stored), (bytes, (_, state))) = (rest_with_disk_store(21, setup(Compression::None, "/logs")), stream(22));
+    let (mut acts, below): (Vec<_>, Vec<_>) = targets(&rest).partition(|(_, (to, _))| *to >= stored);
+    assert!(acts.len() > 2 && below.len() > 2, "the store is at {stored}");
+    for (act, new) in below {
+        let check = Check::new(&rest, new);
+        let (sim, fs) = check.sim();
+        assert!(act.run(&fs, &check.open(&fs), &rest).expect("a sound disk").is_none(), "an engine cannot go back to {}", new.0);
+        assert_eq!(find(&rest.setup, &sim, false).expect("a sound disk"), check.old);
+    }
+    acts.drain(1..acts.len() - 1);
+    acts.extend([stored.previous(), stored, Zxid(0x9_0000_0007)].map(|zxid| (Act::Install(zxid, bytes.clone()), (zxid, state))));
+    for (act, new) in acts {
+        let what = format!("{} with a disk store", new.0);
+        Check::new(&rest, new).power_cuts(&act, &what);
+        if new.0 == stored {
+            [Fault::Error, Fault::Full(20)].into_iter().for_each(|fault| Check::new(&rest, new).faults(&act, fault, false, &what));
         }
     }
 }

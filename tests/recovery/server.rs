@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use paddock::database::{DatabaseSettings, Journal, RestoredDatabase, SnapshotJob, Truncated, inspect, restore};
+use paddock::database::{DatabaseSettings, DiskStore, Journal, RestoredDatabase, SnapshotJob, StoreSettings, Truncated, inspect, restore};
 use paddock::ids::{ConnectionId, ServerId, SessionId, Zxid};
 use paddock::proto::op_code::OpCode;
 use paddock::replica::{Effects, Input, LocalSessions, Now, Replica, ReplicaSettings, Request, Shared, View};
@@ -24,6 +24,7 @@ use paddock::zab::{
     self, Configuration, ConfigurationChange, HistoryLimits, LearnerOp, Membership, NetworkOp, Output, RoleChange, StorageOp, Timing,
 };
 
+use super::engines::SimEngines;
 use super::history::{History, RULES, State};
 use super::random::{Random, write};
 use crate::sim_fs::SimFileSystem;
@@ -37,10 +38,14 @@ pub struct Setup {
     pub is_member: bool,
     /// Settings of log, snapshots and recovery.
     pub database: DatabaseSettings,
+    /// `None`: the memory store.
+    pub store: Option<StoreSettings>,
 }
 
 /// `dataDir`.
 pub const DATA_DIR: &str = "/data";
+/// `paddock.storeDir`.
+pub const STORE_DIR: &str = "/store";
 
 impl Setup {
     /// A random one, with small files so that rolls and snapshots come often.
@@ -70,7 +75,35 @@ impl Setup {
             trust_empty: false,
             kept: HistoryLimits::default(),
         };
-        Self { log_dir: DATA_DIR, is_member: false, database }
+        Self { log_dir: DATA_DIR, is_member: false, database, store: None }
+    }
+
+    /// Random settings of a disk store.
+    pub fn random_store(&self, random: &mut Random) -> StoreSettings {
+        StoreSettings {
+            dir: STORE_DIR.into(),
+            server: self.is_member.then_some(1),
+            cache_bytes: random.one_of(&[0, 0, 2000]),
+            flush_bytes: random.one_of(&[300, 1500]),
+            fetch_threads: 1,
+            has_schedule: random.once_in(4),
+        }
+    }
+
+    /// Reads everything back with the store that is set up.
+    pub fn restore(
+        &self,
+        fs: &Arc<dyn FileSystem>,
+        directories: &Directories,
+    ) -> Result<(Option<Arc<DiskStore>>, RestoredDatabase), StorageError> {
+        let Some(settings) = self.store.clone() else { return Ok((None, restore(fs, directories, &self.database, 1)?)) };
+        let (store, start) = DiskStore::restore(fs, directories, &self.database, settings, Arc::new(SimEngines::new(fs)), 1)?;
+        Ok((Some(store), start))
+    }
+
+    /// The journal that continues after `last`.
+    pub fn journal(&self, fs: &Arc<dyn FileSystem>, directories: &Directories, store: Option<Arc<DiskStore>>, last: Zxid) -> Journal {
+        store.into_iter().fold(Journal::new(Arc::clone(fs), directories, &self.database, last, 1), Journal::with_store)
     }
 
     /// Opens the directories and reads everything back.
@@ -79,7 +112,7 @@ impl Setup {
     /// As a start refuses.
     pub fn recover(&self, fs: &Arc<dyn FileSystem>) -> Result<(Directories, RestoredDatabase), StorageError> {
         let directories = Directories::open(fs, Path::new(DATA_DIR), Path::new(self.log_dir), true)?;
-        let start = restore(fs, &directories, &self.database, 1)?;
+        let (_, start) = self.restore(fs, &directories)?;
         Ok((directories, start))
     }
 }
@@ -92,7 +125,8 @@ impl Setup {
 pub fn inspect_and_recover(setup: &Setup, sim: &SimFileSystem) -> Result<(Directories, RestoredDatabase), StorageError> {
     let fs: Arc<dyn FileSystem> = Arc::new(sim.clone());
     let options = RecoveryOptions::new(Path::new(DATA_DIR), Path::new(setup.log_dir), setup.database.trust_empty);
-    if ![&options.snap_dir, &options.log_dir].into_iter().all(|dir| fs.exists(dir).unwrap_or(false)) {
+    // The tools open a disk store with the real engine.
+    if setup.store.is_some() || ![&options.snap_dir, &options.log_dir].into_iter().all(|dir| fs.exists(dir).unwrap_or(false)) {
         return setup.recover(&fs);
     }
     let changes = sim.change_count();
@@ -211,6 +245,7 @@ pub struct Server {
     shared: Arc<Shared>,
     replica: Replica,
     journal: Journal,
+    store: Option<Arc<DiskStore>>,
     snapshot: Option<SnapshotJob>,
     /// One is taken as soon as this server serves.
     is_snapshot_wanted: bool,
@@ -227,11 +262,13 @@ impl Server {
     /// # Errors
     /// As a start refuses.
     pub fn start(fs: Arc<dyn FileSystem>, setup: &Setup, now: Now) -> Result<(Self, Zxid), StorageError> {
-        let (directories, start) = setup.recover(&fs)?;
+        let directories = Directories::open(&fs, Path::new(DATA_DIR), Path::new(setup.log_dir), true)?;
+        let (store, start) = setup.restore(&fs, &directories)?;
+        let on_disk = store.is_some();
         let RestoredDatabase { tree, sessions, report, .. } = start;
         let shared = Arc::new(Shared::new(tree, 1));
         let replica = replica(fs.as_ref(), setup, &directories, (&shared, &sessions), now)?;
-        let journal = Journal::new(Arc::clone(&fs), &directories, &setup.database, report.last_zxid, 1);
+        let journal = setup.journal(&fs, &directories, store.clone(), report.last_zxid);
         let mut server = Self {
             fs,
             setup: setup.clone(),
@@ -239,17 +276,19 @@ impl Server {
             shared,
             replica,
             journal,
+            store,
             snapshot: None,
-            is_snapshot_wanted: setup.is_member && report.txn_count > 0,
+            is_snapshot_wanted: setup.is_member && report.txn_count > 0 && !on_disk,
             waiting: Vec::new(),
             outputs: Vec::new(),
             sessions: BTreeMap::new(),
             connections: 0,
             now,
         };
-        if report.needs_snapshot(setup.is_member) {
+        if report.needs_snapshot(setup.is_member || on_disk) {
             server.begin_snapshot()?;
             server.finish_snapshot()?;
+            server.flush()?;
         }
         Ok((server, report.last_zxid))
     }
@@ -360,6 +399,30 @@ impl Server {
         Ok(Some(written.last))
     }
 
+    /// Logs all proposed txns, which no other server gets: they are not committed.
+    pub fn log_alone(&mut self) -> Result<(), StorageError> {
+        let batch = std::mem::take(&mut self.waiting);
+        self.journal.write(batch.iter().map(|(zxid, payload)| (*zxid, payload)), || 0).map(drop)
+    }
+
+    /// Applies all proposed txns, which other servers have logged and this one never will.
+    pub fn commit_unlogged(&mut self, history: &mut History) {
+        if let Some((last, _)) = std::mem::take(&mut self.waiting).pop() {
+            self.handle(vec![Input::Zab(zab::Input::Persisted(last))], history);
+        }
+    }
+
+    /// Flushes a disk store.
+    pub fn flush(&self) -> Result<(), StorageError> {
+        self.store.as_ref().map_or(Ok(()), |store| store.flush())
+    }
+
+    /// Does what the threads of a disk store do: they repeat a refused write, and flush when it is due.
+    pub fn tend_store(&self) -> Result<(), StorageError> {
+        self.shared.tree.write().write_layer();
+        if self.store.as_ref().is_some_and(|store| store.take_flush_due()) { self.flush() } else { Ok(()) }
+    }
+
     /// The mark is synced, as the log thread does when it is idle.
     ///
     /// # Errors
@@ -390,6 +453,11 @@ impl Server {
         let Some(mut job) = self.snapshot.take() else { return Ok(()) };
         if job.step()? {
             self.snapshot = Some(job);
+        } else if let Some(store) = &self.store {
+            while self.shared.tree.read().is_braked() {
+                self.shared.tree.write().write_layer();
+            }
+            store.finish_snapshot(job)?;
         } else {
             job.finish()?;
         }
@@ -448,7 +516,8 @@ impl Server {
     /// # Errors
     /// When the disk fails.
     pub fn close(mut self) -> Result<(), StorageError> {
-        self.journal.close()
+        self.journal.close()?;
+        self.flush()
     }
 }
 

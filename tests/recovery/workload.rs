@@ -6,7 +6,7 @@ use std::sync::Arc;
 use paddock::ids::Zxid;
 use paddock::replica::Now;
 use paddock::storage::epoch_file::Epochs;
-use paddock::storage::{FileSystem, StorageError};
+use paddock::storage::{FileSystem, STORE_LINK_NAME, StorageError};
 
 use super::history::{History, State};
 use super::random::Random;
@@ -41,6 +41,10 @@ pub struct Counts {
     pub installations: u64,
     /// Epochs that began.
     pub epochs: u64,
+    /// Changes from one store to the other.
+    pub store_changes: u64,
+    /// Images that have a history only with their disk store.
+    pub without_snapshot: u64,
 }
 
 impl Counts {
@@ -58,6 +62,8 @@ impl Counts {
             truncations: self.truncations + other.truncations,
             installations: self.installations + other.installations,
             epochs: self.epochs + other.epochs,
+            store_changes: self.store_changes + other.store_changes,
+            without_snapshot: self.without_snapshot + other.without_snapshot,
         }
     }
 }
@@ -78,6 +84,8 @@ pub struct Workload {
     images_per_moment: u64,
     /// How many times a recovery is itself cut short.
     depth: u32,
+    /// Whether the server has a disk store most of the time.
+    uses_disk_store: bool,
     /// What was found.
     pub counts: Counts,
 }
@@ -94,7 +102,14 @@ impl Workload {
         let counts = Counts { workloads: 1, ..Counts::default() };
         let (disk, history) = (Disk::from_image(&SimFileSystem::empty_image()), History::new());
         let (acked, replacing, epochs) = (Zxid::ZERO, None, Epochs::default());
-        Self { random, setup, sim, disk, history, acked, replacing, epochs, images_per_moment, depth: 1, counts }
+        Self { random, setup, sim, disk, history, acked, replacing, epochs, images_per_moment, depth: 1, uses_disk_store: false, counts }
+    }
+
+    /// The same with a disk store.
+    pub fn with_disk_store(seed: u64, images_per_moment: u64) -> Self {
+        let mut workload = Self { uses_disk_store: true, ..Self::new(seed, images_per_moment) };
+        workload.setup.store = Some(workload.setup.random_store(&mut workload.random));
+        workload
     }
 
     fn fs(&self) -> Arc<dyn FileSystem> {
@@ -108,7 +123,7 @@ impl Workload {
     pub fn run(&mut self, steps: u64) -> Result<(), Violation> {
         let mut server = self.start(Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 })?;
         for _ in 0..steps {
-            server = self.step(server)?;
+            server = if self.uses_disk_store && self.random.once_in(3) { self.store_step(server) } else { self.step(server) }?;
             self.absorb()?;
         }
         Ok(())
@@ -143,6 +158,8 @@ impl Workload {
                 }
             }
             14..=21 => self.log(&mut server)?,
+            // Without a schedule snapshots are rare, and a purge removes the last one.
+            22 | 23 if self.setup.store.as_ref().is_some_and(|store| !store.has_schedule) && !self.random.once_in(8) => {}
             22 | 23 => server.begin_snapshot().map_err(told)?,
             24..=26 => server.step_snapshot().map_err(told)?,
             27 => self.counts.purged += server.purge().map_err(told)? as u64,
@@ -156,6 +173,52 @@ impl Workload {
             _ => {}
         }
         Ok(server)
+    }
+
+    fn store_step(&mut self, server: Server) -> Result<Server, Violation> {
+        match self.random.below(40) {
+            0 => return self.change_store(server),
+            1..12 if self.setup.store.is_none() => return self.change_store(server),
+            1 | 2 if self.setup.is_member => return self.take_back(server),
+            3 if self.setup.is_member => return self.outrun_log(server),
+            4..8 => server.flush().map_err(told)?,
+            8..20 => self.counts.purged += server.purge().map_err(told)? as u64,
+            _ => server.tend_store().map_err(told)?,
+        }
+        Ok(server)
+    }
+
+    /// An operator changes `paddock.store`; away from the disk store, after a snapshot.
+    fn change_store(&mut self, mut server: Server) -> Result<Server, Violation> {
+        if self.setup.store.is_some() {
+            server.begin_snapshot().and_then(|()| server.finish_snapshot()).map_err(told)?;
+            self.absorb()?;
+        }
+        self.setup.store = self.setup.store.is_none().then(|| self.setup.random_store(&mut self.random));
+        self.counts.store_changes += 1;
+        self.restart(server)
+    }
+
+    /// A member replays txns that were never committed, and flushes. They must not reach the engine: a leader takes them back.
+    fn take_back(&mut self, mut server: Server) -> Result<Server, Violation> {
+        let (now, to) = (server.now(), self.acked);
+        (0..3).for_each(|_| server.client(&mut self.random, &mut self.history));
+        server.log_alone().and_then(|()| server.close()).map_err(told)?;
+        let (server, _) = Server::start(self.fs(), &self.setup, now).map_err(told)?;
+        server.tend_store().and_then(|()| server.flush()).map_err(told)?;
+        self.counts.truncations += 1;
+        match self.replace(server, self.history.up_to(to), |server| server.truncate(to))? {
+            (server, true) => Ok(server),
+            (_, false) => Err(format!("the uncommitted txns behind {to} cannot be taken back")),
+        }
+    }
+
+    /// A member ends with txns in its disk store that its log lacks.
+    fn outrun_log(&mut self, mut server: Server) -> Result<Server, Violation> {
+        (0..3).for_each(|_| server.client(&mut self.random, &mut self.history));
+        server.commit_unlogged(&mut self.history);
+        server.flush().map_err(told)?;
+        self.restart(server)
     }
 
     fn log(&mut self, server: &mut Server) -> Result<(), Violation> {
@@ -315,7 +378,24 @@ impl Workload {
         if start.report.cut_bytes > 0 {
             self.check_cut(&fs)?;
         }
-        Ok(())
+        if self.setup.store.is_some() { self.check_without_store(image) } else { Ok(()) }
+    }
+
+    /// A server that knows nothing of the disk store finds all that was acknowledged, or no snapshot and refuses to start.
+    fn check_without_store(&mut self, image: &Image) -> Result<(), Violation> {
+        let mut image = image.clone();
+        image.files.remove(&snap_dir().join(STORE_LINK_NAME));
+        let fs: Arc<dyn FileSystem> = Arc::new(SimFileSystem::from_image(&image));
+        let checked = match (Setup { store: None, ..self.setup.clone() }).recover(&fs) {
+            Ok((_, start)) => self.check(start.report.last_zxid, State::of(&start.tree, start.sessions.iter().copied())),
+            // ZooKeeper would load it, and overlook a gap in the log.
+            Err(error) if image.files.keys().any(|path| path.to_string_lossy().contains("/snapshot.")) => Err(error.to_string()),
+            Err(_) => {
+                self.counts.without_snapshot += 1;
+                Ok(())
+            }
+        };
+        checked.map_err(|violation| format!("without the disk store: {violation}"))
     }
 
     /// A recovery removes the torn end: no later file may follow it.
