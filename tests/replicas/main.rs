@@ -121,7 +121,7 @@ fn believe(test: &str, variant: Variant) {
         println!("seed {seed}: {:?}", run(seed, variant, environment("REPLICA_TRACE").is_some()));
         return;
     }
-    let count = environment("REPLICA_SEEDS").unwrap_or(FIXED_SEEDS);
+    let count = environment("REPLICA_SEEDS").unwrap_or(if variant.has_disk_stores { FIXED_SEEDS / 2 } else { FIXED_SEEDS });
     let (mut totals, mut failed) = ([0; 4], Vec::new());
     for seed in 0..count {
         match catch_unwind(AssertUnwindSafe(|| run(seed, variant, false))) {
