@@ -21,7 +21,7 @@ INSTRUCTIONS ?=
 # Cargo runs its jobs in parallel itself, and `build-disk-store` must not run beside `build`.
 .NOTPARALLEL:
 .PHONY: packages packages-long run run-ensemble test build build-disk-store engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
-	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile \
+	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
 	agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls products zookeeper-suite
 
 run: build ## builds and starts a server on port 2181, data in ./data
@@ -134,6 +134,12 @@ fuzz-corpus: ## writes the generated part of the fuzzing corpus again
 
 kills: build ## kills a server under load KILLS (300) times and checks every history; 20 minutes
 	compat-tests/chaos/run --kills $(KILLS)
+
+disk-store-long: build build-disk-store ## the disk store under 300 kills, flipped bits, full disks and changes of the store
+	compat-tests/disk-store/run --long
+
+compat-disk-store: build-disk-store ## the stages of make test with the disk store and no cache; STAGES="java chaos" for some
+	TEST_STORE=disk PADDOCK=$(CURDIR)/target/disk-store/paddock compat-tests/run $(STAGES)
 
 ensemble-chaos: build ## ensembles of three and five servers under faults for CHAOS_SECONDS (3600); as root in network namespaces
 	compat-tests/chaos/ensemble

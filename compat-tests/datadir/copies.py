@@ -84,7 +84,11 @@ def check(way, puts_back, is_killed, journey):
             server.stop()
     if puts_back:
         way(copy, journey.data)
-    with journey.target("again", data=journey.data if puts_back else copy) as server:
+    server = journey.target("again", data=journey.data if puts_back else copy)
+    # Such a copy of a disk store is not of one moment: it is built again from snapshot and log.
+    server.remove_store()
+    (server.data_dir / "version-2" / "paddock.store").unlink(missing_ok=True)
+    with server:
         with zk.Client(server.host, server.port) as client:
             found = set(client.children("/"))
             missing = [f"{number}-{n}" for number, count in enumerate(acknowledged) for n in range(count) if f"{number}-{n}" not in found]

@@ -13,7 +13,8 @@ SOURCE = "the tree read from disk"
 
 def disagreements(pair, work):
     """Stops the servers of a pair; one text for every way in which two servers differ on one of the directories."""
-    pair.both(lambda server: server.stop())
+    # A disk store that is stopped leaves nothing to replay, and so no digests to compare.
+    pair.both(lambda server: server.kill() if server.store_dir.exists() else server.stop())
     texts = []
     for origin in pair.servers:
         readers = [reader(kind, origin, work / f"{origin.kind}-read-by-{kind}-{index}") for index, kind in enumerate(pair.kinds)]

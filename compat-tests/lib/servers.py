@@ -32,7 +32,7 @@ DEFAULTS = {
     "4lw.commands.whitelist": "*",
     "admin.enableServer": "false",
 }
-# With TEST_STORE=disk every Paddock server gets these lines. It caches no znode that it may evict, so nearly each request needs a fetch.
+# With TEST_STORE=disk every server gets these lines, which ZooKeeper ignores. Without a cache nearly each request needs a fetch.
 STORES = {"memory": {}, "disk": {"paddock.store": "disk", "paddock.storeCache": "0"}}
 STORE_SETTINGS = STORES[os.environ.get("TEST_STORE") or "memory"]
 # The same as words before a command, for suites that write zoo.cfg themselves.
@@ -144,9 +144,8 @@ class Server:
         return self.process is not None and self.process.poll() is None
 
     def config_text(self):
-        lines = dict(self.settings)
+        lines = self.settings | {key: value for key, value in STORE_SETTINGS.items() if key not in self.settings}
         if self.kind == "paddock":
-            lines |= {key: value for key, value in STORE_SETTINGS.items() if key not in lines}
             for item in self.properties:
                 name, value = item.split("=", 1)
                 lines[name.removeprefix("zookeeper.")] = value

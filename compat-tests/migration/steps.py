@@ -5,11 +5,9 @@ import time
 
 from members import Ensemble, wait_for
 from programs import expect
-from servers import STORE_SETTINGS, four_letter
+from servers import four_letter
 
 SETTINGS = {"tickTime": "1000", "initLimit": "10", "syncLimit": "5", "snapCount": "1000", "preAllocSize": "4096", "admin.enableServer": None}
-# Both kinds read one zoo.cfg; ZooKeeper ignores these lines.
-SETTINGS |= STORE_SETTINGS
 SERVE_SECONDS = 60
 MODE_SECONDS = 2
 VERIFY_SECONDS = 180

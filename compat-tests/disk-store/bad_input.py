@@ -1,0 +1,140 @@
+"""Wrong settings, wrong directories, and extreme znodes."""
+import pathlib
+import random
+import re
+
+import stage
+import stores
+import zkwire as zk
+from ledger import Ledger
+
+MEGABYTE = 1_000_000
+
+
+def program_without_the_feature(folder, options):
+    plain = options.plain_binary
+    if not plain.exists():
+        raise stage.Missing(f"no server at {plain}: make build")
+    server = stores.standalone(folder)
+    server.command = lambda: [plain, "server", server.config_path]
+    stores.expect_refusal(server, server.store_dir, "without the feature disk-store", "make build-disk-store")
+    assert not any(server.data_dir.iterdir())
+
+
+def bad_settings(folder, _):
+    for key, value, reason in (
+        ("paddock.storeCache", "900TiB", "more than the memory"),
+        ("paddock.storeCache", "-1", "not negative"),
+        ("paddock.storeCache", "much", "must be a size"),
+        ("paddock.store", "rocksdb", "must be memory or disk"),
+    ):
+        server = stores.standalone(folder, {key: value})
+        line = server.config_text().splitlines().index(f"{key}={value}") + 1
+        stores.expect_refusal(server, f"{server.config_path}:{line}: {key}={value}", reason, code=2)
+
+
+def filled(folder, seed):
+    server = stores.standalone(folder).start()
+    ledger = Ledger(server, seed)
+    ledger.write(server, 50)
+    server.stop()
+    return server, ledger
+
+
+def wrong_directories(folder, options):
+    (server, ledger), (other, _) = filled(folder / "own", options.seed), filled(folder / "other", options.seed + 1)
+    identity, log = server.store_dir / "identity", "version-2/log.1"
+    stores.copy(server.data_dir, folder / "older")
+    ledger.write(server.start(), 50)
+    server.stop()
+    stores.copy(server.data_dir, folder / "saved")
+    (generation,) = stores.generations(server)
+    for change, *texts in (
+        (lambda: stores.copy(other.store_dir, server.store_dir), "another database", "expected", "Correct paddock.storeDir"),
+        (lambda: stores.copy(stores.generations(other)[0], generation), "another store", "expected", "Remove"),
+        (lambda: [path.unlink() for path in server.data_dir.glob("version-2/*")], "another database", "expected", "remove it"),
+        (lambda: stores.copy(other.data_dir / "version-2", server.data_dir / "version-2"), "another database", "expected"),
+        (lambda: stores.copy(folder / "older" / "version-2", server.data_dir / "version-2"), "older copy", "expected"),
+        (lambda: identity.write_text(re.sub(r"format=\d+", "format=99", identity.read_text())), "format 99", "expected", "Start that"),
+        (identity.unlink, "half built", "expected", "Remove"),
+        ((generation / "CURRENT").unlink, "CURRENT is missing", "Remove"),
+        (max(generation.glob("*.sst")).unlink, ".sst", "Remove"),
+    ):
+        change()
+        stores.expect_refusal(server, server.store_dir, *texts)
+        stores.copy(folder / "saved", server.data_dir)
+    ledger.check(server.start())
+    (other.data_dir / log).write_bytes((server.data_dir / log).read_bytes())
+    stores.expect_refusal(other, other.store_dir, "log of another database", "expected")
+
+
+def store_of_another_server(folder, _):
+    members = stores.ensemble(folder).start()
+    members.stop()
+    server = members.servers[1]
+    server.settings["paddock.storeDir"] = members.servers[2].store_dir
+    stores.expect_refusal(server, server.store_dir, "store of server 2", "expected that of server 1", "Correct paddock.storeDir")
+
+
+def store_in_use(folder, options):
+    (server, ledger), twin = filled(folder / "own", options.seed), stores.standalone(folder / "twin")
+    stores.copy(server.data_dir / "version-2", twin.data_dir / "version-2")
+    twin.settings["paddock.storeDir"] = server.start().store_dir
+    assert not stores.comes_up(twin)
+    stores.expect_end(twin, server.store_dir, "in use")
+    ledger.check(server.restart())
+
+
+def outcomes(server, requests):
+    """The error code and the length of each reply."""
+    with zk.Client(server.host, server.port, seconds=stores.SECONDS) as client:
+        replies = ((client.submit(*request), client.receive())[1] for request in requests)
+        return [(reply.error, len(reply.body.raw)) for reply in replies]
+
+
+def peak_mib(server):
+    return int(re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{server.pid}/status").read_text())[1]) >> 10
+
+
+def extreme_paths(folder, options):
+    """Half a million names, a name of a megabyte, and a chain of znodes: as ZooKeeper answers, also from the disk."""
+    chain = ["/a" * depth for depth in range(1, 1500 if options.long else 300)]
+    paths = ["/a" * (MEGABYTE // 2), "/b" * (MEGABYTE // 2), chain[-1]]
+    paths += [f"/{letter * MEGABYTE}{end}" for letter in "xyz" for end in ("", "/child")]
+    writes = [(zk.CREATE, zk.create_body(path)) for path in (*chain, *paths)]
+    writes += [(zk.SET_DATA, zk.set_data_body(path, bytes(2000))) for path in paths]
+    reads = [(code, zk.buffer(path) + b"\0") for path in ("/", *paths) for code in (zk.EXISTS, zk.GET_DATA, zk.GET_CHILDREN)]
+    deletes = [(zk.DELETE, zk.delete_body(path)) for path in reversed((*chain, *paths))]
+    java, server = stores.standalone(folder / "java"), stores.standalone(folder / "disk")
+    java.kind = "java"
+    java.start()
+    for requests in (writes + reads, reads + writes, deletes + reads):
+        assert outcomes(server.start(), requests) == outcomes(java, requests)
+        stores.take_snapshot(server)
+        assert peak_mib(server) < 300, f"{peak_mib(server)} MiB"
+        server.stop()
+        stores.verify(server)
+
+
+def large_znodes(folder, options):
+    count, server = 2000 if options.long else 300, stores.standalone(folder).start()
+    # The most that fits into a request. It does not compress.
+    data = random.Random(options.seed).randbytes((1 << 20) - 100)
+    with zk.Client(server.host, server.port, seconds=stores.SECONDS) as client:
+        for number in range(count):
+            client.create(f"/{number}", b"%d" % number + data)
+            if number % 100 == 0:
+                stores.purge(server)
+    peak = peak_mib(server)
+    server.restart(kill=True)
+    with zk.Client(server.host, server.port, seconds=stores.SECONDS) as client:
+        for number in range(count):
+            client.submit(zk.GET_DATA, zk.buffer(f"/{number}") + b"\0")
+        for number in range(count):
+            assert client.receive().body.buffer() == b"%d" % number + data, number
+        assert len(client.children("/")) == count + 1
+    print(f"       {count} MiB written in {peak} MiB of memory, read in {peak_mib(server)} MiB")
+    assert max(peak, peak_mib(server)) < 250
+
+
+CASES = [program_without_the_feature, bad_settings, wrong_directories, store_of_another_server, store_in_use, extreme_paths, large_znodes]

@@ -1,0 +1,161 @@
+"""The ways between the two stores, ZooKeeper, and releases."""
+import json
+import random
+import subprocess
+import tarfile
+
+import stage
+import stores
+import workload
+import zkwire as zk
+from ledger import Ledger
+from members import digests
+
+EVERY_KIND = {
+    "extendedTypesEnabled": "true",
+    "maxSessionTimeout": workload.SESSION_MS,
+    "DigestAuthenticationProvider.superDigest": workload.digest_id(workload.SUPER),
+}
+# No znode may go by itself between two dumps.
+NO_SWEEP = ["znode.container.checkIntervalMs=2000000000"]
+RELEASED = stage.ROOT / "tests" / "released"
+
+
+def become(server, kind):
+    server.kind = "java" if kind == "java" else "paddock"
+    server.settings["paddock.store"] = None if kind == "java" else kind
+
+
+def every_kind_server(folder):
+    server = stores.standalone(folder, EVERY_KIND)
+    server.properties = NO_SWEEP
+    return server
+
+
+def write_every_kind(server, tag, dice):
+    """Returns a session that is left open, with ephemerals."""
+    client = workload.connect(server)
+    work = workload.Workload(client, tag, dice)
+    work.every_kind(workload.connect(server))
+    work.traffic(200)
+    client.abandon()
+    return client.session
+
+
+def digest(server):
+    """The digest of the tree, as this server logs it with a txn that changes no znode."""
+    client = zk.Client(server.host, server.port)
+    zxid = client.call(zk.CLOSE_SESSION).zxid
+    client.abandon()
+    return stores.logged_digest(server, zxid)
+
+
+def memory_to_disk_to_java_and_back(folder, options):
+    dice, server = random.Random(options.seed), every_kind_server(folder)
+    become(server, "memory")
+    ledger, session = Ledger(server.start(), options.seed), write_every_kind(server, "first", dice)
+    kinds = ["disk", "java", "disk", "memory"] * (10 if options.long else 2) + ["disk", "java", "memory"]
+    for number, kind in enumerate(kinds):
+        is_disk, is_taken_live = server.settings["paddock.store"] == "disk", dice.random() < 0.5
+        if is_disk and (number == 1 or dice.random() < 0.5):
+            stores.purge_all_snapshots(server, ledger)
+        if is_disk and is_taken_live:
+            stores.take_snapshot(server)
+        ledger.write(server, 50)
+        tree, expected = workload.take_dump(server), digest(server)
+        dice.choice([server.stop, server.kill])()
+        if is_disk:
+            stores.verify(server)
+        if is_disk and not is_taken_live:
+            stores.take_snapshot(server)
+        become(server, kind)
+        lines = zk.differences(tree, workload.take_dump(server.start()))
+        assert not lines, f"change {number}, to {kind}:\n" + "\n".join(lines)
+        assert (digest(server), stores.figure(server, "digest_mismatches_count")) == (expected, 0), f"change {number}, to {kind}"
+        with workload.connect(server, session) as client:
+            assert client.ephemerals()
+        session = write_every_kind(server, f"{kind}-{number}", dice)
+    ledger.check(server)
+    print(f"       {len(kinds)} changes")
+
+
+def purged_directory_is_refused_without_the_store(folder, options):
+    server = stores.standalone(folder).start()
+    ledger = Ledger(server, options.seed)
+    stores.purge_all_snapshots(server, ledger)
+    server.stop()
+    become(server, "java")
+    stores.expect_refusal(server, "No snapshot found, but there are log entries", code=1)
+    become(server, "memory")
+    for trusts in ("false", "true"):
+        server.settings["snapshot.trust.empty"] = trusts
+        stores.expect_refusal(server, server.store_dir, "paddock snapshot take")
+    stores.take_snapshot(server)
+    ledger.check(server.start())
+
+
+def mixed_ensemble(folder, options):
+    """ZooKeeper and both stores. Each leader is killed, and gets a snapshot from the next."""
+    members = stores.ensemble(folder, ["paddock", "java", "paddock"], {"forceSnapshotSync": "true"})
+    become(members.servers[1], "memory")
+    ledger = Ledger(members.start().servers[3], options.seed)
+    for _ in range(12 if options.long else 3):
+        leader = members.servers[members.leader()]
+        # ZooKeeper does not start behind a torn record of its own.
+        ledger.write_until_end(leader, 0 if leader.kind == "java" else 150, leader.kill)
+        successor = members.servers[members.leader(stores.SECONDS)]
+        ledger.check(successor)
+        ledger.write(successor, 50)
+        ledger.write(leader.start(), 150)
+        for server in members.servers.values():
+            ledger.check(server)
+            assert stores.figure(server, "digest_mismatches_count") == 0
+        common = [set(found.values()) for found in digests(members).values() if len(found) == len(members.servers)]
+        assert common and all(len(values) == 1 for values in common), common
+
+
+def same_replies_as_zookeeper(folder, options):
+    runs = ["--seed", str(options.seed), "--runs", "20"] if options.long else ["--seed", "1", "--runs", "1"]
+    done = subprocess.run([stage.TESTS / "differential" / "run", *runs, "--work", folder], capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def listing(server):
+    return json.loads(json.dumps(workload.take_dump(server), default=bytes.hex))
+
+
+def record(folder, archive):
+    """Writes the data of a killed server, without a snapshot and with a log to replay, and the tree that it has."""
+    dice, server = random.Random(1), every_kind_server(folder).start()
+    write_every_kind(server, "flushed", dice)
+    for _ in range(40):
+        with workload.connect(server.restart()) as client:
+            client.set_data("/flushed", bytes(200_000))
+        stores.purge(server)
+        if not stores.files(server, "snapshot"):
+            break
+    write_every_kind(server, "logged", dice)
+    (folder / "listing.json").write_text(json.dumps({"tree": listing(server), "digest": digest(server)}))
+    server.kill()
+    with tarfile.open(archive, "w:xz") as packed:
+        for name in ("data", "listing.json"):
+            packed.add(folder / name, name, filter=lambda member: None if member.name.endswith(".lock") else member)
+
+
+def released_formats_open(folder, _):
+    archives = sorted(RELEASED.glob("disk-store-*.tar.xz"))
+    assert archives
+    for archive in archives:
+        server = every_kind_server(folder)
+        subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", folder], check=True)
+        assert not stores.files(server, "snapshot")
+        with server:
+            assert {"tree": listing(server), "digest": digest(server)} == json.loads((folder / "listing.json").read_text())
+            write_every_kind(server, "later", random.Random(1))
+            expected = digest(server)
+            server.stop()
+        assert stores.verify(server)[1] == expected
+
+
+CASES = [memory_to_disk_to_java_and_back, purged_directory_is_refused_without_the_store, mixed_ensemble, same_replies_as_zookeeper,
+         released_formats_open]

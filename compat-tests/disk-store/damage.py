@@ -1,0 +1,134 @@
+"""Flipped bits and full disks: refused or repaired, never served."""
+import collections
+import contextlib
+import os
+import pathlib
+import random
+import subprocess
+
+import servers
+import stage
+import stores
+import zkwire as zk
+from ledger import Ledger
+
+
+def flip(path, offset, bit=0):
+    content = bytearray(path.read_bytes())
+    content[offset] ^= 1 << bit
+    path.write_bytes(content)
+
+
+def serves_all(server, ledger):
+    """True if it starts and has every write; False if it ends instead."""
+    with contextlib.suppress(zk.Closed, ConnectionError):
+        if stores.comes_up(server):
+            ledger.check(server)
+            return True
+    return False
+
+
+def flipped_bit_in_each_file(folder, options):
+    dice, server, outcomes = random.Random(options.seed), stores.standalone(folder).start(), collections.Counter()
+    ledger = Ledger(server, options.seed, names=10)
+    stores.purge_all_snapshots(server, ledger)
+    for has_snapshot in (False, True):
+        ledger.write(server.restart(), 20)
+        if has_snapshot:
+            stores.take_snapshot(server)
+        ledger.write(server, 20)
+        server.kill()
+        stores.copy(server.data_dir, folder / "saved")
+        for path in sorted(path for path in server.data_dir.rglob("*") if path.is_file()):
+            size = len(path.read_bytes().rstrip(b"\0"))
+            # The end of a file is where damage resembles a torn write.
+            for offset in [size - 1, *dice.choices(range(size), k=20 if options.long else 2)] if size else []:
+                flip(path, offset, dice.randrange(8))
+                try:
+                    is_served = serves_all(server, ledger)
+                    if not is_served:
+                        stores.expect_end(server, server.data_dir)
+                except Exception as error:
+                    raise AssertionError(f"byte {offset} of {path}") from error
+                outcomes[is_served] += 1
+                server.kill()
+                stores.copy(folder / "saved", server.data_dir)
+    print(f"       {outcomes[False]} refused, {outcomes[True]} harmless or repaired")
+    assert outcomes[False] and outcomes[True]
+
+
+def expect_advice(server, ledger, *texts):
+    server.stop()
+    for table in server.store_dir.glob("*/*.sst"):
+        for offset in range(10, table.stat().st_size // 2, 4000):
+            flip(table, offset)
+    assert not serves_all(server, ledger), "the damage is not noticed"
+    stores.expect_end(server, server.store_dir, "checksum", *texts)
+    server.remove_store()
+
+
+def damaged_store_is_built_from_a_snapshot(folder, options):
+    server = stores.standalone(folder).start()
+    ledger = Ledger(server, options.seed)
+    ledger.write(server, 200)
+    expect_advice(server, ledger, f"Remove {server.store_dir}", "from the snapshot")
+    ledger.check(server.start())
+    stores.purge_all_snapshots(server, ledger)
+    expect_advice(server, ledger, "neither a snapshot nor a leader", "restore a backup")
+    stores.expect_refusal(server, server.store_dir, "found no store", "restore a backup")
+
+
+def damaged_store_is_built_from_the_leader(folder, options):
+    members = stores.ensemble(folder).start()
+    server = members.servers[members.followers()[0]]
+    ledger = Ledger(server, options.seed)
+    stores.purge_all_snapshots(server, ledger)
+    expect_advice(server, ledger, f"remove {server.store_dir}", "from the leader")
+    ledger.check(server.start())
+    ledger.check(server.restart(kill=True))
+
+
+def small_disk(server, mount):
+    """Gives the server a file system in a mount namespace of its own. Returns its path for this process."""
+    stage.need("unshare", "nsenter")
+    mount.mkdir()
+    script = 'mount -t tmpfs -o size=200m tmpfs "$0" && echo && exec sleep infinity'
+    command = ["unshare", "--map-root-user", "--mount", "sh", "-c", script, mount]
+    holder = servers.launch(command, server.folder, server.log_path, stdout=subprocess.PIPE)
+    if not holder.stdout.readline():
+        raise stage.Missing(f"no mount namespace: {server.log_text()}")
+    server.prefix = ["nsenter", f"--target={holder.pid}", "--user", "--mount", "--preserve-credentials"]
+    return pathlib.Path(f"/proc/{holder.pid}/root{mount}")
+
+
+def fill(folder, options, key):
+    dice, server = random.Random(options.seed), stores.standalone(folder, {key: folder / "small" / "files"})
+    disk = small_disk(server, folder / "small")
+    # So many names that the tree grows, whatever a compaction frees.
+    ledger = Ledger(server.start(), options.seed, names=10_000)
+    for room in (0, *(dice.randrange(400_000) for _ in range(10 if options.long else 1))):
+        ledger.write(server, 100)
+        with open(disk / "ballast", "wb", buffering=0) as ballast:
+            with contextlib.suppress(OSError):
+                while True:
+                    ballast.write(bytes(1 << 20))
+            os.ftruncate(ballast.fileno(), ballast.tell() - room)
+        ledger.write_until_end(server, 10_000)
+        stores.expect_end(server, folder / "small", "No space left")
+        if not serves_all(server, ledger):
+            stores.expect_end(server, folder / "small", "No space left")
+        server.kill()
+        (disk / "ballast").unlink()
+        assert serves_all(server, ledger), server.log_tail()
+
+
+def full_disk_of_the_store(folder, options):
+    fill(folder, options, "paddock.storeDir")
+
+
+def full_disk_of_store_and_log(folder, options):
+    fill(folder, options, "dataDir")
+
+
+CASES = [flipped_bit_in_each_file, damaged_store_is_built_from_a_snapshot, damaged_store_is_built_from_the_leader,
+         full_disk_of_the_store, full_disk_of_store_and_log]
