@@ -3,8 +3,9 @@
 # `make packages` replaces this stage by a folder (--build-context build=…), and so needs no registry.
 FROM docker.io/library/rust:1.95-bookworm AS build
 WORKDIR /src
+RUN apt-get update && apt-get install -y --no-install-recommends maven unzip libclang1
 COPY . .
-RUN cargo build --profile dist --locked && apt-get update && docker/image-files target/dist/paddock /image
+RUN tools/build-disk-store dist && apt-get update && docker/image-files target/disk-store/paddock /image
 
 FROM scratch
 COPY --from=build /image/system/ /

@@ -66,7 +66,11 @@ enum Command {
     Purge(manage::Purge),
     Initialize(manage::Initialize),
     /// Prints the version in ZooKeeper's form.
-    Version,
+    Version {
+        /// Prints the optional features instead: disk-store, or nothing.
+        #[arg(long)]
+        features: bool,
+    },
     Completions(manual::Completions),
     Man(manual::Pages),
     /// Prints and checks transaction logs.
@@ -78,7 +82,11 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    match Arguments::parse_from(shell::with_two_dashes(std::env::args_os())).command {
+    let command = Arguments::parse_from(shell::with_two_dashes(std::env::args_os())).command;
+    if let Some(program) = manage::DiskProgram::find().filter(|_| may_need_disk_store(&command)) {
+        return program.exec();
+    }
+    match command {
         Command::Server { arguments } => serve(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Agent(arguments) => paddock_agent::run(&arguments),
@@ -91,12 +99,23 @@ fn main() -> ExitCode {
         Command::Config(arguments) => manage::show_settings(&arguments),
         Command::Purge(arguments) => manage::purge(&arguments),
         Command::Initialize(arguments) => manage::initialize(&arguments),
-        Command::Version => manage::version(),
+        Command::Version { features: false } => manage::version(),
+        Command::Version { features: true } => manage::features(),
         Command::Completions(arguments) => manual::completions(Arguments::command(), &arguments),
         Command::Man(arguments) => manual::pages(Arguments::command(), &arguments),
         Command::Log(arguments) => offline::run_log(&arguments),
         Command::Snapshot(arguments) => offline::run_snapshot(&arguments),
         Command::Repair(arguments) => offline::run_repair(&arguments),
+    }
+}
+
+fn may_need_disk_store(command: &Command) -> bool {
+    match command {
+        // A pipe can be read only once.
+        Command::Server { arguments } if matches!(&arguments[..], [file] if !Path::new(file).is_file()) => true,
+        Command::Server { arguments } => load(arguments).is_ok_and(|loaded| loaded.settings.storage.store.on_disk),
+        Command::Agent(_) | Command::Tool(_) | Command::Cli(_) | Command::Bench(_) | Command::Status(_) => false,
+        _ => true,
     }
 }
 

@@ -1,5 +1,6 @@
 """Tarball, Debian package and unit, without installing them."""
 import os
+import pathlib
 import re
 import socket
 
@@ -11,13 +12,16 @@ from commands import WAIT_SECONDS, run
 
 def build(folder):
     stage.need("dpkg-deb", "objdump", "strip")
-    run(stage.ROOT / "packaging/build", stage.paddock_binary(), folder, "tarball", "deb", "chart")
+    run("env", f"DISK_STORE={stage.disk_store_binary()}",
+        stage.ROOT / "packaging/build", stage.paddock_binary(), folder, "tarball", "deb", "chart")
     assert run("sha256sum", "-c", "SHA256SUMS", cwd=folder).count(": OK") == 3
     run("dpkg-deb", "-R", next(folder.glob("*.deb")), folder / "deb")
     run("md5sum", "-c", "DEBIAN/md5sums", cwd=folder / "deb")
     assert "/etc/paddock/zoo.cfg\n" in (folder / "deb/DEBIAN/conffiles").read_text()
     for name in ("bin/zkCli.sh", "share/man/man1/paddock-server.1.gz", "share/bash-completion/completions/paddock"):
         assert (folder / "deb/usr" / name).stat().st_size
+    assert run(folder / "deb/usr/bin/paddock", "version", "--features", env={}) == "disk-store\n"
+    assert "libstdc++6" in (folder / "deb/DEBIAN/control").read_text() and (folder / "deb/usr/share/doc/paddock/LICENSE.rocksdb").exists()
 
 
 def tarball_serves(folder):
@@ -31,6 +35,20 @@ def tarball_serves(folder):
         assert "[zookeeper]" in run(root / "bin/zkCli.sh", "-server", f"{servers.HOST}:{port}", "ls", "/", env=environment)
     finally:
         run(root / "bin/zkServer.sh", "stop", env=environment)
+
+
+def only_the_disk_store_loads_rocksdb(folder):
+    root, environment = next(folder.glob("paddock-*/")), {"PATH": "/usr/bin:/bin"}
+    config = (root / "conf/zoo.cfg").read_text()
+    for store in ("memory", "disk"):
+        (root / "conf/zoo.cfg").write_text(f"{config}paddock.store={store}\n")
+        try:
+            run(root / "bin/zkServer.sh", "start", env=environment)
+            assert "standalone" in run(root / "bin/zkServer.sh", "status", env=environment)
+            maps = pathlib.Path("/proc", (root / "data/zookeeper_server.pid").read_text().strip(), "maps").read_text()
+            assert ("lib/paddock/librocksdb.so" in maps) == (store == "disk") == (root / "data/paddock-store").exists()
+        finally:
+            assert "STOPPED" in run(root / "bin/zkServer.sh", "stop", env=environment)
 
 
 def unit_is_valid_and_hardened(folder):

@@ -9,12 +9,15 @@ from commands import manual, run, succeeds, wait_for
 
 PORTS = (2181, 2182, 2183)
 IMAGE_BYTES_MAX = 30_000_000
+ROCKSDB_BYTES_MAX = 18_000_000
 
 
 def size():
     total = int(run("podman", "image", "inspect", "--format", "{{.Size}}", "paddock"))
     print(f"       the image has {total / 1e6:.1f} MB")
-    assert total < IMAGE_BYTES_MAX
+    sizes = run("podman", "run", "--rm", "paddock", "stat", "-c", "%s", "/usr/lib/librocksdb.so", "/usr/lib/libstdc++.so.6")
+    rocksdb = sum(map(int, sizes.split()[-2:]))
+    assert total - rocksdb < IMAGE_BYTES_MAX and rocksdb < ROCKSDB_BYTES_MAX
 
 
 def start(*options):
@@ -24,6 +27,14 @@ def start(*options):
 
 def inside(command, code=0):
     return run("podman", "exec", "one", "sh", "-c", command, code=code)
+
+
+def disk_store():
+    start("-e", "ZOO_CFG_EXTRA=paddock.store=disk")
+    run("podman", "exec", "one", "zkCli.sh", "create", "/kept", "on disk")
+    run("podman", "restart", "one")
+    wait_for("the znode", lambda: succeeds("podman", "exec", "one", "zkCli.sh", "get", "/kept"))
+    assert ".sst" in run("podman", "exec", "one", "find", "/data/paddock-store")
 
 
 def one_server(clone):

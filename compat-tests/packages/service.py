@@ -46,6 +46,9 @@ def life(bare, folder, clone, previous):
     assert unit("MainPID") not in (before, "0") and not inside("dpkg-query -W paddock").endswith("-0")
     assert "yes" in inside("grep -q maxClientCnxns=200 /etc/paddock/zoo.cfg; zkCli.sh get /installed")
 
+    inside("echo paddock.store=disk >> /etc/paddock/zoo.cfg; systemctl restart paddock")
+    assert "yes" in inside("ls /var/lib/paddock/paddock-store && zkCli.sh get /installed")
+
     step("Remove")
     assert unit("MainPID") == "0" and not (folder / "usr/bin/paddock").exists()
     inside("dpkg -i /new/*.deb; systemctl start paddock")

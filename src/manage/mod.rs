@@ -1,6 +1,7 @@
 //! Commands for the server of one `zoo.cfg`: its state and settings, its old files, and its data directories before the first start. The
 //! scripts in `bin/` call them.
 
+mod disk_program;
 mod initialize;
 mod purge;
 mod settings;
@@ -11,6 +12,7 @@ use std::process::ExitCode;
 use crate::config::{self, Examined};
 use crate::console;
 
+pub use disk_program::DiskProgram;
 pub use initialize::{Initialize, initialize};
 pub use purge::{Purge, purge};
 pub use settings::{ShowSettings, show_settings};
@@ -25,6 +27,12 @@ fn examine(file: &std::path::Path) -> Result<Examined, ExitCode> {
         console::message(format_args!("paddock: {error}"));
         ExitCode::FAILURE
     })
+}
+
+/// Prints the optional features of this program, one a line.
+#[must_use]
+pub fn features() -> ExitCode {
+    console::finish(format_args!("{}", if paddock_engine::IS_AVAILABLE { "disk-store\n" } else { "" }), ExitCode::SUCCESS)
 }
 
 /// Prints the release of ZooKeeper with which this server is compatible, and its own version, as `zkServer.sh version` does.

@@ -28,7 +28,7 @@ listenOnAllIPs: true      # a pod's own name may not resolve yet when it starts
 autopurge:
   snapRetainCount: 3
   purgeInterval: 1
-extraConfiguration: ""    # further lines of zoo.cfg
+extraConfiguration: ""    # further lines of zoo.cfg; with paddock.store=disk set paddock.storeCache or a memory limit
 jvmFlags: ""              # only -D counts
 heapSize: ""              # no effect
 logLevel: info
