@@ -22,7 +22,7 @@ INSTRUCTIONS ?=
 .NOTPARALLEL:
 .PHONY: packages packages-long run run-ensemble test build build-disk-store engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
-	agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls products zookeeper-suite
+	agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -103,6 +103,9 @@ failover: build ## time without a write when the leader falls silent, into docs/
 
 failover-calm: build ## an hour of pauses, slow disks and busy cores, which must cause no election; as root
 	benches/failover calm $(FAILOVER)
+
+side-by-side-disk-store: build-disk-store ## 100 million znodes in 8 GiB; as root, 2 hours, 35 GB of disk; SIDE_BY_SIDE=--help
+	benches/disk-store $(SIDE_BY_SIDE)
 
 instructions: build ## instructions per get, set and create (callgrind); INSTRUCTIONS="--compare OTHER" adds another binary
 	benches/instructions $(INSTRUCTIONS)

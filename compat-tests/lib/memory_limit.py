@@ -1,0 +1,45 @@
+"""A control group, of version 1 or 2, that limits the memory of servers, page cache included."""
+import contextlib
+import os
+import pathlib
+import shutil
+import subprocess
+
+MOUNT = pathlib.Path("/sys/fs/cgroup")
+
+
+@contextlib.contextmanager
+def memory_limit(size):
+    """Yields the words before a command that run it within `size` bytes; none where this user can make no group.
+
+    The group lies below that of this process, whose limits therefore stay in force. Its processes must have ended when the block does.
+    """
+    groups = dict(line.split(":", 2)[1:] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())
+    if "memory" in groups:
+        parent = MOUNT / "memory" / groups["memory"].lstrip("/")
+        limit, swap = "memory.limit_in_bytes", "memory.swappiness"
+    else:
+        parent = MOUNT / groups.get("", "").lstrip("/")
+        limit, swap = "memory.max", "memory.swap.max"
+    group = parent / f"paddock-{os.getpid()}"
+    with contextlib.ExitStack() as cleanup:
+        try:
+            group.mkdir()
+            cleanup.callback(group.rmdir)
+            # "r+" creates no file, should the folder be an ordinary one.
+            with open(group / limit, "r+") as file:
+                file.write(str(size))
+            if (group / swap).exists():
+                (group / swap).write_text("0")
+            prefix = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', str(group / "cgroup.procs")]
+        except OSError:
+            prefix = [] if "memory" in groups else systemd_scope(size)
+        yield prefix if prefix and subprocess.run([*prefix, "true"], stderr=subprocess.DEVNULL).returncode == 0 else []
+
+
+def systemd_scope(size):
+    """In version 2 a group that has processes cannot pass the memory controller down, so systemd has to make one."""
+    if shutil.which("systemd-run") is None:
+        return []
+    user = ["--user"] if os.geteuid() else []
+    return ["systemd-run", *user, "--scope", "--quiet", "-p", f"MemoryMax={size}", "-p", "MemorySwapMax=0"]
