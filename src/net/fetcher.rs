@@ -1,6 +1,6 @@
 //! Threads that read the disk store for connections and links, so that no thread reads the disk with the tree's lock held.
 //!
-//! Fetch threads take no lock of the server, so those for clients can have a low priority without delaying cached reads. The cache thread
+//! Fetch threads take no lock of the server, so those for reads can have a low priority without delaying cached reads. The cache thread
 //! has the normal priority: it puts their results into the cache, and retries a write that the engine has refused.
 //!
 //! The queues are first in, first out. They are bounded by their callers: a connection has one fetch or one streamed reply at a time, and a
@@ -62,9 +62,9 @@ pub struct FetchStats {
 /// The threads that a job runs on.
 #[derive(Clone, Copy, Debug)]
 pub enum Priority {
-    /// One client waits for it.
+    /// For reads and the sweep.
     Low,
-    /// A link to another server waits for it, and with it many clients.
+    /// For writes and txns, which must not pause while the processors are busy.
     Normal,
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::connection::{Connection, State};
 use crate::net::fetcher::{Fetcher, Priority, Rounds};
-use crate::proto::op_code::OpCode;
+use crate::proto::op_code::{OpCode, OpKind};
 use crate::request::needs::add_needs;
 use crate::request::streamed_reply::Gap;
 use crate::tree::data_tree::DataTree;
@@ -53,7 +53,8 @@ impl Connection {
         (state.disk.is_waiting, state.disk.misses) = (true, state.disk.misses.max(misses));
         state.heard(self.context.now_ms());
         let (table, id) = (Arc::clone(&self.context.table), self.id());
-        fetcher.fetch(fetch, Priority::Low, move || {
+        let priority = if op.kind() == OpKind::Write { Priority::Normal } else { Priority::Low };
+        fetcher.fetch(fetch, priority, move || {
             if let Some(connection) = table.get(id) {
                 connection.end_disk_wait(&mut connection.state.lock());
             }
