@@ -5,7 +5,7 @@ import members
 import secured
 import servers
 from logins import CREATOR, NO_AUTH, SETTINGS, Client, password, users
-from quorum import make_leader, wait_for_write
+from quorum import make_leader, replace_silent_leader, wait_for_write
 from secured import KINDS, PATIENCE, error_of, takes_server, wait_for, wait_for_log
 
 STEPS = [f"quorum.auth.{name}" for name in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")]
@@ -32,6 +32,8 @@ def mixed(site, mechanism, letters, *tls):
         ensemble.wait_all_serving(PATIENCE)
         for server in ensemble.servers.values():
             assert [error_of(Client(server).log_in(user).set_data, "/own", b"") for user in ("alice", "bob")] == [0, NO_AUTH]
+    if "J" not in letters:
+        replace_silent_leader(ensemble)
 
 
 def backup(site, ensemble, module, **outcome):
@@ -99,6 +101,8 @@ def rolling_restarts(site, letters):
             wait_for_write(server.restart(seconds=PATIENCE))
             ensemble.wait_all_serving(PATIENCE)
     assert takes_server(ensemble, None) == [False, False]
+    if "J" not in letters:
+        replace_silent_leader(ensemble)
 
 
 CASES = [

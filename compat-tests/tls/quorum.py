@@ -4,6 +4,7 @@ import os
 
 import certificates
 import deps
+import fast_failover
 import zkwire as zk
 from members import sync
 from observer_masters import ADDRESS, FIRST_OBSERVER, Observed
@@ -34,6 +35,16 @@ def make_leader(ensemble, sid):
     behind.start(PATIENCE)
     other.start(PATIENCE)
     assert ensemble.leader(PATIENCE) == sid
+
+
+def replace_silent_leader(ensemble):
+    """Fast failover among Paddock members. An election after syncLimit would not be counted."""
+    leader, followers = ensemble.leader(PATIENCE), ensemble.followers()
+    before = fast_failover.count(ensemble, followers, "suspicions_confirmed")
+    fast_failover.stop(ensemble, [leader])
+    wait_for(lambda: fast_failover.count(ensemble, followers, "suspicions_confirmed") > before, "a confirmed suspicion")
+    for sid in followers:
+        wait_for_write(ensemble.servers[sid])
 
 
 def composition(site, letters, version=deps.DEFAULT_VERSION):
@@ -67,6 +78,7 @@ def rolling_restarts(site, letters):
             load.context = site.alice
     if "J" not in letters:
         assert takes_server(ensemble, None) == [False, False]
+        replace_silent_leader(ensemble)
     print(f"       9 restarts, {load.writes} acknowledged writes, none lost, no session lost")
 
 
