@@ -115,7 +115,11 @@ def replies_in_total(server):
     write = frame(1, zkwire.SET_DATA, zkwire.set_data_body("/big", b"m" * 1_000_000))
     for link in more:
         flood.send(link, write + b"".join(frame(xid, zkwire.GET_DATA, read) for xid in range(5)))
-    wait_for(lambda: int(mntr(server)["zk_paddock_slow_readers_closed"]) > 0)
+    if server.store_dir.exists():
+        # Reads that need a fetch are not answered with their write. They wait for room, and no connection has to be closed.
+        flood.wait_until_steady(server)
+    else:
+        wait_for(lambda: int(mntr(server)["zk_paddock_slow_readers_closed"]) > 0)
     assert int(mntr(server)["zk_paddock_output_bytes"]) <= 20_000_000
 
 
