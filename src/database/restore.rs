@@ -56,19 +56,30 @@ pub fn restore(
     seed: u64,
 ) -> Result<RestoredDatabase, StorageError> {
     let _files = directories.files().lock()?;
-    refuse_without_store(fs.as_ref(), &settings.recovery_options(directories))?;
+    let link = refuse_without_store(fs.as_ref(), &settings.recovery_options(directories))?;
     let mut target = WithRecent::new(settings.empty_state(seed), settings.kept);
     let report = recover(fs, &settings.recovery_options(directories), &mut target)?;
+    if let Some(link) = link.filter(|link| report.last_zxid < link.durable) {
+        let problem =
+            format!("found snapshots and log up to transaction {}, expected {}, which the store has", report.last_zxid, link.durable);
+        let advice = "Put the missing files back, or set paddock.store=disk. Only if the older state is wanted, remove the store and \
+                      version-2/paddock.store";
+        return Err(StorageError::store(&link.store_dir(directories.snap_dir()), &problem, advice));
+    }
     StoreLink::outdate(fs.as_ref(), directories.snap_dir())?;
     Ok(target.finish(report))
 }
 
-/// Refuses a log whose beginning only a disk store has, whatever `snapshot.trust.empty` says.
-fn refuse_without_store(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
+/// Refuses a log whose beginning only a disk store has, whatever `snapshot.trust.empty` says. Returns the link of a store that the files
+/// must reach.
+fn refuse_without_store(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<Option<StoreLink>, StorageError> {
     let snap_dir = &options.snap_dir;
-    let Some(link) = StoreLink::in_use(fs, snap_dir)? else { return Ok(()) };
-    if !storage::list_snapshots(fs, snap_dir)?.is_empty() || storage::behind_store::is_installing(fs, options)? {
-        return Ok(());
+    let Some(link) = StoreLink::in_use(fs, snap_dir)? else { return Ok(None) };
+    if storage::behind_store::is_installing(fs, options)? {
+        return Ok(None);
+    }
+    if !storage::list_snapshots(fs, snap_dir)?.is_empty() {
+        return Ok(Some(link));
     }
     let problem = format!("it holds the znodes, and {} has no snapshot for the memory store", snap_dir.display());
     let advice = "Set paddock.store=disk; or run `paddock snapshot take --config zoo.cfg`, then start again. Only if the data was removed \

@@ -35,6 +35,8 @@ pub(super) struct StoreLoad<'a> {
     waiting_bytes: usize,
     fetch: Fetch,
     last: Zxid,
+    /// Txns up to this one are known to be committed.
+    pub(super) committed: Zxid,
     znodes: u64,
     txns: u64,
 }
@@ -52,6 +54,7 @@ impl<'a> StoreLoad<'a> {
             dir,
             loader: None,
             skips_sessions: false,
+            committed: Zxid::ZERO,
             target,
             built: None,
             failure: None,
@@ -102,8 +105,7 @@ impl<'a> StoreLoad<'a> {
             self.target.txn(zxid, &payload).expect("it was decoded before");
         }
         self.waiting_bytes = 0;
-        if self.built.is_some() && self.dir.settings.server.is_none() {
-            // Every txn in the log of a standalone server is committed.
+        if self.built.is_some() && self.last <= self.committed {
             write_through(self.target.state.tree_mut());
         }
     }
@@ -159,7 +161,7 @@ impl SnapshotVisitor for StoreLoad<'_> {
 
 impl Restore for StoreLoad<'_> {
     fn reset(&mut self, for_snapshot: bool) {
-        *self = Self::new(self.dir);
+        *self = Self { committed: self.committed, ..Self::new(self.dir) };
         match self.dir.create() {
             Ok(built) => (self.loader, self.built) = (Some(Loader::new(Arc::clone(&built.engine))), Some(built)),
             Err(error) => self.failure = Some(error),
@@ -191,7 +193,7 @@ impl Restore for StoreLoad<'_> {
         self.target.state.tree_mut().need_for_txn(&txn, &mut self.fetch);
         self.waiting.push((zxid, payload.to_vec()));
         (self.last, self.txns, self.waiting_bytes) = (zxid, self.txns + 1, self.waiting_bytes + payload.len());
-        if self.waiting_bytes >= READ_AHEAD_BYTES {
+        if self.waiting_bytes >= READ_AHEAD_BYTES || zxid == self.committed {
             self.apply_waiting();
         }
         if self.txns.is_multiple_of(PROGRESS_STEP) {

@@ -72,7 +72,7 @@ impl StoreDir {
                 let generation = self.open(link.database, link.generation, Access::Write)?;
                 self.resume(&generation).map(|database| (generation, database))?
             }
-            Standing::Stale { reason, reached } => self.build(&reason, reached)?,
+            Standing::Stale { reason, reached } => self.build(&link, &reason, reached)?,
             Standing::Lost => {
                 let mut load = StoreLoad::new(self);
                 load.reset(false);
@@ -189,9 +189,11 @@ impl StoreDir {
         Ok(database)
     }
 
-    fn build(&self, reason: &str, reached: Zxid) -> Result<(Generation, RestoredDatabase), StorageError> {
+    fn build(&self, link: &StoreLink, reason: &str, reached: Zxid) -> Result<(Generation, RestoredDatabase), StorageError> {
         tracing::info!(dir = %self.settings.dir.display(), reason, "building the disk store from snapshot and log; this can be interrupted");
         let mut load = StoreLoad::new(self);
+        // Every txn in the log of a standalone server is committed, and every txn that the former store had.
+        load.committed = if self.settings.server.is_none() { Zxid(i64::MAX) } else { link.anchor.map_or(Zxid::ZERO, |_| link.durable) };
         let read = recover(&self.fs, &self.options, &mut load);
         let (generation, database) = load.finish_build(read)?;
         self.check_reached(reason, database.report.last_zxid, reached)?;

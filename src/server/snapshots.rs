@@ -171,14 +171,23 @@ impl Snapshots {
         while is_unwritten() && matches!(*self.work.lock(), Work { is_allowed: true, is_cancelled: false, .. }) {
             thread::sleep(BRAKE_POLL);
         }
+        // The next start would take it for another server's. Only the first snapshot of a database, which no thread runs, is needed anyway.
+        if is_unwritten() && self.work.lock().is_running {
+            return Ok(None);
+        }
         store.finish_snapshot(job).map(Some)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
+    use paddock_engine::{Engine, Model};
+
     use super::super::testing::TestNode;
     use super::*;
+    use crate::database::{Engines, StoreSettings};
     use crate::storage::RealFileSystem;
 
     impl TestNode {
@@ -209,6 +218,49 @@ mod tests {
         test.snapshots.allow(&test.node);
         test.await_end();
         assert_eq!(test.names(), [""; 0], "nothing was wanted meanwhile");
+    }
+
+    struct OneModel(Model);
+
+    impl Engines for OneModel {
+        fn create(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
+            self.open(dir)
+        }
+
+        fn open(&self, _: &Path) -> Result<Arc<dyn Engine>, String> {
+            Ok(Arc::new(self.0.clone()))
+        }
+
+        fn list(&self, _: &Path) -> Result<Vec<PathBuf>, String> {
+            Ok(Vec::new())
+        }
+
+        fn remove(&self, _: &Path) -> Result<(), String> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_snapshot_ahead_of_the_disk_store_is_cancelled_when_the_leader_is_lost() {
+        let mut test = TestNode::standalone();
+        let dir = test.dir.path().join("store");
+        let store = StoreSettings { dir, server: Some(1), cache_bytes: 0, flush_bytes: 1, fetch_threads: 1, has_schedule: false };
+        let Snapshots { fs, directories, settings, .. } = &test.snapshots;
+        let (store, mut found) =
+            DiskStore::restore(fs, directories, settings, store, Arc::new(OneModel(Model::default())), 1).expect("new");
+        found.tree.set_last_zxid(Zxid(1));
+        *test.node.shared.tree.write() = found.tree;
+        test.snapshots.store = Some(store);
+        test.snapshots.allow(&test.node);
+        test.snapshots.start(&test.node);
+        test.snapshots.forbid();
+        test.await_end();
+        assert_eq!(test.names(), [""; 0]);
+        test.node.shared.tree.write().set_committed(true);
+        test.snapshots.allow(&test.node);
+        test.snapshots.start(&test.node);
+        test.await_end();
+        assert_eq!(test.names(), ["snapshot.1"]);
     }
 
     /// A replacement of the history waits for a snapshot in progress, which is cancelled and leaves nothing behind.

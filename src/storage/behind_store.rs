@@ -6,7 +6,7 @@ use super::error::{IoContext, StorageError};
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
 use super::log_reader::{LogReader, last_txn};
-use super::names::{list_logs, list_snapshots, parse_temporary_snapshot_name, remove_files};
+use super::names::{SnapshotName, list_logs, list_snapshots, parse_temporary_snapshot_name, remove_files};
 use super::recovery::{RecoveryOptions, RecoveryReport, Restore, prepare};
 use super::replacement::{self, Replacement};
 use super::replay::{CleanUp, replay, replay_to};
@@ -135,22 +135,59 @@ pub(super) fn purge(
         }
         first_kept -= 1;
     }
-    if first_kept == 0 {
-        return Ok(Vec::new());
+    let doomed = order_of_removal(fs, snap_dir, log_dir, snapshots, &logs[..=first_kept])?;
+    doomed.iter().try_for_each(|path| remove_files(fs, path.parent().unwrap_or(path), [path]))?;
+    Ok(doomed)
+}
+
+/// All of `logs` but the last, and the snapshots before that, oldest first. A snapshot goes before the first txn behind it. It outlasts the
+/// log before it, since it may be the only sign of a hole there.
+fn order_of_removal(
+    fs: &dyn FileSystem,
+    snap_dir: &Path,
+    log_dir: &Path,
+    mut snapshots: Vec<SnapshotName>,
+    logs: &[(Zxid, String)],
+) -> Result<Vec<PathBuf>, StorageError> {
+    let mut order = Vec::new();
+    for ((_, name), (next, _)) in logs.iter().zip(&logs[1..]) {
+        let log = log_dir.join(name);
+        let mut older = snapshots.split_off(snapshots.partition_point(|snapshot| snapshot.zxid.next() >= *next));
+        older.reverse();
+        let last = if older.is_empty() { Zxid::ZERO } else { last_txn(&mut LogReader::open(fs, &log)?)? };
+        let place = order.len() + older.partition_point(|snapshot| snapshot.zxid < last);
+        order.extend(older.iter().map(|snapshot| snap_dir.join(&snapshot.name)));
+        order.insert(place, log);
     }
-    let doomed = snapshots.iter().rev().filter(|snapshot| snapshot.zxid.next() < logs[first_kept].0);
-    let mut removed: Vec<PathBuf> = doomed.map(|snapshot| snap_dir.join(&snapshot.name)).collect();
-    // The oldest first, and each durably: an older snapshot may lie before a hole of the log that a newer one bridges.
-    removed.iter().try_for_each(|path| remove_files(fs, snap_dir, [path]))?;
-    for path in logs[..first_kept].iter().map(|(_, name)| log_dir.join(name)) {
-        remove_files(fs, log_dir, [&path])?;
-        removed.push(path);
-    }
-    Ok(removed)
+    Ok(order)
 }
 
 /// An operator may have removed the store, to have it built again from these files.
 fn has_store(fs: &dyn FileSystem, snap_dir: &Path, link: &StoreLink) -> Result<bool, StorageError> {
     let found = StoreIdentity::read(fs, &link.store_dir(snap_dir))?;
     Ok(found.is_some_and(|found| (found.database, found.generation) == (link.database, link.generation)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{write_log, write_snapshot};
+    use super::*;
+    use crate::storage::{Compression, RealFileSystem};
+
+    #[test]
+    fn a_snapshot_in_a_hole_outlasts_the_log_before_it() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let (fs, dir) = (&RealFileSystem, temporary.path());
+        for zxid in [0, 3, 9, 0x1_0000_0002] {
+            write_snapshot(dir, zxid, Compression::None);
+        }
+        for (first, last) in [(1, 5), (0x1_0000_0001, 0x1_0000_0002), (0x1_0000_0003, 0x1_0000_0004)] {
+            write_log(dir, first, last);
+        }
+        let order = order_of_removal(fs, dir, dir, list_snapshots(fs, dir).expect("there"), &list_logs(fs, dir).expect("there"));
+        assert_eq!(
+            order.expect("readable"),
+            ["snapshot.0", "snapshot.3", "log.1", "snapshot.9", "log.100000001"].map(|name| dir.join(name))
+        );
+    }
 }

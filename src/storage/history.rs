@@ -143,6 +143,11 @@ impl HistoryReader {
                     }
                     slice.begins_exactly = true;
                 } else if self.continues(last.zxid, zxid, is_broken)? {
+                    let before = || self.log_dir.join(&last.file);
+                    if zxid.epoch() > last.zxid.epoch() && !self.fs.exists(&before()).context("look for", &before())? {
+                        // A purge may have removed the snapshot in a hole too.
+                        return Ok(slice);
+                    }
                     bytes += payload.len();
                     slice.txns.push((zxid, Bytes::copy_from_slice(payload)));
                     (last, is_broken) = (RecordPosition { zxid, file: name.clone(), offset }, false);
