@@ -1,0 +1,112 @@
+"""The commands for operators on a directory with a disk store, and snapshots by a schedule."""
+import json
+import subprocess
+
+import stage
+import stores
+from ledger import Ledger
+from members import wait_for
+
+
+def refused(*arguments):
+    done = subprocess.run([stage.paddock_binary(), *arguments], capture_output=True, text=True, timeout=stores.SECONDS)
+    assert done.returncode != 0, f"{arguments} is not refused: {done.stdout}"
+    return done.stdout + done.stderr
+
+
+def without_snapshot(folder, options):
+    server = stores.standalone(folder).start()
+    ledger = Ledger(server, options.seed, sizes=(0, 20, 1025))
+    stores.purge_all_snapshots(server, ledger)
+    return server, ledger
+
+
+def backup_and_snapshot_of_a_running_server(folder, options):
+    (server, ledger), target = without_snapshot(folder / "source", options), stores.standalone(folder / "target")
+    stores.paddock("backup", "--config", server.config_path, folder / "backups")
+    stores.paddock("restore", "--data-dir", target.data_dir, folder / "backups")
+    ledger.check(target.start())
+    assert "disk store" in refused("restore", "--data-dir", server.data_dir, folder / "backups")
+    taken = json.loads(stores.paddock("snapshot", "take", "--json", server.data_dir))
+    assert "the digest is right" in stores.paddock("snapshot", "verify", taken["file"])
+    ledger.write(server, 5)
+    server.kill()
+    assert stores.comes_up(server) and "building" not in server.log_text(), "its own snapshot does not outdate the store"
+    server.stop()
+    server.remove_store()
+    ledger.check(server.start())
+
+
+def repair_and_initialize(folder, options):
+    server, ledger = without_snapshot(folder, options)
+    server.kill()
+    (server.data_dir / "version-2" / "paddock-log.ffff.tmp").touch()
+    assert "A server can start" in stores.paddock("repair", "--config", server.config_path, "--yes")
+    ledger.check(server.start())
+    assert "in use" in refused("initialize", "--force", server.config_path)
+    server.stop()
+    server.store_dir.rename(folder / "unmounted")
+    assert "found no store" in refused("repair", "--config", server.config_path)
+    assert "found no store" in refused("backup", "--config", server.config_path, folder / "backups")
+    stores.expect_refusal(server, "found no store", "neither a snapshot nor a leader", code=3)
+    (folder / "unmounted").rename(server.store_dir)
+    stores.paddock("initialize", "--force", server.config_path)
+    assert stores.figure(server.start(), "znode_count") == 5
+
+
+def refetch(folder, options):
+    members = stores.ensemble(folder).start()
+    leader = members.servers[members.leader()]
+    follower, ledger = next(server for server in members.servers.values() if server is not leader), Ledger(leader, options.seed)
+    ledger.write(follower, 20)
+    follower.stop()
+    before = stores.generations(follower)
+    stores.paddock("repair", "--config", follower.config_path, "--refetch", "--yes")
+    ledger.write(leader, 20)
+    ledger.check(follower.start())
+    assert len(stores.generations(follower)) == 1 and stores.generations(follower) != before
+    ledger.check(follower.restart(kill=True))
+
+
+def snapshots_by_schedule(folder, options):
+    server = stores.standalone(folder, {"paddock.storeSnapshotInterval": "1s"}).start()
+    Ledger(server, options.seed).write(server, 20)
+    wait_for(lambda: max(stores.files(server, "snapshot")) > 20, "a snapshot", stores.SECONDS)
+
+
+def rebuild_of_a_member_writes_what_was_committed(folder, options):
+    members = stores.ensemble(folder).start()
+    server = members.servers[1]
+    Ledger(server, options.seed).write(server, 20)
+    members.stop()
+    before = stores.verify(server)
+    server.remove_store()
+    server.log_path.unlink()
+    server.launch()
+    wait_for(lambda: "LOOKING" in server.log_text(), "the end of the build", stores.SECONDS)
+    server.kill()
+    assert stores.verify(server) == before, "it is on disk without a leader"
+
+
+def memory_store_refuses_a_log_that_ends_before_the_disk_store(folder, options):
+    server = stores.standalone(folder).start()
+    ledger = Ledger(server, options.seed)
+    ledger.write(server.restart(), 20)
+    server.stop()
+    newest = list(stores.files(server, "log").values())[-1]
+    newest.rename(folder / "lost")
+    newest.with_name("paddock.synced").unlink()
+    server.settings["paddock.store"] = "memory"
+    stores.expect_refusal(server, "which the store has", code=3)
+    (folder / "lost").rename(newest)
+    ledger.check(server.start())
+
+
+CASES = (
+    backup_and_snapshot_of_a_running_server,
+    repair_and_initialize,
+    refetch,
+    snapshots_by_schedule,
+    rebuild_of_a_member_writes_what_was_committed,
+    memory_store_refuses_a_log_that_ends_before_the_disk_store,
+)
