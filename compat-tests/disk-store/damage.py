@@ -12,6 +12,8 @@ import stores
 import zkwire as zk
 from ledger import Ledger
 
+LOG_HEADER_BYTES = 16
+
 
 def flip(path, offset, bit=0):
     content = bytearray(path.read_bytes())
@@ -39,7 +41,8 @@ def flipped_bit_in_each_file(folder, options):
         ledger.write(server, 20)
         server.kill()
         stores.copy(server.data_dir, folder / "saved")
-        for path in sorted(path for path in server.data_dir.rglob("*") if path.is_file()):
+        *_, newest_log = stores.files(server, "log").values()
+        for path in sorted(path for path in server.data_dir.rglob("*") if path.is_file() and path != newest_log):
             size = len(path.read_bytes().rstrip(b"\0"))
             # The end of a file is where damage resembles a torn write.
             for offset in [size - 1, *dice.choices(range(size), k=20 if options.long else 2)] if size else []:
@@ -55,6 +58,23 @@ def flipped_bit_in_each_file(folder, options):
                 stores.copy(folder / "saved", server.data_dir)
     print(f"       {outcomes[False]} refused, {outcomes[True]} harmless or repaired")
     assert outcomes[False] and outcomes[True]
+
+
+def flipped_bit_in_the_newest_log(folder, options):
+    """In the original file. In a copy, which the case above makes, damage may pass for the place where the copying ended."""
+    dice, server = random.Random(options.seed), stores.standalone(folder).start()
+    ledger = Ledger(server, options.seed, names=10)
+    ledger.write(server.restart(), 20)
+    server.kill()
+    *_, path = stores.files(server, "log").values()
+    size = len(path.read_bytes().rstrip(b"\0"))
+    for offset in (size - 1, *dice.sample(range(LOG_HEADER_BYTES, size), 100 if options.long else 5)):
+        bit = dice.randrange(8)
+        flip(path, offset, bit)
+        assert not stores.comes_up(server), f"byte {offset}"
+        stores.expect_end(server, path)
+        flip(path, offset, bit)
+    ledger.check(server.start())
 
 
 def expect_advice(server, ledger, *texts):
@@ -130,5 +150,5 @@ def full_disk_of_store_and_log(folder, options):
     fill(folder, options, "dataDir")
 
 
-CASES = [flipped_bit_in_each_file, damaged_store_is_built_from_a_snapshot, damaged_store_is_built_from_the_leader,
-         full_disk_of_the_store, full_disk_of_store_and_log]
+CASES = [flipped_bit_in_each_file, flipped_bit_in_the_newest_log, damaged_store_is_built_from_a_snapshot,
+         damaged_store_is_built_from_the_leader, full_disk_of_the_store, full_disk_of_store_and_log]
