@@ -54,11 +54,12 @@ def a_lock_and_agents_with_sasl(scene):
     scene.run(PADDOCK, "lock", "/lock", *PATIENT, "--sasl-user=ann", "--sasl-password=wrong", "--", "true", code=125, says="refused")
     scene.run(PADDOCK, "watch", "/lock", *PATIENT, "--sasl-user=ann", "--sasl-password=wrong", code=1, says="refused")
     (scene.folder / "password").write_text("word")
-    for name, key, writers in (("own", "", ["ann"]), ("listed", 'writers = ["sasl:ann", "sasl:bob"]', ["ann", "bob"])):
+    listed = ("listed", 'writers = ["sasl:ann", "sasl:bob"]', {"anyone": 1, "ann": 31, "bob": 31})
+    for name, key, rights in (("open", "", {"anyone": 31}), listed):
         scene.agent(name, f'root = "/{name}"\n{key}\n[sasl]\nuser = "ann"\npassword_file = "password"\n[role.db]\naddress = "127.0.0.1:1"')
         wait_for(lambda name=name: scene.zk.exists(f"/{name}/roles/db/candidates/{name}"), "the agent's znodes")
         for path in (f"/{name}", f"/{name}/roles/db", f"/{name}/roles/db/candidates/{name}"):
-            assert {acl.id.id: acl.perms for acl in scene.zk.get_acls(path)[0]} == {"anyone": 1, **dict.fromkeys(writers, 31)}
+            assert {acl.id.id: acl.perms for acl in scene.zk.get_acls(path)[0]} == rights
 
 
 def an_agent_over_tls(scene):

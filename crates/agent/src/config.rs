@@ -12,7 +12,7 @@ use paddock_client::tls_args::TlsArguments;
 use paddock_client::transport::Transport;
 use paddock_proto::records::data::Acl;
 
-use crate::ensemble::{CREATOR, Ensemble, acl_for};
+use crate::ensemble::{Ensemble, acl_for};
 use crate::names;
 use crate::output_config::Outputs;
 use crate::records::TIMEOUTS;
@@ -175,9 +175,10 @@ pub(crate) fn ensemble(top: &Section<'_>) -> Result<Ensemble, String> {
     Ok(Ensemble { hosts, chroot, timeout: timeout(top)?, auth, transport: with_sasl(top, transport(top)?)? })
 }
 
+/// A SASL login alone restricts nothing: with Kerberos each host has its own, and the first would lock the others out.
 fn acl(top: &Section<'_>, ensemble: &Ensemble) -> Result<Vec<Acl<'static>>, String> {
     let Some(writers) = top.strings("writers")? else {
-        return Ok(if ensemble.transport.sasl().is_some() { acl_for(&[CREATOR]) } else { ensemble.acl() });
+        return Ok(ensemble.acl());
     };
     let ids = writers.iter().map(|text| text.split_once(':').filter(|(scheme, id)| !scheme.is_empty() && !id.is_empty()));
     let ids = ids.collect::<Option<Vec<_>>>().filter(|ids| !ids.is_empty());

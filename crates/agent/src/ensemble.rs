@@ -22,7 +22,7 @@ pub const EPHEMERAL: i32 = 1;
 pub const ANY_VERSION: i32 = -1;
 const ANYONE: (&str, &str) = ("world", "anyone");
 /// The identities of the session that creates a znode.
-pub(crate) const CREATOR: (&str, &str) = ("auth", "");
+const CREATOR: (&str, &str) = ("auth", "");
 const PERMS_READ: i32 = 1;
 const PERMS_ALL: i32 = 31;
 
