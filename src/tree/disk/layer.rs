@@ -10,7 +10,7 @@ use paddock_engine::Batch;
 use super::cache::{CACHED_ZNODE_BYTES, DiskState, cached_bytes, is_pinned};
 use super::head::Head;
 use super::layout::{self, ACL, ACL_USES, DATA, INLINE_BYTES_MAX, SESSION, ZNODE, ZnodeRecord, number_key};
-use super::slots::{CHANGED, CacheSlot, DATA_CHANGED, LACKS_DATA, NEW, NUMBERED_AHEAD, PINNED, STORED_APART};
+use super::slots::{CHANGED, CacheSlot, DATA_CHANGED, LACKS_DATA, LISTED, NEW, NUMBERED_AHEAD, PINNED, STORED_APART};
 use crate::tree::acl::{AclId, AclTable};
 use crate::tree::data_tree::DataTree;
 use crate::tree::stat::OwnerRules;
@@ -28,7 +28,7 @@ struct Tombstone {
 
 #[derive(Default)]
 pub(super) struct Layer {
-    /// Ids that were marked as changed. Some may be deleted by now, or be there twice.
+    /// Ids that were marked as changed, each once. Some may be deleted by now.
     changed: Vec<NodeId>,
     /// Znodes of the engine that are deleted. A znode of the same path may be in the cache again.
     deleted: BTreeMap<Box<str>, Tombstone>,
@@ -80,9 +80,11 @@ impl DiskState {
     pub(in crate::tree) fn changing(&mut self, store: &Store, id: NodeId) {
         let slot = &mut self.slots[id];
         if !slot.has(CHANGED) {
-            slot.set(CHANGED, true);
+            if !slot.has(LISTED) {
+                self.layer.changed.push(id);
+            }
+            slot.set(CHANGED | LISTED, true);
             slot.mark_used();
-            self.layer.changed.push(id);
             self.layer.bytes += cached_bytes(store, id);
         }
     }
@@ -114,6 +116,7 @@ impl DiskState {
     #[inline(never)]
     pub(in crate::tree) fn deleting(&mut self, store: &Store, id: NodeId, path: &str) {
         let slot = std::mem::take(&mut self.slots[id]);
+        self.slots[id].set(LISTED, slot.has(LISTED));
         if !slot.has(NEW) {
             self.layer.deleted.insert(path.into(), Tombstone { owner: store.stat(id).ephemeral_owner, is_apart: slot.has(STORED_APART) });
             self.layer.bytes += path.len();
@@ -203,6 +206,7 @@ impl DiskState {
         layer.deleted.keys().for_each(|path| self.stamps.stamp(store.hash_of(path)));
         for id in layer.changed {
             let slot = &mut self.slots[id];
+            slot.set(LISTED, false);
             if slot.has(CHANGED) {
                 slot.set(CHANGED | DATA_CHANGED | NEW, false);
                 slot.set(STORED_APART, slot.data_len as usize > INLINE_BYTES_MAX);

@@ -19,6 +19,8 @@ pub(super) const LACKS_DATA: u8 = 16;
 pub(super) const PINNED: u8 = 32;
 /// See `ZnodeRecord::has_child_numbered_ahead`.
 pub(super) const NUMBERED_AHEAD: u8 = 64;
+/// The layer lists this id. The flag outlives a deleted znode, so that the next one with the id is not listed again.
+pub(super) const LISTED: u8 = 128;
 
 const CHUNK: usize = 256;
 
@@ -69,7 +71,7 @@ impl CacheSlots {
             self.chunks.push(Box::new(std::array::from_fn(|_| CacheSlot::default())));
         }
         self.end = self.end.max(id.0 + 1);
-        self[id] = slot;
+        self[id] = CacheSlot { flags: slot.flags | self[id].flags & LISTED, ..slot };
     }
 }
 

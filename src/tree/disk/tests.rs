@@ -226,6 +226,15 @@ fn a_late_fetch_brings_no_deleted_znode_back() {
 }
 
 #[test]
+fn a_znode_in_a_reused_slot_is_written_once() {
+    let (mut stores, mut batch) = (Stores::new(0), Batch::default());
+    let cycles = (0..100).flat_map(|_| [create("/a", 0), delete("/a")]);
+    stores.apply(1, (OpCode::MULTI, Body::Multi(cycles.chain([create("/a", 10_000)]).collect())));
+    stores.disk.put_layer(&mut batch);
+    assert!(batch.bytes() < 11_000, "{} bytes", batch.bytes());
+}
+
+#[test]
 fn the_cache_keeps_its_size_and_what_is_in_use() {
     let mut stores = cold(100_000, family(2000), 100);
     for path in family(2000).skip(1) {
