@@ -13,7 +13,7 @@ pub(super) struct PathTable {
 }
 
 /// Spreads 32 bits so that both the tag and the bucket of a table depend on all of them.
-fn spread(hash: u32) -> u64 {
+pub(super) fn spread(hash: u32) -> u64 {
     u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 

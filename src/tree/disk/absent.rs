@@ -1,37 +1,68 @@
 //! Paths that the engine was found not to have. A create asks for its path three times: before it is submitted, checked, and applied.
 
+use hashbrown::HashTable;
 use parking_lot::Mutex;
+
+use crate::tree::path_table::spread;
 
 /// Longer paths are not remembered.
 pub(super) const ABSENT_PATH_BYTES_MAX: usize = 256;
 
-/// A table with one place for each hash: a path replaces the one that was there.
-pub(super) struct AbsentPaths(Box<[Mutex<String>]>);
+/// Paths with their hashes.
+type PathSet = HashTable<(u32, Box<str>)>;
+
+/// The newer paths and the older ones, which are forgotten when the newer are full. A create removes its path, so it is there until then.
+pub(super) struct AbsentPaths {
+    sets: Mutex<[PathSet; 2]>,
+    newer_max: usize,
+}
 
 impl AbsentPaths {
-    /// A table that takes a few percent of the cache at most.
+    /// Takes 2 MB or a few percent of the cache at most.
     pub(super) fn new(cache_bytes: usize) -> Self {
-        Self((0..(cache_bytes >> 12).clamp(64, 1 << 14).next_power_of_two()).map(|_| Mutex::default()).collect())
-    }
-
-    fn place(&self, hash: u32) -> &Mutex<String> {
-        &self.0[hash as usize & (self.0.len() - 1)]
+        Self { sets: Mutex::default(), newer_max: (cache_bytes >> 13).clamp(1 << 12, 1 << 14) }
     }
 
     pub(super) fn contains(&self, hash: u32, path: &str) -> bool {
-        *self.place(hash).lock() == path
+        self.sets.lock().iter().any(|set| set.find(spread(hash), |(_, known)| **known == *path).is_some())
     }
 
     pub(super) fn insert(&self, hash: u32, path: &str) {
-        if path.len() <= ABSENT_PATH_BYTES_MAX {
-            path.clone_into(&mut self.place(hash).lock());
+        if path.len() > ABSENT_PATH_BYTES_MAX {
+            return;
         }
+        let [newer, older] = &mut *self.sets.lock();
+        if newer.len() >= self.newer_max {
+            *older = std::mem::take(newer);
+        }
+        newer.entry(spread(hash), |(_, known)| **known == *path, |(hash, _)| spread(*hash)).or_insert_with(|| (hash, path.into()));
     }
 
     pub(super) fn remove(&mut self, hash: u32, path: &str) {
-        let known = self.0[hash as usize & (self.0.len() - 1)].get_mut();
-        if known == path {
-            known.clear();
+        for set in self.sets.get_mut() {
+            if let Ok(entry) = set.find_entry(spread(hash), |(_, known)| **known == *path) {
+                entry.remove();
+            }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_goes_by_its_age_or_its_create_and_not_by_its_hash() {
+        let mut absent = AbsentPaths::new(0);
+        let count = absent.newer_max as u32;
+        let fill = |absent: &AbsentPaths, name: &str| (0..count).for_each(|hash| absent.insert(hash, &format!("/{name}{hash}")));
+        absent.insert(7, "/first");
+        fill(&absent, "a");
+        assert!(absent.contains(7, "/first") && absent.contains(7, "/a7"));
+        absent.insert(7, "/a7");
+        absent.remove(7, "/a7");
+        assert!(!absent.contains(7, "/a7"));
+        fill(&absent, "b");
+        assert!(!absent.contains(7, "/first"));
     }
 }
