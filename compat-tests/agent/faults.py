@@ -189,13 +189,16 @@ class Pair:
         send(pids, signal.SIGCONT)
 
     def agent_killed_and_shutdown_hangs(self):
-        """The server has closed its ports, but not yet its clients' connections."""
         self.master.end_agent()
+        self.shutdown_hangs()
+
+    def shutdown_hangs(self):
+        """The server has closed its ports, but not yet its clients' connections."""
         self.master.server.terminate()
         wait("the socket is gone", lambda: not os.path.exists(f"/proc/{self.master.anchor.pid}/root/run/mysqld/mysqld.sock"), pause=0)
         self.master.server.send_signal(signal.SIGSTOP)
         self.fails_over()
-        assert self.master.server.poll() is not None, "the guard has left the server running"
+        assert self.master.server.poll() is not None, "fence has left the server running"
 
     def agent_restarted(self):
         """Its successor also notices what my.cnf has lost."""

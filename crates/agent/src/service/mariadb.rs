@@ -57,6 +57,8 @@ pub(crate) struct MariaDb {
     /// When the option files are read again, and what they said.
     options_due: Moment,
     starts_writable: bool,
+    /// Since when every attempt to turn it off has failed.
+    stuck_since: Option<Moment>,
 }
 
 fn sections(text: &str) -> BTreeMap<String, String> {
@@ -75,9 +77,22 @@ impl MariaDb {
             }
             all.extend(own);
         }
-        let (client, reading, ticked_at, status, options_due, starts_writable) = Default::default();
+        let (client, reading, ticked_at, status, options_due, starts_writable, stuck_since) = Default::default();
         let (role, dir, run_dir) = (role.clone(), dir.to_owned(), run_dir.to_owned());
-        Ok(Self { role, settings, dir, run_dir, sections: all, client, reading, ticked_at, status, options_due, starts_writable })
+        Ok(Self {
+            role,
+            settings,
+            dir,
+            run_dir,
+            sections: all,
+            client,
+            reading,
+            ticked_at,
+            status,
+            options_due,
+            starts_writable,
+            stuck_since,
+        })
     }
 
     /// A client program with the options for this host's database.
@@ -184,7 +199,9 @@ impl MariaDb {
         let is_over = || (call.cancelled)() || Moment::now() >= deadline;
         // The first attempt may meet the connection to a server that has restarted.
         let mut attempt = || if self.is_down() { Ok(()) } else { self.make_read_only(&is_over) };
-        attempt().or_else(|why| if is_over() { Err(why) } else { attempt() })
+        let result = attempt().or_else(|why| if is_over() { Err(why) } else { attempt() });
+        self.stuck_since = result.is_err().then(|| self.stuck_since.unwrap_or_else(Moment::now));
+        result
     }
 
     fn replication(&self) -> Replication {
@@ -347,13 +364,15 @@ impl Service for MariaDb {
 
     fn fence(&mut self, call: &Call<'_>) -> Result<(), String> {
         let Err(why) = self.turn_off(self.role.timeout / 8, call) else { return Ok(()) };
-        // A shutdown may take its time for as long as the lease is renewed.
+        // A shutdown may take `hook_timeout`, if the lease is renewed for that long.
         let orders = Orders::read(&Orders::path(&self.run_dir, &self.role.name));
-        let is_late = orders.is_none_or(|orders| Moment::now() >= orders.lease.fence_at());
+        let is_stuck = self.stuck_since.is_some_and(|since| Moment::now() >= since + self.role.hook_timeout);
+        let is_late = is_stuck || orders.is_none_or(|orders| Moment::now() >= orders.lease.fence_at());
         let Some(process) = self.listening_process().or_else(|| ServerProcess::load(&self.process_file()).filter(|_| is_late)) else {
             return Err(format!("{why}; and no mariadbd was found at its socket"));
         };
         process.kill().map_err(|error| format!("{why}; and mariadbd cannot be killed: {error}"))?;
+        self.stuck_since = None;
         log(format_args!("role {}: killed mariadbd: {why}", self.role.name));
         Ok(())
     }
