@@ -93,7 +93,7 @@ def bad_hooks(network):
 def last_resort(network):
     """Each host has a role of its own."""
     network.start_ensemble(1)
-    fences = {"exit 1": "db\n", "sleep 1000": "db\n", "true": ""}
+    fences = {"exit 1": "db\n", "sleep 1000": "db\n", "true": "", "rm /run/paddock-agent/db.lease; exit 1": "db\n"}
     role = "last_resort = 'echo $PADDOCK_ROLE >> on'"
     hosts = [candidate(network, number, f'root = "/{number}"\nsession_timeout = "12s"', role, promote="touch on", demote="[ ! -e on ]",
                        fence=fence).start_agent() for number, fence in enumerate(fences)]

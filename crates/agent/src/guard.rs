@@ -75,6 +75,11 @@ impl Orders {
     }
 }
 
+/// Whether the agent has withdrawn or renewed the orders with this lease. If their file is deleted, they stand.
+fn is_superseded(path: &Path, lease: Lease) -> bool {
+    Slot::read(path).is_some_and(|value| Orders::parse(&value).is_none_or(|newest| newest.lease != lease))
+}
+
 fn fenced_path(run_dir: &Path, role: &str) -> PathBuf {
     run_dir.join(format!("{role}.fenced"))
 }
@@ -185,7 +190,7 @@ impl Guard {
             std::thread::sleep(lease.timeout / 7);
             let path = Orders::path(&run_dir, &role);
             let _lock = std::fs::File::open(&path).inspect(|file| drop(file.try_lock_shared()));
-            if fenced(&run_dir, &role) != Some(lease.sent) && Orders::read(&path).is_some_and(|orders| orders.lease == lease) {
+            if fenced(&run_dir, &role) != Some(lease.sent) && !is_superseded(&path, lease) {
                 let result = process::run(program.command().env("PADDOCK_ROLE", &role), limit, &|| false).and_then(Output::success);
                 log(format_args!(
                     "guard of role {role}: fence has not succeeded; last_resort {}",
@@ -200,7 +205,7 @@ impl Guard {
     fn act(&mut self, orders: &Orders, is_fence: bool) -> bool {
         let path = Orders::path(&self.run_dir, &self.role.name);
         let _lock = std::fs::File::open(&path).inspect(|file| drop(file.try_lock_shared()));
-        if Slot::read(&path).is_some_and(|value| Orders::parse(&value).is_none_or(|newest| newest.lease != orders.lease)) {
+        if is_superseded(&path, orders.lease) {
             return true;
         }
         orders.kill_hook();
