@@ -2,8 +2,11 @@
 import commands
 import debian
 import kdc
+import servers
+import stage
 from between_servers import new_ensemble
 from logins import JAAS, PASSWORD, REQUIRED, password, users
+from secured import PATIENCE, wait_for
 
 
 def commands_log_in(site, mechanism, kind):
@@ -21,6 +24,21 @@ def commands_log_in(site, mechanism, kind):
     agent = f'servers = "{address}"\ndir = "{site.folder}"\nrun_dir = "{site.folder}"\n'
     site.paddock("agent", "status", "--config", site.file(f'{agent}[sasl]\nuser = "alice"\n{option} = "{secret}"\n'))
     site.paddock("agent", "status", "--config", site.file(agent), fails=True)
+
+
+def commands_wait_for_the_kdc(site):
+    address = site.server(site.keytab("zookeeper/localhost"), REQUIRED).start().address
+    login = ("--server", address, "--sasl-user", "alice", "--sasl-keytab", site.kdc.keytab("alice.keytab", "alice"))
+    log = site.folder / "commands.log"
+    site.kdc.stop()
+    lock, watch = (servers.launch([stage.paddock_binary(), name, *login, *words], site.folder, log, env=site.kdc.env)
+                   for name, *words in (("lock", "/lock", "--", "true"), ("watch", "/")))
+    wait_for(lambda: log.read_text().count("no KDC of the realm") >= 2, "the warnings")
+    site.kdc.start()
+    wait_for(lambda: "initial" in log.read_text() or watch.poll() is not None, "the first state")
+    assert (watch.poll(), lock.wait(PATIENCE)) == (None, 0), log.read_text()
+    site.kdc.admin("delprinc", "-force", "alice")
+    site.paddock("watch", *login, "/", fails=True, says="the KDC refuses")
 
 
 def options_and_jvm_flags(site):
@@ -57,5 +75,6 @@ def manual(site):
     commands.run_blocks(commands.page_parts()[1].replace("[kdcdefaults]", f"{modules}[kdcdefaults]"), site.folder, variables)
 
 
-CASES = [*((commands_log_in, name, "paddock") for name in ("digest", "kerberos")), (options_and_jvm_flags,), (migrate_check,), (manual,)]
+CASES = [*((commands_log_in, name, "paddock") for name in ("digest", "kerberos")), (options_and_jvm_flags,), (migrate_check,), (manual,),
+         (commands_wait_for_the_kdc,)]
 LONG_CASES = [(commands_log_in, name, "java") for name in ("digest", "kerberos")]

@@ -93,6 +93,15 @@ pub(crate) fn acl_for(writers: &[(&str, &str)]) -> Vec<Acl<'static>> {
     writers.iter().map(|writer| entry(PERMS_ALL, *writer)).chain((!writers.contains(&ANYONE)).then(|| entry(PERMS_READ, ANYONE))).collect()
 }
 
+/// Whether the credentials are at fault, so that another attempt is of no use.
+pub(crate) fn is_denial(error: &SessionError) -> bool {
+    match error {
+        SessionError::AuthFailed { .. } => true,
+        SessionError::Sasl { source, .. } => !source.is_kdc_unreachable(),
+        _ => false,
+    }
+}
+
 /// Turns one error code into `None`.
 pub fn unless<T>(code: ErrorCode, result: Result<T, SessionError>) -> Result<Option<T>, SessionError> {
     match result {

@@ -13,7 +13,7 @@ use paddock_client::session::{Options, Session, SessionError};
 use parking_lot::Mutex;
 
 use crate::clock::Moment;
-use crate::ensemble::Ensemble;
+use crate::ensemble::{Ensemble, is_denial};
 use crate::process::wait_readable;
 use crate::reader::Reader;
 use crate::rule::Lease;
@@ -109,7 +109,7 @@ impl Mirror {
             if matches!(error, SessionError::Expired(_)) || Moment::now() > self.state().fresh_until + ensemble.timeout {
                 ticket = None;
             }
-            if matches!(error, SessionError::AuthFailed { .. } | SessionError::Sasl { .. }) && !self.state().is_denied {
+            if is_denial(&error) && !self.state().is_denied {
                 let mut state = self.state.lock();
                 (state.error, state.is_denied) = (None, true);
             }

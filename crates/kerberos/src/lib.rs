@@ -59,6 +59,14 @@ impl Error {
     /// Messages quote names that a peer chose.
     const CHARACTERS_MAX: usize = 2000;
 
+    const NO_KDC: &str = "no KDC of the realm";
+
+    /// Whether no KDC answered, which says nothing about the credentials.
+    #[must_use]
+    pub fn is_kdc_unreachable(&self) -> bool {
+        self.0.starts_with(Self::NO_KDC)
+    }
+
     fn malformed(what: &str) -> Self {
         Self(format!("{what} is malformed"))
     }

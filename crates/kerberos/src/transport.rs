@@ -41,7 +41,7 @@ pub fn send(config: &Config, realm: &str, request: &[u8]) -> Result<Vec<u8>> {
             }
         }
     }
-    bail!("no KDC of the realm {realm} answers ({}); check [realms] in {}", failures.join(", "), config.source)
+    bail!("{} {realm} answers ({}); check [realms] in {}", crate::Error::NO_KDC, failures.join(", "), config.source)
 }
 
 type Exchange = fn(SocketAddr, &[u8]) -> io::Result<Vec<u8>>;

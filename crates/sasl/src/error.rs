@@ -10,16 +10,23 @@ const CHARACTERS_MAX: usize = 1_000;
 pub struct Error {
     text: String,
     user: Option<String>,
+    is_kdc_unreachable: bool,
 }
 
 impl Error {
     /// An error with this message.
     pub fn new(text: impl AsRef<str>) -> Self {
-        Self { text: one_line(text.as_ref()), user: None }
+        Self { text: one_line(text.as_ref()), user: None, is_kdc_unreachable: false }
     }
 
     pub(crate) fn of_user(self, user: &str) -> Self {
         Self { user: Some(one_line(user)), ..self }
+    }
+
+    /// Whether no KDC answered, which says nothing about the credentials.
+    #[must_use]
+    pub fn is_kdc_unreachable(&self) -> bool {
+        self.is_kdc_unreachable
     }
 
     /// The name that the other end claimed.
@@ -43,7 +50,7 @@ impl std::error::Error for Error {}
 
 impl From<paddock_kerberos::Error> for Error {
     fn from(error: paddock_kerberos::Error) -> Self {
-        Self::new(error.to_string())
+        Self { is_kdc_unreachable: error.is_kdc_unreachable(), ..Self::new(error.to_string()) }
     }
 }
 

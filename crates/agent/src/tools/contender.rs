@@ -13,7 +13,7 @@ use paddock_proto::error_code::ErrorCode;
 
 use super::semaphore::SemaphoreLayout;
 use crate::clock::Moment;
-use crate::ensemble::{ANY_VERSION, EPHEMERAL, Ensemble, Write, ensure_path, multi, unless};
+use crate::ensemble::{ANY_VERSION, EPHEMERAL, Ensemble, Write, ensure_path, is_denial, multi, unless};
 use crate::process::wait_readable;
 use crate::rule::Lease;
 
@@ -95,7 +95,7 @@ impl Contender {
             let is_expired = matches!(error, SessionError::Expired(_)) || code == Some(ErrorCode::SESSION_EXPIRED);
             let is_passing = [ErrorCode::SESSION_MOVED, ErrorCode::THROTTLED_OP].map(Some).contains(&code);
             let is_unproven = held.as_ref().is_none_or(|held| held.proven.is_none());
-            let is_denied = session.is_none() && matches!(error, SessionError::AuthFailed { .. } | SessionError::Sasl { .. });
+            let is_denied = session.is_none() && is_denial(&error);
             pause = RETRY_PAUSE;
             if is_expired && is_unproven {
                 (session, held) = (None, None);
