@@ -157,9 +157,12 @@ impl Node {
         if !ensemble.wake.is_late(now_ms) {
             return true;
         }
-        // A turn begins with a tick when that is overdue, so one input is enough for all callers.
-        let is_idle = self.inbox_count() == 0;
-        self.submit(is_idle.then_some(Input::Zab(zab::Input::Tick)).into_iter().collect());
+        // No tick renews a lapsed lease.
+        if ensemble.wake.is_tick_overdue(now_ms) {
+            // A turn begins with a tick when that is overdue, so one input is enough for all callers.
+            let is_idle = self.inbox_count() == 0;
+            self.submit(is_idle.then_some(Input::Zab(zab::Input::Tick)).into_iter().collect());
+        }
         !ensemble.wake.is_late(now_ms)
     }
 

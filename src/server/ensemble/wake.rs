@@ -58,6 +58,11 @@ impl Wake {
         self.current_until_ms.store(late_ms.min(self.lease_until_ms.load(Ordering::Acquire)), Ordering::Release);
     }
 
+    /// Whether a tick is overdue, whatever the lease.
+    pub(crate) fn is_tick_overdue(&self, now_ms: i64) -> bool {
+        now_ms > self.at_ms.load(Ordering::Acquire).saturating_add(LATE_MS)
+    }
+
     /// Whether a tick is overdue, or the lease has lapsed. Reads wait in both cases.
     pub(crate) fn is_late(&self, now_ms: i64) -> bool {
         now_ms > self.current_until_ms.load(Ordering::Acquire)
@@ -83,6 +88,7 @@ mod tests {
         wake.set_lease(500);
         wake.set(Some(1000));
         assert!(!wake.is_late(500) && wake.is_late(501));
+        assert!(!wake.is_tick_overdue(1000 + LATE_MS) && wake.is_tick_overdue(1001 + LATE_MS));
         wake.set_lease(NEVER);
         assert!(!wake.is_late(1000 + LATE_MS) && wake.is_late(1001 + LATE_MS));
     }
