@@ -144,6 +144,29 @@ fn sessions_live_while_any_server_hears_of_them_and_expire_at_the_leader_alone()
     ensemble.agree();
 }
 
+#[test]
+fn after_a_lapse_of_the_lease_expiry_waits_for_the_reports_of_learners() {
+    let mut ensemble = Ensemble::serving(3, 0);
+    for node in &mut ensemble.nodes {
+        node.replica.set_timing(zab::Timing { leader_timeout_ms: TICK_MS, ..zab::Timing::new(TICK_MS, 10, 20) });
+    }
+    // Fast failover begins with new links.
+    ensemble.cut_off(ensemble.leader());
+    ensemble.advance(40 * TICK_MS);
+    let leader = ensemble.leader();
+    let has_lease = |ensemble: &Ensemble| ensemble.now_ms <= ensemble.nodes[leader].replica.common.zab.lease_until_ms();
+    let session = ensemble.open(leader, 1, 3 * TICK_MS as i32);
+    ensemble.held.extend(0..3);
+    ensemble.advance(6 * TICK_MS);
+    assert!(!has_lease(&ensemble));
+    ensemble.release();
+    assert!(has_lease(&ensemble));
+    ensemble.give(leader, Input::Tick);
+    assert!(ensemble.nodes[leader].outside.expired.is_empty(), "a learner may have heard of it");
+    ensemble.advance(TICK_MS);
+    assert_eq!(ensemble.nodes[leader].outside.expired, [session.id()]);
+}
+
 /// A leader that is cut off proposes the end of sessions that others go on with.
 #[test]
 fn an_expiry_that_is_not_committed_closes_no_connection() {

@@ -127,8 +127,7 @@ impl Replica {
     fn expire_sessions(&mut self, step: &mut Step<'_, impl Effects>) {
         self.common.expire_local(step);
         match &mut self.role {
-            // Without the lease no PINGs are sent, so learners report no sessions.
-            Role::Leading(_) if step.now.monotonic_ms > self.common.zab.lease_until_ms() => {}
+            Role::Leading(_) if self.common.zab.lacks_session_reports(step.now.monotonic_ms) => {}
             Role::Leading(leading) => LeaderTurn { leading, common: &mut self.common, step }.expire_sessions(),
             Role::ReadOnly(read_only) => read_only.expire_sessions(step),
             Role::Learning(_) | Role::Idle { .. } => {}

@@ -80,6 +80,8 @@ pub(super) struct Lease {
     has_lapsed: bool,
     /// PINGs were held back for want of the lease.
     pub(super) owes_ping: bool,
+    /// Until this time the answers to those PINGs may be on their way.
+    pub(super) reports_due_ms: i64,
     /// Members that did not take part when they were linked last. One that is away may be in a long pause, and still have clients.
     slow_members: BTreeSet<ServerId>,
 }
@@ -93,6 +95,7 @@ impl Lease {
             is_on: false,
             has_lapsed: false,
             owes_ping: false,
+            reports_due_ms: i64::MIN,
             slow_members: BTreeSet::new(),
         }
     }
@@ -192,6 +195,7 @@ impl Leader {
         if self.now_ms <= lease.until_ms {
             lease.has_lapsed = false;
             if std::mem::take(&mut lease.owes_ping) {
+                lease.reports_due_ms = self.now_ms + core.timing.ping_interval_ms();
                 self.ping(outputs);
             }
         }

@@ -523,6 +523,12 @@ impl Zab {
         if let ZabRole::Leading(leader) = &self.role { leader.lease.until_ms } else { UNLIMITED }
     }
 
+    /// Whether this leader lacks its learners' reports of sessions. They answer PINGs, and without the lease none are sent.
+    #[must_use]
+    pub fn lacks_session_reports(&self, now_ms: i64) -> bool {
+        matches!(&self.role, ZabRole::Leading(leader) if now_ms > leader.lease.until_ms || now_ms < leader.lease.reports_due_ms)
+    }
+
     /// Whether the applied state is one that the ensemble had: false while it is being replaced, and after the database was lost.
     #[must_use]
     pub fn has_state(&self) -> bool {
