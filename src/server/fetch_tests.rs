@@ -463,6 +463,15 @@ fn a_proposal_is_logged_during_its_fetch_and_its_commit_waits() {
 }
 
 #[test]
+fn the_end_of_a_learners_link_waits_for_no_fetch() {
+    let server = DiskNode::new(&numbered(1, 1));
+    let ((links, seen), _stalled) = (server.links(), server.engine.disk.write());
+    let inputs = [Input::LearnerPacket(LinkId(1), forwarded(delete("/cold/0"))), Input::LearnerDisconnected(LinkId(1))];
+    links.submit(inputs.to_vec());
+    seen.expect(&inputs, &[1]);
+}
+
+#[test]
 fn a_forwarded_write_waits_for_its_fetch_and_for_the_brake_but_no_ack_does() {
     let server = DiskNode::new(&numbered(1, 1));
     let ((links, seen), stalled) = (server.links(), server.engine.disk.write());

@@ -36,10 +36,17 @@ pub struct Inbox {
     inputs: Mutex<Vec<Input>>,
     news: Notify,
     pub is_full: AtomicBool,
+    /// A learner's non-blocking socket, and whether it was open when the end of a link was reported.
+    pub watched: Mutex<Option<(std::net::TcpStream, bool)>>,
 }
 
 impl PeerInbox for Inbox {
     fn submit(&self, mut inputs: Vec<Input>) {
+        if let Some((socket, was_open)) = &mut *self.watched.lock()
+            && matches!(inputs[..], [Input::LearnerDisconnected(_)])
+        {
+            *was_open = socket.peek(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+        }
         self.inputs.lock().append(&mut inputs);
         self.news.notify_waiters();
     }

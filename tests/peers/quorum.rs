@@ -55,6 +55,27 @@ async fn an_absent_leader_is_reported_and_a_late_one_is_found() {
     learner.inbox.expect(Input::LeaderConnected(LINK)).await;
 }
 
+/// The close frees the learner from its grant.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_end_of_a_link_is_reported_before_the_learner_sees_it() {
+    for is_command in [true, false] {
+        let members = members(1..=2);
+        let leader = start(2, &members).await;
+        leader.peers.carry_out(&NetworkOp::OpenQuorumPort);
+        let mut raw = connect_when_open(quorum_port(&members, 2)).await;
+        raw.write_packets(&[introduction()]).await;
+        let (link, socket) = (leader.learner().await, raw.stream.into_std().expect("open"));
+        *leader.inbox.watched.lock() = Some((socket.try_clone().expect("open"), false));
+        if is_command {
+            leader.peers.disconnect_learner(link);
+        } else {
+            socket.shutdown(std::net::Shutdown::Write).expect("open");
+        }
+        leader.inbox.expect(Input::LearnerDisconnected(link)).await;
+        assert!(leader.inbox.watched.lock().take().is_some_and(|(_, was_open)| was_open), "by command: {is_command}");
+    }
+}
+
 /// The end of a link is not reported to the replica that closed it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_closes_after_its_output_queue_is_sent() {

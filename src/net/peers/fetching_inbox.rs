@@ -3,6 +3,7 @@
 //! A proposal passes at once and is logged during its fetch; its commit waits for the end of that. A forwarded write waits itself. What
 //! follows on the link waits behind them, so to the replica this is a delay in the network. Only heartbeats and the ACKs of a learner
 //! overtake: their place among requests, proposals and commits means nothing, and a slow disk must not look like a lost server.
+//! The end of a learner's link passes at once, since it ends a grant; what waits is lost with the link.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -69,6 +70,10 @@ impl LinkQueue {
     }
 
     fn add(&mut self, input: Input, is_layer_full: bool, ready: &mut Vec<Input>) {
+        if matches!(input, Input::LearnerDisconnected(_)) {
+            self.waiting.clear();
+            (self.bytes, self.barriers) = (0, 0);
+        }
         let overtakes = matches!(
             packet(&input),
             Some(Packet::Ack { .. } | Packet::Unknown { .. } | Packet::Session(SessionPacket { kind: SessionPacketKind::Ping, .. }))

@@ -56,12 +56,12 @@ pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: T
     tracing::info!(%address, ?port, link = link.id.0, tls, "a learner connected");
     quorum.inbox.submit(vec![Input::LearnerConnected(link.id), Input::LearnerPacket(link.id, first)]);
     let result = exchange(&quorum, &link, &mut reading).await;
+    // Before the close, which frees the learner from its grant.
+    quorum.lost_learner(link.id);
     if let Err(error) = &result {
         tracing::info!(%address, link = link.id.0, %error, "the link to a learner has ended");
         link.close();
-    }
-    quorum.lost_learner(link.id);
-    if result.is_ok() {
+    } else {
         link.end(reading.reader).await;
     }
 }

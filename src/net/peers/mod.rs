@@ -188,8 +188,9 @@ impl Peers {
     /// Breaks the link to a learner, which then connects again. It calls the replica: the caller holds no lock.
     pub fn disconnect_learner(&self, id: LinkId) {
         if let Some(link) = self.quorum.learner(id) {
-            link.reset();
+            // Before the reset, which frees the learner from its grant.
             self.quorum.lost_learner(id);
+            link.reset();
         }
     }
 
