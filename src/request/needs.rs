@@ -20,7 +20,8 @@ pub fn add_needs(tree: &DataTree, op: OpCode, body: &[u8], fetch: &mut Fetch) {
     let _ = match op {
         OpCode::GET_DATA => add_path(tree, Need::Data, reader, fetch),
         OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => add_path(tree, Need::Children, reader, fetch),
-        OpCode::EXISTS | OpCode::GET_ACL | OpCode::GET_ALL_CHILDREN_NUMBER | OpCode::SET_DATA => add_path(tree, Need::Stat, reader, fetch),
+        OpCode::EXISTS => add_path(tree, Need::Vacancy, reader, fetch),
+        OpCode::GET_ACL | OpCode::GET_ALL_CHILDREN_NUMBER | OpCode::SET_DATA => add_path(tree, Need::Stat, reader, fetch),
         OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => add_watches(tree, reader, fetch),
         OpCode::MULTI_READ => add_multi_read(tree, reader, fetch),
         _ if op.kind() == OpKind::Write => return decode::decode(op, body).iter().for_each(|write| add_write(tree, write, fetch)),
@@ -37,8 +38,8 @@ fn add_path(tree: &DataTree, need: Need, reader: &mut Reader<'_>, fetch: &mut Fe
 
 fn add_watches(tree: &DataTree, reader: &mut Reader<'_>, fetch: &mut Fetch) -> Result<(), DecodeError> {
     let request = records::SetWatches::decode(reader)?;
-    for paths in [request.data_watches, request.exist_watches, request.child_watches].iter().flatten() {
-        paths.iter().flatten().for_each(|path| tree.need(path, Need::Stat, fetch));
+    for (paths, need) in [(request.data_watches, Need::Stat), (request.exist_watches, Need::Vacancy), (request.child_watches, Need::Stat)] {
+        paths.iter().flatten().flatten().for_each(|path| tree.need(path, need, fetch));
     }
     Ok(())
 }

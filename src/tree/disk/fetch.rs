@@ -29,7 +29,7 @@ pub enum Need {
     Data,
     /// Its children too, unless their list is long.
     Children,
-    /// As `Stat`, of a path that is expected to be free. The engine's filters, which are in memory, usually know.
+    /// As `Stat`, of a path that may well be free. The engine's filters, which are in memory, usually know.
     Vacancy,
 }
 
