@@ -1,16 +1,21 @@
 //! What clients of an ensemble see: of a leader, of followers and observers, and when they move or roles end.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use jute::Encode;
+use paddock_engine::Model;
 
-use super::Input;
 use super::testing::{Ensemble, READ_ONLY_MS, TICK_MS, Told, connection, resumption};
+use super::{Input, Now, Replica};
+use crate::ids::Zxid;
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client as requests;
 use crate::proto::records::data::{Acl, Id};
 use crate::session::SessionCell;
+use crate::tree::data_tree::DataTree;
+use crate::tree::disk::{DiskOptions, Loader};
 use crate::zab::{self, ServerState};
 
 pub(super) fn create(path: &str, flags: i32) -> Vec<u8> {
@@ -116,8 +121,31 @@ fn a_leader_without_its_quorum_confirms_no_sync() {
     assert_eq!(ensemble.told(leader, 1), [Told::Synced(1, Some("/".to_owned()))]);
 }
 
+/// What it applies from then on comes from a leader that may never get a quorum.
+#[test]
+fn a_member_that_lost_its_leader_writes_nothing_to_its_disk_store() {
+    let (mut ensemble, model) = (Ensemble::serving(3, 0), Arc::new(Model::default()));
+    let mut loader = Loader::new(model.clone());
+    loader.predefined();
+    loader.finish(Zxid::ZERO, false).expect("a tree");
+    let mut tree = DataTree::open(model.clone(), DiskOptions::default()).expect("a store").0;
+    tree.set_committed(true);
+    let follower = ensemble.learners()[0];
+    let replica = &mut ensemble.nodes[follower].replica;
+    *replica.shared.tree.write() = tree;
+    let is_written = |replica: &Replica| {
+        let (mut tree, before) = (replica.shared.tree.write(), model.batches());
+        tree.put_config(b"", Zxid::ZERO, 0);
+        tree.write_layer();
+        model.batches() > before
+    };
+    assert!(is_written(replica));
+    replica.role_changed(zab::RoleChange::Looking { reason: zab::Reason::LeaderLost }, Now { monotonic_ms: 0, wall_ms: 0 });
+    assert!(!is_written(replica));
+}
+
 /// Two sessions of a server with an ephemeral each. Nothing is heard of the one that this gives, and its ephemeral goes everywhere.
-pub(super) fn one_of_two_falls_silent(ensemble: &mut Ensemble, server: usize) -> std::sync::Arc<SessionCell> {
+pub(super) fn one_of_two_falls_silent(ensemble: &mut Ensemble, server: usize) -> Arc<SessionCell> {
     let heard = ensemble.open(server, 1, 10 * TICK_MS as i32);
     let silent = ensemble.open(server, 2, 10 * TICK_MS as i32);
     ensemble.request(server, 1, 1, OpCode::CREATE, create("/heard", 1));
