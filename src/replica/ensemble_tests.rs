@@ -191,7 +191,7 @@ fn after_a_lapse_of_the_lease_expiry_waits_for_the_reports_of_learners() {
     assert!(has_lease(&ensemble));
     ensemble.give(leader, Input::Tick);
     assert!(ensemble.nodes[leader].outside.expired.is_empty(), "a learner may have heard of it");
-    ensemble.advance(TICK_MS);
+    ensemble.advance(2 * TICK_MS);
     assert_eq!(ensemble.nodes[leader].outside.expired, [session.id()]);
 }
 

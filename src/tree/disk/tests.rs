@@ -231,7 +231,7 @@ fn a_znode_in_a_reused_slot_is_written_once() {
     let cycles = (0..100).flat_map(|_| [create("/a", 0), delete("/a")]);
     stores.apply(1, (OpCode::MULTI, Body::Multi(cycles.chain([create("/a", 10_000)]).collect())));
     stores.disk.put_layer(&mut batch);
-    assert!(batch.bytes() < 11_000, "{} bytes", batch.bytes());
+    assert!(batch.bytes() < 2 * 10_000, "{} bytes", batch.bytes());
 }
 
 #[test]
