@@ -101,8 +101,11 @@ def mixed_ensemble(folder, options):
     ledger = Ledger(members.start().servers[3], options.seed)
     for _ in range(12 if options.long else 3):
         leader = members.servers[members.leader()]
-        # ZooKeeper does not start behind a torn record of its own.
-        ledger.write_until_end(leader, 0 if leader.kind == "java" else 150, leader.kill)
+        # ZooKeeper has applied everything before the kill. It does not start behind a torn record of its own, and a follower that loses
+        # its leader replays its log while its CommitProcessor still applies the same txns, which it reports as a digest mismatch.
+        ledger.write(leader, 150)
+        ledger.check(members.servers[2])
+        ledger.write_until_end(leader, 0, leader.kill)
         successor = members.servers[members.leader(stores.SECONDS)]
         ledger.check(successor)
         ledger.write(successor, 50)
