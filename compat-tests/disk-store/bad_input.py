@@ -105,7 +105,7 @@ def extreme_paths(folder, options):
     writes += [(zk.SET_DATA, zk.set_data_body(path, bytes(2000))) for path in paths]
     reads = [(code, zk.buffer(path) + b"\0") for path in ("/", *paths) for code in (zk.EXISTS, zk.GET_DATA, zk.GET_CHILDREN)]
     deletes = [(zk.DELETE, zk.delete_body(path)) for path in reversed((*chain, *paths))]
-    java, server = stores.standalone(folder / "java"), stores.standalone(folder / "disk")
+    java, server = stores.standalone(folder / "java", {"preAllocSize": None}), stores.standalone(folder / "disk")
     java.kind = "java"
     java.start()
     for requests in (writes + reads, reads + writes, deletes + reads):

@@ -24,6 +24,7 @@ RELEASED = stage.ROOT / "tests" / "released"
 def become(server, kind):
     server.kind = "java" if kind == "java" else "paddock"
     server.settings["paddock.store"] = None if kind == "java" else kind
+    server.settings["preAllocSize"] = None if kind == "java" else stores.SETTINGS["preAllocSize"]
 
 
 def every_kind_server(folder):
@@ -98,6 +99,7 @@ def mixed_ensemble(folder, options):
     """ZooKeeper and both stores. Each leader is killed, and gets a snapshot from the next."""
     members = stores.ensemble(folder, ["paddock", "java", "paddock"], {"forceSnapshotSync": "true"})
     become(members.servers[1], "memory")
+    become(members.servers[2], "java")
     ledger = Ledger(members.start().servers[3], options.seed)
     for _ in range(12 if options.long else 3):
         leader = members.servers[members.leader()]

@@ -12,6 +12,7 @@ from members import Ensemble, wait_for
 SECONDS = 120
 # Exit codes of a running server and of a start.
 FAILED, REFUSED = 1, 3
+# Not for ZooKeeper: with a batch larger than preAllocSize, its padding overwrites a byte of its own log.
 SETTINGS = {"preAllocSize": "16"}
 PATIENT = {"initLimit": "120", "syncLimit": "40"}
 
