@@ -71,8 +71,9 @@ def purge(server):
 
 def purge_all_snapshots(server, ledger):
     """Goes on until only the store has the beginning of the history. Each start begins a log file."""
-    for _ in range(30):
-        ledger.write(server.restart(), 40)
+    # A purge keeps as much log as a snapshot has bytes, so a larger tree needs more writes.
+    for writes in [40] * 10 + [800] * 20:
+        ledger.write(server.restart(), writes)
         purge(server)
         if not files(server, "snapshot"):
             return
