@@ -308,6 +308,7 @@ impl Core {
             unreachable: &self.unreachable,
             is_patient: self.is_patient,
             is_changeable: self.reader.is_some(),
+            is_behind_followers: self.has_observer_masters && self.membership.observes(self.own),
             round: &mut self.round,
         }
     }

@@ -40,6 +40,9 @@ pub(super) struct ElectionContext<'a> {
     pub(super) is_patient: bool,
     /// Reconfiguration is enabled.
     pub(super) is_changeable: bool,
+    /// This server observes through a follower, which does not name its leader: discovery would not find a wrong one out. So only a leader
+    /// that says that it leads is elected.
+    pub(super) is_behind_followers: bool,
     /// The round of elections (`logicalclock`).
     pub(super) round: &'a mut i64,
 }
@@ -268,7 +271,7 @@ impl Election {
     fn conclude(&mut self, now_ms: i64, context: &ElectionContext<'_>) -> Option<Elected> {
         let backs = |ballot: &Ballot| ballot.vote == self.proposal && ballot.election_epoch == *context.round;
         let backers: BTreeSet<ServerId> = self.received.iter().filter(|(_, ballot)| backs(ballot)).map(|(&sid, _)| sid).collect();
-        if !context.membership.committed().verifier.contains_quorum(&backers) {
+        if context.is_behind_followers || !context.membership.committed().verifier.contains_quorum(&backers) {
             self.final_at_ms = None;
             return None;
         }

@@ -34,6 +34,7 @@ impl Voter {
             unreachable: &self.unreachable,
             is_patient: false,
             is_changeable: false,
+            is_behind_followers: false,
             round: &mut self.round,
         }
     }
@@ -103,6 +104,22 @@ fn a_better_vote_is_adopted_and_told_to_everybody() {
     let mut election = voter.begin();
     assert_eq!(voter.hear(&mut election, 3, &looking(vote(3, 2, 5), 1), 10), None);
     assert_eq!(voter.sent(), [(1, 3), (3, 3)]);
+}
+
+/// The voters tell an observer of a better vote only when it asks again.
+#[test]
+fn an_observer_behind_followers_waits_for_the_word_of_the_leader() {
+    let (mut voter, outputs) = (Voter::new(), &mut Vec::new());
+    let context = &mut ElectionContext { own: ServerId(9), is_behind_followers: true, ..voter.election_context() };
+    let (mut election, _) = Election::begin(Vote::NONE, 0, context, outputs);
+    for from in [1, 2] {
+        assert_eq!(election.handle(ServerId(from), &looking(vote(2, 2, 5), 1), 0, context, outputs), None);
+    }
+    outputs.clear();
+    assert_eq!((election.tick(200, context, outputs), outputs.len()), (None, 3));
+    let elected = [(1, ServerState::Following), (3, ServerState::Leading)]
+        .map(|(from, state)| election.handle(ServerId(from), &notification(state, vote(3, 2, 5), 1), 201, context, outputs));
+    assert_eq!(elected.map(|elected| elected.map(|elected| elected.vote.leader)), [None, Some(ServerId(3))]);
 }
 
 /// Two servers lose their leader, one a moment before the other: the first one's notification is no vote for the second, which still
