@@ -18,9 +18,7 @@ const WINDOW_BYTES: usize = 4 << 20;
 /// Bytes read at once to find the sector of a read error.
 const PROBE_BYTES: usize = 512;
 /// What programs that copy read at once is a multiple of this.
-const SECTOR_BYTES: u64 = 512;
-/// This many zeros before the end of a sector, within a record that is not whole, were read before the record was written.
-const UNWRITTEN_BYTES_MIN: u64 = 4;
+pub(super) const SECTOR_BYTES: u64 = 512;
 /// Payload bytes checksummed at most in the search for a record behind a break: a hostile file must not take hours.
 const SEARCH_BYTES_MAX: u64 = 1 << 30;
 /// A longer record with a wrong checksum is none.
@@ -103,7 +101,7 @@ pub struct LogHeader {
 pub struct LogReader {
     pub(super) path: PathBuf,
     file: Box<dyn File>,
-    len: u64,
+    pub(super) len: u64,
     window: Vec<u8>,
     window_at: u64,
     position: u64,
@@ -267,31 +265,6 @@ impl LogReader {
         Ok(RecordSearch::Nothing)
     }
 
-    /// Whether a copy made while the file was written may end like this: in allocated space that was not written yet, or with a record of
-    /// which a part was read before it was written. That part is zero up to the end of what was read at once.
-    pub(super) fn ends_as_a_copy(&mut self, end: &LogEnd) -> Result<bool, StorageError> {
-        let at = match *end {
-            LogEnd::Clean { offset } => return Ok(self.len > offset),
-            LogEnd::Broken { offset, .. } => offset,
-        };
-        let header = self.load(at, RECORD_HEADER_BYTES)?;
-        let record = sound_len(header).map_or(RECORD_HEADER_BYTES, |len| len + RECORD_OVERHEAD_BYTES) as u64;
-        if at + record > self.len {
-            return Ok(true);
-        }
-        let mut sector_end = (at / SECTOR_BYTES + 1) * SECTOR_BYTES;
-        while sector_end < at + record {
-            let from = at.max(sector_end - UNWRITTEN_BYTES_MIN);
-            if is_padding(self.load(from, (sector_end - from) as usize)?) {
-                return Ok(true);
-            }
-            sector_end += SECTOR_BYTES;
-        }
-        // The last byte of a record is not zero.
-        let last = at + record - 1;
-        Ok(is_padding(self.load(last, (sector_end - last) as usize)?))
-    }
-
     /// The payload length of the record at an offset; `None` at the end of the records, a reason if it is none.
     fn record_at(&mut self, at: u64) -> Result<Result<usize, Option<String>>, StorageError> {
         let bytes = self.load(at, RECORD_HEADER_BYTES)?;
@@ -318,7 +291,7 @@ impl LogReader {
     }
 
     /// The checksum of a payload. A large one is read in parts: its length may be wrong, and memory follows only records that are sound.
-    fn checksum(&mut self, from: u64, len: usize) -> Result<u32, StorageError> {
+    pub(super) fn checksum(&mut self, from: u64, len: usize) -> Result<u32, StorageError> {
         if len < WINDOW_BYTES {
             let bytes = self.load(from, len + 1)?;
             return Ok(adler32(&bytes[..len.min(bytes.len())]));
@@ -359,7 +332,7 @@ impl LogReader {
     }
 
     /// The bytes at an offset: `n` of them, fewer only at the end of the file.
-    fn load(&mut self, at: u64, n: usize) -> Result<&[u8], StorageError> {
+    pub(super) fn load(&mut self, at: u64, n: usize) -> Result<&[u8], StorageError> {
         let n = (n as u64).min(self.len.saturating_sub(at)) as usize;
         if at < self.window_at || at + n as u64 > self.window_at + self.window.len() as u64 {
             self.fill(at, n)?;
@@ -402,12 +375,12 @@ impl LogReader {
     }
 }
 
-fn sound_len(header: &[u8]) -> Option<usize> {
+pub(super) fn sound_len(header: &[u8]) -> Option<usize> {
     let len = usize::try_from(RecordHeader::parse(header)?.len).ok()?;
     (len >= TXN_HEADER_BYTES).then_some(len)
 }
 
-fn is_padding(bytes: &[u8]) -> bool {
+pub(super) fn is_padding(bytes: &[u8]) -> bool {
     bytes.chunks(256).all(|chunk| chunk.iter().fold(0, |all, byte| all | byte) == 0)
 }
 

@@ -4,6 +4,7 @@
 //! name only when it is whole and durable. After each create, rename and remove the directory is synced too.
 
 pub(crate) mod behind_store;
+mod copy_end;
 pub mod directory;
 pub mod epoch_file;
 mod error;

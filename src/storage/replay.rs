@@ -181,6 +181,7 @@ impl<'a> Replay<'a> {
         if !log.has_magic()? {
             let end = if log.is_stub()? { LogEnd::Clean { offset: 0 } } else { no_header() };
             self.empty.push(path.clone());
+            self.was_being_written &= log.is_stub()? || log.is_unwritten(0)?;
             return self.end(path, name, None, end);
         }
         let mut behind = None;
@@ -307,6 +308,8 @@ impl<'a> Replay<'a> {
             _ if found.is_of_copy => return Ok(false),
             Some(mark) if mark.log == found.log => return Ok(false),
             _ if is_held_by_snapshot => {}
+            // These bytes were durable in the original, so no crash tore them.
+            _ if self.copied.is_some_and(|original| original.log == found.log && found.offset < original.offset) => return Ok(true),
             // Paddock cuts off a torn end before it begins a file.
             Some(mark) if mark.log > found.log => return Ok(true),
             _ if found.offset == 0 => return Ok(true),

@@ -404,6 +404,42 @@ fn damage_in_a_copy_is_no_end_of_it() {
     assert!(matches!(recovered(other.path()), Err(StorageError::LogDamaged { offset: 79, .. })));
 }
 
+/// The records have zeros at the ends of sectors, and both files are padded.
+#[test]
+fn no_flipped_bit_passes_for_the_end_of_a_copy() {
+    flip_bits_in_a_copy(480, 1);
+    flip_bits_in_a_copy(200_000, 30_000);
+}
+
+fn flip_bits_in_a_copy(zeros: usize, step: usize) {
+    let (original, other) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    write_snapshot(original.path(), 0, Compression::None);
+    write_log(original.path(), 1, 2);
+    let log_options = TxnLogOptions { prealloc_size_bytes: 4096, size_limit_bytes: None, force_sync: true };
+    let mut log = TxnLog::new(fs(), original.path().to_path_buf(), log_options, Zxid(2));
+    for zxid in 3..=4 {
+        log.append(Zxid(zxid), &[payload(zxid), vec![0; zeros]].concat()).expect("in order");
+        log.commit().expect("committed");
+    }
+    drop(log);
+    for (name, mut bytes) in super::replacement_tests::files(original.path()) {
+        bytes.resize(bytes.len() + if name.starts_with("log.") { 2048 } else { 0 }, 0);
+        std::fs::write(other.path().join(name), bytes).expect("writable");
+    }
+    let last = || inspect(&*fs(), &options(other.path()), &mut Seen::default()).map(|found| found.last_zxid).ok();
+    assert_eq!(last(), Some(Zxid(4)));
+    for (name, len) in [("log.1", 16 + 2 * 63), ("log.3", 16 + 2 * (63 + zeros))] {
+        let sound = std::fs::read(other.path().join(name)).expect("readable");
+        let file = std::fs::OpenOptions::new().write(true).open(other.path().join(name)).expect("there");
+        let put = |at: usize, byte| std::os::unix::fs::FileExt::write_all_at(&file, &[byte], at as u64).expect("writable");
+        for (at, bit) in (0..len).step_by(step).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+            put(at, sound[at] ^ (1 << bit));
+            assert!(last().is_none_or(|last| last == Zxid(4)), "{name}, byte {at}, bit {bit}");
+            put(at, sound[at]);
+        }
+    }
+}
+
 /// Of the released format: without a time, and without the identity of the files.
 #[test]
 fn a_mark_of_the_released_format_is_believed() {
