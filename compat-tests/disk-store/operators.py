@@ -2,6 +2,7 @@
 import json
 import subprocess
 
+import debian
 import stage
 import stores
 from ledger import Ledger
@@ -102,7 +103,35 @@ def memory_store_refuses_a_log_that_ends_before_the_disk_store(folder, options):
     ledger.check(server.start())
 
 
+def faked_clock(*variables):
+    library = next(debian.unpacked("faketime", "libfaketime").glob("usr/lib/*/faketime/libfaketimeMT.so.1"))
+    return ["env", f"LD_PRELOAD={library}", "FAKETIME_FORCE_MONOTONIC_FIX=0", *variables]
+
+
+def flush_within_a_minute(folder, options):
+    """Without --long a clock that runs ten times as fast shortens the wait."""
+    server = stores.standalone(folder, {"minSessionTimeout": 10**6, "maxSessionTimeout": 10**6})
+    server.prefix = [] if options.long else faked_clock("FAKETIME=+0 x10")
+    Ledger(server.start(), options.seed, sizes=(20,)).write(server, 5)
+    last = stores.last_zxid(server)
+    wait_for(lambda: stores.figure(server, "paddock_store_durable_zxid") >= last, "a flush", stores.SECONDS)
+    server.kill()
+    assert stores.verify(server)[0] >= last
+
+
+def preloaded_library_that_allocates(folder, options):
+    """The allocator reads the clock while it initializes itself, and libfaketime then calls malloc, which this program replaces."""
+    server = stores.standalone(folder)
+    server.prefix = faked_clock("FAKETIME=+1h", "FAKETIME_DONT_FAKE_MONOTONIC=1")
+    assert subprocess.check_output([*server.prefix, stage.paddock_binary(), "version"], text=True) == stores.paddock("version")
+    ledger = Ledger(server.start(), options.seed)
+    ledger.write(server, 100)
+    ledger.check(server.restart())
+
+
 CASES = (
+    flush_within_a_minute,
+    preloaded_library_that_allocates,
     backup_and_snapshot_of_a_running_server,
     repair_and_initialize,
     refetch,
