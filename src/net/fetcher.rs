@@ -108,10 +108,16 @@ impl Rounds {
     }
 }
 
+/// Ends a fetch early when it is dropped.
+#[must_use]
+pub(super) struct FetchGuard(Arc<()>);
+
 /// The parts of a fetch that are read one after the other.
 struct FetchJob {
     parts: Vec<Fetch>,
     priority: Priority,
+    /// The parts that are left are dropped once the caller has dropped its [`FetchGuard`].
+    wanted: Weak<()>,
     /// Shared by the jobs of one fetch: the last one calls it.
     done: Option<Arc<Box<dyn FnOnce() + Send + Sync>>>,
 }
@@ -131,7 +137,7 @@ impl DiskJob for FetchJob {
             // Waiting readers come before the next slice.
             RwLockWriteGuard::unlock_fair(tree);
         }
-        if !self.parts.is_empty() {
+        if !self.parts.is_empty() && self.wanted.strong_count() > 0 {
             return NextStep::Read(self.priority);
         }
         if let Some(done) = self.done.take().and_then(Arc::into_inner) {
@@ -178,8 +184,8 @@ impl Fetcher {
     }
 
     /// Reads znodes into the cache, then calls `done` on the cache thread, which holds no lock then. The caller may hold any.
-    pub(super) fn fetch(&self, fetch: Fetch, priority: Priority, done: impl FnOnce() + Send + Sync + 'static) {
-        let (stats, began) = (Arc::clone(&self.stats), Instant::now());
+    pub(super) fn fetch(&self, fetch: Fetch, priority: Priority, done: impl FnOnce() + Send + Sync + 'static) -> FetchGuard {
+        let (stats, began, guard) = (Arc::clone(&self.stats), Instant::now(), FetchGuard(Arc::new(())));
         let done: Box<dyn FnOnce() + Send + Sync> = Box::new(move || {
             stats.fetches.inc();
             stats.time.record(began.elapsed());
@@ -190,8 +196,9 @@ impl Fetcher {
         let mut parts = fetch.split(count);
         for (index, done) in std::iter::repeat_n(Some(Arc::new(done)), threads).enumerate() {
             let parts = parts.split_off(parts.len() - parts.len() / (threads - index));
-            self.queue(Box::new(FetchJob { parts, priority, done }), priority);
+            self.queue(Box::new(FetchJob { parts, priority, wanted: Arc::downgrade(&guard.0), done }), priority);
         }
+        guard
     }
 
     /// Returns when the cache has what `needs` asks for, as far as it can hold it.
@@ -204,7 +211,7 @@ impl Fetcher {
                 return;
             }
             let (done, fetched) = oneshot::channel();
-            self.fetch(missing, priority, move || _ = done.send(()));
+            let _guard = self.fetch(missing, priority, move || _ = done.send(()));
             let _ = fetched.await;
         }
     }

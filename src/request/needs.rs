@@ -73,7 +73,7 @@ fn add_write(tree: &DataTree, write: &Write<'_>, fetch: &mut Fetch) {
         tree.need(path::event_parent(path), Need::Stat, fetch);
     }
     match write {
-        Write::Create(_, request) if decode::is_sequential(request.flags) => {}
+        Write::Create(_, request) if decode::is_sequential(request.flags) => tree.need_for_sequential(path, fetch),
         Write::Create(..) => tree.need(path, Need::Vacancy, fetch),
         _ => tree.need(path, Need::Stat, fetch),
     }

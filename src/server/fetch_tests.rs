@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use jute::{Decode, Encode, Reader};
@@ -38,11 +39,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 struct Stalling<T> {
     inner: T,
     disk: Arc<RwLock<()>>,
+    waiting: Arc<AtomicUsize>,
 }
 
 impl<T> Stalling<T> {
     fn reading(&self) -> &T {
+        self.waiting.fetch_add(1, Relaxed);
         drop(self.disk.read());
+        self.waiting.fetch_sub(1, Relaxed);
         &self.inner
     }
 }
@@ -77,7 +81,7 @@ impl Engine for Stalling<Model> {
     }
 
     fn view(&self) -> Box<dyn EngineView> {
-        Box::new(Stalling { inner: self.inner.view(), disk: Arc::clone(&self.disk) })
+        Box::new(Stalling { inner: self.inner.view(), disk: Arc::clone(&self.disk), waiting: Arc::clone(&self.waiting) })
     }
 
     fn fail(&self, reason: &str) -> ! {
@@ -301,7 +305,7 @@ fn others_go_on_while_a_client_waits_for_the_disk_and_its_order_holds() {
 #[test]
 fn every_kind_of_request_is_fetched_first() {
     let large = "x".repeat(2000);
-    let server = DiskNode::new(&[numbered(20, 1), vec!["1/a".to_owned(), "7/a".to_owned(), large.clone()]].concat());
+    let server = DiskNode::new(&[numbered(20, 1), vec!["1/a".to_owned(), "7/1700000000".to_owned(), large.clone()]].concat());
     let mut client = server.client(30_000);
     let paths = |path: &'static str| Some(vec![Some(path.into())]);
     let watches = records::SetWatches {
@@ -331,6 +335,22 @@ fn every_kind_of_request_is_fetched_first() {
     }
     assert_eq!(client.call(read(OpCode::GET_ALL_CHILDREN_NUMBER, "/cold")), 25_i32.to_be_bytes());
     server.assert_no_read_under_the_lock();
+}
+
+#[test]
+fn a_fetch_ends_with_its_connection() {
+    let names = numbered(2000, 1);
+    let server = DiskNode::new(&names);
+    let (mut client, before) = (server.client(30_000), server.figures().fetched_znodes);
+    let (stalled, fetches) = (server.engine.disk.write(), server.node.stats.fetches.fetches.value());
+    let reads: Vec<_> = names.iter().map(|name| read(OpCode::GET_DATA, &format!("/cold/{name}"))).collect();
+    client.send(&[multi(OpCode::MULTI_READ, &reads)]);
+    until(|| server.engine.waiting.load(Relaxed) > 0);
+    server.node.table.all().iter().for_each(|connection| connection.close());
+    until(|| server.node.table.is_empty());
+    drop(stalled);
+    until(|| server.node.stats.fetches.fetches.value() > fetches);
+    assert!(server.figures().fetched_znodes - before < 200);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::connection::{Connection, State};
-use crate::net::fetcher::{Fetcher, Priority, Rounds};
+use crate::net::fetcher::{FetchGuard, Fetcher, Priority, Rounds};
 use crate::proto::op_code::{OpCode, OpKind};
 use crate::request::needs::add_needs;
 use crate::request::streamed_reply::Gap;
@@ -19,6 +19,8 @@ const LOOK_AHEAD_REQUESTS_MAX: usize = 128;
 pub(super) struct DiskWait {
     /// A fetch or a streamed reply is in progress: no request is executed, and the client counts as alive.
     pub(super) is_waiting: bool,
+    /// Of the last fetch, which must not outlive the connection: a client that gives up asks again on a new one.
+    guard: Option<FetchGuard>,
     /// Of the first request in the buffer.
     rounds: Rounds,
     /// Requests in the buffer that a fetch was made for.
@@ -54,11 +56,11 @@ impl Connection {
         state.heard(self.context.now_ms());
         let (table, id) = (Arc::clone(&self.context.table), self.id());
         let priority = if op.kind() == OpKind::Write { Priority::Normal } else { Priority::Low };
-        fetcher.fetch(fetch, priority, move || {
+        state.disk.guard = Some(fetcher.fetch(fetch, priority, move || {
             if let Some(connection) = table.get(id) {
                 connection.end_disk_wait(&mut connection.state.lock());
             }
-        });
+        }));
         true
     }
 

@@ -101,7 +101,7 @@ fn is_slow(frame: &[u8], tree: &DataTree) -> bool {
         OpCode::GET_ALL_CHILDREN_NUMBER | OpCode::GET_EPHEMERALS | OpCode::MULTI_READ => true,
         OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => body.len() > QUICK_SET_WATCHES_BYTES_MAX,
         // Few trees have such a long list: in others the path is looked up only once.
-        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 if tree.had_long_list() || tree.engine().is_some() => {
+        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 if tree.had_long_list() => {
             let path = Option::<Cow<'_, str>>::decode(&mut Reader::new(body)).ok().flatten();
             path.and_then(|path| tree.get(&path)).is_some_and(|znode| znode.has_long_list() || is_streamed_list(&znode))
         }

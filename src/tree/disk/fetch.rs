@@ -9,6 +9,7 @@ use paddock_engine::Engine;
 use super::absent::ABSENT_PATH_BYTES_MAX;
 use super::layout::{self, DATA, ZNODE, path_key};
 use super::lookup::ancestors_beyond;
+use super::slots::NUMBERED_AHEAD;
 use crate::proto::txn::{Body, Txn};
 use crate::tree::data_tree::{DataTree, is_long_list};
 use crate::tree::path;
@@ -190,6 +191,16 @@ impl DataTree {
             *fetch = Fetch { source: Some(source), ..Fetch::default() };
         }
         fetch.wants.push(want);
+    }
+
+    /// As [`Self::need`], for the next sequential name. Only a parent with a child that is numbered ahead may have it already. The names of
+    /// creates in flight lie beside it, so the same blocks of the engine answer for them.
+    pub fn need_for_sequential(&self, prefix: &str, fetch: &mut Fetch) {
+        if let (Some(disk), Some(parent)) = (&self.disk, self.store.find(path::event_parent(prefix)))
+            && disk.slots[parent].has(NUMBERED_AHEAD)
+        {
+            self.need(&format!("{prefix}{:010}", self.store.stat(parent).cversion), Need::Vacancy, fetch);
+        }
     }
 
     /// As [`Self::need`], for all that a txn needs to be applied.
