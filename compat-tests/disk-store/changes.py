@@ -4,12 +4,13 @@ import random
 import subprocess
 import tarfile
 
+import histories
 import stage
 import stores
 import workload
 import zkwire as zk
 from ledger import Ledger
-from members import digests
+from members import digests, wait_for
 
 EVERY_KIND = {
     "extendedTypesEnabled": "true",
@@ -103,9 +104,12 @@ def mixed_ensemble(folder, options):
     ledger = Ledger(members.start().servers[3], options.seed)
     for _ in range(12 if options.long else 3):
         leader = members.servers[members.leader()]
-        # ZooKeeper has applied everything before the kill. It does not start behind a torn record of its own, and a follower that loses
+        # ZooKeeper has logged and applied all before the kill. It does not start behind a torn record of its own, and a follower that loses
         # its leader replays its log while its CommitProcessor still applies the same txns, which it reports as a digest mismatch.
         ledger.write(leader, 150)
+        with zk.Client(leader.host, leader.port) as client:
+            last = client.create("/logged-", flags=zk.SEQUENTIAL).encode()
+        wait_for(lambda last=last: histories.holds(members.servers[2], last), "ZooKeeper's log", stores.SECONDS)
         ledger.check(members.servers[2])
         ledger.write_until_end(leader, 0, leader.kill)
         successor = members.servers[members.leader(stores.SECONDS)]

@@ -4,6 +4,8 @@
         client.connect(server.address)
 """
 import atexit
+import fcntl
+import functools
 import os
 import pathlib
 import random
@@ -45,14 +47,23 @@ class ServerError(Exception):
     """A server did not start or stop as it should; the text ends with the last lines of its log."""
 
 
+@functools.cache
+def _port_locks():
+    """A file with a lock on byte N for port N, so that no other stage takes the port of a server that restarts."""
+    stage.WORK.mkdir(parents=True, exist_ok=True)
+    return os.open(stage.WORK / "ports.lock", os.O_WRONLY | os.O_CREAT, 0o666)
+
+
 def free_port():
     """A port of the loopback address that nobody listens on at this moment, and that was not given before."""
+    locks = _port_locks()
     for _ in range(200):
         port = random.SystemRandom().choice(PORTS)
         if port in _given:
             continue
         with socket.socket() as probe:
             try:
+                fcntl.lockf(locks, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
                 probe.bind((HOST, port))
                 _given.add(port)
                 return port

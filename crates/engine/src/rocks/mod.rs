@@ -195,7 +195,7 @@ impl Engine for Rocks {
 
     fn figures(&self) -> EngineFigures {
         EngineFigures {
-            disk_bytes: self.database.property(properties::TOTAL_SST_FILES_SIZE),
+            disk_bytes: self.database.property(properties::LIVE_SST_FILES_SIZE),
             pending_compaction_bytes: self.database.property(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
             write_buffer_bytes: self.database.property(properties::SIZE_ALL_MEM_TABLES),
             block_cache_bytes: self.database.property(properties::BLOCK_CACHE_USAGE),

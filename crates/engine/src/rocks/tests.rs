@@ -148,9 +148,9 @@ fn a_store_far_beyond_its_budget_never_denies_a_key() {
         engine.write(&batch((0..200_000).map(|key| key * 6 + round), &[1; 16]));
     }
     engine.flush();
-    assert!(String::from_utf8_lossy(&file(dir.path(), "OPTIONS").1).contains("partition_filters=true"));
     assert!(engine.figures().disk_bytes > 1_000_000);
     drop(engine);
+    assert!(String::from_utf8_lossy(&file(dir.path(), "OPTIONS").1).contains("partition_filters=true"));
     let engine = open(dir.path(), Access::Write).unwrap();
     let mut from_disk = 0;
     for key in (0..1_200_000_u32).step_by(499) {
