@@ -60,8 +60,25 @@ def flipped_bit_in_each_file(folder, options):
     assert outcomes[False] and outcomes[True]
 
 
+def flipped_bit_in_the_files_of_a_member(folder, options):
+    """The files that a standalone server lacks. They have no checksum, so each bit is tried that leaves a digit, and one that does not."""
+    members = stores.ensemble(folder).start()
+    server = members.servers[members.followers()[0]]
+    ledger = Ledger(server, options.seed, names=10)
+    ledger.write(server, 20)
+    server.kill()
+    stores.copy(server.data_dir, folder / "saved")
+    for name in ("currentEpoch", "acceptedEpoch"):
+        for bit in (0, 1, 2, 3, 6):
+            flip(server.data_dir / "version-2" / name, 0, bit)
+            if not serves_all(server, ledger):
+                stores.expect_end(server, server.data_dir)
+            server.kill()
+            stores.copy(folder / "saved", server.data_dir)
+
+
 def flipped_bit_in_the_newest_log(folder, options):
-    """In the original file. In a copy, which the case above makes, damage may pass for the place where the copying ended."""
+    """In the original file. In a copy, which the case above makes, a byte that becomes zero may pass for one that was not written yet."""
     dice, server = random.Random(options.seed), stores.standalone(folder).start()
     ledger = Ledger(server, options.seed, names=10)
     ledger.write(server.restart(), 20)
@@ -137,6 +154,7 @@ def fill(folder, options, key):
         stores.expect_end(server, folder / "small", "No space left")
         if not serves_all(server, ledger):
             stores.expect_end(server, folder / "small", "No space left")
+            assert f"Remove {server.store_dir}" not in server.log_text(), "a sound store is given up"
         server.kill()
         (disk / "ballast").unlink()
         assert serves_all(server, ledger), server.log_tail()
@@ -150,5 +168,5 @@ def full_disk_of_store_and_log(folder, options):
     fill(folder, options, "dataDir")
 
 
-CASES = [flipped_bit_in_each_file, flipped_bit_in_the_newest_log, damaged_store_is_built_from_a_snapshot,
-         damaged_store_is_built_from_the_leader, full_disk_of_the_store, full_disk_of_store_and_log]
+CASES = [flipped_bit_in_each_file, flipped_bit_in_the_files_of_a_member, flipped_bit_in_the_newest_log,
+         damaged_store_is_built_from_a_snapshot, damaged_store_is_built_from_the_leader, full_disk_of_the_store, full_disk_of_store_and_log]

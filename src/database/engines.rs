@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use paddock_engine::{Access, Budget, Engine, OnFailure};
+use paddock_engine::{Access, Budget, Engine, EngineError, OnFailure};
 use parking_lot::Mutex;
 
 use crate::storage::{FileSystem, RealFileSystem};
@@ -16,10 +16,10 @@ pub trait Engines: Send + Sync {
     fn create(&self, dir: &Path) -> Result<Arc<dyn Engine>, String>;
 
     /// An existing engine.
-    fn open(&self, dir: &Path) -> Result<Arc<dyn Engine>, String>;
+    fn open(&self, dir: &Path) -> Result<Arc<dyn Engine>, EngineError>;
 
     /// As [`Self::open`], without a change of its files.
-    fn open_to_read(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
+    fn open_to_read(&self, dir: &Path) -> Result<Arc<dyn Engine>, EngineError> {
         self.open(dir)
     }
 
@@ -42,8 +42,8 @@ impl RealEngines {
         Self { budget, on_failure, created_or_opened: Mutex::default() }
     }
 
-    fn open_with(&self, dir: &Path, access: Access) -> Result<Arc<dyn Engine>, String> {
-        let engine = paddock_engine::open(dir, access, self.budget, Arc::clone(&self.on_failure)).map_err(|error| error.to_string())?;
+    fn open_with(&self, dir: &Path, access: Access) -> Result<Arc<dyn Engine>, EngineError> {
+        let engine = paddock_engine::open(dir, access, self.budget, Arc::clone(&self.on_failure))?;
         self.created_or_opened.lock().push((dir.to_path_buf(), Arc::downgrade(&engine)));
         Ok(engine)
     }
@@ -51,16 +51,16 @@ impl RealEngines {
 
 impl Engines for RealEngines {
     fn create(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
-        let engine = self.open_with(dir, Access::Create)?;
+        let engine = self.open_with(dir, Access::Create).map_err(|error| error.to_string())?;
         dir.ancestors().take(2).try_for_each(|dir| RealFileSystem.sync_dir(dir)).map_err(|error| error.to_string())?;
         Ok(engine)
     }
 
-    fn open(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
+    fn open(&self, dir: &Path) -> Result<Arc<dyn Engine>, EngineError> {
         self.open_with(dir, Access::Write)
     }
 
-    fn open_to_read(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
+    fn open_to_read(&self, dir: &Path) -> Result<Arc<dyn Engine>, EngineError> {
         self.open_with(dir, Access::Read)
     }
 

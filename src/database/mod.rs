@@ -3,11 +3,12 @@
 //! A start calls [`restore`] once. After that the log thread writes through a [`Journal`], and the snapshot thread through a
 //! [`SnapshotJob`]. Offline tools read with [`inspect`], which changes nothing.
 //!
-//! With the znodes on disk a start calls [`DiskStore::restore`] instead. Its replay alone uses threads, to read ahead.
+//! With the znodes on disk a start calls [`DiskStore::restore`] instead. Only reading ahead uses threads.
 
 mod engines;
 mod flush_due;
 mod journal;
+mod read_ahead;
 mod restore;
 mod settings;
 mod snapshot_due;
@@ -22,12 +23,13 @@ mod upload;
 pub use engines::Engines;
 pub(crate) use engines::RealEngines;
 pub use journal::{Journal, Truncated, Written};
+pub(crate) use read_ahead::read_ahead;
 pub use restore::{RestoredDatabase, State, inspect, restore};
 pub use settings::DatabaseSettings;
 pub use snapshot_job::SnapshotJob;
 pub(crate) use snapshot_job::{TreeWalk, write_tree};
 pub use store::DiskStore;
 pub use store_dir::StoreSettings;
-pub(crate) use store_dir::{Generation, generation_number, rebuild_advice};
+pub(crate) use store_dir::{Generation, failure_advice, generation_number};
 pub(crate) use store_inspect::{Extent, REPLAY_THREADS, inspect_either};
 pub(crate) use upload::Upload;

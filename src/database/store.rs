@@ -26,12 +26,11 @@ use crate::storage::{
     Anchor, Compression, Directories, File, FileSystem, FilesLock, ReceivedSnapshot, RecoveryReport, Restore, Sections, StorageError,
     StoreIdentity, StoreLink, Truncation, list_snapshots, read_snapshot,
 };
+use crate::tree::data_tree::ZNODE_RECORD_BYTES;
 use crate::tree::disk::Head;
 
 /// No flush is due.
 const NEVER: i64 = i64::MAX;
-/// Bytes of a znode in a snapshot beside path and data.
-const ZNODE_OVERHEAD_BYTES: u64 = 76;
 
 /// A disk store. Its directory is locked while this lives.
 pub struct DiskStore {
@@ -209,7 +208,7 @@ impl DiskStore {
 }
 
 fn snapshot_bytes(head: &Head) -> u64 {
-    head.data_size + head.znodes * ZNODE_OVERHEAD_BYTES
+    head.data_size + head.znodes * ZNODE_RECORD_BYTES
 }
 
 impl StoreDir {

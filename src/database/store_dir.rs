@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use paddock_engine::{Access, Batch, Engine};
+use paddock_engine::{Access, Batch, Engine, EngineError};
 
 use super::engines::Engines;
 use super::settings::DatabaseSettings;
@@ -35,7 +35,7 @@ pub struct StoreSettings {
 }
 
 /// What an operator can do about a store that is of no use.
-pub(crate) fn rebuild_advice(fs: &dyn FileSystem, snap_dir: &Path, settings: &StoreSettings) -> String {
+pub(super) fn rebuild_advice(fs: &dyn FileSystem, snap_dir: &Path, settings: &StoreSettings) -> String {
     let dir = settings.dir.display();
     match (list_snapshots(fs, snap_dir).unwrap_or_default().first(), settings.server) {
         (Some(newest), _) => format!("Remove {dir}: the next start builds it again from the snapshot {} and the log", newest.name),
@@ -43,6 +43,18 @@ pub(crate) fn rebuild_advice(fs: &dyn FileSystem, snap_dir: &Path, settings: &St
             "There is no snapshot here. If the other members are healthy, remove {dir}: the next start builds it again from the leader"
         ),
         (None, None) => "There is neither a snapshot nor a leader to build the store again from: restore a backup".to_owned(),
+    }
+}
+
+/// What an operator can do about an error of the engine. A sound store must not be given up.
+pub(crate) fn failure_advice(error: &EngineError, fs: &dyn FileSystem, snap_dir: &Path, settings: &StoreSettings) -> String {
+    match error {
+        EngineError::Damaged(_) | EngineError::Missing => rebuild_advice(fs, snap_dir, settings),
+        EngineError::Io(_) => {
+            "Keep the store. Check the disk and its free space, the owner of the files and the limit on open files, then start again"
+                .to_owned()
+        }
+        EngineError::Locked | EngineError::Unavailable => "Keep the store".to_owned(),
     }
 }
 
@@ -132,7 +144,10 @@ impl StoreDir {
     pub(super) fn open(&self, database: u64, number: u64, access: Access) -> Result<Generation, StorageError> {
         let path = self.path(number);
         let opened = if matches!(access, Access::Read) { self.engines.open_to_read(&path) } else { self.engines.open(&path) };
-        let engine = opened.map_err(|reason| self.unusable(&format!("{} cannot be opened: {reason}", path.display())))?;
+        let engine = opened.map_err(|error| {
+            let advice = failure_advice(&error, self.fs.as_ref(), &self.options.snap_dir, &self.settings);
+            StorageError::store(&self.settings.dir, &format!("{} cannot be opened: {error}", path.display()), &advice)
+        })?;
         let generation = Generation { number, engine, is_linked: true, path, engines: Arc::clone(&self.engines) };
         self.head(&generation)?;
         match generation.engine.get(SEAL_KEY) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::read_ahead::run_in_parts;
 use super::restore::{RestoredDatabase, WithRecent};
 use super::store_dir::{Generation, StoreDir};
 use crate::ids::{SessionId, Zxid};
@@ -16,8 +17,6 @@ use crate::tree::stat::StatFields;
 
 /// Bytes of txns whose znodes are read together: some 10,000 small ones.
 const READ_AHEAD_BYTES: usize = 2 << 20;
-/// Znodes for which another thread is worth its start.
-const ZNODES_PER_THREAD: usize = 64;
 /// Znodes or txns between two lines of progress.
 const PROGRESS_STEP: u64 = 500_000;
 
@@ -94,12 +93,8 @@ impl<'a> StoreLoad<'a> {
     }
 
     fn apply_waiting(&mut self) {
-        let fetch = std::mem::take(&mut self.fetch);
-        if !fetch.is_empty() {
-            let threads = fetch.len().div_ceil(ZNODES_PER_THREAD).min(self.dir.settings.fetch_threads);
-            let mut parts = fetch.split(threads.max(1));
-            run_together(&mut parts);
-            parts.into_iter().for_each(|part| self.target.state.tree_mut().admit(part));
+        for part in run_in_parts(std::mem::take(&mut self.fetch), self.dir.settings.fetch_threads) {
+            self.target.state.tree_mut().admit(part);
         }
         for (zxid, payload) in self.waiting.drain(..) {
             self.target.txn(zxid, &payload).expect("it was decoded before");
@@ -120,16 +115,6 @@ pub(super) fn write_through(tree: &mut DataTree) {
         tree.write_layer();
     }
     tree.set_committed(false);
-}
-
-fn run_together(parts: &mut [Fetch]) {
-    let Some((own, others)) = parts.split_first_mut() else { return };
-    std::thread::scope(|scope| {
-        for part in others {
-            scope.spawn(|| part.run());
-        }
-        own.run();
-    });
 }
 
 impl SnapshotVisitor for StoreLoad<'_> {

@@ -151,6 +151,11 @@ impl Replica {
         self.common.zab.prefer_master(master)
     }
 
+    /// See [`Zab::held_txns`].
+    pub(crate) fn held_txns(&self) -> Vec<Bytes> {
+        self.common.zab.held_txns()
+    }
+
     /// See [`Zab::learner_link`].
     pub fn learner_link(&mut self, learner: ServerId) -> Option<LinkId> {
         self.common.zab.learner_link(learner)

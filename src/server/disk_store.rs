@@ -11,7 +11,7 @@ use super::node::Node;
 use super::purge::make_room;
 use super::snapshots::Snapshots;
 use crate::config::Settings;
-use crate::database::{DatabaseSettings, DiskStore, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, rebuild_advice};
+use crate::database::{DatabaseSettings, DiskStore, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, failure_advice};
 use crate::storage::{Directories, FileSystem, RealFileSystem, StorageError, snapshot_request};
 
 const FLUSH_BYTES: u64 = 64 << 20;
@@ -51,10 +51,7 @@ pub(super) fn restore(
     };
     let (failed, snap_dir) = (store.clone(), directories.snap_dir().to_path_buf());
     let on_failure = Arc::new(move |error: &EngineError| {
-        let advice = match error {
-            EngineError::Damaged(_) => rebuild_advice(&RealFileSystem, &snap_dir, &failed),
-            _ => "Make room on the disk or repair it, then start the server again".to_owned(),
-        };
+        let advice = failure_advice(error, &RealFileSystem, &snap_dir, &failed);
         fatal(&StorageError::store(&failed.dir, &error.to_string(), &advice));
     });
     DiskStore::restore(fs, directories, database, store, Arc::new(RealEngines::new(budget, on_failure)), seed)

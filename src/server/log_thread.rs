@@ -10,9 +10,9 @@ use super::ensemble::received_snapshots::ReceivedSnapshots;
 use super::node::Node;
 use super::restore_job::Prepared;
 use super::snapshots::Snapshots;
-use crate::database::{Journal, Truncated};
+use crate::database::{Journal, REPLAY_THREADS, Truncated, read_ahead};
 use crate::ids::Zxid;
-use crate::replica::Input;
+use crate::replica::{Input, Replica};
 use crate::storage::StorageError;
 use crate::zab::{self, ConfigurationChange, StorageOp};
 
@@ -139,8 +139,16 @@ impl LogThread {
             self.node.reload(state);
         }
         drop(paused);
+        self.fetch_for_held_txns();
         self.tell(answer);
         Ok(())
+    }
+
+    /// Txns that came while the tree was replaced have had no fetch from the new one.
+    fn fetch_for_held_txns(&self) {
+        if self.snapshots.store.is_some() {
+            read_ahead(&self.node.shared, &self.node.view_replica(Replica::held_txns), REPLAY_THREADS);
+        }
     }
 
     /// Replaces history and state by a snapshot from the leader. As for a truncation, no snapshot may be in progress.
@@ -165,6 +173,7 @@ impl LogThread {
         if self.snapshots.store.is_none() {
             self.snapshots.start(&self.node);
         }
+        self.fetch_for_held_txns();
         self.tell(answer);
         Ok(())
     }

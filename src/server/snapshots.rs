@@ -183,7 +183,7 @@ impl Snapshots {
 mod tests {
     use std::path::Path;
 
-    use paddock_engine::{Engine, Model};
+    use paddock_engine::{Engine, EngineError, Model};
 
     use super::super::testing::TestNode;
     use super::*;
@@ -224,10 +224,10 @@ mod tests {
 
     impl Engines for OneModel {
         fn create(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
-            self.open(dir)
+            self.open(dir).map_err(|error| error.to_string())
         }
 
-        fn open(&self, _: &Path) -> Result<Arc<dyn Engine>, String> {
+        fn open(&self, _: &Path) -> Result<Arc<dyn Engine>, EngineError> {
             Ok(Arc::new(self.0.clone()))
         }
 

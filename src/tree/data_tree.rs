@@ -24,7 +24,7 @@ const DIGEST_LOG_INTERVAL: i64 = 128;
 const DIGEST_LOG_LIMIT: usize = 1024;
 
 /// Bytes of a znode in a snapshot besides path and data: two lengths, the ACL's id and the stat.
-const ZNODE_RECORD_BYTES: u64 = 8 + 8 + 60;
+pub(crate) const ZNODE_RECORD_BYTES: u64 = 8 + 8 + 60;
 
 /// The whole state that txns change.
 pub struct DataTree {

@@ -66,6 +66,14 @@ impl Learner {
         Ok(())
     }
 
+    pub(super) fn held_txns(&self) -> Vec<Bytes> {
+        let txn = |packet: &Packet| match packet {
+            Packet::Proposal { payload, .. } | Packet::Inform { payload, .. } => Some(payload.clone()),
+            _ => None,
+        };
+        self.held.iter().filter_map(txn).collect()
+    }
+
     fn release_held(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         while let Some(packet) = self.held.pop_front() {
             self.held_bytes -= held_bytes(&packet);

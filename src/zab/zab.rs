@@ -165,6 +165,11 @@ impl Zab {
         (learner.is_observer() && master != learner.leader() && self.core.prefer_master(master)).then(|| learner.link())
     }
 
+    /// The txns that this learner has received while its history is being replaced.
+    pub(crate) fn held_txns(&self) -> Vec<Bytes> {
+        if let ZabRole::Learning(learner) = &self.role { learner.held_txns() } else { Vec::new() }
+    }
+
     /// The link to a learner of this leader, or to an observer of this follower.
     pub fn learner_link(&mut self, sid: ServerId) -> Option<LinkId> {
         self.handlers()?.iter().rfind(|(_, handler)| handler.sid == Some(sid)).map(|(&link, _)| link)

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use paddock::database::Engines;
 use paddock::storage::FileSystem;
-use paddock_engine::{Batch, Engine, EngineView, Model, NeedsDisk};
+use paddock_engine::{Batch, Engine, EngineError, EngineView, Model, NeedsDisk};
 use parking_lot::Mutex;
 
 use super::random::Random;
@@ -69,9 +69,9 @@ impl Engines for SimEngines {
     }
 
     /// What is found becomes durable, as RocksDB syncs a new manifest.
-    fn open(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
-        let engine = self.engine(dir, &self.read(dir).map_err(|error| error.to_string())?);
-        engine.sync().map_err(|error| error.to_string())?;
+    fn open(&self, dir: &Path) -> Result<Arc<dyn Engine>, EngineError> {
+        let engine = self.engine(dir, &self.read(dir).map_err(|error| EngineError::Io(error.to_string()))?);
+        engine.sync().map_err(|error| EngineError::Io(error.to_string()))?;
         Ok(engine)
     }
 

@@ -126,6 +126,10 @@ impl Workload {
             server = if self.uses_disk_store && self.random.once_in(3) { self.store_step(server) } else { self.step(server) }?;
             self.absorb()?;
         }
+        if self.setup.is_member && self.setup.store.is_some() {
+            // Too rare among the random steps of a few workloads.
+            self.outrun_log(server)?;
+        }
         Ok(())
     }
 
@@ -217,7 +221,7 @@ impl Workload {
     fn outrun_log(&mut self, mut server: Server) -> Result<Server, Violation> {
         (0..3).for_each(|_| server.client(&mut self.random, &mut self.history));
         server.commit_unlogged(&mut self.history);
-        server.flush().map_err(told)?;
+        server.tend_store().and_then(|()| server.flush()).map_err(told)?;
         self.restart(server)
     }
 

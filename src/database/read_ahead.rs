@@ -1,0 +1,38 @@
+//! Reading of the znodes that many txns need, by several threads, on a server that has no clients yet.
+
+use bytes::Bytes;
+
+use crate::proto::txn::Txn;
+use crate::replica::Shared;
+use crate::tree::disk::Fetch;
+
+/// Znodes for which another thread is worth its start.
+const ZNODES_PER_THREAD: usize = 64;
+/// Txns whose znodes are read together.
+const TXNS_AT_ONCE: usize = 10_000;
+
+/// Runs a fetch, and returns its parts for admission.
+pub(super) fn run_in_parts(fetch: Fetch, threads_max: usize) -> Vec<Fetch> {
+    let threads = fetch.len().div_ceil(ZNODES_PER_THREAD).min(threads_max);
+    let mut parts = fetch.split(threads);
+    if let Some((own, others)) = parts.split_first_mut() {
+        std::thread::scope(|scope| {
+            for part in others {
+                scope.spawn(|| part.run());
+            }
+            own.run();
+        });
+    }
+    parts
+}
+
+/// Brings the znodes of these txns into the cache, as far as it holds them.
+pub(crate) fn read_ahead(shared: &Shared, payloads: &[Bytes], threads_max: usize) {
+    for payloads in payloads.chunks(TXNS_AT_ONCE) {
+        let mut fetch = Fetch::default();
+        for txn in payloads.iter().flat_map(|payload| Txn::decode(payload)) {
+            shared.tree.read().need_for_txn(&txn, &mut fetch);
+        }
+        run_in_parts(fetch, threads_max).into_iter().for_each(|part| shared.tree.write().admit(part));
+    }
+}
