@@ -13,6 +13,16 @@ use crate::proto::records::client as records;
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{Fetch, Need};
 use crate::tree::path;
+use crate::tree::store::NodeId;
+
+/// The znode of a getData or exists that needs no fetch. These are most requests, and the look-up is a third of their cost.
+#[inline]
+pub(crate) fn cached_znode(tree: &DataTree, op: OpCode, body: &[u8]) -> Option<NodeId> {
+    match op {
+        OpCode::GET_DATA | OpCode::EXISTS => tree.find_cached(&Option::<Cow<'_, str>>::decode(&mut Reader::new(body)).ok()??),
+        _ => None,
+    }
+}
 
 /// Adds to `fetch` what the request needs and the cache lacks.
 pub fn add_needs(tree: &DataTree, op: OpCode, body: &[u8], fetch: &mut Fetch) {

@@ -20,6 +20,7 @@ use crate::tree::acl::{Identity, perms};
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::DescendantCount;
 use crate::tree::snapshot_walk::acl_records;
+use crate::tree::store::NodeId;
 use crate::tree::watch::{WatchAccess, Watcher, modes};
 use crate::tree::znode::Znode;
 
@@ -59,6 +60,7 @@ pub struct ReadContext<'a> {
     traffic: Option<&'a mut dyn Traffic>,
     /// `None` unless the reply may be streamed.
     gaps: Option<&'a mut Vec<Gap>>,
+    found: Option<NodeId>,
 }
 
 /// What happens to the connection after a request.
@@ -101,7 +103,7 @@ impl<'a> ReadContext<'a> {
         identities: &'a [Identity],
         skip_acl: bool,
     ) -> Self {
-        Self { tree, watches, watcher, session, identities, skip_acl, has_too_many_watches: false, traffic: None, gaps: None }
+        Self { tree, watches, watcher, session, identities, skip_acl, has_too_many_watches: false, traffic: None, gaps: None, found: None }
     }
 
     /// Reports the traffic of the reads to `traffic`.
@@ -114,6 +116,11 @@ impl<'a> ReadContext<'a> {
     #[must_use]
     pub fn leaving(self, gaps: Option<&'a mut Vec<Gap>>) -> Self {
         Self { gaps, ..self }
+    }
+
+    /// Gives a single read what [`super::needs::cached_znode`] has `found` for it under the same lock.
+    pub(crate) fn with_found(self, found: Option<NodeId>) -> Self {
+        Self { found, ..self }
     }
 
     fn gap_bytes(&self) -> u64 {
@@ -210,7 +217,7 @@ impl<'a> ReadContext<'a> {
 
     fn get_data(&mut self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let (path, watch) = path_and_watch(reader)?;
-        let znode = self.node(&path, perms::READ)?;
+        let znode = self.readable(self.tree.get_found(&path, self.found).ok_or(ErrorCode::NO_NODE)?, perms::READ)?;
         if watch {
             self.watch(&path, modes::DATA);
         }
@@ -226,7 +233,7 @@ impl<'a> ReadContext<'a> {
         if path.contains('\0') {
             return Err(ErrorCode::BAD_ARGUMENTS.into());
         }
-        let found = self.tree.get(&path).map(|znode| self.readable(znode, perms::READ)).transpose()?;
+        let found = self.tree.get_found(&path, self.found).map(|znode| self.readable(znode, perms::READ)).transpose()?;
         if watch {
             self.watch(&path, modes::DATA);
         }

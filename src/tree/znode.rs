@@ -43,6 +43,22 @@ impl DataTree {
         Some(Znode { tree: self, place })
     }
 
+    /// The znode at a path if a disk store has it in its cache, with its data.
+    #[inline]
+    pub(crate) fn find_cached(&self, path: &str) -> Option<NodeId> {
+        let (disk, id) = (self.disk.as_ref()?, self.store.find(path)?);
+        disk.slots[id].mark_used();
+        (!disk.slots[id].lacks_data()).then_some(id)
+    }
+
+    /// As [`Self::get`], without a second look-up of what [`Self::find_cached`] has `found` under the same lock.
+    #[inline]
+    pub(crate) fn get_found(&self, path: &str, found: Option<NodeId>) -> Option<Znode<'_>> {
+        let Some(id) = found else { return self.get(path) };
+        debug_assert_eq!(self.store.find(path), found);
+        Some(Znode { tree: self, place: ZnodePlace::Slab(id) })
+    }
+
     #[inline(never)]
     fn uncached(&self, path: &str) -> Option<Box<Uncached>> {
         self.read_uncached(path).map(|record| Box::new(Uncached { path: path.to_owned(), record }))

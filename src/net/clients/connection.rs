@@ -35,6 +35,7 @@ use crate::request::reply::{encode_body, header_error};
 use crate::session::SessionCell;
 use crate::tree::acl::{AclList, Identity, perms};
 use crate::tree::apply::Applied;
+use crate::tree::store::NodeId;
 
 /// Capacity of the queue of pending requests above which an idle connection frees it.
 const PENDING_KEPT: usize = 64;
@@ -357,7 +358,7 @@ impl Connection {
             match pending {
                 Pending::Read { xid, op, received_ms, body, identities } => {
                     state.pending_bytes -= body.len();
-                    self.answer_read(state, view, (xid, op, &body), Some(&identities), (received_ms, now_ms), done);
+                    self.answer_read(state, view, (xid, op, &body, None), Some(&identities), (received_ms, now_ms), done);
                     // One commit may release a large reply on each of many connections.
                     if state.output.len() > OUTPUT_BYTES_PAUSE && self.context.is_output_exceeded() {
                         tracing::warn!(address = %self.address, bytes = state.output.len(), "replies to all clients exceed their memory limit: closing");
@@ -381,7 +382,7 @@ impl Connection {
         &self,
         state: &mut State,
         view: &mut View<'_>,
-        (xid, op, body): (i32, OpCode, &[u8]),
+        (xid, op, body, found): (i32, OpCode, &[u8], Option<NodeId>),
         identities: Option<&[Identity]>,
         (received_ms, now_ms): (i64, i64),
         done: &mut Done,
@@ -397,7 +398,7 @@ impl Connection {
         let identities = identities.unwrap_or(current);
         let mut traffic = ConnectionTraffic { namespaces, metrics: &self.context.stats.metrics };
         let read = ReadContext::new(view.tree, view.watches.reborrow(), (self.id.slot, session), identities, skip_acl);
-        let after = read.telling(&mut traffic).leaving(disk.gaps.as_mut()).answer(xid, op, body, output.queue());
+        let after = read.telling(&mut traffic).leaving(disk.gaps.as_mut()).with_found(found).answer(xid, op, body, output.queue());
         done.count_read(now_ms - received_ms);
         done.count_reply(output.len() - before);
         state.stats.replied(Reply { xid, zxid: view.tree.last_zxid(), op_code: op, received_ms, answered_ms: now_ms });

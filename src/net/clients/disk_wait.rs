@@ -29,6 +29,13 @@ pub(super) struct DiskWait {
     pub(super) gaps: Option<Vec<Gap>>,
 }
 
+impl DiskWait {
+    /// The first request in the buffer gets no further fetch.
+    pub(super) fn end_rounds(&mut self) {
+        self.rounds = Rounds::default();
+    }
+}
+
 impl Connection {
     /// Begins a fetch if the first of `requests` needs one. If true, the connection is woken when that has ended.
     pub(super) fn begin_fetch<'a>(
@@ -43,7 +50,7 @@ impl Connection {
         // A further round is for this request alone.
         let look_ahead = if state.disk.rounds.is_first() { LOOK_AHEAD_REQUESTS_MAX } else { 0 };
         if fetch.is_empty() || !state.disk.rounds.should_fetch(&fetch) {
-            state.disk.rounds = Rounds::default();
+            state.disk.end_rounds();
             return false;
         }
         let mut misses = 1;

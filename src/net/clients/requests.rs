@@ -20,9 +20,11 @@ use crate::proto::op_code::{OpCode, OpKind};
 use crate::proto::records::client::AuthPacket;
 use crate::replica::{Input, Request, View};
 use crate::request::auth::Verdict;
+use crate::request::needs::cached_znode;
 use crate::request::streamed_reply::is_streamed_list;
 use crate::tree::acl::Identity;
 use crate::tree::data_tree::DataTree;
+use crate::tree::store::NodeId;
 use crate::tree::watch::WatchAccess;
 
 /// Front of a buffer.
@@ -117,6 +119,8 @@ struct Turn<'a> {
     now_ms: i64,
     kept: Kept<'a>,
     tree: Option<RwLockReadGuard<'a, DataTree>>,
+    /// The znode of the present request, if the check for a fetch has found it.
+    found: Option<NodeId>,
     /// Held during a slow request.
     permit: Option<MutexGuard<'a, ()>>,
     inputs: Vec<Input>,
@@ -209,7 +213,7 @@ impl Connection {
         let on_disk = self.context.fetcher.is_some();
         let tree = (reads || on_disk).then(|| self.context.tree());
         let kept = Kept { bytes, frame_bytes_max: self.context.settings.frame_bytes_max, copy: None };
-        let mut turn = Turn { now_ms, kept, tree, permit: None, inputs: Vec::new(), received: 0, done: Done::default() };
+        let mut turn = Turn { now_ms, kept, tree, found: None, permit: None, inputs: Vec::new(), received: 0, done: Done::default() };
         let mut state = self.state.lock();
         let handled = self.cut_requests(&mut state, &mut turn, bytes);
         // An incomplete frame does not keep the session alive.
@@ -276,12 +280,18 @@ impl Connection {
 
     /// What the first request in `bytes` has to wait for because of the disk store, if anything.
     #[inline(never)]
-    fn disk_obstacle(&self, state: &mut State, turn: &Turn<'_>, fetcher: &Fetcher, bytes: &[u8]) -> Option<Wait> {
+    fn disk_obstacle(&self, state: &mut State, turn: &mut Turn<'_>, fetcher: &Fetcher, bytes: &[u8]) -> Option<Wait> {
         if state.disk.is_waiting {
             return Some(Wait::Wake);
         }
         let requests = || requests(bytes, self.context.settings.frame_bytes_max);
-        if fetcher.is_layer_full() && requests().next().is_some_and(|(op, _)| op.kind() == OpKind::Write && op != OpCode::SYNC) {
+        let first = requests().next();
+        turn.found = first.and_then(|(op, body)| cached_znode(turn.tree.as_ref()?, op, body));
+        if turn.found.is_some() {
+            state.disk.end_rounds();
+            return None;
+        }
+        if fetcher.is_layer_full() && first.is_some_and(|(op, _)| op.kind() == OpKind::Write && op != OpCode::SYNC) {
             return Some(Wait::Retry);
         }
         (self.satisfies_enforced_auth(state) && self.begin_fetch(state, fetcher, turn.tree.as_ref()?, requests())).then_some(Wait::Wake)
@@ -382,7 +392,7 @@ impl Connection {
         let tree = turn.tree.as_ref().expect("the tree is locked when there is a read among the frames");
         let mut view = View { tree, watches: WatchAccess::Free(&self.context.shared.watches) };
         let times = (turn.now_ms, turn.now_ms);
-        let request = (xid, op, &turn.kept.bytes[body]);
+        let request = (xid, op, &turn.kept.bytes[body], turn.found);
         // A slow request is the first of its time slice.
         if turn.permit.is_some()
             && turn.received == 1
