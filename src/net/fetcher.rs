@@ -7,14 +7,17 @@
 //! link is not read while too many of its packets wait.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use parking_lot::{Mutex, RwLockWriteGuard};
+use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::oneshot;
 
+use super::fetch_pace::FetchPace;
+use super::fetch_queue::FetchQueue;
 use crate::admin::histogram::Histogram;
 use crate::admin::summary::Counter;
 use crate::replica::Shared;
@@ -23,10 +26,8 @@ use crate::tree::disk::Fetch;
 
 /// Bytes of changes that the engine has refused above which no writes are taken. They are written with the tree's lock held.
 pub const BRAKED_LAYER_BYTES_MAX: u64 = 1 << 20;
-/// Threads for each [`Priority`]. They mostly wait for the disk.
+/// Threads for each [`Priority`]. [`FetchPace`] says how many of the low priority work at a time.
 const THREADS: usize = 8;
-/// Threads that work on one fetch at a time: the others stay free for other callers.
-const THREADS_PER_FETCH_MAX: usize = THREADS / 2;
 /// Paths that are worth waking a further thread.
 const PART_PATHS_MIN: usize = 8;
 /// Paths that are read before other callers have their turn.
@@ -152,7 +153,8 @@ pub struct Fetcher {
     pub(super) shared: Arc<Shared>,
     stats: Arc<FetchStats>,
     /// By [`Priority`].
-    queues: [Sender<Box<dyn DiskJob>>; 2],
+    queues: [Arc<FetchQueue<Box<dyn DiskJob>>>; 2],
+    pace: Arc<Mutex<FetchPace>>,
     is_layer_full: AtomicBool,
 }
 
@@ -166,12 +168,37 @@ impl Fetcher {
             return Ok(None);
         }
         let (results, read) = sync_channel(THREADS);
-        let queues = [start_threads(Priority::Low, &results)?, start_threads(Priority::Normal, &results)?];
-        let fetcher =
-            Arc::new(Self { shared: Arc::clone(shared), stats: Arc::clone(stats), queues, is_layer_full: AtomicBool::new(false) });
+        let fetcher = Arc::new(Self {
+            shared: Arc::clone(shared),
+            stats: Arc::clone(stats),
+            queues: std::array::from_fn(|_| Arc::new(FetchQueue::new(THREADS))),
+            pace: Arc::new(Mutex::new(FetchPace::new(thread::available_parallelism().map_or(1, |cores| cores.get() as u32)))),
+            is_layer_full: AtomicBool::new(false),
+        });
+        for priority in [Priority::Low, Priority::Normal] {
+            (0..THREADS).try_for_each(|number| fetcher.start_thread(priority, number, results.clone()))?;
+        }
         let weak = Arc::downgrade(&fetcher);
         thread::Builder::new().name("cache".to_owned()).spawn(move || run_cache_thread(&weak, &read))?;
         Ok(Some(fetcher))
+    }
+
+    fn start_thread(&self, priority: Priority, number: usize, results: SyncSender<Box<dyn DiskJob>>) -> io::Result<()> {
+        let (queue, pace) = (Arc::clone(&self.queues[priority as usize]), Arc::clone(&self.pace));
+        thread::Builder::new().name("fetch".to_owned()).spawn(move || {
+            // Only on Linux is the nice value that of one thread. If it cannot be set, the thread works all the same.
+            if matches!(priority, Priority::Low) && cfg!(target_os = "linux") {
+                let _ = rustix::process::nice(LOW_PRIORITY_NICE);
+            }
+            while let Some(mut job) = queue.pop(number) {
+                match priority {
+                    Priority::Low => queue.set_limit(read_at_pace(&mut *job, &pace)),
+                    Priority::Normal => job.read(),
+                }
+                let Ok(()) = results.send(job) else { return };
+            }
+        })?;
+        Ok(())
     }
 
     /// Whether writes have to wait until the engine takes changes again.
@@ -180,7 +207,7 @@ impl Fetcher {
     }
 
     pub(super) fn queue(&self, job: Box<dyn DiskJob>, priority: Priority) {
-        self.queues[priority as usize].send(job).expect("the threads run as long as the fetcher exists");
+        self.queues[priority as usize].push(job);
     }
 
     /// Reads znodes into the cache, then calls `done` on the cache thread, which holds no lock then. The caller may hold any.
@@ -191,7 +218,8 @@ impl Fetcher {
             stats.time.record(began.elapsed());
             done();
         });
-        let threads = (fetch.len() / PART_PATHS_MIN).clamp(1, THREADS_PER_FETCH_MAX);
+        // Half of the threads stay free for other callers.
+        let threads = (fetch.len() / PART_PATHS_MIN).min(self.queues[priority as usize].limit() / 2).max(1);
         let count = fetch.len().div_ceil(PART_PATHS_MAX).max(threads);
         let mut parts = fetch.split(count);
         for (index, done) in std::iter::repeat_n(Some(Arc::new(done)), threads).enumerate() {
@@ -235,24 +263,23 @@ impl Fetcher {
     }
 }
 
-fn start_threads(priority: Priority, results: &SyncSender<Box<dyn DiskJob>>) -> io::Result<Sender<Box<dyn DiskJob>>> {
-    let (queue, jobs) = channel::<Box<dyn DiskJob>>();
-    let jobs = Arc::new(Mutex::new(jobs));
-    for _ in 0..THREADS {
-        let (jobs, results) = (Arc::clone(&jobs), results.clone());
-        thread::Builder::new().name("fetch".to_owned()).spawn(move || {
-            // Only on Linux is the nice value that of one thread. If it cannot be set, the thread works all the same.
-            if matches!(priority, Priority::Low) && cfg!(target_os = "linux") {
-                let _ = rustix::process::nice(LOW_PRIORITY_NICE);
-            }
-            loop {
-                let Ok(mut job) = jobs.lock().recv() else { return };
-                job.read();
-                let Ok(()) = results.send(job) else { return };
-            }
-        })?;
+impl Drop for Fetcher {
+    fn drop(&mut self) {
+        self.queues.iter().for_each(|queue| queue.close());
     }
-    Ok(queue)
+}
+
+/// Returns how many threads may read from now on.
+fn read_at_pace(job: &mut dyn DiskJob, pace: &Mutex<FetchPace>) -> usize {
+    let cpu_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+    let rest = pace.lock().rest(Instant::now());
+    thread::sleep(rest);
+    let (began, cpu_before) = (Instant::now(), cpu_time());
+    job.read();
+    let (cpu, now) = (cpu_time().saturating_sub(cpu_before), Instant::now());
+    let mut pace = pace.lock();
+    pace.count_read(now, now - began, cpu);
+    pace.threads()
 }
 
 fn run_cache_thread(fetcher: &Weak<Fetcher>, read: &Receiver<Box<dyn DiskJob>>) {
@@ -260,10 +287,16 @@ fn run_cache_thread(fetcher: &Weak<Fetcher>, read: &Receiver<Box<dyn DiskJob>>) 
     let (mut looked, mut retry_pause) = (Instant::now(), RETRY_PAUSE);
     loop {
         let pause = if brake.is_none() && postponed.is_empty() { IDLE_PAUSE } else { retry_pause };
-        due.extend(read.recv_timeout(pause.saturating_sub(looked.elapsed())));
+        let (slept, timeout) = (Instant::now(), pause.saturating_sub(looked.elapsed()));
+        due.extend(read.recv_timeout(timeout));
         let Some(fetcher) = fetcher.upgrade() else { return };
         if looked.elapsed() >= pause {
             let began = Instant::now();
+            // A fetch thread of low priority may hold the lock.
+            if let Some(mut pace) = fetcher.pace.try_lock() {
+                pace.count_timer(began, began - (slept + timeout));
+            }
+            fetcher.queues[Priority::Low as usize].lift_limit_if_stuck();
             fetcher.retry_write(&mut brake);
             // Each attempt holds the write lock: reads get most of the time.
             (looked, retry_pause) = (Instant::now(), (began.elapsed() * 8).clamp(RETRY_PAUSE, IDLE_PAUSE));

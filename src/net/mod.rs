@@ -1,6 +1,8 @@
 //! Sockets: those of clients in `clients`, those between the servers of an ensemble in `peers`.
 
 mod clients;
+mod fetch_pace;
+mod fetch_queue;
 mod fetcher;
 mod listener;
 mod log_limit;

@@ -1,0 +1,117 @@
+//! The queue in front of the fetch threads of one priority. It limits how many of them work at a time.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use parking_lot::{Condvar, Mutex};
+
+/// Jobs, first in, first out, for numbered threads.
+pub(super) struct FetchQueue<Job> {
+    state: Mutex<QueueState<Job>>,
+    /// Threads with a lower number take jobs. Outside the lock, which a thread of low priority should seldom hold.
+    limit: AtomicUsize,
+    /// One for each thread.
+    wakers: Vec<Condvar>,
+}
+
+struct QueueState<Job> {
+    jobs: VecDeque<Job>,
+    /// A job was taken since [`FetchQueue::lift_limit_if_stuck`].
+    has_moved: bool,
+    is_closed: bool,
+}
+
+impl<Job> FetchQueue<Job> {
+    pub(super) fn new(threads: usize) -> Self {
+        let state = QueueState { jobs: VecDeque::new(), has_moved: false, is_closed: false };
+        Self { state: Mutex::new(state), limit: threads.into(), wakers: (0..threads).map(|_| Condvar::new()).collect() }
+    }
+
+    /// Wakes the idle thread with the lowest number: under a light load one thread does all, on one core.
+    pub(super) fn push(&self, job: Job) {
+        self.state.lock().jobs.push_back(job);
+        self.wakers[..self.limit()].iter().any(Condvar::notify_one);
+    }
+
+    /// Threads that may work at a time.
+    pub(super) fn limit(&self) -> usize {
+        self.limit.load(Relaxed)
+    }
+
+    /// Threads beyond the limit finish the job that they have.
+    pub(super) fn set_limit(&self, limit: usize) {
+        let limit = limit.clamp(1, self.wakers.len());
+        // Also when it falls: the thread that was woken for a job may not take it any more.
+        if self.limit.swap(limit, Relaxed) != limit && !self.state.lock().jobs.is_empty() {
+            self.wakers[..limit].iter().for_each(|waker| _ = waker.notify_one());
+        }
+    }
+
+    /// Lets all threads work if jobs wait, and none was taken since the last call.
+    pub(super) fn lift_limit_if_stuck(&self) {
+        if self.state.try_lock().is_some_and(|mut state| !std::mem::take(&mut state.has_moved) && !state.jobs.is_empty()) {
+            self.set_limit(usize::MAX);
+        }
+    }
+
+    pub(super) fn close(&self) {
+        self.state.lock().is_closed = true;
+        self.wakers.iter().for_each(|waker| _ = waker.notify_one());
+    }
+
+    /// Waits for a job; `None` once the queue is closed.
+    pub(super) fn pop(&self, thread: usize) -> Option<Job> {
+        let mut state = self.state.lock();
+        while !state.is_closed {
+            if thread < self.limit() && !state.jobs.is_empty() {
+                state.has_moved = true;
+                return state.jobs.pop_front();
+            }
+            self.wakers[thread].wait(&mut state);
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, mpsc};
+    use std::thread;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn jobs_behind_long_reads_get_further_threads() {
+        let queue = FetchQueue::new(4);
+        let checked_limit = || {
+            queue.lift_limit_if_stuck();
+            queue.limit()
+        };
+        queue.set_limit(1);
+        assert_eq!(checked_limit(), 1, "no job waits");
+        (0..2).for_each(|job| queue.push(job));
+        assert_eq!((queue.pop(0), checked_limit(), checked_limit()), (Some(0), 1, 4));
+        assert_eq!(queue.pop(3), Some(1));
+    }
+
+    #[test]
+    fn each_job_is_taken_by_a_thread_within_the_limit_while_that_changes() {
+        let (queue, (taken, jobs)) = (Arc::new(FetchQueue::new(4)), mpsc::channel());
+        // Thread 0 is in a long read.
+        let threads = [1, 2, 3].map(|number| {
+            let (queue, taken) = (Arc::clone(&queue), taken.clone());
+            thread::spawn(move || std::iter::from_fn(|| queue.pop(number)).for_each(|job| _ = taken.send((job, number))))
+        });
+        for job in 0..3000 {
+            let (before, after) = (1 + job % 4, 2 + job % 3);
+            queue.set_limit(before);
+            queue.push(job);
+            queue.set_limit(after);
+            let (found, number) = jobs.recv_timeout(Duration::from_secs(60)).expect("no job is left in the queue");
+            assert!(found == job && number < before.max(after));
+        }
+        queue.close();
+        threads.into_iter().for_each(|thread| thread.join().expect("it ends"));
+    }
+}
