@@ -10,7 +10,7 @@ use paddock_client::sasl::Login;
 use paddock_client::servers::Servers;
 use paddock_client::transport::{Stream, Transport};
 use rustix::buffer::spare_capacity;
-use rustix::event::{Timespec, epoll};
+use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 
@@ -224,13 +224,23 @@ impl EventLoop {
         }
     }
 
+    /// Waits until there are events, at most until `until`. The timeout of [`Self::turn`] is rounded up to milliseconds; this one is not.
+    pub(super) fn wait_exactly(&self, until: u64) {
+        // The turn that follows reports an error.
+        let _ = poll(&mut [PollFd::new(&self.context.epoll, PollFlags::IN)], Some(&self.timeout(until)));
+    }
+
+    fn timeout(&self, until: u64) -> Timespec {
+        let wait = until.min(self.next_sweep).saturating_sub(self.context.now());
+        Timespec { tv_sec: (wait / 1_000_000_000) as i64, tv_nsec: (wait % 1_000_000_000) as i64 }
+    }
+
     /// Waits for events, at most until `until`, and handles them.
     ///
     /// # Errors
     /// When the system refuses to wait.
     pub fn turn<L: Load>(&mut self, load: &mut L, until: u64) -> Result<(), BenchError> {
-        let wait = until.min(self.next_sweep).saturating_sub(self.context.now());
-        let timeout = Timespec { tv_sec: (wait / 1_000_000_000) as i64, tv_nsec: (wait % 1_000_000_000) as i64 };
+        let timeout = self.timeout(until);
         self.events.clear();
         match epoll::wait(&self.context.epoll, spare_capacity(&mut self.events), Some(&timeout)) {
             Ok(_) | Err(Errno::INTR) => {}

@@ -96,6 +96,10 @@ pub fn run(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<RunResu
         stream.progress.tick(now, &stream.stats);
         next_link = stream.pump(&mut event_loop, next_link);
         let wake_at = stream.next_due(&event_loop).min(now + LOOK_EVERY).min(stream.window.stop_at);
+        if stream.schedule.is_some() {
+            // A late operation would count as the server's latency.
+            event_loop.wait_exactly(wake_at);
+        }
         event_loop.turn(&mut stream, wake_at)?;
         if event_loop.connections().iter().any(LoadConnection::is_open) {
             open_at = now;
