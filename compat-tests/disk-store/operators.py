@@ -65,7 +65,8 @@ def refetch(folder, options):
     stores.paddock("repair", "--config", follower.config_path, "--refetch", "--yes")
     ledger.write(leader, 20)
     ledger.check(follower.start())
-    assert len(stores.generations(follower)) == 1 and stores.generations(follower) != before
+    wait_for(lambda: len(stores.generations(follower)) == 1, "the removal of the old generation", stores.SECONDS)
+    assert stores.generations(follower) != before
     ledger.check(follower.restart(kill=True))
 
 

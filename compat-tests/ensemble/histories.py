@@ -132,5 +132,5 @@ def killed_while_it_installs(ensemble, kills, chance):
     sync(reader)
     expect("children that it has", len(reader.children(parent)), len(names))
     reader.abandon()
-    left = [file.name for file in (server.data_dir / "version-2").iterdir() if file.name.startswith("paddock-")]
-    expect("left-overs", [name for name in left if "snapshot" not in name], [])
+    # The server may be writing a snapshot or a log file of its own: a follower answers before its log has the txn.
+    wait_for(lambda: not any(server.data_dir.glob("version-2/paddock-*")), "the removal of all unfinished files")
