@@ -6,7 +6,8 @@ use super::error::{IoContext, StorageError};
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
 use super::log_reader::{LogReader, last_txn};
-use super::names::{SnapshotName, list_logs, list_snapshots, parse_temporary_snapshot_name, remove_files};
+use super::names::{SnapshotName, list_logs, list_snapshots, parse_temporary_snapshot_name};
+use super::paced_removal::remove_paced;
 use super::recovery::{RecoveryOptions, RecoveryReport, Restore, prepare};
 use super::replacement::{self, Replacement};
 use super::replay::{CleanUp, replay, replay_to};
@@ -115,12 +116,16 @@ pub(super) fn purge(
     if StoreLink::in_use(fs, snap_dir)?.is_none() {
         return Ok(Vec::new());
     }
-    let files = files.lock()?;
+    remove_paced(fs, files, &mut || not_needed(fs, snap_dir, log_dir, retain))
+}
+
+/// The files that [`purge`] removes, in their order. The caller holds the lock of the files.
+fn not_needed(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, retain: usize) -> Result<Vec<PathBuf>, StorageError> {
     let link = StoreLink::read(fs, snap_dir)?.unwrap_or_default();
     let Some(Anchor::Log(anchor, _)) = link.anchor.filter(|_| !link.has_schedule) else { return Ok(Vec::new()) };
     let (snapshots, logs) = (list_snapshots(fs, snap_dir)?, list_logs(fs, log_dir)?);
     let is_stale = snapshots.iter().any(|snapshot| snapshot.zxid > link.durable) || Anchor::of_log(fs, log_dir, anchor)? != link.anchor;
-    if is_stale || files.is_contended() || replacement::marker(fs, snap_dir)?.is_some() || !has_store(fs, snap_dir, &link)? {
+    if is_stale || replacement::marker(fs, snap_dir)?.is_some() || !has_store(fs, snap_dir, &link)? {
         return Ok(Vec::new());
     }
     let names = fs.list(snap_dir).context("list", snap_dir)?;
@@ -135,9 +140,7 @@ pub(super) fn purge(
         }
         first_kept -= 1;
     }
-    let doomed = order_of_removal(fs, snap_dir, log_dir, snapshots, &logs[..=first_kept])?;
-    doomed.iter().try_for_each(|path| remove_files(fs, path.parent().unwrap_or(path), [path]))?;
-    Ok(doomed)
+    order_of_removal(fs, snap_dir, log_dir, snapshots, &logs[..=first_kept])
 }
 
 /// All of `logs` but the last, and the snapshots before that, oldest first. A snapshot goes before the first txn behind it. It outlasts the

@@ -16,6 +16,7 @@ mod layout;
 mod log_reader;
 mod mark;
 mod names;
+mod paced_removal;
 mod purge;
 mod recovery;
 mod replacement;

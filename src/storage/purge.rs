@@ -6,7 +6,8 @@ use super::behind_store;
 use super::error::StorageError;
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
-use super::names::{SnapshotName, list_logs, list_snapshots, remove_files};
+use super::names::{SnapshotName, list_logs, list_snapshots};
+use super::paced_removal::remove_paced;
 use super::replacement;
 use super::snapshot::is_sound;
 
@@ -14,7 +15,8 @@ use super::snapshot::is_sound;
 /// snapshots do not count, so the older files that replace them are kept. Behind a disk store that writes no snapshots the log goes too.
 ///
 /// Reading the snapshots may take long. Files are removed under the lock `files`, which truncations and installations hold too, and only if
-/// the snapshots to be kept are still there and the history is not being replaced: the next start then completes that.
+/// the snapshots to be kept are still there and the history is not being replaced: the next start then completes that. The lock is
+/// free during the rests between large files.
 ///
 /// # Errors
 /// When a directory cannot be listed, a snapshot not read, or a file not removed.
@@ -35,11 +37,15 @@ fn purge_by_snapshots(
         return Ok(Vec::new());
     }
     let kept = newest_sound(fs, snap_dir, &list_snapshots(fs, snap_dir)?, retain)?;
-    let Some(oldest_kept) = kept.last().filter(|_| kept.len() == retain).map(|snapshot| snapshot.zxid) else { return Ok(Vec::new()) };
-    let files = files.lock()?;
-    if files.is_contended() {
+    if kept.len() < retain {
         return Ok(Vec::new());
     }
+    remove_paced(fs, files, &mut || older_than(fs, snap_dir, log_dir, &kept))
+}
+
+/// The files that the `kept` snapshots do not need, in the order of their removal. The caller holds the lock of the files.
+fn older_than(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, kept: &[SnapshotName]) -> Result<Vec<PathBuf>, StorageError> {
+    let Some(oldest_kept) = kept.last().map(|snapshot| snapshot.zxid) else { return Ok(Vec::new()) };
     if let Some(name) = replacement::marker(fs, snap_dir)? {
         tracing::warn!(name, "nothing is purged: a truncation or an installation is not finished, and needs older files");
         return Ok(Vec::new());
@@ -50,13 +56,9 @@ fn purge_by_snapshots(
     }
     let logs = list_logs(fs, log_dir)?;
     let first_needed = logs.iter().rposition(|(name, _)| *name <= oldest_kept).unwrap_or(0);
-    let old_snapshots: Vec<PathBuf> =
-        snapshots.iter().filter(|snapshot| snapshot.zxid < oldest_kept).map(|snapshot| snap_dir.join(&snapshot.name)).collect();
-    let old_logs: Vec<PathBuf> = logs[..first_needed].iter().map(|(_, name)| log_dir.join(name)).collect();
+    let old_snapshots = snapshots.iter().filter(|snapshot| snapshot.zxid < oldest_kept).map(|snapshot| snap_dir.join(&snapshot.name));
     // The snapshots first: a start could load an old snapshot whose log is already removed.
-    remove_files(fs, snap_dir, &old_snapshots)?;
-    remove_files(fs, log_dir, &old_logs)?;
-    Ok(old_snapshots.into_iter().chain(old_logs).collect())
+    Ok(old_snapshots.chain(logs[..first_needed].iter().map(|(_, name)| log_dir.join(name))).collect())
 }
 
 /// The newest undamaged snapshots, newest first, `count` at most.

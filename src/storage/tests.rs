@@ -47,7 +47,7 @@ pub(super) fn fs() -> Arc<dyn FileSystem> {
     Arc::new(RealFileSystem)
 }
 
-fn files_lock(dir: &Path) -> FilesLock {
+pub(super) fn files_lock(dir: &Path) -> FilesLock {
     FilesLock::new(fs(), dir.to_path_buf())
 }
 

@@ -1,0 +1,113 @@
+//! Removal of many old files beside a running log: in steps, with a rest after each.
+//!
+//! A file system that is mounted with `discard` passes freed blocks on to the disk, and an fdatasync of the log waits behind that: up to a
+//! millisecond for each MB on a virtual disk. A large file is not cut down in steps, since a backup or a learner may still be reading it.
+
+use std::path::PathBuf;
+use std::thread;
+use std::time::Duration;
+
+use super::error::StorageError;
+use super::files_lock::FilesLock;
+use super::fs::FileSystem;
+use super::names::remove_files;
+
+/// Most bytes of a step that has more than one file.
+const STEP_BYTES: u64 = 32 << 20;
+/// Most files of a step. Each takes a sync of its directory.
+const STEP_FILES: usize = 64;
+const REST: Duration = Duration::from_millis(100);
+
+/// Removes the files that `doomed` names, each durably before the next, and returns them.
+///
+/// The lock is free during a rest, so `doomed` is asked again before each step. A server that goes on writing does not prolong the removal:
+/// it ends after as many files as were named first.
+pub(super) fn remove_paced(
+    fs: &dyn FileSystem,
+    files: &FilesLock,
+    doomed: &mut dyn FnMut() -> Result<Vec<PathBuf>, StorageError>,
+) -> Result<Vec<PathBuf>, StorageError> {
+    let (mut removed, mut count_max) = (Vec::new(), None);
+    loop {
+        let lock = files.lock()?;
+        let mut left = if lock.is_contended() { Vec::new() } else { doomed()? };
+        left.truncate(*count_max.get_or_insert(left.len()) - removed.len());
+        let step = &left[..step_len(fs, &left)];
+        step.iter().try_for_each(|path| remove_files(fs, path.parent().unwrap_or(path), [path]))?;
+        removed.extend_from_slice(step);
+        if step.len() == left.len() {
+            return Ok(removed);
+        }
+        drop(lock);
+        thread::sleep(REST);
+    }
+}
+
+fn step_len(fs: &dyn FileSystem, paths: &[PathBuf]) -> usize {
+    let mut bytes = 0;
+    for (count, path) in paths.iter().enumerate() {
+        // A link that leads nowhere has no length, and is removed all the same.
+        bytes += fs.len(path).unwrap_or(0);
+        if count > 0 && (bytes > STEP_BYTES || count == STEP_FILES) {
+            return count;
+        }
+    }
+    paths.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::time::Instant;
+
+    use super::super::tests::{files_lock, write_snapshot};
+    use super::*;
+    use crate::storage::{Compression, RealFileSystem, purge};
+
+    /// Sparse log files of these sizes.
+    fn logs(dir: &Path, mebibytes: &[u64]) -> Vec<PathBuf> {
+        let paths: Vec<_> = (1..=mebibytes.len()).map(|zxid| dir.join(format!("log.{zxid:x}"))).collect();
+        for (path, size) in paths.iter().zip(mebibytes) {
+            std::fs::File::create(path).and_then(|file| file.set_len(size << 20)).expect("writable");
+        }
+        paths
+    }
+
+    /// How many files are left before each step, and at the end. `named` limits the answer for a step.
+    fn left_by_step(mebibytes: &[u64], named: impl Fn(usize) -> usize) -> Vec<usize> {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (paths, mut counts) = (logs(dir.path(), mebibytes), Vec::new());
+        let left = || paths.iter().filter(|path| path.exists()).cloned();
+        let removed = remove_paced(&RealFileSystem, &files_lock(dir.path()), &mut || {
+            counts.push(left().count());
+            Ok(left().take(named(counts.len())).collect())
+        });
+        assert_eq!(removed.expect("removable"), paths[..paths.len() - left().count()]);
+        counts.push(left().count());
+        counts
+    }
+
+    #[test]
+    fn a_step_is_one_large_file_or_some_small_ones() {
+        assert_eq!(left_by_step(&[100, 1, 31, 1, 40], |_| usize::MAX), [5, 4, 2, 1, 0]);
+        assert_eq!(left_by_step(&[0; 70], |_| usize::MAX), [70, 6, 0]);
+    }
+
+    #[test]
+    fn files_that_are_needed_again_or_are_doomed_later_stay() {
+        assert_eq!(left_by_step(&[40; 4], |step| if step == 1 { 4 } else { 0 }), [4, 3, 3]);
+        assert_eq!(left_by_step(&[40; 4], |_| 2), [4, 3, 2]);
+    }
+
+    #[test]
+    fn a_purge_rests_between_large_files() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let paths = logs(dir.path(), &[40; 4]);
+        for zxid in [4, 5, 6] {
+            write_snapshot(dir.path(), zxid, Compression::None);
+        }
+        let began = Instant::now();
+        assert_eq!(purge(&RealFileSystem, dir.path(), dir.path(), 3, &files_lock(dir.path())).expect("removable"), paths[..3]);
+        assert!(began.elapsed() >= 2 * REST);
+    }
+}
