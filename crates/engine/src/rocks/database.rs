@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use rocksdb::properties::{self, PropName};
 use rocksdb::{ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME, InfoLogger, LogLevel};
 
+use super::reclaim::Reclaimer;
 use super::{manifest, options};
 use crate::{Access, Budget, EngineError, OnFailure};
 
@@ -17,6 +18,8 @@ pub(super) struct Database {
     pub db: DB,
     /// Behind `db`, which has to be closed first.
     discarded: Discarded,
+    /// Behind `discarded`, whose files it frees too. A reader has none.
+    _reclaimer: Option<Reclaimer>,
     /// The C interface gives the reason for a failed compaction only to the log.
     background_error: Arc<OnceLock<String>>,
     on_failure: OnFailure,
@@ -57,7 +60,9 @@ impl Database {
         };
         let attempts = if access == Access::Read { READ_ATTEMPTS } else { 1 };
         let db = (1..attempts).find_map(|_| attempt().ok()).map_or_else(attempt, Ok)?;
-        Ok(Self { db, discarded: Discarded::default(), background_error, on_failure })
+        let reclaimer = (access != Access::Read).then(|| Reclaimer::start(dir)).transpose();
+        let _reclaimer = reclaimer.map_err(|error| EngineError::Io(format!("cannot start a thread: {error}")))?;
+        Ok(Self { db, discarded: Discarded::default(), _reclaimer, background_error, on_failure })
     }
 
     pub(super) fn discard(&self) {

@@ -4,6 +4,7 @@ mod database;
 mod manifest;
 mod options;
 mod pace;
+mod reclaim;
 #[cfg(test)]
 mod tests;
 mod view;

@@ -162,3 +162,24 @@ fn a_store_far_beyond_its_budget_never_denies_a_key() {
     }
     assert!(from_disk > 100);
 }
+
+/// The table files in `dir` that this process has open, once for each descriptor. Linux appends a word to the name of a removed one.
+fn open_tables(dir: &Path) -> Vec<PathBuf> {
+    let targets = fs::read_dir("/proc/self/fd").unwrap().filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+    targets.filter(|target| target.starts_with(dir) && target.to_string_lossy().contains(".sst")).collect()
+}
+
+#[test]
+fn removed_tables_are_kept_open_and_then_freed() {
+    let (dir, engine) = store(5);
+    let wait_for = |what: &str, holds: &dyn Fn(&[PathBuf]) -> bool| {
+        let pause = || std::thread::sleep(Duration::from_millis(10));
+        assert!((0..6000).inspect(|_| pause()).any(|_| holds(&open_tables(dir.path()))), "{what}: {:?}", open_tables(dir.path()));
+    };
+    wait_for("each is open for RocksDB and for the reclaimer", &|open| open.len() == 10);
+    engine.write(&batch([0, 9], b""));
+    engine.flush();
+    wait_for("only the result of the compaction is open", &|open| open.len() == 2 && open[0] == open[1] && open[0].exists());
+    drop(engine);
+    wait_for("none is open", &<[_]>::is_empty);
+}

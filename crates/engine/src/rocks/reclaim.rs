@@ -1,0 +1,126 @@
+//! A thread that frees the space of removed table files a few at a time.
+//!
+//! RocksDB removes all inputs of a compaction at once. A file system that is mounted with `discard` passes their blocks on to the disk, and
+//! an fdatasync of the txn log waits behind that. The crate has no binding of RocksDB's `SstFileManager`, which could pace it. So this
+//! thread keeps the files open: their blocks are freed when it closes them, or when the process ends.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::ffi::OsString;
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Duration;
+use std::{io, thread};
+
+use rustix::process::{Resource, getrlimit};
+
+/// Time between two looks at the folder. A file with a shorter life is freed by RocksDB.
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
+/// Most bytes of a step that has more than one file.
+const STEP_BYTES: u64 = 32 << 20;
+/// Pause after a step.
+const REST: Duration = Duration::from_millis(100);
+/// Most bytes of removed files that wait for a later step.
+const BACKLOG_BYTES_MAX: u64 = 1 << 30;
+
+/// The thread frees what is left, and ends, when this is dropped.
+pub(super) struct Reclaimer(#[expect(dead_code, reason = "dropping it wakes the thread")] SyncSender<()>);
+
+impl Reclaimer {
+    pub(super) fn start(dir: &Path) -> io::Result<Self> {
+        // The upper half stays for RocksDB's own descriptors and the server's.
+        let descriptors_end = getrlimit(Resource::Nofile).current.map_or(u64::MAX, |limit| limit / 2);
+        let (mut tables, (alive, dropped)) = (OpenTables::new(dir, descriptors_end), sync_channel(0));
+        thread::Builder::new().name("reclaim".to_owned()).spawn(move || {
+            loop {
+                let pause = if tables.free_step() { REST } else { SCAN_INTERVAL };
+                let is_dropped = dropped.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected);
+                tables.scan();
+                if is_dropped {
+                    break;
+                }
+            }
+            tables.present.clear();
+            while tables.free_step() {
+                thread::sleep(REST);
+            }
+        })?;
+        Ok(Self(alive))
+    }
+}
+
+struct OpenTables {
+    dir: PathBuf,
+    /// Only lower descriptors are kept.
+    descriptors_end: u64,
+    present: HashMap<OsString, File>,
+    /// With their bytes, oldest first.
+    removed: VecDeque<(File, u64)>,
+}
+
+impl OpenTables {
+    fn new(dir: &Path, descriptors_end: u64) -> Self {
+        Self { dir: dir.to_owned(), descriptors_end, present: HashMap::new(), removed: VecDeque::new() }
+    }
+
+    /// Opens new files and notices removed ones. After an error, files are only freed without a rest.
+    fn scan(&mut self) {
+        let names = self.dir.read_dir().into_iter().flatten().map_while(Result::ok).map(|entry| entry.file_name());
+        let names: HashSet<_> = names.filter(|name| name.as_encoded_bytes().ends_with(b".sst")).collect();
+        for (_, file) in self.present.extract_if(|name, _| !names.contains(name)) {
+            let bytes = file.metadata().map_or(0, |metadata| metadata.len());
+            self.removed.push_back((file, bytes));
+        }
+        for name in names {
+            if self.present.contains_key(&name) {
+                continue;
+            }
+            match File::open(self.dir.join(&name)) {
+                Ok(file) if u64::from(file.as_raw_fd().cast_unsigned()) < self.descriptors_end => self.present.insert(name, file),
+                _ => return,
+            };
+        }
+    }
+
+    /// Closes the next removed files; false if there was none.
+    fn free_step(&mut self) -> bool {
+        let Some((_, mut freed)) = self.removed.pop_front() else { return false };
+        let mut backlog: u64 = self.removed.iter().map(|(_, bytes)| bytes).sum();
+        while let Some((_, bytes)) = self.removed.pop_front_if(|(_, bytes)| freed + *bytes <= STEP_BYTES || backlog > BACKLOG_BYTES_MAX) {
+            (freed, backlog) = (freed + bytes, backlog - bytes);
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sparse files of these sizes are removed: how many are still open before each step.
+    fn open_by_step(mebibytes: &[u64], descriptors_end: u64) -> Vec<usize> {
+        let dir = tempfile::tempdir().unwrap();
+        let mut tables = OpenTables::new(dir.path(), descriptors_end);
+        for (number, size) in mebibytes.iter().enumerate() {
+            let path = dir.path().join(format!("{number}.sst"));
+            File::create(&path).unwrap().set_len(size << 20).unwrap();
+            tables.scan();
+            assert_eq!(tables.removed.len(), number.min(descriptors_end as usize), "a file that is there is not freed");
+            std::fs::remove_file(path).unwrap();
+        }
+        tables.scan();
+        std::iter::from_fn(|| Some(tables.removed.len()).filter(|_| tables.free_step())).collect()
+    }
+
+    #[test]
+    fn a_step_is_one_large_file_or_some_small_ones() {
+        assert_eq!(open_by_step(&[64, 16, 16, 16, 64], u64::MAX), [5, 4, 2, 1]);
+    }
+
+    #[test]
+    fn the_backlog_and_the_descriptors_are_bounded() {
+        assert_eq!(open_by_step(&[512; 6], u64::MAX), [6, 2, 1]);
+        assert_eq!(open_by_step(&[64; 3], 0), [0; 0]);
+    }
+}
