@@ -466,6 +466,8 @@ pub struct Metrics {
     pub gauges: Gauges,
     /// Histograms.
     pub histograms: Histograms,
+    /// Samples for `top`. Their paths can be secret, so no list of metrics shows them.
+    pub load: super::load::Load,
     pub(super) certificates: Labelled<CertificateMetrics>,
     is_exported: AtomicBool,
 }

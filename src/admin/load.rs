@@ -1,0 +1,233 @@
+//! Random samples of the last minute's requests and watch events, from which `top` tells who loads this server.
+//!
+//! Each unit of cost is chosen with the chance 1 / period, and a sample stands for as many requests as the inverse of its chance.
+//! The period follows the load, so that the samples of a second fit into [`SECOND_BYTES_MAX`]: a light load is counted exactly.
+
+use std::collections::VecDeque;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::ids::SessionId;
+use crate::proto::op_code::OpCode;
+use crate::tree::acl::Identity;
+
+/// Seconds for which samples are kept.
+pub const SECONDS_KEPT: u32 = 60;
+/// Memory for the samples of one second: about a thousand with short paths.
+const SECOND_BYTES_MAX: usize = 96 << 10;
+/// What the period aims at, so that a steady load seldom reaches the limit.
+const SECOND_BYTES_WANTED: usize = SECOND_BYTES_MAX / 8 * 7;
+/// Bytes that are kept of a path, and of an identity.
+pub const TEXT_BYTES_MAX: usize = 256;
+/// Units after which a connection learns the present period, also without a sample.
+const COUNTDOWN_MAX: u32 = 256;
+/// Length, header, type and state come before the path of an event.
+const EVENT_PATH_OFFSET: usize = 28;
+/// Type, end mark and error come before the path of a multi's first part.
+const MULTI_PATH_OFFSET: usize = 9;
+
+/// One connection's countdown to its next sample.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sampler {
+    /// Units before the next call of [`Load::record`].
+    left: u32,
+    /// Further units before the chosen one.
+    beyond: u32,
+    /// The period with which they were drawn.
+    period: f32,
+}
+
+impl Sampler {
+    /// Counts work of this cost. If true, the caller passes it to [`Load::record`].
+    #[inline]
+    #[must_use]
+    pub fn is_due(&mut self, cost: u32) -> bool {
+        let Some(left) = self.left.checked_sub(cost) else { return true };
+        self.left = left;
+        false
+    }
+
+    /// The gap is geometric, so it has no memory: a new one may be drawn at any time, and no rhythm of a client can hide in it.
+    fn draw(period: f32, random: &mut fastrand::Rng) -> Self {
+        let gap = if period > 1.0 { ((1.0 - random.f32()).ln() / (-1.0 / period).ln_1p()) as u32 } else { 0 };
+        Self { left: gap.min(COUNTDOWN_MAX), beyond: gap.saturating_sub(COUNTDOWN_MAX), period }
+    }
+}
+
+/// What a client has made the server do.
+#[derive(Clone, Copy, Debug)]
+pub enum Work<'a> {
+    /// A request with its body, which may be malformed.
+    Request(OpCode, &'a [u8]),
+    /// The frame of a watch event that the client gets.
+    Event(&'a [u8]),
+    /// The opening or resumption of a session.
+    Handshake,
+}
+
+impl<'a> Work<'a> {
+    fn op(self) -> OpCode {
+        match self {
+            Self::Request(op, _) => op,
+            Self::Event(_) => OpCode::NOTIFICATION,
+            Self::Handshake => OpCode::CREATE_SESSION,
+        }
+    }
+
+    fn path(self) -> Option<&'a [u8]> {
+        let field = match self {
+            Self::Event(frame) => frame.get(EVENT_PATH_OFFSET..)?,
+            Self::Request(OpCode::MULTI | OpCode::MULTI_READ, body) => body.get(MULTI_PATH_OFFSET..)?,
+            Self::Request(OpCode::SET_WATCHES | OpCode::SET_WATCHES2 | OpCode::RECONFIG | OpCode::AUTH | OpCode::SASL, _) => return None,
+            Self::Request(_, body) => body,
+            Self::Handshake => return None,
+        };
+        let (length, rest) = field.split_first_chunk::<4>()?;
+        rest.get(..u32::from_be_bytes(*length) as usize).filter(|path| path.starts_with(b"/"))
+    }
+}
+
+/// For whom work was done.
+#[derive(Clone, Copy, Debug)]
+pub struct Client<'a> {
+    /// [`SessionId::NONE`] before it has one.
+    pub session: SessionId,
+    /// Its address.
+    pub address: IpAddr,
+    /// All identities of its connection.
+    pub identities: &'a [Identity],
+}
+
+/// One request or event.
+#[derive(Debug)]
+pub struct Sample {
+    /// The path, then the login.
+    text: Box<str>,
+    path_bytes: u16,
+    /// [`OpCode::NOTIFICATION`] for an event.
+    pub op: OpCode,
+    /// The client's session.
+    pub session: SessionId,
+    /// The client's address.
+    pub address: IpAddr,
+    /// Its units of cost.
+    pub cost: u32,
+    /// Bytes of request and reply.
+    pub bytes: u32,
+    /// For how many like it this one stands.
+    pub weight: f32,
+}
+
+impl Sample {
+    fn new(work: Work<'_>, cost: u32, bytes: usize, client: Client<'_>, weight: f32) -> Self {
+        let path = work.path().unwrap_or_default();
+        // One byte more than is shown tells that the path was longer.
+        let path = String::from_utf8_lossy(&path[..path.len().min(TEXT_BYTES_MAX + 1)]);
+        let login = client.identities.iter().find(|identity| !matches!(identity.scheme.as_str(), "ip" | "super"));
+        let text = match login {
+            Some(Identity { scheme, id }) => [&*path, scheme, ":", &id[..id.floor_char_boundary(TEXT_BYTES_MAX)]].concat().into(),
+            None => Box::from(&*path),
+        };
+        let (Client { session, address, .. }, bytes) = (client, bytes.try_into().unwrap_or(u32::MAX));
+        Self { text, path_bytes: path.len() as u16, op: work.op(), session, address: address.to_canonical(), cost, bytes, weight }
+    }
+
+    /// Empty if it has none. One longer than [`TEXT_BYTES_MAX`] lacks its end.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        &self.text[..self.path_bytes.into()]
+    }
+
+    /// The client's first login as `SCHEME:ID`, or empty. The id of a digest is a secret.
+    #[must_use]
+    pub fn login(&self) -> &str {
+        &self.text[self.path_bytes.into()..]
+    }
+
+    fn memory(&self) -> usize {
+        size_of::<Self>() + self.text.len()
+    }
+}
+
+/// The inverse of the chance that work of this cost is chosen.
+fn weight_of(cost: u32, period: f32) -> f32 {
+    if period > 1.0 { -1.0 / (cost as f32 * (-1.0 / period).ln_1p()).exp_m1() } else { 1.0 }
+}
+
+/// Decides whether a sample remains under a period. Its weight grows by the inverse of that chance, so sums keep their expected value.
+fn remains(weight: &mut f32, cost: u32, period: f32, random: &mut fastrand::Rng) -> bool {
+    let before = *weight;
+    *weight = before.max(weight_of(cost, period));
+    random.f32() * *weight <= before
+}
+
+#[derive(Debug, Default)]
+struct Seconds {
+    /// The present second of the monotonic clock.
+    second: i64,
+    present: Vec<Sample>,
+    present_bytes: usize,
+    /// Up to 1, all work is chosen.
+    period: f32,
+    /// Oldest first.
+    past: VecDeque<(i64, Arc<[Sample]>)>,
+    random: fastrand::Rng,
+}
+
+impl Seconds {
+    fn advance(&mut self, now_ms: i64) {
+        let second = now_ms.div_euclid(1000);
+        if second <= self.second {
+            return;
+        }
+        let used = std::mem::take(&mut self.present_bytes) as f32 / SECOND_BYTES_WANTED as f32;
+        self.period = if second == self.second + 1 { self.period.max(1.0) * used } else { 1.0 };
+        self.past.push_back((self.second, self.present.drain(..).collect()));
+        self.past.retain(|(past, _)| second - past <= SECONDS_KEPT.into());
+        self.second = second;
+    }
+
+    fn push(&mut self, sample: Sample) {
+        self.present_bytes += sample.memory();
+        self.present.push(sample);
+        while self.present_bytes > SECOND_BYTES_MAX {
+            self.period = self.period.max(1.0) * 1.5;
+            self.present.retain_mut(|sample| remains(&mut sample.weight, sample.cost, self.period, &mut self.random));
+            self.present_bytes = self.present.iter().map(Sample::memory).sum();
+        }
+    }
+}
+
+/// The samples of one server.
+#[derive(Debug, Default)]
+pub struct Load(Mutex<Seconds>);
+
+impl Load {
+    /// Takes work for which [`Sampler::is_due`] was true. `bytes` are those of request and reply. The caller may hold any lock.
+    #[cold]
+    #[inline(never)]
+    pub fn record(&self, sampler: &mut Sampler, work: Work<'_>, cost: u32, bytes: usize, client: Client<'_>, now_ms: i64) {
+        let seconds = &mut *self.0.lock();
+        seconds.advance(now_ms);
+        let period = seconds.period.max(1.0);
+        if cost.saturating_sub(sampler.left) > sampler.beyond {
+            // A countdown from the time of a flood would make a quiet client look like one after it.
+            let mut weight = weight_of(cost, sampler.period.min(4.0 * period));
+            if remains(&mut weight, cost, period, &mut seconds.random) {
+                seconds.push(Sample::new(work, cost, bytes, client, weight));
+            }
+        }
+        *sampler = Sampler::draw(seconds.period, &mut seconds.random);
+    }
+
+    /// The samples of the last `count` whole seconds.
+    #[must_use]
+    pub fn last_seconds(&self, count: u32, now_ms: i64) -> Vec<Arc<[Sample]>> {
+        let mut seconds = self.0.lock();
+        seconds.advance(now_ms);
+        let recent = seconds.past.iter().filter(|(past, _)| seconds.second - past <= count.into());
+        recent.map(|(_, samples)| Arc::clone(samples)).collect()
+    }
+}
