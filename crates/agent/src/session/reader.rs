@@ -23,7 +23,7 @@ use serde_json::Value;
 use crate::config::role::{Recipe, Role};
 use crate::records::json::{self, RecordError};
 use crate::records::names::{self, Address};
-use crate::records::view::RoleView;
+use crate::records::view::{RoleView, View};
 use crate::records::{Candidate, Condition, HostReport, RECORD_BYTES_MAX, Request, Term};
 use crate::session::ensemble::{explain, unless};
 
@@ -73,6 +73,37 @@ pub struct Versions {
 
 type Znode = Option<(Vec<u8>, Stat)>;
 
+/// Where the znodes are read: in a session, or in the tree of a server that shows them on its web page.
+pub trait Znodes {
+    /// As [`Session::get`].
+    fn get(&mut self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), SessionError>;
+    /// As [`Session::exists`].
+    fn exists(&mut self, path: &str, watch: bool) -> Result<Option<Stat>, SessionError>;
+    /// As [`Session::children`].
+    fn children(&mut self, path: &str, watch: bool) -> Result<Vec<String>, SessionError>;
+}
+
+impl Znodes for Session {
+    fn get(&mut self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), SessionError> {
+        Session::get(self, path, watch)
+    }
+
+    fn exists(&mut self, path: &str, watch: bool) -> Result<Option<Stat>, SessionError> {
+        Session::exists(self, path, watch)
+    }
+
+    fn children(&mut self, path: &str, watch: bool) -> Result<Vec<String>, SessionError> {
+        Session::children(self, path, watch)
+    }
+}
+
+/// The roles and hosts below a root, as `paddock agent status --json` prints them without a configuration of roles.
+pub fn overview(znodes: &mut dyn Znodes, root: &str) -> Result<Value, SessionError> {
+    let mut reader = Reader::default();
+    let roles = reader.roles(znodes, root, &BTreeMap::new())?.into_iter().map(|(name, (role, _))| (name, role)).collect();
+    Ok(View { roles, hosts: reader.hosts(znodes, root)?, ..View::default() }.json())
+}
+
 /// The kept znodes of one session.
 #[derive(Default)]
 pub struct Reader {
@@ -80,7 +111,7 @@ pub struct Reader {
     children: BTreeMap<String, Vec<String>>,
 }
 
-fn fetch(session: &mut Session, path: &str, watch: bool) -> Result<Znode, SessionError> {
+fn fetch(session: &mut dyn Znodes, path: &str, watch: bool) -> Result<Znode, SessionError> {
     let cut = |data: Vec<u8>| if data.len() > RECORD_BYTES_MAX { data[..=RECORD_BYTES_MAX].to_vec() } else { data };
     Ok(unless(ErrorCode::NO_NODE, session.get(path, watch))?.map(|(data, stat)| (cut(data.unwrap_or_default()), stat)))
 }
@@ -97,7 +128,7 @@ impl Reader {
         }
     }
 
-    pub(crate) fn get(&mut self, session: &mut Session, path: &str) -> Result<Znode, SessionError> {
+    pub(crate) fn get(&mut self, session: &mut dyn Znodes, path: &str) -> Result<Znode, SessionError> {
         if let Some(kept) = self.data.get(path) {
             return Ok(kept.clone());
         }
@@ -109,7 +140,7 @@ impl Reader {
     }
 
     /// The children that have proper names. No agent has made the others.
-    fn list(&mut self, session: &mut Session, path: &str) -> Result<Vec<String>, Fault> {
+    fn list(&mut self, session: &mut dyn Znodes, path: &str) -> Result<Vec<String>, Fault> {
         if let Some(kept) = self.children.get(path) {
             return Ok(kept.clone());
         }
@@ -124,12 +155,12 @@ impl Reader {
         Ok(found)
     }
 
-    fn parsed<T>(&mut self, session: &mut Session, path: &str, parse: fn(&[u8]) -> Result<T, RecordError>) -> Result<Option<T>, Fault> {
+    fn parsed<T>(&mut self, session: &mut dyn Znodes, path: &str, parse: fn(&[u8]) -> Result<T, RecordError>) -> Result<Option<T>, Fault> {
         self.get(session, path)?.map(|(data, _)| parse(&data).map_err(|why| bad(path, why))).transpose()
     }
 
     /// Reads all hosts.
-    pub fn hosts(&mut self, session: &mut Session, root: &str) -> Result<BTreeMap<String, Result<HostReport, String>>, SessionError> {
+    pub fn hosts(&mut self, session: &mut dyn Znodes, root: &str) -> Result<BTreeMap<String, Result<HostReport, String>>, SessionError> {
         let mut hosts = BTreeMap::new();
         for name in split(self.list(session, &format!("{root}/hosts")))?.unwrap_or_default() {
             let report = split(self.parsed(session, &format!("{root}/hosts/{name}"), json::parse::<HostReport>))?;
@@ -141,7 +172,7 @@ impl Reader {
     /// Reads the configured roles and those below the root.
     pub fn roles(
         &mut self,
-        session: &mut Session,
+        session: &mut dyn Znodes,
         root: &str,
         configured: &BTreeMap<String, Role>,
     ) -> Result<BTreeMap<String, (RoleView, Versions)>, SessionError> {
@@ -162,7 +193,7 @@ impl Reader {
         Ok(roles)
     }
 
-    fn role(&mut self, session: &mut Session, path: &str) -> Result<(RoleView, Versions), Fault> {
+    fn role(&mut self, session: &mut dyn Znodes, path: &str) -> Result<(RoleView, Versions), Fault> {
         let children = self.list(session, path)?;
         let mut view = RoleView { is_paused: children.iter().any(|name| name == "paused"), ..RoleView::default() };
         view.request = split(self.parsed(session, &format!("{path}/request"), json::parse::<Request>))?.unwrap_or_default();
@@ -200,7 +231,7 @@ impl Reader {
     }
 
     /// Patroni keeps the leader's name in `leader`, and each member's URL and state below `members`.
-    fn patroni(&mut self, session: &mut Session, path: &str) -> Result<RoleView, Fault> {
+    fn patroni(&mut self, session: &mut dyn Znodes, path: &str) -> Result<RoleView, Fault> {
         let mut view = RoleView::default();
         let leader_path = format!("{path}/leader");
         if let Some((data, stat)) = self.get(session, &leader_path)? {
