@@ -1,44 +1,113 @@
-"""A host with a MariaDB server."""
+"""A host with a MariaDB or MySQL server."""
 import contextlib
+import json
+import os
+import re
+import shutil
+import threading
 
 import programs
 import pymysql
 from network import ROUTER, Host, wait
 
-NEEDED = "log-bin\nlog-slave-updates=1\ngtid-strict-mode=1\nread-only=1\nevent-scheduler=ON\nsync-binlog=1\n"
-SMALL = "innodb-buffer-pool-size=32M\ninnodb-log-file-size=8M\ninnodb-use-native-aio=0\nskip-name-resolve\nmax-connect-errors=1000000\n"
+NEEDED = {
+    "mariadb": "log-bin\nlog-slave-updates=1\ngtid-strict-mode=1\nread-only=1\nevent-scheduler=ON\nsync-binlog=1\n",
+    "mysql": "gtid-mode=ON\nenforce-gtid-consistency=ON\nsuper-read-only=1\nplugin-load-add=semisync_source.so\n"
+             "plugin-load-add=semisync_replica.so\nplugin-load-add=mysql_clone.so\n",
+}
+SMALL = "innodb-buffer-pool-size=32M\ninnodb-use-native-aio=0\nskip-name-resolve\nmax-connect-errors=1000000\n"
+OWN = {
+    "mariadb": "innodb-log-file-size=8M\n",
+    "mysql": "innodb-redo-log-capacity=8M\nmysqlx=OFF\nsecure-file-priv=NULL\ninnodb-doublewrite=OFF\n"
+             "performance-schema-digests-size=0\nperformance-schema-error-size=0\n",
+}
+# Without a password, since PyMySQL needs a further package for that of MySQL.
 SHOP = f"""CREATE DATABASE shop; CREATE TABLE shop.numbers (n BIGINT PRIMARY KEY);
-    CREATE USER shop@'{ROUTER}' IDENTIFIED BY 'shop'; GRANT ALL ON shop.* TO shop@'{ROUTER}'"""
+    CREATE USER shop@'{ROUTER}'; GRANT ALL ON shop.* TO shop@'{ROUTER}'"""
 
 
 def connect(host, port=3306, seconds=1):
-    return pymysql.connect(host=host, port=port, user="shop", password="shop", autocommit=True, connect_timeout=min(seconds, 5),
-                           read_timeout=seconds, write_timeout=seconds)
+    return pymysql.connect(host=host, port=port, user="shop", autocommit=True, connect_timeout=min(seconds, 5), read_timeout=seconds,
+                           write_timeout=seconds)
 
 
 class Database(Host):
-    def __init__(self, network, number, lines=None):
+    """`kind` is one of programs.KINDS. `lines` replaces the options that the recipe needs."""
+
+    def __init__(self, network, number, lines=None, kind="mariadb"):
         super().__init__(network, f"db{number}", 10 + number)
-        self.server, self.cnf = None, self.folder / "my.cnf"
-        base = (f"[mariadbd]\nuser=root\nbasedir={programs.ROOT}/usr\ndatadir={self.disk}\ntmpdir=/run\nsocket=/run/mysqld/mysqld.sock\n"
-                f"pid-file=/run/mysqld/mysqld.pid\n{SMALL}")
+        self.server, self.cnf, self.recipe = None, self.folder / "my.cnf", kind.split("-")[0]
+        home = programs.ROOT / "usr" if self.recipe == "mariadb" else programs.mysql(kind)
+        self.environment["PATH"] = f"{home}/bin:{self.environment['PATH']}"
+        base = (f"[mysqld]\nuser=root\nbasedir={home}\ndatadir={self.disk}\ntmpdir=/run\nsocket=/run/mysqld/mysqld.sock\n"
+                f"pid-file=/run/mysqld/mysqld.pid\n{SMALL}{OWN[self.recipe]}")
         self.cnf.write_text(base)
-        self.run("mariadb-install-db", f"--defaults-file={self.cnf}", f"--basedir={programs.ROOT}/usr", "--skip-test-db", "--force")
-        self.cnf.write_text(base + (f"{NEEDED}server-id={number}\n" if lines is None else lines))
+        if self.recipe == "mariadb":
+            self.run("mariadb-install-db", f"--defaults-file={self.cnf}", f"--basedir={home}", "--skip-test-db", "--force")
+        else:
+            self.run("mysqld", f"--defaults-file={self.cnf}", "--initialize-insecure")
+        self.cnf.write_text(base + (f"{NEEDED[self.recipe]}server-id={number}\n" if lines is None else lines))
+        for name in ("orders", "done"):
+            os.mkfifo(self.folder / name)
+        threading.Thread(target=self.supervise, daemon=True).start()
+
+    def supervise(self):
+        """Stands in for systemd when the agent stops and starts the server. Only the newest copy of old data is kept."""
+        while True:
+            if (self.folder / "orders").read_text() == "stop\n":
+                self.server.terminate()
+                self.server.wait()
+                for old in self.folder.glob("state/db-before-rebuild-*[0-9]"):
+                    shutil.rmtree(old)
+            elif self.server.poll() is not None:
+                self.launch_server()
+            (self.folder / "done").write_text("\n")
+
+    def control(self):
+        """The keys with which the agent stops and starts the server."""
+        return "".join(f'{verb} = "echo {verb} > {self.folder}/orders; cat {self.folder}/done"\n' for verb in ("stop", "start"))
+
+    def role(self, peer, lossless=True):
+        """The table of the role `db`."""
+        (self.folder / "password").write_text("secret\n")
+        return (f'[role.db]\nrecipe = "{self.recipe}"\naddress = "{self.ip}:3306"\npeers = ["{peer.ip}:3306"]\n'
+                f'password_file = "password"\nlossless = {json.dumps(lossless)}\n{self.control()}')
+
+    def launch_server(self):
+        self.server = self.launch("database", "mariadbd" if self.recipe == "mariadb" else "mysqld", f"--defaults-file={self.cnf}")
 
     def start_server(self):
-        self.server = self.launch("mariadb", "mariadbd", f"--defaults-file={self.cnf}")
-        wait(f"MariaDB on {self.name}", lambda: self.sql("SELECT 1", code=None) == "1", pause=0.3)
+        self.launch_server()
+        wait(f"the database on {self.name}", lambda: self.sql("SELECT 1", code=None) == "1", pause=0.3)
 
     def kill_server(self):
         self.server.kill()
         self.server.wait()
 
     def sql(self, statements, code=0):
-        return self.run("mariadb", "--no-defaults", "--socket=/run/mysqld/mysqld.sock", "--quick", "-NBe", statements, code=code).strip()
+        options = ["--no-defaults", "--socket=/run/mysqld/mysqld.sock", "--default-character-set=utf8mb4", "--quick", "-NBe"]
+        return self.run(self.recipe, *options, statements, code=code).strip()
+
+    def load(self, statements):
+        """Writes as root, also to a server that is read-only."""
+        is_locked = self.recipe == "mysql" and self.sql("SELECT @@super_read_only") == "1"
+        self.sql(f"SET GLOBAL super_read_only = 0; {statements}; SET GLOBAL super_read_only = 1" if is_locked else statements)
 
     def rows(self):
         return set(map(int, self.sql("SELECT n FROM shop.numbers").split()))
+
+    def diverged_rows(self, reason):
+        """The rows of shop.numbers that the transactions have written which the agent names in `reason`."""
+        files = [line.split()[0] for line in self.sql("SHOW BINARY LOGS").splitlines()]
+        if self.recipe == "mariadb":
+            server, first, last = re.fullmatch(r"only this host has: 0-(\d+)-(\d+) to 0-\d+-(\d+)", reason).groups()
+            # After a full disk a file ends in the middle of an event.
+            events = "\n".join(self.sql(f"SHOW BINLOG EVENTS IN '{file}'", code=None) for file in files)
+            logged = re.findall(rf"BEGIN GTID 0-{server}-(\d+).*\n.*VALUES \((\d+)\)", events)
+            return {int(row) for sequence, row in logged if int(first) <= int(sequence) <= int(last)}
+        named = f"--include-gtids={reason.removeprefix('only this host has: ')}"
+        events = "\n".join(self.run("mysqlbinlog", "--no-defaults", "-v", named, self.disk / file, code=None) for file in files)
+        return set(map(int, re.findall(r"### +@1=(\d+)", events)))
 
     def insert(self, number):
         """Whether the application's write is acknowledged."""

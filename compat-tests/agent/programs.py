@@ -1,5 +1,7 @@
-"""MariaDB, HAProxy and PostgreSQL from Debian's packages, and Patroni."""
+"""MariaDB, HAProxy and PostgreSQL from Debian's packages, MySQL from conda-forge, and Patroni."""
 import os
+import pathlib
+import shutil
 import subprocess
 import sys
 
@@ -9,14 +11,31 @@ import stage
 
 PACKAGES = ("mariadb-server-core", "mariadb-client", "mariadb-client-core", "libmariadb3", "libaio1", "liburing2", "libnuma1", "libedit2",
             "libncurses6", "haproxy", "liblua5.3-0", "libopentracing-c-wrapper0", "libopentracing1", "libfaketime",
-            "python3-pymysql")
+            "python3-pymysql", "mariadb-backup")
+MYSQL = {"mysql-8.0": "8.0.33", "mysql-8.4": "8.4.2", "mysql-9": "9.6.0"}
+KINDS = ("mariadb", *MYSQL)
 POSTGRESQL = ("postgresql-15", "postgresql-client-15", "libpq5", "libxslt1.1")
 PATRONI = ("patroni[zookeeper]==4.1.5", "psycopg2-binary==2.9.13")
 ROOT = stage.DEPS / "debian-agent"
 
 
-def install():
-    """Sets the environment in which the cases find the programs."""
+def mysql(kind: str) -> pathlib.Path:
+    """The folder of a version of MySQL."""
+    folder = stage.DEPS.resolve() / f"mysql-{MYSQL[kind]}"
+    with deps.locked(folder.name):
+        if not (folder / "complete").exists():
+            stage.need("micromamba")
+            shutil.rmtree(folder, ignore_errors=True)
+            packages = [f"mysql-{part}={MYSQL[kind]}" for part in ("server", "client")]
+            debian.run(["micromamba", "create", "-q", "-y", "-p", str(folder), "-c", "conda-forge", *packages], folder.parent)
+            (folder / "complete").touch()
+    return folder
+
+
+def install(*kinds):
+    """Sets the environment in which the cases find the programs. MariaDB is always installed."""
+    for kind in set(kinds) & set(MYSQL):
+        mysql(kind)
     debian.unpacked("agent", *PACKAGES)
     os.environ.update(debian.environment(ROOT), PYTHONPATH=str(ROOT / "usr/lib/python3/dist-packages"))
     os.environ["PATH"] = f"{ROOT}/usr/sbin:{os.environ['PATH']}"
