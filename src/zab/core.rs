@@ -112,6 +112,8 @@ pub(super) struct Core {
     known_paddock: BTreeSet<ServerId>,
     /// The last role failed before a quorum joined it.
     pub(super) is_patient: bool,
+    /// This server will stop soon.
+    pub(super) is_leaving: bool,
     chance: u64,
     next_link: u64,
 }
@@ -154,6 +156,7 @@ impl Core {
             unreachable: BTreeSet::new(),
             known_paddock: BTreeSet::new(),
             is_patient: false,
+            is_leaving: false,
             chance: settings.seed,
             next_link: 0,
         };
@@ -313,6 +316,7 @@ impl Core {
             }
             Input::PeerStopped(peer) if self.membership.is_participant(peer) => drop(self.trust.restarted.insert(peer)),
             Input::Notification { from, .. } => drop(self.unreachable.remove(&from)),
+            Input::Leaving => self.is_leaving = true,
             _ => {}
         }
     }
@@ -326,7 +330,7 @@ impl Core {
             trust: &self.trust,
             is_patient: self.is_patient,
             is_changeable: self.reader.is_some(),
-            is_behind_followers: self.has_observer_masters && self.membership.observes(self.own),
+            is_behind_followers: self.is_behind_followers(),
             round: &mut self.round,
         }
     }
@@ -365,6 +369,11 @@ impl Core {
 
     pub(super) fn is_participant(&self) -> bool {
         self.membership.is_participant(self.own)
+    }
+
+    /// Whether this server observes through followers where it can.
+    pub(super) fn is_behind_followers(&self) -> bool {
+        self.has_observer_masters && self.membership.observes(self.own)
     }
 
     pub(super) fn new_link(&mut self) -> LinkId {

@@ -250,7 +250,10 @@ impl Election {
                 self.settled.insert(from, ballot);
                 None
             }
-            ServerState::Following | ServerState::Leading => self.out_of_election(from, ballot, context),
+            // It may take the place of its sender's last vote, which was the only one missing.
+            ServerState::Following | ServerState::Leading => {
+                self.out_of_election(from, ballot, context).or_else(|| self.conclude(now_ms, context))
+            }
         }
     }
 

@@ -118,6 +118,11 @@ pub enum Input {
     DigestDiffers(Difference),
     /// An operator lets this server do without its data, if it has a doubt: it counts as a new server, and backs the best of the others.
     GiveUp,
+    /// An operator wants this server as the leader, or any other than the present one. Any member may get it. Either the role ends with
+    /// `Reason::HandedOver`, or `FailoverEvent::TransferRefused` tells why not; a learner may also get no answer.
+    TransferLeader(Option<ServerId>),
+    /// The server will stop soon: no transfer is to choose it.
+    Leaving,
     /// The server is stopping: give up the role at once, so that the others need not wait for a timeout.
     Shutdown,
 }

@@ -15,6 +15,7 @@ use super::core::Core;
 use super::discovery::{Discovery, HistorySummary};
 use super::doubt::{Doubt, UNINITIALIZED};
 use super::input::{Input, LinkId};
+use super::learner::REFUSAL_LIMIT_MS;
 use super::learner_handler::{LearnerHandler, Stage};
 use super::learner_master::LearnerMaster;
 use super::lease::Lease;
@@ -23,6 +24,7 @@ use super::output::{CloseReason, NetworkOp, Output, Reason, RoleChange};
 use super::packet::{Packet, SessionPacketKind};
 use super::signal::Signal;
 use super::sync_confirmation::Confirmations;
+use super::transfer::Transfer;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,6 +79,9 @@ pub(super) struct Leader {
     pub(super) activated: Vec<(Zxid, ServerId)>,
     /// A reconfiguration ends this leadership.
     pub(super) dismissed: Option<Reason>,
+    pub(super) transfer: Option<Box<Transfer>>,
+    /// The leader before it has named it, and there was no election.
+    pub(super) is_designated: bool,
 }
 
 impl Leader {
@@ -111,6 +116,8 @@ impl Leader {
             lease: Lease::new(),
             activated: Vec::new(),
             dismissed: None,
+            transfer: None,
+            is_designated: false,
         }
     }
 
@@ -148,7 +155,8 @@ impl Leader {
             return None;
         }
         let is_established = self.phase == LeaderPhase::Broadcasting;
-        Some(self.ping_at_ms.min(if is_established { self.lease.due_ms } else { self.phase_began_ms + core.timing.init_limit_ms() + 1 }))
+        let due_ms = if is_established { self.lease.due_ms } else { self.phase_began_ms + core.timing.init_limit_ms() + 1 };
+        Some(due_ms.min(self.ping_at_ms).min(self.transfer.as_ref().map_or(i64::MAX, |transfer| transfer.ends_ms())))
     }
 
     pub(super) fn enter(&mut self, phase: LeaderPhase) {
@@ -157,21 +165,26 @@ impl Leader {
     }
 
     /// Voters may change their votes after this leader's election, before they begin to follow: a better vote came. When too many have done
-    /// so for a quorum, this leader steps down at once.
-    pub(super) fn notified(&mut self, from: ServerId, notification: &Notification, core: &Core) -> Result<(), Reason> {
+    /// so for a quorum, this leader steps down at once. So does a designated one when too many were not told of it, and hold an election.
+    pub(super) fn notified(&mut self, from: ServerId, notification: &Notification, core: &Core, now_ms: i64) -> Result<(), Reason> {
         if notification.state == ServerState::Looking && notification.vote.leader == from {
             self.candidates.insert(from, notification.vote.peer_epoch);
         }
-        let is_of_this_round = notification.state == ServerState::Looking && notification.election_epoch == core.vote_round;
-        if self.phase != LeaderPhase::Collecting || self.had_quorum || !is_of_this_round {
+        let counts = notification.state == ServerState::Looking && (self.is_designated || notification.election_epoch == core.vote_round);
+        if self.phase != LeaderPhase::Collecting || self.had_quorum || !counts {
             return Ok(());
         }
-        if notification.vote.leader == core.own {
+        if notification.vote.leader == core.own && !self.is_designated {
             self.backs_other.remove(&from);
         } else {
             self.backs_other.insert(from);
         }
-        let may_come = core.membership.participants().difference(&self.backs_other).copied().collect();
+        let mut may_come: BTreeSet<ServerId> = core.membership.participants().difference(&self.backs_other).copied().collect();
+        if self.is_designated {
+            // Those that were told come at once, unless they have failed since.
+            let is_late = now_ms - self.phase_began_ms > REFUSAL_LIMIT_MS;
+            may_come.retain(|sid| *sid == core.own || !(is_late || core.unreachable.contains(sid)));
+        }
         if core.membership.contains_quorum(&may_come) { Ok(()) } else { Err(Reason::QuorumNeverCame) }
     }
 
@@ -235,7 +248,11 @@ impl Leader {
         if core.trust.doubt == Some(Doubt::OtherHistory) {
             return Err(Reason::Doubt);
         }
-        self.dismissed.map_or(Ok(()), Err)
+        match self.dismissed {
+            Some(reason) => Err(reason),
+            None if self.transfer.is_some() => self.pursue_transfer(core, outputs),
+            None => Ok(()),
+        }
     }
 
     fn handle_any(&mut self, input: Input, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {

@@ -24,7 +24,7 @@ use super::observer_master::ObserverMaster;
 use super::output::{NetworkOp, Output, Reason, SyncMode};
 use super::packet::{Packet, SessionPacket, SessionPacketKind};
 use super::ping_answers::PingAnswers;
-use super::signal::Signal;
+use super::signal::{Signal, SignalKind};
 use super::suspicion::LeaderMonitor;
 use crate::ids::{Epoch, ServerId, Zxid};
 
@@ -268,6 +268,12 @@ impl Learner {
                 self.check_silence(core, outputs)
             }
             Input::InstallationRefused(_) => Err(Reason::LeaderMisbehaved),
+            Input::Leaving => {
+                if self.has_promised() {
+                    self.tell_willingness(core, outputs);
+                }
+                Ok(())
+            }
             other => {
                 if let Some(master) = self.observer_master() {
                     master.handle(other, core, now_ms, outputs);
@@ -356,7 +362,11 @@ impl Learner {
             }
             Packet::Unknown { type_code, data, .. } => {
                 // Other unknown packets are from a later release.
-                if let Some(grant) = Signal::of_packet(type_code, data).and_then(|signal| self.heartbeat(signal, core, outputs)) {
+                let Some(signal) = Signal::of_packet(type_code, data) else { return Ok(()) };
+                if let SignalKind::HandOver(successor) = signal.kind {
+                    return Err(Reason::HandedOver { successor });
+                }
+                if let Some(grant) = self.heartbeat(signal, core, outputs) {
                     self.send(grant.packet(), outputs);
                 }
                 Ok(())

@@ -113,6 +113,7 @@ impl Learner {
             self.tell_end(core, outputs);
         }
         self.say_hello(core, outputs);
+        self.tell_willingness(core, outputs);
         self.send(Packet::AckEpoch { last_zxid, current_epoch }, outputs);
         outputs.push(Output::Role(RoleChange::Discovered { epoch: self.epoch, took_ms: self.now_ms - self.began_ms }));
         self.began_ms = self.now_ms;

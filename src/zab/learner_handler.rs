@@ -97,6 +97,8 @@ pub(super) struct LearnerHandler {
     pub(super) packets: PacketCounts,
     /// `None` unless it takes part in fast failover.
     pub(super) heartbeats: Option<Box<Heartbeats>>,
+    /// Whether it would lead; `None` if it does not know transfers.
+    pub(super) is_willing: Option<bool>,
 }
 
 /// PINGs closer together than this, ms, are recorded as one.
@@ -128,6 +130,7 @@ impl LearnerHandler {
             followed_ms: now_ms,
             packets: PacketCounts::default(),
             heartbeats: None,
+            is_willing: None,
         }
     }
 

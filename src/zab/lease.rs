@@ -207,6 +207,7 @@ impl Leader {
         let Some(handler) = self.learners.get_mut(&link).filter(|_| signal.epoch == self.epoch) else { return };
         match (signal.kind, &mut handler.heartbeats) {
             (SignalKind::Hello, None) if core.timing.leader_timeout_ms > 0 => handler.heartbeats = Some(Box::default()),
+            (SignalKind::Willing(is_willing), _) => handler.is_willing = Some(is_willing),
             (SignalKind::Grant(window_ms), Some(heartbeats)) if self.phase == LeaderPhase::Broadcasting => {
                 heartbeats.granted(signal.stamp_ms, window_ms, self.now_ms);
                 self.count_grants(core, outputs);

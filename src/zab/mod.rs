@@ -55,6 +55,7 @@ mod sync_confirmation;
 mod synchronization;
 mod timing;
 mod traffic;
+mod transfer;
 #[allow(clippy::module_inception)]
 mod zab;
 
@@ -80,4 +81,5 @@ pub use signal::{Signal, SignalKind};
 pub use synchronization::{Offer, Plan, choose};
 pub use timing::Timing;
 pub use traffic::{ObserverTraffic, PacketCounts};
+pub use transfer::{TRANSFER_LIMIT_MS, TransferRefusal};
 pub use zab::Zab;

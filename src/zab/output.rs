@@ -13,6 +13,7 @@ use super::membership::Configuration;
 use super::notification::{Notification, ServerState};
 use super::packet::{Packet, SessionPacket};
 use super::signal::Signal;
+use super::transfer::TransferRefusal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// How a learner was brought up to date.
@@ -64,6 +65,11 @@ pub enum Reason {
     Doubt,
     /// The leader has another history.
     OtherHistory,
+    /// The leader was asked to hand over. There is no election.
+    HandedOver {
+        /// The next leader.
+        successor: ServerId,
+    },
 }
 
 /// A change of role, for the replica and for the log. Durations in ms.
@@ -224,7 +230,7 @@ pub enum ConfigurationChange {
     Activated(Box<Configuration>),
 }
 
-/// Work of fast failover. While `Timing::leader_timeout_ms` is 0 there are only the signals of a dispute about digests.
+/// Work of fast failover. While `Timing::leader_timeout_ms` is 0 there is only what transfers and disputes about digests need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailoverOp {
     /// Send a signal to a peer's election port, or drop it if that is not possible now.
@@ -271,6 +277,8 @@ pub enum FailoverEvent {
     Withdrawn,
     /// A quorum shares the suspicion.
     Confirmed,
+    /// The answer to `Input::TransferLeader` if the leader stays.
+    TransferRefused(TransferRefusal),
 }
 
 /// One effect. The first four groups are for the disk, the network and the server; the others are for the replica.

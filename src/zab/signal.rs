@@ -1,4 +1,4 @@
-//! Signals, which only Paddock servers exchange, and their encoding (docs/protocol/quorum.md §7.5, §17).
+//! Signals, which only Paddock servers exchange, and their encoding (docs/protocol/quorum.md §7.5, §7.6, §17).
 //!
 //! Each names the epoch that it concerns. Any may be lost, repeated or late. A stamp is a time of the asking server's clock, which the answer
 //! repeats: no server compares the clocks of two hosts.
@@ -7,6 +7,7 @@ use bytes::{Buf, BufMut, Bytes};
 
 use super::dispute::{Difference, TreeDigest};
 use super::packet::Packet;
+use super::transfer::TransferRefusal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Type of the packet on the quorum port. On the election port it takes the place of a server's state: servers that do not know a state
@@ -66,6 +67,14 @@ pub enum SignalKind {
     Differs(Difference),
     /// A quorum differs in this way.
     Upheld(Difference),
+    /// A learner tells its leader that it knows transfers, and whether it would lead.
+    Willing(bool),
+    /// A member asks the leader to hand over to this server, or to any.
+    Transfer(Option<ServerId>),
+    /// The answer if the leader stays.
+    Refused(TransferRefusal),
+    /// The last packet of a leader: it has given up its lease, and this server leads next.
+    HandOver(ServerId),
 }
 
 /// Bit of a value that says that its low half is a fingerprint.
@@ -105,6 +114,11 @@ impl Signal {
             8 => SignalKind::Tree(digest),
             9 => SignalKind::Differs(Difference { own: digest, leader: stamp_ms as u64 }),
             10 => SignalKind::Upheld(Difference { own: digest, leader: stamp_ms as u64 }),
+            11 => SignalKind::Willing(value != 0),
+            12 => SignalKind::Transfer(Some(ServerId(value))),
+            13 => SignalKind::Transfer(None),
+            14 => SignalKind::Refused(TransferRefusal::of_number(value)?),
+            15 => SignalKind::HandOver(ServerId(value)),
             _ => return None,
         };
         Some(Self { kind, epoch, stamp_ms })
@@ -125,6 +139,11 @@ impl Signal {
             SignalKind::Tree(digest) => (8, digest.value as i64, digest.zxid),
             SignalKind::Differs(Difference { own, .. }) => (9, own.value as i64, own.zxid),
             SignalKind::Upheld(Difference { own, .. }) => (10, own.value as i64, own.zxid),
+            SignalKind::Willing(is_willing) => (11, is_willing.into(), Zxid::ZERO),
+            SignalKind::Transfer(Some(successor)) => (12, successor.0, Zxid::ZERO),
+            SignalKind::Transfer(None) => (13, 0, Zxid::ZERO),
+            SignalKind::Refused(refusal) => (14, refusal as i64, Zxid::ZERO),
+            SignalKind::HandOver(successor) => (15, successor.0, Zxid::ZERO),
         };
         let mut bytes = [0; SIGNAL_BYTES];
         let mut out = bytes.as_mut_slice();
@@ -148,7 +167,7 @@ impl Signal {
 #[cfg(test)]
 mod tests {
     use super::super::{Notification, NotificationError};
-    use super::SignalKind::{Agree, Common, Differs, Ends, Grant, Heartbeat, Hello, OtherHistory, PreVote, Tree, Upheld};
+    use super::SignalKind::*;
     use super::*;
 
     #[test]
@@ -162,7 +181,10 @@ mod tests {
             OtherHistory { is_established: true },
         ];
         let difference = Difference { own: digest, leader: 1 << 40 };
-        for kind in of_failover.into_iter().chain(of_histories).chain([Tree(digest), Differs(difference), Upheld(difference)]) {
+        let of_disputes = [Tree(digest), Differs(difference), Upheld(difference)];
+        let of_transfers = [Willing(true), Willing(false), Transfer(None), Transfer(Some(ServerId(0))), HandOver(ServerId(2))];
+        let refusals = (0..=TransferRefusal::Behind as i64).map(|number| Refused(TransferRefusal::of_number(number).expect("no gaps")));
+        for kind in of_failover.into_iter().chain(of_histories).chain(of_disputes).chain(of_transfers).chain(refusals) {
             let signal = Signal { kind, epoch: Epoch(7), stamp_ms: 1 << 40 };
             let bytes = signal.encode();
             assert_eq!(Signal::decode(&bytes), Some(signal));

@@ -30,6 +30,7 @@ use super::restore_point::RestorePoint;
 use super::signal::{Signal, SignalKind};
 use super::timing::Timing;
 use super::traffic::{ObserverTraffic, PacketCounts};
+use super::transfer::TransferRefusal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Maximum age of a vote for a later round, ms, to count in the election that begins when this server loses its leader: its sender lost the
@@ -41,7 +42,7 @@ enum ZabRole {
     /// Between two roles, until no write is in flight and this time has come.
     Pausing {
         until_ms: i64,
-        /// The leader that a reconfiguration named: there is no election.
+        /// The leader that a reconfiguration or a transfer named: there is no election.
         designated: Option<ServerId>,
     },
     Looking(Election),
@@ -105,6 +106,7 @@ impl Zab {
             }
             Input::DigestDiffers(own) => self.digest_differs(own, now_ms, outputs),
             Input::GiveUp => self.give_up(now_ms),
+            Input::TransferLeader(to) => self.transfer(to, now_ms, outputs),
             input => self.dispatch(input, now_ms, outputs),
         };
         if let Err(reason) = result {
@@ -234,6 +236,19 @@ impl Zab {
         self.core.accepted_epoch = self.core.accepted_epoch.max(accepted);
     }
 
+    #[cold]
+    fn transfer(&mut self, to: Option<ServerId>, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        match &mut self.role {
+            ZabRole::Leading(leader) => {
+                leader.now_ms = now_ms;
+                return leader.transfer(to, self.core.own, &self.core, outputs);
+            }
+            ZabRole::Learning(learner) => learner.ask_for_transfer(to, outputs),
+            _ => TransferRefusal::NoLeader.report(outputs),
+        }
+        Ok(())
+    }
+
     // Doubts.
 
     /// Notes the digest of the applied state, after it has changed.
@@ -337,7 +352,7 @@ impl Zab {
                 }
                 let result = match &mut self.role {
                     ZabRole::Learning(learner) => learner.notified(from, &notification, core),
-                    ZabRole::Leading(leader) if is_participant => leader.notified(from, &notification, core),
+                    ZabRole::Leading(leader) if is_participant => leader.notified(from, &notification, core, now_ms),
                     _ => Ok(()),
                 };
                 if is_participant && notification.state == ServerState::Looking && notification.election_epoch > core.vote_round {
@@ -367,13 +382,25 @@ impl Zab {
             }
             return Ok(());
         }
-        match (self.learner_link(from), &mut self.role) {
-            (Some(link), ZabRole::Leading(leader)) => {
+        match (signal.kind, self.learner_link(from), &mut self.role) {
+            (SignalKind::Transfer(to), _, ZabRole::Leading(leader))
+                if signal.epoch == leader.epoch && self.core.membership.is_member(from) =>
+            {
+                leader.now_ms = now_ms;
+                leader.transfer(to, from, &self.core, outputs)
+            }
+            (SignalKind::Refused(refusal), _, ZabRole::Learning(learner))
+                if signal.epoch == learner.epoch() && from == learner.leader() =>
+            {
+                refusal.report(outputs);
+                Ok(())
+            }
+            (_, Some(link), ZabRole::Leading(leader)) => {
                 leader.now_ms = now_ms;
                 leader.signalled(link, signal, &self.core, outputs);
                 Ok(())
             }
-            (_, ZabRole::Learning(learner)) => {
+            (_, _, ZabRole::Learning(learner)) => {
                 learner.now_ms = now_ms;
                 learner.signalled(from, signal, &self.core, outputs)
             }
@@ -416,7 +443,11 @@ impl Zab {
         self.core.state = ServerState::Looking;
         let had_lease = self.lease_until_ms() != UNLIMITED;
         self.missed.retain(|_, (came_ms, _)| now_ms - *came_ms <= MISSED_MS);
-        let designated = if let Reason::Reconfigured { designated } = reason { designated } else { None };
+        let designated = match reason {
+            Reason::Reconfigured { designated } => designated,
+            Reason::HandedOver { successor } => self.core.designate(successor),
+            _ => None,
+        };
         let is_urgent = self.core.is_participant() || designated.is_some();
         let delay_ms = if is_urgent { 0 } else { self.core.timing.observer_delay_max_ms };
         // A role that failed is not tried again at once: a leader that refuses a history would do so each time, in a busy loop.
@@ -449,8 +480,9 @@ impl Zab {
             self.core.unreachable.insert(learner.leader());
             outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::Confirmed)));
         }
-        // A leader that closes the link or commits another role for this server has stopped counting the grant.
-        if matches!(reason, Reason::LeaderLost | Reason::Reconfigured { .. }) { i64::MIN } else { learner.monitor.granted_until_ms }
+        // A leader that closes the link, hands over or commits another role for this server has stopped counting the grant.
+        let is_released = matches!(reason, Reason::LeaderLost | Reason::HandedOver { .. } | Reason::Reconfigured { .. });
+        if is_released { i64::MIN } else { learner.monitor.granted_until_ms }
     }
 
     fn leave(&mut self, outputs: &mut Vec<Output>) {
@@ -487,12 +519,13 @@ impl Zab {
         }
         self.core.tell_dispute(outputs);
         if let Some(leader) = designated {
-            return self.begin_designated_role(leader, now_ms, outputs);
+            self.begin_designated_role(leader, now_ms, outputs);
+        } else {
+            let own_vote = self.core.own_vote();
+            let (election, elected) = Election::begin(own_vote, now_ms, &mut self.core.election_context(), outputs);
+            self.role = ZabRole::Looking(election);
+            self.conclude_election(elected, now_ms, outputs);
         }
-        let own_vote = self.core.own_vote();
-        let (election, elected) = Election::begin(own_vote, now_ms, &mut self.core.election_context(), outputs);
-        self.role = ZabRole::Looking(election);
-        self.conclude_election(elected, now_ms, outputs);
         for (from, (_, notification)) in std::mem::take(&mut self.missed) {
             // A notification from before ends a role that has just begun only if it takes this server's vote.
             let has_doubt = self.core.trust.doubt.is_some();
@@ -516,12 +549,15 @@ impl Zab {
         self.begin_role(elected, took_ms, now_ms, outputs);
     }
 
-    /// A reconfiguration named the leader (`QuorumPeer.updateServerState`). If it does not lead, the role ends with an election.
+    /// A reconfiguration or a transfer named the leader (`QuorumPeer.updateServerState`). If it does not lead, the role ends with an election.
     fn begin_designated_role(&mut self, leader: ServerId, now_ms: i64, outputs: &mut Vec<Output>) {
         let core = &self.core;
         let vote = Vote { leader, zxid: core.last_zxid(), peer_epoch: core.current_epoch };
         let elected = Elected::new(vote, core.round, core.own, &core.membership);
         self.begin_role(elected, 0, now_ms, outputs);
+        if let ZabRole::Leading(leader) = &mut self.role {
+            leader.is_designated = true;
+        }
     }
 
     fn begin_role(&mut self, elected: Elected, took_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) {

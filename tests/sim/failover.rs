@@ -1,5 +1,8 @@
 //! Fast failover in the simulated world: signals, probes, the check of the lease, and scenarios with the default time limits.
 
+#[path = "transfer.rs"]
+mod transfer;
+
 use paddock::zab::{FailoverEvent, FailoverOp, Input, ServerState, SignalKind, Timing};
 
 use super::{Event, World};
@@ -31,9 +34,10 @@ impl World {
     }
 
     pub(super) fn failover(&mut self, node: usize, op: FailoverOp) {
-        let is_dispute =
-            matches!(op, FailoverOp::Signal { signal, .. } if matches!(signal.kind, SignalKind::Differs(_) | SignalKind::Upheld(_)));
-        assert!(is_dispute || self.timing_of(node).leader_timeout_ms > 0, "fast failover is off: {op:?}");
+        use SignalKind::{Differs, Refused, Transfer, Upheld};
+        let is_other_work = matches!(op, FailoverOp::Event(FailoverEvent::TransferRefused(_)))
+            || matches!(op, FailoverOp::Signal { signal, .. } if matches!(signal.kind, Differs(_) | Upheld(_) | Transfer(_) | Refused(_)));
+        assert!(is_other_work || self.timing_of(node).leader_timeout_ms > 0, "fast failover is off: {op:?}");
         match op {
             FailoverOp::Signal { to, signal } => {
                 let (from, to) = (self.nodes[node].id, to.0 as usize - 1);

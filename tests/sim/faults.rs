@@ -23,9 +23,11 @@ enum Fault {
     Break,
     SlowDisk,
     Snapshot,
+    /// A server is asked to move the leader to some server, or to any.
+    Transfer,
 }
 
-const ALL: [Fault; 12] = [
+const ALL: [Fault; 13] = [
     Fault::Crash,
     Fault::CrashLeader,
     Fault::CrashAll,
@@ -38,6 +40,7 @@ const ALL: [Fault; 12] = [
     Fault::Break,
     Fault::SlowDisk,
     Fault::Snapshot,
+    Fault::Transfer,
 ];
 
 /// The mixture of one run.
@@ -102,6 +105,7 @@ impl Faults {
             Fault::Break => world.break_stream(),
             Fault::SlowDisk => world.nodes[one].disk_max_ms = world.random.between(0, 300),
             Fault::Snapshot => world.own_snapshot(one),
+            Fault::Transfer => world.transfer_somewhere(&[one, leader]),
         }
         world.stop_one_of(&[one, leader]);
         world.harm_one_of(&[one, leader]);

@@ -37,6 +37,7 @@ fn report(metrics: &Metrics, event: FailoverEvent) {
             counters.paddock_leader_suspicions_withdrawn.inc();
             tracing::info!("the leader is heard again");
         }
+        FailoverEvent::TransferRefused(refusal) => tracing::info!(?refusal, "the leader does not hand over"),
         FailoverEvent::Confirmed => counters.paddock_leader_suspicions_confirmed.inc(),
     }
 }

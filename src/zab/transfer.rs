@@ -1,0 +1,221 @@
+//! Planned change of the leader (docs/protocol/quorum.md §7.6).
+//!
+//! ```text
+//!  any member:  an operator asks ─► TRANSFER to the leader
+//!  leader:      PING ─► a quorum has answered, and the successor has acked what was proposed before ─► HANDOVER to all; the role ends
+//!  all:         no election: the successor leads, and discovery begins
+//! ```
+//! Proposals go on until the role ends. HANDOVER follows the last of them on each link, so the successor has the whole history, and no log is
+//! truncated. Discovery compares the histories as always: a lost signal costs an election, and no write.
+
+use super::core::Core;
+use super::leader::{Leader, LeaderPhase};
+use super::learner::Learner;
+use super::learner_handler::{LearnerHandler, Stage};
+use super::output::{FailoverEvent, FailoverOp, Output, Reason};
+use super::signal::{Signal, SignalKind};
+use crate::ids::{ServerId, Zxid};
+
+/// Time for the successor and a quorum to answer, ms. The ensemble would stand still for as long as the successor is behind.
+pub const TRANSFER_LIMIT_MS: i64 = 1000;
+
+/// Why the leader stays. The numbers are those of the signal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransferRefusal {
+    /// The server that was asked serves under no leader.
+    NoLeader = 0,
+    /// There is no ensemble.
+    Standalone = 1,
+    /// The leader is a ZooKeeper server.
+    ForeignLeader = 2,
+    /// Another transfer or a reconfiguration is in progress.
+    Busy = 3,
+    /// The successor is no member.
+    Unknown = 4,
+    /// The successor has no vote.
+    Observer = 5,
+    /// The successor has the weight 0.
+    NoWeight = 6,
+    /// The successor does not follow this leader.
+    Absent = 7,
+    /// The successor is a ZooKeeper server, or of a release without transfers.
+    Unaware = 8,
+    /// The successor is about to stop.
+    Leaving = 9,
+    /// None was named, and no follower can lead.
+    NoCandidate = 10,
+    /// The followers that know transfers are no quorum. The others would elect a leader of their own.
+    NoQuorum = 11,
+    /// The successor or a quorum has not answered in time.
+    Behind = 12,
+}
+
+impl TransferRefusal {
+    pub(super) fn of_number(number: i64) -> Option<Self> {
+        use TransferRefusal::*;
+        [NoLeader, Standalone, ForeignLeader, Busy, Unknown, Observer, NoWeight, Absent, Unaware, Leaving, NoCandidate, NoQuorum, Behind]
+            .into_iter()
+            .find(|refusal| *refusal as i64 == number)
+    }
+
+    /// Tells the driver of this server.
+    pub(super) fn report(self, outputs: &mut Vec<Output>) {
+        outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::TransferRefused(self))));
+    }
+}
+
+/// A transfer that waits for the successor.
+#[derive(Debug)]
+pub(super) struct Transfer {
+    /// `None`: the first follower that is ready.
+    to: Option<ServerId>,
+    asker: ServerId,
+    began_ms: i64,
+    /// The newest proposal at the beginning.
+    until: Zxid,
+    /// The number of the first PING since then, for each follower.
+    pings: Vec<(ServerId, u64)>,
+}
+
+impl Transfer {
+    /// When it is given up.
+    pub(super) fn ends_ms(&self) -> i64 {
+        self.began_ms + TRANSFER_LIMIT_MS
+    }
+
+    fn has_answered(&self, handler: &LearnerHandler) -> bool {
+        self.pings.iter().any(|&(sid, count)| handler.sid == Some(sid) && handler.pong_count >= count)
+    }
+
+    fn has_caught_up(&self, handler: &LearnerHandler) -> bool {
+        self.has_answered(handler) && (handler.acked >= self.until || handler.due.is_none())
+    }
+}
+
+impl Leader {
+    /// Begins a transfer, or tells `asker` why not.
+    #[cold]
+    pub(super) fn transfer(&mut self, to: Option<ServerId>, asker: ServerId, core: &Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        let checked = if self.transfer.is_some() { Err(TransferRefusal::Busy) } else { self.candidates_for(to, core) };
+        if let Err(refusal) = checked {
+            self.refuse_transfer(refusal, asker, core, outputs);
+            return Ok(());
+        }
+        let pings = self.aware_followers().map(|(sid, handler)| (sid, handler.ping_count + 1)).collect();
+        self.transfer = Some(Box::new(Transfer { to, asker, began_ms: self.now_ms, until: self.last_proposed, pings }));
+        self.ping(outputs);
+        self.pursue_transfer(core, outputs)
+    }
+
+    /// Hands over if the successor is ready, or gives up.
+    #[cold]
+    pub(super) fn pursue_transfer(&mut self, core: &Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        let Some(transfer) = self.transfer.take() else { return Ok(()) };
+        match self.candidates_for(transfer.to, core).map(|candidates| self.ready(&candidates, &transfer, core)) {
+            Ok(Some(successor)) => return Err(self.hand_over(successor, outputs)),
+            Ok(None) if self.now_ms < transfer.ends_ms() => self.transfer = Some(transfer),
+            Ok(None) => self.refuse_transfer(TransferRefusal::Behind, transfer.asker, core, outputs),
+            Err(refusal) => self.refuse_transfer(refusal, transfer.asker, core, outputs),
+        }
+        Ok(())
+    }
+
+    fn aware_followers(&self) -> impl Iterator<Item = (ServerId, &LearnerHandler)> {
+        let aware = self.learners.values().filter(|handler| handler.is_in_sync() && handler.is_willing.is_some());
+        aware.filter_map(|handler| Some((handler.sid?, handler)))
+    }
+
+    /// The servers that may become the successor.
+    fn candidates_for(&self, to: Option<ServerId>, core: &Core) -> Result<Vec<ServerId>, TransferRefusal> {
+        if core.is_standalone {
+            return Err(TransferRefusal::Standalone);
+        }
+        if self.phase != LeaderPhase::Broadcasting {
+            return Err(TransferRefusal::NoLeader);
+        }
+        if core.membership.is_changing() {
+            return Err(TransferRefusal::Busy);
+        }
+        let candidates: Vec<ServerId> = match to {
+            Some(sid) => self.check_successor(sid, core).map(|()| vec![sid])?,
+            None => self.aware_followers().map(|(sid, _)| sid).filter(|&sid| self.check_successor(sid, core).is_ok()).collect(),
+        };
+        if candidates.is_empty() {
+            return Err(TransferRefusal::NoCandidate);
+        }
+        let aware = self.aware_followers().map(|(sid, _)| sid).chain([core.own]).collect();
+        if core.membership.contains_quorum(&aware) { Ok(candidates) } else { Err(TransferRefusal::NoQuorum) }
+    }
+
+    fn check_successor(&self, sid: ServerId, core: &Core) -> Result<(), TransferRefusal> {
+        let members = &core.membership;
+        let follower = self.learners.values().find(|handler| handler.sid == Some(sid) && handler.is_in_sync());
+        match follower.map(|handler| handler.is_willing) {
+            _ if !members.is_member(sid) => Err(TransferRefusal::Unknown),
+            _ if !members.is_participant(sid) => Err(TransferRefusal::Observer),
+            _ if members.committed().verifier.weight(sid) == 0 => Err(TransferRefusal::NoWeight),
+            _ if sid == core.own => Ok(()),
+            None => Err(TransferRefusal::Absent),
+            Some(None) => Err(TransferRefusal::Unaware),
+            Some(Some(false)) => Err(TransferRefusal::Leaving),
+            Some(Some(true)) => Ok(()),
+        }
+    }
+
+    /// The candidate with the longest history among those that are ready.
+    fn ready(&self, candidates: &[ServerId], transfer: &Transfer, core: &Core) -> Option<ServerId> {
+        let answered = self.aware_followers().filter(|(_, handler)| transfer.has_answered(handler));
+        if !core.membership.contains_quorum(&answered.map(|(sid, _)| sid).chain([core.own]).collect()) {
+            return None;
+        }
+        let ready = self.aware_followers().filter(|(_, handler)| transfer.has_caught_up(handler));
+        let ready = ready.map(|(sid, handler)| (handler.acked, sid)).chain([(Zxid::ZERO, core.own)]);
+        ready.filter(|(_, sid)| candidates.contains(sid)).max().map(|(_, sid)| sid)
+    }
+
+    fn hand_over(&mut self, successor: ServerId, outputs: &mut Vec<Output>) -> Reason {
+        // First, since the signal frees a follower from its grant.
+        self.lease.give_up(outputs);
+        for handler in self.learners.values().filter(|handler| handler.stage == Stage::Synced && handler.is_willing.is_some()) {
+            handler.signal(SignalKind::HandOver(successor), self.epoch, outputs);
+        }
+        Reason::HandedOver { successor }
+    }
+
+    fn refuse_transfer(&self, refusal: TransferRefusal, asker: ServerId, core: &Core, outputs: &mut Vec<Output>) {
+        if asker == core.own {
+            refusal.report(outputs);
+        } else {
+            outputs.push(Output::Failover(FailoverOp::Signal { to: asker, signal: Signal::new(SignalKind::Refused(refusal), self.epoch) }));
+        }
+    }
+}
+
+impl Learner {
+    /// Tells a Paddock leader that this server knows transfers, and whether it would lead. Earlier releases ignore the packet.
+    pub(super) fn tell_willingness(&self, core: &Core, outputs: &mut Vec<Output>) {
+        if self.is_paddock && self.master.is_none() {
+            self.send(Signal::new(SignalKind::Willing(!core.is_leaving), self.epoch).packet(), outputs);
+        }
+    }
+
+    /// Passes an operator's request on. It takes the election port, since an observer may have no other link to the leader.
+    pub(super) fn ask_for_transfer(&self, to: Option<ServerId>, outputs: &mut Vec<Output>) {
+        if !self.is_serving() {
+            TransferRefusal::NoLeader.report(outputs);
+        } else if !self.is_paddock && self.master.is_none() {
+            TransferRefusal::ForeignLeader.report(outputs);
+        } else {
+            outputs
+                .push(Output::Failover(FailoverOp::Signal { to: self.leader, signal: Signal::new(SignalKind::Transfer(to), self.epoch) }));
+        }
+    }
+}
+
+impl Core {
+    /// The next leader, if this server may go to it without an election. A follower does not name its leader to an observer, which would not
+    /// notice if the transfer had failed.
+    pub(super) fn designate(&self, successor: ServerId) -> Option<ServerId> {
+        (self.membership.is_participant(successor) && !self.is_behind_followers()).then_some(successor)
+    }
+}
