@@ -6,7 +6,8 @@
 //! up to 1:3, and 2:1) · `java 2` (speaks as a Java server) · `memory 0` (delivered txns kept for learners) · `start 1 2` · `run` (messages
 //! arrive and disks write until nothing happens) · `hold 1`, `write 1`, `release 1` (its disk stands still;
 //! does one thing; goes on) · `propose 1 3` (three txns) ·
-//! `sync 1` · `time 200` (ms pass) · `cut 1 2`, `heal` · `break 1 2` (their stream) · `kill 1` · `shutdown 1`.
+//! `sync 1` · `time 200` (ms pass) · `cut 1 2`, `heal` · `break 1 2` (their stream) · `kill 1` · `shutdown 1` ·
+//! `transfer 3 1` (3 is asked to hand over to 1).
 //! A zxid is written epoch:counter.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -98,6 +99,8 @@ fn packet(packet: &Packet) -> String {
         Packet::Unknown { data: Some(data), .. } => match Signal::decode(data).map(|signal| signal.kind) {
             Some(SignalKind::Ends { floor, .. }) => format!("signal: can compare from {}", z(floor)),
             Some(SignalKind::Common { zxid, .. }) => format!("signal: compare {}", z(zxid)),
+            Some(SignalKind::Willing(true)) => "signal: would lead".to_owned(),
+            Some(SignalKind::HandOver(successor)) => format!("signal: hand over to {successor}"),
             other => format!("signal: {other:?}"),
         },
         other => format!("{other:?}"),
@@ -132,6 +135,7 @@ impl Cluster {
                 let sync = SyncId(self.next_sync);
                 self.input(number(1), Input::Sync { sync, from: None });
             }
+            "transfer" => self.input(number(1), Input::TransferLeader(Some(ServerId(number(2))))),
             "time" => self.pass(number(1)),
             "cut" => self.cut.extend([(number(1), number(2)), (number(2), number(1))]),
             "heal" => self.cut.clear(),
