@@ -28,8 +28,8 @@ pub(super) struct OutputQueue {
     is_writing: bool,
     /// The socket is full. The connection's task waits until it takes bytes again.
     is_blocked: bool,
-    /// A frame is inserted piece by piece: the last buffer waits behind it.
-    is_held: bool,
+    /// Number of reasons for which the last buffer waits: a frame is inserted piece by piece in front of it, or the connection is suspended.
+    holds: u8,
 }
 
 impl Default for OutputQueue {
@@ -48,7 +48,7 @@ impl OutputQueue {
     /// An empty queue that keeps a buffer of up to `kept_bytes` for the next frames.
     pub(super) fn keeping(kept_bytes: usize) -> Self {
         let (left_over, queued) = (VecDeque::new(), Vec::new());
-        Self { kept_bytes, left_over, left_over_bytes: 0, queued, spent_bytes: 0, is_writing: false, is_blocked: false, is_held: false }
+        Self { kept_bytes, left_over, left_over_bytes: 0, queued, spent_bytes: 0, is_writing: false, is_blocked: false, holds: 0 }
     }
 
     /// The buffer to append frames to.
@@ -83,7 +83,7 @@ impl OutputQueue {
 
     /// Whether everything is written.
     pub(super) fn is_idle(&self) -> bool {
-        self.len() == 0 && !self.is_writing && !self.is_held
+        self.len() == 0 && !self.is_writing && self.holds == 0
     }
 
     /// Takes the next bytes to write. `None` when there are none, another thread is writing, or the socket is full.
@@ -101,7 +101,7 @@ impl OutputQueue {
             self.left_over_bytes -= bytes.len();
             return Some(bytes);
         }
-        (!self.queued.is_empty() && !self.is_held).then(|| self.take_queued())
+        (!self.queued.is_empty() && self.holds == 0).then(|| self.take_queued())
     }
 
     /// Takes the last buffer, without much unused memory behind it.
@@ -115,7 +115,7 @@ impl OutputQueue {
 
     /// Begins a new buffer if the last one is full: a buffer that grows without limit takes up to twice the memory of its content.
     pub(super) fn seal(&mut self) {
-        if self.queued.len() >= SEALED_BYTES && !self.is_held {
+        if self.queued.len() >= SEALED_BYTES && self.holds == 0 {
             let sealed = self.take_queued();
             self.insert(sealed);
         }
@@ -123,9 +123,11 @@ impl OutputQueue {
 
     /// Holds back the frames that are queued from now on, until [`Self::release`].
     pub(super) fn hold(&mut self) {
-        let sealed = self.take_queued();
-        self.insert(sealed);
-        self.is_held = true;
+        if self.holds == 0 {
+            let sealed = self.take_queued();
+            self.insert(sealed);
+        }
+        self.holds += 1;
     }
 
     /// Adds bytes in front of the last buffer.
@@ -141,9 +143,9 @@ impl OutputQueue {
         self.left_over_bytes
     }
 
-    /// The inserted frame is complete.
+    /// Ends one [`Self::hold`].
     pub(super) fn release(&mut self) {
-        self.is_held = false;
+        self.holds -= 1;
     }
 
     /// Puts back the rest after a write. Returns the next bytes to write; `None` when the thread is done.

@@ -87,6 +87,8 @@ pub(super) struct State {
     pub(super) stats: ConnectionStats,
     /// Changed only by [`State::pause`] and [`Connection::resume`].
     pub(super) pause: Option<Pause>,
+    /// See [`Connection::suspend`].
+    pub(super) is_suspended: bool,
     /// Time of the last bytes from the client, ms of the monotonic clock.
     pub(super) heard_ms: i64,
     /// Bytes read per namespace.
@@ -130,6 +132,7 @@ impl Connection {
             is_secure: false,
             stats: ConnectionStats::new(established_ms),
             pause: None,
+            is_suspended: false,
             heard_ms: 0,
             namespaces: Namespaces::new(Direction::Read),
             has_left: false,
@@ -213,11 +216,11 @@ impl Connection {
         self.wake.notify_one();
     }
 
-    /// This server stops serving clients: closes the connection if it has a session or is opening one. If true, the caller calls
-    /// [`Self::leave`] next.
+    /// This server stops serving clients: closes the connection if it has a session or is opening one, unless it is suspended. If true,
+    /// the caller calls [`Self::leave`] next.
     pub fn end_service(&self) -> bool {
         let mut state = self.state.lock();
-        if !matches!(state.phase, Phase::Connecting | Phase::Open) {
+        if state.is_suspended || !matches!(state.phase, Phase::Connecting | Phase::Open) {
             return false;
         }
         state.phase = Phase::Closed;

@@ -10,12 +10,13 @@
 //! | its session, with requests behind the handshake | `Input`, `Wake` | [`Pause::Handshake`] | the replica's thread (`opened`) |
 //! | its pending requests | `Wake` | [`Pause::Backlog`] | the thread that applies the last write (`complete_write`) |
 //! | its unsent replies | `Wake` | [`Pause::Backlog`] | the thread that writes the last byte (`written`) |
+//! | the next leader | `Wake` | [`Pause::Backlog`] | the replica's thread (`unsuspend`) |
 //! | a fetch, or a streamed reply | `Wake` | [`Pause::Disk`] | the cache thread or a fetch thread (`end_disk_wait`) |
 //!
 //! A thread that closes the connection wakes it whatever it waits for. A pause begins and ends under the lock of the connection's state,
 //! so no wake-up is lost between the decision to wait and the wait.
 
-use super::connection::{Connection, State};
+use super::connection::{Connection, Phase, State};
 
 /// The reason for a pause.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,6 +40,7 @@ impl State {
     /// Whether nothing is read from the client until a pause ends.
     pub(super) fn must_wait(&self) -> bool {
         !self.has_room()
+            || self.is_suspended
             || match self.pause {
                 Some(Pause::Disk) => true,
                 Some(Pause::Backlog) => !self.pending.is_empty(),
@@ -48,6 +50,30 @@ impl State {
 }
 
 impl Connection {
+    /// Lets an open connection wait through a change of leader: no request is executed, and nothing that is queued from now on is sent. It may
+    /// reflect txns that are never committed. False if the connection is not open; it is closed then, and the caller calls [`Self::leave`].
+    pub fn suspend(&self) -> bool {
+        let mut state = self.state.lock();
+        if !std::mem::replace(&mut state.is_suspended, true) {
+            state.output.hold();
+        }
+        if state.phase != Phase::Open {
+            state.phase = Phase::Closed;
+            self.wake.notify_one();
+        }
+        state.phase == Phase::Open
+    }
+
+    /// Ends [`Self::suspend`]. The caller calls [`Self::flush`] next.
+    pub fn unsuspend(&self) {
+        let mut state = self.state.lock();
+        if state.phase != Phase::Closed && std::mem::take(&mut state.is_suspended) {
+            state.output.release();
+            state.pause.take_if(|pause| *pause == Pause::Backlog);
+            self.wake.notify_one();
+        }
+    }
+
     /// Ends the pause and wakes the task, if the pause has this reason.
     pub(super) fn resume(&self, state: &mut State, reason: Pause) {
         if state.pause == Some(reason) {

@@ -243,6 +243,9 @@ impl Connection {
 
     fn cut_requests<'a>(&'a self, state: &mut State, turn: &mut Turn<'a>, bytes: &[u8]) -> Handled {
         let mut used = 0;
+        if state.is_suspended {
+            return Handled { used, next: Wait::Wake };
+        }
         while state.phase == Phase::Open && !state.has_final_request {
             match cut(&bytes[used..], self.context.settings.frame_bytes_max) {
                 Cut::Incomplete => return Handled { used, next: Wait::Input },
