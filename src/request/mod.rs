@@ -1,8 +1,10 @@
 //! Client requests: writes become txns, reads are answered from the applied tree. Pure: no network, disk or clock.
 
 pub mod auth;
+mod ceiling;
 mod child_order;
 pub mod decode;
+mod growth;
 pub mod needs;
 pub mod overlay;
 pub mod prepare;

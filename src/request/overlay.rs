@@ -9,10 +9,12 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
+use super::ceiling::PendingGrowth;
 use super::quota_check::{Growth, PendingUsage};
 use crate::ids::Zxid;
 use crate::tree::acl::AclList;
 use crate::tree::data_tree::{DataTree, listed_bytes};
+use crate::tree::footprint::{Footprint, pinned_bytes};
 use crate::tree::path::canonical;
 use crate::tree::stat::StatFields;
 
@@ -75,6 +77,7 @@ pub struct Overlay {
     digest: u64,
     undo: Option<Mark>,
     pub(super) usage: PendingUsage,
+    pub(super) growth: PendingGrowth,
 }
 
 /// A point to which pending changes can be taken back, until some are applied.
@@ -99,6 +102,7 @@ impl Overlay {
             digest,
             undo: None,
             usage: PendingUsage::default(),
+            growth: PendingGrowth::default(),
         }
     }
 
@@ -171,6 +175,24 @@ impl Overlay {
         self.usage.add(self.numbers().end - 1, quota, growth);
     }
 
+    /// The change that was added last brings this growth to the memory of the tree.
+    #[inline]
+    pub(super) fn count_growth(&mut self, growth: Footprint) {
+        if growth != Footprint::default() {
+            self.growth.add(self.numbers().end - 1, growth);
+        }
+    }
+
+    /// The memory of the znodes of an owner that pending changes create or change. A znode counts once for each change.
+    pub(super) fn ephemeral_footprint_of(&self, owner: i64) -> i64 {
+        let changes = self.owned.range((owner, 0)..=(owner, u64::MAX)).map(|&(_, number)| self.change(number));
+        changes.filter_map(|change| Some(pinned_bytes(change.path.len(), change.record.as_ref()?.data_len))).sum()
+    }
+
+    pub(super) fn is_in_multi(&self) -> bool {
+        self.undo.is_some()
+    }
+
     fn numbers(&self) -> std::ops::Range<u64> {
         self.first..self.first + self.changes.len() as u64
     }
@@ -204,7 +226,7 @@ impl Overlay {
 
     /// Begins a multi: the changes from here on can be undone.
     pub fn begin_multi(&mut self) {
-        self.undo = Some(self.mark());
+        (self.undo, self.growth.multi_reach) = (Some(self.mark()), None);
     }
 
     /// Keeps the changes of the multi.
@@ -233,6 +255,7 @@ impl Overlay {
             }
         }
         self.usage.keep_only(self.numbers());
+        self.growth.keep_only(self.numbers());
         self.digest = mark.digest;
     }
 
@@ -247,6 +270,7 @@ impl Overlay {
             }
         }
         self.usage.keep_only(self.numbers());
+        self.growth.keep_only(self.numbers());
         if self.changes.is_empty() {
             debug_assert!(self.newest.is_empty() && self.owned.is_empty() && self.listed_bytes.is_empty(), "an index outlives its changes");
             self.digest = tree_digest;

@@ -103,7 +103,7 @@ impl Prepare<'_> {
     /// Where Java meets a null, the whole request fails instead of one op.
     fn multi<'b>(&mut self, ops: Vec<Write<'b>>) -> Result<Body<'b>, ErrorCode> {
         self.overlay.begin_multi();
-        let count = ops.len();
+        let (count, growth_before) = (ops.len(), self.overlay.growth.sum());
         let mut bodies = Vec::with_capacity(count);
         for (index, op) in ops.into_iter().enumerate() {
             match self.write(op) {
@@ -113,6 +113,10 @@ impl Prepare<'_> {
                     return if error == ErrorCode::MARSHALLING_ERROR { Err(error) } else { Ok(failed_multi(count, index, error)) };
                 }
             }
+        }
+        if let Err(index) = self.admit_multi(growth_before, bodies.iter().map(|(_, body)| body)) {
+            self.overlay.undo_multi();
+            return Ok(failed_multi(count, index, ErrorCode::QUOTA_EXCEEDED));
         }
         self.overlay.keep_multi();
         Ok(Body::Multi(bodies))
@@ -159,7 +163,10 @@ impl Prepare<'_> {
         }
         let growth = Growth { znodes: 1, bytes: data.as_deref().map_or(0, <[u8]>::len) as i64 };
         self.check_quota(&path, growth)?;
-        let parent_c_version = self.note_created(&path[..parent_len], parent, &path, data.as_deref(), &acl, owner);
+        let node = self.new_record(&path, data.as_deref(), &acl, owner);
+        let memory = self.admit_create(&path, parent_len, &parent, &node)?;
+        let parent_c_version = self.note_created(&path[..parent_len], parent, &path, node);
+        self.overlay.count_growth(memory);
         self.note_usage(&path, growth);
         let (path, acl) = (Some(path), Some(acl));
         Ok(match op {
@@ -211,22 +218,25 @@ impl Prepare<'_> {
         })
     }
 
+    fn new_record(&self, path: &str, data: Option<&[u8]>, acl: &[Acl<'_>], owner: i64) -> Record {
+        let stat = StatFields::created(self.zxid.0, self.time_ms, owner);
+        Record {
+            stat,
+            child_count: 0,
+            acl: self.tree.acls().list_of(acl),
+            data_len: data.map_or(0, <[u8]>::len),
+            digest: (!path::is_excluded_from_digest(path)).then(|| node_digest(path, data, &stat)),
+        }
+    }
+
     /// Adds the new znode and the new stat of its parent to the overlay; returns the parent's new cversion.
-    fn note_created(&mut self, parent_path: &str, parent: Record, path: &str, data: Option<&[u8]>, acl: &[Acl<'_>], owner: i64) -> i32 {
+    fn note_created(&mut self, parent_path: &str, parent: Record, path: &str, node: Record) -> i32 {
         let zxid = self.zxid;
         let cversion = parent.stat.cversion.wrapping_add(1);
         let stat = StatFields { cversion, pzxid: zxid.0, ..parent.stat };
         let raised = if cversion > parent.stat.cversion { stat } else { parent.stat };
         let child_count = parent.child_count + 1;
         self.restate(parent_path, parent, raised, child_count);
-        let stat = StatFields::created(zxid.0, self.time_ms, owner);
-        let node = Record {
-            stat,
-            child_count: 0,
-            acl: self.tree.acls().list_of(acl),
-            data_len: data.map_or(0, <[u8]>::len),
-            digest: (!path::is_excluded_from_digest(path)).then(|| node_digest(path, data, &stat)),
-        };
         self.overlay.put(zxid, path, None, Some(node));
         cversion
     }
@@ -257,6 +267,7 @@ impl Prepare<'_> {
         let child_count = parent.child_count.saturating_sub(1);
         self.restate(parent_path, parent, stat, child_count);
         self.overlay.put(self.zxid, path, Some(node.into()), None);
+        self.overlay.count_growth(-self.footprint_of(path, parent_path.len(), node));
         self.note_usage(path, Growth { znodes: -1, bytes: -(node.data_len as i64) });
     }
 
@@ -288,10 +299,14 @@ impl Prepare<'_> {
         let growth = Growth { znodes: 0, bytes: data_len as i64 - node.data_len as i64 };
         self.check_quota(&path, growth)?;
         let version = next_version(node.stat.version, version)?;
+        let memory = if growth.bytes == 0 { None } else { Some(self.admit_data(&path, &node, growth.bytes)?) };
         let stat = StatFields { version, mzxid: self.zxid.0, mtime: self.time_ms, ..node.stat };
         let replaced = Replaced::from(&node);
         let digest = node.digest.map(|_| node_digest(&path, data.as_deref(), &stat));
         self.overlay.put(self.zxid, &path, Some(replaced), Some(Record { stat, data_len, digest, ..node }));
+        if let Some(memory) = memory {
+            self.overlay.count_growth(memory);
+        }
         self.note_usage(&path, growth);
         Ok((OpCode::SET_DATA, Body::SetData(records::SetDataTxn { path: Some(path), data, version })))
     }
@@ -318,7 +333,9 @@ impl Prepare<'_> {
         let version = next_version(node.stat.aversion, request.version)?;
         let stat = StatFields { aversion: version, ..node.stat };
         let (list, child_count) = (self.tree.acls().list_of(&acl), node.child_count);
+        let memory = self.admit_acl(&path, &list)?;
         self.restate(&path, Record { acl: list, ..node }, stat, child_count);
+        self.overlay.count_growth(memory);
         Ok((OpCode::SET_ACL, Body::SetAcl(records::SetAclTxn { path: Some(path), acl: Some(acl), version })))
     }
 

@@ -2,6 +2,7 @@
 //! ensemble for good when one is committed. So their limits hold unless all readers are Paddock servers.
 
 use crate::proto::limits::EPHEMERAL_BYTES_PER_SESSION_MAX;
+use crate::tree::footprint::Footprint;
 
 /// `jute.maxbuffer` of ZooKeeper without configuration, bytes.
 const REQUEST_BYTES: usize = 0xf_ffff;
@@ -12,6 +13,11 @@ const TXN_BYTES: usize = 2 * REQUEST_BYTES;
 pub trait Readers {
     /// Whether all of them are known to be Paddock servers.
     fn are_all_paddock(&self) -> bool;
+
+    /// The largest tree that all of them can hold.
+    fn ceiling(&self) -> Footprint {
+        Footprint::UNLIMITED
+    }
 }
 
 impl Readers for bool {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 
+use super::footprint::Footprint;
 pub use crate::proto::perms;
 use crate::proto::records::data::Acl;
 
@@ -248,12 +249,15 @@ pub struct AclTable {
     next_id: u32,
     /// The list that was interned last: most znodes have the same.
     last: u32,
+    /// The memory of all lists.
+    bytes: i64,
 }
 
 impl Default for AclTable {
     fn default() -> Self {
         let everyone = AclEntry { perms: perms::ALL, who: Identity::new("world", "anyone") };
-        Self { by_id: BTreeMap::new(), by_entries: BTreeMap::new(), open: Arc::new(AclList::new(vec![everyone])), next_id: 1, last: 0 }
+        let open = Arc::new(AclList::new(vec![everyone]));
+        Self { by_id: BTreeMap::new(), by_entries: BTreeMap::new(), open, next_id: 1, last: 0, bytes: 0 }
     }
 }
 
@@ -309,6 +313,9 @@ impl AclTable {
 
     /// Adds a list under its id in a snapshot.
     pub fn put(&mut self, id: u32, entries: Vec<AclEntry>) {
+        // A damaged snapshot may have an id twice.
+        self.forget(id);
+        self.bytes += Footprint::of_acl(&entries).whole;
         self.by_entries.insert(entries.clone(), id);
         self.by_id.insert(id, Interned { list: Arc::new(AclList::new(entries)), use_count: 0 });
         self.next_id = self.next_id.max(id + 1);
@@ -348,11 +355,23 @@ impl AclTable {
     }
 
     fn forget(&mut self, id: u32) {
-        if let Some(interned) = self.by_id.remove(&id)
-            && self.by_entries.get(interned.list.entries()) == Some(&id)
-        {
+        let Some(interned) = self.by_id.remove(&id) else { return };
+        self.bytes -= Footprint::of_acl(interned.list.entries()).whole;
+        if self.by_entries.get(interned.list.entries()) == Some(&id) {
             self.by_entries.remove(interned.list.entries());
         }
+    }
+
+    /// The memory of all lists, bytes.
+    pub(super) fn bytes(&self) -> i64 {
+        self.bytes
+    }
+
+    /// The memory that a list of [`Self::list_of`] would add to the table.
+    #[must_use]
+    pub fn growth_by(&self, list: &Arc<AclList>) -> Footprint {
+        let is_known = Arc::strong_count(list) > 1 || self.by_entries.contains_key(list.entries());
+        if is_known { Footprint::default() } else { Footprint::of_acl(list.entries()) }
     }
 
     /// Removes the lists that no znode uses: a snapshot may hold some.

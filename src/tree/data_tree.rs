@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::acl::{AclEntry, AclId, AclList, AclTable, Identity, perms};
 use super::disk::DiskState;
+use super::footprint::Pinned;
 use super::path;
 use super::quota::{self, QuotaIndex, StatsTrack};
 use super::snapshot_walk::{self, Frozen};
@@ -41,6 +42,7 @@ pub struct DataTree {
     /// proportional to the subtree while all other requests wait, and a client can cause it again and again.
     pub(super) subtree_sizes: BTreeMap<NodeId, (i64, i64)>,
     pub(super) ephemerals: BTreeMap<i64, Owned>,
+    pub(super) pinned: Pinned,
     pub(super) containers: BTreeSet<NodeId>,
     pub(super) ttls: BTreeSet<NodeId>,
     /// Kept also while digests are off: a disk store outlives the setting.
@@ -60,6 +62,8 @@ pub struct DataTree {
 pub(super) struct Owned {
     pub(super) ids: BTreeSet<NodeId>,
     listed_bytes: usize,
+    /// Their memory.
+    pub(super) bytes: i64,
 }
 
 /// Bytes of a path in a list of paths.
@@ -121,6 +125,7 @@ impl DataTree {
             quotas: QuotaIndex::default(),
             subtree_sizes: BTreeMap::new(),
             ephemerals: BTreeMap::new(),
+            pinned: Pinned::default(),
             containers: BTreeSet::new(),
             ttls: BTreeSet::new(),
             digest: 0,
@@ -176,6 +181,7 @@ impl DataTree {
             disk.created(&self.store, parent, id, new, self.rules);
             disk.acl_used(&self.acls, new.acl);
         }
+        self.count_pinned(id, new.path, new.stat.ephemeral_owner, 1);
         self.walks.get_mut().iter_mut().for_each(|frozen| frozen.created(id));
         id
     }
@@ -326,7 +332,9 @@ impl DataTree {
     }
 
     fn forget_owner(&mut self, id: NodeId, path: &str) {
-        match self.rules.kind(self.store.stat(id).ephemeral_owner) {
+        let owner = self.store.stat(id).ephemeral_owner;
+        self.count_pinned(id, path, owner, -1);
+        match self.rules.kind(owner) {
             OwnerKind::None => {}
             OwnerKind::Container => {
                 self.containers.remove(&id);
@@ -364,6 +372,9 @@ impl DataTree {
         self.put_data(id, path, data, &stat);
         self.digest = self.digest.wrapping_add(self.digest_of(id));
         let more = data.map_or(0, <[u8]>::len) as i64 - old_len;
+        if more != 0 {
+            self.resize_pinned(id, path, stat.ephemeral_owner, more);
+        }
         self.resize_subtrees(id, 0, more);
         self.count_in_quota(path, 0, more);
     }

@@ -21,19 +21,20 @@ impl DataTree {
         if zxid.0 % (self.store.len() / ZNODES_PER_TXN + 1) as i64 != 0 {
             return;
         }
-        match &self.disk {
-            Some(disk) => disk.check_cache(&self.store, &std::iter::once(ROOT).chain(self.descendants(ROOT)).collect::<Vec<_>>()),
-            None => self.check(),
-        }
-    }
-
-    fn check(&self) {
         // Parents come before their children.
         let nodes: Vec<NodeId> = std::iter::once(ROOT).chain(self.descendants(ROOT)).collect();
+        match &self.disk {
+            Some(disk) => disk.check_cache(&self.store, &nodes),
+            None => self.check(&nodes),
+        }
+        self.check_footprint(&nodes);
+    }
+
+    fn check(&self, nodes: &[NodeId]) {
         assert_eq!(nodes.len(), self.store.len(), "every znode is below the root");
-        self.check_paths(&nodes);
-        self.check_sizes(&nodes);
-        self.check_owners(&nodes);
+        self.check_paths(nodes);
+        self.check_sizes(nodes);
+        self.check_owners(nodes);
         let digest = nodes.iter().fold(0_u64, |sum, id| sum.wrapping_add(self.digest_of(*id)));
         assert_eq!(self.digest, digest, "the digest is the sum of those of the znodes");
         let mut uses = BTreeMap::<AclId, u64>::new();

@@ -7,6 +7,7 @@ pub mod apply;
 pub mod data_tree;
 pub mod digest;
 pub mod disk;
+pub mod footprint;
 mod invariants;
 pub mod memory_tree;
 pub mod path;

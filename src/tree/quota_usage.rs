@@ -40,7 +40,9 @@ impl DataTree {
         let (old_len, text) = (self.data_len(id), track.to_text());
         let stat = self.store.stat(id);
         self.put_data(id, stats_path, Some(text.as_bytes()), &stat);
-        self.resize_subtrees(id, 0, text.len() as i64 - old_len as i64);
+        let more = text.len() as i64 - old_len as i64;
+        self.resize_pinned(id, stats_path, stat.ephemeral_owner, more);
+        self.resize_subtrees(id, 0, more);
     }
 
     pub(super) fn recount_quota(&mut self, of: &str) {

@@ -2,7 +2,8 @@
 //!
 //! The walk goes over the slots in slices, under the read lock. When a znode changes or is removed before the walk has reached it, its old
 //! form is saved; one that is created meanwhile is skipped. Every znode is written after its parent, as loaders require. Several walks may
-//! be in progress, each with its own zxid: one for the disk, others for learners. They share the old forms.
+//! be in progress, each with its own zxid: one for the disk, others for learners. They share the old forms. A walk that has saved many writes
+//! those first, so they pile up only while znodes change faster than it writes.
 //!
 //! A disk store needs none of that: its walk reads a frozen tree, without the lock.
 //!
@@ -32,6 +33,17 @@ struct OldForm {
     acl: i64,
     stat: StatFields,
     digest: Option<u32>,
+}
+
+/// Memory of an old form besides its path and its data, bytes.
+const OLD_FORM_BYTES: usize = 200;
+/// Memory of old forms above which a walk writes them before other znodes, bytes. Below it a snapshot has the order of the slots.
+const SAVED_BYTES_UNHURRIED: usize = 1 << 20;
+
+impl OldForm {
+    fn bytes(&self) -> usize {
+        OLD_FORM_BYTES + self.path.len() + self.data.as_deref().map_or(0, <[u8]>::len)
+    }
 }
 
 /// The id of a walk, unique across all trees. A walk ends when no copy of its id is left.
@@ -110,6 +122,7 @@ pub struct Frozen {
     /// One bit for each slot: written already, or not part of the snapshot.
     done: Vec<u64>,
     saved: BTreeMap<NodeId, Arc<OldForm>>,
+    saved_bytes: usize,
     slot_count: u32,
     next: u32,
     /// The tree's digest less those of the znodes that are written.
@@ -122,7 +135,7 @@ impl Frozen {
     fn new(store: &Store, digest: u64, only_checks: bool) -> Self {
         let slot_count = store.slot_count();
         let (id, done) = (WalkId(Arc::default()), vec![0; slot_count as usize / 64 + 1]);
-        let mut frozen = Self { id, done, saved: BTreeMap::new(), slot_count, next: 0, digest_left: digest, only_checks };
+        let mut frozen = Self { id, done, saved: BTreeMap::new(), saved_bytes: 0, slot_count, next: 0, digest_left: digest, only_checks };
         store.vacant_slots().for_each(|slot| frozen.mark(slot));
         frozen
     }
@@ -152,6 +165,7 @@ impl Frozen {
     fn write(&mut self, store: &Store, id: NodeId, out: &mut Vec<u8>) {
         self.mark(id);
         if let Some(form) = self.saved.remove(&id) {
+            self.saved_bytes -= form.bytes();
             self.check(form.digest, form.path.as_bytes(), form.data.as_deref(), &form.stat);
             jute::writer::write_ustring(out, Some(&form.path));
             encode_rest(form.data.as_deref(), form.acl, &form.stat, out);
@@ -191,6 +205,7 @@ pub(super) fn before_change(walks: &mut [Frozen], store: &Store, id: NodeId) {
             continue;
         }
         let form = form.get_or_insert_with(|| Arc::new(old_form(store, id)));
+        frozen.saved_bytes += form.bytes();
         frozen.saved.insert(id, Arc::clone(form));
     }
 }
@@ -263,6 +278,12 @@ impl DataTree {
             if out.len() >= bytes {
                 return Walked::More;
             }
+            if frozen.saved_bytes > SAVED_BYTES_UNHURRIED
+                && let Some(&id) = frozen.saved.keys().next()
+            {
+                self.write_with_ancestors(frozen, id, out);
+                continue;
+            }
             let id = NodeId(frozen.next);
             frozen.next += 1;
             if !frozen.is_done(id) {
@@ -286,6 +307,13 @@ impl DataTree {
         for &id in chain.iter().rev().chain([&id]) {
             frozen.write(&self.store, id, out);
         }
+    }
+
+    /// Ends the walk with the most old forms, if those of all walks take more than `bytes_max`. Returns it as [`Self::end_snapshot`] does.
+    pub fn end_snapshot_beyond(&self, bytes_max: usize) -> Option<Frozen> {
+        let mut walks = self.walks.lock();
+        let index = (0..walks.len()).max_by_key(|&index| walks[index].saved_bytes)?;
+        (walks.iter().map(|frozen| frozen.saved_bytes).sum::<usize>() > bytes_max).then(|| walks.swap_remove(index))
     }
 
     /// Ends a walk: no more old forms are saved for it. Returns the saved ones, which may be too many to drop under a lock.

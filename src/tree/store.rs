@@ -79,6 +79,8 @@ pub struct Store {
     by_path: PathTable,
     hash: FixedState,
     data_size: u64,
+    /// The part of `data_size` that is not stored: the path of each znode up to its last name.
+    prefix_bytes: u64,
     /// The most children that any znode has had.
     most_children: u32,
     /// The most KiB of long names that the children of any znode have had.
@@ -95,6 +97,7 @@ impl Store {
             by_path: PathTable::new(),
             hash: FixedState::with_seed(seed),
             data_size: 0,
+            prefix_bytes: 0,
             most_children: 0,
             most_long_names_kib: 0,
         };
@@ -185,6 +188,7 @@ impl Store {
             payload: payload.into_boxed_slice(),
         });
         self.data_size += (new.path.len() + data.len()) as u64;
+        self.prefix_bytes += (new.path.len() - name.len()) as u64;
         self.link_child(parent, id, name.len());
         self.by_path.insert(hash, id, hash_in(&self.nodes));
         if new.stat != StatFields::created(new.stat.czxid, new.stat.ctime, 0) {
@@ -229,6 +233,7 @@ impl Store {
         let node = self.nodes.remove(id.0);
         let name_len = (node.name_and_flags & NAME_LENGTH) as usize;
         self.data_size -= (path_len + node.payload.len() - name_len) as u64;
+        self.prefix_bytes -= (path_len - name_len) as u64;
         if node.more != NONE {
             self.more.remove(node.more);
         }
@@ -479,6 +484,11 @@ impl Store {
     #[must_use]
     pub fn data_size(&self) -> u64 {
         self.data_size
+    }
+
+    /// Bytes of all last names and data.
+    pub(super) fn payload_bytes(&self) -> u64 {
+        self.data_size - self.prefix_bytes
     }
 }
 

@@ -84,7 +84,7 @@ pub struct DiskFigures {
 }
 
 /// Whether a znode is one whose data the server itself reads. These stay in the cache, with their data.
-pub(super) fn is_of_server(path: &str) -> bool {
+pub(in crate::tree) fn is_of_server(path: &str) -> bool {
     path == path::CONFIG || path.strip_prefix(path::QUOTA).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
@@ -225,6 +225,7 @@ impl DataTree {
         }
         if id != ROOT {
             self.index_owner(id, path, stat.ephemeral_owner);
+            self.count_pinned(id, path, stat.ephemeral_owner, 1);
         }
         id
     }

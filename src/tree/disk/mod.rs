@@ -24,8 +24,8 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-pub(super) use cache::DiskState;
 pub use cache::{CACHED_ZNODE_BYTES, DiskFigures};
+pub(super) use cache::{DiskState, is_of_server};
 pub use fetch::{Fetch, Need};
 pub use frozen::{DescendantCount, FrozenTree};
 pub use head::{FORMAT_VERSION, Head, HeadError};

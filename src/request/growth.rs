@@ -1,0 +1,129 @@
+//! What each write adds to the memory of the tree, and its refusal at the ceiling.
+//!
+//! Growth is rather overrated and shrinkage underrated. The applied tree has the exact figure soon afterwards.
+
+use std::sync::Arc;
+
+use super::ceiling::{Claim, Reach, SMALL_GROWTH_BYTES};
+use super::overlay::Record;
+use super::prepare::Prepare;
+use crate::proto::error_code::ErrorCode;
+use crate::proto::txn::Body;
+use crate::tree::acl::AclList;
+use crate::tree::footprint::{Footprint, ZNODE_BYTES, pinned_bytes};
+use crate::tree::stat::OwnerKind;
+
+impl Prepare<'_> {
+    /// The memory of a znode without its ACL and its ancestors. `parent_len` is the length of its parent's path.
+    pub(super) fn footprint_of(&self, path: &str, parent_len: usize, znode: &Record) -> Footprint {
+        let whole = ZNODE_BYTES + (path.len() - parent_len + znode.data_len) as i64 - 1;
+        let is_pinned = self.tree.is_pinned(path, znode.stat.ephemeral_owner);
+        Footprint { whole, pinned: if is_pinned { pinned_bytes(path.len(), znode.data_len) } else { 0 } }
+    }
+
+    /// Admits a new znode, and returns its growth.
+    pub(super) fn admit_create(&mut self, path: &str, parent_len: usize, parent: &Record, znode: &Record) -> Result<Footprint, ErrorCode> {
+        let of_acl = self.tree.acls().growth_by(&znode.acl);
+        let mut growth = self.footprint_of(path, parent_len, znode) + of_acl;
+        let is_bare = znode.data_len == 0 && growth.whole <= SMALL_GROWTH_BYTES;
+        let reach = match self.tree.rules().kind(znode.stat.ephemeral_owner) {
+            OwnerKind::Ephemeral(_) => {
+                if parent.data_len > 0 && !self.tree.is_above_ephemeral(&path[..parent_len]) {
+                    growth.pinned += parent.data_len as i64;
+                }
+                // ACLs are shared, so the share of a session does not count them.
+                if of_acl.whole <= SMALL_GROWTH_BYTES { Reach::Ephemeral } else { Reach::Ceiling }
+            }
+            OwnerKind::Container if is_bare => Reach::Small,
+            OwnerKind::None if is_bare => Reach::Parent,
+            _ => Reach::Ceiling,
+        };
+        self.admit(path, Claim { growth, reach })
+    }
+
+    /// Admits data that is longer by `more` bytes, or shorter, and returns the growth.
+    #[inline(never)]
+    pub(super) fn admit_data(&mut self, path: &str, znode: &Record, more: i64) -> Result<Footprint, ErrorCode> {
+        let owner = znode.stat.ephemeral_owner;
+        let is_pinned = self.tree.is_pinned(path, owner) || (znode.child_count > 0 && self.tree.is_above_ephemeral(path));
+        let reach = if owner == self.session.0 && owner != 0 { Reach::Ephemeral } else { reach_of_change(more) };
+        self.admit(path, Claim { growth: Footprint { whole: more, pinned: if is_pinned { more } else { 0 } }, reach })
+    }
+
+    /// Admits another ACL for a znode, and returns the growth.
+    pub(super) fn admit_acl(&mut self, path: &str, acl: &Arc<AclList>) -> Result<Footprint, ErrorCode> {
+        let growth = self.tree.acls().growth_by(acl);
+        self.admit(path, Claim { growth, reach: reach_of_change(growth.whole) })
+    }
+
+    /// Checks an operation that is not in the overlay yet. One of a multi is checked with the others, at the end.
+    fn admit(&mut self, path: &str, claim: Claim) -> Result<Footprint, ErrorCode> {
+        let growth = claim.growth;
+        if growth.whole <= 0 && growth.pinned <= 0 {
+            return Ok(growth);
+        }
+        if self.overlay.is_in_multi() {
+            let lowest = &mut self.overlay.growth.multi_reach;
+            *lowest = Some(lowest.map_or(claim.reach, |lowest| lowest.min(claim.reach)));
+        } else if !self.fits(claim, self.overlay.growth.sum(), growth.whole + path.len() as i64) {
+            return Err(self.refuse(path));
+        }
+        Ok(growth)
+    }
+
+    /// Admits the sum of a multi whose changes are in the overlay. `before` was the pending growth at its start.
+    ///
+    /// # Errors
+    /// The index of the operation that gets the refusal: the first one that can grow.
+    pub(super) fn admit_multi<'b>(&mut self, before: Footprint, bodies: impl Iterator<Item = &'b Body<'b>>) -> Result<(), usize> {
+        let Some(reach) = self.overlay.growth.multi_reach else { return Ok(()) };
+        if self.fits(Claim { growth: self.overlay.growth.sum() + -before, reach }, before, 0) {
+            return Ok(());
+        }
+        let (index, path) = bodies.enumerate().find_map(|(index, body)| Some((index, written_path(body)?))).unwrap_or_default();
+        self.refuse(path);
+        Err(index)
+    }
+
+    /// `unlisted_bytes` are the part of the claim that the overlay does not have among the session's ephemerals.
+    fn fits(&self, claim: Claim, pending: Footprint, unlisted_bytes: i64) -> bool {
+        let (size, ceiling) = (self.tree.footprint() + pending, self.readers.ceiling());
+        let session_bytes =
+            || self.tree.ephemeral_footprint_of(self.session) + self.overlay.ephemeral_footprint_of(self.session.0) + unlisted_bytes;
+        let is_super = || self.identities.iter().any(|identity| identity.scheme == "super");
+        claim.fits(size, ceiling, session_bytes) || (is_super() && Claim { reach: Reach::Super, ..claim }.fits(size, ceiling, || 0))
+    }
+
+    #[cold]
+    fn refuse(&mut self, path: &str) -> ErrorCode {
+        if self.overlay.growth.may_warn(self.time_ms) {
+            tracing::warn!(
+                session = %self.session,
+                path = ?&path[..path.floor_char_boundary(200)],
+                "a write is refused: the tree is at its ceiling; delete znodes, or give the members more memory"
+            );
+        }
+        self.over_quota.push(path.to_owned());
+        ErrorCode::QUOTA_EXCEEDED
+    }
+}
+
+fn reach_of_change(bytes: i64) -> Reach {
+    if bytes <= SMALL_GROWTH_BYTES { Reach::Small } else { Reach::Ceiling }
+}
+
+/// The path of an operation that can grow the tree.
+fn written_path<'a>(body: &'a Body<'_>) -> Option<&'a str> {
+    match body {
+        Body::Create(txn) => txn.path.as_deref(),
+        Body::CreateContainer(txn) => txn.path.as_deref(),
+        Body::CreateTtl(txn) => txn.path.as_deref(),
+        Body::SetData(txn) => txn.path.as_deref(),
+        Body::SetAcl(txn) => txn.path.as_deref(),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+#[path = "growth_tests.rs"]
+mod tests;
