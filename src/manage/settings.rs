@@ -8,7 +8,7 @@ use clap::Args;
 use paddock_sasl::trial::{self, Verdict};
 
 use super::{INVALID_INVOCATION, examine};
-use crate::config::{Examined, Level, as_typed};
+use crate::config::{Examined, Level, MemoryPlan, Settings, as_typed};
 use crate::console;
 use crate::server::Credentials;
 
@@ -29,6 +29,9 @@ pub struct ShowSettings {
     /// Does not try the server's own certificates against its trust store. What that finds does not stop a start.
     #[arg(long)]
     no_certificate_trial: bool,
+    /// Prints how a server in the place of this command divides its memory, and checks nothing else.
+    #[arg(long, conflicts_with = "key")]
+    memory: bool,
 }
 
 /// Prints one setting, or what a start would say about all of them.
@@ -44,8 +47,31 @@ pub fn show_settings(arguments: &ShowSettings) -> ExitCode {
             Some(value) => console::finish(format_args!("{}\n", as_typed(value)), ExitCode::SUCCESS),
             None => ExitCode::FAILURE,
         },
+        None if arguments.memory && examined.problems.is_empty() => {
+            console::finish(format_args!("{}", memory_table(&examined.settings)), ExitCode::SUCCESS)
+        }
         None => check(&examined, !arguments.no_certificate_trial),
     }
+}
+
+/// The key of each limit on memory, its value in force, and its meaning.
+fn memory_table(settings: &Settings) -> String {
+    let plan = MemoryPlan::of(settings);
+    let size = |key, bytes: u64, what: &str| (key, bytes, format!("{:.1} MiB: {what}", bytes as f64 / f64::from(1 << 20)));
+    let or_none = |key, bytes: Option<u64>, what, none: &str| bytes.map_or((key, 0, none.to_owned()), |bytes| size(key, bytes, what));
+    let tree = if settings.storage.store.on_disk { "the ceiling of ephemerals and ACLs" } else { "the ceiling of the tree" };
+    let rows = [
+        Some(or_none("paddock.memory", plan.memory_bytes, "the memory of the server", "the system does not tell its memory")),
+        Some(or_none("paddock.maxTreeBytes", plan.tree_bytes_max, tree, "the tree has no ceiling")),
+        settings.storage.store.on_disk.then(|| size("paddock.storeCache", plan.cache_bytes, "the disk store")),
+        Some(size("paddock.maxInputBytes", plan.input_bytes_max, "half-received requests")),
+        Some(size("paddock.maxRequestBytes", plan.request_bytes_max, "requests in flight")),
+        Some(size("paddock.maxOutputBytes", plan.output_bytes_max, "unread replies and events")),
+        Some(size("paddock.maxWatchBytes", plan.watch_bytes_max, "watched paths")),
+        Some(("paddock.maxWatches", plan.watches_max.into(), "watches".to_owned())),
+        Some(("paddock.maxSessions", plan.sessions_max.into(), "sessions".to_owned())),
+    ];
+    rows.into_iter().flatten().map(|(key, value, text)| format!("{key:<24}{value:>14}  {text}\n")).collect::<Vec<_>>().concat()
 }
 
 fn check(examined: &Examined, tries_certificates: bool) -> ExitCode {

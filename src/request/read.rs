@@ -61,6 +61,7 @@ pub struct ReadContext<'a> {
     /// `None` unless the reply may be streamed.
     gaps: Option<&'a mut Vec<Gap>>,
     found: Option<NodeId>,
+    multi_bytes_max: usize,
 }
 
 /// What happens to the connection after a request.
@@ -103,7 +104,14 @@ impl<'a> ReadContext<'a> {
         identities: &'a [Identity],
         skip_acl: bool,
     ) -> Self {
-        Self { tree, watches, watcher, session, identities, skip_acl, has_too_many_watches: false, traffic: None, gaps: None, found: None }
+        let (has_too_many_watches, multi_bytes_max) = (false, MULTI_READ_REPLY_BYTES_MAX);
+        let (traffic, gaps, found) = (None, None, None);
+        Self { tree, watches, watcher, session, identities, skip_acl, has_too_many_watches, traffic, gaps, found, multi_bytes_max }
+    }
+
+    /// Lowers the limit on the reply to a multiRead.
+    pub(crate) fn within(self, multi_bytes_max: usize) -> Self {
+        Self { multi_bytes_max, ..self }
     }
 
     /// Reports the traffic of the reads to `traffic`.
@@ -433,7 +441,7 @@ impl<'a> ReadContext<'a> {
         for (op, path) in &reads {
             let Some(path) = path else { return Err(broken_multi(built)) };
             self.read_in_multi(*op, path, &mut built);
-            self.check_length(built.len(), MULTI_READ_REPLY_BYTES_MAX)?;
+            self.check_length(built.len(), self.multi_bytes_max)?;
         }
         if writes > 0 {
             return Err(broken_multi(built));

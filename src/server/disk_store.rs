@@ -13,7 +13,7 @@ use super::node::Node;
 use super::purge::make_room;
 use super::repair;
 use super::snapshots::Snapshots;
-use crate::config::Settings;
+use crate::config::{MemoryPlan, Settings};
 use crate::database::{
     DatabaseSettings, DiskStore, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_damage,
 };
@@ -50,7 +50,7 @@ pub(super) fn restore(
     if how != StoreStart::StandIn {
         directories.check_room(fs.as_ref()).or_else(|error| make_room(error, fs.as_ref(), directories, storage))?;
     }
-    let budget = Budget::split(storage.store.cache_bytes());
+    let budget = Budget::split(MemoryPlan::of(settings).cache_bytes);
     let store = StoreSettings {
         dir: storage.store_dir(),
         server: ensemble.is_member.then_some(ensemble.server_id),

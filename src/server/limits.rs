@@ -1,7 +1,7 @@
 //! Limits of the server as `mntr` shows them: the configured ones and the constants. `docs/reference/limits.md` explains each.
 
 use super::settings::{frame_bytes_max, outstanding_max, size_limits, sockets_before_handshake_max};
-use crate::config::Settings;
+use crate::config::{MemoryPlan, Settings};
 use crate::proto::limits as fixed;
 
 /// Names and values.
@@ -12,28 +12,30 @@ pub(super) fn view(settings: &Settings) -> Vec<(&'static str, u64)> {
 }
 
 fn configured(settings: &Settings) -> Vec<(&'static str, u64)> {
-    let (limits, network) = (&settings.limits, &settings.network);
+    let (limits, network, plan) = (&settings.limits, &settings.network, MemoryPlan::of(settings));
     vec![
         ("connections_max", network.max_cnxns.unwrap_or(0).into()),
         ("connections_per_address_max", network.max_client_cnxns.unwrap_or(0).into()),
         ("ephemeral_bytes_per_session_max", size_limits(settings).java.ephemerals as u64),
         ("frame_bytes_max", frame_bytes_max(settings).into()),
-        ("input_bytes_max", limits.input_bytes_max),
+        ("input_bytes_max", plan.input_bytes_max),
         ("large_request_bytes_max", limits.large_request_max_bytes),
         ("large_request_threshold_bytes", limits.large_request_threshold_bytes.unwrap_or(0).into()),
+        ("memory_bytes", plan.memory_bytes.unwrap_or(0)),
         ("multi_ops_max", fixed::MULTI_OPS_MAX as u64 * u64::from(frame_bytes_max(settings)).div_ceil(1 << 20)),
-        ("output_bytes_max", limits.output_bytes_max),
+        ("multi_read_reply_bytes_max", plan.reply_bytes_max),
+        ("output_bytes_max", plan.output_bytes_max),
         ("outstanding_requests_max", outstanding_max(settings) as u64),
-        ("request_bytes_max", limits.request_bytes_max),
+        ("request_bytes_max", plan.request_bytes_max),
         ("sessionless_timeout_ms", network.sessionless_cnxn_timeout_ms),
-        ("sessions_max", limits.sessions_max.into()),
+        ("sessions_max", plan.sessions_max.into()),
         ("sockets_before_handshake_max", sockets_before_handshake_max(settings).into()),
-        ("watch_bytes_max", limits.watch_bytes_max),
-        ("watches_max", limits.watches_max.into()),
+        ("watch_bytes_max", plan.watch_bytes_max),
+        ("watches_max", plan.watches_max.into()),
     ]
 }
 
-fn constants() -> [(&'static str, u64); 17] {
+fn constants() -> [(&'static str, u64); 16] {
     [
         ("acl_bytes_per_request_byte_max", fixed::ACL_BYTES_PER_REQUEST_BYTE_MAX),
         ("acl_bytes_per_txn_free", fixed::ACL_BYTES_PER_TXN_FREE),
@@ -42,7 +44,6 @@ fn constants() -> [(&'static str, u64); 17] {
         ("auth_bytes_per_connection_max", fixed::AUTH_BYTES_PER_CONNECTION_MAX),
         ("auth_ids_per_connection_max", fixed::AUTH_IDS_PER_CONNECTION_MAX),
         ("handshake_bytes_max", fixed::HANDSHAKE_BYTES_MAX),
-        ("multi_read_reply_bytes_max", fixed::MULTI_READ_REPLY_BYTES_MAX),
         ("output_bytes_per_connection_max", fixed::OUTPUT_BYTES_MAX),
         ("output_bytes_per_connection_pause", fixed::OUTPUT_BYTES_PAUSE),
         ("outstanding_bytes_per_connection_max", fixed::OUTSTANDING_BYTES_PER_CONNECTION_MAX),

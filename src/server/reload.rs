@@ -14,7 +14,7 @@ use super::node::Node;
 use super::settings;
 use super::view::NodeView;
 use crate::admin::CommandResponder;
-use crate::config::{self, Change, Changes, Level, Loaded, Settings};
+use crate::config::{self, Change, Changes, Level, Loaded, MemoryPlan, Settings};
 use crate::net::Context;
 use crate::net::peers::PeerSettings;
 
@@ -92,7 +92,7 @@ impl Reloader {
         self.context.limits.set(&settings::net(settings));
         self.words.set_whitelist(settings::whitelist(settings));
         node.with_replica(|replica| {
-            replica.set_limits(settings.limits.sessions_max as usize, settings.tree.enforce_quota);
+            replica.set_limits(MemoryPlan::of(settings).sessions_max as usize, settings.tree.enforce_quota);
             if settings.ensemble.is_member {
                 replica.set_timing(join::timing(settings));
                 replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);

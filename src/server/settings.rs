@@ -2,7 +2,7 @@
 
 use super::open_files;
 use crate::admin::Whitelist;
-use crate::config::{Settings, SnapshotCompression};
+use crate::config::{MemoryPlan, Settings, SnapshotCompression};
 use crate::database::DatabaseSettings;
 use crate::net::{DropSettings, NetSettings, ThrottleSettings};
 use crate::proto::limits::{WATCH_BYTES_PER_CONNECTION_MAX, WATCHES_PER_CONNECTION_MAX};
@@ -76,7 +76,7 @@ pub(super) fn replica(settings: &Settings, server_id: u8, seed: u64) -> ReplicaS
     ReplicaSettings {
         server_id,
         tick_time_ms: i64::from(settings.session.tick_time_ms),
-        sessions_max: settings.limits.sessions_max as usize,
+        sessions_max: MemoryPlan::of(settings).sessions_max as usize,
         read_only_delay_ms: settings.ensemble.read_only_mode_enabled.then(|| read_only_delay_ms(settings)),
         leader_serves: settings.ensemble.leader_serves || !settings.ensemble.is_member,
         local_sessions: local_sessions(settings),
@@ -143,14 +143,15 @@ pub(crate) fn database(settings: &Settings) -> DatabaseSettings {
 
 /// How much of the history is kept in memory for learners.
 pub(super) fn kept_history(settings: &Settings) -> HistoryLimits {
-    HistoryLimits { delivered_count_max: settings.ensemble.commit_log_count as usize, ..HistoryLimits::default() }
+    let delivered_bytes_max = MemoryPlan::of(settings).history_bytes_max as usize;
+    HistoryLimits { delivered_count_max: settings.ensemble.commit_log_count as usize, delivered_bytes_max }
 }
 
 pub(super) fn watch_limits(settings: &Settings) -> WatchLimits {
-    let limits = &settings.limits;
+    let plan = MemoryPlan::of(settings);
     WatchLimits {
-        watches_max: limits.watches_max as usize,
-        path_bytes_max: limits.watch_bytes_max as usize,
+        watches_max: plan.watches_max as usize,
+        path_bytes_max: plan.watch_bytes_max as usize,
         watches_per_connection_max: WATCHES_PER_CONNECTION_MAX,
         path_bytes_per_connection_max: WATCH_BYTES_PER_CONNECTION_MAX,
     }
@@ -170,6 +171,7 @@ pub(super) fn sockets_before_handshake_max(settings: &Settings) -> u32 {
 }
 
 pub(super) fn net(settings: &Settings) -> NetSettings {
+    let plan = MemoryPlan::of(settings);
     NetSettings {
         frame_bytes_max: frame_bytes_max(settings) as usize,
         session_timeout_ms_min: settings.session.min_session_timeout_ms(),
@@ -178,9 +180,9 @@ pub(super) fn net(settings: &Settings) -> NetSettings {
         connections_max: settings.network.max_cnxns.unwrap_or(0) as usize,
         own_descriptors_from: open_files::own_descriptors_from(settings),
         sockets_before_handshake_max: sockets_before_handshake_max(settings) as usize,
-        input_bytes_max: settings.limits.input_bytes_max as usize,
-        request_bytes_max: settings.limits.request_bytes_max as usize,
-        output_bytes_max: settings.limits.output_bytes_max as usize,
+        input_bytes_max: plan.input_bytes_max as usize,
+        request_bytes_max: plan.request_bytes_max as usize,
+        output_bytes_max: plan.output_bytes_max as usize,
         sessionless_timeout_ms: settings.network.sessionless_cnxn_timeout_ms,
         outstanding_max: outstanding_max(settings),
         large_request_bytes: settings.limits.large_request_threshold_bytes.map_or(-1, i64::from),

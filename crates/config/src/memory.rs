@@ -2,9 +2,16 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::OnceLock;
 
-/// The machine's memory, or the lowest limit of the process's control group and its ancestors. `root` holds `proc` and `sys`.
-pub(super) fn limit_bytes(root: &Path) -> Option<u64> {
+/// The lowest limit on the memory of this process, as it was at the first call; `None` where the system tells none.
+pub(super) fn limit_bytes() -> Option<u64> {
+    static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
+    *LIMIT.get_or_init(|| limit_below(Path::new("/")))
+}
+
+/// The machine's memory, or the lowest limit of the process, its control group and the group's ancestors. `root` holds `proc` and `sys`.
+fn limit_below(root: &Path) -> Option<u64> {
     let read = |file: &Path| fs::read_to_string(root.join(file)).unwrap_or_default();
     let machine = read(Path::new("proc/meminfo"));
     let total_kb = machine.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok())?;
@@ -20,7 +27,11 @@ pub(super) fn limit_bytes(root: &Path) -> Option<u64> {
             lowest = lowest.min(read(&Path::new(mount).join(folder).join(file)).trim().parse().unwrap_or(u64::MAX));
         }
     }
-    Some(lowest)
+    let limits = read(Path::new("proc/self/limits"));
+    let soft_limit = |name| limits.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse::<u64>().ok());
+    // `ulimit -v` and `ulimit -d` count addresses, also the unused ones of stacks and of the allocator's reservations. Half is left to those.
+    let of_addresses = ["Max address space", "Max data size"].into_iter().filter_map(soft_limit).map(|bytes| bytes / 2);
+    Some(of_addresses.fold(lowest, u64::min))
 }
 
 #[cfg(test)]
@@ -33,7 +44,7 @@ mod tests {
             fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
             fs::write(root.path().join(file), text).unwrap();
         }
-        limit_bytes(root.path())
+        limit_below(root.path())
     }
 
     #[test]
@@ -41,5 +52,14 @@ mod tests {
         assert_eq!(limit("0::/a\n", &[("sys/fs/cgroup/a/memory.max", "max\n")]), Some(1_024_000));
         assert_eq!(limit("0::/a/b\n", &[("sys/fs/cgroup/a/b/memory.max", "900\n"), ("sys/fs/cgroup/a/memory.max", "700\n")]), Some(700));
         assert_eq!(limit("3:cpu:/x\n2:memory:/docker/1\n", &[("sys/fs/cgroup/memory/memory.limit_in_bytes", "500\n")]), Some(500));
+    }
+
+    #[test]
+    fn half_of_a_soft_limit_on_addresses_counts() {
+        let of = |data: &str, all: &str| {
+            let text = format!("Max data size    {data}    unlimited    bytes\nMax address space    {all}    9000    bytes\n");
+            limit("", &[("proc/self/limits", &text)])
+        };
+        assert_eq!([of("unlimited", "unlimited"), of("800", "unlimited"), of("800", "600")], [Some(1_024_000), Some(400), Some(300)]);
     }
 }

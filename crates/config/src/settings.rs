@@ -185,18 +185,22 @@ pub struct LimitSettings {
     pub large_request_max_bytes: u64,
     /// `paddock.maxSocketsBeforeHandshake`, default 4096: sockets that may come after one before it must have begun a session.
     pub sockets_before_handshake_max: u32,
-    /// `paddock.maxSessions`, default 1000000: sessions in total; a handshake for one more is closed.
-    pub sessions_max: u32,
-    /// `paddock.maxWatches`, default 20000000: watches in total; a connection with many that adds one is closed.
-    pub watches_max: u32,
-    /// `paddock.maxWatchBytes`, default 1073741824: bytes of watched paths in total.
-    pub watch_bytes_max: u64,
-    /// `paddock.maxInputBytes`, default 268435456: bytes of half-received frames in total.
-    pub input_bytes_max: u64,
-    /// `paddock.maxRequestBytes`, default 8388608: bytes of requests under way in total; more are not read.
-    pub request_bytes_max: u64,
-    /// `paddock.maxOutputBytes`, default 536870912: bytes of replies and events in total that clients have not taken.
-    pub output_bytes_max: u64,
+    /// `paddock.memory`: the memory that the limits below divide. [`MemoryPlan`](super::MemoryPlan) has the values in force of all these.
+    pub configured_memory_bytes: Option<u64>,
+    /// `paddock.maxTreeBytes`: memory of the tree above which it may not grow; 0 is no ceiling.
+    pub configured_tree_bytes_max: Option<u64>,
+    /// `paddock.maxSessions`: sessions in total; a handshake for one more is closed.
+    pub configured_sessions_max: Option<u32>,
+    /// `paddock.maxWatches`: watches in total; a connection with many that adds one is closed.
+    pub configured_watches_max: Option<u32>,
+    /// `paddock.maxWatchBytes`: bytes of watched paths in total.
+    pub configured_watch_bytes_max: Option<u64>,
+    /// `paddock.maxInputBytes`: bytes of half-received frames in total.
+    pub configured_input_bytes_max: Option<u64>,
+    /// `paddock.maxRequestBytes`: bytes of requests under way in total; more are not read.
+    pub configured_request_bytes_max: Option<u64>,
+    /// `paddock.maxOutputBytes`: bytes of replies and events in total that clients have not taken.
+    pub configured_output_bytes_max: Option<u64>,
     /// `largeRequestThreshold`, default off (`None`, 0 or less): size in bytes from which a request is large.
     pub large_request_threshold_bytes: Option<u32>,
 }
@@ -528,12 +532,14 @@ impl Default for LimitSettings {
             global_outstanding_limit: 1000,
             large_request_max_bytes: 100 * 1024 * 1024,
             sockets_before_handshake_max: 4096,
-            sessions_max: 1_000_000,
-            watches_max: 20_000_000,
-            watch_bytes_max: 1 << 30,
-            input_bytes_max: 256 << 20,
-            request_bytes_max: 8 << 20,
-            output_bytes_max: 512 << 20,
+            configured_memory_bytes: None,
+            configured_tree_bytes_max: None,
+            configured_sessions_max: None,
+            configured_watches_max: None,
+            configured_watch_bytes_max: None,
+            configured_input_bytes_max: None,
+            configured_request_bytes_max: None,
+            configured_output_bytes_max: None,
             large_request_threshold_bytes: None,
         }
     }

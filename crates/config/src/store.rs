@@ -1,6 +1,6 @@
 //! Settings of the store of znodes: in memory or on disk.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::error::Reason;
 use super::memory;
@@ -29,7 +29,11 @@ impl ZnodeStoreSettings {
     /// The memory of a disk store as a whole: as configured, else a quarter of what the process may use.
     #[must_use]
     pub fn cache_bytes(&self) -> u64 {
-        self.configured_cache_bytes.unwrap_or_else(|| memory::limit_bytes(Path::new("/")).unwrap_or(MEMORY_BYTES_ASSUMED) / 4)
+        self.cache_bytes_within(memory::limit_bytes())
+    }
+
+    pub(super) fn cache_bytes_within(&self, memory_bytes: Option<u64>) -> u64 {
+        self.configured_cache_bytes.unwrap_or(memory_bytes.unwrap_or(MEMORY_BYTES_ASSUMED) / 4)
     }
 }
 
@@ -52,7 +56,7 @@ pub(super) fn complete(settings: &mut Settings) -> Vec<(&'static str, Fault)> {
 }
 
 fn cache_fault(bytes: u64) -> Option<Fault> {
-    match memory::limit_bytes(Path::new("/")) {
+    match memory::limit_bytes() {
         Some(limit) if bytes > limit => Some(Reason::LargerThanMemory { memory_mib: limit >> 20 }.into()),
         _ if bytes < CACHE_BYTES_SMALL => Some(Fault::Taken(format!("{bytes} bytes cache few znodes or none; give it 16MiB or more"))),
         _ => None,

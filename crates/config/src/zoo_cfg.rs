@@ -381,6 +381,7 @@ impl Builder {
         self.check_enforced_auth();
         self.check_with(sasl::complete);
         self.check_with(store::complete);
+        self.check_with(super::memory_plan::complete);
         self.check_presence(names_secure_port);
         self.check_paths();
         if self.settings.storage.data_log_dir == PathBuf::new() {

@@ -103,9 +103,9 @@ fn describe_data(survey: &Survey, report: &mut Report) {
         number("watch_count"),
     );
     report.add(Level::Fact, "data", text);
-    let limit = i64::from(config::Settings::embedded_default(std::path::Path::new("data")).limits.sessions_max);
+    let limit = i64::from(config::DEFAULT_SESSIONS_MAX);
     if number("global_sessions") > limit / 2 {
-        report.add(Level::Caution, "data", format!("Paddock holds {limit} sessions unless paddock.maxSessions says otherwise"));
+        report.add(Level::Caution, "data", format!("Paddock holds at most {limit} sessions unless paddock.maxSessions says otherwise"));
     }
 }
 

@@ -424,6 +424,7 @@ impl Connection {
         let identities = identities.unwrap_or(current);
         let mut traffic = ConnectionTraffic { namespaces, metrics: &self.context.stats.metrics };
         let read = ReadContext::new(view.tree, view.watches.reborrow(), (self.id.slot, session), identities, skip_acl);
+        let read = read.within(self.context.reply_bytes_max);
         let after = read.telling(&mut traffic).leaving(disk.gaps.as_mut()).with_found(found).answer(xid, op, body, output.queue());
         done.count_read(op, now_ms - received_ms);
         done.count_reply(output.len() - before);

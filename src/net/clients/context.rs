@@ -21,6 +21,7 @@ use crate::admin::FourLetterWords;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::net::fetcher::Fetcher;
 use crate::net::uptime::Uptime;
+use crate::proto::limits::MULTI_READ_REPLY_BYTES_MAX;
 use crate::replica::{Input, Shared};
 use crate::request::auth::AuthRules;
 use crate::tree::data_tree::DataTree;
@@ -114,6 +115,8 @@ pub struct Context {
     pub fetcher: Option<Arc<Fetcher>>,
     pub(super) throttle: parking_lot::Mutex<ConnectionThrottle>,
     pub(super) large: LargeRequests,
+    /// The largest reply to a multiRead, bytes.
+    pub(super) reply_bytes_max: usize,
     pub(super) sasl: Option<ClientSasl>,
     /// The permit for slow requests.
     pub(super) slow_requests: SlowRequests,
@@ -144,6 +147,7 @@ impl Context {
             table,
             stats,
             limits,
+            reply_bytes_max: MULTI_READ_REPLY_BYTES_MAX,
             sasl: None,
             fetcher: None,
             settings,
@@ -154,6 +158,12 @@ impl Context {
             event_loop,
             newest,
         }
+    }
+
+    /// Limits the reply to a multiRead, and with it the memory of streamed replies.
+    #[must_use]
+    pub fn with_reply_bytes_max(self, reply_bytes_max: usize) -> Self {
+        Self { reply_bytes_max, ..self }
     }
 
     /// Lets requests wait for the disk store without the tree's lock.

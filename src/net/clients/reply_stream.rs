@@ -16,8 +16,8 @@ use crate::tree::data_tree::DataTree;
 
 /// Unsent bytes of the reply above which no more of it is read.
 const UNSENT_BYTES_MAX: usize = 256 << 10;
-/// Memory of all streamed replies above which no further one begins, bytes.
-const STREAMS_BYTES_MAX: usize = 256 << 20;
+/// Memory of all streamed replies above which no further one begins, as a multiple of the largest reply to a multiRead.
+const STREAMS_PER_REPLY_MAX: usize = 4;
 /// Time after which a client that is behind is disconnected, ms. The engine keeps old files for as long as a reply is read from them.
 const STREAM_MS_MAX: i64 = 10 * 60_000;
 
@@ -36,7 +36,7 @@ struct ReplyStream {
 impl Context {
     /// Whether streamed replies use up their memory.
     pub(super) fn are_streams_exceeded(&self) -> bool {
-        self.stats.streams.bytes() > STREAMS_BYTES_MAX
+        self.stats.streams.bytes() > STREAMS_PER_REPLY_MAX * self.reply_bytes_max
     }
 }
 

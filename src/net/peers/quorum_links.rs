@@ -13,7 +13,7 @@ use tokio::task::AbortHandle;
 
 use super::driver::{PeerInbox, SnapshotFactory, SnapshotSource};
 use super::election_links::ElectionLinks;
-use super::limits::{LEARNERS_MAX, LEARNERS_QUEUE_BYTES_MAX, QUORUM_BIND_PAUSE};
+use super::limits::{LEARNERS_MAX, LEARNERS_QUEUE_BYTES_MAX, LINK_QUEUE_BYTES_MAX, QUORUM_BIND_PAUSE};
 use super::outbox::Outbox;
 use super::pending_handshakes::PendingHandshakes;
 use super::port::{Port, PortRules};
@@ -244,8 +244,9 @@ impl QuorumLinks {
     }
 
     fn share_queues(&self, table: &QuorumLinkTable) {
-        let share = LEARNERS_QUEUE_BYTES_MAX / table.learners.len().max(1);
         let settings = self.current_settings();
+        // A server with little memory has a lower limit for each link, and so for all.
+        let share = settings.queue_bytes_max * (LEARNERS_QUEUE_BYTES_MAX / LINK_QUEUE_BYTES_MAX) / table.learners.len().max(1);
         let limit =
             if table.open == Some(LearnerPort::ObserverMaster) { settings.observer_queue_bytes_max } else { settings.queue_bytes_max };
         self.learner_queue_bytes_max.store(share.min(limit), Relaxed);

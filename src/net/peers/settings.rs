@@ -8,7 +8,7 @@ use super::limits::{LINK_QUEUE_BYTES_MAX, MEMBER_PACKET_DATA_BYTES_MIN, OBSERVER
 use super::names::{Resolver, SystemResolver};
 use super::sasl::PeerSasl;
 use super::tls::PeerTls;
-use crate::config::{HostPort, LimitSettings, MemberAddress, Settings};
+use crate::config::{HostPort, LimitSettings, MemberAddress, MemoryPlan, Settings};
 use crate::ids::ServerId;
 use crate::net::tls::TlsEndpoint;
 use crate::zab::Packet;
@@ -82,7 +82,7 @@ impl PeerSettings {
             has_keep_alive: peers.tcp_keep_alive,
             data_bytes_max: data_bytes_max(&settings.limits),
             outsider_data_bytes_max: record_bytes_max(&settings.limits),
-            queue_bytes_max: LINK_QUEUE_BYTES_MAX,
+            queue_bytes_max: LINK_QUEUE_BYTES_MAX.min(MemoryPlan::of(settings).link_bytes_max as usize),
             observer_master_port: peers.observer_master_port,
             observer_queue_bytes_max: peers.observer_queue_bytes_max as usize + OBSERVER_HISTORY_BYTES_MAX,
             resolver: Arc::new(SystemResolver),

@@ -20,7 +20,7 @@ use crate::values::{
     Fault, Outcome, any, decode, decode_u32, decode_u32_or_off, decode_u64, decode_u64_or_off, host, is_true, kilobytes, not_empty,
     optional, optional_host, optional_port, positive, property_bool, ratio, strict, strict_bool, strict_or_off, typed,
 };
-use crate::{http, logs, metrics, sasl, store, tls, words};
+use crate::{http, logs, memory_plan, metrics, sasl, store, tls, words};
 
 pub(super) const TABLE: &[Section] = sections! {
     "Clients and sessions" ["docs/reference/limits.md"] {
@@ -55,14 +55,19 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The size in bytes from which a request is large (-1: none is), and the bytes of large requests in flight.
         "largeRequestThreshold": Is("-1"), Reload, limits.large_request_threshold_bytes = decode_u32_or_off,
         "largeRequestMaxBytes": Is("104857600"), Reload, limits.large_request_max_bytes = decode_u64;
+        /// The memory of the server, such as `4GiB`. The defaults of the next seven keys and of `paddock.storeCache` follow from it, and
+        /// `paddock config --memory` prints them.
+        "paddock.memory": Unset("what the process may use"), Restart, limits.configured_memory_bytes = memory_plan::memory_bytes;
+        /// The ceiling: memory of the tree, such as `2GiB`, above which it may not grow (0 is none). The lowest of all members counts.
+        "paddock.maxTreeBytes": Unset("by the memory"), Reload, limits.configured_tree_bytes_max = memory_plan::tree_bytes_max;
         /// Sessions, watches, and bytes of watched paths, each in total.
-        "paddock.maxSessions": Is("1000000"), Reload, limits.sessions_max = |v| decode_u32(v, 1),
-        "paddock.maxWatches": Is("20000000"), Reload, limits.watches_max = |v| decode_u32(v, 1),
-        "paddock.maxWatchBytes": Is("1073741824"), Reload, limits.watch_bytes_max = decode_u64;
+        "paddock.maxSessions": Unset("by the memory"), Reload, limits.configured_sessions_max = |v| decode_u32(v, 1).map(Some),
+        "paddock.maxWatches": Unset("by the memory"), Reload, limits.configured_watches_max = |v| decode_u32(v, 1).map(Some),
+        "paddock.maxWatchBytes": Unset("by the memory"), Reload, limits.configured_watch_bytes_max = |v| decode_u64(v).map(Some);
         /// Bytes of half-received requests, of requests in flight, and of replies that clients have not read, each in total.
-        "paddock.maxInputBytes": Is("268435456"), Reload, limits.input_bytes_max = decode_u64,
-        "paddock.maxRequestBytes": Is("8388608"), Reload, limits.request_bytes_max = decode_u64,
-        "paddock.maxOutputBytes": Is("536870912"), Reload, limits.output_bytes_max = decode_u64;
+        "paddock.maxInputBytes": Unset("by the memory"), Reload, limits.configured_input_bytes_max = |v| decode_u64(v).map(Some),
+        "paddock.maxRequestBytes": Unset("by the memory"), Reload, limits.configured_request_bytes_max = |v| decode_u64(v).map(Some),
+        "paddock.maxOutputBytes": Unset("by the memory"), Reload, limits.configured_output_bytes_max = |v| decode_u64(v).map(Some);
         // The aliases of the throttles are the names in ZooKeeper's manual, which its server does not read.
         /// A token bucket for new connections: its size (0 is off), the time between refills in ms, and the tokens of a refill.
         "connection_throttle_tokens" | "connectionMaxTokens": Is("0"), Reload, connection_throttle.tokens = decode_u32_or_off,
