@@ -25,6 +25,7 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     all.push(single("serving", "Whether this server serves clients.", view.is_serving().into()));
     all.push(role(view));
     all.push(waiting(view));
+    all.push(single("zxids_left", "Txns that the present epoch has room for.", view.zxids_left()));
     all.push(single("repairs", "Repairs of damaged data in the last hour.", view.repair_count()));
     all.push(single("scrub_completed_seconds", "Unix time at which the last scrub ended; 0 before.", view.scrub_completed_seconds()));
     all.push(single("scrub_findings_total", "Times that files were found damaged or gone.", view.scrub_findings()));

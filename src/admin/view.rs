@@ -415,6 +415,11 @@ pub trait ServerView {
         0
     }
 
+    /// Txns that the present epoch has room for.
+    fn zxids_left(&self) -> u64 {
+        0
+    }
+
     /// How often this process has found its files damaged or gone.
     fn scrub_findings(&self) -> u64 {
         0

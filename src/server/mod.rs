@@ -9,6 +9,7 @@ mod clock;
 mod command;
 mod credentials;
 mod disk_store;
+mod drain;
 mod election_lock;
 mod ensemble;
 mod error;
@@ -18,6 +19,7 @@ mod fatal;
 #[cfg(test)]
 mod fetch_tests;
 mod http;
+mod leader_transfer;
 mod limits;
 mod log_filter;
 mod log_output;

@@ -12,22 +12,24 @@ use super::log_output::finish_log;
 use super::reload::Reloader;
 use super::view::NodeView;
 
-/// Listens for the signals from now on. While nothing subscribes to the returned sender, a signal ends the process at once: a start that
-/// still reads the data may be interrupted anywhere. The signals must be handled even then, since the first process of a container gets no
-/// default handlers.
-pub(super) fn stop_signals(runtime: &Runtime) -> io::Result<watch::Sender<()>> {
+/// Counts the signals from now on. While nothing subscribes to the returned sender, a signal ends the process at once: a start that still
+/// reads the data may be interrupted anywhere. The signals must be handled even then, since the first process of a container gets no default
+/// handlers.
+pub(super) fn stop_signals(runtime: &Runtime) -> io::Result<watch::Sender<u64>> {
     let _context = runtime.enter();
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let stop = watch::Sender::new(());
+    let stop = watch::Sender::new(0);
     let sender = stop.clone();
     runtime.spawn(async move {
-        tokio::select! {
-            _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
-            _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
-        }
-        if sender.send(()).is_err() {
-            finish_log();
-            std::process::exit(0);
+        for count in 1.. {
+            tokio::select! {
+                _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
+                _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
+            }
+            if sender.send(count).is_err() {
+                finish_log();
+                std::process::exit(0);
+            }
         }
     });
     Ok(stop)

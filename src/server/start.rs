@@ -15,10 +15,12 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::Signal;
+use tokio::sync::watch;
 
 use super::client_port::ClientPorts;
 use super::clock::Clock;
 use super::credentials::Credentials;
+use super::drain::drain;
 use super::ensemble::join::{self, server_id};
 use super::ensemble::received_snapshots::ReceivedSnapshots;
 use super::ensemble::{ConfigFiles, Ensemble, waiting};
@@ -79,17 +81,28 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
     let served = runtime.block_on(async {
         tokio::select! {
             served = serve(&server, ports, &credentials, &settings, started, &view, reload) => served,
-            _ = stopped.changed() => Ok(()),
+            () = until_stopped(&mut stopped, &server.node, &view) => Ok(()),
         }
     });
     if served.is_err() {
         server.node.audit.server_started(false);
+        notify::stopping();
     }
-    notify::stopping();
     join::leave(&server.node);
     runtime.shutdown_background();
     server.stop();
     served
+}
+
+/// Waits for a signal and drains the server, which serves meanwhile. A second signal ends the drain.
+async fn until_stopped(signals: &mut watch::Receiver<u64>, node: &Node, view: &OnceLock<Arc<NodeView>>) {
+    let _ = signals.wait_for(|count| *count > 0).await;
+    notify::stopping();
+    let time_ms = view.get().map_or(0, |view| view.settings().ensemble.drain_time_ms);
+    tokio::select! {
+        () = drain(node, Duration::from_millis(time_ms.into())) => {}
+        _ = signals.wait_for(|count| *count > 1) => {}
+    }
 }
 
 /// A server with its log thread, not connected to anything yet.

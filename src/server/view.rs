@@ -21,7 +21,7 @@ use crate::admin::view::{
 use crate::admin::{Metrics, ResettableStats, ServerView};
 use crate::config::Settings;
 use crate::ids::{SessionId, Zxid};
-use crate::net::Connection;
+use crate::net::{Connection, Inbox};
 use crate::replica::Replica;
 use crate::session::SessionTable;
 use crate::storage::directory::size_bytes;
@@ -336,6 +336,12 @@ impl ServerView for NodeView {
             view.bytes_usage += usage.bytes();
         }
         by_namespace.into_values().collect()
+    }
+
+    fn zxids_left(&self) -> u64 {
+        let last = self.node.shared.tree.read().last_zxid().max(Inbox::epoch_began(&*self.node));
+        // The last counter of an epoch is never used.
+        (u32::MAX - 1).saturating_sub(last.counter()).into()
     }
 
     fn holdings(&self) -> Vec<(&'static str, u64)> {

@@ -370,6 +370,8 @@ pub struct EnsembleSettings {
     pub leader_serves: bool,
     /// `paddock.leaderTimeoutMs`, default 400: silence of the leader's host after which it is suspected; 0 turns fast failover off.
     pub leader_timeout_ms: u32,
+    /// `paddock.drainTimeMs`, default 3000: the longest time over which a member that stops closes its client connections.
+    pub drain_time_ms: u32,
     /// `readonlymode.enabled`, default false: a member without a leader serves reads to clients that put up with it. Adds `isro` to the
     /// whitelist.
     pub read_only_mode_enabled: bool,
@@ -628,6 +630,7 @@ impl Default for EnsembleSettings {
             config_file: None,
             leader_serves: true,
             leader_timeout_ms: 400,
+            drain_time_ms: 3000,
             read_only_mode_enabled: false,
             members: Members::default(),
             init_limit_ticks: 0,

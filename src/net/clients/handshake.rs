@@ -66,7 +66,7 @@ impl Connection {
             self.close();
             return None;
         }
-        if !self.context.admits_session(is_new) {
+        if self.context.table.is_draining() || !self.context.admits_session(is_new) {
             self.context.stats.count_rejected();
             self.close();
             return None;

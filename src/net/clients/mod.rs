@@ -7,6 +7,7 @@ mod connection_task;
 mod connection_throttle;
 mod context;
 mod disk_wait;
+mod drain;
 mod handshake;
 mod handshake_slots;
 mod idle_connections;

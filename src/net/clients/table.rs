@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -28,6 +29,7 @@ struct Inner {
 #[derive(Default)]
 pub struct ConnectionTable {
     inner: RwLock<Inner>,
+    is_draining: AtomicBool,
 }
 
 impl ConnectionTable {
@@ -101,6 +103,17 @@ impl ConnectionTable {
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Connection>> {
         self.read().slots.iter().filter_map(|slot| slot.connection.clone()).collect()
+    }
+
+    /// The server is about to stop: from now on handshakes are refused. Four-letter words are still answered.
+    pub fn begin_draining(&self) {
+        self.is_draining.store(true, SeqCst);
+    }
+
+    /// Whether [`Self::begin_draining`] was called.
+    #[must_use]
+    pub fn is_draining(&self) -> bool {
+        self.is_draining.load(SeqCst)
     }
 
     /// Number of connections.

@@ -13,31 +13,31 @@ impl Ensemble {
             FailoverOp::Signal { to, signal } => peers.signal(to, signal),
             FailoverOp::Probe { stamp_ms, limit_ms } => peers.probe_leader(stamp_ms, limit_ms),
             FailoverOp::Lease { until_ms } => self.wake.set_lease(until_ms),
-            FailoverOp::Event(event) => report(metrics, event),
+            FailoverOp::Event(event) => self.report(metrics, event),
         }
     }
-}
 
-fn report(metrics: &Metrics, event: FailoverEvent) {
-    let counters = &metrics.own;
-    match event {
-        FailoverEvent::Switched { is_on: true } => tracing::info!("fast failover is on"),
-        FailoverEvent::Switched { is_on: false } => {
-            tracing::info!("fast failover is off: a member does not take part or answers too slowly, or every quorum needs this server")
+    fn report(&self, metrics: &Metrics, event: FailoverEvent) {
+        let counters = &metrics.own;
+        match event {
+            FailoverEvent::Switched { is_on: true } => tracing::info!("fast failover is on"),
+            FailoverEvent::Switched { is_on: false } => {
+                tracing::info!("fast failover is off: a member does not take part or answers too slowly, or every quorum needs this server")
+            }
+            FailoverEvent::LeaseLapsed => {
+                counters.paddock_leader_lease_lapses.inc();
+                tracing::info!("the lease has lapsed: reads wait until a quorum answers");
+            }
+            FailoverEvent::Suspected { silence_ms, is_host_gone } => {
+                counters.paddock_leader_suspicions.inc();
+                tracing::warn!(silence_ms, is_host_gone, "the leader is silent: asking the other voters");
+            }
+            FailoverEvent::Withdrawn => {
+                counters.paddock_leader_suspicions_withdrawn.inc();
+                tracing::info!("the leader is heard again");
+            }
+            FailoverEvent::TransferRefused(refusal) => *self.transfer_refusal.lock() = Some(refusal),
+            FailoverEvent::Confirmed => counters.paddock_leader_suspicions_confirmed.inc(),
         }
-        FailoverEvent::LeaseLapsed => {
-            counters.paddock_leader_lease_lapses.inc();
-            tracing::info!("the lease has lapsed: reads wait until a quorum answers");
-        }
-        FailoverEvent::Suspected { silence_ms, is_host_gone } => {
-            counters.paddock_leader_suspicions.inc();
-            tracing::warn!(silence_ms, is_host_gone, "the leader is silent: asking the other voters");
-        }
-        FailoverEvent::Withdrawn => {
-            counters.paddock_leader_suspicions_withdrawn.inc();
-            tracing::info!("the leader is heard again");
-        }
-        FailoverEvent::TransferRefused(refusal) => tracing::info!(?refusal, "the leader does not hand over"),
-        FailoverEvent::Confirmed => counters.paddock_leader_suspicions_confirmed.inc(),
     }
 }

@@ -54,6 +54,8 @@ pub(crate) struct Ensemble {
     /// Whether it serves observers while it is a follower.
     serves_observers: AtomicBool,
     pub(crate) wake: Wake,
+    /// The answer to the last request for a transfer of the leadership.
+    pub(super) transfer_refusal: Mutex<Option<zab::TransferRefusal>>,
 }
 
 impl Ensemble {
@@ -71,6 +73,7 @@ impl Ensemble {
             outbox: Mutex::default(),
             serves_observers: AtomicBool::new(false),
             wake: Wake::default(),
+            transfer_refusal: Mutex::default(),
         }
     }
 

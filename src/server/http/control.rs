@@ -1,5 +1,5 @@
-//! Commands of the AdminServer that ZooKeeper 3.9 does not have: `reload`, `scrub`, the operations of its JMX beans, and
-//! `shed_connections` of 3.10.
+//! Commands of the AdminServer that ZooKeeper 3.9 does not have: `reload`, `scrub`, `transfer_leader`, the operations of its JMX beans,
+//! and `shed_connections` of 3.10.
 
 use std::sync::Arc;
 
@@ -14,7 +14,9 @@ use super::authorization::require_control;
 use super::commands::{answer, failure, name_in};
 use super::json::{Json, fields};
 use crate::config::Change;
+use crate::ids::ServerId;
 use crate::server::audit::Operator;
+use crate::server::leader_transfer::{self, Transferred};
 use crate::server::node::Node;
 use crate::server::operations::{self, Refused};
 use crate::server::reload::Report;
@@ -32,6 +34,7 @@ enum ControlAction {
     Reload,
     Scrub,
     Shed,
+    TransferLeader,
     /// With the name of its parameter.
     Operation(&'static str, fn(&Node, &str) -> Result<(), Refused>),
 }
@@ -40,7 +43,7 @@ enum ControlAction {
 #[derive(Clone, Copy)]
 pub(super) struct Control(&'static str, ControlAction);
 
-const CONTROLS: [Control; 11] = [
+const CONTROLS: [Control; 12] = [
     Control("disable_digest", ControlAction::Operation("", operations::disable_digest)),
     Control("reload", ControlAction::Reload),
     Control("reset_connection", ControlAction::Operation("session", operations::reset_connection)),
@@ -52,6 +55,7 @@ const CONTROLS: [Control; 11] = [
     Control("terminate_connection", ControlAction::Operation("session", operations::terminate_connection)),
     Control("terminate_learner", ControlAction::Operation("id", operations::terminate_learner)),
     Control("terminate_session", ControlAction::Operation("session", operations::terminate_session)),
+    Control("transfer_leader", ControlAction::TransferLeader),
 ];
 
 impl Control {
@@ -93,6 +97,7 @@ impl Control {
                 ControlAction::Reload => return reloaded(&services.reloader.reload(operator)),
                 ControlAction::Scrub => return scrubbed(&services, operator),
                 ControlAction::Shed => return shed(&services, operator, &body),
+                ControlAction::TransferLeader => return transfer_leader(&services, operator, &request),
                 ControlAction::Operation(parameter, operation) => (parameter, operation),
             };
             let argument = request.query(parameter).unwrap_or_default();
@@ -131,6 +136,27 @@ fn shed(services: &Services, operator: Operator<'_>, body: &[u8]) -> Response {
     services.node.audit.operation(NAME, operator, &percentage.to_string(), true);
     tracing::info!(command = NAME, percentage, count, "command of an operator");
     answer(NAME, fields! { "connections_shed": count as u64, "percentage_requested": u64::from(percentage) })
+}
+
+fn transfer_leader(services: &Services, operator: Operator<'_>, request: &Request) -> Response {
+    const NAME: &str = "transfer_leader";
+    // Without `id` any follower is chosen, so a mistyped name must not pass.
+    let to = match request.query_pairs() {
+        [] => None,
+        [(name, id)] if let ("id", Ok(id)) = (name.as_str(), id.parse()) => Some(ServerId(id)),
+        _ => return failure(400, NAME, "the only parameter is id, and it must be the number of a server"),
+    };
+    let result = services.clients.block_on(leader_transfer::transfer(&services.node, to));
+    let argument = request.query("id").unwrap_or_default();
+    services.node.audit.operation(NAME, operator, argument, result.is_ok());
+    tracing::info!(command = NAME, argument, client = %request.peer, is_done = result.is_ok(), "command of an operator");
+    match result {
+        Ok(Transferred { previous, leader, epoch, took }) => answer(
+            NAME,
+            fields! { "previous_leader_id": previous.0, "leader_id": leader.0, "epoch": epoch.0, "took_ms": took.as_millis() as u64 },
+        ),
+        Err(reason) => failure(reason.status(), NAME, &reason.to_string()),
+    }
 }
 
 fn scrubbed(services: &Services, operator: Operator<'_>) -> Response {

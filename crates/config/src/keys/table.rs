@@ -168,6 +168,8 @@ pub(super) const TABLE: &[Section] = sections! {
             peers.connect_to_leader_limit_ticks = |v| strict(v, 0, i32::MAX).map(positive);
         /// The silence of the leader's host after which members suspect it, at least 100; 0 turns fast failover off.
         "paddock.leaderTimeoutMs": Is("400"), Restart, ensemble.leader_timeout_ms = words::leader_timeout;
+        /// The longest time over which a member that stops closes its client connections; with 0 it stops at once, and does not hand over.
+        "paddock.drainTimeMs": Is("3000"), Reload, ensemble.drain_time_ms = |v| decode_u32(v, 0);
         /// With `no`, the leader accepts no clients.
         "leaderServes": Is("yes"), Restart, ensemble.leader_serves = words::leader_serves;
         /// A member without a quorum serves reads to clients that allow it.
