@@ -128,6 +128,7 @@ containerSecurityContext:
 
 updateStrategy:
   type: RollingUpdate
+terminationGracePeriodSeconds: 30    # a member hands over, and closes its connections within paddock.drainTimeMs (3 s)
 podAntiAffinityPreset: soft    # hard: never two members on a node; no effect beside `affinity`
 affinity: {}
 nodeSelector: {}

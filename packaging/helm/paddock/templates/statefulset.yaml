@@ -26,6 +26,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      {{- /* `helm upgrade --reuse-values` from an earlier chart has no such value. */}}
+      terminationGracePeriodSeconds: {{ dig "terminationGracePeriodSeconds" 30 .Values.AsMap }}
       {{- with .Values.serviceAccount.name }}
       serviceAccountName: {{ quote . }}
       {{- end }}
