@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::admin_server::Address;
 use super::in_step::Access;
 use super::leader::LeaderSearch;
 use super::state::SnapshotSections;
 use super::{BackupError, Result};
+use crate::client::admin_server::Address;
 use crate::client::connect_args::ConnectArguments;
 use crate::client::servers::{self, Host};
 use crate::client::tls_args::TlsArguments;
@@ -262,7 +262,7 @@ impl Arguments {
         let transport = || self.connect.transport().map_err(BackupError::Arguments);
         Ok(match (&self.connect.server, &self.quorum, &self.admin_server) {
             (_, Some(quorum), _) => BackupSource::Ensemble(LeaderSearch::Quorum(hosts(quorum)?), transport()?),
-            (_, _, Some(url)) => BackupSource::AdminServer(Address::parse(url, &self.connect.tls)?),
+            (_, _, Some(url)) => BackupSource::AdminServer(Address::parse(url, &self.connect.tls).map_err(BackupError::Arguments)?),
             (Some(servers), ..) => BackupSource::Ensemble(LeaderSearch::Clients(hosts(servers)?), transport()?),
             _ => {
                 return Err(BackupError::Arguments("give a source: --config, --data-dir, --server, --quorum or --admin-server".to_owned()));
