@@ -36,11 +36,12 @@ fn votes(bytes: &[u8], chunk: usize) {
     let (mut buffer, mut parts) = (BytesMut::new(), Notifications::default());
     for chunk in bytes.chunks(chunk) {
         buffer.extend_from_slice(chunk);
-        let Notifications { newest, skipped, bad_length, signals } = take_notifications(&mut buffer);
+        let Notifications { newest, skipped, bad_length, signals, inquiries } = take_notifications(&mut buffer);
         parts.newest = newest.or(parts.newest);
         parts.skipped = skipped.or(parts.skipped);
         parts.bad_length = bad_length;
         parts.signals.extend(signals);
+        parts.inquiries.extend(inquiries);
         if bad_length.is_some() {
             break;
         }

@@ -78,7 +78,7 @@ pub(super) async fn serve(
 
 async fn exchange(
     election: &ElectionLinks,
-    peer: &Peer,
+    peer: &Arc<Peer>,
     link: &ElectionLink,
     (writer, mut reader): (Arc<ElectionWriter>, SocketReader),
     mut buffer: BytesMut,
@@ -127,7 +127,7 @@ fn send_votes(peer: &Peer, link: &ElectionLink, socket: &Socket, output: &Mutex<
 }
 
 /// Passes received votes and signals to the replica.
-async fn take(election: &ElectionLinks, peer: &Peer, link: &ElectionLink, buffer: &mut BytesMut) -> io::Result<()> {
+async fn take(election: &ElectionLinks, peer: &Arc<Peer>, link: &ElectionLink, buffer: &mut BytesMut) -> io::Result<()> {
     let taken = take_notifications(buffer);
     if let Some(error) = taken.skipped {
         tracing::info!(sid = %peer.sid, %error, "skipping an invalid frame on the election port");
@@ -136,6 +136,7 @@ async fn take(election: &ElectionLinks, peer: &Peer, link: &ElectionLink, buffer
     let vote = taken.newest.map(|notification| Input::Notification { from, notification });
     let has_vote = vote.is_some();
     election.deliver(peer, link, vote.into_iter().chain(taken.signals.into_iter().map(|signal| Input::Signal { from, signal })).collect());
+    taken.inquiries.into_iter().for_each(|inquiry| election.inquiries.take(peer, inquiry));
     if let Some(length) = taken.bad_length {
         tracing::info!(sid = %peer.sid, length, "a frame with an invalid length on the election port: closing");
         return Err(io::ErrorKind::InvalidData.into());

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -18,6 +18,7 @@ use super::driver::PeerInbox;
 use super::endpoints::set_election_options;
 use super::frame::notification_frame;
 use super::handshake::{ANONYMOUS, Greeting};
+use super::inquiries::{Inquired, Inquiries};
 use super::limits::{CALL_BACK_WAIT, OUTSIDERS_MAX};
 use super::names::Names;
 use super::peer::{ElectionLink, ElectionWriter, Peer, Reported};
@@ -31,6 +32,7 @@ use crate::zab::{Input, Notification, Signal, SignalKind};
 pub(super) struct ElectionLinks {
     pub(super) settings: Arc<PeerSettings>,
     pub(super) names: Arc<Names>,
+    pub(super) inquiries: Inquiries,
     inbox: Arc<dyn PeerInbox>,
     runtime: Handle,
     peers: Mutex<ElectionLinkTable>,
@@ -48,7 +50,7 @@ struct ElectionLinkTable {
 
 impl ElectionLinks {
     pub(super) fn new(settings: Arc<PeerSettings>, names: Arc<Names>, inbox: Arc<dyn PeerInbox>, runtime: Handle) -> Self {
-        Self { settings, names, inbox, runtime, peers: Mutex::default(), counter: AtomicU64::new(0) }
+        Self { settings, names, inquiries: Inquiries::default(), inbox, runtime, peers: Mutex::default(), counter: AtomicU64::new(0) }
     }
 
     /// Changes the members: connects to new ones, and closes connections to removed ones.
@@ -132,6 +134,20 @@ impl ElectionLinks {
                 peer.signal(&signal);
             }
         }
+    }
+
+    pub(super) fn peer(&self, sid: ServerId) -> Option<Arc<Peer>> {
+        self.peers.lock().by_sid.get(&sid).cloned()
+    }
+
+    /// Asks each member on a new connection whether it answers questions.
+    pub(super) fn greet_new_links(&self) {
+        let mut peers: Vec<Arc<Peer>> = self.peers.lock().by_sid.values().cloned().collect();
+        peers.retain(|peer| {
+            let state = peer.state.lock();
+            state.is_member() && state.inquired == Inquired::Never
+        });
+        peers.into_iter().for_each(|peer| drop(self.inquiries.ask(Some(peer), Bytes::new())));
     }
 
     /// Whether the last attempt to connect has failed.

@@ -1,9 +1,10 @@
-//! Frames of the election port: `int length` and a notification or a signal (docs/protocol/quorum.md §2.3).
+//! Frames of the election port: `int length` and a notification, a signal or an inquiry (docs/protocol/quorum.md §2.3).
 
 use std::mem::discriminant;
 
 use bytes::{Buf, Bytes, BytesMut};
 
+use super::inquiries::Inquiry;
 use super::limits::ELECTION_FRAME_BYTES_MAX;
 use crate::zab::{Notification, NotificationError, Signal};
 
@@ -14,6 +15,8 @@ pub struct Notifications {
     pub newest: Option<Notification>,
     /// The last signal of each kind.
     pub signals: Vec<Signal>,
+    /// Questions and answers for operators.
+    pub inquiries: Vec<Inquiry>,
     /// The error of the last skipped frame.
     pub skipped: Option<NotificationError>,
     /// A length out of bounds: the caller closes the connection.
@@ -37,6 +40,10 @@ pub fn take_notifications(buffer: &mut BytesMut) -> Notifications {
         if let Some(signal) = Signal::decode(&frame) {
             taken.signals.retain(|earlier| discriminant(&earlier.kind) != discriminant(&signal.kind));
             taken.signals.push(signal);
+            continue;
+        }
+        if let Some(inquiry) = Inquiry::decode(&frame) {
+            taken.inquiries.push(inquiry);
             continue;
         }
         match Notification::decode(&frame) {

@@ -24,6 +24,7 @@ mod handshake;
 mod heartbeat_repeater;
 mod history_steps;
 mod host_check;
+mod inquiries;
 mod leader_link;
 mod learner_link;
 pub mod limits;
@@ -46,6 +47,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -57,6 +59,7 @@ pub use driver::{PeerInbox, SnapshotFactory, SnapshotSink, SnapshotSource};
 pub use frame::{Notifications, notification_frame, take_notifications};
 pub use handshake::{ANONYMOUS, Greeting, GreetingError};
 pub(crate) use host_check::HostCheck;
+pub use inquiries::{Inquiry, Question, Silence};
 pub use names::{Resolver, SystemResolver};
 pub use outbox::Outbox;
 pub use sasl::{OnRefusal, PeerSasl};
@@ -174,6 +177,21 @@ impl Peers {
             self.repeater.lock().get_or_insert_with(|| HeartbeatRepeater::start(Arc::downgrade(&self.election), period));
         }
         self.election.signal(to, signal);
+    }
+
+    /// Sends a question to a member. The future waits a short time for its answer.
+    pub fn ask(&self, member: ServerId, question: Bytes) -> impl Future<Output = Result<Bytes, Silence>> + use<> {
+        self.election.inquiries.ask(self.election.peer(member), question)
+    }
+
+    /// Finds out which members on new connections answer questions, so that one that stalls later is not taken for one that cannot.
+    pub fn greet_new_links(&self) {
+        self.election.greet_new_links();
+    }
+
+    /// Waits for a question of another member.
+    pub async fn next_question(&self) -> Option<Question> {
+        self.election.inquiries.questions.lock().await.recv().await
     }
 
     /// Carries out `FailoverOp::Probe`.

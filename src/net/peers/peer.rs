@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::frame::put_signal;
+use super::inquiries::Inquired;
 use crate::config::HostPort;
 use crate::ids::ServerId;
 use crate::net::output::OutputQueue;
@@ -68,6 +69,7 @@ pub(super) struct PeerState {
     /// The last vote, sent or not. A new connection begins with it.
     pub(super) last: Option<Bytes>,
     pub(super) reported: Reported,
+    pub(super) inquired: Inquired,
     /// The last attempt to connect failed.
     pub(super) has_failed: bool,
     /// Its host has ever refused a connection.
@@ -91,6 +93,7 @@ impl Peer {
             pending: None,
             last: None,
             reported: Reported::Nothing,
+            inquired: Inquired::Never,
             has_failed: false,
             has_refused: false,
             is_urgent: false,
@@ -110,13 +113,18 @@ impl Peer {
 
     /// Writes a signal on this thread, since the connection's task may wait behind others. It is dropped if the socket is full.
     pub(super) fn signal(&self, signal: &Signal) {
-        let Some(writer) = self.state.lock().writer.upgrade() else { return };
+        self.write(&|out| put_signal(signal, out));
+    }
+
+    /// Writes the frame that `put` appends in the same way. False if it was dropped.
+    pub(super) fn write(&self, put: &dyn Fn(&mut Vec<u8>)) -> bool {
+        let Some(writer) = self.state.lock().writer.upgrade() else { return false };
         let next = {
             let mut output = writer.output.lock();
             if output.is_blocked() {
-                return;
+                return false;
             }
-            put_signal(signal, output.queue());
+            put(output.queue());
             output.begin_write()
         };
         writer.socket.write(&writer.output, next, |_| {});
@@ -126,6 +134,7 @@ impl Peer {
         if let Some(link) = state.link.as_ref().filter(|_| is_blocked || state.pending.is_some()) {
             link.wake.notify_one();
         }
+        true
     }
 
     /// Asks for a connection now.
@@ -163,6 +172,7 @@ impl PeerState {
         }
         self.has_failed = false;
         self.heartbeat = None;
+        self.inquired = Inquired::Never;
         self.link.replace(link)
     }
 

@@ -1,0 +1,204 @@
+//! Questions that one member asks another for its operators, and their answers, on the election links (docs/protocol/quorum.md §2.7).
+//!
+//! They carry bytes that mean nothing here, and never reach the replica. Any may be lost.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout};
+
+use super::peer::Peer;
+use crate::ids::ServerId;
+
+/// They take the place of a server's state in a notification: servers that do not know a state skip the frame.
+const QUESTION: i32 = i32::from_be_bytes(*b"PDKQ");
+const ANSWER: i32 = i32::from_be_bytes(*b"PDKA");
+/// Mark, number and zeros. ZooKeeper reads a version of 0 in the last four, and then nothing behind them.
+const HEAD_BYTES: usize = 40;
+/// Bytes behind the head. A longer frame is dropped.
+const BODY_BYTES_MAX: usize = 64 << 10;
+/// Questions that wait for their answer to be made. More are dropped.
+const QUESTIONS_MAX: usize = 32;
+/// Time that a member has for an answer.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
+
+/// A question or an answer. An empty question asks only whether the member answers at all.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Inquiry {
+    is_answer: bool,
+    /// An answer repeats that of its question.
+    number: u64,
+    body: Bytes,
+}
+
+impl Inquiry {
+    /// Reads a frame of the election port; `None` if it is neither.
+    pub(super) fn decode(frame: &Bytes) -> Option<Self> {
+        let mut head = frame.get(..HEAD_BYTES).filter(|_| frame.len() <= HEAD_BYTES + BODY_BYTES_MAX)?;
+        let (mark, number) = (head.get_i32(), head.get_u64());
+        [QUESTION, ANSWER].contains(&mark).then(|| Self { is_answer: mark == ANSWER, number, body: frame.slice(HEAD_BYTES..) })
+    }
+
+    /// Appends its frame.
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_u32((HEAD_BYTES + self.body.len()) as u32);
+        out.put_i32(if self.is_answer { ANSWER } else { QUESTION });
+        out.put_u64(self.number);
+        out.put_bytes(0, HEAD_BYTES - 12);
+        out.put_slice(&self.body);
+    }
+}
+
+/// What is known of the peer on the present connection. One that does not know questions logs each, so it gets only the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Inquired {
+    Never,
+    UnansweredSince(Instant),
+    Answers,
+}
+
+/// Why there is no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Silence {
+    /// There is no connection to the member.
+    Unreachable,
+    /// It has answered before, but not now.
+    Late,
+    /// It has never answered on this connection, as ZooKeeper and earlier releases do not.
+    Unsupported,
+}
+
+/// A question of another member.
+pub struct Question {
+    from: Arc<Peer>,
+    number: u64,
+    /// What it asks.
+    pub body: Bytes,
+}
+
+impl Question {
+    /// Sends the answer, unless the connection is full or gone.
+    pub fn answer(self, body: Bytes) {
+        self.from.write(&|out| Inquiry { is_answer: true, number: self.number, body: body.clone() }.put(out));
+    }
+}
+
+/// The open questions of one server, and those to it.
+pub(super) struct Inquiries {
+    last_number: AtomicU64,
+    open: Mutex<BTreeMap<(ServerId, u64), oneshot::Sender<Bytes>>>,
+    received: mpsc::Sender<Question>,
+    pub(super) questions: tokio::sync::Mutex<mpsc::Receiver<Question>>,
+}
+
+impl Default for Inquiries {
+    fn default() -> Self {
+        let (received, questions) = mpsc::channel(QUESTIONS_MAX);
+        // A late answer to the process before this one must match no question.
+        Self { last_number: AtomicU64::new(fastrand::u64(..)), open: Mutex::default(), received, questions: questions.into() }
+    }
+}
+
+impl Inquiries {
+    /// Sends a question, if the peer may answer it. The future waits for the answer.
+    pub(super) fn ask(&self, peer: Option<Arc<Peer>>, body: Bytes) -> impl Future<Output = Result<Bytes, Silence>> + use<> {
+        let sent = peer.ok_or(Silence::Unreachable).and_then(|peer| Ok((self.send(&peer, body)?, peer)));
+        let deadline = Instant::now() + ANSWER_TIME;
+        async move {
+            let (answer, peer) = sent?;
+            let answer = timeout(deadline.saturating_duration_since(Instant::now()), answer).await;
+            answer.ok().and_then(Result::ok).ok_or_else(|| {
+                let state = peer.state.lock();
+                match state.inquired {
+                    _ if state.link.is_none() => Silence::Unreachable,
+                    Inquired::UnansweredSince(_) => Silence::Unsupported,
+                    Inquired::Never | Inquired::Answers => Silence::Late,
+                }
+            })
+        }
+    }
+
+    fn send(&self, peer: &Peer, body: Bytes) -> Result<oneshot::Receiver<Bytes>, Silence> {
+        let mut state = peer.state.lock();
+        match state.inquired {
+            _ if state.link.is_none() => return Err(Silence::Unreachable),
+            Inquired::UnansweredSince(asked) if asked.elapsed() >= ANSWER_TIME => return Err(Silence::Unsupported),
+            Inquired::Never => state.inquired = Inquired::UnansweredSince(Instant::now()),
+            Inquired::UnansweredSince(_) | Inquired::Answers => {}
+        }
+        drop(state);
+        let (number, (sender, answer)) = (self.last_number.fetch_add(1, Relaxed), oneshot::channel());
+        let mut open = self.open.lock();
+        open.retain(|_, sender| !sender.is_closed());
+        open.insert((peer.sid, number), sender);
+        drop(open);
+        if !peer.write(&|out| Inquiry { is_answer: false, number, body: body.clone() }.put(out)) {
+            let mut state = peer.state.lock();
+            if state.inquired != Inquired::Answers {
+                state.inquired = Inquired::Never;
+            }
+            return Err(Silence::Late);
+        }
+        Ok(answer)
+    }
+
+    /// Takes a frame from a peer. A server outside the configuration gets no answer.
+    pub(super) fn take(&self, from: &Arc<Peer>, Inquiry { is_answer, number, body }: Inquiry) {
+        let mut state = from.state.lock();
+        if !state.is_member() {
+            return;
+        }
+        state.inquired = Inquired::Answers;
+        drop(state);
+        if is_answer {
+            let asker = self.open.lock().remove(&(from.sid, number));
+            asker.map(|asker| asker.send(body));
+            return;
+        }
+        match (Question { from: Arc::clone(from), number, body }) {
+            question if question.body.is_empty() => question.answer(Bytes::new()),
+            question => _ = self.received.try_send(question),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+
+    use super::super::take_notifications;
+    use super::*;
+    use crate::config::HostPort;
+    use crate::zab::{Notification, NotificationError, Signal};
+
+    fn question() -> Inquiry {
+        Inquiry { is_answer: false, number: u64::MAX, body: Bytes::from_static(b"{}") }
+    }
+
+    #[test]
+    fn it_comes_back_and_is_neither_vote_nor_signal() {
+        let mut bytes = Vec::new();
+        question().put(&mut bytes);
+        assert_eq!(take_notifications(&mut BytesMut::from(&bytes[..])).inquiries, [question()]);
+        let frame = Bytes::from(bytes).slice(4..);
+        assert_eq!(Notification::decode(&frame), Err(NotificationError::UnknownState { code: QUESTION }));
+        assert!(Signal::decode(&frame).is_none() && (0..HEAD_BYTES).all(|length| Inquiry::decode(&frame.slice(..length)).is_none()));
+        assert!(Inquiry::decode(&[&frame[..], &[0; BODY_BYTES_MAX]].concat().into()).is_none());
+    }
+
+    #[test]
+    fn only_members_are_heard_and_their_questions_are_bounded() {
+        let inquiries = Inquiries::default();
+        let waiting = || inquiries.questions.try_lock().expect("nobody answers").len();
+        inquiries.take(&Arc::new(Peer::new(ServerId(9), Vec::new())), question());
+        assert_eq!(waiting(), 0);
+        let member = Arc::new(Peer::new(ServerId(2), vec![HostPort { host: "a".to_owned(), port: 1 }]));
+        (0..1000).for_each(|_| inquiries.take(&member, question()));
+        assert_eq!(waiting(), QUESTIONS_MAX);
+    }
+}
