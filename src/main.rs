@@ -63,6 +63,7 @@ enum Command {
     Migrate(migrate::Arguments),
     Cli(Box<shell::Arguments>),
     Status(manage::Status),
+    Top(Box<manage::Top>),
     Config(manage::ShowSettings),
     Purge(manage::Purge),
     Scrub(manage::Scrub),
@@ -102,6 +103,7 @@ fn main() -> ExitCode {
         Command::Migrate(arguments) => migrate::run(&arguments),
         Command::Cli(arguments) => shell::run(&arguments),
         Command::Status(arguments) => manage::status(&arguments),
+        Command::Top(arguments) => manage::top(&arguments),
         Command::Config(arguments) => manage::show_settings(&arguments),
         Command::Purge(arguments) => manage::purge(&arguments),
         Command::Scrub(arguments) => manage::scrub(&arguments),
@@ -132,7 +134,7 @@ fn may_need_disk_store(command: &Command) -> bool {
         // A pipe can be read only once.
         Command::Server { arguments } if matches!(&arguments[..], [file] if !Path::new(file).is_file()) => true,
         Command::Server { arguments } => load(arguments).is_ok_and(|loaded| loaded.settings.storage.store.on_disk),
-        Command::Agent(_) | Command::Tool(_) | Command::Cli(_) | Command::Bench(_) | Command::Status(_) => false,
+        Command::Agent(_) | Command::Tool(_) | Command::Cli(_) | Command::Bench(_) | Command::Status(_) | Command::Top(_) => false,
         _ => true,
     }
 }

@@ -230,4 +230,10 @@ impl Load {
         let recent = seconds.past.iter().filter(|(past, _)| seconds.second - past <= count.into());
         recent.map(|(_, samples)| Arc::clone(samples)).collect()
     }
+
+    /// Samples whose choice is the same in each run.
+    #[cfg(test)]
+    pub(super) fn with_seed(seed: u64) -> Self {
+        Self(Mutex::new(Seconds { random: fastrand::Rng::with_seed(seed), ..Seconds::default() }))
+    }
 }

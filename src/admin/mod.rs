@@ -24,6 +24,7 @@ pub mod prometheus;
 mod quantile_window;
 pub mod stats;
 pub mod summary;
+pub mod top;
 pub mod view;
 mod word;
 

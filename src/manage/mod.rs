@@ -8,6 +8,7 @@ mod purge;
 mod scrub;
 mod settings;
 mod status;
+mod top;
 
 use std::process::ExitCode;
 
@@ -21,6 +22,7 @@ pub use purge::{Purge, purge};
 pub use scrub::{Scrub, scrub};
 pub use settings::{ShowSettings, show_settings};
 pub use status::{Status, status};
+pub use top::{Top, top};
 
 /// Wrong arguments or a bad configuration, as for `paddock server`.
 const INVALID_INVOCATION: u8 = 2;

@@ -137,7 +137,7 @@ byId("edit-acl").onclick = () => {
 
 byId("help").onclick = () => {
   const keys = [
-    ["1 to 5", "Switch the view"],
+    ["1 to 7", "Switch the view"],
     ["/", "Search, or filter children"],
     ["g", "Go to a path, or search all names"],
     ["↑ ↓", "Move among children"],

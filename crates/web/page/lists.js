@@ -3,6 +3,7 @@
 /** Longer lists are refreshed on demand only: the server reads all entries for each. */
 const POLLED_ENTRIES_MAX = 10_000;
 const sessionLink = (id) => (id ? listLink("sessions", id) : "–");
+const elsewhere = (place) => (place ? [code(place.address), ` on server ${place.server}`] : "none known");
 const LISTS = {
   sessions: {
     title: "Sessions",
@@ -11,7 +12,7 @@ const LISTS = {
       Session: (row) => code(row.id),
       Kind: (row) => badge(row.isLocal ? "local" : "global"),
       Timeout: (row) => duration(row.timeoutMs),
-      Connection: (row) => (row.address ? listLink("connections", row.id, row.address) : "none to this server"),
+      Connection: (row) => (row.address ? listLink("connections", row.id, row.address) : elsewhere(row.elsewhere)),
       Ephemerals: (row) => (row.hasEphemerals ? listLink("find", row.id, "show") : "–"),
       Watches: (row) => (row.address ? listLink("watches", row.id, "show") : "–"),
     },
@@ -43,7 +44,7 @@ const LISTS = {
   find: {
     title: "Znodes",
     hint: "Search by name or by the owner's session id",
-    columns: { Path: ([path]) => pathLink(path), Children: ([, count]) => number(count) },
+    columns: { Path: ([path]) => pathLink(path), Children: ([, count]) => (count === null ? "no access" : number(count)) },
   },
 };
 const list = { view: null, loader: new Loader(), hasFailed: false };
@@ -64,13 +65,13 @@ function showListNote(text) {
 }
 
 function loadList() {
-  const [cells, text] = [Object.values(LISTS[list.view].columns), byId("search").value.trim()];
+  const [{ columns }, text] = [LISTS[list.view], byId("search").value.trim()];
   list.hasFailed = false;
   list.loader.run(
     (get) => get(list.view, { text }),
     ({ rows, count }) => {
       if (!count) return showListNote(text ? "Nothing matches." : "There are none.");
-      show(byId("rows"), rows.map((row) => element("tr", {}, cells.map((cell) => element("td", {}, cell(row))))));
+      show(byId("rows"), rows.map((row) => labelledRow(Object.keys(columns), Object.values(columns).map((cell) => cell(row)))));
       show(byId("row-count"), count > rows.length ? `${rows.length} of ${number(count)} rows. Search to see others.` : counted(count, "row"));
     },
     (error) => {

@@ -19,16 +19,19 @@ function decoded(text) {
   }
 }
 
-/** Shows the view that the URL names: `#overview`, `#tree/PATH` or `#LIST/SEARCH`. */
+/** Shows the view that the URL names: `#overview`, `#tree/PATH`, `#LIST/SEARCH`, `#roles/ROOT` or `#top/QUERY`. */
 function route() {
   const [, view, rest] = location.hash.match(/^#?([^/]*)\/?(.*)$/);
-  const section = Object.hasOwn(LISTS, view) ? "list" : view === "tree" ? "tree" : "overview";
-  const tab = view === "find" ? "tree" : section === "list" ? view : section;
+  // The browser would scroll to an element whose id is in the URL.
+  const section = Object.hasOwn(LISTS, view) ? "list" : view === "tree" ? "tree" : ["roles", "top"].includes(view) ? `${view}-view` : "overview";
+  const tab = view === "find" ? "tree" : section === "overview" ? section : view;
   for (const node of document.querySelectorAll("section")) node.hidden = node.id !== section;
   for (const link of byId("views").children) link.setAttribute("aria-current", link.hash === `#${tab}`);
   document.title = `${section === "tree" ? `/${decoded(rest)}` : tab} · ${location.host} · Paddock`;
   if (section === "list") openList(view, decoded(rest));
   else if (section === "tree") openTree(`/${decoded(rest)}`);
+  else if (tab === "roles") openRoles(decoded(rest));
+  else if (tab === "top") openTop(rest);
   else showOverview();
 }
 
@@ -43,10 +46,13 @@ async function poll() {
   document.body.classList.toggle("offline", !status);
   if (!status) return;
   showOverview();
+  if (!byId("overview").hidden && status.ensemble && !overview.loader.isBusy) loadMembers();
   // Each further request would open a session that the server refuses.
   if (account.isRefused) return;
   if (!byId("list").hidden) pollList(status);
   if (!byId("tree").hidden && !tree.loader.isBusy) loadZnode();
+  if (!byId("roles-view").hidden && !rolesView.loader.isBusy) loadRoles();
+  if (!byId("top-view").hidden) pollTop(status);
 }
 
 /** The theme follows the system, unless the user has chosen the other one. */
@@ -70,7 +76,7 @@ function startTheme() {
 
 function shortcut(key) {
   const isTree = !byId("tree").hidden;
-  if (/^[1-5]$/.test(key)) return () => byId("views").children[key - 1].click();
+  if (/^[1-7]$/.test(key)) return () => byId("views").children[key - 1].click();
   const action = (id) => isTree && tree.znode && account.mayEdit && (() => byId(id).click());
   return {
     "?": () => byId("help").click(),

@@ -10,7 +10,9 @@ const CHARTS = [
   new Chart("Znodes", "", { znodes: "znodes" }),
   new Chart("Watches", "", { watches: "watches" }),
 ];
-const overview = { status: null, samples: [], minutes: null };
+const ENSEMBLE_CHART = new Chart("Writes of the ensemble", "per second", { ensembleWrites: "through all members, with sessions" });
+/** `others` has what the other members say of themselves, by their ids. */
+const overview = { status: null, samples: [], minutes: null, others: {}, loader: new Loader() };
 
 /** Fetches the status, and the samples that are new. */
 async function loadStatus() {
@@ -26,19 +28,38 @@ async function loadStatus() {
   return status;
 }
 
-/** Role, its tone, and state of a member, as far as this server knows them. */
+function loadMembers() {
+  const settle = (others) => {
+    overview.others = others;
+    showOverview();
+  };
+  overview.loader.run((get) => get("members"), settle, () => settle({}));
+}
+
+/** Role, its tone, and state of a member, by what the leader and the member itself say. */
 function describeMember(member, { mode, ensemble }) {
-  const { learner } = member;
+  const [said, leader] = [overview.others[member.id] ?? {}, overview.others[ensemble.leader]];
+  const learner = member.learner ?? leader?.learners?.[member.id];
   const configured = member.isObserver ? "observer" : "participant";
   if (member.id === ensemble.id) return [mode, modeTone(mode), "This server"];
-  if (member.id === ensemble.leader) return ["leader", "good", "Its page shows the lag of the others"];
   if (learner) {
     const role = member.isObserver ? "observer" : "follower";
     const lag = learner.lagTxns === null ? `${size(learner.queuedBytes)} queued` : `Lag ${counted(learner.lagTxns, "txn")}`;
-    return learner.isSynced ? [role, "good", `${lag} · heard ${duration(learner.silenceMs)} ago`] : [role, "warning", "Synchronizing"];
+    if (!learner.isSynced) return [role, "warning", "Synchronizing"];
+    return [role, said.silence === "late" ? "warning" : "good", `${lag} · heard ${duration(learner.silenceMs)} ago`];
   }
-  if (mode !== "leader") return [configured, "", "Only a leader knows its state"];
-  return member.isObserver ? [configured, "warning", "Down, or connected to a follower"] : ["not connected", "bad", "Down or cut off"];
+  if (said.mode) return [String(said.mode), modeTone(said.mode), counted(said.connections, "connection")];
+  if (member.id === ensemble.leader) return ["leader", said.silence === "late" ? "warning" : "good", SILENCES[said.silence] ?? ""];
+  if (said.silence === "unreachable" || (!member.isObserver && (mode === "leader" || leader?.learners))) return ["not connected", "bad", "Down or cut off"];
+  if (said.silence === "unsupported") return [configured, "", "Reachable. ZooKeeper, or an earlier Paddock"];
+  return [configured, said.silence ? "warning" : "", SILENCES[said.silence] ?? ""];
+}
+
+/** A link to a member's page, or why there is none. */
+function memberPage(id) {
+  const { url, page } = overview.others[id] ?? {};
+  if (url) return element("a", { href: url, rel: "noreferrer" }, "Open its page");
+  return page ? element("span", { class: "muted" }, "Its page is on its loopback only") : [];
 }
 
 function modeTone(mode) {
@@ -63,7 +84,8 @@ function showEnsemble(status) {
   show(byId("members"), members.map((member) => {
     const [role, tone, state] = describeMember(member, status);
     return element("div", { class: member.id === id ? "card own" : "card" },
-      element("h3", {}, `Server ${member.id}`), badge(role, tone), element("p", { class: "muted" }, code(member.address)), element("p", {}, state));
+      element("h3", {}, `Server ${member.id}`), badge(role, tone), element("p", { class: "muted" }, code(member.address)), element("p", {}, state),
+      element("p", {}, memberPage(member.id)));
   }));
 }
 
@@ -86,10 +108,11 @@ function showOverview() {
   if (status.ensemble) showEnsemble(status);
   const minutes = overview.minutes ?? [5, 15].find((range) => status.uptimeMs < range * 60_000) ?? 60;
   press(byId("ranges"), minutes);
-  for (const chart of CHARTS) chart.update(samples, minutes * 60_000);
+  for (const chart of [...CHARTS, ENSEMBLE_CHART]) chart.update(samples, minutes * 60_000);
 }
 
 show(byId("charts"), CHARTS.map((chart) => chart.node));
+byId("ensemble").append(ENSEMBLE_CHART.node);
 onChoice(byId("ranges"), (minutes) => {
   overview.minutes = Number(minutes);
   showOverview();

@@ -125,7 +125,7 @@ function showChildren() {
   const { path, cursors, page: { rows, count, total, more, error } } = listing;
   const [box, hadFocus] = [byId("children"), byId("children").contains(document.activeElement)];
   const row = (target, name, children) => element("a", { href: treeHash(target), title: name, tabindex: -1, "aria-current": target === tree.path },
-    element("span", { class: "grow" }, name), children ? badge(`${number(children)} ›`) : []);
+    element("span", { class: "grow" }, name), children === null ? badge("no access", "warning") : children ? badge(`${number(children)} ›`) : []);
   const links = rows.map(([name, children]) => row(childOf(path, name), name, children));
   const up = path === "/" ? [] : [row(parentOf(path), "..")];
   // The list is one stop of the Tab key; arrows move within it.

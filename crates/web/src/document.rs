@@ -14,6 +14,8 @@ const SCRIPT: &str = concat!(
     include_str!("../page/chart.js"),
     include_str!("../page/overview.js"),
     include_str!("../page/lists.js"),
+    include_str!("../page/top.js"),
+    include_str!("../page/roles.js"),
     include_str!("../page/value.js"),
     include_str!("../page/tree.js"),
     include_str!("../page/dialogs.js"),

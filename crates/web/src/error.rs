@@ -75,6 +75,18 @@ impl Error {
         self.name == code.name()
     }
 
+    /// The HTTP status.
+    #[must_use]
+    pub fn status(&self) -> u16 {
+        self.status
+    }
+
+    /// The text for people.
+    #[must_use]
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
     /// The failure as JSON.
     #[must_use]
     pub fn response(self) -> Response {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use paddock_proto::ids::Zxid;
 use serde_json::{Value, json};
 
 /// Time between two readings.
@@ -48,6 +49,8 @@ pub struct Reading {
     pub read_p99_ms: Option<i64>,
     /// The same for writes.
     pub write_p99_ms: Option<i64>,
+    /// The last txn, on a member that is in step with a leader.
+    pub zxid: Option<Zxid>,
     /// Open connections.
     pub connections: u64,
     /// Sessions.
@@ -82,10 +85,16 @@ impl History {
 fn sample(before: &Reading, now: &Reading) -> Value {
     let rate = |total: Total| rounded(total.count as f64 * 1000.0 / (now.uptime_ms - before.uptime_ms).max(1) as f64);
     let (reads, writes) = (now.reads.since(before.reads), now.writes.since(before.writes));
+    // Each epoch counts its txns from 0. Those at the end of the epoch before are not known.
+    let txns = before.zxid.zip(now.zxid).map(|(before, now)| {
+        let counted = if before.epoch() == now.epoch() { before.counter() } else { 0 };
+        Total { count: now.counter().saturating_sub(counted).into(), sum_ms: 0 }
+    });
     json!({
         "uptimeMs": now.uptime_ms,
         "reads": rate(reads),
         "writes": rate(writes),
+        "ensembleWrites": txns.map(rate),
         "readMs": reads.mean_ms(),
         "writeMs": writes.mean_ms(),
         "readP99Ms": now.read_p99_ms,
@@ -116,6 +125,16 @@ mod tests {
         let column = |name: &str| (0..3).map(|index| samples[index][name].as_f64()).collect::<Vec<_>>();
         assert_eq!(column("writes"), [Some(10.0), Some(0.0), Some(2.0)]);
         assert_eq!(column("writeMs"), [Some(2.0), None, Some(0.5)]);
+    }
+
+    #[test]
+    fn the_writes_of_the_ensemble_come_from_zxids_of_one_epoch() {
+        let mut history = History::default();
+        for (step, zxid) in [None, Some(0x1_0000_0100), Some(0x1_0000_010a), Some(0x2_0000_0005)].into_iter().enumerate() {
+            history.push(Reading { zxid: zxid.map(Zxid), ..reading(step as i64, 0, 0) });
+        }
+        let samples = history.samples_after(0);
+        assert_eq!([0, 1, 2].map(|index| samples[index]["ensembleWrites"].as_f64()), [None, Some(2.0), Some(1.0)]);
     }
 
     #[test]

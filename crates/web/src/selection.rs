@@ -14,8 +14,8 @@ pub struct Selection {
     bytes: usize,
     /// The smallest name that did not fit: taking a larger one would leave a gap.
     ceiling: Option<String>,
-    /// Each name with its number of children.
-    pub(crate) names: BTreeMap<String, u32>,
+    /// Each name with its number of children; `None` if the caller may not read the znode.
+    pub(crate) names: BTreeMap<String, Option<u32>>,
     /// Number of all names offered.
     pub(crate) count: u64,
 }
@@ -35,11 +35,16 @@ impl Selection {
 
     /// Counts a name, and keeps it if it belongs on the page.
     pub fn offer(&mut self, name: &str, child_count: u32) {
+        self.offer_with(name, || Some(child_count));
+    }
+
+    /// The same with a number that is found only for a name that is kept. It is `None` for a znode that the caller may not read.
+    pub fn offer_with(&mut self, name: &str, child_count: impl FnOnce() -> Option<u32>) {
         self.count += 1;
         if name <= self.after.as_str() || self.ceiling.as_deref().is_some_and(|ceiling| name >= ceiling) {
             return;
         }
-        if self.names.insert(name.to_owned(), child_count).is_none() {
+        if self.names.insert(name.to_owned(), child_count()).is_none() {
             self.bytes += name.len();
         }
         while self.names.len() > self.limit || (self.bytes > BYTES_MAX && self.names.len() > 1) {

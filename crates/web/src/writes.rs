@@ -121,7 +121,7 @@ impl Call<'_> {
             }
             for (name, child_count) in children.names {
                 let path = format!("{parent}/{name}");
-                parents.extend((child_count > 0).then(|| path.clone()));
+                parents.extend((child_count > Some(0)).then(|| path.clone()));
                 found.push(path);
             }
         }

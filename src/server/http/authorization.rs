@@ -159,7 +159,8 @@ fn allows_all(acl: &AclList, identities: &[Identity]) -> bool {
     [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN].into_iter().all(|wanted| acl.allows(wanted, identities))
 }
 
-fn root_allows(services: &Services, identities: &[Identity]) -> bool {
+/// Whether the identities have every permission on `/`.
+pub(super) fn root_allows(services: &Services, identities: &[Identity]) -> bool {
     services.context.settings.skip_acl || root_acl(services).is_some_and(|acl| allows_all(&acl, identities))
 }
 

@@ -6,6 +6,7 @@ mod control;
 mod ensemble_reports;
 mod health;
 mod json;
+mod members;
 mod metrics;
 mod port;
 mod reports;
@@ -76,6 +77,7 @@ pub(super) fn start(
     });
     let admin_port = port::open_admin(&services)?;
     let metrics_ports = metrics::open_ports(&services)?;
+    tokio::spawn(members::serve(Arc::clone(&services), admin_port.as_ref().and_then(|(listener, _)| listener.local_addr().ok())));
     if admin_port.is_none() && metrics_ports.is_empty() {
         return Ok(None);
     }

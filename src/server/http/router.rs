@@ -5,9 +5,9 @@ use std::sync::Arc;
 use paddock_http::{HttpThread, Request, Response};
 
 use super::Services;
-use super::commands::Commands;
+use super::commands::{Commands, name_in};
 use super::control::Control;
-use super::web::Web;
+use super::web::{Web, top};
 
 pub(super) struct Router {
     services: Arc<Services>,
@@ -25,6 +25,7 @@ impl Router {
             "/metrics" => super::metrics::page(&self.services, request).await,
             "/health/live" | "/health/ready" | "/leader" => super::health::probe(&self.services, &request),
             path if Web::owns(path) => self.web.answer(request).await,
+            path if name_in(&self.services, path) == Some("top") => top::command(&self.services, request).await,
             path => match Control::at(&self.services, path) {
                 Some(control) => control.run(Arc::clone(&self.services), request).await,
                 None => self.commands.route(request).await,

@@ -142,6 +142,12 @@ impl FrozenTree {
         self.scan_znodes(&from, &to, &mut |child, record| visit(&child[path.len() + 1..], record));
     }
 
+    /// Visits the descendants of a znode that are `levels` below it and come after the path `after`, each with its path.
+    pub fn level(&self, path: &str, levels: u32, after: Option<&str>, visit: VisitZnode<'_>) {
+        let [first, to] = layout::level_range(path::canonical(path), levels);
+        self.scan_znodes(&after.map_or(first, key_behind), &to, visit);
+    }
+
     /// Visits the znodes that come after the path `after`, each with its path, level by level. The root's path is "".
     pub fn znodes(&self, after: Option<&str>, visit: VisitZnode<'_>) {
         let from = after.map_or_else(|| vec![ZNODE], key_behind);

@@ -41,9 +41,9 @@ impl<'a> DiskSearch<'a> {
         *self.readable.borrow_mut().entry(znode.acl.0).or_insert_with(|| (self.allows_reading)(&self.tree.acl(znode.acl)))
     }
 
-    /// 0 for a znode whose stat the caller may not read.
-    fn child_count(&self, znode: &ZnodeRecord<'_>) -> u32 {
-        if znode.child_count > 0 && self.may_read(znode) { znode.child_count } else { 0 }
+    /// `None` for a znode whose stat the caller may not read.
+    fn child_count(&self, znode: &ZnodeRecord<'_>) -> Option<u32> {
+        self.may_read(znode).then_some(znode.child_count)
     }
 
     /// Whether the caller may read every ancestor that exists.
@@ -66,7 +66,7 @@ impl<'a> DiskSearch<'a> {
         }
         self.tree.children(path, after.take().as_deref(), &mut |name, child| {
             if selection.matches(name) {
-                selection.offer(name, self.child_count(child));
+                selection.offer_with(name, || self.child_count(child));
             }
             goes_on(&mut units, name, after)
         });
@@ -80,7 +80,7 @@ impl<'a> DiskSearch<'a> {
             let is_owned = |owner| znode.stat.visible(0, 0, self.rules).ephemeral_owner == owner as i64 && self.may_read(znode);
             if path::split(path).is_some_and(|(_, name)| selection.matches(name) || owner.is_some_and(is_owned)) && self.may_discover(path)
             {
-                selection.offer(path, self.child_count(znode));
+                selection.offer_with(path, || self.child_count(znode));
             }
             goes_on(&mut units, path, after)
         });
@@ -136,6 +136,6 @@ mod tests {
         let mut page = Selection::new("a", "", 9);
         let totals = ["/", "/ab", "/x"].map(|path| search.children(path, &mut None, &mut page));
         assert_eq!(totals, [Ok(3), Err(ErrorCode::NO_AUTH), Err(ErrorCode::NO_NODE)]);
-        assert_eq!(page.to_json()["rows"], json!([["a", STEP_UNITS + 1], ["ab", 0]]));
+        assert_eq!(page.to_json()["rows"], json!([["a", STEP_UNITS + 1], ["ab", null]]));
     }
 }

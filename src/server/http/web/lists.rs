@@ -1,14 +1,16 @@
 //! Sessions, connections and watches for the web page: the first rows that contain a text, and the number of all that do.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use paddock_web::Error;
 use serde_json::{Value, json};
 
 use super::caller::HttpCaller;
 use super::disk_search::DiskSearch;
-use super::{ROWS_MAX, steps};
+use super::{ROWS_MAX, Services, steps};
 use crate::admin::ServerView;
+use crate::server::http::members;
 use crate::tree::acl::{AclList, perms};
 use crate::tree::memory_tree::MemoryTree;
 use crate::tree::scan::STEP_UNITS;
@@ -65,7 +67,7 @@ pub(super) async fn connections(caller: HttpCaller, text: String) -> Result<Valu
 }
 
 pub(super) async fn sessions(caller: HttpCaller, text: String) -> Result<Value, Error> {
-    let (mut is_local, mut after) = (false, None);
+    let (services, mut is_local, mut after) = (Arc::clone(&caller.services), false, None);
     let step = move |rows: &mut Rows, _| {
         let node = &caller.services.node;
         let batch: Vec<_> = node.view_sessions(|global, local| {
@@ -86,7 +88,24 @@ pub(super) async fn sessions(caller: HttpCaller, text: String) -> Result<Value, 
         let is_done = batch.is_empty() && std::mem::replace(&mut is_local, true);
         Ok((!is_done).then_some(0))
     };
-    steps::repeat(Rows::default(), Box::new(step)).await.map(Rows::into_json)
+    let mut rows = steps::repeat(Rows::default(), Box::new(step)).await?;
+    add_other_servers(&services, &mut rows.first).await;
+    Ok(rows.into_json())
+}
+
+/// Adds to each session of another member that member's id, and the client's address.
+async fn add_other_servers(services: &Services, rows: &mut [Value]) {
+    let ids: Vec<_> = rows.iter().filter(|row| row["address"].is_null()).map(|row| row["id"].clone()).collect();
+    if ids.is_empty() {
+        return;
+    }
+    for (server, answer) in members::ask_others(services, &json!({"ask": "sessions", "ids": ids})).await {
+        for row in &mut *rows {
+            if let Some(address) = answer.as_ref().ok().and_then(|addresses| addresses.get(row["id"].as_str()?)?.as_str()) {
+                row["elsewhere"] = json!({"server": server, "address": address});
+            }
+        }
+    }
 }
 
 /// Whether the caller may read every ancestor that exists. The watched znode itself may be missing.

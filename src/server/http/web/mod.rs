@@ -4,8 +4,12 @@ mod access;
 mod caller;
 mod disk_search;
 mod lists;
+mod roles;
 mod search;
+mod sizes;
 mod status;
+pub(super) mod top;
+mod tree_reader;
 
 use std::sync::Arc;
 
@@ -77,6 +81,8 @@ impl Web {
             return Ok(paddock_web::document());
         } else if resource == "status" {
             return Ok(blocking(move || Response::json(200, &status.to_json(after.parse().unwrap_or(0)))).await);
+        } else if resource == "members" {
+            return Ok(Response::json(200, &status.other_members().await));
         }
         let caller = access::admit(&self.services, self.hosts.as_ref(), &request).await?;
         let work: Pending<Value> = match (resource.as_str(), caller.clone()) {
@@ -86,6 +92,8 @@ impl Web {
             ("sessions", caller) => Box::pin(lists::sessions(caller, text)),
             ("connections", caller) => Box::pin(lists::connections(caller, text)),
             ("watches", caller) => Box::pin(lists::watches(caller, text)),
+            ("roles", caller) => Box::pin(roles::view(caller, path)),
+            ("top", caller) => Box::pin(top::view(caller, request.query_pairs().to_vec())),
             _ => return Err(Error::new(404, "UNKNOWN_URL", "the page has no such resource; reload it")),
         };
         self.api.if_served(&caller, work).await

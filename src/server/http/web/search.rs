@@ -12,9 +12,9 @@ use crate::tree::data_tree::DataTree;
 use crate::tree::scan::BYTES_PER_UNIT;
 use crate::tree::store::NodeId;
 
-/// 0 for a znode whose stat the caller may not read.
-fn child_count(caller: &HttpCaller, tree: &DataTree, id: NodeId) -> u32 {
-    Some(tree.child_count(id)).filter(|&count| count > 0 && caller.may(perms::READ, tree, id)).unwrap_or(0)
+/// `None` for a znode whose stat the caller may not read.
+fn child_count(caller: &HttpCaller, tree: &DataTree, id: NodeId) -> Option<u32> {
+    caller.may(perms::READ, tree, id).then(|| tree.child_count(id))
 }
 
 /// A page of children, and the number of all of them. Each step checks the ACL anew.
@@ -36,7 +36,7 @@ pub(super) async fn children(caller: HttpCaller, path: String, selection: Select
         let mut offer = |id| {
             let name = tree.name(id);
             if selection.matches(name) {
-                selection.offer(name, child_count(&caller, &tree, id));
+                selection.offer_with(name, || child_count(&caller, &tree, id));
             }
             1 + name.len() / BYTES_PER_UNIT
         };
@@ -68,7 +68,7 @@ pub(super) async fn find(caller: HttpCaller, text: String) -> Result<Value, Erro
             }
             let path = tree.path(id);
             if caller.may_discover(&tree, id) {
-                selection.offer(&path, child_count(&caller, &tree, id));
+                selection.offer_with(&path, || child_count(&caller, &tree, id));
             }
             // A path of this length has at most so many ancestors.
             path.len() / 2

@@ -1,6 +1,7 @@
 //! Status of the server and its ensemble for the web page, with the samples of the last hour.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use paddock_http::{HttpThread, blocking};
 use paddock_web::{History, Reading, SAMPLE_INTERVAL, Total};
@@ -13,10 +14,16 @@ use crate::admin::summary::{Distribution, Values};
 use crate::config::{HostPort, Role};
 use crate::server::clock::wall_ms;
 use crate::server::ensemble::Ensemble;
+use crate::server::http::members;
+
+/// Time for which the answers of the other members are used again. Everybody who reaches the port may ask for them.
+const MEMBERS_KEPT: Duration = Duration::from_secs(1);
 
 pub(super) struct StatusSource {
     services: Arc<Services>,
     history: Mutex<History>,
+    /// The last answers of the other members, and when they came.
+    members: tokio::sync::Mutex<Option<(Instant, Value)>>,
     /// Ms since 1970. The page recognizes a restart by it.
     started_ms: i64,
 }
@@ -25,7 +32,7 @@ impl StatusSource {
     /// Starts to take samples.
     pub(super) fn start(services: &Arc<Services>, thread: &HttpThread) -> Arc<Self> {
         let started_ms = wall_ms() - services.view.uptime_ms();
-        let source = Arc::new(Self { services: Arc::clone(services), history: Mutex::default(), started_ms });
+        let source = Arc::new(Self { services: Arc::clone(services), history: Mutex::default(), members: None.into(), started_ms });
         let sampled = Arc::clone(&source);
         thread.spawn(async move {
             let mut latencies = <[Distribution; 2]>::default();
@@ -53,6 +60,7 @@ impl StatusSource {
             fsyncs: Total { count: fsync_count, sum_ms: fsync_time.as_millis() as i64 },
             read_p99_ms: now[0].since(&before[0]).quantile(0.99),
             write_p99_ms: now[1].since(&before[1]).quantile(0.99),
+            zxid: self.services.node.ensemble.as_ref().filter(|ensemble| ensemble.status().serving.is_some()).map(|_| tree.last_zxid),
             connections: view.connection_count(),
             sessions: sessions.global + sessions.local,
             znodes: tree.node_count,
@@ -61,23 +69,24 @@ impl StatusSource {
         now
     }
 
+    /// What the other members say of themselves. It is no part of the status, since a member that has stalled delays it.
+    pub(super) async fn other_members(&self) -> Value {
+        let mut kept = self.members.lock().await;
+        if let Some((_, states)) = kept.as_ref().filter(|(came, _)| came.elapsed() < MEMBERS_KEPT) {
+            return states.clone();
+        }
+        let states = members::states(&self.services).await;
+        kept.insert((Instant::now(), states)).1.clone()
+    }
+
     /// The status, with the samples after an uptime.
     pub(super) fn to_json(&self, after_ms: i64) -> Value {
         let (view, ensemble) = (&self.services.view, self.services.node.ensemble.as_ref());
         let (tree, sessions) = (view.tree_stats(), view.session_counts());
-        let waiting = view.waiting();
-        let mode = match ensemble.map(Ensemble::status).filter(|status| !status.serves()) {
-            Some(status) if waiting.is_some() && status.synchronizing.is_some() => "healing",
-            Some(_) if waiting.as_ref().is_some_and(|waiting| matches!(waiting.reason, "differs" | "other_history")) => "differs",
-            Some(_) if waiting.is_some() => "waiting",
-            Some(status) if status.synchronizing.is_some() => "synchronizing",
-            Some(_) => "looking",
-            None => view.mode().name(),
-        };
         let mut status = json!({
             "version": env!("CARGO_PKG_VERSION"),
-            "mode": mode,
-            "whyNoVote": waiting.map(|waiting| waiting.text),
+            "mode": members::mode(&self.services),
+            "whyNoVote": view.waiting().map(|waiting| waiting.text),
             "repairs": view.repair_count(),
             "scrub": {"completedMs": view.scrub_completed_seconds() * 1000, "findings": view.scrub_findings()},
             "startedMs": self.started_ms,
@@ -97,19 +106,11 @@ impl StatusSource {
     }
 
     fn ensemble(&self, ensemble: &Ensemble) -> Value {
-        let Services { node, view, settings, .. } = &*self.services;
-        let (status, learners) = (ensemble.status(), view.learners());
+        let Services { node, settings, .. } = &*self.services;
+        let (status, learners) = (ensemble.status(), members::learners(&self.services));
         let members = ensemble.members.current().servers.into_iter().map(|(id, member)| {
             let address = member.addresses.first().map(|first| HostPort { host: first.host.clone(), port: first.quorum_port }.to_string());
-            let learner = learners.iter().find(|learner| learner.id == id.0).map(|learner| {
-                json!({
-                    "isSynced": learner.is_synced,
-                    "lagTxns": learner.lag_txns,
-                    "silenceMs": learner.silence_ms,
-                    "queuedBytes": learner.queued_bytes,
-                })
-            });
-            json!({"id": id.0, "address": address, "isObserver": member.role == Role::Observer, "learner": learner})
+            json!({"id": id.0, "address": address, "isObserver": member.role == Role::Observer, "learner": learners.get(&id.0.to_string())})
         });
         json!({
             "id": settings.ensemble.server_id,

@@ -1,0 +1,103 @@
+// Roles: what the agents have written below their root. Who is master, who could follow, the last changes, and who may serve.
+
+const DEFAULT_ROOT = "/paddock";
+const CONDITION_TONES = { active: "good", standby: "good", starting: "warning", rebuilding: "warning", diverged: "bad", failed: "bad" };
+const CAUSES = {
+  first: "first term",
+  switch: "switch by an operator",
+  failover: "failover",
+  return: "took the role again",
+  "accept-loss": "promoted with accepted loss",
+  recovery: "recovery of the lost record",
+  "recovery-with-loss": "recovery with accepted loss",
+};
+const rolesView = { root: DEFAULT_ROOT, loader: new Loader() };
+
+const lookUp = (table, key) => (Object.hasOwn(table, key) ? table[key] : undefined);
+/** The hosts' clocks are closer to the server's than the visitor's is. */
+const ago = (ms) => `${duration(Math.max((overview.status ? overview.status.startedMs + overview.status.uptimeMs : Date.now()) - ms, 2000))} ago`;
+/** Anybody may have written a time, and a date has a last one. */
+const moment = (ms) => dateTime(Math.min(ms, 8e15));
+
+/** A badge, the headline, and what is known of the term. */
+function describeRole({ unknown, term, token, holder }) {
+  if (unknown) return [badge("unknown", "bad"), "Cannot be read", sentence(unknown)];
+  if (!term) return [badge("no master", "warning"), "No master yet", "No host has held this role."];
+  const where = term.address ? `${term.address} · ` : "";
+  if (holder) return [badge("active", "good"), `${holder} is master`, `${where}term ${term.term} · began ${ago(term.since_ms)} · fencing token ${token}`];
+  if (token !== null) return [badge("changing", "warning"), `${term.host} holds the role, but is not active`, `${where}term ${term.term}`];
+  const end = term.successor ? `handed it to ${term.successor}` : term.released ? "gave it up" : "has lost its session";
+  const awaited = term.recovery ? ` The ensemble had lost the record; the hosts ${(term.recovery.awaited ?? []).join(", ")} must compare their data.` : "";
+  return [badge("no master", "bad"), "No master", term.recovery ? `Term ${term.term}.${awaited}` : `${term.host} held term ${term.term} and ${end}.`];
+}
+
+function candidateRow(name, report, role) {
+  if (!report) return [element("b", {}, name), badge("no agent", "bad"), "–", "–", "Its agent is down or cut off"];
+  const { state, site, lag_ms: lag, position, reason } = report;
+  const isInStep = role.term && Object.hasOwn(role.term.in_step, name);
+  const ready = state !== "standby" ? "–" : isInStep ? "In step, may succeed" : role.term ? "Not listed as in step" : "Ready";
+  return [
+    [element("b", {}, name), site ? element("span", { class: "muted" }, ` ${site}`) : []],
+    badge(state === "active" && name === role.holder ? "master" : state, state === "standby" && reason ? "warning" : CONDITION_TONES[state]),
+    lag === null || state === "active" ? "–" : lag ? `${number(lag / 1000)} s` : "none",
+    position ? code(position) : "–",
+    reason ? element("span", { class: CONDITION_TONES[state] === "bad" ? "red" : "amber" }, reason) : ready,
+  ];
+}
+
+function wrappingTable(columns, rows) {
+  return element("table", { class: "stacks wraps" }, element("thead", {}, headings(columns)), element("tbody", {}, rows.map((cells) => labelledRow(columns, cells))));
+}
+
+function roleCard([name, role]) {
+  const [state, headline, detail] = describeRole(role);
+  const { term, candidates = {} } = role;
+  const hosts = [...new Set([...Object.keys(candidates), ...(term ? [term.host, ...Object.keys(term.in_step)] : [])])].sort();
+  // The record of an earlier release has only its own term.
+  const changes = term?.changes?.length ? term.changes.toReversed() : term ? [term] : [];
+  const change = ({ term, host, since_ms: since, cause }) => element("li", {},
+    element("b", {}, `Term ${term}: ${host}`), cause ? `, ${lookUp(CAUSES, cause) ?? cause}` : [], element("small", {}, moment(since)));
+  return element("div", { class: "card role" },
+    element("div", { class: "bar" }, element("h2", {}, pathLink(`${rolesView.root}/roles/${name}`, name)), state, role.paused ? badge("failover paused", "warning") : []),
+    element("div", { class: "now" },
+      element("div", { class: "holder" }, element("h3", {}, headline), element("p", { class: "muted" }, detail)),
+      hosts.length ? wrappingTable(["Host", "State", "Lag", "Position", "Remark"], hosts.map((host) => candidateRow(host, lookUp(candidates, host), role))) : []),
+    changes.length ? element("div", { class: "changes" }, element("h3", {}, "Last changes"), element("ol", {}, changes.map(change))) : []);
+}
+
+function hostRow([name, { unknown, site, addresses = [], serves = {}, problems = [unknown] }]) {
+  const services = Object.entries(serves).map(([service, isOn]) => [badge(`${service}: ${isOn ? "may serve" : "off"}`, isOn ? "good" : "warning"), " "]);
+  return [
+    [element("b", {}, name), site ? element("span", { class: "muted" }, ` ${site}`) : []],
+    addresses.length ? code(addresses.join(", ")) : "–",
+    services.length ? services.flat() : "–",
+    problems.length ? problems.map((problem) => element("p", { class: "red" }, problem)) : "–",
+  ];
+}
+
+function showRoles({ roles = {}, hosts = {} }, message) {
+  const [allRoles, allHosts] = [Object.entries(roles), Object.entries(hosts)];
+  const none = `No agent has written below ${rolesView.root}. If the agents have another root or a chroot, enter its whole path above.`;
+  show(byId("roles-note"), message ?? (allRoles.length + allHosts.length ? [] : none));
+  show(byId("role-cards"), allRoles.map(roleCard));
+  byId("agents").hidden = !allRoles.length && !allHosts.length;
+  show(byId("host-count"), `${counted(allHosts.length, "agent")} connected`);
+  show(byId("hosts"), allHosts.length ? wrappingTable(["Host", "Addresses", "Services", "Problems"], allHosts.map(hostRow)) : []);
+  byId("hosts").hidden = !allHosts.length;
+}
+
+function loadRoles() {
+  rolesView.loader.run((get) => get("roles", { path: rolesView.root }), showRoles, (error) => showRoles({}, error.message));
+}
+
+/** Without a root in the URL, the last one stays. */
+function openRoles(root) {
+  if (root) rolesView.root = `/${root}`;
+  byId("root").value = rolesView.root;
+  loadRoles();
+}
+
+byId("root-form").onsubmit = (event) => {
+  event.preventDefault();
+  location.hash = `#roles/${encodePath(byId("root").value.trim().replace(/^\/+|\/+$/g, "") || DEFAULT_ROOT.slice(1))}`;
+};

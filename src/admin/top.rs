@@ -1,0 +1,251 @@
+//! Tables of `top`: the query, the sums of one server's samples by a key, and the sums of several servers.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde_json::{Map, Value, json};
+
+use super::load::{SECONDS_KEPT, Sample, TEXT_BYTES_MAX};
+use crate::console::characters::{JsonEscape, is_unsafe};
+use crate::ids::SessionId;
+use crate::proto::op_code::OpCode;
+use crate::request::auth::{AuthRules, digest_id};
+
+/// What is summed. The first is the default order.
+pub const MEASURES: [&str; 4] = ["cost", "requests", "bytes", "events"];
+/// The keys by which load is summed, and `size` for the largest subtrees.
+pub const TABLES: [&str; 7] = ["subtree", "path", "identity", "address", "session", "operation", "size"];
+/// Rows of a table.
+pub const LIMIT_MAX: usize = 100;
+/// Bytes of the rows that one server sends for all tables. They share a link with its heartbeats.
+const ROWS_BYTES_MAX: usize = 32 << 10;
+const DEPTH_MAX: usize = 16;
+
+/// A sum for each of [`MEASURES`].
+type Sums = [f64; 4];
+
+/// What a caller wants to see.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Query {
+    /// Some of [`TABLES`].
+    pub tables: Vec<&'static str>,
+    /// The place in [`MEASURES`] of the one that orders the rows.
+    sort: usize,
+    /// Rows of each table.
+    pub limit: usize,
+    /// The last seconds that count.
+    pub seconds: u32,
+    /// Only this znode and those below it count. The root is empty.
+    pub path: String,
+    /// Names below `path` that make a subtree.
+    pub depth: usize,
+    session: Option<SessionId>,
+    identity: Option<String>,
+    address: Option<IpAddr>,
+}
+
+impl Query {
+    /// Reads the parameters of a URL.
+    ///
+    /// # Errors
+    /// The parameter that is wrong, and what it must be.
+    pub fn parse(parameters: &[(String, String)]) -> Result<Self, String> {
+        let (tables, path) = (TABLES.to_vec(), String::new());
+        let mut query = Self { tables, sort: 0, limit: 10, seconds: 10, path, depth: 1, session: None, identity: None, address: None };
+        for (name, text) in parameters {
+            let wrong = |form: &str| format!("{name} must be {form}");
+            let count = |max| text.parse().ok().filter(|count| (1..=max).contains(count)).ok_or_else(|| wrong(&format!("from 1 to {max}")));
+            let place = |word, all: &[&str]| {
+                all.iter().position(|known| *known == word).ok_or_else(|| wrong(&format!("one of {}", all.join(", "))))
+            };
+            match name.as_str() {
+                "by" => {
+                    let wanted = text.split(',').map(|word| Ok(TABLES[place(word, &TABLES)?])).collect::<Result<Vec<_>, String>>()?;
+                    query.tables = TABLES.into_iter().filter(|table| wanted.contains(table)).collect();
+                }
+                "sort" => query.sort = place(text, &MEASURES)?,
+                "limit" => query.limit = count(LIMIT_MAX)?,
+                "seconds" => query.seconds = count(SECONDS_KEPT as usize)? as u32,
+                "depth" => query.depth = count(DEPTH_MAX)?,
+                "path" if crate::proto::path::is_valid(text) && text.len() < TEXT_BYTES_MAX => {
+                    query.path = text.trim_end_matches('/').into()
+                }
+                "path" => return Err(wrong(&format!("the path of a znode, such as /app, shorter than {TEXT_BYTES_MAX} bytes"))),
+                "session" => {
+                    let id = text.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok());
+                    query.session = Some(SessionId(id.ok_or_else(|| wrong("a session id, such as 0x100000a2b3c0001"))?.cast_signed()));
+                }
+                "identity" if text.contains(':') && text.len() <= 4 * TEXT_BYTES_MAX => query.identity = Some(text.clone()),
+                "identity" => return Err(wrong("a scheme and a name as top shows them, such as digest:alice")),
+                "address" => {
+                    query.address = Some(text.parse::<IpAddr>().map_err(|_| wrong("an IP address without a port"))?.to_canonical())
+                }
+                _ => return Err("the parameters are by, sort, limit, seconds, depth, path, session, identity and address".to_owned()),
+            }
+        }
+        Ok(query)
+    }
+
+    /// The name of the measure that orders the rows.
+    #[must_use]
+    pub fn sort(&self) -> &'static str {
+        MEASURES[self.sort]
+    }
+
+    /// Whether the load of all clients is wanted.
+    #[must_use]
+    pub fn is_for_all_clients(&self) -> bool {
+        self.session.is_none() && self.identity.is_none() && self.address.is_none()
+    }
+
+    /// The subtree in which a path counts; `None` if it is not below the path of the query.
+    #[must_use]
+    pub fn subtree_of<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let below = path.strip_prefix(&self.path).filter(|below| below.is_empty() || below.starts_with('/'))?;
+        Some(below.match_indices('/').nth(self.depth).map_or(path, |(end, _)| &path[..self.path.len() + end]))
+    }
+
+    fn load_tables(&self) -> impl Iterator<Item = &'static str> {
+        self.tables.iter().copied().filter(|table| *table != "size")
+    }
+
+    /// The rows that have some of the measure, the heaviest first.
+    fn ordered<K: Ord, T>(&self, rows: HashMap<K, (Sums, T)>) -> Vec<(K, (Sums, T))> {
+        let mut rows: Vec<_> = rows.into_iter().filter(|(_, (sums, _))| sums[self.sort] > 0.0).collect();
+        rows.sort_unstable_by(|(key, (sums, _)), (other, (others, _))| others[self.sort].total_cmp(&sums[self.sort]).then(key.cmp(other)));
+        rows
+    }
+}
+
+/// A login without its secret. The name in a digest login without a colon is its password.
+fn public_name(login: &str, rules: &AuthRules) -> String {
+    let Some(id) = login.strip_prefix("digest:") else { return login.to_owned() };
+    let name = id.split_once(':').map(|(name, _)| name);
+    let is_safe = |name: &&str| id.len() < TEXT_BYTES_MAX - 4 && digest_id(rules.digest_algorithm, name.as_bytes()) != id;
+    format!("digest:{}", name.filter(is_safe).unwrap_or_default())
+}
+
+fn add(sums: &mut Sums, more: Sums) {
+    sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
+}
+
+/// The samples that a query asks for, each with the identity of its client.
+fn chosen<'a>(seconds: &'a [Arc<[Sample]>], query: &Query, rules: &AuthRules) -> Vec<(&'a Sample, Arc<str>)> {
+    let mut names = HashMap::<_, Arc<str>>::new();
+    let is_wanted = |sample: &&Sample| {
+        query.subtree_of(sample.path()).is_some()
+            && query.session.is_none_or(|session| session == sample.session)
+            && query.address.is_none_or(|address| address == sample.address)
+    };
+    let named = seconds.iter().flat_map(|samples| samples.iter()).filter(is_wanted).map(|sample| {
+        let name = || if sample.login().is_empty() { format!("ip:{}", sample.address) } else { public_name(sample.login(), rules) };
+        (sample, Arc::clone(names.entry((sample.login(), sample.address)).or_insert_with(|| name().into())))
+    });
+    named.filter(|(_, name)| query.identity.as_deref().is_none_or(|wanted| wanted == &**name)).collect()
+}
+
+fn sums_of(sample: &Sample) -> Sums {
+    let is_event = u32::from(sample.op == OpCode::NOTIFICATION);
+    [sample.cost, 1 - is_event, sample.bytes, is_event].map(|amount| f64::from(amount) * f64::from(sample.weight))
+}
+
+/// One server's part: `total` has its sums, and each table its heaviest rows as `[KEY, SUMS]`. A session's row goes on with its address and
+/// identity. There are more rows than the query's limit, since a key may be heavy only in the sum of all servers.
+#[must_use]
+pub fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) -> Value {
+    let (samples, mut total, mut key) = (chosen(seconds, query, rules), Sums::default(), String::new());
+    samples.iter().for_each(|(sample, _)| add(&mut total, sums_of(sample)));
+    let whole = |sums: Sums| sums.map(|sum| sum.round() as u64);
+    let mut part = json!({ "total": whole(total) });
+    for table in query.load_tables() {
+        let mut rows = HashMap::<String, (Sums, _)>::new();
+        for (sample, identity) in &samples {
+            key.clear();
+            match table {
+                "subtree" => key.push_str(query.subtree_of(sample.path()).unwrap_or_default()),
+                "path" => key.push_str(sample.path()),
+                "identity" => key.push_str(identity),
+                "address" => _ = write!(key, "{}", sample.address),
+                "session" if sample.session != SessionId::NONE => _ = write!(key, "{}", sample.session),
+                "operation" => key.push_str(sample.op.name()),
+                _ => {}
+            }
+            match rows.get_mut(&key) {
+                Some((sums, client)) => {
+                    add(sums, sums_of(sample));
+                    *client = (sample.address, identity);
+                }
+                None if key.is_empty() => {}
+                None => _ = rows.insert(key.clone(), (sums_of(sample), (sample.address, identity))),
+            }
+        }
+        let mut room = ROWS_BYTES_MAX / query.load_tables().count();
+        let rows = query.ordered(rows).into_iter().map(|(key, (sums, (address, identity)))| match table {
+            "session" => json!([key, whole(sums), address.to_string(), &**identity]),
+            _ => json!([key, whole(sums)]),
+        });
+        part[table] = rows.take_while(|row| room.checked_sub(row.to_string().len() + 1).map(|left| room = left).is_some()).collect();
+    }
+    part
+}
+
+fn read_sums(sums: &Value) -> Sums {
+    [0, 1, 2, 3].map(|place| sums[place].as_u64().unwrap_or(0) as f64)
+}
+
+/// The amounts a second.
+fn rates(sums: Sums, query: &Query) -> Map<String, Value> {
+    let rate = |sum: f64| (sum * 100.0 / f64::from(query.seconds)).round() / 100.0;
+    MEASURES.into_iter().zip(sums).map(|(name, sum)| (name.to_owned(), rate(sum).into())).collect()
+}
+
+/// The rates of one server's part.
+#[must_use]
+pub fn total(part: &Value, query: &Query) -> Value {
+    rates(read_sums(&part["total"]), query).into()
+}
+
+/// Adds up the parts of servers, each with its id, to `total` and `tables`. `visible` returns the front of a path that the caller may learn:
+/// all paths behind one front make one row, with `is_cut`.
+pub fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str) -> &str) -> Value {
+    let (mut total, mut tables) = (Sums::default(), Map::new());
+    parts.iter().for_each(|(_, part)| add(&mut total, read_sums(&part["total"])));
+    for table in query.load_tables() {
+        let mut rows = HashMap::<(&str, bool), (Sums, _)>::new();
+        for (server, part) in parts {
+            for row in part[table].as_array().into_iter().flatten() {
+                let key = row[0].as_str().unwrap_or_default();
+                let shown = if matches!(table, "path" | "subtree") { visible(key) } else { key };
+                add(&mut rows.entry((shown, shown != key)).or_insert((Sums::default(), (server, row))).0, read_sums(&row[1]));
+            }
+        }
+        let rows = query.ordered(rows).into_iter().take(query.limit).map(|((key, is_cut), (sums, (server, first)))| {
+            let mut row = Value::from(rates(sums, query));
+            row["key"] = key.into();
+            match table {
+                "path" | "subtree" => row["is_cut"] = is_cut.into(),
+                "session" => (row["server"], row["address"], row["identity"]) = (json!(server), first[2].clone(), first[3].clone()),
+                _ => {}
+            }
+            row
+        });
+        tables.insert(table.to_owned(), rows.collect());
+    }
+    json!({ "total": rates(total, query), "tables": tables })
+}
+
+/// Indented JSON that is safe on a terminal: serde escapes only the controls of ASCII.
+#[must_use]
+pub fn printable_json(value: &Value) -> String {
+    let mut text = String::new();
+    for character in format!("{value:#}\n").chars() {
+        if is_unsafe(character) && character != '\n' { _ = write!(text, "{}", JsonEscape(character)) } else { text.push(character) }
+    }
+    text
+}
+
+#[cfg(test)]
+#[path = "top_tests.rs"]
+mod tests;

@@ -1,0 +1,266 @@
+//! `paddock top`: asks one member's AdminServer who loads the ensemble, and prints the tables.
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use serde_json::Value;
+
+use super::{INVALID_INVOCATION, examine};
+use crate::admin::top::{MEASURES, Query, TABLES, printable_json};
+use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
+use crate::client::tls_args::TlsArguments;
+use crate::config::{HostPort, HttpSettings};
+use crate::console::characters::{JsonEscape, is_unsafe};
+use crate::console::{self, duration};
+
+/// A server counts the largest subtrees for 20 s at most.
+const SILENCE_MAX: Duration = Duration::from_secs(40);
+/// Rows of each table if all are shown.
+const OVERVIEW_LIMIT: &str = "5";
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
+
+const EXAMPLES: &str = "\
+EXAMPLES
+  paddock top                                      on the machine of any member
+  paddock top --admin-server http://zk1:8080       from anywhere
+  paddock top --path /search --by identity         who loads this subtree
+  paddock top --by path --sort events --every 2s   the znodes that fire the most watch events
+  paddock top --by size --depth 2                  the largest subtrees
+
+The member asks the others, so the figures are those of the whole ensemble. Under load they are estimates from samples.
+A read costs 1, a write 3, a watch event 1, and each KiB 1 more.
+
+The caller needs all permissions on \"/\", which everybody has in a new tree. Log in with PADDOCK_ADMIN_AUTHORIZATION=\"digest USER:PASSWORD\".
+A path that ends in \"…\" is cut: the caller may not list that znode, it is gone, or the path is very long.
+
+Exit codes: 0 done, also if members are missing, 1 no answer, 2 wrong arguments.";
+
+/// Shows who loads the ensemble: the heaviest subtrees, paths, identities, addresses and sessions, and the largest subtrees.
+#[derive(Args, Clone, Debug)]
+#[command(after_long_help = EXAMPLES)]
+pub struct Top {
+    /// The AdminServer of any member. Several are tried in their order.
+    #[arg(long, value_name = "URL,…", env = "PADDOCK_ADMIN_SERVER", default_value = "127.0.0.1:8080")]
+    admin_server: String,
+    /// Asks the AdminServer in this zoo.cfg instead.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The tables to show [default: all].
+    #[arg(long, value_name = "TABLE,…", value_delimiter = ',', value_parser = PossibleValuesParser::new(TABLES))]
+    by: Vec<String>,
+    /// The order of the rows [default: cost].
+    #[arg(long, value_name = "MEASURE", value_parser = PossibleValuesParser::new(MEASURES))]
+    sort: Option<String>,
+    /// Rows of each table, up to 100 [default: 10 with --by, else 5].
+    #[arg(long, value_name = "N")]
+    limit: Option<String>,
+    /// The last seconds that count, up to 60 [default: 10].
+    #[arg(long, value_name = "N")]
+    seconds: Option<String>,
+    /// Counts only this znode and those below it.
+    #[arg(long)]
+    path: Option<String>,
+    /// Levels below --path that name a subtree [default: 1].
+    #[arg(long, value_name = "N")]
+    depth: Option<String>,
+    /// Counts only clients with this identity, such as digest:alice.
+    #[arg(long, value_name = "SCHEME:NAME")]
+    identity: Option<String>,
+    /// Counts only clients with this IP address.
+    #[arg(long, value_name = "IP")]
+    address: Option<String>,
+    /// Counts only this session.
+    #[arg(long, value_name = "ID")]
+    session: Option<String>,
+    /// Repeats after this pause until Ctrl-C, such as 2s.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    every: Option<Duration>,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    tls: TlsArguments,
+}
+
+impl Top {
+    /// The command with its query.
+    fn command(&self) -> Result<String, String> {
+        // The count of the subtrees reads the whole tree, which is too much to repeat unasked.
+        let all = TABLES.into_iter().filter(|table| *table != "size" || self.every.is_none());
+        let by = if self.by.is_empty() { all.collect::<Vec<_>>().join(",") } else { self.by.join(",") };
+        let limit = self.limit.clone().or_else(|| self.by.is_empty().then(|| OVERVIEW_LIMIT.to_owned()));
+        let Self { sort, seconds, path, depth, identity, address, session, .. } = self;
+        let names = ["by", "limit", "sort", "seconds", "path", "depth", "identity", "address", "session"];
+        let values = [&Some(by), &limit, sort, seconds, path, depth, identity, address, session];
+        let given: Vec<_> = names.into_iter().zip(values).filter_map(|(name, value)| Some((name.to_owned(), value.clone()?))).collect();
+        Query::parse(&given).map_err(|reason| format!("--{reason}"))?;
+        let encoded = |text: &str| -> String {
+            text.bytes().map(|byte| if byte.is_ascii_alphanumeric() { char::from(byte).into() } else { format!("%{byte:02X}") }).collect()
+        };
+        Ok(format!("top?{}", given.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect::<Vec<_>>().join("&")))
+    }
+}
+
+/// The URL of the AdminServer in a zoo.cfg.
+fn url_in(file: &Path, tls: &TlsArguments) -> Result<String, ExitCode> {
+    let http = examine(file)?.settings.http;
+    if !http.enabled {
+        console::message(format_args!("paddock: {} has admin.enableServer=false; name another member with --admin-server", file.display()));
+        return Err(ExitCode::FAILURE);
+    }
+    let host = http.address.filter(|host| !["0.0.0.0", "::", "[::]"].contains(&host.as_str())).unwrap_or_else(|| "127.0.0.1".to_owned());
+    let place = HostPort { host: host.trim_matches(['[', ']']).to_owned(), port: http.port.unwrap_or(HttpSettings::DEFAULT_PORT) };
+    Ok(format!("{}://{place}{}", if http.force_https || tls.is_on() { "https" } else { "http" }, http.command_url))
+}
+
+/// Prints the tables, once or until the reader has gone.
+#[must_use]
+pub fn top(arguments: &Top) -> ExitCode {
+    let urls = match arguments.config.as_deref().map(|file| url_in(file, &arguments.tls)).transpose() {
+        Ok(url) => url.unwrap_or_else(|| arguments.admin_server.clone()),
+        Err(code) => return code,
+    };
+    let addresses = urls.split(',').map(|url| Address::parse(url, &arguments.tls)).collect::<Result<Vec<_>, _>>();
+    let (addresses, command) = match addresses.and_then(|addresses| Ok((addresses, arguments.command()?))) {
+        Ok(both) => both,
+        Err(reason) => {
+            console::message(format_args!("paddock: {reason}"));
+            return ExitCode::from(INVALID_INVOCATION);
+        }
+    };
+    loop {
+        let said = |address, reason: String| console::message(format_args!("paddock: {address}: {}", printable(&reason)));
+        let report = addresses.iter().find_map(|address| ask(address, &command).map_err(|reason| said(address, reason)).ok());
+        let text = report.map(|report| if arguments.json { printable_json(&report) } else { tables(&report) });
+        let Some(pause) = arguments.every else {
+            return text.map_or(ExitCode::FAILURE, |text| console::finish(text, ExitCode::SUCCESS));
+        };
+        let clear = if std::io::stdout().is_terminal() && !arguments.json { CLEAR_SCREEN } else { "" };
+        match text.map(|text| console::print(format_args!("{clear}{text}\n"))) {
+            None | Some(Ok(true)) => std::thread::sleep(pause.max(Duration::from_secs(1))),
+            Some(Ok(false)) => return ExitCode::SUCCESS,
+            Some(Err(_)) => return ExitCode::FAILURE,
+        }
+    }
+}
+
+fn ask(address: &Address, command: &str) -> Result<Value, String> {
+    let exchange = || -> std::io::Result<_> {
+        let mut exchange = Exchange::open(address, "GET", command, SILENCE_MAX)?;
+        let status = exchange.head()?.status;
+        while exchange.read()? {}
+        Ok((status, exchange.input))
+    };
+    let (status, body) =
+        exchange().map_err(|error| format!("{error}. Name the AdminServer of a member, not its client port, with --admin-server"))?;
+    let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+    match (status, answer["error"].as_str()) {
+        (200, None) if answer["tables"].is_object() => Ok(answer),
+        (200 | 404, _) => {
+            Err("it has no command top. It is ZooKeeper, an earlier Paddock or another program; name another member".to_owned())
+        }
+        (401 | 403, Some(reason)) => {
+            Err(format!("{reason}. For a login with all permissions on /, set {AUTHORIZATION}='digest USER:PASSWORD'"))
+        }
+        (_, Some(reason)) => Err(reason.to_owned()),
+        (_, None) => Err(format!("status {status}: {}", String::from_utf8_lossy(&body[..body.len().min(300)]).trim())),
+    }
+}
+
+/// A client's text with the characters escaped that could steer a terminal.
+fn printable(text: &str) -> String {
+    text.chars().map(|character| if is_unsafe(character) { JsonEscape(character).to_string() } else { character.into() }).collect()
+}
+
+fn text_of(value: &Value) -> String {
+    value.as_str().map_or_else(|| printable(&value.to_string()), printable)
+}
+
+fn amount(value: &Value) -> f64 {
+    value.as_f64().unwrap_or(0.0)
+}
+
+fn number(value: &Value) -> String {
+    let amount = amount(value);
+    if amount >= 10.0 || amount.fract() == 0.0 { format!("{amount:.0}") } else { format!("{amount:.2}") }
+}
+
+fn bytes(value: &Value) -> String {
+    let power = (amount(value).max(1.0).log2() as i32 / 10).min(4);
+    let unit = ["B", "KiB", "MiB", "GiB", "TiB"][power as usize];
+    format!("{:.*} {unit}", usize::from(power > 0), amount(value) / 1024_f64.powi(power))
+}
+
+fn share(part: &Value, whole: &Value) -> String {
+    format!("{:.0}%", 100.0 * amount(part) / amount(whole).max(f64::MIN_POSITIVE))
+}
+
+fn key(row: &Value) -> String {
+    format!("{}{}", text_of(&row["key"]), if row["is_cut"] == true { "/…" } else { "" })
+}
+
+fn rows(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The key comes last, so that no length or content of it can shift or fake a figure.
+fn line([share, cost, requests, bytes, events]: [&str; 5], key: &str) -> String {
+    format!("{share:>5} {cost:>10} {requests:>11} {bytes:>11} {events:>9}  {key}\n")
+}
+
+fn tables(report: &Value) -> String {
+    let sort = report["sort"].as_str().unwrap_or_default();
+    let heading = |name: &str| line(["SHARE", "COST/S", "REQUESTS/S", "BYTES/S", "EVENTS/S"], name);
+    let load = |row: &Value, key: &str| {
+        let share = share(&row[sort], &report["total"][sort]);
+        line([&share, &number(&row["cost"]), &number(&row["requests"]), &bytes(&row["bytes"]), &number(&row["events"])], key)
+    };
+    let mut blocks = Vec::new();
+    if rows(&report["servers"]).next().is_some() {
+        let mut text = format!("Load of the last {} s, by {}\n\n{}", number(&report["seconds"]), printable(sort), heading("SERVER"));
+        for server in rows(&report["servers"]) {
+            let missing = |reason| line(["-"; 5], &format!("{} is missing: {reason}", text_of(&server["id"])));
+            text += &match server["state"].as_str() {
+                Some("answered") if rows(&report["servers"]).count() == 1 => load(&server["total"], "this one"),
+                Some("answered") => load(&server["total"], &text_of(&server["id"])),
+                Some("unreachable") => missing("it is down or cut off"),
+                Some("unsupported") => missing("it cannot tell, as ZooKeeper and earlier releases of Paddock cannot"),
+                _ => missing("it did not answer in time"),
+            };
+        }
+        blocks.push(text);
+    }
+    for table in TABLES.into_iter().filter(|table| rows(&report["tables"][table]).next().is_some()) {
+        let lines = rows(&report["tables"][table]).map(|row| match table {
+            "session" if row["server"].as_i64() > Some(0) => {
+                load(row, &format!("{} on server {}, {}", key(row), text_of(&row["server"]), client(row)))
+            }
+            "session" => load(row, &format!("{} {}", key(row), client(row))),
+            _ => load(row, &key(row)),
+        });
+        blocks.push(heading(&table.to_uppercase()) + &lines.collect::<String>());
+    }
+    blocks.extend(report.get("size").map(largest));
+    blocks.join("\n")
+}
+
+fn client(session: &Value) -> String {
+    let (address, identity) = (text_of(&session["address"]), text_of(&session["identity"]));
+    if identity.starts_with("ip:") { format!("from {address}") } else { format!("from {address} as {identity}") }
+}
+
+fn largest(size: &Value) -> String {
+    let line = |share: &str, bytes: &str, znodes: &str, key: &str| format!("{share:>5} {bytes:>10} {znodes:>11}  {key}\n");
+    let lines = rows(&size["rows"])
+        .map(|row| line(&share(&row["bytes"], &size["bytes"]), &bytes(&row["bytes"]), &number(&row["znodes"]), &key(row)));
+    let note = match (size["is_complete"] == true, size["is_exact"] == true) {
+        (false, _) => format!("The count ended after {} znodes. `--by size` alone counts for longer.\n", number(&size["znodes"])),
+        (true, false) => "There are very many subtrees, so these sizes may be too low.\n".to_owned(),
+        (true, true) => String::new(),
+    };
+    line("SHARE", "BYTES", "ZNODES", "LARGEST SUBTREE") + &lines.collect::<String>() + &note
+}

@@ -1,0 +1,168 @@
+//! What the members of an ensemble tell one another for `top` and the web page: the questions in JSON, and their answers.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use paddock_http::blocking;
+use serde_json::{Map, Value, json};
+use tokio::time::{sleep, timeout};
+
+use super::Services;
+use crate::admin::ServerView;
+use crate::admin::top::{self, Query};
+use crate::config::HostPort;
+use crate::net::peers::Silence;
+use crate::server::ensemble::Ensemble;
+
+/// Time between two looks for new connections to members.
+const GREETING_PERIOD: Duration = Duration::from_secs(2);
+/// Shortest pause after an answer. It bounds their share of a link that also carries heartbeats.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+
+/// Answers the other members, also on a server without an AdminServer. `port` is where its own listens.
+pub(super) async fn serve(services: Arc<Services>, port: Option<SocketAddr>) {
+    let Some(ensemble) = &services.node.ensemble else { return };
+    loop {
+        let Some(peers) = ensemble.peers.get() else {
+            sleep(PAUSE_MIN).await;
+            continue;
+        };
+        if port.is_some() {
+            peers.greet_new_links();
+        }
+        let Ok(Some(question)) = timeout(GREETING_PERIOD, peers.next_question()).await else { continue };
+        let (services, began) = (Arc::clone(&services), Instant::now());
+        blocking(move || {
+            let answer = answer(&services, port, &serde_json::from_slice(&question.body).unwrap_or_default());
+            question.answer(answer.to_string().into());
+        })
+        .await;
+        sleep(began.elapsed().clamp(PAUSE_MIN, GREETING_PERIOD / 4)).await;
+    }
+}
+
+/// Null is the answer to a question of a later release.
+fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Value {
+    match question["ask"].as_str() {
+        Some("state") => state(services, port),
+        Some("top") => {
+            let query = serde_json::from_value::<Vec<_>>(question["query"].clone()).ok().and_then(|pairs| Query::parse(&pairs).ok());
+            query.map_or(Value::Null, |query| load(services, &query))
+        }
+        Some("sessions") => {
+            let wanted: BTreeSet<_> = question["ids"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+            let connections = services.node.table.all();
+            let all = connections.iter().filter_map(|connection| Some((connection.session()?.id().to_string(), connection.address())));
+            all.filter(|(id, _)| wanted.contains(id.as_str())).map(|(id, address)| (id, address.to_string())).collect()
+        }
+        _ => Value::Null,
+    }
+}
+
+/// Asks all other members at once, and returns the answers by their ids.
+pub(super) async fn ask_others(services: &Services, question: &Value) -> Vec<(i64, Result<Value, Silence>)> {
+    let Some((ensemble, peers)) = services.node.ensemble.as_ref().and_then(|ensemble| Some((ensemble, ensemble.peers.get()?))) else {
+        return Vec::new();
+    };
+    let (body, mut answers) = (Bytes::from(question.to_string()), Vec::new());
+    let others = ensemble.members.current().servers.into_keys().filter(|id| id.0 != services.settings.ensemble.server_id);
+    let asked: Vec<_> = others.map(|id| (id.0, peers.ask(id, body.clone()))).collect();
+    for (id, answer) in asked {
+        let read = |body: Bytes| serde_json::from_slice(&body).ok().filter(Value::is_object).ok_or(Silence::Unsupported);
+        answers.push((id, answer.await.and_then(read)));
+    }
+    answers
+}
+
+/// The word for a silence in JSON.
+pub(super) fn word(silence: Silence) -> &'static str {
+    match silence {
+        Silence::Unreachable => "unreachable",
+        Silence::Late => "late",
+        Silence::Unsupported => "unsupported",
+    }
+}
+
+/// This server's part of `top`.
+pub(super) fn load(services: &Services, query: &Query) -> Value {
+    let samples = services.node.stats.metrics.load.last_seconds(query.seconds, services.context.now_ms());
+    top::summarize(&samples, query, &services.context.settings.auth)
+}
+
+/// The role of this server, or why it has none.
+pub(super) fn mode(services: &Services) -> &'static str {
+    let Some(status) = services.node.ensemble.as_ref().map(Ensemble::status).filter(|status| !status.serves()) else {
+        return services.view.mode().name();
+    };
+    match services.view.waiting() {
+        Some(_) if status.synchronizing.is_some() => "healing",
+        Some(waiting) if matches!(waiting.reason, "differs" | "other_history") => "differs",
+        Some(_) => "waiting",
+        None if status.synchronizing.is_some() => "synchronizing",
+        None => "looking",
+    }
+}
+
+/// What this server knows of its learners, by their ids.
+pub(super) fn learners(services: &Services) -> Map<String, Value> {
+    let all = services.view.learners().into_iter().map(|learner| {
+        let state = json!({
+            "isSynced": learner.is_synced,
+            "lagTxns": learner.lag_txns,
+            "silenceMs": learner.silence_ms,
+            "queuedBytes": learner.queued_bytes,
+        });
+        (learner.id.to_string(), state)
+    });
+    all.collect()
+}
+
+fn state(services: &Services, port: Option<SocketAddr>) -> Value {
+    let http = &services.settings.http;
+    let page = port.filter(|_| http.page_enabled).map(|port| {
+        let host = http.address.clone().unwrap_or_else(|| port.ip().to_string());
+        let host = (!port.ip().is_unspecified()).then_some(host);
+        json!({"isHttps": http.force_https, "host": host, "port": port.port(), "isLoopback": port.ip().is_loopback()})
+    });
+    json!({"mode": mode(services), "connections": services.view.connection_count(), "learners": learners(services), "page": page})
+}
+
+/// The URL of a member's page, unless it is off or cannot be reached from this machine. `host` is the member's in the configuration.
+fn page_url(page: &Value, host: &str) -> Option<String> {
+    let is_here = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    let host = page["host"].as_str().unwrap_or(host).trim_matches(['[', ']']);
+    let is_name = host.chars().all(|character| character.is_ascii_alphanumeric() || "-_.:".contains(character));
+    let place = HostPort { host: host.to_owned(), port: page["port"].as_u64()?.try_into().ok()? };
+    let scheme = if page["isHttps"] == true { "https" } else { "http" };
+    (is_name && (is_here || page["isLoopback"] == false)).then(|| format!("{scheme}://{place}/"))
+}
+
+/// For each other member by its id: what it says of itself with the `url` of its page, or its `silence`.
+pub(super) async fn states(services: &Services) -> Value {
+    let servers = services.node.ensemble.as_ref().map(|ensemble| ensemble.members.current().servers).unwrap_or_default();
+    let answers = ask_others(services, &json!({"ask": "state"})).await.into_iter().map(|(id, answer)| {
+        let mut state = answer.unwrap_or_else(|silence| json!({"silence": word(silence)}));
+        let address = servers.get(&crate::ids::ServerId(id)).and_then(|member| member.addresses.first());
+        state["url"] = address.and_then(|address| page_url(&state["page"], &address.host)).into();
+        (id.to_string(), state)
+    });
+    answers.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_has_a_url_only_where_it_can_be_reached() {
+        let page = |host: Option<&str>, is_loopback| json!({"isHttps": false, "host": host, "port": 8080, "isLoopback": is_loopback});
+        assert_eq!(page_url(&page(None, false), "zk2").as_deref(), Some("http://zk2:8080/"));
+        assert_eq!(page_url(&page(Some("::1"), true), "localhost").as_deref(), Some("http://[::1]:8080/"));
+        assert_eq!(page_url(&page(Some("127.0.0.1"), true), "zk2"), None);
+        assert_eq!(page_url(&page(Some("a@b/c"), false), "zk2"), None);
+        assert_eq!(page_url(&Value::Null, "localhost"), None);
+    }
+}

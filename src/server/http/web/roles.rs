@@ -1,0 +1,89 @@
+//! The roles and hosts of the agents for the web page: their reader, on this server's tree and with the visitor's permissions.
+
+use paddock_agent::reader::{Znodes, overview};
+use paddock_web::Error;
+use serde_json::{Value, json};
+
+use super::caller::HttpCaller;
+use super::steps;
+use super::tree_reader::TreeReader;
+use crate::client::session::SessionError;
+use crate::proto::error_code::ErrorCode;
+use crate::proto::path;
+use crate::proto::records::data::Stat;
+
+/// Bytes that one request reads. Anybody may have filled these znodes.
+const BYTES_MAX: usize = 8 << 20;
+/// What a read or a name counts beside its bytes.
+const ENTRY_BYTES: usize = 256;
+
+struct AgentZnodes {
+    reader: TreeReader,
+    bytes: usize,
+    /// The znodes that the visitor may not read.
+    refused: Vec<String>,
+}
+
+impl AgentZnodes {
+    fn read<T>(&mut self, path: &str, read: impl FnOnce(&TreeReader, &mut usize) -> Result<T, ErrorCode>) -> Result<T, SessionError> {
+        self.bytes += ENTRY_BYTES;
+        // This code ends the whole reading.
+        let result = if self.bytes > BYTES_MAX { Err(ErrorCode::SESSION_EXPIRED) } else { read(&self.reader, &mut self.bytes) };
+        if matches!(result, Err(ErrorCode::NO_AUTH)) {
+            self.refused.push(path.to_owned());
+        }
+        result.map_err(|code| SessionError::Refused { what: format!("read {path}"), code })
+    }
+}
+
+impl Znodes for AgentZnodes {
+    fn get(&mut self, path: &str, _: bool) -> Result<(Option<Vec<u8>>, Stat), SessionError> {
+        self.read(path, |reader, bytes| reader.get(path).inspect(|(data, _)| *bytes += data.as_ref().map_or(0, Vec::len)))
+    }
+
+    fn exists(&mut self, path: &str, _: bool) -> Result<Option<Stat>, SessionError> {
+        self.read(path, |reader, _| {
+            reader.stat(path).map(Some).or_else(|code| if code == ErrorCode::NO_NODE { Ok(None) } else { Err(code) })
+        })
+    }
+
+    fn children(&mut self, path: &str, _: bool) -> Result<Vec<String>, SessionError> {
+        self.read(path, |reader, bytes| {
+            let mut names = Vec::new();
+            let mut takes = |name: &str| {
+                names.push(name.to_owned());
+                *bytes += ENTRY_BYTES + name.len();
+                *bytes <= BYTES_MAX
+            };
+            reader.children(path, &mut takes).map(|()| names)
+        })
+    }
+}
+
+fn read(caller: &HttpCaller, root: &str) -> Result<Value, Error> {
+    let mut znodes = AgentZnodes { reader: TreeReader::new(caller), bytes: 0, refused: Vec::new() };
+    let mut all = overview(&mut znodes, root).ok().filter(|_| znodes.bytes <= BYTES_MAX).ok_or_else(|| {
+        Error::new(413, "TOO_LARGE", "the znodes below this root are too many or too large for the page; use paddock agent status")
+    })?;
+    // The agents' reader takes a host whose znode it cannot read for one that has failed.
+    for path in &znodes.refused {
+        let mut names = path[root.len()..].split('/').skip(1);
+        let (Some(kind @ ("roles" | "hosts")), Some(name)) = (names.next(), names.next()) else {
+            return Err(Error::refused(ErrorCode::NO_AUTH, path));
+        };
+        all[kind][name] = json!({"unknown": format!("the ACL of {path} does not let you read it; log in with an identity that it names")});
+    }
+    Ok(all)
+}
+
+/// All that `paddock agent status --json` prints for this root.
+pub(super) async fn view(caller: HttpCaller, root: String) -> Result<Value, Error> {
+    if root == "/" || !path::is_valid(&root) {
+        return Err(Error::new(400, "BAD_REQUEST", "the root is the path of a znode, such as /paddock"));
+    }
+    let step = move |all: &mut Value, _| {
+        *all = read(&caller, &root)?;
+        Ok(None)
+    };
+    steps::repeat(Value::Null, Box::new(step)).await
+}

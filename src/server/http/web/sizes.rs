@@ -1,0 +1,178 @@
+//! The largest subtrees below a path: a count of their znodes and bytes in short steps, within a time and a bound on memory.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use paddock_web::Error;
+use serde_json::{Value, json};
+
+use super::caller::HttpCaller;
+use super::steps;
+use super::tree_reader::TreeReader;
+use crate::admin::load::TEXT_BYTES_MAX;
+use crate::admin::top::Query;
+use crate::tree::disk::FrozenTree;
+use crate::tree::scan::{BYTES_PER_UNIT, STEP_UNITS};
+
+/// Subtrees in memory. At this number the smaller half is dropped.
+const SUBTREES_MAX: usize = 8192;
+
+#[derive(Clone, Copy, Default)]
+struct Size {
+    znodes: u64,
+    /// Of paths and values.
+    bytes: u64,
+    /// Whether it has more than one znode, so that a part of it may have been dropped.
+    is_tree: bool,
+}
+
+/// A count under way.
+struct Count {
+    query: Query,
+    subtrees: HashMap<String, Size>,
+    total: Size,
+    /// Whether a subtree was dropped of which more may have come later.
+    has_dropped_trees: bool,
+    /// With a disk store: levels below the path that are done, the place in the next one, and whether there is one behind that.
+    levels: u32,
+    after: Option<String>,
+    goes_deeper: bool,
+    is_complete: bool,
+}
+
+impl Count {
+    fn new(query: Query) -> Self {
+        let (subtrees, total) = Default::default();
+        Self { query, subtrees, total, has_dropped_trees: false, levels: 0, after: None, goes_deeper: false, is_complete: false }
+    }
+
+    fn add(&mut self, path: &str, data_bytes: usize, has_children: bool) {
+        let Some(subtree) = self.query.subtree_of(path).filter(|_| path != self.query.path) else { return };
+        if self.subtrees.len() >= SUBTREES_MAX {
+            let mut sizes: Vec<_> = self.subtrees.drain().collect();
+            sizes.select_nth_unstable_by_key(SUBTREES_MAX / 2, |(_, size)| Reverse(size.bytes));
+            self.has_dropped_trees |= sizes.drain(SUBTREES_MAX / 2..).any(|(_, size)| size.is_tree);
+            self.subtrees.extend(sizes);
+        }
+        // One character more than is shown tells that the path is longer.
+        let key = &subtree[..subtree.floor_char_boundary(TEXT_BYTES_MAX + 4)];
+        for size in [self.subtrees.entry(key.to_owned()).or_default(), &mut self.total] {
+            size.znodes += 1;
+            size.bytes += (path.len() + data_bytes) as u64;
+            size.is_tree |= has_children || subtree != path;
+        }
+    }
+
+    /// Counts the next znodes of a disk store, level by level. False at the end.
+    fn step_on_disk(&mut self, tree: &FrozenTree) -> bool {
+        let (top, mut units) = (self.query.path.clone(), 0);
+        tree.level(&top, self.levels + 1, self.after.take().as_deref(), &mut |path, znode| {
+            self.add(path, znode.data_len, znode.child_count > 0);
+            self.goes_deeper |= znode.child_count > 0;
+            units += 1 + path.len() / BYTES_PER_UNIT;
+            self.after = (units >= STEP_UNITS).then(|| path.to_owned());
+            self.after.is_none()
+        });
+        self.levels += u32::from(self.after.is_none());
+        self.after.is_some() || std::mem::take(&mut self.goes_deeper)
+    }
+
+    /// Returns the position of the next step, or `None` at the end.
+    fn step(&mut self, reader: &TreeReader, from: u32) -> Option<u32> {
+        if let Some(tree) = &reader.frozen {
+            return self.step_on_disk(tree).then_some(0);
+        }
+        let locked = reader.caller.services.node.shared.tree.read();
+        let tree = locked.in_memory()?;
+        tree.scan(from, &mut |id, _| {
+            let path = tree.path(id);
+            self.add(&path, tree.data(id).map_or(0, <[u8]>::len), tree.child_count(id) > 0);
+            // A path of this length has at most so many ancestors.
+            path.len() / 2
+        })
+    }
+
+    fn to_json(&self, visible: &dyn Fn(&str) -> &str) -> Value {
+        let mut rows = HashMap::<_, Size>::new();
+        for (path, size) in &self.subtrees {
+            let shown = visible(path);
+            let sum = rows.entry((shown, shown != path)).or_default();
+            (sum.znodes, sum.bytes) = (sum.znodes + size.znodes, sum.bytes + size.bytes);
+        }
+        let mut rows: Vec<_> = rows.into_iter().collect();
+        rows.sort_unstable_by_key(|&(key, size)| (Reverse(size.bytes), key));
+        let rows = rows.into_iter().take(self.query.limit);
+        let rows = rows.map(|((key, is_cut), size)| json!({"key": key, "is_cut": is_cut, "znodes": size.znodes, "bytes": size.bytes}));
+        json!({
+            "rows": Value::from_iter(rows),
+            "znodes": self.total.znodes,
+            "bytes": self.total.bytes,
+            "is_complete": self.is_complete,
+            "is_exact": self.is_complete && !self.has_dropped_trees,
+        })
+    }
+}
+
+/// Counts for `time` at most.
+pub(super) async fn largest(caller: &HttpCaller, query: &Query, time: Duration) -> Result<Value, Error> {
+    let (caller, mut count, deadline) = (caller.clone(), Count::new(query.clone()), Instant::now() + time);
+    let mut reader = None;
+    let step = move |result: &mut Value, from| {
+        let reader = reader.get_or_insert_with(|| TreeReader::new(&caller));
+        let next = count.step(reader, from);
+        count.is_complete = next.is_none();
+        let next = next.filter(|_| Instant::now() < deadline);
+        if next.is_none() {
+            *result = count.to_json(&|path| reader.visible(path));
+        }
+        Ok(next)
+    };
+    steps::repeat(Value::Null, Box::new(step)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use paddock_engine::Model;
+
+    use super::*;
+    use crate::ids::Zxid;
+    use crate::tree::acl::AclId;
+    use crate::tree::data_tree::DataTree;
+    use crate::tree::disk::{DiskOptions, Loader};
+    use crate::tree::stat::StatFields;
+
+    fn count_below(path: &str) -> Count {
+        Count::new(Query::parse(&[("path".to_owned(), path.to_owned())]).expect("valid"))
+    }
+
+    #[test]
+    fn a_disk_store_is_counted_in_steps_below_the_path_only() {
+        let engine = Arc::new(Model::default());
+        let mut loader = Loader::new(engine.clone());
+        loader.predefined();
+        let few = ["/a", "/ab", "/ab/x", "/a/-", "/a/-/-", "/a/-/-/-", "/a/many"].map(str::to_owned);
+        for path in few.into_iter().chain((0..=STEP_UNITS).map(|number| format!("/a/many/{number:05}"))) {
+            loader.znode(&path, Some(b"12"), AclId::OPEN, StatFields::created(1, 1, 0)).expect("a path");
+        }
+        loader.finish(Zxid(1), false).expect("a tree");
+        let tree = DataTree::open(engine, DiskOptions::default()).expect("a store").0.freeze().expect("it is on disk");
+        let mut count = count_below("/a");
+        assert_eq!(std::iter::repeat_with(|| count.step_on_disk(&tree)).take_while(|goes_on| *goes_on).count(), 3);
+        let many = json!({"key": "/a/many", "is_cut": false, "znodes": STEP_UNITS + 2, "bytes": 9 + 15 * (STEP_UNITS + 1)});
+        assert_eq!(count.to_json(&|path| path)["rows"], json!([many, {"key": "/a/-", "is_cut": false, "znodes": 3, "bytes": 24}]));
+    }
+
+    #[test]
+    fn memory_is_bounded_and_a_count_says_when_it_may_be_too_low() {
+        for has_children in [false, true] {
+            let mut count = Count { is_complete: true, ..count_below("/") };
+            (0..3 * SUBTREES_MAX).for_each(|number| count.add(&format!("/{number}"), if number == 7 { 1000 } else { 0 }, has_children));
+            assert!(count.subtrees.len() <= SUBTREES_MAX);
+            let result = count.to_json(&|path| path);
+            assert_eq!((&result["rows"][0]["key"], &result["is_exact"]), (&json!("/7"), &json!(!has_children)));
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! `top` for the AdminServer and the web page: the load of all members, and the largest subtrees (docs/operating/tenants.md).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use paddock_http::{Method, Request, Response, blocking};
+use paddock_web::Error;
+use serde_json::{Value, json};
+
+use super::caller::HttpCaller;
+use super::tree_reader::TreeReader;
+use super::{Services, sizes, steps};
+use crate::admin::top::{self, Query};
+use crate::server::http::commands::failure;
+use crate::server::http::{authorization, members};
+
+/// Time for the count of the largest subtrees if nothing else is asked for, and beside other tables.
+const COUNT_TIME_ALONE: Duration = Duration::from_secs(20);
+const COUNT_TIME: Duration = Duration::from_secs(1);
+
+/// The command of the AdminServer. It needs no session and no leader, so it answers when clients get no answer.
+pub(in crate::server::http) async fn command(services: &Arc<Services>, request: Request) -> Response {
+    if request.method != Method::Get {
+        return failure(405, "top", "this command takes GET").with_header("allow", "GET, HEAD");
+    }
+    let caller = match authorization::require_root(services, &request).await {
+        Ok(identities) => HttpCaller { services: Arc::clone(services), address: request.peer, identities: identities.into() },
+        Err(refusal) => return failure(refusal.status, "top", refusal.reason),
+    };
+    match report(caller, request.query_pairs().to_vec()).await {
+        Ok(mut report) => {
+            (report["command"], report["error"]) = ("top".into(), Value::Null);
+            Response::new(200, "application/json", top::printable_json(&report))
+        }
+        Err(error) => failure(error.status(), "top", error.message()),
+    }
+}
+
+/// The same for a visitor of the page.
+pub(super) async fn view(caller: HttpCaller, parameters: Vec<(String, String)>) -> Result<Value, Error> {
+    if !authorization::root_allows(&caller.services, &caller.identities) {
+        return Err(Error::new(403, "NOAUTH", "this view needs all permissions on /; log in with an identity that its ACL names"));
+    }
+    report(caller, parameters).await
+}
+
+async fn report(caller: HttpCaller, parameters: Vec<(String, String)>) -> Result<Value, Error> {
+    let query = Query::parse(&parameters).map_err(|reason| Error::new(400, "BAD_REQUEST", &reason))?;
+    let mut parts = vec![(caller.services.settings.ensemble.server_id, own_part(caller.clone(), query.clone()).await?)];
+    let mut servers = Vec::new();
+    if query.tables != ["size"] {
+        for (id, answer) in members::ask_others(&caller.services, &json!({"ask": "top", "query": parameters})).await {
+            match answer {
+                Ok(part) => parts.push((id, part)),
+                Err(silence) => servers.push(json!({"id": id, "state": members::word(silence), "total": null})),
+            }
+        }
+        servers.extend(parts.iter().map(|(id, part)| json!({"id": id, "state": "answered", "total": top::total(part, &query)})));
+        servers.sort_by_key(|server| server["id"].as_i64());
+    }
+    let (merged_for, merged_query) = (caller.clone(), query.clone());
+    let mut report = blocking(move || {
+        let reader = TreeReader::new(&merged_for);
+        top::merge(&parts, &merged_query, &mut |path| reader.visible(path))
+    })
+    .await;
+    // A znode does not tell which client has made it.
+    if query.tables == ["size"] || (query.tables.contains(&"size") && query.is_for_all_clients()) {
+        report["size"] = sizes::largest(&caller, &query, if query.tables.len() == 1 { COUNT_TIME_ALONE } else { COUNT_TIME }).await?;
+    }
+    (report["seconds"], report["sort"], report["servers"]) = (query.seconds.into(), query.sort().into(), servers.into());
+    Ok(report)
+}
+
+async fn own_part(caller: HttpCaller, query: Query) -> Result<Value, Error> {
+    let step = move |part: &mut Value, _| {
+        // Any load below a guessed path would confirm the guess.
+        let visible = TreeReader::new(&caller).visible(&query.path);
+        if visible != query.path {
+            let reason = format!("{visible:?} does not exist, or its ACL does not let you list it; log in with an identity that it names");
+            return Err(Error::new(403, "NOAUTH", &reason));
+        }
+        *part = members::load(&caller.services, &query);
+        Ok(None)
+    };
+    steps::repeat(Value::Null, Box::new(step)).await
+}

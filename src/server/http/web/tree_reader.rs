@@ -1,0 +1,70 @@
+//! Reads of single znodes with the permissions of a caller. Each holds the tree's lock briefly; with a disk store none holds it.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use super::caller::HttpCaller;
+use crate::admin::load::TEXT_BYTES_MAX;
+use crate::proto::error_code::ErrorCode;
+use crate::proto::records::data::Stat;
+use crate::tree::acl::perms;
+use crate::tree::disk::FrozenTree;
+use crate::tree::stat::OwnerRules;
+
+pub(super) struct TreeReader {
+    pub(super) caller: HttpCaller,
+    /// `None` with the memory store.
+    pub(super) frozen: Option<FrozenTree>,
+    rules: OwnerRules,
+}
+
+impl TreeReader {
+    pub(super) fn new(caller: &HttpCaller) -> Self {
+        let tree = caller.services.node.shared.tree.read();
+        Self { caller: caller.clone(), frozen: tree.freeze(), rules: tree.rules() }
+    }
+
+    /// The stat of a znode that the caller may read.
+    pub(super) fn stat(&self, path: &str) -> Result<Stat, ErrorCode> {
+        let found = match &self.frozen {
+            Some(tree) => {
+                tree.znode(path).map(|znode| (tree.acl(znode.acl), znode.stat.visible(znode.data_len, znode.child_count, self.rules)))
+            }
+            None => self.caller.services.node.shared.tree.read().get(path).map(|znode| (Arc::clone(znode.acl()), znode.stat())),
+        };
+        let (acl, stat) = found.ok_or(ErrorCode::NO_NODE)?;
+        if self.caller.is_allowed(perms::READ, &acl) { Ok(stat) } else { Err(ErrorCode::NO_AUTH) }
+    }
+
+    /// The data and stat of a znode that the caller may read.
+    pub(super) fn get(&self, path: &str) -> Result<(Option<Vec<u8>>, Stat), ErrorCode> {
+        if let Some(tree) = &self.frozen {
+            let stat = self.stat(path)?;
+            return Ok((tree.znode(path).and_then(|znode| tree.data(path, &znode).map(Cow::into_owned)), stat));
+        }
+        let tree = self.caller.services.node.shared.tree.read();
+        let znode = tree.get(path).ok_or(ErrorCode::NO_NODE)?;
+        let is_allowed = self.caller.is_allowed(perms::READ, znode.acl());
+        is_allowed.then(|| (znode.data().map(Cow::into_owned), znode.stat())).ok_or(ErrorCode::NO_AUTH)
+    }
+
+    /// The children of a znode that the caller may read, as long as `takes` accepts their names.
+    pub(super) fn children(&self, path: &str, takes: &mut dyn FnMut(&str) -> bool) -> Result<(), ErrorCode> {
+        if let Some(tree) = &self.frozen {
+            return self.stat(path).map(|_| tree.children(path, None, &mut |name, _| takes(name)));
+        }
+        let locked = self.caller.services.node.shared.tree.read();
+        let (tree, id) = locked.in_memory().and_then(|tree| Some((tree, tree.find(path)?))).ok_or(ErrorCode::NO_NODE)?;
+        self.caller.may(perms::READ, &tree, id).then(|| _ = tree.child_names(id).all(takes)).ok_or(ErrorCode::NO_AUTH)
+    }
+
+    /// The front of a path that the caller could learn by listing children from the root down, of at most [`TEXT_BYTES_MAX`].
+    /// It ends at a znode that is gone, since that one's ACL may have guarded the rest.
+    pub(super) fn visible<'a>(&self, path: &'a str) -> &'a str {
+        let path = &path[..path.floor_char_boundary(TEXT_BYTES_MAX)];
+        if self.caller.services.context.settings.skip_acl || self.caller.identities.iter().any(|identity| identity.scheme == "super") {
+            return path;
+        }
+        path.match_indices('/').map(|(end, _)| &path[..end]).find(|ancestor| self.stat(ancestor).is_err()).unwrap_or(path)
+    }
+}
