@@ -18,7 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::agent::{Agent, log};
 use crate::commands::{Failure, check};
-use crate::config::Config;
+use crate::config::{Config, addresses};
 use crate::output;
 use crate::output::answers;
 use crate::output::http;
@@ -28,8 +28,8 @@ use crate::role::{Seat, worker};
 use crate::service;
 use crate::session::link;
 use crate::system::clock::Moment;
-use crate::system::process;
 use crate::system::slot::Slot;
+use crate::system::{listen, process};
 
 /// A boot goes on after this time without a quorum.
 const READY_WAIT: Duration = Duration::from_secs(10);
@@ -57,9 +57,8 @@ fn wait_until(limit: Duration, is_done: &dyn Fn() -> bool) {
     }
 }
 
-fn bind(config: &Config) -> Result<TcpListener, String> {
-    let failed = |error| config.error("listen", &format!("cannot listen on {}: {error}; free the port or choose another", config.listen));
-    TcpListener::bind(config.listen).map_err(failed)
+fn cannot_listen(config: &Config, error: &std::io::Error) -> String {
+    config.error("listen", &format!("cannot listen on {}: {error}; free the port or choose another", config.listen))
 }
 
 /// Starts what runs beside the session.
@@ -67,9 +66,10 @@ fn start_parts(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
     let mut threads = output::start(agent)?;
     for (name, seat) in &agent.seats {
         let service = service::open(&seat.role, &agent.config.name, &agent.config.dir, &agent.config.run_dir)?;
-        let agent = Arc::clone(agent);
-        let name = name.clone();
-        threads.push(spawn("role", move || worker::run(&agent, &agent.seats[&name], service))?);
+        let (own, role) = (Arc::clone(agent), name.clone());
+        threads.push(spawn("role", move || worker::run(&own, &own.seats[&role], service))?);
+        let (own, role) = (Arc::clone(agent), name.clone());
+        spawn("term file", move || own.seats[&role].keep_term_file(&own))?;
     }
     Ok(threads)
 }
@@ -80,7 +80,7 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
     std::fs::create_dir_all(&run_dir).map_err(|error| config.error("run_dir", &format!("cannot create {}: {error}", run_dir.display())))?;
     let saved = Arc::new(Slot::open(&run_dir.join("session"), 0o600)?);
     saved.file.try_lock().map_err(|_| format!("another agent uses {}; stop it, or give each agent its own dir", run_dir.display()))?;
-    let port = bind(&config)?;
+    let port = listen::tcp(config.listen).map_err(|error| cannot_listen(&config, &error))?;
     let is_resumed = link::saved_ticket(&config).is_some();
     let http = HttpThread::start()?;
     let (sender, messages) = mpsc::channel();
@@ -88,7 +88,7 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
     let mut seats = BTreeMap::new();
     let mut guards = Vec::new();
     for role in config.roles.values().filter(|role| role.is_candidate()) {
-        let seat = Seat::open(role, &run_dir, is_resumed)?;
+        let seat = Seat::open(role, &config.dir, &run_dir, is_resumed)?;
         guards.push(guard::spawn(&config, &role.name, seat.guard_id)?);
         seats.insert(role.name.clone(), seat);
     }
@@ -152,7 +152,15 @@ fn listen_for_signals(http: &HttpThread, sender: &mpsc::Sender<Message>) {
 fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Child]) -> Message {
     let ready_at = Moment::now() + READY_WAIT;
     let mut respawn_at = Moment::now();
+    let mut is_address_missing = true;
+    agent.set_problem("address", addresses::unusable(&agent.config));
+    addresses::missing_service(&agent.config).into_iter().for_each(log);
     loop {
+        if is_address_missing {
+            let problem = addresses::missing_listener(&agent.config);
+            is_address_missing = problem.is_some();
+            agent.set_problem("listen", problem);
+        }
         for ((name, seat), guard) in agent.seats.iter().zip(guards.iter_mut()) {
             if Moment::now() >= respawn_at && !matches!(guard.try_wait(), Ok(None)) {
                 log(format_args!("role {name}: its guard has ended and is started again"));
@@ -192,10 +200,9 @@ fn prepare_reload(agent: &Agent) -> Result<(), String> {
     let new = check::load(&agent.config.file)?;
     if agent.seats.values().any(|seat| seat.state.lock().report.state == Condition::Rebuilding) {
         return Err("a rebuild is running; reload after it".to_owned());
-    } else if new.listen.port() != old.listen.port() {
-        bind(&new)?;
-    } else {
-        TcpListener::bind((new.listen.ip(), 0)).map_err(|error| new.error("listen", &error.to_string()))?;
+    } else if new.listen != old.listen {
+        let port = if new.listen.port() == old.listen.port() { 0 } else { new.listen.port() };
+        TcpListener::bind((new.listen.ip(), port)).map_err(|error| cannot_listen(&new, &error))?;
     }
     output::check_reload(old, &new)?;
     if let Some(why) = check::ask_servers(&new)?.filter(|_| agent.view().is_fresh(Moment::now())) {

@@ -141,11 +141,21 @@ impl Operator {
         let has_run = |role: &RoleView| role.candidates.get(&host).is_some_and(|own| own.rebuilt == id);
         self.wait(self.config.ensemble.timeout * 5, &|role| is_running(role) || has_run(role))?;
         // The agent limits the time.
-        while !self.wait(self.config.ensemble.timeout, &|role| !is_running(role))? {}
+        let progress = |role: &RoleView| role.candidates.get(&host).and_then(|own| own.reason.clone());
+        while is_running(&self.role) {
+            let shown = progress(&self.role);
+            shown.iter().for_each(|line| paddock_console::message(format_args!("{host} is rebuilding: {line}")));
+            while !self.wait(self.config.ensemble.timeout, &|role| !is_running(role) || progress(role) != shown)? {}
+        }
         if has_run(&self.role) && self.role.candidates[&host].state == Condition::Standby {
             return Ok(format!("{host} is rebuilt"));
         }
-        Err(self.failure(&format!("{host} was not rebuilt")))
+        // The agent writes its problems just after its report.
+        std::thread::sleep(LOOK_INTERVAL);
+        let root = self.config.root.clone();
+        let problems = Reader::default().hosts(self.session(), &root)?.remove(&host).and_then(Result::ok).unwrap_or_default().problems;
+        let why = problems.iter().find_map(|problem| problem.strip_prefix(&format!("rebuild of {}:", self.name)));
+        Err(self.failure(&format!("{host} was not rebuilt{}", why.map(|why| format!(":{why}")).unwrap_or_default())))
     }
 
     pub fn pause(&mut self, is_paused: bool) -> Result<String, Failure> {

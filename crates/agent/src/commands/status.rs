@@ -32,6 +32,9 @@ fn headline(role: &RoleView) -> String {
     match (&role.unknown, &role.term, role.token) {
         (Some(why), ..) => format!("unknown: {why}"),
         (_, None, _) => "no holder yet".to_owned(),
+        (_, Some(term), None) if term.recovery.is_some() => {
+            format!("term {}  no holder; the ensemble had lost the record, and the last known was {}", term.number, term.host)
+        }
         (_, Some(term), None) => format!("term {}  no holder; the last was {}", term.number, term.host),
         (_, Some(term), Some(token)) => {
             let address = term.address.as_ref().map(|address| format!(" ({address})")).unwrap_or_default();
@@ -47,6 +50,7 @@ fn details(report: &Candidate) -> String {
         report.site.as_ref().map(|site| format!("site {site}")),
         Some(report.position.as_str()).filter(|text| !text.is_empty()).map(|text| format!("position {text}")),
         report.lag.map(|lag| format!("{:.1} s behind", lag.as_secs_f64())),
+        report.is_synchronous.map(|waits| format!("commits {} for a standby", if waits { "wait" } else { "do not wait" })),
         report.reason.as_ref().map(|why| format!("not ready: {why}")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("  ")

@@ -1,5 +1,6 @@
 //! The agent's configuration file.
 
+pub(crate) mod addresses;
 pub(crate) mod output;
 pub mod role;
 pub mod section;

@@ -24,9 +24,11 @@ impl<'a> Section<'a> {
     /// The top table of `text`, which is the content of `file`.
     pub fn parse(file: &'a Path, text: &'a str) -> Result<Self, String> {
         let mut top = Self { file, text, prefix: String::new(), offset: 0, table: DeTable::default() };
-        let table = DeTable::parse(text);
-        top.table =
-            table.map_err(|error| format!("{}: {}", top.line(error.span().map_or(0, |span| span.start)), error.message()))?.into_inner();
+        let explain = |error: toml::de::Error| {
+            let offset = error.span().map_or(0, |span| span.start);
+            format!("{}: {}", top.line(offset), quoting_mistake(text, offset).as_deref().unwrap_or(error.message()))
+        };
+        top.table = DeTable::parse(text).map_err(explain)?.into_inner();
         Ok(top)
     }
 
@@ -145,6 +147,52 @@ impl<'a> Section<'a> {
     }
 }
 
+/// Explains a syntax error at `offset` that comes from wrong or missing quotes. The parser would call an address an invalid float.
+fn quoting_mistake(text: &str, offset: usize) -> Option<String> {
+    let (before, after) = text.split_at_checked(offset)?;
+    let (key, passed) = before.rsplit('\n').next()?.split_once('=')?;
+    let key = names::name(key.trim()).ok()?;
+    let value = format!("{passed}{}", after.lines().next().unwrap_or_default());
+    let value = value.split(" #").next()?.trim();
+    let items = value.trim_matches(['[', ']', ' ']);
+    let curly = ['“', '”', '„', '‘', '’'];
+    if items.starts_with(curly) || items.ends_with(curly) {
+        return Some(format!("{key}: typographic quotes, as a word processor makes them; write straight ones, \""));
+    } else if items.is_empty() || items.contains(['"', '\'', '{', '\\']) {
+        return None;
+    }
+    let quoted = |item: &str| format!("{:?}", names::one_line(item));
+    let corrected = match items.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" => "true".to_owned(),
+        "false" | "no" | "off" => "false".to_owned(),
+        _ if value.starts_with('[') => format!("[{}]", items.split(',').take(8).map(quoted).collect::<Vec<_>>().join(", ")),
+        _ => quoted(value),
+    };
+    Some(format!("{key}: text needs quotes, and only numbers, true and false have none; write {key} = {corrected}"))
+}
+
 fn strings(value: &DeValue<'_>) -> Option<Vec<String>> {
     value.as_array()?.iter().map(|item| item.get_ref().as_str().map(String::from)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistake_with_quotes_is_explained() {
+        let error = |line: &str| Section::parse(Path::new("f"), &format!("a = 1\r\n{line}\r\n")).err().unwrap();
+        for (line, end) in [
+            ("servers = 10.0.0.1:2181", r#"write servers = "10.0.0.1:2181""#),
+            ("servers=zk1,zk2 # both", r#"write servers = "zk1,zk2""#),
+            ("peers = [10.0.0.2:3306, db3:3306]", r#"write peers = ["10.0.0.2:3306", "db3:3306"]"#),
+            ("session_timeout = 6s", r#"write session_timeout = "6s""#),
+            ("lossless = True", "write lossless = true"),
+            ("servers = “zk1”", "write straight ones, \""),
+            ("peers = [‘db2:3306’]", "write straight ones, \""),
+            ("a = 2", "duplicate key"),
+        ] {
+            assert!(error(line).starts_with("f:2: ") && error(line).ends_with(end), "{}", error(line));
+        }
+    }
 }

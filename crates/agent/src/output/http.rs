@@ -104,6 +104,8 @@ fn metrics(agent: &Agent) -> String {
     family("role_ready", "Whether this host could be promoted.", roles(&|name| Some(own(name)?.is_ready().into())));
     family("role_diverged", "Whether this host needs a rebuild.", roles(&|name| Some((own(name)?.state == Condition::Diverged).into())));
     family("role_lag_seconds", "Lag of this standby.", roles(&|name| Some(own(name)?.lag?.as_secs_f64())));
+    let waits = |name: &str| Some((own(name)?.is_synchronous == Some(true)).into());
+    family("role_synchronous", "Whether this host is the holder, and its commits wait for a standby.", roles(&waits));
     family("promotions_total", "Promotions of this host.", count(|state| state.promotions));
     family("demotions_total", "Demotions of this host as the holder.", count(|state| state.demotions));
     family("fences_total", "Demotions that failed or took too long.", count(|state| state.fences));

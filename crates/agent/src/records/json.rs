@@ -1,7 +1,7 @@
 //! How records are read from JSON: the limits, the checks of single fields, and errors that name the field.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::de::value::MapDeserializer;
@@ -81,6 +81,24 @@ pub(crate) fn number_or_none<'de, D: Deserializer<'de>>(from: D) -> Result<Optio
 /// A variant of an enum as a string. serde alone would also take an object.
 pub(super) fn word<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<T, D::Error> {
     T::deserialize(Value::String(String::deserialize(from)?)).map_err(Error::custom)
+}
+
+/// A word of a later version counts as no word.
+pub(super) fn word_or_none<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Option<T>, D::Error> {
+    Ok(word(Value::deserialize(from)?).ok())
+}
+
+pub(super) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or_default())
+}
+
+/// A record inside another, read as from its own znode.
+pub(crate) fn optional_record<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Option<T>, D::Error> {
+    Option::<Value>::deserialize(from)?.map(|object| parse(&bytes(&object)).map_err(Error::custom)).transpose()
+}
+
+pub(super) fn names<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeSet<String>, D::Error> {
+    Vec::<String>::deserialize(from)?.iter().map(|text| names::name(text).map_err(Error::custom)).collect()
 }
 
 pub(super) fn name<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {

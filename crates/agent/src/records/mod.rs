@@ -5,7 +5,7 @@ pub mod names;
 pub mod position;
 pub mod view;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -18,6 +18,8 @@ use position::Position;
 pub const TIMEOUTS: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
 /// Bytes of a znode that are parsed.
 pub const RECORD_BYTES_MAX: usize = 64 << 10;
+/// Terms in [`Term::changes`]. Each proof writes them twice.
+pub const CHANGES_MAX: usize = 8;
 
 /// The record of a role's latest term. Its holder rewrites it with each proof.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +63,83 @@ pub struct Term {
     /// The host to which the role is handed.
     #[serde(deserialize_with = "json::optional_name")]
     pub successor: Option<String>,
+    /// The last terms, oldest first, ending with this one. An agent of version 0.1.0 drops the list.
+    #[serde(default, deserialize_with = "json::or_default", skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<Change>,
+    /// What the fencing token is above the zxid that began the term. It keeps tokens growing when zxids begin again.
+    #[serde(default, deserialize_with = "json::number_or_none", skip_serializing_if = "Option::is_none")]
+    pub token_offset: Option<u64>,
+    /// Set if the ensemble had lost this record, and a host has written it back. The term is then over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<Recovery>,
+}
+
+impl Term {
+    /// The fencing token, if the holder's znode was created at `zxid`.
+    pub(crate) fn token(&self, zxid: i64) -> i64 {
+        zxid.saturating_add_unsigned(self.token_offset.unwrap_or(0))
+    }
+
+    /// This term as an entry of [`Term::changes`].
+    pub(crate) fn as_change(&self, cause: Option<Cause>) -> Change {
+        Change { term: self.number, host: self.host.clone(), since_ms: self.since_ms, cause }
+    }
+}
+
+/// The beginning of a term.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// Its number.
+    #[serde(deserialize_with = "json::number")]
+    pub term: u64,
+    /// Its holder.
+    #[serde(deserialize_with = "json::name")]
+    pub host: String,
+    /// When it began, in ms since 1970.
+    #[serde(deserialize_with = "json::number")]
+    pub since_ms: u64,
+    /// Why it began, if that is known.
+    #[serde(default, deserialize_with = "json::word_or_none")]
+    pub cause: Option<Cause>,
+}
+
+impl Change {
+    /// Whether this is the beginning of that term. The number alone could be that of a term in another ensemble.
+    pub(crate) fn begins(&self, term: &Term) -> bool {
+        (self.term, &self.host, self.since_ms) == (term.number, &term.host, term.since_ms)
+    }
+}
+
+/// Why a term began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Cause {
+    /// There was none before.
+    First,
+    /// The last holder handed the role over.
+    Switch,
+    /// The last holder was lost, or gave the role back.
+    Failover,
+    /// The last holder took the role again.
+    Return,
+    /// An operator gave it to a host that may lack data.
+    AcceptLoss,
+    /// The ensemble had lost the record, and the hosts have compared their data.
+    Recovery,
+    /// The ensemble had lost the record, and an operator chose the host.
+    RecoveryWithLoss,
+}
+
+/// What a host adds to a record that it writes back.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    /// The version that the record's znode had, which orders the records of one term.
+    pub version: i32,
+    /// The greatest fencing token that the host has seen.
+    pub token: i64,
+    /// The holder and the standbys that were in step. Each may have held a later term.
+    #[serde(deserialize_with = "json::names")]
+    pub awaited: BTreeSet<String>,
 }
 
 /// The state of a host in a role.
@@ -117,6 +196,15 @@ pub struct Candidate {
     /// Why it cannot be promoted.
     #[serde(deserialize_with = "json::optional_line")]
     pub reason: Option<String>,
+    /// The last term that it has held, if it remembers one and later terms have taken that one into account.
+    #[serde(default, deserialize_with = "json::number_or_none", skip_serializing_if = "Option::is_none")]
+    pub last_held: Option<u64>,
+    /// Its key `lossless`. An agent of version 0.1.0 does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lossless: Option<bool>,
+    /// Whether commits wait for a standby now. Only an active holder with `lossless` tells.
+    #[serde(rename = "synchronous", default, skip_serializing_if = "Option::is_none")]
+    pub is_synchronous: Option<bool>,
 }
 
 impl Candidate {

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use super::Seat;
 use super::guard::Orders;
+use super::known_term::RESTORE_EPOCHS;
 use super::planner::{Planner, Situation};
 use super::rule::Lease;
 use super::state::Handover;
@@ -76,7 +77,15 @@ pub struct Connection {
     proven_since: Option<Moment>,
     due: Moment,
     is_expired: bool,
+    /// Whether the agent has yet to read on this connection.
+    is_new: bool,
+    /// Whether the host's disk takes no write.
+    pub is_disk_stuck: bool,
 }
+
+/// The znodes of the role, and the zxid.
+#[derive(Clone, Default)]
+pub struct Backup(RoleView, Versions, i64);
 
 #[derive(Default)]
 pub struct World {
@@ -89,6 +98,8 @@ pub struct World {
     zxid: i64,
     last_row: u64,
     pub acknowledged: Vec<Row>,
+    /// The term and the token of each promotion.
+    pub promotions: Vec<(u64, i64)>,
 }
 
 impl World {
@@ -127,15 +138,38 @@ impl World {
         self.view.request = Some(Request { action, host: NAMES[host].to_owned(), term: self.view.number(), id: self.zxid as u64 });
     }
 
+    pub fn backup(&self) -> Backup {
+        Backup(self.view.clone(), self.versions, self.zxid)
+    }
+
+    /// Brings back the sessions too. `paddock restore` skips epochs, a copy of the files does not. An empty backup is a wipe.
+    pub fn restore(&mut self, backup: &Backup, skips_epochs: bool) {
+        let later = (self.zxid.max(backup.2) >> 32) + RESTORE_EPOCHS;
+        Backup(self.view, self.versions, self.zxid) = backup.clone();
+        if skips_epochs {
+            self.zxid = later << 32;
+        }
+        for connection in &mut self.connections {
+            connection.is_new = true;
+        }
+    }
+
+    pub fn delete_znodes(&mut self) {
+        self.zxid += 1;
+        self.view = RoleView::default();
+        self.versions = Versions { stamp: self.zxid, ..Versions::default() };
+    }
+
     fn write_term(&mut self, term: Term) {
         self.zxid += 1;
         self.view.term = Some(term);
         self.versions.term = Some(self.versions.term.map_or(0, |version| version + 1));
         self.versions.stamp = self.zxid;
+        self.versions.has_record = true;
     }
 
     fn set_holder(&mut self, session: Option<i64>) {
-        self.view.token = session.map(|_| self.zxid);
+        self.view.token = session.and(self.view.term.as_ref()).map(|term| term.token(self.zxid));
         self.versions.owner = session;
     }
 }
@@ -212,6 +246,10 @@ impl Network {
                     world.set_holder(None);
                 }
             }
+            if !world.connections[host].is_disk_stuck {
+                let state = &mut *agent.seat.state.lock();
+                state.saved = state.known.clone();
+            }
         }
     }
 }
@@ -230,13 +268,17 @@ fn session_round(world: &mut World, host: usize, agent: &FakeAgent) {
     if std::mem::take(&mut connection.is_expired) {
         seat.state.lock().lose_session(now, &seat.role);
     }
+    let versions = |world: &World| Versions { zxid: world.zxid, ..world.versions };
+    if std::mem::take(&mut world.connections[host].is_new) {
+        seat.state.lock().observe(now, &seat.role, session, &world.view, versions(world));
+    }
     let proof = seat.state.lock().begin_proof(now, is_due);
     if let Some(proof) = proof.filter(|proof| world.versions.term == Some(proof.version) && world.view.token == Some(proof.token)) {
         world.write_term(proof.term.clone());
         seat.proven(&|| now, &proof, lease);
     }
     let mut state = seat.state.lock();
-    world.view.candidates.insert(NAMES[host].to_owned(), state.report.clone());
+    world.view.candidates.insert(NAMES[host].to_owned(), state.public_report());
     match state.take_handover(now) {
         Some(Handover::Claim { version, term }) if version == world.versions.term && world.view.token.is_none() => {
             world.write_term(term);
@@ -246,12 +288,18 @@ fn session_round(world: &mut World, host: usize, agent: &FakeAgent) {
             world.write_term(term);
             world.set_holder(None);
         }
+        Some(Handover::Recover { version, term }) if version == world.versions.term => {
+            world.write_term(term);
+            world.set_holder(None);
+            world.view.candidates.clear();
+            world.view.request = None;
+        }
         _ => {}
     }
     if proven_since.and_then(|since| state.silent_holder(now, since)) == Some(world.versions.stamp) {
         world.set_holder(None);
     }
-    let is_new = state.observe(now, &seat.role, session, &world.view, world.versions);
+    let is_new = state.observe(now, &seat.role, session, &world.view, versions(world));
     let connection = &mut world.connections[host];
     if is_due {
         *agent.quorum.lock() = Some(lease);
@@ -333,6 +381,7 @@ impl Service for FakeService {
         assert!(!world.databases[1 - self.host].is_writable, "two databases are writable");
         world.databases[self.host].is_synchronous = is_synchronous;
         world.databases[self.host].began_synchronous = is_synchronous;
+        world.promotions.push((self.network.agents[self.host].seat.state.lock().draft.number, orders.token));
         world.databases[self.host].is_writable = true;
         Ok(())
     }
@@ -397,7 +446,7 @@ impl Pair {
             FakeAgent {
                 clock,
                 run_dir: dirs[host].path().to_owned(),
-                seat: Seat::open(&role, dirs[host].path(), false).unwrap(),
+                seat: Seat::open(&role, dirs[host].path(), dirs[host].path(), false).unwrap(),
                 quorum: Mutex::default(),
                 is_leaving: Mutex::default(),
                 log: Mutex::default(),

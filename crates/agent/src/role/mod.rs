@@ -3,20 +3,22 @@
 //! ```text
 //!                                session's thread          the role's thread
 //!   input and output             writes                    worker
-//!   decisions                    state                     planner, with succession, standbys and lag
+//!   decisions                    state, with known_term    planner, with succession, standbys and lag
 //!   timing of the lease                         rule
 //! ```
 //!
 //! The two lower rows are pure: they get the time as an argument, and use no lock, file or socket. The threads share a [`Seat`], so that
-//! neither waits for the other's input and output. `guard` is a process that acts when both fail.
+//! neither waits for the other's input and output. A third thread writes `term_file`. `guard` is a process that acts when all fail.
 
 pub(crate) mod guard;
+mod known_term;
 mod lag;
 mod planner;
 pub mod rule;
 mod standbys;
 mod state;
 mod succession;
+mod term_file;
 pub(crate) mod worker;
 mod writes;
 
@@ -24,11 +26,13 @@ use std::path::Path;
 
 use parking_lot::{Condvar, Mutex};
 
+use crate::agent::{Agent, log};
 use crate::config::role::Role;
 use crate::system::slot::Slot;
 use guard::Orders;
 use rule::{Machine, Phase};
 pub(crate) use state::State;
+use term_file::TermFile;
 
 pub(crate) struct Seat {
     pub role: Role,
@@ -37,11 +41,14 @@ pub(crate) struct Seat {
     pub guard_id: u32,
     woken: Condvar,
     orders: Slot,
+    /// Signalled after each read, which may have changed the known term.
+    observed: Condvar,
+    term_file: Mutex<TermFile>,
 }
 
 impl Seat {
     /// Takes over the lease of an earlier process, if there is one. The service stays on only if the session is resumed too.
-    pub fn open(role: &Role, run_dir: &Path, is_resumed: bool) -> Result<Self, String> {
+    pub fn open(role: &Role, dir: &Path, run_dir: &Path, is_resumed: bool) -> Result<Self, String> {
         let path = Orders::path(run_dir, &role.name);
         let mut state = State::default();
         if let Some(orders) = Orders::read(&path) {
@@ -50,7 +57,38 @@ impl Seat {
             state.is_armed = true;
         }
         let orders = Slot::open(&path, 0o600)?;
-        Ok(Self { role: role.clone(), state: Mutex::new(state), guard_id: fastrand::u32(..), woken: Condvar::new(), orders })
+        let (term_file, known) = TermFile::open(dir, &role.name);
+        state.known = known.inspect_err(|why| log(format_args!("role {}: {why}", role.name))).unwrap_or_default();
+        state.saved = state.known.clone();
+        Ok(Self {
+            role: role.clone(),
+            state: Mutex::new(state),
+            guard_id: fastrand::u32(..),
+            woken: Condvar::new(),
+            orders,
+            observed: Condvar::new(),
+            term_file: Mutex::new(term_file),
+        })
+    }
+
+    /// Keeps the file of the known term current. It has a thread of its own, so that a slow disk ends no lease.
+    pub fn keep_term_file(&self, agent: &Agent) -> ! {
+        loop {
+            self.observed.wait_while(&mut self.state.lock(), |state| state.known == state.saved);
+            agent.set_problem(&format!("term of {}", self.role.name), self.save_term().err());
+        }
+    }
+
+    /// A failure counts as done: it is reported, and does not stop a failover.
+    fn save_term(&self) -> Result<(), String> {
+        let known = self.state.lock().known.clone();
+        let result = self.term_file.lock().save(&known);
+        let last_held = known.last_held;
+        let old = std::mem::replace(&mut self.state.lock().saved, known);
+        if old.last_held != last_held {
+            self.wake();
+        }
+        result
     }
 
     pub fn wake(&self) {
@@ -91,6 +129,8 @@ impl Seat {
 
 #[cfg(test)]
 mod fake;
+#[cfg(test)]
+mod recovery_tests;
 #[cfg(test)]
 mod rule_tests;
 #[cfg(test)]

@@ -15,6 +15,7 @@
 
 use std::time::Duration;
 
+use super::known_term::RESTORE_EPOCHS;
 use super::lag::Lag;
 use super::rule::{Lease, Phase, Step};
 use super::standbys::Standbys;
@@ -24,7 +25,7 @@ use crate::config::role::Role;
 use crate::records::names::one_line;
 use crate::records::position::Position;
 use crate::records::view::RoleView;
-use crate::records::{Action, Candidate, Condition, Term};
+use crate::records::{Action, CHANGES_MAX, Candidate, Cause, Condition, Term};
 use crate::service::{Probe, Replication};
 use crate::system::clock::Moment;
 
@@ -33,6 +34,10 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 6;
 const REBUILD_RETRY: Duration = Duration::from_secs(600);
 /// The time between two probes of a standby that is expected to become ready at any moment.
 const HURRIED_INTERVAL: Duration = Duration::from_millis(60);
+/// The term numbers that are left out after a recovery if a host that was not heard may have used some.
+const TERMS_SKIPPED: u64 = 1000;
+const PASSED_OVER: &str =
+    "; the holder's term began without regard to this data, which may be the better copy, so only an operator rebuilds it";
 
 /// What a decision needs to know of the agent as a whole.
 #[derive(Clone, Copy)]
@@ -67,6 +72,8 @@ pub(super) enum RoundError {
     LostData(Position),
     #[error("the time to demote has passed")]
     TooLate,
+    #[error("the term was not saved in time; check the disk of the agent's dir")]
+    TermNotSaved,
 }
 
 /// What the worker does after a decision, in this order and outside the lock.
@@ -113,6 +120,8 @@ struct TermMemory {
     token: Option<i64>,
     followed_at: Option<Moment>,
     failback_since: Option<Moment>,
+    /// Since when the promotion waits for the term to be saved.
+    unsaved_since: Option<Moment>,
     lag: Lag,
     standbys: Standbys,
 }
@@ -148,7 +157,7 @@ impl<'a> Planner<'a> {
             name,
             view: RoleView::default(),
             stamp: 0,
-            report: Candidate { site, address: role.address.clone(), ..Candidate::default() },
+            report: Candidate { site, address: role.address.clone(), lossless: Some(role.lossless), ..Candidate::default() },
             memory: TermMemory::default(),
             backoff: None,
             failures: 0,
@@ -179,6 +188,7 @@ impl<'a> Planner<'a> {
         }
         self.view = state.view.clone();
         self.stamp = state.versions.stamp;
+        self.report.last_held = state.known.last_held.filter(|_| !state.known.is_passed_over);
         state.is_woken = false;
         if self.view.token.is_some() && self.view.token != self.memory.token {
             self.memory = TermMemory { token: self.view.token, ..TermMemory::default() };
@@ -205,6 +215,14 @@ impl<'a> Planner<'a> {
             _ if state.machine.token().is_some() || at.quorum.is_none() => Task::Rest,
             _ => Task::StandBy,
         }
+    }
+
+    /// Names a host whose key `lossless` differs from this host's.
+    pub fn disagreement(&self) -> Option<String> {
+        let (other, _) =
+            self.view.candidates.iter().find(|(host, other)| *host != self.name && other.lossless == Some(!self.role.lossless))?;
+        let (with, without) = if self.role.lossless { (self.name, other.as_str()) } else { (other.as_str(), self.name) };
+        Some(format!("lossless is set on {with} but not on {without}, so no failover is lossless; set it on both"))
     }
 
     pub fn fail(&mut self, state: &mut State, error: &RoundError) {
@@ -244,6 +262,7 @@ impl<'a> Planner<'a> {
         }
         self.report.state = condition;
         self.report.reason = short;
+        self.report.is_synchronous.take_if(|_| condition != Condition::Active);
     }
 }
 
@@ -259,6 +278,13 @@ impl Planner<'_> {
     ) -> Result<Option<Grant>, RoundError> {
         if probe.position.lacks(&state.draft.position) {
             return Err(RoundError::LostData(state.draft.position.clone()));
+        } else if state.saved.last_held != Some(state.draft.number) {
+            // A host must remember each term in which it may have taken writes.
+            if now.since(*self.memory.unsaved_since.get_or_insert(now)) < self.role.timeout {
+                return Ok(None);
+            }
+            self.promotion_failed(state, now, &RoundError::TermNotSaved);
+            return Err(RoundError::TermNotSaved);
         } else if is_guard_acting || !state.machine.begin_promote(now) {
             return Ok(None);
         }
@@ -274,6 +300,7 @@ impl Planner<'_> {
         assert!(state.is_armed, "the guard was armed before the promotion");
         state.machine.promoted();
         state.promotions += 1;
+        state.known.is_passed_over = false;
         self.log(format!("promoted in term {} with token {token}", self.view.number()));
         self.failures = 0;
         self.divergence = None;
@@ -292,6 +319,7 @@ impl Planner<'_> {
     /// Updates the holder's record. Gives what the service is to be told, unless the role is handed over.
     pub fn lead(&mut self, state: &mut State, now: Moment, probe: &Probe) -> Option<Grant> {
         self.set(Condition::Active, None);
+        self.report.is_synchronous = self.role.lossless.then_some(probe.is_synchronous);
         // After a restart the draft is not there before the first read.
         let (token, lease) = state.machine.lease().filter(|(token, _)| self.view.token == Some(*token))?;
         state.draft.position = probe.position.clone();
@@ -376,7 +404,9 @@ impl Planner<'_> {
 
     /// Whether this host may have another history than the last holder. That can also be so when it comes back to a free role.
     pub fn is_stranger(&self) -> bool {
-        let is_unlisted = self.view.term.as_ref().is_some_and(|term| term.host != self.name && !term.in_step.contains_key(self.name));
+        let is_awaited = |term: &Term| term.recovery.as_ref().is_some_and(|recovery| recovery.awaited.contains(self.name));
+        let is_listed = |term: &Term| term.host == self.name || term.in_step.contains_key(self.name) || is_awaited(term);
+        let is_unlisted = self.view.term.as_ref().is_some_and(|term| !is_listed(term));
         is_unlisted && self.memory.followed_at.is_none()
     }
 
@@ -390,7 +420,12 @@ impl Planner<'_> {
         let asked = self.view.asked(Action::Rebuild).filter(|request| request.host == self.name).map(|request| request.id);
         let is_asked = asked.is_some() && asked != self.rebuild_request;
         let is_due = self.divergence.is_some() && self.role.rebuilds_itself && !self.view.is_paused && now >= self.rebuild_at;
-        if is_asked || is_due {
+        // The session's thread may have learned more during this round.
+        let is_current = state.known.is_shown_by(&self.view) && state.view.unknown.is_none();
+        if is_current && (is_asked || self.divergence.is_none()) {
+            state.known.is_passed_over = false;
+        }
+        if is_current && (is_asked || (is_due && !state.known.is_passed_over)) {
             self.rebuild_request = asked;
             self.report.lag = None;
             self.set(Condition::Rebuilding, self.divergence.clone().as_deref());
@@ -445,6 +480,7 @@ impl Planner<'_> {
         self.backoff.take_if(|(until, _)| at.now >= *until);
         let obstacle = succession::obstacle(self.role, &self.view, self.name, &self.report).map(|why| format!("{why}{}", probe.remark));
         match (self.divergence.clone(), self.backoff.clone()) {
+            (Some(what), _) if state.known.is_passed_over => self.set(Condition::Diverged, Some(&(what + PASSED_OVER))),
             (Some(what), _) => self.set(Condition::Diverged, Some(&what)),
             (_, Some((_, why))) => self.set(Condition::Failed, Some(&why)),
             _ if at.is_leaving => self.set(Condition::Standby, Some("its agent stops")),
@@ -466,8 +502,16 @@ impl Planner<'_> {
         if prepared.instance != self.report.instance {
             return;
         }
-        let term = Term {
-            number: self.view.number() + 1,
+        let last = self.view.term.as_ref();
+        // Without `peers` there may be hosts that this one has never seen.
+        let is_unsure = |recovery| self.role.peers.is_empty() || succession::unheard(self.role, &self.view, self.name, recovery).is_some();
+        let has_gap = last.and_then(|term| term.recovery.as_ref()).is_some_and(is_unsure);
+        // The zxid of the claim will be above the stamp.
+        let floor = state.known.token.saturating_add(if has_gap { RESTORE_EPOCHS << 32 } else { 0 });
+        let needed_offset = u64::try_from(floor - self.stamp).ok().filter(|offset| *offset > 0);
+        let mut term = Term {
+            number: self.view.number() + 1 + if has_gap { TERMS_SKIPPED } else { 0 },
+            token_offset: needed_offset.max(last.and_then(|term| term.token_offset)),
             host: self.name.to_owned(),
             site: self.report.site.clone(),
             address: self.report.address.clone(),
@@ -478,7 +522,24 @@ impl Planner<'_> {
             position: prepared.position,
             ..Term::default()
         };
+        if let Some(last) = last {
+            term.changes = if last.changes.is_empty() { vec![last.as_change(None)] } else { last.changes.clone() };
+        }
+        term.changes.push(term.as_change(Some(self.cause(bid))));
+        term.changes.drain(..term.changes.len().saturating_sub(CHANGES_MAX));
         state.claim = Some((self.stamp, term));
         self.notices.push(Notice::WakeSession);
+    }
+
+    fn cause(&self, bid: &Bid) -> Cause {
+        match &self.view.term {
+            Some(last) if last.recovery.is_some() && bid.accepts_loss => Cause::RecoveryWithLoss,
+            Some(last) if last.recovery.is_some() => Cause::Recovery,
+            _ if bid.accepts_loss => Cause::AcceptLoss,
+            None => Cause::First,
+            Some(last) if last.host == self.name => Cause::Return,
+            Some(last) if last.successor.is_some() => Cause::Switch,
+            Some(_) => Cause::Failover,
+        }
     }
 }

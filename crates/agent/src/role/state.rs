@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use super::known_term::KnownTerm;
 use super::rule::{Lease, Machine, Owner, Phase, Sight, Step};
 use crate::config::role::Role;
 use crate::records::view::RoleView;
-use crate::records::{Candidate, Term};
+use crate::records::{Candidate, Condition, Term};
 use crate::session::reader::Versions;
 use crate::system::clock::Moment;
 
@@ -20,6 +21,11 @@ pub(crate) struct State {
     /// The read that `machine` has seen last.
     pub(super) view: RoleView,
     pub(super) versions: Versions,
+    pub(super) known: KnownTerm,
+    /// `known` as it is on disk.
+    pub(super) saved: KnownTerm,
+    /// Set while the ensemble is behind `known`. The role is then unknown.
+    setback: Option<Setback>,
     /// The longest session timeout that a holder was seen to have, for the case that the record is deleted.
     longest_timeout: Duration,
     /// The term to begin, and the stamp of the record from which it was made.
@@ -37,6 +43,12 @@ pub(crate) struct State {
     pub(super) is_woken: bool,
 }
 
+struct Setback {
+    why: String,
+    /// Whether this host writes its record back.
+    is_mended: bool,
+}
+
 /// The write that renews the holder's lease.
 pub(super) struct Proof {
     pub token: i64,
@@ -47,8 +59,30 @@ pub(super) struct Proof {
 
 /// A write that changes who holds the role. `version` is the one that the record must have, or `None` if it is missing or foreign.
 pub(super) enum Handover {
-    Claim { version: Option<i32>, term: Term },
-    Release { version: Option<i32>, term: Term },
+    Claim {
+        version: Option<i32>,
+        term: Term,
+    },
+    Release {
+        version: Option<i32>,
+        term: Term,
+    },
+    /// Writes a lost record back. The holder's znode, the reports and the request are deleted, since they may come from a backup.
+    Recover {
+        version: Option<i32>,
+        term: Term,
+    },
+}
+
+impl Setback {
+    /// A holder outside `peers` is left alone: this host may have been given the wrong servers, or moved to another pair.
+    fn new(why: String, role: &Role, view: &RoleView) -> Self {
+        let holder = view.token.and(view.term.as_ref()).and_then(|term| term.address.as_ref());
+        let is_stranger = |holder: &&_| !role.peers.is_empty() && !role.peers.iter().chain(&role.address).any(|known| known == *holder);
+        let Some(holder) = holder.filter(is_stranger) else { return Self { why, is_mended: true } };
+        let remedy = format!("if this host has moved to that holder, stop the agent and delete {}.term in its dir", role.name);
+        Self { why: format!("{why}, and its holder {holder} is not in peers; {remedy}"), is_mended: false }
+    }
 }
 
 impl State {
@@ -68,6 +102,15 @@ impl State {
 
     /// Takes a read of the session `session`. Gives whether it shows a term of this host that has had no proof yet.
     pub(super) fn observe(&mut self, now: Moment, role: &Role, session: i64, view: &RoleView, versions: Versions) -> bool {
+        // A holder's znode that differs from the record was read before a proof, or another client has changed one of them.
+        if view.unknown.is_none() && (versions.term.is_some() || !versions.has_record) {
+            let why = self.known.learn(view, versions, versions.owner == Some(session));
+            self.setback = why.map(|why| Setback::new(why, role, view));
+        }
+        self.longest_timeout = self.longest_timeout.max(view.term.as_ref().map_or(role.timeout, |term| term.timeout));
+        let unknown = self.setback.as_ref().filter(|_| view.unknown.is_none());
+        let unknown = unknown.map(|setback| RoleView { unknown: Some(setback.why.clone()), ..RoleView::default() });
+        let view = unknown.as_ref().unwrap_or(view);
         let owner = match (view.token, &view.term) {
             (Some(token), _) if versions.owner == Some(session) => Owner::Me(token),
             _ if view.token.is_some() || view.unknown.is_some() => Owner::Other,
@@ -75,7 +118,6 @@ impl State {
             _ => Owner::Vanished,
         };
         let timeout = view.term.as_ref().map_or(self.longest_timeout.max(role.timeout), |term| term.timeout);
-        self.longest_timeout = self.longest_timeout.max(timeout);
         let is_new = matches!(owner, Owner::Me(token) if self.machine.token() != Some(token));
         if is_new {
             self.draft = view.term.clone().unwrap_or_default();
@@ -90,6 +132,14 @@ impl State {
         self.versions = versions;
         self.assert_invariants();
         is_new
+    }
+
+    /// What the other hosts are told. They must not count on a host that has yet to write its record back.
+    pub(crate) fn public_report(&self) -> Candidate {
+        match &self.setback {
+            Some(setback) => Candidate { state: Condition::Failed, reason: Some(setback.why.clone()), ..self.report.clone() },
+            None => self.report.clone(),
+        }
     }
 
     /// Nothing is known of the role until a new session has read it.
@@ -120,9 +170,14 @@ impl State {
         old
     }
 
-    /// The beginning or the end of a term, if the worker has prepared it. A claim is given out once.
+    /// The beginning or the end of a term, if the worker has prepared it, or the recovery of a lost record. A claim is given out once.
     pub(super) fn take_handover(&mut self, now: Moment) -> Option<Handover> {
         let version = self.versions.term;
+        if let Some(setback) = &self.setback {
+            self.claim = None;
+            let term = self.known.recovered().filter(|_| setback.is_mended)?;
+            return Some(Handover::Recover { version, term: Term { timeout: term.timeout.max(self.longest_timeout), ..term } });
+        }
         let handover = match (self.machine.step(now), self.claim.take()) {
             (Step::Claim, Some((stamp, term))) if stamp == self.versions.stamp => Handover::Claim { version, term },
             (Step::Release, _) if self.draft.is_released => {

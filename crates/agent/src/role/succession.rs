@@ -7,7 +7,7 @@ use crate::config::role::Role;
 use crate::records::names::Address;
 use crate::records::position::Position;
 use crate::records::view::RoleView;
-use crate::records::{Action, Candidate, Condition, Term};
+use crate::records::{Action, Candidate, Condition, Recovery, Term};
 
 /// Why a host may not begin the next term. Its text is the reason in the host's report.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,6 +32,16 @@ pub(super) enum Obstacle<'a> {
     PeerMissing(&'a Address),
     #[error("{0} has data that this host lacks")]
     PeerAhead(&'a str),
+    #[error(
+        "the ensemble had lost this role's record, and {host} may have newer data; start its agent and its service, or run `paddock agent \
+         promote {role} --accept-loss`"
+    )]
+    Unheard { host: String, role: &'a str },
+    #[error(
+        "the ensemble had lost this role's record, and {host} has data that this host lacks; if no host takes the role, run `paddock agent \
+         promote {role} --accept-loss` on the one whose data is to stay"
+    )]
+    AheadAfterRecovery { host: &'a str, role: &'a str },
 }
 
 pub(super) fn obstacle<'a>(role: &'a Role, view: &'a RoleView, name: &str, own: &Candidate) -> Option<Obstacle<'a>> {
@@ -42,8 +52,15 @@ pub(super) fn obstacle<'a>(role: &'a Role, view: &'a RoleView, name: &str, own: 
     }
     let Some(term) = &view.term else { return first_obstacle(role, view, name, own) };
     let holder = &term.host;
-    if holder == name {
-        own.position.lacks(&term.position).then_some(Obstacle::LostData(&term.position))
+    if holder == name && own.position.lacks(&term.position) {
+        Some(Obstacle::LostData(&term.position))
+    } else if let Some(recovery) = &term.recovery {
+        recovery_obstacle(role, view, name, own, (term, recovery))
+    } else if holder == name {
+        // The record has the position of the last proof only. What a diverged host has was given up when a later term began.
+        let is_ahead =
+            |other: &Candidate| other.state == Condition::Standby && other.term == term.number && own.position.lacks(&other.position);
+        view.candidates.iter().find(|(host, other)| *host != name && is_ahead(other)).map(|(host, _)| Obstacle::PeerAhead(host))
     } else if term.is_final && term.position.lacks(&own.position) && !term.in_step.contains_key(name) {
         Some(Obstacle::BeyondEnd(term))
     } else if term.is_final && own.position.covers(&term.position) {
@@ -71,6 +88,38 @@ fn first_obstacle<'a>(role: &'a Role, view: &'a RoleView, name: &str, own: &Cand
     }
     let ahead = view.candidates.iter().find(|(host, other)| *host != name && own.position.lacks(&other.position));
     ahead.map(|(host, _)| Obstacle::PeerAhead(host))
+}
+
+/// A record that was written back may not be the newest: a host that is not heard may have held a later term, or still hold it in
+/// another ensemble. So all must have turned off and shown their positions.
+fn recovery_obstacle<'a>(
+    role: &'a Role,
+    view: &'a RoleView,
+    name: &str,
+    own: &Candidate,
+    (term, recovery): (&'a Term, &Recovery),
+) -> Option<Obstacle<'a>> {
+    if let Some(host) = unheard(role, view, name, recovery) {
+        return Some(Obstacle::Unheard { host, role: &role.name });
+    }
+    // What is left of an earlier term was given up when this one began.
+    let is_leftover = |other: &Candidate| other.state == Condition::Diverged && other.last_held.is_some_and(|held| held < term.number);
+    let is_ahead = |host: &str, other: &Candidate| {
+        if host == term.host { !own.position.covers(&other.position) } else { own.position.lacks(&other.position) && !is_leftover(other) }
+    };
+    match view.candidates.iter().find(|(host, other)| *host != name && is_ahead(host, other)) {
+        Some((host, _)) => Some(Obstacle::AheadAfterRecovery { host, role: &role.name }),
+        None => own.position.lacks(&term.position).then_some(Obstacle::BeforeEnd(term)),
+    }
+}
+
+/// The name or address of another host that has not shown its position since the record was written back.
+pub(super) fn unheard(role: &Role, view: &RoleView, name: &str, recovery: &Recovery) -> Option<String> {
+    let is_heard = |report: &Candidate| matches!(report.state, Condition::Standby | Condition::Diverged) && report.term == view.number();
+    let has_peer = |peer| view.candidates.values().any(|report| report.address.as_ref() == Some(peer) && is_heard(report));
+    let mut hosts = recovery.awaited.iter().chain(view.candidates.keys());
+    let host = hosts.find(|host| *host != name && !view.candidates.get(*host).is_some_and(is_heard));
+    host.cloned().or_else(|| role.peers.iter().find(|peer| !has_peer(peer)).map(Address::to_string))
 }
 
 /// How long this host leaves a free role to a better one.

@@ -7,6 +7,8 @@ use super::rule::{Lease, Step};
 use super::{Seat, State, guard};
 use crate::agent::{Agent, log};
 use crate::output::answers;
+use crate::records::Condition;
+use crate::records::names::one_line;
 use crate::service::{Call, Probe, Service};
 use crate::system::clock::Moment;
 
@@ -135,11 +137,20 @@ impl<'a> Worker<'a> {
         cancelled: &dyn Fn() -> bool,
         work: impl FnOnce(&mut dyn Service, &Call<'_>) -> Result<T, String>,
     ) -> Result<T, RoundError> {
+        let agent = self.agent;
         let seat = self.seat;
         let view = self.planner.view();
         let token = seat.state.lock().armed_lease().map(|(token, _)| token).or(view.token);
         let note_group = |group| seat.change(|state| state.hook = group);
-        work(&mut *self.service, &Call { token, term: view.term.as_ref(), cancelled, note_group: &note_group }).map_err(RoundError::Service)
+        let progress = |text: &str| {
+            let report = &mut seat.state.lock().report;
+            if report.state == Condition::Rebuilding {
+                report.reason = Some(one_line(text));
+                agent.wake_session();
+            }
+        };
+        let call = Call { token, term: view.term.as_ref(), cancelled, note_group: &note_group, progress: &progress };
+        work(&mut *self.service, &call).map_err(RoundError::Service)
     }
 
     /// Calls the service for as long as nothing is more urgent.
@@ -178,6 +189,7 @@ impl<'a> Worker<'a> {
         if let Some(probe) = answer {
             self.agent.set_problem(&format!("service of {}", self.seat.role.name), probe.warning.clone());
         }
+        self.agent.set_problem(&format!("configuration of {}", self.seat.role.name), self.planner.disagreement());
         match self.decide(|planner, state, at| planner.choose(state, at, step, answer)) {
             Task::Rest => probe.map(drop),
             Task::Release => {

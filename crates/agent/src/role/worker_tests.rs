@@ -10,33 +10,33 @@ use crate::records::{Action, Condition};
 use crate::system::clock::Moment;
 use crate::system::slot::Slot;
 
-const A: usize = 0;
-const B: usize = 1;
-const LOSSLESS: &str = "lossless = true";
+pub(super) const A: usize = 0;
+pub(super) const B: usize = 1;
+pub(super) const LOSSLESS: &str = "lossless = true";
 
-fn is_master(host: usize) -> impl Fn(&World) -> bool {
+pub(super) fn is_master(host: usize) -> impl Fn(&World) -> bool {
     move |world| world.databases[host].is_writable
 }
 
-fn is_in_step(host: usize) -> impl Fn(&World) -> bool {
+pub(super) fn is_in_step(host: usize) -> impl Fn(&World) -> bool {
     move |world| world.view.active().is_some_and(|term| term.in_step.contains_key(NAMES[host]))
 }
 
-fn is_in(host: usize, condition: Condition) -> impl Fn(&World) -> bool {
+pub(super) fn is_in(host: usize, condition: Condition) -> impl Fn(&World) -> bool {
     move |world| world.view.candidates.get(NAMES[host]).is_some_and(|report| report.state == condition)
 }
 
-fn reason(pair: &Pair, host: usize) -> String {
+pub(super) fn reason(pair: &Pair, host: usize) -> String {
     pair.world().view.candidates[NAMES[host]].reason.clone().unwrap_or_default()
 }
 
 /// When each call of this name began.
-fn calls(pair: &Pair, host: usize, name: &str) -> Vec<Moment> {
+pub(super) fn calls(pair: &Pair, host: usize, name: &str) -> Vec<Moment> {
     pair.world().databases[host].calls.iter().filter(|call| call.0 == name).map(|call| call.1).collect()
 }
 
 /// A pair in which `a` is the master, and `b` has its one row and is in step.
-fn settled(keys: &str) -> Pair {
+pub(super) fn settled(keys: &str) -> Pair {
     let mut pair = Pair::new(keys);
     pair.until(is_in_step(B));
     assert!(pair.world().commit(A));
@@ -46,7 +46,7 @@ fn settled(keys: &str) -> Pair {
 }
 
 /// A pair in which `b` has taken over, and `a` is about to come back with a row that only it has.
-fn diverged(keys: &str) -> Pair {
+pub(super) fn diverged(keys: &str) -> Pair {
     let mut pair = settled(keys);
     pair.world().is_replication_cut = true;
     pair.world().commit(A);
@@ -317,6 +317,20 @@ fn a_promotion_that_outlasts_its_lease_is_cancelled_and_costs_no_pause() {
 }
 
 #[test]
+fn the_report_tells_whether_commits_wait_and_a_host_with_another_key_is_named() {
+    let mut pair = settled(LOSSLESS);
+    let waits = |world: &World| NAMES.map(|name| world.view.candidates[name].is_synchronous);
+    assert_eq!(waits(&pair.world()), [Some(true), None]);
+    pair.world().databases[B].kill();
+    pair.until(|world| waits(world) == [Some(false), None]);
+    assert_eq!(pair.agent(A).problems.lock()["configuration of db"], None);
+    pair.world().connections[B].is_cut = true;
+    pair.world().view.candidates.get_mut("b").unwrap().lossless = Some(false);
+    pair.tick();
+    assert!(pair.agent(A).problems.lock()["configuration of db"].as_ref().unwrap().starts_with("lossless is set on a but not on b"));
+}
+
+#[test]
 fn a_goodbye_does_not_move_the_position_back() {
     let mut pair = settled("");
     pair.world().view.is_paused = true;
@@ -327,7 +341,7 @@ fn a_goodbye_does_not_move_the_position_back() {
     assert!(term.is_released && !term.is_final && term.position.as_str() == "0-1-1");
 }
 
-fn cause_fault(world: &mut World, random: &mut fastrand::Rng) {
+pub(super) fn cause_fault(world: &mut World, random: &mut fastrand::Rng) {
     let host = random.usize(..2);
     let call = ["probe", "prepare", "promote", "renew", "demote", "divergence", "follow", "rebuild"][random.usize(..8)];
     match random.u8(..12) {
@@ -342,7 +356,7 @@ fn cause_fault(world: &mut World, random: &mut fastrand::Rng) {
     }
 }
 
-fn heal(world: &mut World) {
+pub(super) fn heal(world: &mut World) {
     world.is_replication_cut = false;
     world.view.is_paused = false;
     world.view.request = None;
@@ -393,6 +407,7 @@ fn the_decisions_use_no_clock_lock_or_file() {
         include_str!("succession.rs"),
         include_str!("standbys.rs"),
         include_str!("lag.rs"),
+        include_str!("known_term.rs"),
     ];
     for banned in ["::now", ".remaining()", "unix_ms", ".lock()", "std::fs", "std::thread", "fastrand", "crate::agent", "guard::"] {
         assert!(files.iter().all(|text| !text.contains(banned)), "{banned}");

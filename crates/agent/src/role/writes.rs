@@ -1,4 +1,4 @@
-//! What the session's thread does for a role: claim, proof and goodbye. Each is one multi that checks the version of the record.
+//! What the session's thread does for a role: claim, proof, goodbye and recovery. Each is one multi that checks the version of the record.
 
 use paddock_client::multi::Multi;
 use paddock_client::session::{ANY_VERSION, Session, SessionError};
@@ -10,15 +10,20 @@ use super::Seat;
 use super::rule::Lease;
 use super::state::{Handover, Proof};
 use crate::agent::log;
-use crate::records::json;
 use crate::records::view::RoleView;
+use crate::records::{Term, json};
+use crate::session::ensemble::{ensure_path, unless};
 use crate::session::reader::Versions;
 use crate::system::clock::Moment;
 
 impl Seat {
-    /// Takes a read. Gives whether it shows a term of this host that has had no proof yet.
-    pub fn observe(&self, session: i64, view: &RoleView, versions: Versions) -> bool {
-        self.state.lock().observe(Moment::now(), &self.role, session, view, versions)
+    /// Takes a read, and makes it unknown if the ensemble has lost a term. Gives whether it shows a term of this host without a proof yet.
+    pub fn observe(&self, session: i64, view: &mut RoleView, versions: Versions) -> bool {
+        let mut state = self.state.lock();
+        let is_new = state.observe(Moment::now(), &self.role, session, view, versions);
+        view.clone_from(&state.view);
+        self.observed.notify_one();
+        is_new
     }
 
     /// The session has expired.
@@ -38,7 +43,8 @@ impl Seat {
         };
         let lease = Lease { sent: Moment::now(), timeout: self.role.timeout };
         // Versions begin again when a znode is deleted and made anew, so the token is looked at too.
-        if !self.commit(session, writes)? || session.exists(&holder, false)?.is_none_or(|stat| stat.czxid != proof.token) {
+        if !self.commit(session, writes)? || session.exists(&holder, false)?.is_none_or(|stat| proof.term.token(stat.czxid) != proof.token)
+        {
             return Ok(false);
         }
         self.proven(&Moment::now, &proof, lease);
@@ -54,27 +60,53 @@ impl Seat {
         }
     }
 
-    /// Begins or ends a term, if the worker has prepared that.
-    pub fn claim_or_release(&self, session: &mut Session, acl: &[Acl<'_>]) -> Result<(), SessionError> {
+    /// Begins or ends a term if the worker has prepared that, or writes a lost record back.
+    pub fn hand_over(&self, session: &mut Session, acl: &[Acl<'_>]) -> Result<(), SessionError> {
         let Some(handover) = self.state.lock().take_handover(Moment::now()) else { return Ok(()) };
         let [record, holder] = self.paths();
-        let writes = |multi: &mut Multi<'_>| match handover {
-            Handover::Claim { version, term } => {
-                let data = json::bytes(&term);
-                match version {
-                    Some(version) => multi.set(&record, &data, version),
-                    None => multi.create(&record, &data, acl, PERSISTENT),
-                }
-                multi.create(&holder, &data, acl, EPHEMERAL);
-            }
-            Handover::Release { version, term } => {
-                if let Some(version) = version {
-                    multi.set(&record, &json::bytes(&term), version);
+        let write_record = |multi: &mut Multi<'_>, version, term: &Term| match version {
+            Some(version) => multi.set(&record, &json::bytes(term), version),
+            None => multi.create(&record, &json::bytes(term), acl, PERSISTENT),
+        };
+        match handover {
+            Handover::Claim { version, term } => self.commit(session, |multi| {
+                write_record(multi, version, &term);
+                multi.create(&holder, &json::bytes(&term), acl, EPHEMERAL);
+            })?,
+            Handover::Release { version, term } => self.commit(session, |multi| {
+                if version.is_some() {
+                    write_record(multi, version, &term);
                 }
                 multi.delete(&holder, ANY_VERSION);
+            })?,
+            Handover::Recover { version, term } => {
+                ensure_path(session, &self.role.path, acl)?;
+                let ephemerals = self.ephemerals(session)?;
+                let is_done = self.commit(session, |multi| {
+                    write_record(multi, version, &term);
+                    ephemerals.iter().for_each(|path| multi.delete(path, ANY_VERSION));
+                })?;
+                if is_done {
+                    log(format_args!("role {}: wrote the record of term {} back to the ensemble", self.role.name, term.number));
+                }
+                is_done
             }
         };
-        self.commit(session, writes).map(drop)
+        Ok(())
+    }
+
+    /// The paths of the holder's znode, the request and the reports, as far as they exist.
+    fn ephemerals(&self, session: &mut Session) -> Result<Vec<String>, SessionError> {
+        let role = &self.role.path;
+        let hosts = unless(ErrorCode::NO_NODE, session.children(&format!("{role}/candidates"), false))?.unwrap_or_default();
+        let mut found = Vec::new();
+        for name in hosts.iter().map(|host| format!("candidates/{host}")).chain(["holder", "request"].map(String::from)) {
+            let path = format!("{role}/{name}");
+            if session.exists(&path, false)?.is_some_and(|stat| stat.ephemeral_owner != 0) {
+                found.push(path);
+            }
+        }
+        Ok(found)
     }
 
     /// Frees the role of a silent holder. The successor's wait follows as after an expiry.

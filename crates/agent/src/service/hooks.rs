@@ -110,6 +110,7 @@ impl Service for Hooks {
     }
 
     fn rebuild(&mut self, call: &Call<'_>) -> Result<(), String> {
+        (call.progress)("the hook rebuild runs");
         self.run("rebuild", call)?.map(drop).ok_or_else(|| "the role has no hook rebuild".to_owned())
     }
 }

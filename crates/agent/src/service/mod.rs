@@ -24,10 +24,12 @@ pub(crate) struct Call<'a> {
     pub cancelled: &'a dyn Fn() -> bool,
     /// Gets the process group of a hook before it runs, and `None` after it.
     pub note_group: &'a dyn Fn(Option<u32>),
+    /// Gets a line that tells operators how far a rebuild is.
+    pub progress: &'a dyn Fn(&str),
 }
 
 impl Call<'_> {
-    pub const PLAIN: Call<'static> = Call { token: None, term: None, cancelled: &|| false, note_group: &|_| () };
+    pub const PLAIN: Call<'static> = Call { token: None, term: None, cancelled: &|| false, note_group: &|_| (), progress: &|_| () };
 }
 
 #[derive(Clone, Debug, Default)]

@@ -8,6 +8,7 @@ use paddock_client::session::{Options, Session, SessionError};
 use paddock_client::transport::Transport;
 use paddock_client::words::{self, Answer};
 use paddock_proto::error_code::ErrorCode;
+use paddock_proto::ids::Zxid;
 use paddock_proto::perms;
 use paddock_proto::records::data::{Acl, Id};
 
@@ -78,6 +79,12 @@ impl Ensemble {
             text.contains("-paddock-")
         }) && has_leader
     }
+}
+
+/// The ticket of a session without the newest zxid that it has seen. Servers that were wiped or set back refuse that zxid for ever, and
+/// do not tell that the session is gone. A `sync` must follow, since the server may now be one that lags.
+pub(crate) fn without_zxid(session: &Session) -> Ticket {
+    Ticket { last_zxid: Zxid::ZERO, ..session.ticket() }
 }
 
 /// All rights for these schemes and ids. Others may read.

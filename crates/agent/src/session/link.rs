@@ -21,7 +21,7 @@ use crate::records::view::View;
 use crate::records::{HostReport, json};
 use crate::role::Seat;
 use crate::role::rule::Lease;
-use crate::session::ensemble::{ensure_path, unless};
+use crate::session::ensemble::{ensure_path, unless, without_zxid};
 use crate::session::reader::{Fault, Reader, split};
 use crate::system::clock::Moment;
 use crate::system::process::wait_readable;
@@ -83,6 +83,7 @@ pub(crate) fn run(agent: &Agent, bell: &UnixDatagram, saved: &Slot) -> Result<()
                     }
                     break;
                 };
+                ticket = Some(without_zxid(&link.session));
                 error
             }
             Err(error) => error,
@@ -113,13 +114,15 @@ struct Link<'a> {
 }
 
 impl Link<'_> {
-    /// Goes from connection to connection until the agent stops or the session expires.
+    /// Goes from connection to connection until the agent stops, the session expires, or no server has taken it for S/2.
     fn keep(&mut self, bell: &UnixDatagram, report: &mut dyn FnMut(Option<&SessionError>)) -> Result<(), SessionError> {
+        let mut connected_at = Moment::now();
         while !self.agent.is_stopping() {
             let was_connected = self.session.reconnect(self.agent.config.ensemble.options().connect_timeout);
             let began = Moment::now();
-            match was_connected.and_then(|()| self.serve(bell, report)) {
+            match was_connected.and_then(|()| self.serve(bell, report).inspect_err(|_| connected_at = Moment::now())) {
                 Err(error @ SessionError::Expired(_)) => return Err(error),
+                Err(error) if began.since(connected_at) > self.agent.config.ensemble.timeout / 2 => return Err(error),
                 Err(error) => {
                     report(Some(&error));
                     std::thread::sleep((began + RETRY_PAUSE).remaining());
@@ -139,6 +142,10 @@ impl Link<'_> {
         self.sync_is_proof = Arc::default();
         // A write that had no answer may have been committed, and a restarted agent may have come to a server that lags.
         self.session.sync("/")?;
+        if !self.agent.seats.is_empty() {
+            // Only after a write is the zxid certain to show the epoch of a restore. The first round reports a refusal.
+            let _ = split(self.prove())?;
+        }
         self.read(None)?;
         if !self.agent.config.always_writes {
             let ensemble = self.agent.config.ensemble.clone();
@@ -195,10 +202,10 @@ impl Link<'_> {
     /// Gives whether a proof was committed. The report follows the record, since its watch makes the other hosts read both.
     fn write_role(&mut self, seat: &Seat, is_due: bool) -> Result<bool, Fault> {
         let config = &self.agent.config;
-        let report = seat.state.lock().report.clone();
+        let report = seat.state.lock().public_report();
         let is_proven = seat.prove(&mut self.session, is_due)?;
         self.write_own(&format!("{}/candidates", seat.role.path), &report)?;
-        seat.claim_or_release(&mut self.session, &config.acl)?;
+        seat.hand_over(&mut self.session, &config.acl)?;
         if let Some(since) = self.proven_since {
             seat.evict_silent_holder(&mut self.session, since)?;
         }
@@ -257,8 +264,9 @@ impl Link<'_> {
         let config = &self.agent.config;
         self.take_events();
         let mut view = View { lease: lease.or(agent.view().lease), ..View::default() };
-        for (name, (role, versions)) in self.reader.roles(&mut self.session, &config.root, &config.roles)? {
-            if agent.seats.get(&name).is_some_and(|seat| seat.observe(self.session.id().0, &role, versions)) {
+        for (name, (mut role, mut versions)) in self.reader.roles(&mut self.session, &config.root, &config.roles)? {
+            versions.zxid = self.session.ticket().last_zxid.0;
+            if agent.seats.get(&name).is_some_and(|seat| seat.observe(self.session.id().0, &mut role, versions)) {
                 self.due = Moment(0);
             }
             view.roles.insert(name, role);

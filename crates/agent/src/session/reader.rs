@@ -3,7 +3,7 @@
 //! ```text
 //!   ROOT/hosts/HOST              ephemeral    HostReport
 //!   ROOT/roles/ROLE/term         persistent   Term
-//!                  /holder       ephemeral    Term; its czxid is the fencing token
+//!                  /holder       ephemeral    Term; its czxid gives the fencing token
 //!                  /candidates/HOST  ephemeral    Candidate
 //!                  /request      ephemeral    Request
 //!                  /paused       persistent   empty
@@ -63,8 +63,11 @@ fn bad(path: &str, why: impl Display) -> Fault {
 /// What a write to a role must know of the read before it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Versions {
-    /// The version of the record, if there is one.
+    /// The version of the record, if there is one and the holder's znode agrees with it.
     pub(crate) term: Option<i32>,
+    pub(crate) has_record: bool,
+    /// The newest zxid that the session has seen. The session's thread adds it.
+    pub(crate) zxid: i64,
     /// The zxid at which the record was last changed or deleted.
     pub(crate) stamp: i64,
     /// The session that has the holder's znode.
@@ -211,6 +214,7 @@ impl Reader {
         if let Some((data, stat)) = &record {
             view.term = Some(json::parse::<Term>(data).map_err(|why| bad(&term_path, why))?);
             versions.term = Some(stat.version);
+            versions.has_record = true;
             versions.stamp = stat.mzxid;
         } else {
             versions.stamp = session.exists(path, false)?.map_or(0, |stat| stat.pzxid);
@@ -224,7 +228,7 @@ impl Reader {
                 view.term = Some(json::parse::<Term>(&data).map_err(|why| bad(&holder_path, why))?);
                 versions.term = None;
             }
-            view.token = Some(stat.czxid);
+            view.token = view.term.as_ref().map(|term| term.token(stat.czxid));
             versions.owner = Some(stat.ephemeral_owner);
         }
         Ok((view, versions))

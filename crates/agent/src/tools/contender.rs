@@ -14,7 +14,7 @@ use paddock_proto::error_code::ErrorCode;
 
 use super::semaphore::SemaphoreLayout;
 use crate::role::rule::Lease;
-use crate::session::ensemble::{Ensemble, ensure_path, is_denial, unless};
+use crate::session::ensemble::{Ensemble, ensure_path, is_denial, unless, without_zxid};
 use crate::system::clock::Moment;
 use crate::system::process::wait_readable;
 
@@ -108,12 +108,23 @@ impl Contender {
                 while !wait_readable(&[&self.release], self.ensemble.timeout) {}
             } else {
                 (self.tell)(News::Unreachable(error.to_string()));
+                if held.is_none() && matches!(error, SessionError::NoSession { .. }) {
+                    session = session.and_then(|old| self.resume(old));
+                }
             }
         }
         if let Some(mut session) = session {
             // A connection that has broken shows only at its next request, and `close` has one attempt.
             let _ = session.exists(&self.path, false);
             let _ = session.close();
+        }
+    }
+
+    /// Tries whether the servers refuse only the session's zxid, as after a wipe. `None` if the session is gone.
+    fn resume(&self, old: Session) -> Option<Session> {
+        match self.ensemble.open(Some(without_zxid(&old)), self.ensemble.options()) {
+            Err(SessionError::Expired(_)) => None,
+            result => Some(result.unwrap_or(old)),
         }
     }
 

@@ -11,6 +11,7 @@ use super::stream;
 use super::zone::{Transport, Zone};
 use crate::agent::Agent;
 use crate::config::output::Dns;
+use crate::system::listen;
 
 const QUERY_BYTES_MAX: u16 = 1232;
 /// One more closes the oldest, so idle connections lock no client out.
@@ -25,8 +26,8 @@ struct Server {
 
 /// Binds the port and starts threads that end with the process.
 pub fn start(agent: &Arc<Agent>, settings: &Dns) -> io::Result<()> {
-    let socket = UdpSocket::bind(settings.listen)?;
-    let listener = TcpListener::bind(settings.listen)?;
+    let socket = listen::udp(settings.listen)?;
+    let listener = listen::tcp(settings.listen)?;
     agent.read_hosts();
     let server = Arc::new(Server { agent: Arc::clone(agent), settings: settings.clone() });
     let other = Arc::clone(&server);

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use hickory_proto::op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, NS, SOA, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
-use hickory_proto::serialize::binary::BinDecodable;
+use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
 
 use crate::config::output::{Dns, domain};
 use crate::records::view::View;
@@ -38,15 +38,15 @@ impl Zone<'_> {
             Header::from_bytes(bytes).ok().filter(|header| header.metadata.message_type == MessageType::Query)?;
         let mut response = Message::response(metadata.id, metadata.op_code);
         response.metadata = Metadata::response_from_request(&metadata);
+        if let Some(is_dnssec_ok) = edns_of(bytes) {
+            response.edns.insert(Edns::new()).set_max_payload(UDP_BYTES_MAX).set_dnssec_ok(is_dnssec_ok);
+        }
         // The decoder allocates for as many records as the header claims.
         let is_plain = counts.queries == 1 && counts.answers == 0 && counts.authorities <= 1 && counts.additionals <= 2;
         response.metadata.response_code = match is_plain.then(|| Message::from_vec(bytes)) {
             _ if metadata.op_code != OpCode::Query => ResponseCode::NotImp,
             Some(Ok(request)) => {
                 response.queries.clone_from(&request.queries);
-                if request.edns.is_some() {
-                    response.edns.insert(Edns::new()).set_max_payload(UDP_BYTES_MAX);
-                }
                 if request.version() > 0 { ResponseCode::BADVERS } else { self.resolve(request.queries.first()?, &mut response) }
             }
             _ => ResponseCode::FormErr,
@@ -58,7 +58,8 @@ impl Zone<'_> {
     fn resolve(&self, query: &Query, response: &mut Message) -> ResponseCode {
         let zone = &self.settings.zone;
         let kind = query.query_type;
-        if !zone.zone_of(&query.name) || query.query_class != DNSClass::IN || matches!(kind, RecordType::AXFR | RecordType::IXFR) {
+        let is_internet = matches!(query.query_class, DNSClass::IN | DNSClass::ANY);
+        if !zone.zone_of(&query.name) || !is_internet || matches!(kind, RecordType::AXFR | RecordType::IXFR) {
             return ResponseCode::Refused;
         }
         let records = self.records(&query.name);
@@ -158,6 +159,24 @@ impl Zone<'_> {
         let [primary, mailbox] =
             [self.nameservers().into_iter().next(), self.below("hostmaster")].map(|name| name.unwrap_or_else(Name::root));
         RData::SOA(SOA::new(primary, mailbox, 1, 3600, 600, 86_400, self.settings.ttl))
+    }
+}
+
+/// The DO bit of a message's OPT record, if it has one. An error must have that record too (RFC 6891, 6.1.1 and 7), so the data of the
+/// records may be malformed. The answer repeats the bit (RFC 3225, 3).
+fn edns_of(bytes: &[u8]) -> Option<bool> {
+    let mut decoder = BinDecoder::new(bytes);
+    for _ in 0..Header::read(&mut decoder).ok()?.counts.queries {
+        Query::read(&mut decoder).ok()?;
+    }
+    loop {
+        Name::read(&mut decoder).ok()?;
+        // Type, class, the two halves of the time to live, and the length of the data.
+        let [kind, _, _, flags, length] = [(); 5].map(|()| decoder.read_u16().ok().map(|field| field.unverified()));
+        if RecordType::from(kind?) == RecordType::OPT {
+            return length.and(flags).map(|flags| flags >> 15 == 1);
+        }
+        decoder.read_slice(length?.into()).ok()?;
     }
 }
 

@@ -1,0 +1,53 @@
+//! Checks of the addresses in a configuration: whether other hosts can use them, and whether this host has them.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::Config;
+use super::section::Section;
+use crate::records::names::Address;
+use crate::system::listen::is_missing;
+
+fn ip_of(address: &Address) -> Option<IpAddr> {
+    if address.host.eq_ignore_ascii_case("localhost") { Some(Ipv4Addr::LOCALHOST.into()) } else { address.host.parse().ok() }
+}
+
+fn names_no_host(ip: IpAddr) -> bool {
+    let ip = ip.to_canonical();
+    ip.is_unspecified() || ip.is_multicast() || ip == Ipv4Addr::BROADCAST
+}
+
+fn role_error(config: &Config, role: &str, key: &str, why: String) -> Option<String> {
+    Some(Section::parse(&config.file, &config.text).ok()?.table("role").ok()??.table(role).ok()??.error(key, why))
+}
+
+/// The first address that cannot lead another host to the one that is meant.
+pub(crate) fn unusable(config: &Config) -> Option<String> {
+    for role in config.roles.values() {
+        let all = || role.address.iter().map(|own| ("address", own)).chain(role.peers.iter().map(|peer| ("peers", peer)));
+        let is_loopback = |address| ip_of(address).is_some_and(|ip| ip.to_canonical().is_loopback());
+        // All on loopback are a trial on one machine.
+        let is_spread = all().any(|(_, address)| !is_loopback(address));
+        let is_unusable = |address| ip_of(address).is_some_and(names_no_host) || (is_spread && is_loopback(address));
+        if let Some((key, address)) = all().find(|(_, address)| is_unusable(address)) {
+            let why = format!("other hosts cannot connect to {address}; write the address at which they reach that service");
+            return role_error(config, &role.name, key, why);
+        }
+    }
+    let ip = config.addresses.iter().find(|ip| names_no_host(**ip))?;
+    Some(config.error("addresses", &format!("other hosts cannot connect to {ip}; write the addresses at which they reach this host")))
+}
+
+/// An address on which the agent listens, and which this host does not have now.
+pub(crate) fn missing_listener(config: &Config) -> Option<String> {
+    let listeners = [("listen", Some(config.listen)), ("dns", config.outputs.dns.as_ref().map(|dns| dns.listen))];
+    let (key, address) = listeners.into_iter().find_map(|(key, address)| Some((key, address.filter(|own| is_missing(own.ip()))?)))?;
+    Some(config.error(key, &format!("this host does not have the address {}; the agent answers there as soon as it has", address.ip())))
+}
+
+/// The address of a role that this host does not have now. Behind NAT that is right.
+pub(crate) fn missing_service(config: &Config) -> Option<String> {
+    config.roles.values().find_map(|role| {
+        let ip = role.address.as_ref().and_then(ip_of).filter(|ip| is_missing(*ip))?;
+        role_error(config, &role.name, "address", format!("this host does not have the address {ip}, which is right only behind NAT"))
+    })
+}

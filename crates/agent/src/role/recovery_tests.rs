@@ -1,0 +1,270 @@
+//! Tests of an ensemble that was restored or wiped, or whose znodes were deleted, on the two hosts of `fake`.
+
+use super::fake::{Backup, Pair, S, World};
+use super::known_term::KnownTerm;
+use super::worker_tests::{A, B, LOSSLESS, calls, cause_fault, heal, is_in, is_in_step, is_master, reason, settled};
+use crate::records::{Action, CHANGES_MAX, Cause, Condition};
+use crate::session::reader::Versions;
+
+const AUTO: &str = "lossless = true\nrebuild = 'auto'";
+/// The ways in which an ensemble loses a record: restore, copy of the files, wipe and deletion.
+const SETBACKS: [fn(&mut World, &Backup); 4] = [
+    |world, backup| world.restore(backup, true),
+    |world, backup| world.restore(backup, false),
+    |world, _| world.restore(&Backup::default(), false),
+    |world, _| world.delete_znodes(),
+];
+
+fn lose_host(world: &mut World, host: usize) {
+    world.databases[host].kill();
+    world.connections[host].is_cut = true;
+}
+
+fn forget(pair: &Pair, host: usize) {
+    pair.agent(host).seat.state.lock().known = KnownTerm::default();
+}
+
+/// The backup is of term 1, which `a` held. `a` is down with a row that nobody has acknowledged, and has seen no later term.
+/// `b` holds term 2, with a row that `a` lacks.
+fn failed_over(keys: &str) -> (Pair, Backup) {
+    let mut pair = settled(keys);
+    let backup = pair.world().backup();
+    pair.run(S / 3);
+    pair.world().is_replication_cut = true;
+    assert!(!pair.world().commit(A));
+    lose_host(&mut pair.world(), A);
+    pair.until(is_master(B));
+    assert!(pair.world().commit(B));
+    pair.run(S / 3);
+    (pair, backup)
+}
+
+#[track_caller]
+fn assert_sound(world: &World) {
+    let is_later = |(term, token): (u64, i64), next: (u64, i64)| next == (term, token) || (next.0 > term && next.1 > token);
+    assert!(world.promotions.windows(2).all(|two| is_later(two[0], two[1])), "{:?}", world.promotions);
+    for database in world.databases.iter().filter(|database| database.is_writable) {
+        assert!(world.acknowledged.iter().all(|row| database.rows.contains(row)), "the master lacks an acknowledged row");
+    }
+}
+
+#[test]
+fn the_last_master_gets_the_next_term_and_the_old_one_is_rebuilt() {
+    for setback in SETBACKS {
+        let (mut pair, backup) = failed_over(AUTO);
+        setback(&mut pair.world(), &backup);
+        heal(&mut pair.world());
+        pair.until(|world| world.view.number() == 3 && is_in_step(A)(world));
+        assert!(calls(&pair, A, "promote").is_empty() && calls(&pair, B, "rebuild").is_empty());
+        assert_sound(&pair.world());
+    }
+}
+
+#[test]
+fn the_old_master_waits_for_the_host_with_the_better_copy() {
+    for setback in SETBACKS {
+        let (mut pair, backup) = failed_over(AUTO);
+        lose_host(&mut pair.world(), B);
+        setback(&mut pair.world(), &backup);
+        pair.world().connections[A].is_cut = false;
+        pair.world().databases[A].is_down = false;
+        pair.run(S * 5);
+        assert!(reason(&pair, A).contains("b may have newer data"), "{}", reason(&pair, A));
+        pair.world().connections[B].is_cut = false;
+        pair.run(S * 5);
+        assert!(calls(&pair, A, "promote").is_empty(), "the agent of b is not enough");
+        heal(&mut pair.world());
+        pair.until(is_in_step(A));
+        assert_sound(&pair.world());
+    }
+}
+
+#[test]
+fn a_restore_is_noticed_by_a_host_that_was_lost_before_the_backup() {
+    let mut pair = settled(AUTO);
+    pair.world().connections[A].is_cut = true;
+    let backup = pair.world().backup();
+    pair.until(is_master(B));
+    assert!(pair.world().commit(B));
+    lose_host(&mut pair.world(), B);
+    pair.world().restore(&backup, true);
+    pair.world().connections[A].is_cut = false;
+    pair.run(S * 5);
+    assert!(calls(&pair, A, "promote").is_empty());
+}
+
+#[test]
+fn a_standby_that_was_in_step_at_the_time_of_the_backup_does_not_succeed() {
+    for setback in SETBACKS {
+        let mut pair = settled(AUTO);
+        let backup = pair.world().backup();
+        pair.run(S / 3);
+        pair.world().is_replication_cut = true;
+        pair.world().connections[B].is_cut = true;
+        pair.until(|world| !world.databases[A].is_synchronous);
+        assert!(pair.world().commit(A));
+        lose_host(&mut pair.world(), A);
+        setback(&mut pair.world(), &backup);
+        pair.world().connections[B].is_cut = false;
+        pair.run(S * 5);
+        assert!(calls(&pair, B, "promote").is_empty());
+    }
+}
+
+#[test]
+fn a_lease_from_the_old_ensemble_ends_before_an_operator_can_promote_another_host() {
+    for setback in SETBACKS {
+        let mut pair = settled("");
+        pair.world().ask(Action::Switch, B);
+        pair.until(|world| world.view.term.as_ref().is_some_and(|term| term.is_released));
+        let released = pair.world().backup();
+        pair.until(is_in_step(A));
+        pair.world().connections[B].is_cut = true;
+        let lease = pair.agent(B).orders().unwrap().lease;
+        setback(&mut pair.world(), &released);
+        pair.run(S / 12);
+        pair.world().ask(Action::AcceptLoss, A);
+        pair.until(is_master(A));
+        assert!(calls(&pair, A, "promote")[0] >= lease.sent + S);
+    }
+}
+
+#[test]
+fn after_an_operators_choice_no_term_repeats_and_the_better_copy_stays() {
+    for (setback, has_forgotten) in SETBACKS.into_iter().flat_map(|setback| [(setback, false), (setback, true)]) {
+        let (mut pair, backup) = failed_over(AUTO);
+        lose_host(&mut pair.world(), B);
+        setback(&mut pair.world(), &backup);
+        pair.world().connections[A].is_cut = false;
+        pair.world().databases[A].is_down = false;
+        pair.run(S);
+        pair.world().ask(Action::AcceptLoss, A);
+        pair.until(is_master(A));
+        if has_forgotten {
+            forget(&pair, B);
+        }
+        heal(&mut pair.world());
+        pair.run(S * 5);
+        assert!(is_in(B, Condition::Diverged)(&pair.world()) && reason(&pair, B).contains("may be the better copy"));
+        assert!(calls(&pair, B, "rebuild").is_empty());
+        pair.world().acknowledged.clear();
+        assert_sound(&pair.world());
+        pair.world().ask(Action::Rebuild, B);
+        pair.until(is_in_step(B));
+    }
+}
+
+#[test]
+fn hosts_that_remember_nothing_are_stopped_by_each_others_data() {
+    for setback in [0, 2, 3].map(|index| SETBACKS[index]) {
+        let (mut pair, backup) = failed_over(AUTO);
+        setback(&mut pair.world(), &backup);
+        [A, B].into_iter().for_each(|host| forget(&pair, host));
+        heal(&mut pair.world());
+        pair.run(S * 5);
+        assert!(reason(&pair, A).contains("b has data that this host lacks"), "{}", reason(&pair, A));
+        assert!(pair.world().view.token.is_none() && calls(&pair, B, "rebuild").is_empty());
+    }
+}
+
+#[test]
+fn a_master_that_has_noticed_nothing_does_not_overwrite_the_better_copy() {
+    let (mut pair, backup) = failed_over(AUTO);
+    lose_host(&mut pair.world(), B);
+    pair.world().restore(&backup, false);
+    pair.world().view.token = None;
+    forget(&pair, A);
+    pair.world().connections[A].is_cut = false;
+    pair.world().databases[A].is_down = false;
+    pair.until(is_master(A));
+    heal(&mut pair.world());
+    pair.run(S * 5);
+    assert!(reason(&pair, B).contains("may be the better copy") && calls(&pair, B, "rebuild").is_empty());
+}
+
+#[test]
+fn the_holder_of_another_pair_is_left_alone() {
+    let (pair, backup) = failed_over(LOSSLESS);
+    pair.world().restore(&backup, false);
+    pair.world().view.term.as_mut().unwrap().address.as_mut().unwrap().host = "other".to_owned();
+    let agent = pair.agent(B);
+    let state = &mut *agent.seat.state.lock();
+    let versions = Versions { term: Some(0), has_record: true, owner: Some(7), ..Default::default() };
+    state.observe(agent.now(), &agent.seat.role, 1, &pair.world().view, versions);
+    assert!(state.take_handover(agent.now()).is_none());
+    assert!(state.public_report().reason.unwrap().contains("other:1 is not in peers"));
+}
+
+#[test]
+fn a_last_holder_that_has_less_than_its_standby_is_not_promoted() {
+    let mut pair = settled(LOSSLESS);
+    pair.world().view.is_paused = true;
+    assert!(pair.world().commit(A));
+    pair.world().databases[A].kill();
+    pair.world().databases[A].rows.pop();
+    pair.run(S);
+    pair.world().databases[A].is_down = false;
+    pair.run(S * 3);
+    assert_eq!(reason(&pair, A), "b has data that this host lacks");
+}
+
+#[test]
+fn a_term_that_cannot_be_saved_is_not_promoted() {
+    let mut pair = settled("");
+    pair.world().connections[B].is_disk_stuck = true;
+    pair.world().databases[A].kill();
+    pair.until(is_in(B, Condition::Failed));
+    assert!(calls(&pair, B, "promote").is_empty() && reason(&pair, B).contains("not saved in time"));
+    pair.world().connections[B].is_disk_stuck = false;
+    pair.until(is_master(B));
+}
+
+#[test]
+fn the_record_lists_the_last_changes() {
+    let (mut pair, _) = failed_over(AUTO);
+    heal(&mut pair.world());
+    pair.until(is_in_step(A));
+    pair.world().delete_znodes();
+    pair.until(is_in_step(A));
+    let causes =
+        |pair: &Pair| pair.world().view.term.as_ref().unwrap().changes.iter().filter_map(|change| change.cause).collect::<Vec<_>>();
+    assert_eq!(causes(&pair), [Cause::First, Cause::Failover, Cause::Recovery]);
+    for host in [A, B].repeat(CHANGES_MAX / 2) {
+        pair.world().ask(Action::Switch, host);
+        pair.until(is_in_step(1 - host));
+        pair.run(S / 6);
+    }
+    assert_eq!(causes(&pair), [Cause::Switch; CHANGES_MAX]);
+}
+
+/// A copy of the files is left out: a host that was lost before it was made cannot notice it.
+#[test]
+fn random_faults_and_setbacks_lose_no_row_and_repeat_no_term() {
+    let seeds = std::env::var("AGENT_SEEDS").map_or(12, |count| count.parse().unwrap());
+    let mut recoveries = 0;
+    for seed in 0..seeds {
+        println!("seed {seed}");
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut pair = settled(AUTO);
+        let mut backups = vec![pair.world().backup()];
+        for _ in 0..1500 {
+            pair.tick();
+            let mut world = pair.world();
+            world.commit(random.usize(..2));
+            assert_sound(&world);
+            match random.u16(..400) {
+                0 => SETBACKS[[0, 0, 2, 3][random.usize(..4)]](&mut world, &backups[random.usize(..backups.len())]),
+                1..5 => backups.push(world.backup()),
+                5..25 => cause_fault(&mut world, &mut random),
+                _ => {}
+            }
+        }
+        heal(&mut pair.world());
+        pair.run(S * 20);
+        assert_sound(&pair.world());
+        let world = pair.world();
+        let changes = &world.view.term.as_ref().unwrap().changes;
+        recoveries += changes.iter().filter(|change| change.cause == Some(Cause::Recovery)).count() as u64;
+    }
+    assert!(recoveries > seeds / 2, "{recoveries}");
+}

@@ -1,0 +1,146 @@
+//! The file in which a host keeps the newest term of a role through a reboot.
+//!
+//! It has two copies of a fixed size, so a write needs no free space. Writes go to one copy until it is flushed, and then to the other,
+//! so a power cut leaves the last flushed one. Each copy is a line with a checksum, a sequence number and JSON.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use super::known_term::KnownTerm;
+use crate::records::{RECORD_BYTES_MAX, json};
+
+const COPY_BYTES: usize = RECORD_BYTES_MAX + 4096;
+
+pub(super) struct TermFile {
+    path: PathBuf,
+    file: Option<File>,
+    /// The copy that is written next, 0 or 1.
+    copy: usize,
+    sequence: u64,
+    /// What the last save was given.
+    saved: KnownTerm,
+}
+
+fn parse(copy: &[u8]) -> Option<(u64, KnownTerm)> {
+    let (checksum, rest) = str::from_utf8(copy.split(|byte| *byte == b'\n').next()?).ok()?.split_once(' ')?;
+    let (sequence, text) = rest.split_once(' ').filter(|_| u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(rest.as_bytes())))?;
+    Some((sequence.parse().ok()?, json::parse(text.as_bytes()).ok()?))
+}
+
+impl TermFile {
+    /// Also gives what the file holds. A missing file holds nothing.
+    pub fn open(dir: &Path, role: &str) -> (Self, Result<KnownTerm, String>) {
+        let mut own = Self { path: dir.join(format!("{role}.term")), file: None, copy: 0, sequence: 0, saved: KnownTerm::default() };
+        let read = own.read().map_err(|error| format!("cannot read {}: {error}; this host begins without a term", own.path.display()));
+        let known = read.map(|()| own.saved.clone());
+        (own, known)
+    }
+
+    fn read(&mut self) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        match File::open(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            file => file?.take(2 * COPY_BYTES as u64).read_to_end(&mut bytes)?,
+        };
+        let copies = bytes.chunks(COPY_BYTES).enumerate().filter_map(|(copy, bytes)| Some((copy, parse(bytes)?)));
+        match copies.max_by_key(|(_, (sequence, _))| *sequence) {
+            Some((copy, newest)) => {
+                self.copy = 1 - copy;
+                (self.sequence, self.saved) = newest;
+                Ok(())
+            }
+            None if bytes.trim_ascii().is_empty() => Ok(()),
+            None => Err(io::Error::other("it is damaged")),
+        }
+    }
+
+    /// Flushes unless only position and version are new.
+    pub fn save(&mut self, known: &KnownTerm) -> Result<(), String> {
+        let result = self.write(known);
+        if result.is_err() {
+            // With an old file this host would later vouch for not having held a newer term.
+            let _ = std::fs::remove_file(&self.path);
+        }
+        result.map_err(|error| {
+            format!("cannot write {}: {error}; after a restart this host would not know the newest term", self.path.display())
+        })
+    }
+
+    fn write(&mut self, known: &KnownTerm) -> io::Result<()> {
+        let must_flush = self.file.is_none() || known.differs(&self.saved);
+        let file = self.file.take().map_or_else(|| self.create(), Ok)?;
+        self.sequence += 1;
+        let rest = format!("{} {}", self.sequence, json::value(known));
+        if rest.len() > RECORD_BYTES_MAX {
+            return Err(io::Error::other("the record is too long"));
+        }
+        file.write_all_at(format!("{:08x} {rest}\n", crc32fast::hash(rest.as_bytes())).as_bytes(), (self.copy * COPY_BYTES) as u64)?;
+        if must_flush {
+            file.sync_data()?;
+            self.copy = 1 - self.copy;
+        }
+        self.saved = known.clone();
+        self.file = Some(file);
+        Ok(())
+    }
+
+    /// Opens the file at its full size, with all that an earlier process wrote flushed.
+    fn create(&self) -> io::Result<File> {
+        let dir = self.path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        std::fs::create_dir_all(dir)?;
+        let file = OpenOptions::new().write(true).create(true).truncate(false).open(&self.path)?;
+        let length = file.metadata()?.len();
+        file.write_all_at(&vec![b' '; (2 * COPY_BYTES).saturating_sub(length as usize)], length)?;
+        file.sync_all()?;
+        File::open(dir)?.sync_all()?;
+        Ok(file)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_token(token: i64) -> KnownTerm {
+        let mut known = KnownTerm::default();
+        known.token = token;
+        known
+    }
+
+    #[test]
+    fn a_torn_write_leaves_the_last_flushed_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        let read = || TermFile::open(dir.path(), "db").1.map(|known| known.token);
+        let tear = |copy: usize| {
+            let file = OpenOptions::new().write(true).open(dir.path().join("db.term")).unwrap();
+            file.write_all_at(b"x", (copy * COPY_BYTES + 20) as u64).unwrap();
+        };
+        assert_eq!(read(), Ok(0));
+        for token in 1..=3 {
+            TermFile::open(dir.path(), "db").0.save(&with_token(token)).unwrap();
+            assert_eq!(read(), Ok(token));
+        }
+        let mut file = TermFile::open(dir.path(), "db").0;
+        for _ in 0..3 {
+            file.save(&with_token(4)).unwrap();
+        }
+        tear(file.copy);
+        assert_eq!(read(), Ok(4));
+        tear(1 - file.copy);
+        assert!(read().unwrap_err().contains("db.term: it is damaged"));
+    }
+
+    #[test]
+    fn a_directory_that_cannot_be_made_is_named_and_tried_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let below = dir.path().join("state");
+        std::fs::write(&below, "").unwrap();
+        let mut file = TermFile::open(&below, "db").0;
+        assert!(file.save(&with_token(1)).unwrap_err().contains("state/db.term"));
+        std::fs::remove_file(&below).unwrap();
+        file.save(&with_token(1)).unwrap();
+        assert_eq!(TermFile::open(&below, "db").1, Ok(with_token(1)));
+    }
+}

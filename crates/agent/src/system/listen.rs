@@ -1,0 +1,35 @@
+//! Sockets that can be bound before their address is up, as at a boot with slow DHCP. They work from the moment at which it is.
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+
+use socket2::{Domain, Socket, Type};
+
+const BACKLOG: i32 = 1024;
+
+/// Whether no interface of this host has the address.
+pub(crate) fn is_missing(ip: IpAddr) -> bool {
+    UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}
+
+fn bind(address: SocketAddr, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(address), kind, None)?;
+    socket.set_reuse_address(kind == Type::STREAM)?;
+    // Linux takes the option of IPv4 for both families.
+    #[cfg(target_os = "linux")]
+    if is_missing(address.ip()) {
+        socket.set_freebind_v4(true)?;
+    }
+    socket.bind(&address.into())?;
+    Ok(socket)
+}
+
+pub(crate) fn tcp(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = bind(address, Type::STREAM)?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
+}
+
+pub(crate) fn udp(address: SocketAddr) -> io::Result<UdpSocket> {
+    bind(address, Type::DGRAM).map(Into::into)
+}
