@@ -74,13 +74,14 @@ impl Prepare<'_> {
     /// Admits the sum of a multi whose changes are in the overlay. `before` was the pending growth at its start.
     ///
     /// # Errors
-    /// The index of the operation that gets the refusal: the first one that can grow.
+    /// The index of the operation that gets the refusal: the first one that can grow. The multi is undone then.
     pub(super) fn admit_multi<'b>(&mut self, before: Footprint, bodies: impl Iterator<Item = &'b Body<'b>>) -> Result<(), usize> {
         let Some(reach) = self.overlay.growth.multi_reach else { return Ok(()) };
         if self.fits(Claim { growth: self.overlay.growth.sum() + -before, reach }, before, 0) {
             return Ok(());
         }
         let (index, path) = bodies.enumerate().find_map(|(index, body)| Some((index, written_path(body)?))).unwrap_or_default();
+        self.overlay.undo_multi();
         self.refuse(path);
         Err(index)
     }

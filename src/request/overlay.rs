@@ -77,7 +77,7 @@ pub struct Overlay {
     digest: u64,
     undo: Option<Mark>,
     pub(super) usage: PendingUsage,
-    pub(super) growth: PendingGrowth,
+    pub(super) growth: Box<PendingGrowth>,
 }
 
 /// A point to which pending changes can be taken back, until some are applied.
@@ -102,7 +102,7 @@ impl Overlay {
             digest,
             undo: None,
             usage: PendingUsage::default(),
-            growth: PendingGrowth::default(),
+            growth: Box::default(),
         }
     }
 

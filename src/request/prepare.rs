@@ -115,7 +115,6 @@ impl Prepare<'_> {
             }
         }
         if let Err(index) = self.admit_multi(growth_before, bodies.iter().map(|(_, body)| body)) {
-            self.overlay.undo_multi();
             return Ok(failed_multi(count, index, ErrorCode::QUOTA_EXCEEDED));
         }
         self.overlay.keep_multi();
