@@ -40,6 +40,8 @@ struct Arguments {
 enum Command {
     /// Runs a server until SIGTERM or SIGINT. SIGHUP reloads its configuration.
     ///
+    /// A member of an ensemble first hands over and sends its clients away, for a few seconds; a second signal ends that.
+    ///
     /// FILE is a zoo.cfg. Without it the server listens on port 2181 and keeps its data in ./data.
     /// `-Dzookeeper.KEY=VALUE` in the environment variables SERVER_JVMFLAGS, JVMFLAGS, KAFKA_OPTS and JAVA_TOOL_OPTIONS sets a key, as with
     /// ZooKeeper; the file takes precedence. zookeeper-env.sh and java.env in ZOOCFGDIR, or beside FILE, are read first.
@@ -67,6 +69,7 @@ enum Command {
     Config(manage::ShowSettings),
     Purge(manage::Purge),
     Scrub(manage::Scrub),
+    TransferLeader(manage::TransferLeader),
     Initialize(manage::Initialize),
     /// Prints the version in ZooKeeper's form.
     Version {
@@ -107,6 +110,7 @@ fn main() -> ExitCode {
         Command::Config(arguments) => manage::show_settings(&arguments),
         Command::Purge(arguments) => manage::purge(&arguments),
         Command::Scrub(arguments) => manage::scrub(&arguments),
+        Command::TransferLeader(arguments) => manage::transfer_leader(&arguments),
         Command::Initialize(arguments) => manage::initialize(&arguments),
         Command::Version { features: false } => manage::version(),
         Command::Version { features: true } => manage::features(),
@@ -134,7 +138,8 @@ fn may_need_disk_store(command: &Command) -> bool {
         // A pipe can be read only once.
         Command::Server { arguments } if matches!(&arguments[..], [file] if !Path::new(file).is_file()) => true,
         Command::Server { arguments } => load(arguments).is_ok_and(|loaded| loaded.settings.storage.store.on_disk),
-        Command::Agent(_) | Command::Tool(_) | Command::Cli(_) | Command::Bench(_) | Command::Status(_) | Command::Top(_) => false,
+        Command::Agent(_) | Command::Tool(_) | Command::Cli(_) | Command::Bench(_) => false,
+        Command::Status(_) | Command::Top(_) | Command::TransferLeader(_) => false,
         _ => true,
     }
 }

@@ -9,6 +9,7 @@ mod scrub;
 mod settings;
 mod status;
 mod top;
+mod transfer_leader;
 
 use std::process::ExitCode;
 
@@ -23,6 +24,7 @@ pub use scrub::{Scrub, scrub};
 pub use settings::{ShowSettings, show_settings};
 pub use status::{Status, status};
 pub use top::{Top, top};
+pub use transfer_leader::{TransferLeader, transfer_leader};
 
 /// Wrong arguments or a bad configuration, as for `paddock server`.
 const INVALID_INVOCATION: u8 = 2;

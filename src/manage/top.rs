@@ -106,7 +106,7 @@ impl Top {
 }
 
 /// The URL of the AdminServer in a zoo.cfg.
-fn url_in(file: &Path, tls: &TlsArguments) -> Result<String, ExitCode> {
+pub(super) fn url_in(file: &Path, tls: &TlsArguments) -> Result<String, ExitCode> {
     let http = examine(file)?.settings.http;
     if !http.enabled {
         console::message(format_args!("paddock: {} has admin.enableServer=false; name another member with --admin-server", file.display()));
@@ -172,7 +172,7 @@ fn ask(address: &Address, command: &str) -> Result<Value, String> {
 }
 
 /// A client's text with the characters escaped that could steer a terminal.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     text.chars().map(|character| if is_unsafe(character) { JsonEscape(character).to_string() } else { character.into() }).collect()
 }
 

@@ -1,0 +1,95 @@
+//! `paddock transfer-leader`: asks one member's AdminServer to move the leader.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::Value;
+
+use super::INVALID_INVOCATION;
+use super::top::{printable, url_in};
+use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
+use crate::client::tls_args::TlsArguments;
+use crate::console;
+
+/// A member answers within 20 s, unless another command of an operator is running.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+const EXAMPLES: &str = "\
+EXAMPLES
+  paddock transfer-leader                                    to any follower; on the machine of any member
+  paddock transfer-leader 2 --config /etc/paddock/zoo.cfg    to server 2
+  paddock transfer-leader 2 --admin-server http://zk1:8080   from anywhere
+
+Clients stay connected, and their requests wait for a moment. The leader stays if its successor does not catch up within a second.
+With the number of the present leader, that server begins a new epoch.
+
+From another machine, or if \"/\" has an ACL, log in with PADDOCK_ADMIN_AUTHORIZATION=\"digest USER:PASSWORD\".
+
+Exit codes: 0 done, 1 refused or no answer, 2 wrong arguments.";
+
+/// Moves the leadership of an ensemble to another member, without an election.
+#[derive(Args, Clone, Debug)]
+#[command(after_long_help = EXAMPLES)]
+pub struct TransferLeader {
+    /// The number of the next leader, as in its line server.ID [default: the first follower that has caught up].
+    id: Option<u64>,
+    /// The AdminServer of any member. Of several, the first that can be reached is asked.
+    #[arg(long, value_name = "URL,…", env = "PADDOCK_ADMIN_SERVER", default_value = "127.0.0.1:8080")]
+    admin_server: String,
+    /// Asks the AdminServer in this zoo.cfg instead.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    tls: TlsArguments,
+}
+
+/// Prints who leads now, or why the leader has stayed.
+#[must_use]
+pub fn transfer_leader(arguments: &TransferLeader) -> ExitCode {
+    let urls = match arguments.config.as_deref().map(|file| url_in(file, &arguments.tls)).transpose() {
+        Ok(url) => url.unwrap_or_else(|| arguments.admin_server.clone()),
+        Err(code) => return code,
+    };
+    let addresses = match urls.split(',').map(|url| Address::parse(url, &arguments.tls)).collect::<Result<Vec<_>, _>>() {
+        Ok(addresses) => addresses,
+        Err(reason) => {
+            console::message(format_args!("paddock: {reason}"));
+            return ExitCode::from(INVALID_INVOCATION);
+        }
+    };
+    let command = arguments.id.map_or_else(|| "transfer_leader".to_owned(), |id| format!("transfer_leader?id={id}"));
+    for address in &addresses {
+        // A request that was sent is not repeated elsewhere: it may have moved the leader.
+        match Exchange::open(address, "POST", &command, SILENCE_MAX).map(outcome) {
+            Ok(Ok(text)) => return console::finish(text, ExitCode::SUCCESS),
+            Ok(Err(reason)) => {
+                console::message(format_args!("paddock: {address}: {}", printable(&reason)));
+                break;
+            }
+            Err(error) => console::message(format_args!("paddock: cannot ask {address}: {error}. Name a member with --admin-server")),
+        }
+    }
+    ExitCode::FAILURE
+}
+
+fn outcome(mut exchange: Exchange) -> Result<String, String> {
+    let mut read = || -> std::io::Result<u16> {
+        let status = exchange.head()?.status;
+        while exchange.read()? {}
+        Ok(status)
+    };
+    let status =
+        read().map_err(|error| format!("no answer: {error}. If this is an AdminServer, the leader may have moved all the same"))?;
+    let answer: Value = serde_json::from_slice(&exchange.input).unwrap_or_default();
+    let numbers = ["leader_id", "epoch", "previous_leader_id", "took_ms"].map(|key| answer[key].as_i64());
+    match (numbers, answer["error"].as_str()) {
+        ([Some(leader), Some(epoch), Some(previous), Some(ms)], None) => {
+            Ok(format!("server {leader} leads in epoch {epoch}, after server {previous} ({ms} ms)\n"))
+        }
+        (_, Some(reason)) if matches!(status, 401 | 403) => Err(format!("{reason}. To log in, set {AUTHORIZATION}='digest USER:PASSWORD'")),
+        (_, Some(reason)) if answer["command"] == "transfer_leader" && !reason.starts_with("Unknown command") => Err(reason.to_owned()),
+        _ => Err(format!("it has no command transfer_leader (status {status}). It is ZooKeeper, an earlier Paddock or another program")),
+    }
+}
