@@ -26,7 +26,7 @@ INSTRUCTIONS ?=
 .NOTPARALLEL:
 .PHONY: packages packages-long run run-ensemble check test programs build build-disk-store engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
-	self-repair-rounds agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
+	leader-changes self-repair-rounds agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -164,6 +164,9 @@ ensemble-chaos: build ## ensembles of three and five servers under faults for CH
 
 compositions: build ## faults in every mixture of three Java and Paddock servers, COMPOSITIONS (200) rounds
 	compat-tests/chaos/compositions --rounds $(COMPOSITIONS)
+
+leader-changes: build ## CHANGES (100) kills, stops and transfers of the leader under CLIENTS (1000); Curator and ClickHouse; as root, 15 minutes
+	compat-tests/leader-change/run --long
 
 self-repair-rounds: build build-disk-store ## wiped and damaged members under load: REPAIR_ROUNDS (300), and MIXED_ROUNDS (50) beside Java and released ones
 	compat-tests/self-repair/rounds --rounds $(REPAIR_ROUNDS)

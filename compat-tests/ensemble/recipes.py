@@ -47,7 +47,7 @@ class Scenario:
     def __init__(self, addresses):
         self.addresses = addresses
         self.clients, self.threads, self.failures = [], [], []
-        self.over = threading.Event()
+        self.over, self.is_behind_middle = threading.Event(), threading.Event()
 
     def client(self, addresses=None):
         """A client of all servers, with the states that it went through."""
@@ -70,13 +70,13 @@ class Scenario:
 
         self.go(run)
 
-    def work_behind(self, client, function):
-        """The same, from the moment on at which the client has lost its connection.
+    def work_behind(self, function):
+        """The same, behind the death of the leader.
 
         kazoo's watchers may take no notice of a connection that is lost while they ask: then they never ask again, whatever the server.
         """
         def run():
-            wait_for("the end of a connection", lambda: KazooState.SUSPENDED in client.states)
+            wait_for("the death of the leader", self.is_behind_middle.is_set)
             while not self.over.is_set():
                 function()
 
@@ -100,12 +100,11 @@ class Scenario:
             raise AssertionError(f"nobody answered {word}")
 
     def middle(self):
-        """The leader dies. Every client loses its connection, and comes back with its session."""
-        before = [len(client.states) for client in self.clients]
+        """The leader dies. Each client reaches the next one: over its old connection if its server keeps that, else over a new one."""
         self.ask("middle")
-        for client, count in zip(self.clients, before):
-            wait_for("a client that lost its connection", lambda client=client, count=count: KazooState.SUSPENDED in client.states[count:])
-            wait_for("a client that comes back", lambda client=client: client.state == KazooState.CONNECTED)
+        for client in self.clients:
+            client.retry(client.sync, "/")
+        self.is_behind_middle.set()
 
     def dies_amid(self, what, count, more):
         """The leader dies amid work: more than so many things are counted before that, and again behind it. Then the work ends."""
@@ -420,7 +419,7 @@ def data_watch(scenario):
         watch_data(scenario.client(), "/data", own, lambda _data, stat: stat.version)
     version = writer.set("/data", b"before").version
     wait_for("a change before", lambda: all(own[-1] == version for own in seen))
-    scenario.work_behind(writer, lambda: acknowledged(writer.set, "/data", b"x"))
+    scenario.work_behind(lambda: acknowledged(writer.set, "/data", b"x"))
     scenario.middle()
     counts = list(map(len, seen))
     wait_for("changes behind", lambda: all(len(own) > count + 5 for own, count in zip(seen, counts)))
@@ -440,7 +439,7 @@ def children_watch(scenario):
     writer.create("/children/before")
     wait_for("a change before", lambda: all(own[-1] == ["before"] for own in seen))
     numbers = iter(range(1_000_000))
-    scenario.work_behind(writer, lambda: acknowledged(writer.create, f"/children/{next(numbers):06}"))
+    scenario.work_behind(lambda: acknowledged(writer.create, f"/children/{next(numbers):06}"))
     scenario.middle()
     counts = list(map(len, seen))
     wait_for("changes behind", lambda: all(len(own) > count + 5 for own, count in zip(seen, counts)))
@@ -542,7 +541,7 @@ def shop(scenario):
     versions = iter(range(1, 1_000_000))
     admin.set("/shop/config", b"%d" % next(versions))
     wait_for("a configuration before", lambda: all(configs[-1] == 1 for configs, _ in hosts))
-    scenario.work_behind(admin, lambda: acknowledged(admin.set, "/shop/config", b"%d" % next(versions)))
+    scenario.work_behind(lambda: acknowledged(admin.set, "/shop/config", b"%d" % next(versions)))
     scenario.middle()
     expect("a claim while the master lives", claim(b"db-b"), False)
     counts = [len(configs) for configs, _ in hosts]

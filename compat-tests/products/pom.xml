@@ -82,5 +82,13 @@
         <dependency><groupId>org.apache.flink</groupId><artifactId>flink-streaming-java</artifactId><version>2.2.1</version></dependency>
       </dependencies>
     </profile>
+    <profile>
+      <!-- For the stage leader-change. -->
+      <id>curator</id>
+      <properties><slf4j.binding>log4j-slf4j2-impl</slf4j.binding></properties>
+      <dependencies>
+        <dependency><groupId>org.apache.curator</groupId><artifactId>curator-recipes</artifactId><version>5.9.0</version></dependency>
+      </dependencies>
+    </profile>
   </profiles>
 </project>
