@@ -143,7 +143,7 @@ fn a_transfer_needs_a_quorum_that_knows_transfers() {
         if scene.others.len() < 5 {
             return;
         }
-        for node in scene.others[1..4].to_vec() {
+        for node in [1, 2, 3].map(|index| scene.others[index]) {
             scene.world.crash(node, true);
             scene.world.nodes[node].is_java = true;
             scene.world.restart(node);
