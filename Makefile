@@ -176,8 +176,10 @@ self-repair-rounds: build build-disk-store ## wiped and damaged members under lo
 hosts-long: build ## 50 agents under 20 changes a second; locks under ROUNDS (20) rounds of ten faults, 2 minutes each
 	compat-tests/hosts/run --long --rounds $(ROUNDS)
 
-agent-faults: build ## MariaDB pairs under 200 faults, 100 deaths of members, Patroni; as root, 12 minutes; AGENT=--help
+agent-faults: build ## 200 faults on MariaDB and on MySQL 8.4, 50 on MySQL 9, 100 deaths of members, PostgreSQL; as root, 45 minutes; AGENT=--help
 	compat-tests/agent/run --long $(AGENT)
+	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-8.4)
+	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-9 --faults 50 --setups 3 --java 0)
 
 soak: build ## 2,000 sessions for SOAK_SECONDS (1800): memory and open files stay flat
 	compat-tests/chaos/soak

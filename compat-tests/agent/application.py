@@ -10,6 +10,8 @@ import pymysql
 from mariadb import connect
 
 NUMBERS = itertools.count(1000)
+DUPLICATE_ENTRY = 1062
+PAUSE = 0.1
 ERRORS = (pymysql.MySQLError, OSError, LookupError)
 
 
@@ -25,8 +27,17 @@ def resolve(server, name):
     return socket.inet_ntoa(answer[12 + len(question) + 12:][:4])
 
 
+def insert(link: pymysql.Connection, number: int) -> None:
+    """A row that is there already counts as written, in the two ways that applications have for that."""
+    try:
+        link.query(f"INSERT INTO shop.numbers VALUES ({number})" + (" ON DUPLICATE KEY UPDATE n = n" if number % 2 else ""))
+    except pymysql.IntegrityError as error:
+        if error.args[0] != DUPLICATE_ENTRY:
+            raise
+
+
 class Writer(threading.Thread):
-    """Keeps its connection until it fails, as a pool does. `acknowledged` has each row's number and time."""
+    """Keeps its connection until it fails, as a pool does, and then repeats the write. `acknowledged` has each row's number and time."""
 
     def __init__(self, find, patience=1):
         super().__init__(daemon=True)
@@ -34,13 +45,15 @@ class Writer(threading.Thread):
         self.start()
 
     def run(self):
+        number = next(NUMBERS)
         while True:
             with contextlib.suppress(*ERRORS), connect(*self.find(), seconds=self.patience) as link:
-                for number in NUMBERS:
-                    link.query(f"INSERT INTO shop.numbers VALUES ({number})")
+                while True:
+                    insert(link, number)
                     self.acknowledged.append((number, time.monotonic()))
-                    time.sleep(0.05)
-            time.sleep(0.05)
+                    number = next(NUMBERS)
+                    time.sleep(PAUSE)
+            time.sleep(PAUSE)
 
     def has_written(self, since):
         return bool(self.acknowledged) and self.acknowledged[-1][1] > since

@@ -4,8 +4,9 @@ import json
 import signal
 import socket
 
+from application import resolve
 from hooks import NOTE, candidate, journal
-from network import Host, active, wait
+from network import Host, Network, active, sh, wait
 
 MARIADB = '[role.db]\nrecipe = "mariadb"\naddress = "10.0.0.11:1"\npeers = ["10.0.0.12:1"]\n'
 # They begin in line 5.
@@ -15,7 +16,8 @@ WRONG = {
     'session_timeout = "2s"': ":5: session_timeout: 2s is shorter than the ensemble allows",
     'name = "../x"': ":5: name: not a name",
     'writers = ["db1"]': ":5: writers: list one or more as SCHEME:ID",
-    "site = a": ":5: ",
+    "site = a": ':5: site: text needs quotes, and only numbers, true and false have none; write site = "a"',
+    "site = “a”": ":5: site: typographic quotes",
     '[role.a]\npath = "/x"\n[role.b]\npath = "/x"': ":8: role.b.path: role a uses /x",
     '[role.a.hooks]\npromote = "true"': ":5: role.a.hooks.demote: missing",
     '[role.a]\naddress = "$(id):1"': ":6: role.a.address: not an address",
@@ -46,6 +48,28 @@ def configurations(network):
         assert (host.get("/role/db/writable")[0], host.get("/serve/absent")[0]) == (503, 404)
     assert host.log().count("absent-client") == 1
     Host(network, "twin", 12).configure('name = "h1"').start_agent().says("a name of its own")
+
+
+def addresses(network: Network) -> None:
+    network.start_ensemble(1)
+    host = Host(network, "h1", 11)
+    for own, peer, key in (("0.0.0.0", "10.0.0.12", "address"), ("[::]", "db2", "address"), ("localhost", "10.0.0.12", "address"),
+                           ("10.0.0.11", "127.0.0.1", "peers")):
+        host.configure(f'[role.db]\naddress = "{own}:1"\npeers = ["{peer}:2"]')
+        assert f"role.db.{key}: other hosts cannot connect to" in host.command("check", code=2)
+    host.configure('[role.db]\naddress = "127.0.0.1:1"\npeers = ["127.0.0.1:2"]').command("check")
+    assert "only behind NAT" in host.configure('[role.db]\naddress = "10.0.0.12:1"').command("check")
+    # An address that comes up after the agent.
+    host.configure('[dns]\nzone = "ha.test"\nlisten = "10.0.0.99:53"')
+    host.config.write_text(host.config.read_text().replace("0.0.0.0:8123", "10.0.0.99:8123"))
+    assert "does not have the address 10.0.0.99" in host.command("check")
+    host.start_agent()
+    wait("the problem", lambda: "does not have the address 10.0.0.99" in host.command("status"), pause=0.5)
+    host.run("ip", "address", "add", "10.0.0.99", "dev", "eth0")
+    sh("ip route add 10.0.0.99 dev h11")
+    host.ip = "10.0.0.99"
+    wait("no problem", lambda: host.state().get("problems") == [])
+    assert resolve(host.ip, "h1.ha.test") == "10.0.0.11"
 
 
 def znodes(network):

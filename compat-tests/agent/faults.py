@@ -12,7 +12,7 @@ import servers
 import stage
 from application import Watcher, Writer, overlaps, resolve
 from mariadb import SHOP, Database
-from network import ROUTER, Host, active, send, wait
+from network import PATIENCE, ROUTER, Host, active, assert_terms_grow, send, wait
 
 WEB = """
 [serve.web]
@@ -27,21 +27,22 @@ to = "db.txt"
 
 
 class Pair:
-    def __init__(self, network, kind, lossless, fakes_time=False):
-        self.network, self.lossless, self.named, self.excused, self.figures = network, lossless, set(), [], {}
+    """`mode` is "async", "lossless", or "auto", which is lossless and lets the hosts rebuild themselves."""
+
+    def __init__(self, network, kind, mode, database, fakes_time=False):
+        self.network, self.mode, self.named, self.excused, self.figures = network, mode, set(), [], {}
+        self.lossless, self.acknowledged = mode != "async", 0
         network.start_ensemble(kind=kind)
-        self.both = self.master, self.standby = [Database(network, 1), Database(network, 2)]
+        self.both = self.master, self.standby = [Database(network, number, kind=database) for number in (1, 2)]
         for host, peer in (self.both, self.both[::-1]):
-            (host.folder / "password").write_text("secret\n")
-            host.configure(f'[role.db]\nrecipe = "mariadb"\naddress = "{host.ip}:3306"\npeers = ["{peer.ip}:3306"]\n'
-                           f'password_file = "password"\nlossless = {json.dumps(lossless)}\n')
+            host.configure(host.role(peer, self.lossless) + ('rebuild = "auto"\n' if mode == "auto" else ""))
             if fakes_time:
                 (host.folder / "offset").write_text("+0")
                 host.environment.update(LD_PRELOAD=str(next(programs.ROOT.glob("usr/lib/*/faketime/libfaketimeMT.so.1"))),
                                         FAKETIME_TIMESTAMP_FILE=str(host.folder / "offset"), FAKETIME_CACHE_DURATION="1",
                                         FAKETIME_DONT_FAKE_MONOTONIC="1", FAKETIME_FORCE_MONOTONIC_FIX="0", NO_FAKE_STAT="1")
             host.start_server()
-        self.master.sql(SHOP)
+        self.master.load(SHOP)
         for host in self.both:
             host.command("setup", "db")
             host.start_agent()
@@ -59,36 +60,33 @@ class Pair:
         # These ask nobody, and wait for an answer however long it takes.
         self.stubborn = [Writer(lambda host=host: [host.ip], patience=60) for host in self.both]
         self.settle()
+        self.first_backup = network.back_up()
 
     def settle(self):
         """Starts what has ended, and waits for a master with a ready standby."""
         def is_whole():
             for host in self.both:
-                if host.server.poll() is not None:
+                server = host.server
+                if server.poll() is not None and host.own().get("state") != "rebuilding" and host.server is server:
                     host.start_server()
                 if host.agent.poll() is not None:
                     host.start_agent()
             for order in (self.both, self.both[::-1]):
                 self.master, self.standby = order
                 if self.master.is_active():
-                    if self.standby.own().get("state") == "diverged":
+                    if self.mode != "auto" and self.standby.own().get("state") == "diverged":
                         self.rebuild()
                     return self.standby.is_ready() and self.standby.name in self.master.state()["roles"]["db"]["term"]["in_step"]
-        wait("a master and a ready standby", is_whole, pause=0.2)
+        wait("a master and a ready standby", is_whole, seconds=3 * PATIENCE, pause=0.2)
         now = time.monotonic()
         for name, writer in self.writers.items():
             wait(f"a write through {name}", lambda writer=writer: writer.has_written(now))
 
     def rebuild(self):
-        """The transactions that the agent names must be exactly the rows that the master lacks."""
+        """The transactions that the agent names must have all rows that the master lacks. It has the others from repeated writes."""
         reason = self.standby.own()["reason"]
-        server, first, last = map(int, re.fullmatch(r"only this host has: 0-(\d+)-(\d+) to 0-\d+-(\d+)", reason).groups())
-        files = [line.split()[0] for line in self.standby.sql("SHOW BINARY LOGS").splitlines()]
-        # After a full disk a file ends in the middle of an event.
-        events = "\n".join(self.standby.sql(f"SHOW BINLOG EVENTS IN '{file}'", code=None) for file in files)
-        logged = re.findall(rf"BEGIN GTID 0-{server}-(\d+).*\n.*VALUES \((\d+)\)", events)
-        named = {int(row) for sequence, row in logged if first <= int(sequence) <= last}
-        assert named and named == self.standby.rows() - self.master.rows(), reason
+        named, rows = self.standby.diverged_rows(reason), self.standby.rows()
+        assert named and rows - self.master.rows() <= named <= rows, reason
         assert self.standby.get("/role/db/readable")[0] == 503
         self.named |= named
         self.figures["diverged rows"] = len(named)
@@ -103,6 +101,8 @@ class Pair:
         lost = acknowledged - rows - (set() if self.lossless else self.named)
         assert not lost, f"ACKNOWLEDGED ROWS ARE LOST: {sorted(lost)}"
         wait("equal tables", lambda: rows <= self.standby.rows() <= self.master.rows())
+        self.figures["acknowledged rows"], self.acknowledged = len(acknowledged) - self.acknowledged, len(acknowledged)
+        assert_terms_grow(self.both)
 
     def suffer(self, fault):
         began, self.figures = time.monotonic(), {}
@@ -137,7 +137,7 @@ class Pair:
         self.fails_over()
         self.master.start_server()
         self.timed("s until it follows or is diverged",
-                   lambda: self.master.get("/role/db/readable")[0] == 200 or self.master.own()["state"] == "diverged")
+                   lambda: self.master.get("/role/db/readable")[0] == 200 or self.master.own()["state"] in ("diverged", "rebuilding"))
 
     def master_shut_down(self):
         self.master.server.terminate()
@@ -203,11 +203,11 @@ class Pair:
     def agent_restarted(self):
         """Its successor also notices what my.cnf has lost."""
         cnf, spans = self.master.cnf.read_text(), sum(len(watcher.spans) for watcher in self.watchers)
-        self.master.cnf.write_text(cnf.replace("read-only=1", ""))
+        self.master.cnf.write_text(re.sub(r".*read-only=1", "", cnf))
         self.master.end_agent(signal.SIGUSR2)
-        self.master.start_agent().says("add read-only=1")
+        self.master.start_agent().says("read-only=1")
         self.master.cnf.write_text(cnf)
-        wait("the problem is gone", lambda: "add read-only=1" not in self.master.get("/state")[1])
+        wait("the problem is gone", lambda: "read-only=1" not in self.master.get("/state")[1])
         self.figures["interruptions"] = sum(len(watcher.spans) for watcher in self.watchers) - spans
 
     def agent_stopped(self):
@@ -298,11 +298,69 @@ class Pair:
         self.switch()
         self.agent_and_guard_killed()
 
+    @contextlib.contextmanager
+    def recovers(self, holder):
+        """A new term begins without a restart of the agents, with all rows of the host that was master last."""
+        rows, before = holder.rows(), holder.log().count("promoted in term")
+        yield
+        self.timed("s until a new term", lambda: holder.log().count("promoted in term") > before or self.other(holder).is_active())
+        self.settle()
+        assert rows <= self.master.rows(), "THE BETTER COPY IS LOST"
 
-def run(network, kind, mode, seconds, *faults):
+    def other(self, host):
+        return self.both[1 - self.both.index(host)]
+
+    def ensemble_restored(self):
+        with self.recovers(self.master):
+            self.network.set_back(self.first_backup)
+
+    def ensemble_copied_back(self):
+        with self.recovers(self.master):
+            self.network.set_back(self.first_backup, is_copied=True)
+
+    def ensemble_wiped(self):
+        with self.recovers(self.master):
+            self.network.set_back()
+
+    def znodes_deleted(self):
+        with self.recovers(self.master):
+            self.network.delete_znodes()
+
+    def deleted_with_master_cut_off(self):
+        """The master's lease still runs, and the standby must wait for the master's position."""
+        with self.recovers(self.master), self.network.cut(self.master):
+            self.network.delete_znodes()
+            self.stays_off(self.standby)
+
+    def restored_without_better_copy(self):
+        self.set_back_without_better_copy(self.network.back_up())
+
+    def wiped_without_better_copy(self):
+        self.set_back_without_better_copy(None)
+
+    def set_back_without_better_copy(self, backup):
+        """The old master has seen no later term, and comes back first."""
+        old, new = self.master, self.standby
+        with self.network.cut(old):
+            send(old.processes(), signal.SIGKILL)
+            old.run("rm", "-r", "/run/paddock-agent")
+            self.fails_over()
+        with self.recovers(new), self.network.cut(new):
+            self.network.set_back(backup)
+            old.start_server()
+            self.stays_off(old.start_agent())
+
+    def stays_off(self, host):
+        host.says("may have newer data")
+        promotions = host.log().count("promoted in term")
+        time.sleep(9)
+        assert host.log().count("promoted in term") == promotions and not host.is_active(), "A STALE DATABASE IS MASTER"
+
+
+def run(network, database, kind, mode, seconds, *faults):
     """Begins no fault after `seconds`."""
     deadline = time.monotonic() + float(seconds)
-    pair = Pair(network, kind, mode == "lossless", any("clock_set_back" in fault for fault in faults))
+    pair = Pair(network, kind, mode, database, any("clock_set_back" in fault for fault in faults))
     pair.start_clients()
     for fault in faults:
         if time.monotonic() < deadline:
@@ -314,7 +372,7 @@ def idle(network):
     def cpu_seconds(host):
         return sum(int(file.read_text().split()[0]) for file in pathlib.Path(f"/proc/{host.agent.pid}/task").glob("*/schedstat")) / 1e9
 
-    pair = Pair(network, "paddock", True)
+    pair = Pair(network, "paddock", "lossless", "mariadb")
     wait("a standby", lambda: any(host.is_active() for host in pair.both) and any(host.is_ready() for host in pair.both))
     hosts = {"master": active(pair.both), "web host": pair.web}
     before = {name: cpu_seconds(host) for name, host in hosts.items()}

@@ -1,9 +1,12 @@
 """Hosts with a network, a /run and a name of their own, around a router: the namespace of the test, which reaches them all."""
 import contextlib
 import http.client
+import itertools
 import json
 import os
 import pathlib
+import re
+import shutil
 import signal
 import subprocess
 import time
@@ -57,6 +60,38 @@ class Network:
             with contextlib.suppress(OSError):
                 return "Mode: leader" in servers.four_letter(member, "srvr")
         return wait("a leader", lambda: next(filter(leads, self.members), None))
+
+    def back_up(self, member=None) -> pathlib.Path:
+        """Makes a backup of the ensemble, and gives its folder."""
+        folder = self.folder / "backups"
+        command = [stage.paddock_binary(), "backup", "--data-dir", (member or self.leader()).data_dir, folder]
+        done = subprocess.run(command, capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+        return max(folder.glob("backup-*"))
+
+    def set_back(self, backup: pathlib.Path | None = None, is_copied: bool = False) -> None:
+        """Restarts the ensemble from a backup, or empty. With `is_copied` its files are only put back, so that zxids repeat."""
+        for member in self.members:
+            member.kill()
+        for member in self.members:
+            for old in member.data_dir.iterdir():
+                if old.name not in ("myid", "version-2"):
+                    shutil.rmtree(old) if old.is_dir() else old.unlink()
+            (member.data_dir / "version-2").rename(member.data_dir / "version-2.before")
+            if backup and is_copied:
+                shutil.copytree(backup / "version-2", member.data_dir / "version-2")
+            elif backup:
+                member.machine.run(stage.paddock_binary(), "restore", backup, "--config", member.config_path)
+        for member in self.members:
+            member.launch()
+        for member in self.members:
+            member.wait_serving(PATIENCE)
+
+    def delete_znodes(self) -> None:
+        """The agents make their znodes anew meanwhile, so the command may fail at a parent."""
+        self.cli("delete", "/paddock/roles/db/term")
+        with contextlib.suppress(subprocess.CalledProcessError):
+            self.cli("deleteall", "/paddock")
 
     def cli(self, *words):
         command = [stage.paddock_binary(), "cli", "--server", self.members[0].address, *words]
@@ -115,8 +150,8 @@ class Host:
         self.config.write_text(f'servers = "{members}"\nlisten = "0.0.0.0:8123"\ndir = "state"\nrun_dir = "/run/paddock-agent"\n{text}')
         return self
 
-    def start_agent(self):
-        self.agent = self.launch("agent", stage.paddock_binary(), "agent")
+    def start_agent(self, program=None):
+        self.agent = self.launch("agent", program or stage.paddock_binary(), "agent")
         return self
 
     def end_agent(self, sign=signal.SIGKILL):
@@ -161,3 +196,12 @@ class Host:
 
 def active(hosts):
     return wait("an active holder", lambda: next((host for host in hosts if host.is_active()), None))
+
+
+def assert_terms_grow(hosts: list[Host]) -> None:
+    """By the agents' logs no term had two holders or two tokens, each host's terms grow, and tokens grow with terms."""
+    line = re.compile(r"role db: promoted in term (\d+) with token (\d+)")
+    logs = [[(int(term), int(token), host.name) for term, token in line.findall(host.log())] for host in hosts]
+    assert any(logs) and all(log == sorted(log) for log in logs), f"A TERM HAS GONE BACK: {logs}"
+    for old, new in itertools.pairwise(sorted(set(itertools.chain(*logs)))):
+        assert new[0] > old[0] and new[1] > old[1], f"A TERM OR TOKEN IS GIVEN OUT TWICE: {old}, then {new}"

@@ -120,6 +120,15 @@ def bad_queries_and_znodes_get_an_error_or_nothing(scene):
                 udp.send(sent)
             answer = udp.recv(4096)
             assert len(answer) <= len(query) and summary(dns.message.from_wire(answer)) == [code], (code, answer)
+        # Two questions, an update, and a class that includes IN. Each answer has an OPT record with the DO bit of the query.
+        signed = question("ns", "AAAA", want_dnssec=True).to_wire()
+        odd = {signed[:5] + b"\2" + signed[6:-11] + signed[12:]: "FORMERR", signed[:2] + b"\x28" + signed[3:]: "NOTIMP",
+               signed[:-12] + b"\xff" + signed[-11:]: "NOERROR"}
+        for query, code in odd.items():
+            for is_set in (True, False):
+                udp.send(query if is_set else query[:-4] + bytes(4))
+                answer = dns.message.from_wire(udp.recv(4096))
+                assert (summary(answer), answer.edns, bool(answer.ednsflags & dns.flags.DO)) == ([code], 0, is_set), answer
         for _ in range(3000):
             udp.send(plain[:12] + bytes(chance.randrange(256) if chance.random() < 0.05 else byte for byte in plain[12:]))
             assert len(udp.recv(4096)) <= 512

@@ -49,11 +49,12 @@ def container_tools() -> None:
     system_packages("podman", "buildah", "runc", "netavark", "aardvark-dns", "iptables", "iproute2", "debootstrap")
 
 
-def bare_debian() -> pathlib.Path:
-    """The root folder of a minimal Debian with systemd. Tests work on a copy."""
+def bare_debian(*packages: str) -> pathlib.Path:
+    """The root folder of a minimal Debian with systemd and these packages. Tests work on a copy."""
     container_tools()
-    options = ["--variant=minbase", "--include=systemd"]
-    return cached("debian-bare", lambda folder: install("debootstrap", *options, "bookworm", folder / "root")) / "root"
+    options = ["--variant=minbase", f"--include={','.join(['systemd', *packages])}"]
+    name = "-".join(["debian-bare", *packages])
+    return cached(name, lambda folder: install("debootstrap", *options, "bookworm", folder / "root")) / "root"
 
 
 def helm() -> pathlib.Path:
