@@ -26,7 +26,7 @@ INSTRUCTIONS ?=
 .NOTPARALLEL:
 .PHONY: packages packages-long run run-ensemble check test programs build build-disk-store engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
-	leader-changes self-repair-rounds agent-faults hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
+	leader-changes self-repair-rounds agent-faults agent-tutorials hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -180,6 +180,9 @@ agent-faults: build ## 200 faults on MariaDB and on MySQL 8.4, 50 on MySQL 9, 10
 	compat-tests/agent/run --long $(AGENT)
 	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-8.4)
 	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-9 --faults 50 --setups 3 --java 0)
+
+agent-tutorials: build ## the tutorials for MariaDB and MySQL, word for word, on eight hosts with systemd; as root
+	compat-tests/packages/run --long tutorial
 
 soak: build ## 2,000 sessions for SOAK_SECONDS (1800): memory and open files stay flat
 	compat-tests/chaos/soak
