@@ -74,6 +74,23 @@ impl Socket {
         self.interrupted = Some(interrupted);
     }
 
+    /// Ends the TLS handshake, if there is one. Before that, `send` takes only some kilobytes.
+    ///
+    /// # Errors
+    /// When the handshake fails, or does not end before the deadline.
+    pub fn handshake(&mut self, deadline: Instant) -> io::Result<()> {
+        while self.stream.is_handshaking() {
+            self.flush(deadline)?;
+            self.stream.tcp().set_read_timeout(Some(left(deadline)?))?;
+            match self.stream.read(&mut [0; CHUNK_BYTES]) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(in_time(error)),
+                Ok(_) => return Err(io::Error::other("it answered before it was asked")),
+            }
+        }
+        Ok(())
+    }
+
     /// Sends all bytes.
     ///
     /// # Errors
