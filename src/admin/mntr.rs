@@ -62,6 +62,8 @@ impl Entries {
         for family in own_metrics::families(view, &learners) {
             for (label, value) in family.samples {
                 match family.label {
+                    // Collectors make names of metrics from these keys, and the name of an automatic tenant does not fit into one.
+                    Some(own_metrics::TENANT_LABEL) if label.starts_with(['/', '(']) => {}
                     Some(_) => entries.add(&["paddock", family.name, &label], value),
                     None => entries.add(&["paddock", family.name], value),
                 }

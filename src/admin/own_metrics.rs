@@ -4,7 +4,9 @@ use std::time::UNIX_EPOCH;
 
 use super::gauges::Number;
 use super::metrics::CertificateMetrics;
-use super::view::{LearnerView, Mode, QueueView, ServerView, WaitingView};
+use super::view::{LearnerView, Mode, QueueView, ServerView, TenantView, WaitingView};
+
+pub(super) const TENANT_LABEL: &str = "tenant";
 
 /// The samples of one name.
 pub(super) struct Family {
@@ -32,6 +34,7 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     all.extend(of_queues(view, &holdings));
     all.extend(of_learners(learners));
     all.extend(of_certificates(view));
+    all.extend(of_tenants(&view.tenants()));
     all.extend(view.store().into_iter().flat_map(|store| store.values).map(|(name, help, value)| single(name, help, value)));
     all
 }
@@ -91,6 +94,25 @@ fn of_learners(learners: &[LearnerView]) -> [Family; 5] {
         }),
         family("learner_queue_bytes", "Bytes queued for a learner.", |learner| Some(learner.queued_bytes.into())),
         family("learner_queue_limit_bytes", "Queued bytes at which a learner is dropped.", |learner| Some(learner.queue_bytes_max.into())),
+    ]
+}
+
+fn of_tenants(tenants: &[TenantView]) -> [Family; 8] {
+    let family = |name, help, value: fn(&TenantView) -> Option<Number>| {
+        let samples = tenants.iter().filter_map(|tenant| Some((tenant.name.clone(), value(tenant)?))).collect();
+        Family { name, help, label: Some(TENANT_LABEL), samples }
+    };
+    [
+        family("tenant_requests_total", "Requests of a tenant.", |tenant| Some(tenant.requests.into())),
+        family("tenant_cost_total", "Cost of a tenant's requests.", |tenant| Some(tenant.cost.into())),
+        family("tenant_held_seconds_total", "Time that a tenant's connections have waited for its rate or share.", |tenant| {
+            Some(Number::Double(tenant.held_ms as f64 / 1000.0))
+        }),
+        family("tenant_heavy", "Whether a tenant yields to others.", |tenant| Some(u64::from(tenant.is_heavy).into())),
+        family("tenant_rate_limit", "Cost that a tenant may cause in a second.", |tenant| tenant.rate.map(|rate| u64::from(rate).into())),
+        family("tenant_watches", "Watches of a tenant.", |tenant| Some(tenant.watches.as_ref()?.count().into())),
+        family("tenant_watches_limit", "Watches that a tenant may have.", |tenant| Some(tenant.watches.as_ref()?.max()?.into())),
+        family("tenant_watches_refused_total", "Watches refused at that limit.", |tenant| Some(tenant.watches.as_ref()?.refused().into())),
     ]
 }
 

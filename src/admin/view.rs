@@ -1,6 +1,7 @@
 //! View of a server for operators: the trait that a server implements, and the structs that it returns.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use super::environment::Environment;
 use super::histogram::Histogram;
@@ -8,6 +9,26 @@ use super::metrics::Metrics;
 use super::stats::ResettableStats;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::version::full_version;
+use crate::tree::watch::WatchQuota;
+
+/// One application, as this member sees it.
+#[derive(Clone, Debug)]
+pub struct TenantView {
+    /// That of its keys. An automatic one is `/COMPONENT`, `(sessions)` or `(other)`.
+    pub name: String,
+    /// Requests since the start.
+    pub requests: u64,
+    /// Their cost.
+    pub cost: u64,
+    /// Time for which its connections were held, added up, ms.
+    pub held_ms: u64,
+    /// Whether it yields to other tenants now.
+    pub is_heavy: bool,
+    /// Its limit, in units of cost a second.
+    pub rate: Option<u32>,
+    /// `None` unless it is configured.
+    pub watches: Option<Arc<WatchQuota>>,
+}
 
 /// Role of this server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -387,6 +408,11 @@ pub trait ServerView {
 
     /// The learners of this leader or observer master, by id.
     fn learners(&self) -> Vec<LearnerView> {
+        Vec::new()
+    }
+
+    /// The applications that use this server.
+    fn tenants(&self) -> Vec<TenantView> {
         Vec::new()
     }
 

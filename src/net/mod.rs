@@ -13,8 +13,8 @@ mod tls;
 mod uptime;
 
 pub use clients::{
-    ClientTls, Connection, ConnectionTable, Context, Direction, Done, DropSettings, IdleConnections, Inbox, Limits, Namespaces,
-    NetSettings, ServerStats, ThrottleSettings, namespace,
+    ClientTls, Connection, ConnectionTable, Context, Direction, Done, DropSettings, ForeignWrites, IdleConnections, Inbox, Limits,
+    Namespaces, NetSettings, ServerStats, Tenants, ThrottleSettings, namespace,
 };
 pub use fetcher::{BRAKED_LAYER_BYTES_MAX, FetchStats, Fetcher, Priority};
 pub use listener::{Listener, ReservedPort, reserve};

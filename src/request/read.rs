@@ -3,6 +3,7 @@
 //! The caller holds the tree's lock over the read, the registration of its watch and the queueing of the reply.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use jute::{Decode, DecodeError, Encode, Reader, writer};
 
@@ -21,7 +22,7 @@ use crate::tree::data_tree::DataTree;
 use crate::tree::disk::DescendantCount;
 use crate::tree::snapshot_walk::acl_records;
 use crate::tree::store::NodeId;
-use crate::tree::watch::{WatchAccess, Watcher, modes};
+use crate::tree::watch::{WatchAccess, WatchQuota, WatchTable, Watcher, modes};
 use crate::tree::znode::Znode;
 
 /// The zxid of events that setWatches sends for changes that the client missed.
@@ -61,6 +62,7 @@ pub struct ReadContext<'a> {
     /// `None` unless the reply may be streamed.
     gaps: Option<&'a mut Vec<Gap>>,
     found: Option<NodeId>,
+    watch_quota: Option<&'a Arc<WatchQuota>>,
     multi_bytes_max: usize,
 }
 
@@ -94,6 +96,15 @@ impl From<ErrorCode> for Failure {
     }
 }
 
+/// Sets a watch. True if the connection has too many now.
+fn add_watch(watches: &mut WatchTable, watcher: Watcher, (path, added): (&str, u8), quota: Option<&Arc<WatchQuota>>) -> bool {
+    watches.add(watcher, path, added);
+    if let Some(quota) = quota {
+        watches.count_for(watcher, quota);
+    }
+    watches.is_beyond_limits(watcher)
+}
+
 impl<'a> ReadContext<'a> {
     /// A read of `watcher`'s `session` by `identities`, the client's at the time of the request. `skip_acl` is the setting.
     #[must_use]
@@ -105,8 +116,21 @@ impl<'a> ReadContext<'a> {
         skip_acl: bool,
     ) -> Self {
         let (has_too_many_watches, multi_bytes_max) = (false, MULTI_READ_REPLY_BYTES_MAX);
-        let (traffic, gaps, found) = (None, None, None);
-        Self { tree, watches, watcher, session, identities, skip_acl, has_too_many_watches, traffic, gaps, found, multi_bytes_max }
+        let (traffic, gaps, found, watch_quota) = (None, None, None, None);
+        Self {
+            tree,
+            watches,
+            watcher,
+            session,
+            identities,
+            skip_acl,
+            has_too_many_watches,
+            traffic,
+            gaps,
+            found,
+            watch_quota,
+            multi_bytes_max,
+        }
     }
 
     /// Lowers the limit on the reply to a multiRead.
@@ -129,6 +153,11 @@ impl<'a> ReadContext<'a> {
     /// Gives a single read what [`super::needs::cached_znode`] has `found` for it under the same lock.
     pub(crate) fn with_found(self, found: Option<NodeId>) -> Self {
         Self { found, ..self }
+    }
+
+    /// Lets the watches of the read count for a tenant.
+    pub(crate) fn with_watch_quota(self, watch_quota: Option<&'a Arc<WatchQuota>>) -> Self {
+        Self { watch_quota, ..self }
     }
 
     fn gap_bytes(&self) -> u64 {
@@ -216,18 +245,24 @@ impl<'a> ReadContext<'a> {
         self.tree.get(path).ok_or(ErrorCode::NO_NODE).and_then(|znode| self.readable(znode, wanted))
     }
 
-    fn watch(&mut self, path: &str, added: u8) {
+    /// Sets a watch that the client did not have before it reconnected, if its tenant has room for it.
+    fn new_watch(&mut self, path: &str, added: u8) -> Result<(), ErrorCode> {
         self.has_too_many_watches |= self.watches.with(|watches| {
-            watches.add(self.watcher, path, added);
-            watches.is_beyond_limits(self.watcher)
-        });
+            let is_admitted = self.watch_quota.is_none_or(|quota| watches.admits(self.watcher, path, quota));
+            is_admitted.then(|| add_watch(watches, self.watcher, (path, added), self.watch_quota)).ok_or(ErrorCode::QUOTA_EXCEEDED)
+        })?;
+        Ok(())
+    }
+
+    fn watch(&mut self, path: &str, added: u8) {
+        self.has_too_many_watches |= self.watches.with(|watches| add_watch(watches, self.watcher, (path, added), self.watch_quota));
     }
 
     fn get_data(&mut self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let (path, watch) = path_and_watch(reader)?;
         let znode = self.readable(self.tree.get_found(&path, self.found).ok_or(ErrorCode::NO_NODE)?, perms::READ)?;
         if watch {
-            self.watch(&path, modes::DATA);
+            self.new_watch(&path, modes::DATA)?;
         }
         let data = znode.data();
         writer::write_buffer(out, data.as_deref());
@@ -243,7 +278,7 @@ impl<'a> ReadContext<'a> {
         }
         let found = self.tree.get_found(&path, self.found).map(|znode| self.readable(znode, perms::READ)).transpose()?;
         if watch {
-            self.watch(&path, modes::DATA);
+            self.new_watch(&path, modes::DATA)?;
         }
         found.ok_or(ErrorCode::NO_NODE)?.stat().encode(out);
         self.tell(&path, 0);
@@ -254,7 +289,7 @@ impl<'a> ReadContext<'a> {
         let (path, watch) = path_and_watch(reader)?;
         let znode = self.node(&path, perms::READ)?;
         if watch {
-            self.watch(&path, modes::CHILD);
+            self.new_watch(&path, modes::CHILD)?;
         }
         let names_bytes = self.encode_children(&path, &znode, 0, out);
         if op == OpCode::GET_CHILDREN2 {
@@ -332,7 +367,7 @@ impl<'a> ReadContext<'a> {
             1 => modes::RECURSIVE,
             _ => return Err(Failure::Undecodable),
         };
-        self.watch(request.path.as_deref().unwrap_or(NULL_PATH), mode);
+        self.new_watch(request.path.as_deref().unwrap_or(NULL_PATH), mode)?;
         0_i32.encode(out);
         Ok(())
     }

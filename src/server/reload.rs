@@ -90,6 +90,7 @@ impl Reloader {
     fn apply(&self, settings: &Settings) {
         let node = &self.node;
         self.context.limits.set(&settings::net(settings));
+        self.context.set_tenants(&settings.tenants);
         self.words.set_whitelist(settings::whitelist(settings));
         node.with_replica(|replica| {
             replica.set_limits(MemoryPlan::of(settings).sessions_max as usize, settings.tree.enforce_quota);

@@ -262,6 +262,7 @@ async fn serve(
     );
     let fetcher = Fetcher::start(&node.shared, &node.stats.fetches)?;
     let context = Arc::new(context.with_sasl(logins.clients.clone()).with_fetcher(fetcher.clone()));
+    context.set_tenants(&settings.tenants);
     let reloader = Arc::new(Reloader {
         source: Mutex::new(source),
         node: Arc::clone(node),

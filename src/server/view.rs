@@ -16,7 +16,8 @@ use super::scrub;
 use super::store_metrics;
 use crate::admin::view::{
     ConfView, ConnectionExpiryView, ConnectionView, DirectorySizes, EnsembleView, ExpiryBucket, GlobalSessionsView, LeadershipView,
-    LearnerView, Mode, ProposalSizes, QueueView, QuotaView, SessionCounts, SessionsView, StoreView, TreeStats, WaitingView, WatchSummary,
+    LearnerView, Mode, ProposalSizes, QueueView, QuotaView, SessionCounts, SessionsView, StoreView, TenantView, TreeStats, WaitingView,
+    WatchSummary,
 };
 use crate::admin::{Metrics, ResettableStats, ServerView};
 use crate::config::Settings;
@@ -166,6 +167,10 @@ impl ServerView for NodeView {
 
     fn learners(&self) -> Vec<LearnerView> {
         backlog::learners(&self.node)
+    }
+
+    fn tenants(&self) -> Vec<TenantView> {
+        self.node.stats.tenants.views(self.node.clock.monotonic().now_ms())
     }
 
     fn queues(&self) -> Vec<QueueView> {

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
@@ -79,11 +81,61 @@ impl WatchAccess<'_> {
     }
 }
 
+/// The watches of one tenant, and their limit.
+#[derive(Debug)]
+pub struct WatchQuota {
+    /// Changed only under the lock of the table.
+    count: AtomicU64,
+    max: AtomicU64,
+    refused: AtomicU64,
+}
+
+impl Default for WatchQuota {
+    fn default() -> Self {
+        Self { count: 0.into(), max: u64::MAX.into(), refused: 0.into() }
+    }
+}
+
+impl WatchQuota {
+    /// Sets the limit. Watches beyond it stay.
+    pub fn set_max(&self, max: Option<u32>) {
+        self.max.store(max.map_or(u64::MAX, u64::from), Relaxed);
+    }
+
+    /// The limit.
+    #[must_use]
+    pub fn max(&self) -> Option<u64> {
+        Some(self.max.load(Relaxed)).filter(|&max| max < u64::MAX)
+    }
+
+    /// Watches that count for it.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.count.load(Relaxed)
+    }
+
+    /// Watches that were refused.
+    #[must_use]
+    pub fn refused(&self) -> u64 {
+        self.refused.load(Relaxed)
+    }
+}
+
 /// The watches of one connection.
 #[derive(Default)]
 struct Held {
     ids: BTreeSet<u32>,
     path_bytes: usize,
+    /// The quota for which all of them count.
+    quota: Option<Arc<WatchQuota>>,
+}
+
+impl Held {
+    fn release(&self, count: usize) {
+        if let Some(quota) = &self.quota {
+            quota.count.fetch_sub(count as u64, Relaxed);
+        }
+    }
 }
 
 /// Limits on watches. A watch is a pair of connection and path, and a path counts once for each connection. The limits on all connections
@@ -175,10 +227,31 @@ impl WatchTable {
         let held = self.by_watcher.entry(watcher).or_default();
         if held.ids.insert(id) {
             held.path_bytes += path.len();
+            if let Some(quota) = &held.quota {
+                quota.count.fetch_add(1, Relaxed);
+            }
             self.path_bytes += path.len();
             self.pair_count += 1;
         }
         self.check();
+    }
+
+    /// Whether a connection may watch a path for the tenant with this quota. A path that it watches already needs no room.
+    #[must_use]
+    pub fn admits(&mut self, watcher: Watcher, path: &str, quota: &Arc<WatchQuota>) -> bool {
+        self.count_for(watcher, quota);
+        let has_room = quota.count() < quota.max.load(Relaxed) || self.modes(watcher, path) != 0;
+        quota.refused.fetch_add((!has_room).into(), Relaxed);
+        has_room
+    }
+
+    /// Lets all watches of a connection count for this quota, unless they do for another one with a limit.
+    pub fn count_for(&mut self, watcher: Watcher, quota: &Arc<WatchQuota>) {
+        let Some(held) = self.by_watcher.get_mut(&watcher) else { return };
+        if held.quota.as_ref().is_none_or(|former| former.max().is_none() && !Arc::ptr_eq(former, quota)) {
+            held.release(held.ids.len());
+            held.quota.insert(Arc::clone(quota)).count.fetch_add(held.ids.len() as u64, Relaxed);
+        }
     }
 
     /// Checks in builds with debug assertions that each watch is known by its path and by its connection, and is counted. Large tables are
@@ -280,6 +353,7 @@ impl WatchTable {
         {
             if held.ids.remove(&id) {
                 held.path_bytes -= path_bytes;
+                held.release(1);
                 self.path_bytes -= path_bytes;
                 self.pair_count -= 1;
             }
@@ -319,6 +393,7 @@ impl WatchTable {
     pub fn remove_watcher(&mut self, watcher: Watcher) {
         let Some(held) = self.by_watcher.remove(&watcher) else { return };
         self.path_bytes -= held.path_bytes;
+        held.release(held.ids.len());
         self.pair_count -= held.ids.len();
         for id in held.ids {
             self.remove_modes(id, watcher, u8::MAX);

@@ -214,6 +214,9 @@ pub enum Reason {
     /// JVM flags that cannot be read, or a line that has failed in a file that sets them.
     #[error("{0}")]
     Environment(String),
+    /// A key of a tenant.
+    #[error("{0}")]
+    Tenant(String),
     /// A cache that the process cannot hold.
     #[error("is more than the memory that this process may use, {memory_mib} MiB; without the key the cache takes a quarter of it")]
     LargerThanMemory {

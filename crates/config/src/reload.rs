@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::error::Reason;
-use super::keys::{self, RELOADABLE_KEYS, inert};
+use super::keys::{self, inert};
 use super::members::Members;
 use super::settings::Settings;
 use super::text::as_typed;
@@ -61,7 +61,7 @@ impl Loaded {
             let outcome = value.or(old).and_then(|text| keys::set(&mut scratch, key, text));
             if old == value {
                 changes.unchanged.push(name);
-            } else if RELOADABLE_KEYS.contains(&key.as_str()) {
+            } else if keys::reloads(key) {
                 // A start goes on with the default, as ZooKeeper does. Here a slip of the hand would lift a limit that is in force.
                 match value.and(outcome) {
                     Some(Err(Fault::Keep(reason) | Fault::Refuse(reason))) => errors.push(format!("{key}: {reason}")),

@@ -13,6 +13,7 @@ use super::logs::LogSettings;
 use super::members::Members;
 use super::metrics::MetricsSettings;
 use super::store::ZnodeStoreSettings;
+use super::tenants::TenantSettings;
 use super::tls::TlsSettings;
 
 /// Shortest accepted `tickTime`-derived default: a session lives at least this many ticks (`minSessionTimeout`).
@@ -39,6 +40,8 @@ pub struct Settings {
     pub session: SessionSettings,
     /// Sizes and counts that bound what clients may send.
     pub limits: LimitSettings,
+    /// Shares and limits of applications.
+    pub tenants: TenantSettings,
     /// The request throttler.
     pub request_throttle: RequestThrottleSettings,
     /// The token bucket in front of new sessions.
@@ -439,6 +442,7 @@ impl Settings {
             network: NetworkSettings::new(client_port),
             session: SessionSettings::default(),
             limits: LimitSettings::default(),
+            tenants: TenantSettings::default(),
             request_throttle: RequestThrottleSettings::default(),
             connection_throttle: ConnectionThrottleSettings::default(),
             tree: TreeSettings::default(),

@@ -13,7 +13,7 @@ use super::reload::Values;
 use super::settings::Settings;
 use super::text::{as_typed, decode, is_invisible, trim};
 use super::values::{Fault, property_bool, strict_bool};
-use super::{ensemble, folders, jvm_flags, keys, properties, sasl, spelling, store};
+use super::{ensemble, folders, jvm_flags, keys, properties, sasl, spelling, store, tenants};
 
 /// The largest configuration file, bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -326,6 +326,8 @@ impl Builder {
             let is_off = text.eq_ignore_ascii_case("false");
             let level = if group.is_service && is_off { Level::Debug } else { group.level };
             self.note(level, origin, key, group.reason);
+        } else if let Some(reason) = tenants::misspelt(key) {
+            self.refuse(origin.clone(), key, reason);
         } else if !keys::is_known(key) {
             self.suggestion_count += 1;
             let closest = if self.suggestion_count <= SUGGESTIONS_MAX { spelling::closest(key) } else { None };
@@ -377,6 +379,7 @@ impl Builder {
         self.check_with(|settings| settings.tls.complete(settings.ensemble.is_member && settings.ensemble.reconfig_enabled));
         let http_port = self.seen.get("metricsProvider.httpPort").map(|value| value.text.clone());
         self.check_with(|settings| settings.metrics.complete(http_port.as_deref()));
+        self.check_tenants();
         self.check_login_switches();
         self.check_enforced_auth();
         self.check_with(sasl::complete);
@@ -455,6 +458,13 @@ impl Builder {
         let (min_ms, max_ms) = (self.settings.session.min_session_timeout_ms(), self.settings.session.max_session_timeout_ms());
         if min_ms > max_ms && !self.is_bad(&["tickTime", "minSessionTimeout", "maxSessionTimeout"]) {
             self.refuse(self.whole.clone(), "", Reason::SessionClampsCross { min_ms, max_ms });
+        }
+    }
+
+    fn check_tenants(&mut self) {
+        for (key, reason) in self.settings.tenants.problems(|key| self.is_bad(&[key])) {
+            let origin = self.seen.get(&key).map_or_else(|| self.whole.clone(), |value| value.origin.clone());
+            self.refuse(origin, &key, reason);
         }
     }
 

@@ -83,6 +83,12 @@ impl Registration {
         self.event_loop.unlock(state);
     }
 
+    /// Ends the events of a socket that stays open, for another loop. Its handler returns [`Next::Done`].
+    pub fn remove(self, socket: RawFd) {
+        // If this fails, the next handler in the slot gets spurious events, which it must expect anyway.
+        let _ = self.event_loop.registry.deregister(&mut SourceFd(&socket));
+    }
+
     /// Asks for an event when the handler's socket takes bytes: at once if it does now.
     ///
     /// # Errors

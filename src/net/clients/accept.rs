@@ -6,7 +6,7 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use paddock_event_loop::{Handler, Next, Ready, Registration};
+use paddock_event_loop::{Handler, Next, Ready};
 use parking_lot::Mutex;
 use rustix::fs::OFlags;
 use socket2::{SockRef, Socket};
@@ -15,7 +15,9 @@ use super::client_socket::ClientSocket;
 use super::connection::Connection;
 use super::connection_task;
 use super::context::Context;
+use super::lanes::{Lane, Task};
 use super::tls::ClientTls;
+use super::wake::TaskWaker;
 use crate::net::listener::Listener;
 use crate::net::tls::Incoming;
 
@@ -45,11 +47,10 @@ impl Listener {
     fn open(self, context: Arc<Context>, tls: Option<(Arc<ClientTls>, Incoming)>) -> io::Result<OpenPort> {
         let socket = Socket::from(self.into_std()?);
         let descriptor = socket.as_raw_fd();
-        let mut port = OpenPort { socket: Arc::new(Mutex::new(Some(socket))), registration: None };
-        context.event_loop()?.add(descriptor, |registration| {
-            port.registration = Some(registration);
-            let socket = Arc::clone(&port.socket);
-            (Box::new(PortTask { socket, context, tls, retry_at: None }), Next::Wait(None))
+        let port = OpenPort { socket: Arc::new(Mutex::new(Some(Arc::new(socket)))), wake: Arc::default() };
+        context.add_task(descriptor, &port.wake, || {
+            let (socket, wake, context) = (Arc::clone(&port.socket), Arc::clone(&port.wake), Arc::clone(&context));
+            (PortTask { socket, wake, context, tls, retry_at: None }, Next::Wait(None))
         })?;
         Ok(port)
     }
@@ -57,23 +58,40 @@ impl Listener {
 
 /// Closes the port when it is dropped, so that it can be bound again at once.
 struct OpenPort {
-    socket: Arc<Mutex<Option<Socket>>>,
-    registration: Option<Registration>,
+    socket: Arc<Mutex<Option<Arc<Socket>>>>,
+    wake: Arc<TaskWaker>,
 }
 
 impl Drop for OpenPort {
     fn drop(&mut self) {
         *self.socket.lock() = None;
-        self.registration.iter().for_each(Registration::wake);
+        self.wake.notify_one();
     }
 }
 
 /// Task of a port in the event loop.
 struct PortTask {
-    socket: Arc<Mutex<Option<Socket>>>,
+    socket: Arc<Mutex<Option<Arc<Socket>>>>,
+    wake: Arc<TaskWaker>,
     context: Arc<Context>,
     tls: Option<(Arc<ClientTls>, Incoming)>,
     retry_at: Option<Instant>,
+}
+
+impl Task for PortTask {
+    type Socket = Arc<Socket>;
+
+    fn lane(&self) -> Option<Lane> {
+        Some(self.context.sessions_lane())
+    }
+
+    fn context(&self) -> &Context {
+        &self.context
+    }
+
+    fn socket(&self) -> Option<(Arc<TaskWaker>, Arc<Socket>)> {
+        Some((Arc::clone(&self.wake), self.socket.lock().clone()?))
+    }
 }
 
 impl Handler for PortTask {

@@ -5,6 +5,7 @@ use std::net::{Shutdown, TcpStream};
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::Bytes;
 use paddock_event_loop::Ready;
@@ -85,6 +86,13 @@ impl ClientSocket {
             Some((stream, Some(_))) => poll(&mut [PollFd::new(stream, PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1),
             Some((stream, None)) => matches!(stream.peek(&mut [0]), Ok(0)),
             None => false,
+        }
+    }
+
+    /// Lets the connection fail if the client's host acknowledges no sent byte for this long (TCP_USER_TIMEOUT).
+    pub(super) fn fail_after_silence(&self, time: Duration) {
+        if let Ok(stream) = self.stream() {
+            let _ = SockRef::from(stream).set_tcp_user_timeout(Some(time));
         }
     }
 

@@ -5,12 +5,15 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::account::Account;
 use super::client_socket::ClientSocket;
 use super::context::Context;
+use super::cost;
 use super::disk_wait::DiskWait;
 use super::memory_use::Share;
 use super::namespaces::{Direction, Namespaces};
@@ -19,6 +22,7 @@ use super::slow_requests::Ticket;
 use super::state_lock::StateLock;
 use super::stats::Done;
 use super::wake::TaskWaker;
+use crate::admin::load::{Sampler, Work};
 use crate::admin::stats::Reply;
 use crate::admin::view::ConnectionView;
 use crate::admin::{ConnectionStats, Metrics};
@@ -64,7 +68,7 @@ pub(super) enum Phase {
 /// A request whose reply waits for the write in front of it, or that write.
 pub(super) enum Pending {
     /// A write that the replica works on.
-    Write { op: OpCode, received_ms: i64, closes: bool, bytes: usize, is_large: bool },
+    Write { op: OpCode, received_ms: i64, closes: bool, bytes: usize, is_large: bool, window_room: u32 },
     /// A read, which must see the writes in front of it, and no later one of its own session.
     Read { xid: i32, op: OpCode, received_ms: i64, body: Bytes, identities: Arc<[Identity]> },
     /// A complete reply that keeps its place in the order.
@@ -102,6 +106,8 @@ pub(super) struct State {
     /// Reads that were found grown since no request was pending: see [`GROWN_READS_PER_CONNECTION_MAX`].
     grown_reads: u8,
     pub(super) disk: DiskWait,
+    pub(super) account: Account,
+    pub(super) sampler: Sampler,
     output_share: Share,
     request_share: Share,
 }
@@ -112,7 +118,7 @@ pub struct Connection {
     address: SocketAddr,
     pub(super) socket: ClientSocket,
     /// Wakes the connection's task.
-    pub(super) wake: TaskWaker,
+    pub(super) wake: Arc<TaskWaker>,
     pub(super) state: StateLock,
     pub(super) context: Arc<Context>,
 }
@@ -140,10 +146,12 @@ impl Connection {
             ticket: None,
             grown_reads: 0,
             disk: DiskWait::default(),
+            account: Account::new(&context),
+            sampler: Sampler::default(),
             output_share: Share::default(),
             request_share: Share::default(),
         };
-        Self { id, address, socket, wake: TaskWaker::default(), state: StateLock(Mutex::new(state)), context }
+        Self { id, address, socket, wake: Arc::default(), state: StateLock(Mutex::new(state)), context }
     }
 
     /// Slot and generation in the table of connections.
@@ -331,7 +339,9 @@ impl Connection {
             return;
         }
         debug_assert!(matches!(state.pending.front(), None | Some(Pending::Write { .. })), "only a write keeps other requests waiting");
-        let Some(Pending::Write { op, received_ms, closes, bytes, is_large }) = state.pending.pop_front() else { return };
+        let Some(Pending::Write { op, received_ms, closes, bytes, is_large, window_room }) = state.pending.pop_front() else { return };
+        state.account.end_write(window_room);
+        done.window_room += u64::from(window_room);
         if is_large {
             self.context.end_large(bytes);
         }
@@ -358,6 +368,10 @@ impl Connection {
                 state.pending = VecDeque::new();
             }
             state.grown_reads = 0;
+            // Its own task sends the reply, while this thread applies and answers the writes of the heavy writers.
+            if self.context.stats.tenants.has_heavy_writers() && !state.account.tenant.is_heavy_writer.load(Relaxed) {
+                self.wake.notify_one();
+            }
             self.resume(&mut state, Pause::Backlog);
         }
     }
@@ -420,14 +434,19 @@ impl Connection {
         debug_assert!(identities.is_some() || state.pending.is_empty(), "replies leave in the order of requests");
         let before = state.output.len();
         let skip_acl = self.context.settings.skip_acl;
-        let State { output, identities: current, namespaces, disk, .. } = state;
+        let State { output, identities: current, namespaces, disk, account, .. } = state;
         let identities = identities.unwrap_or(current);
         let mut traffic = ConnectionTraffic { namespaces, metrics: &self.context.stats.metrics };
         let read = ReadContext::new(view.tree, view.watches.reborrow(), (self.id.slot, session), identities, skip_acl);
         let read = read.within(self.context.reply_bytes_max);
+        let read = read.with_watch_quota(account.tenant.watches.as_ref());
         let after = read.telling(&mut traffic).leaving(disk.gaps.as_mut()).with_found(found).answer(xid, op, body, output.queue());
         done.count_read(op, now_ms - received_ms);
         done.count_reply(output.len() - before);
+        let bytes = body.len() + output.len() - before;
+        let cost = cost::of_read(op, body, bytes);
+        account.cost += u64::from(cost);
+        self.sample(state, Work::Request(op, body), cost, bytes, now_ms);
         state.stats.replied(Reply { xid, zxid: view.tree.last_zxid(), op_code: op, received_ms, answered_ms: now_ms });
         if after == After::Close {
             tracing::warn!(address = %self.address, "too many watches on one connection");
@@ -445,6 +464,9 @@ impl Connection {
         let before = state.output.len();
         state.output.queue().extend_from_slice(frame);
         state.stats.sent += 1;
+        if state.sampler.is_due(1) {
+            self.record_sample(&mut state, Work::Event(frame), 1, frame.len(), self.context.now_ms());
+        }
         self.check_output(&mut state, before);
         true
     }
@@ -495,6 +517,7 @@ impl Connection {
         if let Some(ticket) = state.ticket.take() {
             self.context.return_ticket(ticket);
         }
+        self.close_account(&mut state.account);
         state.pending.clear();
         state.pending_bytes = 0;
         state.output.discard();

@@ -5,6 +5,7 @@
 use std::cell::RefCell;
 use std::io;
 use std::net::TcpStream;
+use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::{Duration, Instant};
@@ -12,9 +13,13 @@ use std::time::{Duration, Instant};
 use paddock_event_loop::{Handler, Next, Ready};
 
 use super::connection::{Connection, Phase};
+use super::context::Context;
+use super::held_input::HELD_INPUT_BYTES_MAX;
+use super::lanes::{Lane, Task};
 use super::memory_use::{FREE_BYTES, Share};
 use super::pause::Pause;
 use super::requests::{Handled, Wait};
+use super::wake::TaskWaker;
 use crate::net::tls::Decrypter;
 use crate::proto::limits::READ_BUFFER_BYTES;
 use crate::replica::Input;
@@ -35,9 +40,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 pub(super) fn start(connection: &Arc<Connection>, stream: io::Result<TcpStream>, tls: Option<Box<Decrypter>>) {
     let added = stream.and_then(|stream| {
         connection.socket.attach(stream, tls.as_deref());
-        connection.context.event_loop()?.add(connection.socket.descriptor()?, |registration| {
-            connection.wake.registration.get_or_init(|| registration);
-            let mut task = Box::new(ConnectionTask::new(Arc::clone(connection), tls));
+        connection.context.add_task(connection.socket.descriptor()?, &connection.wake, || {
+            let mut task = ConnectionTask::new(Arc::clone(connection), tls);
             // It may have been closed before it could be woken.
             task.ready.is_woken = connection.state.lock().phase != Phase::AwaitingConnect;
             let next = task.next();
@@ -64,12 +68,35 @@ struct ConnectionTask {
     phase: Phase,
     /// When that phase must be over.
     deadline: Option<Instant>,
-    /// When a [`Wait::Retry`] is over.
+    /// When a [`Wait::Retry`] or [`Wait::Held`] is over.
     retry_at: Option<Instant>,
     /// The event loop will tell when the socket takes bytes again.
     awaits_writable: bool,
     /// The input ended while the socket was full. The client may have closed its sending side only.
     is_input_over: bool,
+    /// The lane of its tenant, once it has run.
+    lane: Option<Lane>,
+    /// It is held for its tenant's rate.
+    is_slowed: bool,
+    was_ever_slowed: bool,
+    /// Bytes at the end of `kept` that were not searched for pings.
+    unseen: usize,
+}
+
+impl Task for ConnectionTask {
+    type Socket = RawFd;
+
+    fn lane(&self) -> Option<Lane> {
+        self.lane.filter(|_| !self.awaits_writable)
+    }
+
+    fn context(&self) -> &Context {
+        &self.connection.context
+    }
+
+    fn socket(&self) -> Option<(Arc<TaskWaker>, RawFd)> {
+        Some((Arc::clone(&self.connection.wake), self.connection.socket.descriptor().ok()?))
+    }
 }
 
 impl Handler for ConnectionTask {
@@ -109,6 +136,10 @@ impl ConnectionTask {
             retry_at: None,
             awaits_writable: false,
             is_input_over: false,
+            lane: None,
+            is_slowed: false,
+            was_ever_slowed: false,
+            unseen: usize::MAX,
         }
     }
 
@@ -120,6 +151,15 @@ impl ConnectionTask {
             // This server does not read the client, so the client counts as alive.
             Wait::Retry if has_passed(self.retry_at) => self.connection.heard(),
             Wait::Retry | Wait::Wake => return Poll::Pending,
+            Wait::Held => {
+                if self.is_slowed && !self.read_while_slowed() {
+                    self.connection.context.stats.count_drop();
+                    return Poll::Ready(None);
+                }
+                if !has_passed(self.retry_at) {
+                    return Poll::Pending;
+                }
+            }
             Wait::Writable if self.ready.is_writable => {
                 self.awaits_writable = false;
                 self.connection.state.lock().output.unblock();
@@ -139,6 +179,41 @@ impl ConnectionTask {
             };
             Poll::Ready(Some(take(&self.connection, &mut self.kept, &scratch[..bytes])))
         })
+    }
+
+    /// Half of the memory for input stays for the large requests of other tenants.
+    fn may_read_while_slowed(&self) -> bool {
+        let context = &self.connection.context;
+        let has_memory = self.kept.len() < FREE_BYTES || context.stats.input.bytes() < context.limits.input_bytes_max.get() / 2;
+        self.is_slowed && self.kept.len() < HELD_INPUT_BYTES_MAX && has_memory
+    }
+
+    fn has_input(&self) -> bool {
+        self.ready.is_readable || self.tls.as_ref().is_some_and(|decrypter| decrypter.has_input())
+    }
+
+    /// Reads once, and answers the pings among the kept requests. False if the client is gone: its backlog must not keep its locks.
+    fn read_while_slowed(&mut self) -> bool {
+        if self.may_read_while_slowed() {
+            let read = SCRATCH.with_borrow_mut(|scratch| {
+                let read = self.connection.socket.read(self.tls.as_deref_mut(), &mut self.ready, scratch);
+                read.map_ok(|bytes| (self.kept.extend_from_slice(&scratch[..bytes]), bytes).1)
+            });
+            match read {
+                Poll::Ready(Ok(bytes @ 1..)) => {
+                    self.unseen = self.unseen.saturating_add(bytes);
+                    self.share.set(&self.connection.context.stats.input, self.kept.capacity());
+                    self.connection.heard();
+                }
+                Poll::Ready(_) => return false,
+                Poll::Pending => {}
+            }
+        } else if self.has_input() {
+            // Its pings are out of reach.
+            self.connection.state.lock().account.pings_when_held = false;
+        }
+        self.unseen = self.connection.answer_held_pings(&mut self.kept, self.unseen);
+        !self.ready.is_read_closed
     }
 
     fn may_read_ahead(&self) -> bool {
@@ -168,7 +243,7 @@ impl ConnectionTask {
         let (connection, kept) = (&self.connection, self.kept.len());
         self.share.set(&connection.context.stats.input, self.kept.capacity());
         connection.flush();
-        let (phase, wait) = connection.wait_after(next, kept);
+        let (phase, wait, lane) = connection.wait_after(next, kept);
         if phase == Phase::Closed || (phase == Phase::Closing && connection.is_done()) {
             return false;
         }
@@ -183,24 +258,45 @@ impl ConnectionTask {
             // The session may have opened just after the requests behind its handshake were put aside.
             self.ready.is_woken |= phase == Phase::Open && kept > 0;
         }
-        (self.phase, self.wait) = (phase, wait);
-        self.retry_at = (wait == Wait::Retry).then(|| Instant::now() + RETRY_PAUSE);
+        (self.phase, self.wait, self.lane, self.is_slowed) = (phase, wait, Some(lane), false);
+        self.retry_at = None;
+        match wait {
+            Wait::Retry => self.retry_at = Some(Instant::now() + RETRY_PAUSE),
+            Wait::Held => self.begin_hold(),
+            // What is read now is not searched for pings.
+            Wait::Input | Wait::Writable => self.unseen = usize::MAX,
+            Wait::Turn | Wait::Wake => {}
+        }
         wait != Wait::Writable || self.awaits_writable || self.await_writable().is_ok()
+    }
+
+    #[inline(never)]
+    fn begin_hold(&mut self) {
+        let state = self.connection.state.lock();
+        let (hold, timeout_ms) = (state.account.hold, state.session.as_ref().map_or(0, |session| session.timeout_ms()));
+        drop(state);
+        let wait_ms = hold.map_or(0, |hold| hold.until_ms - self.connection.context.now_ms());
+        self.retry_at = Some(Instant::now() + Duration::from_millis(wait_ms.max(0) as u64));
+        self.is_slowed = hold.is_some_and(|hold| hold.rate > 0);
+        if self.is_slowed && !std::mem::replace(&mut self.was_ever_slowed, true) {
+            // A client may send nothing while it waits for replies. Then only its host tells whether it is alive.
+            self.connection.socket.fail_after_silence(Duration::from_millis(timeout_ms.max(0) as u64));
+        }
     }
 
     fn await_writable(&mut self) -> io::Result<()> {
         (self.awaits_writable, self.ready.is_writable) = (true, false);
-        let registration = self.connection.wake.registration.get().expect("it is set before the task is made");
-        registration.await_writable(self.connection.socket.descriptor()?)
+        self.connection.wake.await_writable(self.connection.socket.descriptor()?)
     }
 
     /// When the task runs again. If the socket holds more than one buffer, others have their turn first.
     fn next(&self) -> Next {
-        let has_input = self.ready.is_readable || self.tls.as_ref().is_some_and(|decrypter| decrypter.has_input());
+        let has_input = self.has_input();
         let is_due = match self.wait {
             Wait::Turn => true,
             Wait::Input => has_input,
             Wait::Writable => self.ready.is_writable || (has_input && self.may_read_ahead()),
+            Wait::Held => has_input && self.may_read_while_slowed(),
             Wait::Retry | Wait::Wake => false,
         };
         if is_due || self.ready.is_woken { Next::Again } else { Next::Wait(self.deadline.into_iter().chain(self.retry_at).min()) }
@@ -245,12 +341,13 @@ fn has_passed(time: Option<Instant>) -> bool {
 }
 
 impl Connection {
-    /// What the task waits for, after [`Self::handle`] returned `next` and left `kept` bytes, and the output queue was written.
-    fn wait_after(&self, next: Wait, kept: usize) -> (Phase, Wait) {
+    /// What the task waits for, after [`Self::handle`] returned `next` and left `kept` bytes, and the output queue was written; and
+    /// in which lane.
+    fn wait_after(&self, next: Wait, kept: usize) -> (Phase, Wait, Lane) {
         let mut state = self.state.lock();
         let wait = match (state.phase, next) {
             _ if state.output.is_blocked() => Wait::Writable,
-            (Phase::Open | Phase::AwaitingConnect, Wait::Turn | Wait::Retry) => next,
+            (Phase::Open | Phase::AwaitingConnect, Wait::Turn | Wait::Retry | Wait::Held) => next,
             (Phase::AwaitingConnect, _) => Wait::Input,
             // A fetch has ended already: the requests that waited for it come before more input.
             (Phase::Open, Wait::Wake) if !state.must_wait() && self.context.fetcher.is_some() => Wait::Turn,
@@ -267,7 +364,12 @@ impl Connection {
                 Wait::Wake
             }
         };
-        (state.phase, wait)
+        if wait != Wait::Held {
+            self.leave_window_queue(&mut state.account);
+        }
+        // The next backlog may be that of a client that pings only when it gets no replies.
+        state.account.pings_when_held &= wait != Wait::Input;
+        (state.phase, wait, state.account.lane())
     }
 }
 

@@ -9,6 +9,7 @@ use paddock_event_loop::EventLoop;
 use parking_lot::RwLockReadGuard;
 
 use super::connection_throttle::{ConnectionThrottle, ThrottleSettings};
+use super::lanes::LANE_COUNT;
 use super::limits::Limits;
 use super::memory_use::LargeRequests;
 use super::sasl::ClientSasl;
@@ -120,7 +121,7 @@ pub struct Context {
     pub(super) sasl: Option<ClientSasl>,
     /// The permit for slow requests.
     pub(super) slow_requests: SlowRequests,
-    pub(super) event_loop: parking_lot::Mutex<Option<Arc<EventLoop>>>,
+    pub(super) lanes: [parking_lot::Mutex<Option<Arc<EventLoop>>>; LANE_COUNT],
     /// The newest connections, oldest first: see [`Self::accepted`].
     newest: parking_lot::Mutex<VecDeque<ConnectionId>>,
 }
@@ -139,7 +140,7 @@ impl Context {
     ) -> Self {
         let (throttle, large) = (parking_lot::Mutex::default(), LargeRequests::default());
         let (slow_requests, newest) = (SlowRequests::default(), parking_lot::Mutex::default());
-        let (limits, event_loop) = (Limits::new(&settings), parking_lot::Mutex::default());
+        let (limits, lanes) = (Limits::new(&settings), Default::default());
         Self {
             shared,
             inbox,
@@ -155,7 +156,7 @@ impl Context {
             throttle,
             large,
             slow_requests,
-            event_loop,
+            lanes,
             newest,
         }
     }

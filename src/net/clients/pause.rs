@@ -7,6 +7,8 @@
 //! | other tasks of its thread | `Turn` | | nobody: it is in the run queue |
 //! | memory, a leader, a lease, the disk store's layer | `Retry` | | its own timer |
 //! | the permit for slow requests | `Retry` | | the holder (`SlowPermit`), or its own timer |
+//! | its tenant's rate | `Held` | | its own timer; the event loop, for pings; a reload |
+//! | room in the window of heavy writers | `Held` | | the thread that frees it (`WriteWindow::release`), or its own timer |
 //! | its session, with requests behind the handshake | `Input`, `Wake` | [`Pause::Handshake`] | the replica's thread (`opened`) |
 //! | its pending requests | `Wake` | [`Pause::Backlog`] | the thread that applies the last write (`complete_write`) |
 //! | its unsent replies | `Wake` | [`Pause::Backlog`] | the thread that writes the last byte (`written`) |

@@ -8,35 +8,38 @@ use jute::{Decode, Reader};
 use parking_lot::RwLockReadGuard;
 
 use super::connection::{Connection, Pending, Phase, State};
+use super::cost;
 use super::handshake::First;
 use super::memory_use::FREE_BYTES;
 use super::pause::Pause;
 use super::slow_requests::SlowPermit;
 use super::stats::Done;
+use crate::admin::load::Work;
 use crate::ids::Zxid;
 use crate::net::fetcher::Fetcher;
 use crate::proto::error_code::ErrorCode;
-use crate::proto::limits::{AUTH_BYTES_PER_CONNECTION_MAX, AUTH_IDS_PER_CONNECTION_MAX, HANDSHAKE_BYTES_MAX};
+use crate::proto::limits::{AUTH_BYTES_PER_CONNECTION_MAX, AUTH_IDS_PER_CONNECTION_MAX, HANDSHAKE_BYTES_MAX, READ_BUFFER_BYTES};
 use crate::proto::op_code::{OpCode, OpKind};
 use crate::proto::records::client::AuthPacket;
 use crate::replica::{Input, Request, View};
 use crate::request::auth::Verdict;
 use crate::request::needs::cached_znode;
 use crate::request::read_cost::{self, QUICK_COST_MAX};
+use crate::request::streamed_reply::Gap;
 use crate::tree::acl::Identity;
 use crate::tree::data_tree::DataTree;
 use crate::tree::store::NodeId;
 use crate::tree::watch::WatchAccess;
 
 /// Front of a buffer.
-enum Cut<'a> {
+pub(super) enum Cut<'a> {
     Frame(&'a [u8]),
     Incomplete,
     /// A length out of bounds.
     Malformed(i32),
 }
 
-fn cut(bytes: &[u8], frame_bytes_max: usize) -> Cut<'_> {
+pub(super) fn cut(bytes: &[u8], frame_bytes_max: usize) -> Cut<'_> {
     let Some((length, rest)) = bytes.split_first_chunk::<4>() else { return Cut::Incomplete };
     let length = i32::from_be_bytes(*length);
     match usize::try_from(length) {
@@ -45,14 +48,14 @@ fn cut(bytes: &[u8], frame_bytes_max: usize) -> Cut<'_> {
     }
 }
 
-fn header(frame: &[u8]) -> Option<(i32, OpCode, &[u8])> {
+pub(super) fn header(frame: &[u8]) -> Option<(i32, OpCode, &[u8])> {
     let (xid, rest) = frame.split_first_chunk::<4>()?;
     let (op, body) = rest.split_first_chunk::<4>()?;
     Some((i32::from_be_bytes(*xid), OpCode(i32::from_be_bytes(*op)), body))
 }
 
 /// Op code and body of the complete requests at the front of `bytes`.
-fn requests(mut bytes: &[u8], frame_bytes_max: usize) -> impl Iterator<Item = (OpCode, &[u8])> {
+pub(super) fn requests(mut bytes: &[u8], frame_bytes_max: usize) -> impl Iterator<Item = (OpCode, &[u8])> {
     std::iter::from_fn(move || {
         let Cut::Frame(frame) = cut(bytes, frame_bytes_max) else { return None };
         bytes = &bytes[4 + frame.len()..];
@@ -60,7 +63,7 @@ fn requests(mut bytes: &[u8], frame_bytes_max: usize) -> impl Iterator<Item = (O
     })
 }
 
-/// Request bodies that outlive the read buffer. They share one copy of all complete frames from the first of them on.
+/// Request bodies that outlive the read buffer. They share one copy of the complete frames from the first of them on, up to a buffer.
 struct Kept<'a> {
     bytes: &'a [u8],
     frame_bytes_max: usize,
@@ -70,8 +73,9 @@ struct Kept<'a> {
 
 impl Kept<'_> {
     fn body(&mut self, body: Range<usize>) -> Bytes {
-        if self.copy.is_none() {
-            let end = body.end + whole_frames_bytes(&self.bytes[body.end..], self.frame_bytes_max);
+        if self.copy.as_ref().is_none_or(|(start, copy)| body.end > start + copy.len()) {
+            let behind = &self.bytes[body.end..];
+            let end = body.end + whole_frames_bytes(&behind[..behind.len().min(READ_BUFFER_BYTES)], self.frame_bytes_max);
             let copy = Bytes::copy_from_slice(&self.bytes[body.start..end]);
             if end == body.end {
                 return copy;
@@ -114,6 +118,8 @@ struct Turn<'a> {
     found: Option<NodeId>,
     /// Held during a slow request.
     permit: Option<SlowPermit<'a>>,
+    /// Its tenant has a rate or is heavy, or may change with each request.
+    is_limited: bool,
     inputs: Vec<Input>,
     received: u64,
     done: Done,
@@ -128,6 +134,8 @@ pub(super) enum Wait {
     Turn,
     /// A pause: other connections use up the memory for requests, or execute a slow one; or an election is in progress.
     Retry,
+    /// Its tenant's rate or share: see [`super::account`].
+    Held,
     /// The end of its [`Pause`].
     Wake,
     /// Space in the socket for unsent replies.
@@ -179,6 +187,7 @@ impl Connection {
             Cut::Frame(frame) => {
                 self.context.stats.add_received(1, 4 + frame.len() as u64);
                 self.state.lock().stats.received += 1;
+                self.count_handshake(frame.len());
                 if let Some(input) = self.connect(frame) {
                     self.context.submit(vec![input]);
                 }
@@ -204,11 +213,15 @@ impl Connection {
         let on_disk = self.context.fetcher.is_some();
         let tree = (reads || on_disk).then(|| self.context.tree());
         let kept = Kept { bytes, frame_bytes_max: self.context.settings.frame_bytes_max, copy: None };
-        let mut turn = Turn { now_ms, kept, tree, found: None, permit: None, inputs: Vec::new(), received: 0, done: Done::default() };
         let mut state = self.state.lock();
+        let is_limited = self.begin_slice(&mut state, bytes, now_ms);
+        let is_backlog = is_limited && state.account.pings_when_held && state.account.hold.is_some_and(|hold| hold.rate > 0);
+        let mut turn =
+            Turn { now_ms, kept, tree, found: None, permit: None, is_limited, inputs: Vec::new(), received: 0, done: Done::default() };
         let handled = self.cut_requests(&mut state, &mut turn, bytes);
-        // An incomplete frame does not keep the session alive.
-        if turn.received > 0 {
+        self.end_slice(&mut state.account, turn.received, now_ms);
+        // An incomplete frame does not keep the session alive, nor does the backlog of a client that has stopped its pings.
+        if turn.received > 0 && !is_backlog {
             state.heard(now_ms);
         }
         self.count_memory(&mut state);
@@ -259,7 +272,7 @@ impl Connection {
                     {
                         return Handled { used, next };
                     }
-                    if let Some(next) = self.obstacle(state, turn, frame) {
+                    if let Some(next) = self.obstacle(state, turn, frame, &bytes[used..]) {
                         return Handled { used, next };
                     }
                     used += 4 + frame.len();
@@ -291,8 +304,8 @@ impl Connection {
         (self.satisfies_enforced_auth(state) && self.begin_fetch(state, fetcher, turn.tree.as_ref()?, requests())).then_some(Wait::Wake)
     }
 
-    /// What this request has to wait for, if anything.
-    fn obstacle<'a>(&'a self, state: &mut State, turn: &mut Turn<'a>, frame: &[u8]) -> Option<Wait> {
+    /// What the request in `frame` has to wait for, if anything. `bytes` begin with it.
+    fn obstacle<'a>(&'a self, state: &mut State, turn: &mut Turn<'a>, frame: &[u8], bytes: &[u8]) -> Option<Wait> {
         let is_slow = turn.tree.as_ref().is_some_and(|tree| is_slow(frame, tree, state));
         if self.is_connection_busy(state) || (is_slow && !state.pending.is_empty()) {
             state.pause(Pause::Backlog);
@@ -304,10 +317,16 @@ impl Connection {
         if turn.received > 0 && (is_slow || self.is_time_up(turn)) {
             return Some(Wait::Turn);
         }
+        if turn.is_limited
+            && let Some(next) = self.tenant_obstacle(state, bytes, turn.received == 0, turn.now_ms)
+        {
+            return Some(next);
+        }
         if is_slow {
             if self.context.are_streams_exceeded() {
                 return Some(Wait::Retry);
             }
+            state.ticket.get_or_insert_with(|| self.context.slow_ticket(&state.account.tenant));
             turn.permit = self.context.begin_slow_request(self.id(), &mut state.ticket, turn.now_ms);
             return turn.permit.is_none().then_some(Wait::Retry);
         }
@@ -363,7 +382,11 @@ impl Connection {
         }
         let Some(session) = state.session.clone() else { return };
         let closes = op == OpCode::CLOSE_SESSION;
-        state.pending.push_back(Pending::Write { op, received_ms: turn.now_ms, closes, bytes: body.len(), is_large });
+        let request = &turn.kept.bytes[body.clone()];
+        let cost = cost::of_write(op, request);
+        let window_room = state.account.begin_write(cost);
+        self.sample(state, Work::Request(op, request), cost, request.len(), turn.now_ms);
+        state.pending.push_back(Pending::Write { op, received_ms: turn.now_ms, closes, bytes: body.len(), is_large, window_room });
         state.has_final_request |= closes;
         state.pending_bytes += body.len();
         state.pending_writes += 1;
@@ -394,6 +417,8 @@ impl Connection {
         {
             state.expect_gaps();
             self.answer_read(state, &mut view, request, None, times, &mut turn.done);
+            let streamed_bytes = state.disk.gaps.as_ref().map_or(0, |gaps| Gap::total_bytes(gaps));
+            state.account.cost += u64::from(cost::of_bytes(streamed_bytes as usize));
             return self.stream_reply(state, fetcher, tree);
         }
         self.answer_read(state, &mut view, request, None, times, &mut turn.done);
@@ -441,6 +466,7 @@ impl Connection {
         match identities {
             Ok(identities) => {
                 state.identities = identities;
+                state.account.logged_in();
                 self.queue_frame(state, xid, Zxid::ZERO, ErrorCode::OK, &[], false);
             }
             Err(reason) => {

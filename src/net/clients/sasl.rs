@@ -72,5 +72,6 @@ fn step(login: &ClientLogin, state: &mut State, token: &[u8]) -> Result<Option<V
     granted.extend(login.settings.super_users.contains(&id).then(|| Identity::new("super", "")));
     granted.extend(login.settings.any_user.as_deref().map(|name| Identity::new(SASL_GROUP, name)));
     state.identities = with_identities(&state.identities, granted).ok_or_else(|| Error::new("too many identities"))?;
+    state.account.logged_in();
     Ok(last)
 }

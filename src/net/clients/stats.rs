@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::memory_use::MemoryUse;
+use super::tenants::Tenants;
 use crate::admin::summary::{Batch, Runs};
 use crate::admin::{Metrics, ResettableStats};
 use crate::net::fetcher::FetchStats;
@@ -29,12 +30,16 @@ pub struct ServerStats {
     pub streams: MemoryUse,
     /// Waits for the disk store.
     pub fetches: Arc<FetchStats>,
+    /// What each application costs, and its limits.
+    pub tenants: Tenants,
 }
 
 /// Counts of the requests that one thread has answered, for [`ServerStats::add_done`].
 #[derive(Debug)]
 pub struct Done {
     writes: usize,
+    /// Room that the writes had in the window of heavy writers.
+    pub(super) window_room: u64,
     sent: u64,
     bytes: u64,
     last: usize,
@@ -77,6 +82,7 @@ impl Default for Done {
     fn default() -> Self {
         Self {
             writes: 0,
+            window_room: 0,
             sent: 0,
             bytes: 0,
             last: 0,
@@ -119,6 +125,9 @@ impl ServerStats {
     pub fn add_done(&self, done: &Done) {
         if done.writes > 0 {
             self.end(done.writes);
+            if done.window_room > 0 {
+                self.tenants.window.release(done.window_room);
+            }
         }
         if done.sent > 0 {
             self.add_sent(done.sent);

@@ -1,4 +1,4 @@
-//! Threads that run the event loop of the client ports. They give the writes of many connections to one turn of the replica.
+//! Threads that run the event loops of the client ports. They give the writes of many connections to one turn of the replica.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use paddock_event_loop::EventLoop;
 use tokio::runtime::Handle;
 
 use super::context::{Context, Inbox};
+use super::lanes::{COMMON_LANE, Lane};
 use crate::replica::Input;
 
 /// Inputs from which a turn begins at once: more would save nothing, and the log thread may be idle.
@@ -50,9 +51,14 @@ impl Drop for StopOnDrop {
 }
 
 impl Context {
-    /// The event loop. The first call starts it with as many threads as the current runtime has; it stops with that runtime.
+    /// The event loop of the common lane.
     pub(crate) fn event_loop(&self) -> io::Result<Arc<EventLoop>> {
-        let mut started = self.event_loop.lock();
+        self.lane(COMMON_LANE)
+    }
+
+    /// The event loop of a lane. The first call starts it with as many threads as the current runtime has; it stops with that runtime.
+    pub(super) fn lane(&self, lane: Lane) -> io::Result<Arc<EventLoop>> {
+        let mut started = self.lanes[usize::from(lane)].lock();
         if let Some(event_loop) = &*started {
             return Ok(Arc::clone(event_loop));
         }
@@ -60,7 +66,8 @@ impl Context {
         let running = StopOnDrop(Arc::clone(&event_loop));
         for _ in 0..runtime.metrics().num_workers() {
             let (event_loop, inbox, runtime) = (Arc::clone(&event_loop), Arc::clone(&self.inbox), runtime.clone());
-            thread::Builder::new().name("clients".to_owned()).spawn(move || work(&event_loop, &*inbox, &runtime))?;
+            let name = if lane == COMMON_LANE { "clients".to_owned() } else { format!("heavy clients {lane}") };
+            thread::Builder::new().name(name).spawn(move || work(&event_loop, &*inbox, &runtime))?;
         }
         runtime.spawn(async move {
             let _running = running;

@@ -14,6 +14,7 @@ use std::sync::LazyLock;
 
 use super::members::Members;
 use super::settings::Settings;
+use super::tenants;
 use super::values::Outcome;
 use table::TABLE;
 
@@ -76,7 +77,13 @@ fn all() -> impl Iterator<Item = &'static Key> {
 fn find(key: &str) -> Option<&'static Key> {
     static BY_NAME: LazyLock<BTreeMap<String, &Key>> =
         LazyLock::new(|| all().flat_map(|key| key.spellings().map(move |name| (name, key))).collect());
-    BY_NAME.get(key).or_else(|| BY_NAME.get(&format!("{}.N", key.split_once('.')?.0))).copied()
+    let pattern = || tenants::pattern_of(key).or_else(|| Some(format!("{}.N", key.split_once('.')?.0)));
+    BY_NAME.get(key).or_else(|| BY_NAME.get(&pattern()?)).copied()
+}
+
+/// Whether a running server takes this key.
+pub(super) fn reloads(key: &str) -> bool {
+    find(key).is_some_and(|key| key.reload.is_some())
 }
 
 /// Sets the key. Returns `None` for a key that is unknown, has no effect, or is read together with others by `zoo_cfg.rs`.
@@ -151,12 +158,14 @@ macro_rules! sections {
         }),+]}),+]
     };
     (@place $settings:ident $key:ident ssl $(.$field:ident)+) => { $settings.tls.ssl_of($key)$(.$field)+ };
+    (@place $settings:ident $key:ident tenant . $field:ident) => { $settings.tenants.of_key($key).$field };
     (@place $settings:ident $key:ident $($field:ident).+) => { $settings$(.$field)+ };
     (@set _ = $setter:expr) => { |settings, _, value| $setter(settings, value) };
     (@set $($field:ident).+ = $parser:expr) => {
         |settings, _key, value| Some(crate::values::assign(&mut sections!(@place settings _key $($field).+), value, $parser))
     };
     (@reload Restart $($field:tt).+) => { None };
+    (@reload Reload tenant . $field:ident) => { Some(|running, new| running.tenants.named.clone_from(&new.tenants.named)) };
     (@reload Reload $($field:ident).+) => { Some(|running, new| Clone::clone_from(&mut running$(.$field)+, &new$(.$field)+)) };
     (@field _) => { |_, _| None };
     (@field $($field:ident).+) => {

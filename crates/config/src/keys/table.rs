@@ -8,7 +8,8 @@
 //! * Keys with a comma between them share the text.
 //! * `DEFAULT` is `Is("value")`, or `Unset("words")` where no value means the same as a missing key.
 //! * `Reload` makes a reload copy the field. The server must then read it anew: see `src/server/reload.rs`.
-//! * `FIELD` is a path in [`Settings`]. `ssl` stands for `tls.client` or `tls.quorum`, as the key says.
+//! * `FIELD` is a path in [`Settings`]. `ssl` stands for `tls.client` or `tls.quorum`, as the key says, and `tenant` for the
+//!   tenant that the key names.
 //! * `PARSER` makes the field's value from the text, and decides whether a bad one stops the start: see `values.rs`.
 //! * A key without a single field has `_ = SETTER`, a function of the settings and the text.
 
@@ -20,7 +21,7 @@ use crate::values::{
     Fault, Outcome, any, decode, decode_u32, decode_u32_or_off, decode_u64, decode_u64_or_off, host, is_true, kilobytes, not_empty,
     optional, optional_host, optional_port, positive, property_bool, ratio, strict, strict_bool, strict_or_off, typed,
 };
-use crate::{http, logs, memory_plan, metrics, sasl, store, tls, words};
+use crate::{http, logs, memory_plan, metrics, sasl, store, tenants, tls, words};
 
 pub(super) const TABLE: &[Section] = sections! {
     "Clients and sessions" ["docs/reference/limits.md"] {
@@ -147,6 +148,15 @@ pub(super) const TABLE: &[Section] = sections! {
         "znode.container.maxNeverUsedIntervalMs": Is("0"), Restart, tree.container_max_never_used_interval_ms = decode_u64_or_off;
     }
 
+    "Tenants" ["docs/operating/tenants.md"] {
+        /// While several applications are active, the heavy ones yield to the others.
+        "paddock.fairShares": Is("true"), Reload, tenants.has_fair_shares = strict_bool;
+        /// What belongs to the tenant `NAME`: a list of `/PATH`, `ip:NETWORK`, `sasl:ID`, `x509:ID` and `digest:USER`.
+        "paddock.tenant.NAME.match": Unset("none"), Reload, tenant.matches = tenants::matches;
+        /// Its cost in a second, and its watches, on each member.
+        "paddock.tenant.NAME.rate": Unset("no limit"), Reload, tenant.rate = |v| tenants::limit(v, 1),
+        "paddock.tenant.NAME.maxWatches": Unset("no limit"), Reload, tenant.watches_max = |v| tenants::limit(v, 0);
+    }
     "Ensemble" ["docs/operating/ensemble.md"] {
         /// One line for each member: `HOST:QUORUM_PORT:ELECTION_PORT[:observer][;CLIENT[;SECURE]]`. `CLIENT` and `SECURE` are
         /// `[HOST:]PORT`, and stand for `clientPort` and `secureClientPort`; `;;SECURE` names only the second.

@@ -1,0 +1,227 @@
+//! Keys of tenants: `paddock.tenant.NAME.match`, `.rate` and `.maxWatches`. Every mistake in them is refused, since a limit that is passed
+//! over is noticed only in the flood that it was meant for.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::str::FromStr;
+
+use super::error::Reason;
+use super::text::{Visible, as_typed, is_invisible, trim};
+use super::values::strict;
+
+const PREFIX: &str = "paddock.tenant.";
+const NAME_BYTES_MAX: usize = 64;
+/// Most configured tenants: each has metrics, and is reviewed ten times a second.
+const TENANTS_MAX: usize = 1_000;
+
+/// The applications that share the server.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TenantSettings {
+    /// `paddock.fairShares`.
+    pub has_fair_shares: bool,
+    /// The configured tenants by their names.
+    pub named: BTreeMap<String, TenantLimits>,
+}
+
+impl Default for TenantSettings {
+    fn default() -> Self {
+        Self { has_fair_shares: true, named: BTreeMap::new() }
+    }
+}
+
+/// One configured tenant.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TenantLimits {
+    /// Who and what belongs to it.
+    pub matches: Vec<TenantMatch>,
+    /// Units of cost a second, on each member.
+    pub rate: Option<u32>,
+    /// Watches on each member.
+    pub watches_max: Option<u32>,
+}
+
+/// One entry of a `match` line.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TenantMatch {
+    /// `sasl:ID`, `x509:ID` or `digest:USER`.
+    Login(String),
+    /// The first address of a network, and the length of its prefix.
+    Network(IpAddr, u8),
+    /// A znode and all below it.
+    Subtree(String),
+}
+
+impl TenantMatch {
+    /// The first address of the network of `address` whose prefix has `bits`.
+    #[must_use]
+    pub fn network_of(address: IpAddr, bits: u8) -> IpAddr {
+        match address {
+            IpAddr::V4(address) => Ipv4Addr::from_bits(address.to_bits() & !u32::MAX.unbounded_shr(bits.into())).into(),
+            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::MAX.unbounded_shr(bits.into())).into(),
+        }
+    }
+
+    fn network(text: &str) -> Option<Self> {
+        let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
+        // The server shows an IPv4 client of a dual-stack socket with its IPv4 address.
+        let address = address.parse::<IpAddr>().ok().filter(|address| *address == address.to_canonical())?;
+        let longest = if address.is_ipv4() { 32 } else { 128 };
+        let bits = bits.map_or(Some(longest), |bits| bits.parse().ok()).filter(|&bits| bits <= longest)?;
+        Some(Self::Network(Self::network_of(address, bits), bits))
+    }
+}
+
+impl FromStr for TenantMatch {
+    /// What is wrong with the entry.
+    type Err = &'static str;
+
+    fn from_str(entry: &str) -> Result<Self, Self::Err> {
+        if entry.contains(is_invisible) {
+            return Err("has a character that cannot be seen");
+        }
+        if entry.starts_with('/') {
+            let problem = "is no path of a znode: it may not end in / nor have an empty name, . or ..";
+            return paddock_proto::path::is_valid(entry).then(|| Self::Subtree(entry.to_owned())).ok_or(problem);
+        }
+        match entry.split_once(':') {
+            Some(("ip", network)) => Self::network(network).ok_or("is no address or network such as ip:192.0.2.7 or ip:2001:db8::/32"),
+            Some(("sasl" | "x509" | "digest", id)) if id.is_empty() || id != trim(id) => Err("needs a name right behind the colon"),
+            Some(("digest", user)) if user.contains(':') => Err("must name the user alone, as digest:USER"),
+            Some(("sasl" | "x509" | "digest", _)) => Ok(Self::Login(entry.to_owned())),
+            _ => Err("must be /PATH, ip:NETWORK, sasl:ID, x509:ID or digest:USER; put an entry with commas in double quotes"),
+        }
+    }
+}
+
+impl TenantSettings {
+    /// The tenant that a key of the table names.
+    pub(super) fn of_key(&mut self, key: &str) -> &mut TenantLimits {
+        self.named.entry(split(key).map(|(name, _)| name.to_owned()).unwrap_or_default()).or_default()
+    }
+
+    /// What only all lines together show: the key, and what is wrong.
+    pub(super) fn problems(&self, is_bad: impl Fn(&str) -> bool) -> Vec<(String, Reason)> {
+        let (mut problems, mut owners) = (Vec::new(), BTreeMap::new());
+        for (index, (name, tenant)) in self.named.iter().enumerate() {
+            let key = |last| format!("{PREFIX}{name}.{last}");
+            let limit = if tenant.rate.is_some() { Some("rate") } else { tenant.watches_max.map(|_| "maxWatches") };
+            if let Some(limit) = limit.filter(|_| tenant.matches.is_empty() && !is_bad(&key("match"))) {
+                problems.push((key(limit), Reason::Tenant(format!("has no effect without {}", key("match")))));
+            }
+            let other = tenant.matches.iter().filter_map(|entry| owners.insert(entry, name)).filter(|other| *other != name).last();
+            if let Some(other) = other {
+                problems.push((key("match"), Reason::Tenant(format!("has an entry that the tenant {other} has too"))));
+            }
+            if index == TENANTS_MAX {
+                problems.push((key("match"), Reason::Tenant(format!("is one tenant too many: the limit is {TENANTS_MAX}"))));
+            }
+        }
+        problems
+    }
+}
+
+/// The name of the tenant, and the last part of the key.
+fn split(key: &str) -> Option<(&str, &str)> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    key.strip_prefix(PREFIX)?.split_once('.').filter(|(name, _)| (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_plain))
+}
+
+/// The name that the table of keys has for a tenant's key.
+pub(super) fn pattern_of(key: &str) -> Option<String> {
+    split(key).map(|(_, last)| format!("{PREFIX}NAME.{last}"))
+}
+
+/// Why a key that the table lacks is refused, if it was meant for a tenant.
+pub(super) fn misspelt(key: &str) -> Option<Reason> {
+    let text = format!("must be {PREFIX}NAME.match, .rate or .maxWatches, with a NAME of up to {NAME_BYTES_MAX} letters, digits, - and _");
+    key.to_ascii_lowercase().starts_with(PREFIX.trim_end_matches('.')).then_some(Reason::Tenant(text))
+}
+
+/// A limit from `min` on.
+pub(super) fn limit(value: &str, min: i32) -> Result<Option<u32>, Reason> {
+    strict(value, min, i32::MAX).map(|number| Some(number.cast_unsigned()))
+}
+
+/// The entries of a `match` line.
+pub(super) fn matches(value: &str) -> Result<Vec<TenantMatch>, Reason> {
+    let refuse = |text: &str| Reason::Tenant(text.to_owned());
+    let (mut is_quoted, mut all) = (false, Vec::new());
+    let is_separator = |letter| {
+        is_quoted ^= letter == '"';
+        letter == ',' && !is_quoted
+    };
+    for entry in value.split(is_separator).map(trim) {
+        let quoted = entry.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+        let entry = quoted.unwrap_or(entry);
+        let parsed = match entry {
+            "" => return Err(refuse("has an empty entry; name logins, networks or subtrees, such as sasl:solr, ip:192.0.2.0/24, /solr")),
+            _ if entry.contains('"') => return Err(refuse("has a double quote that does not enclose a whole entry")),
+            // A forgotten comma, or a comment behind the value.
+            _ if quoted.is_none() && entry.contains(char::is_whitespace) => {
+                Err("has a space: put commas between entries, or double quotes around this one")
+            }
+            _ => entry.parse(),
+        };
+        all.push(parsed.map_err(|problem| Reason::Tenant(format!("{} {problem}", Visible(&as_typed(entry)))))?);
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ConfigError, Loaded};
+
+    fn load(lines: &str) -> Result<Loaded, ConfigError> {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, format!("dataDir=/d\nclientPort=1\n{}\n", lines.replace('~', PREFIX))).expect("writable");
+        crate::load(file.path(), &[])
+    }
+
+    #[test]
+    fn a_tenant_has_entries_and_limits() {
+        let loaded =
+            load("~a.match=sasl:solr, \"x509:CN=a b,O=c\",ip:192.0.2.9/24 , /solr,ip:::1\n~a.rate=5\n~a.maxWatches=0").expect("valid");
+        let network = |text: &str, bits| TenantMatch::Network(text.parse().expect("an address"), bits);
+        let logins = ["sasl:solr", "x509:CN=a b,O=c"].map(|login| TenantMatch::Login(login.into()));
+        let matches = [&logins[..], &[network("192.0.2.0", 24), TenantMatch::Subtree("/solr".into()), network("::1", 128)]].concat();
+        assert_eq!(loaded.settings.tenants.named["a"], TenantLimits { matches, rate: Some(5), watches_max: Some(0) });
+    }
+
+    #[test]
+    fn each_mistake_is_refused_once_with_its_line() {
+        for (line, reason) in [
+            ("~b.match=", "empty entry"),
+            ("~b.match=/b,", "empty entry"),
+            ("~b.match=b", "must be /PATH"),
+            ("~b.match=/b/\n~b.rate=1", "no path"),
+            ("~b.match=/b /c", "has a space"),
+            ("~b.match=x509:CN=a,O=b", "O=b must be"),
+            ("~b.match=\"/b", "double quote"),
+            ("~b.match=ip:host", "no address"),
+            ("~b.match=ip:10.0.0.0/33", "no address"),
+            ("~b.match=sasl:", "needs a name"),
+            ("~b.match=digest:bob:hash", "user alone"),
+            ("~b.match=/a", "the tenant a has too"),
+            ("~b.rate=5", "without paddock.tenant.b.match"),
+            ("~a.rate=0", "between 1 and"),
+            ("~a.rate=5k", "whole number"),
+            ("~a.maxWatches=-1", "between 0 and"),
+            ("~a.maxwatches=1", "must be paddock.tenant.NAME"),
+            ("~a.b.rate=1", "must be paddock.tenant.NAME"),
+            ("~rate=1", "must be paddock.tenant.NAME"),
+            ("paddock.tenants.a.rate=1", "must be paddock.tenant.NAME"),
+        ] {
+            let text = load(&format!("~a.match=/a\n{line}")).expect_err(line).to_string();
+            assert!(text.contains(":4: ") && text.contains(reason) && text.lines().count() == 1, "{line}: {text}");
+        }
+    }
+
+    #[test]
+    fn a_reload_adds_changes_and_removes_tenants() {
+        let (old, new) =
+            (load("~a.match=/a\n~b.match=/b\n~b.rate=1").expect("valid"), load("~b.match=/b\n~b.rate=2\n~c.match=/c").expect("valid"));
+        let (next, changes) = old.reloaded(&new).expect("valid");
+        assert_eq!((next.settings.tenants, changes.changed.len(), changes.needs_restart.len()), (new.settings.tenants, 3, 0));
+    }
+}

@@ -1,0 +1,77 @@
+//! Pings of a connection that is held for its tenant's rate: they are taken out of its backlog and answered at once.
+//!
+//! This is the one exception to the order of replies. Clients match the reply to a ping apart from those to requests, and some end the
+//! connection if it is late, however many other replies come. None is sent unasked: the Rust client takes that for an error.
+
+use super::connection::Connection;
+use super::requests::{Cut, cut, header};
+use super::stats::Done;
+use crate::proto::op_code::OpCode;
+use crate::replica::View;
+use crate::tree::watch::WatchAccess;
+
+/// Bytes of a held connection's requests that are read to find its pings.
+pub(super) const HELD_INPUT_BYTES_MAX: usize = 1 << 20;
+
+/// Removes the pings from the whole frames behind `start`. Returns their xids, and the number of bytes behind the last whole frame.
+fn take_pings(kept: &mut Vec<u8>, start: usize, frame_bytes_max: usize) -> (Vec<i32>, usize) {
+    let (mut pings, mut read, mut written) = (Vec::new(), start, start);
+    while let Cut::Frame(frame) = cut(&kept[read..], frame_bytes_max) {
+        let bytes = 4 + frame.len();
+        if let Some((xid, OpCode::PING, _)) = header(frame) {
+            pings.push(xid);
+        } else {
+            if written < read {
+                kept.copy_within(read..read + bytes, written);
+            }
+            written += bytes;
+        }
+        read += bytes;
+    }
+    kept.drain(written..read);
+    (pings, kept.len() - written)
+}
+
+impl Connection {
+    /// Answers the pings in the last `unseen` bytes of `kept`, which begin with a frame. Returns how many bytes must be looked at again.
+    pub(super) fn answer_held_pings(&self, kept: &mut Vec<u8>, unseen: usize) -> usize {
+        let (context, now_ms, before) = (&self.context, self.context.now_ms(), kept.len());
+        if unseen == 0 || !context.inbox.is_current(now_ms) {
+            return unseen;
+        }
+        let (pings, unseen) = take_pings(kept, before.saturating_sub(unseen), context.settings.frame_bytes_max);
+        if pings.is_empty() {
+            return unseen;
+        }
+        let (tree, mut done) = (context.tree(), Done::default());
+        let mut view = View { tree: &tree, watches: WatchAccess::Free(&context.shared.watches) };
+        let mut state = self.state.lock();
+        let identities = state.identities.clone();
+        for &xid in &pings {
+            self.answer_read(&mut state, &mut view, (xid, OpCode::PING, &[], None), Some(&identities), (now_ms, now_ms), &mut done);
+        }
+        state.stats.received += pings.len() as u64;
+        state.account.pings_when_held = true;
+        state.heard(now_ms);
+        drop(state);
+        drop(tree);
+        context.stats.add_received(pings.len() as u64, (before - kept.len()) as u64);
+        context.stats.add_done(&done);
+        self.flush();
+        unseen
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_pings_are_taken_out() {
+        let ping = [0, 0, 0, 8, 255, 255, 255, 254, 0, 0, 0, 11];
+        let get = [&[0, 0, 0, 20, 0, 0, 0, 1, 0, 0, 0, 4][..], &ping].concat();
+        let mut kept = [&ping[..], &get, &ping, &get, &ping, &ping[..5]].concat();
+        assert_eq!(take_pings(&mut kept, ping.len(), 100), (vec![-2, -2], 5));
+        assert_eq!(kept, [&ping[..], &get, &get, &ping[..5]].concat());
+    }
+}

@@ -1,0 +1,385 @@
+//! Tenants: the applications of this server, what each costs, and which of them are heavy (docs/operating/tenants.md).
+//!
+//! Connections count their work once in a time slice ([`super::account`]). Every [`REVIEW_MS`] one of them reviews all tenants. While
+//! several are active, a heavy one is served by an event loop of its own ([`super::lanes`]), and a heavy writer must pass the
+//! [`WriteWindow`]. Writes through other members count as they are applied, so all members shrink their windows without a message.
+
+use std::fmt::{self, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, Ordering::Relaxed};
+
+use foldhash::HashMap;
+use parking_lot::Mutex;
+
+use super::cost;
+use super::lanes::{COMMON_LANE, Lane, OWN_LANES, SHARED_LANE};
+use super::tenant_rules::TenantRules;
+use super::token_bucket::TokenBucket;
+use super::write_window::WriteWindow;
+use crate::admin::view::TenantView;
+use crate::config::TenantSettings;
+use crate::proto::txn::Body;
+use crate::tree::watch::WatchQuota;
+
+/// Time between two reviews, ms.
+pub(super) const REVIEW_MS: i64 = 100;
+/// Time in which past cost loses half of its weight, ms.
+const HALF_LIFE_MS: f64 = 250.0;
+/// Time for which a tenant counts as active after a request, ms. A client that asks every few seconds finds the way free.
+const ACTIVE_MS: i64 = 10_000;
+/// Recent cost from which a tenant is heavy: that of 2,000 units a second.
+const HEAVY_COST: f64 = 625.0;
+/// A heavy writer has at least this part of the writes of the heaviest.
+const HEAVY_WRITER_PART: f64 = 0.25;
+/// What a tenant's cost is multiplied by when it defends a state, so that one near a threshold does not change at each review.
+const HYSTERESIS: f64 = 2.0;
+/// Size of the window in the whole ensemble.
+const WINDOW_COST: f64 = 600.0;
+/// The window is so much larger if only heavy writers are active: it has to order them, and nobody needs a short queue.
+const WIDE_WINDOW_FACTOR: f64 = 4.0;
+/// Least part of a tenant's window that a member gets, so that clients that come to it later can catch up.
+const LOCAL_PART_MIN: f64 = 0.125;
+/// Most automatic tenants. Further applications count as one.
+const AUTOMATIC_MAX: usize = 256;
+/// Bytes of a path's first component that tell automatic tenants apart.
+const COMPONENT_BYTES_MAX: usize = 64;
+
+/// One application.
+#[derive(Debug, Default)]
+pub(super) struct Tenant {
+    pub(super) name: Box<str>,
+    /// The first component of its paths, if it is automatic.
+    component: Option<Box<[u8]>>,
+    /// `None` unless it is configured.
+    pub(super) watches: Option<Arc<WatchQuota>>,
+    requests: AtomicU64,
+    cost: AtomicU64,
+    /// Cost of its writes through this member, and through others.
+    writes: [AtomicU64; 2],
+    /// What the reviews have taken off the sum of `writes`.
+    forgotten_writes: AtomicU64,
+    pub(super) held_ms: AtomicU64,
+    /// Whether it has a rate or is heavy: all that a connection of any other tenant has to read.
+    pub(super) is_limited: AtomicBool,
+    pub(super) lane: AtomicU8,
+    pub(super) is_heavy_writer: AtomicBool,
+    /// Units of cost a second; 0 is no limit.
+    pub(super) rate: AtomicU32,
+    pub(super) bucket: Mutex<TokenBucket>,
+    /// The round of its last slow request: see [`super::slow_requests`].
+    pub(super) slow_round: AtomicU64,
+}
+
+impl Tenant {
+    pub(super) fn new(name: &str, is_configured: bool) -> Arc<Self> {
+        Arc::new(Self { name: name.into(), watches: is_configured.then(Arc::default), ..Self::default() })
+    }
+
+    /// Its name has only such characters as every format of metrics can show.
+    fn automatic(component: &[u8]) -> Arc<Self> {
+        let mut name = "/".to_owned();
+        for &byte in component {
+            let is_plain = byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+            let _ = if is_plain { name.write_char(byte.into()) } else { write!(name, "%{byte:02X}") };
+        }
+        Arc::new(Self { name: name.into(), component: Some(component.into()), ..Self::default() })
+    }
+
+    pub(super) fn is_configured(&self) -> bool {
+        self.watches.is_some()
+    }
+
+    /// Whether it is the automatic tenant of this path.
+    pub(super) fn has_component_of(&self, path: &[u8]) -> bool {
+        self.component.as_deref() == Some(component_of(path))
+    }
+
+    /// Counts requests of this member. `write_cost` is a part of `cost`.
+    #[inline]
+    pub(super) fn count(&self, requests: u64, cost: u64, write_cost: u64) {
+        self.requests.fetch_add(requests, Relaxed);
+        self.cost.fetch_add(cost, Relaxed);
+        if write_cost > 0 {
+            self.writes[0].fetch_add(write_cost, Relaxed);
+        }
+    }
+
+    /// Cost of its recent writes in the whole ensemble.
+    pub(super) fn recent_writes(&self) -> u64 {
+        (self.writes[0].load(Relaxed) + self.writes[1].load(Relaxed)).saturating_sub(self.forgotten_writes.load(Relaxed))
+    }
+
+    fn update_is_limited(&self) {
+        let is_heavy = self.lane.load(Relaxed) != COMMON_LANE || self.is_heavy_writer.load(Relaxed);
+        self.is_limited.store(is_heavy || self.rate.load(Relaxed) > 0, Relaxed);
+    }
+}
+
+fn component_of(path: &[u8]) -> &[u8] {
+    let below = path.get(1..path.len().min(1 + COMPONENT_BYTES_MAX)).unwrap_or_default();
+    below.split(|&byte| byte == b'/').next().unwrap_or_default()
+}
+
+/// A tenant with what the reviews know of it.
+struct Entry {
+    tenant: Arc<Tenant>,
+    /// Its cost, its writes through this member, and those through others, at the last review.
+    seen: [u64; 3],
+    /// The same, with less weight the older they are.
+    recent: [f64; 3],
+    active_ms: Option<i64>,
+}
+
+impl Entry {
+    fn new(tenant: Arc<Tenant>) -> Self {
+        Self { tenant, seen: [0; 3], recent: [0.0; 3], active_ms: None }
+    }
+
+    fn counters(&self) -> [u64; 3] {
+        [&self.tenant.cost, &self.tenant.writes[0], &self.tenant.writes[1]].map(|counter| counter.load(Relaxed))
+    }
+
+    /// Takes what was counted since the review at `since_ms`. It came soon after that, or there would have been another review.
+    fn update(&mut self, since_ms: i64, weight: f64) {
+        let counters = self.counters();
+        if counters != self.seen {
+            self.active_ms = Some(since_ms);
+        }
+        self.recent = std::array::from_fn(|at| (self.recent[at] + (counters[at] - self.seen[at]) as f64) * weight);
+        self.seen = counters;
+        self.tenant.forgotten_writes.store((counters[1] + counters[2]).saturating_sub(self.writes() as u64), Relaxed);
+    }
+
+    fn is_active(&self, now_ms: i64) -> bool {
+        self.active_ms.is_some_and(|active_ms| now_ms - active_ms < ACTIVE_MS)
+    }
+
+    fn writes(&self) -> f64 {
+        self.recent[1] + self.recent[2]
+    }
+
+    fn lane(&self) -> Lane {
+        self.tenant.lane.load(Relaxed)
+    }
+}
+
+fn defended(cost: f64, has_state: bool) -> f64 {
+    if has_state { cost * HYSTERESIS } else { cost }
+}
+
+struct Table {
+    is_fair: bool,
+    rules: Arc<TenantRules>,
+    /// The first is [`Tenants::sessions`], the second [`Tenants::other`].
+    entries: Vec<Entry>,
+    automatic: HashMap<Box<[u8]>, Arc<Tenant>>,
+    reviewed_ms: i64,
+}
+
+impl Table {
+    /// Gives the heaviest tenants a lane each, and further heavy ones a lane together.
+    fn assign_lanes(&self, may_be_heavy: impl Fn(usize) -> bool) {
+        let (mut heavy, has_own) = (Vec::new(), |entry: &Entry| OWN_LANES.contains(&entry.lane()));
+        for (index, entry) in self.entries.iter().enumerate() {
+            if may_be_heavy(index) && defended(entry.recent[0], entry.lane() != COMMON_LANE) >= HEAVY_COST {
+                heavy.push((defended(entry.recent[0], has_own(entry)), entry));
+            } else {
+                entry.tenant.lane.store(COMMON_LANE, Relaxed);
+            }
+        }
+        heavy.sort_by(|one, other| other.0.total_cmp(&one.0));
+        let (heaviest, rest) = heavy.split_at(heavy.len().min(OWN_LANES.len()));
+        rest.iter().for_each(|(_, entry)| entry.tenant.lane.store(SHARED_LANE, Relaxed));
+        for (_, entry) in heaviest.iter().filter(|(_, entry)| !has_own(entry)) {
+            let free = OWN_LANES.into_iter().find(|&lane| heaviest.iter().all(|(_, other)| other.lane() != lane));
+            entry.tenant.lane.store(free.unwrap_or(SHARED_LANE), Relaxed);
+        }
+    }
+
+    /// Marks the heavy writers, and returns the size of this member's window if there are any.
+    fn find_heavy_writers(&self, is_contended: bool, now_ms: i64) -> Option<f64> {
+        let applications = &self.entries[1..];
+        let threshold = applications.iter().map(|entry| entry.writes() * HEAVY_WRITER_PART).fold(HEAVY_COST, f64::max);
+        let (mut count, mut local_parts, mut has_others) = (0.0, 0.0, false);
+        for entry in applications {
+            let is_heavy = is_contended && defended(entry.writes(), entry.tenant.is_heavy_writer.load(Relaxed)) >= threshold;
+            entry.tenant.is_heavy_writer.store(is_heavy, Relaxed);
+            has_others |= !is_heavy && entry.is_active(now_ms);
+            if is_heavy {
+                count += 1.0;
+                local_parts += (entry.recent[1] / entry.writes()).max(LOCAL_PART_MIN);
+            }
+        }
+        (count > 0.0).then(|| WINDOW_COST * local_parts / count * if has_others { 1.0 } else { WIDE_WINDOW_FACTOR })
+    }
+}
+
+/// All tenants of a server. Its locks may be taken under any other.
+pub struct Tenants {
+    table: Mutex<Table>,
+    next_review_ms: AtomicI64,
+    /// Changes when a connection may belong to another tenant than before.
+    generation: AtomicU64,
+    has_heavy_writers: AtomicBool,
+    /// Handshakes, and connections that have named no path yet.
+    pub(super) sessions: Arc<Tenant>,
+    other: Arc<Tenant>,
+    pub(super) window: WriteWindow,
+}
+
+impl Default for Tenants {
+    fn default() -> Self {
+        let (sessions, other) = (Tenant::new("(sessions)", false), Tenant::new("(other)", false));
+        let entries = [&sessions, &other].map(|tenant| Entry::new(Arc::clone(tenant))).into();
+        Self {
+            table: Mutex::new(Table { is_fair: true, rules: Arc::default(), entries, automatic: HashMap::default(), reviewed_ms: 0 }),
+            next_review_ms: AtomicI64::new(0),
+            generation: AtomicU64::new(1),
+            has_heavy_writers: AtomicBool::new(false),
+            sessions,
+            other,
+            window: WriteWindow::default(),
+        }
+    }
+}
+
+impl fmt::Debug for Tenants {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tenants").finish_non_exhaustive()
+    }
+}
+
+impl Tenants {
+    /// Takes the configured tenants. One that stays keeps its counters and watches.
+    pub(super) fn configure(&self, settings: &TenantSettings) {
+        let mut table = self.table.lock();
+        let is_removed = |entry: &mut Entry| entry.tenant.is_configured() && !settings.named.contains_key(&*entry.tenant.name);
+        for Entry { tenant, .. } in table.entries.extract_if(.., is_removed) {
+            tenant.rate.store(0, Relaxed);
+            tenant.watches.iter().for_each(|watches| watches.set_max(None));
+        }
+        let mut rules = TenantRules::default();
+        for (name, limits) in &settings.named {
+            let known = table.entries.iter().find(|entry| *entry.tenant.name == **name).map(|entry| Arc::clone(&entry.tenant));
+            let tenant = known.unwrap_or_else(|| {
+                let tenant = Tenant::new(name, true);
+                table.entries.push(Entry::new(Arc::clone(&tenant)));
+                tenant
+            });
+            let rate = limits.rate.unwrap_or(0);
+            if tenant.rate.swap(rate, Relaxed) != rate {
+                *tenant.bucket.lock() = TokenBucket::default();
+            }
+            tenant.update_is_limited();
+            tenant.watches.iter().for_each(|watches| watches.set_max(limits.watches_max));
+            limits.matches.iter().for_each(|rule| rules.add(rule, Arc::clone(&tenant)));
+        }
+        (table.rules, table.is_fair) = (Arc::new(rules), settings.has_fair_shares);
+        self.generation.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn generation(&self) -> u64 {
+        self.generation.load(Relaxed)
+    }
+
+    pub(super) fn rules(&self) -> Arc<TenantRules> {
+        Arc::clone(&self.table.lock().rules)
+    }
+
+    pub(super) fn has_heavy_writers(&self) -> bool {
+        self.has_heavy_writers.load(Relaxed)
+    }
+
+    /// The automatic tenant of a path.
+    pub(super) fn automatic(&self, path: &[u8]) -> Arc<Tenant> {
+        let (mut table, component) = (self.table.lock(), component_of(path));
+        if let Some(tenant) = table.automatic.get(component) {
+            return Arc::clone(tenant);
+        }
+        if table.automatic.len() >= AUTOMATIC_MAX {
+            return Arc::clone(&self.other);
+        }
+        let tenant = Tenant::automatic(component);
+        table.automatic.insert(component.into(), Arc::clone(&tenant));
+        let active_ms = Some(table.reviewed_ms);
+        table.entries.push(Entry { active_ms, ..Entry::new(Arc::clone(&tenant)) });
+        tenant
+    }
+
+    /// Reviews the tenants if it is time. Call it before work is counted.
+    #[inline]
+    pub(super) fn keep_current(&self, now_ms: i64) {
+        if now_ms >= self.next_review_ms.load(Relaxed) {
+            self.review(now_ms);
+        }
+    }
+
+    #[cold]
+    fn review(&self, now_ms: i64) {
+        let Some(mut table) = self.table.try_lock().filter(|table| now_ms >= table.reviewed_ms) else { return };
+        self.next_review_ms.store(now_ms + REVIEW_MS, Relaxed);
+        let since_ms = std::mem::replace(&mut table.reviewed_ms, now_ms);
+        let weight = ((since_ms - now_ms) as f64 / HALF_LIFE_MS).exp2();
+        table.entries.iter_mut().for_each(|entry| entry.update(since_ms, weight));
+        // Every application opens sessions, so those make nobody else heavy.
+        let active = table.entries[1..].iter().filter(|entry| table.is_fair && entry.is_active(now_ms)).count();
+        table.assign_lanes(|index| active > usize::from(index > 0));
+        let window = table.find_heavy_writers(active > 1, now_ms);
+        table.entries.iter().for_each(|entry| entry.tenant.update_is_limited());
+        self.has_heavy_writers.store(window.is_some(), Relaxed);
+        self.window.set_size(window.map_or(u32::MAX, |size| (size as u32).max(1)));
+        if table.automatic.len() >= AUTOMATIC_MAX {
+            self.forget_inactive(&mut table, now_ms);
+        }
+    }
+
+    fn forget_inactive(&self, table: &mut Table, now_ms: i64) {
+        for entry in table.entries.extract_if(.., |entry| entry.tenant.component.is_some() && !entry.is_active(now_ms)) {
+            table.automatic.remove(entry.tenant.component.as_deref().unwrap_or_default());
+            self.generation.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Figures for the metrics, at `now_ms` of the monotonic clock.
+    #[must_use]
+    pub fn views(&self, now_ms: i64) -> Vec<TenantView> {
+        self.keep_current(now_ms);
+        let view = |Entry { tenant, .. }: &Entry| TenantView {
+            name: tenant.name.to_string(),
+            requests: tenant.requests.load(Relaxed),
+            cost: tenant.cost.load(Relaxed),
+            held_ms: tenant.held_ms.load(Relaxed),
+            is_heavy: tenant.lane.load(Relaxed) != COMMON_LANE || tenant.is_heavy_writer.load(Relaxed),
+            rate: Some(tenant.rate.load(Relaxed)).filter(|&rate| rate > 0),
+            watches: tenant.watches.clone(),
+        };
+        self.table.lock().entries.iter().map(view).collect()
+    }
+}
+
+/// Counts the writes that reach one turn of the replica through other members. A txn names no identity, so its path decides.
+#[derive(Default)]
+pub struct ForeignWrites(Option<(Arc<TenantRules>, Arc<Tenant>)>);
+
+impl ForeignWrites {
+    /// Counts a txn of `bytes`.
+    pub fn count(&mut self, tenants: &Tenants, body: &Body<'_>, bytes: usize, now_ms: i64) {
+        let Some((path, cost)) = cost::of_txn(body, bytes) else { return };
+        let path = path.as_bytes();
+        let (rules, automatic) = self.0.get_or_insert_with(|| {
+            tenants.keep_current(now_ms);
+            (tenants.rules(), Arc::clone(&tenants.other))
+        });
+        let tenant = rules.of_path(path).unwrap_or_else(|| {
+            if !automatic.has_component_of(path) {
+                *automatic = tenants.automatic(path);
+            }
+            automatic
+        });
+        tenant.writes[1].fetch_add(cost.into(), Relaxed);
+    }
+}
+
+#[cfg(test)]
+#[path = "tenants_tests.rs"]
+mod tests;

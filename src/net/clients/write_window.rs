@@ -1,0 +1,194 @@
+//! Window of the outstanding writes of heavy writers, by cost.
+//!
+//! Writes have one order, so a write waits for all that were submitted before it. The window keeps that queue short: the rest of a flood
+//! waits in its connections. Free room goes to the tenant that has written least, and among its connections to the one that came first.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::tenants::Tenant;
+use super::wake::TaskWaker;
+
+/// A grant may be this part of the window although less is free: small grants would cost a system call for every few writes.
+const GRANT_DIVISOR: u32 = 4;
+
+/// A connection's place among those that wait.
+pub(super) type WindowTicket = u64;
+
+/// What a connection asks for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wanted {
+    /// Cost of its next write, which is granted whole.
+    pub(super) first: u32,
+    /// Cost of all writes that it has.
+    pub(super) all: u32,
+}
+
+struct Queue {
+    tenant: Arc<Tenant>,
+    waiting: BTreeMap<WindowTicket, (Wanted, Arc<TaskWaker>)>,
+}
+
+#[derive(Default)]
+struct State {
+    size: u32,
+    /// Cost of outstanding writes and of grants.
+    used: u64,
+    /// None is empty.
+    queues: Vec<Queue>,
+    /// Grants that their connections have not taken yet.
+    granted: BTreeMap<WindowTicket, u32>,
+    tickets_issued: WindowTicket,
+    /// The tenant and the cost of the last write that took most of the window, since the size was set.
+    large: Option<(Arc<Tenant>, u32)>,
+}
+
+impl State {
+    /// A large write overdraws the window. A tenant that has written less may do so by as much, or large values would gain a share.
+    fn room_for(&self, tenant: &Tenant) -> u64 {
+        let large =
+            self.large.as_ref().filter(|(other, _)| !std::ptr::eq(tenant, &**other) && tenant.recent_writes() < other.recent_writes());
+        (u64::from(self.size) + large.map_or(0, |&(_, cost)| 2 * u64::from(cost))).saturating_sub(self.used)
+    }
+
+    fn grant(&mut self, tenant: &Arc<Tenant>, wanted: Wanted) -> Option<u32> {
+        let room = Some(self.room_for(tenant)).filter(|&room| room > 0)?.min(u32::MAX.into()) as u32;
+        let cost = wanted.all.min(room.max(self.size / GRANT_DIVISOR)).max(wanted.first);
+        self.used += u64::from(cost);
+        if wanted.first > self.size / 2 {
+            self.large = Some((Arc::clone(tenant), wanted.first));
+        }
+        Some(cost)
+    }
+
+    fn serve_waiting(&mut self) {
+        while let Some(next) = (0..self.queues.len()).min_by_key(|&index| self.queues[index].tenant.recent_writes()) {
+            let Queue { tenant, waiting } = &self.queues[next];
+            let (tenant, &(wanted, _)) = (Arc::clone(tenant), waiting.values().next().expect("no queue is empty"));
+            let Some(cost) = self.grant(&tenant, wanted) else { return };
+            let (ticket, (_, waker)) = self.queues[next].waiting.pop_first().expect("no queue is empty");
+            if self.queues[next].waiting.is_empty() {
+                self.queues.swap_remove(next);
+            }
+            self.granted.insert(ticket, cost);
+            waker.notify_one();
+        }
+    }
+}
+
+/// The window, and the connections that wait for it. It may be used under the lock of a connection's state.
+#[derive(Default)]
+pub(super) struct WriteWindow(Mutex<State>);
+
+impl WriteWindow {
+    pub(super) fn set_size(&self, size: u32) {
+        let mut state = self.0.lock();
+        (state.size, state.large) = (size, None);
+        state.serve_waiting();
+    }
+
+    /// Takes room for writes, which is given back with [`Self::release`]. If there is none, the connection keeps `ticket`, is woken when it
+    /// has a grant, and asks again or calls [`Self::leave`].
+    pub(super) fn enter(
+        &self,
+        tenant: &Arc<Tenant>,
+        waker: &Arc<TaskWaker>,
+        ticket: &mut Option<WindowTicket>,
+        wanted: Wanted,
+    ) -> Option<u32> {
+        let mut state = self.0.lock();
+        if let Some(own) = *ticket {
+            return state.granted.remove(&own).inspect(|_| *ticket = None);
+        }
+        if let Some(cost) = state.grant(tenant, wanted) {
+            return Some(cost);
+        }
+        state.tickets_issued += 1;
+        let own = *ticket.insert(state.tickets_issued);
+        let index = state.queues.iter().position(|queue| Arc::ptr_eq(&queue.tenant, tenant)).unwrap_or_else(|| {
+            state.queues.push(Queue { tenant: Arc::clone(tenant), waiting: BTreeMap::new() });
+            state.queues.len() - 1
+        });
+        state.queues[index].waiting.insert(own, (wanted, Arc::clone(waker)));
+        None
+    }
+
+    /// Gives up a place among those that wait, or its grant.
+    pub(super) fn leave(&self, ticket: WindowTicket) {
+        let mut state = self.0.lock();
+        state.used -= u64::from(state.granted.remove(&ticket).unwrap_or(0));
+        state.queues.retain_mut(|queue| queue.waiting.remove(&ticket).is_none() || !queue.waiting.is_empty());
+        state.serve_waiting();
+    }
+
+    /// Writes of this cost are done, or were not submitted.
+    pub(super) fn release(&self, cost: u64) {
+        let mut state = self.0.lock();
+        state.used -= cost;
+        state.serve_waiting();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Client {
+        tenant: Arc<Tenant>,
+        wanted: Wanted,
+        ticket: Option<WindowTicket>,
+    }
+
+    fn clients(count: usize, first: u32) -> Vec<Client> {
+        let tenant = Tenant::new("t", false);
+        (0..count).map(|_| Client { tenant: Arc::clone(&tenant), wanted: Wanted { first, all: 64 * first }, ticket: None }).collect()
+    }
+
+    fn window(size: u32) -> WriteWindow {
+        let window = WriteWindow::default();
+        window.set_size(size);
+        window
+    }
+
+    impl Client {
+        fn enter(&mut self, window: &WriteWindow) -> Option<u32> {
+            window.enter(&self.tenant, &Arc::default(), &mut self.ticket, self.wanted)
+        }
+    }
+
+    #[test]
+    fn neither_connections_nor_large_values_gain_a_share() {
+        for (count, cost) in [(200, 3), (8, 1027)] {
+            let (window, mut all) = (window(300), clients(count, cost));
+            all.extend(clients(1, 3));
+            for _ in 0..2000 {
+                let mut outstanding = 0;
+                for client in &mut all {
+                    while let Some(granted) = client.enter(&window) {
+                        client.tenant.count(0, granted.into(), granted.into());
+                        outstanding += granted;
+                    }
+                }
+                assert!(outstanding > 0 && outstanding < 375 + 2 * cost, "{outstanding}");
+                window.release(outstanding.into());
+            }
+            let (many, one) = (all[0].tenant.recent_writes(), all[count].tenant.recent_writes());
+            assert!(many.abs_diff(one) < many / 20, "{many} and {one}");
+        }
+    }
+
+    #[test]
+    fn a_connection_that_leaves_passes_its_grant_on() {
+        let (window, mut all) = (window(10), clients(4, 1000));
+        assert_eq!(all.iter_mut().map(|client| client.enter(&window)).collect::<Vec<_>>(), [Some(1000), None, None, None]);
+        window.release(1000);
+        window.leave(all[2].ticket.expect("it waits"));
+        assert_eq!(all[3].enter(&window), None);
+        window.leave(all[1].ticket.expect("it has a grant"));
+        assert_eq!(all[3].enter(&window), Some(1000));
+        window.release(1000);
+        assert_eq!(window.0.lock().used, 0);
+    }
+}
