@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::histogram::Histogram;
 use super::summary::{Counter, Gauge, Labelled, PercentileSummary, Summary};
 use crate::proto::op_code::OpCode;
+use crate::replica::CloseCause;
 
 /// A struct of metrics of one kind whose fields are listed, in order, with their names.
 macro_rules! registry {
@@ -391,6 +392,8 @@ registry! {
         paddock_leader_suspicions_withdrawn,
         /// Times that this leader made reads wait because no quorum had renewed its lease.
         paddock_leader_lease_lapses,
+        /// Connections of clients that went on after a change of leader.
+        paddock_connections_kept,
     }
 }
 
@@ -462,6 +465,8 @@ pub struct Metrics {
     pub newer: NewerCounters,
     /// Metrics that ZooKeeper does not have.
     pub own: OwnCounters,
+    /// Connections of clients that were closed at a change of leader, by [`CloseCause`].
+    pub connections_closed: [Counter; CloseCause::NAMES.len()],
     /// Gauges that are counted.
     pub gauges: Gauges,
     /// Histograms.

@@ -5,6 +5,7 @@ use std::time::UNIX_EPOCH;
 use super::gauges::Number;
 use super::metrics::CertificateMetrics;
 use super::view::{LearnerView, Mode, QueueView, ServerView, TenantView, WaitingView};
+use crate::replica::CloseCause;
 
 pub(super) const TENANT_LABEL: &str = "tenant";
 
@@ -27,6 +28,7 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     all.push(single("serving", "Whether this server serves clients.", view.is_serving().into()));
     all.push(role(view));
     all.push(waiting(view));
+    all.push(connections_closed(view));
     all.push(single("zxids_left", "Txns that the present epoch has room for.", view.zxids_left()));
     all.push(single("repairs", "Repairs of damaged data in the last hour.", view.repair_count()));
     all.push(single("scrub_completed_seconds", "Unix time at which the last scrub ended; 0 before.", view.scrub_completed_seconds()));
@@ -60,6 +62,12 @@ fn waiting(view: &dyn ServerView) -> Family {
     let current = view.waiting().map(|waiting| waiting.reason);
     let samples = WaitingView::REASONS.iter().map(|&reason| (reason.to_owned(), u64::from(Some(reason) == current).into())).collect();
     Family { name: "waiting", help: "1 for the reason why this member has no vote, 0 for the others.", label: Some("reason"), samples }
+}
+
+fn connections_closed(view: &dyn ServerView) -> Family {
+    let counts = CloseCause::NAMES.iter().zip(&view.metrics().connections_closed);
+    let samples = counts.map(|(&reason, count)| (reason.to_owned(), count.value().into())).collect();
+    Family { name: "connections_closed_total", help: "Connections closed at a change of leader.", label: Some("reason"), samples }
 }
 
 fn of_queues(view: &dyn ServerView, holdings: &[(&str, u64)]) -> [Family; 2] {

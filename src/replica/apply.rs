@@ -4,8 +4,9 @@ use bytes::Bytes;
 use parking_lot::{MutexGuard, RwLockWriteGuard};
 
 use super::digest_check::digest_of;
-use super::effects::{Effects, View};
+use super::effects::{CloseCause, Effects, View};
 use super::input::Now;
+use super::moves::{CLAIM_CXID, MOVE_CXID};
 use super::replica::Replica;
 use super::role::Role;
 use super::shared::Shared;
@@ -63,7 +64,9 @@ impl Replica {
             }
             slice_bytes += payload.len();
             let txn = Txn::decode(payload).expect("a committed txn was encoded by a server");
-            self.apply_one(&mut tree, &mut watches, &txn, now, effects);
+            if !self.apply_one(&mut tree, &mut watches, &txn, now, effects) {
+                effects.foreign_txn(&txn.body, payload.len());
+            }
         }
         if let Role::Leading(leading) = &mut self.role {
             leading.overlay.applied(tree.last_zxid(), tree.digest());
@@ -75,7 +78,8 @@ impl Replica {
         effects.batch_ended();
     }
 
-    fn apply_one(&mut self, tree: &mut DataTree, watches: &mut WatchTable, txn: &Txn<'_>, now: Now, effects: &mut impl Effects) {
+    /// True if the txn was an own client's request.
+    fn apply_one(&mut self, tree: &mut DataTree, watches: &mut WatchTable, txn: &Txn<'_>, now: Now, effects: &mut impl Effects) -> bool {
         let zxid = Zxid(txn.header.zxid);
         assert!(zxid > tree.last_zxid(), "txns are applied in zxid order: {zxid} after {}", tree.last_zxid());
         debug_assert!(follows(tree.last_zxid(), zxid), "no txn is left out: {zxid} after {}", tree.last_zxid());
@@ -88,13 +92,19 @@ impl Replica {
             Role::Learning(learning) if !self.common.doubts_tree() => learning.answer(&txn.header, &applied, &mut view, effects),
             Role::Learning(_) | Role::Idle { .. } | Role::ReadOnly(_) => false,
         };
+        let was_own = was_own || (!self.kept.is_empty() && self.kept.answer(&txn.header, &applied, &mut view, effects));
         // A client that closes its session gets the reply before the connection is closed.
         if let Some(connection) = closed.filter(|_| !was_own) {
-            effects.close(connection);
+            if self.kept.forget(SessionId(txn.header.client_id), connection) {
+                effects.give_up(connection, CloseCause::SessionEnded);
+            } else {
+                effects.close(connection);
+            }
         }
+        was_own
     }
 
-    /// Opens or closes the session of a txn. Returns the connection of a closed session.
+    /// Opens, moves or closes the session of a txn. Returns the connection of a closed session.
     fn apply_to_sessions(&mut self, tree: &DataTree, txn: &Txn<'_>, now: Now) -> Option<ConnectionId> {
         let (session, sessions) = (SessionId(txn.header.client_id), &mut self.common.sessions);
         match &txn.body {
@@ -111,6 +121,23 @@ impl Replica {
                     learning.routes.ended(session);
                 }
                 sessions.remove(session)
+            }
+            Body::Error(_) if txn.header.cxid == MOVE_CXID => {
+                sessions.moved(session, Zxid(txn.header.zxid));
+                None
+            }
+            Body::Error(error) if txn.header.cxid == CLAIM_CXID => {
+                if let Role::Learning(learning) = &mut self.role
+                    && learning.claimed.remove(&session)
+                {
+                    let verdict = match ErrorCode(error.err) {
+                        ErrorCode::BAD_ARGUMENTS => Ok(()),
+                        ErrorCode::SESSION_MOVED => Err(CloseCause::SessionMoved),
+                        _ => Err(CloseCause::SessionEnded),
+                    };
+                    self.kept.verdicts.push((session, verdict));
+                }
+                None
             }
             _ => None,
         }

@@ -6,7 +6,7 @@ use super::local_sessions::LocalSessionTable;
 use super::replica::ReplicaSettings;
 use super::session_packets::{Forwarded, LastClient};
 use super::syncs::Syncs;
-use crate::ids::{SessionId, Zxid};
+use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;
 use crate::zab::{self, AuthInfo, Output, SessionPacket, SyncId, Zab};
@@ -72,6 +72,11 @@ impl Common {
     /// Sessions of clients of this server, local ones or not.
     pub(super) fn has_room_for_session(&self) -> bool {
         self.sessions.len() + self.local_sessions.table().len() < self.settings.sessions_max
+    }
+
+    /// The connection of a session, local or not.
+    pub(super) fn connection_of(&self, session: SessionId) -> Option<ConnectionId> {
+        self.sessions.connection(session).or_else(|| self.local_sessions.table().connection(session))
     }
 
     /// Whether the client of a request has resumed the session over another connection, or is about to. Such a request is dropped: it

@@ -5,7 +5,7 @@ use jute::Encode;
 
 use super::Input;
 use super::ensemble_tests::{create, delete};
-use super::leading::{LeaderTurn, Origin};
+use super::leading::LeaderTurn;
 use super::propose::RequestId;
 use super::role::Role;
 use super::session_packets::{Forwarded, validity};
@@ -305,7 +305,7 @@ fn a_session_that_a_learner_does_not_know_is_not_resumed_there() {
     ensemble.stop(leader);
     ensemble.resume(follower, 2, session, 4000);
     for link in links(false) {
-        ensemble.give(follower, Input::Zab(zab::Input::LeaderPacket(link, Packet::Session(validity(session, true)))));
+        ensemble.give(follower, Input::Zab(zab::Input::LeaderPacket(link, Packet::Session(validity(session, true, None)))));
     }
     let outside = &ensemble.nodes[follower].outside;
     assert!(outside.closed.contains(&connection(2)) && !outside.open.contains_key(&connection(2)), "who asks again will know");
@@ -324,7 +324,7 @@ fn u21_a_session_that_moved_under_a_java_leader_waits_for_what_it_asked_elsewher
     let Role::Learning(learning) = &mut ensemble.nodes[to].replica.role else { panic!("it follows") };
     learning.leader_keeps_order = false;
     for link in links(false) {
-        ensemble.give(to, Input::Zab(zab::Input::LeaderPacket(link, Packet::Session(validity(session, true)))));
+        ensemble.give(to, Input::Zab(zab::Input::LeaderPacket(link, Packet::Session(validity(session, true, None)))));
     }
     assert!(!ensemble.nodes[to].outside.open.contains_key(&connection(2)), "what it asked for elsewhere is not decided");
     ensemble.release();
@@ -347,7 +347,7 @@ fn a_multi_of_a_session_that_moved_passes_for_no_other_write() {
     let (now, tree, effects) = (crate::replica::Now::default(), shared.tree.read(), &mut ());
     let step = &mut Step::new(now, &tree, shared, effects);
     let id = RequestId { session, cxid: 1 };
-    LeaderTurn { leading, common: &mut replica.common, step }.propose(id, OpCode::MULTI, &refused, Origin::Server);
+    LeaderTurn { leading, common: &mut replica.common, step }.propose(id, OpCode::MULTI, &refused);
     drop(tree);
     ensemble.request(follower, 1, 1, OpCode::CREATE, create("/new", 0));
     assert!(ensemble.told(follower, 1).is_empty() && ensemble.nodes[follower].outside.closed.contains(&connection(1)));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::ids::{ConnectionId, SessionId, Zxid};
+use crate::proto::txn::Body;
 use crate::session::SessionCell;
 use crate::tree::acl::AclList;
 use crate::tree::apply::Applied;
@@ -18,6 +19,30 @@ pub struct View<'a> {
     pub tree: &'a DataTree,
     /// The watches.
     pub watches: WatchAccess<'a>,
+}
+
+/// Why a connection is closed at a change of leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CloseCause {
+    /// No leader has confirmed its session in time.
+    NoLeader,
+    /// A snapshot or a truncation has replaced the applied state.
+    StateReplaced,
+    /// Its client has connected again.
+    SessionMoved,
+    /// Its session is over, or about to be.
+    SessionEnded,
+    /// The server cannot know whether its session has moved, or whether its writes will be committed.
+    Uncertain,
+    /// This leader has been without its lease for too long.
+    LeaseLapsed,
+    /// Connections are not kept, or this one cannot be: it is in its handshake, or the server stops or doubts its data.
+    NotKept,
+}
+
+impl CloseCause {
+    /// The label of each in metrics, by its number.
+    pub const NAMES: [&str; 7] = ["no_leader", "state_replaced", "session_moved", "session_ended", "uncertain", "lease_lapsed", "not_kept"];
 }
 
 /// Receiver of effects. They come in the order in which clients must see them: an event before every reply that reflects its txn.
@@ -34,7 +59,7 @@ pub trait Effects {
     /// The members of the ensemble change. The replica has done its part. In order with the work for the disk.
     fn configuration_changed(&mut self, change: ConfigurationChange);
 
-    /// The role changed. The replica has done its part.
+    /// The role changed. The replica has done its part. When a role ends, all connections that are not suspended are to be closed.
     fn role_changed(&mut self, change: RoleChange);
 
     /// Work of fast failover. A receiver that turns it on in `zab::Timing` must carry it out.
@@ -51,6 +76,9 @@ pub trait Effects {
 
     /// The batch is applied.
     fn batch_ended(&mut self) {}
+
+    /// A txn of `bytes` was applied that answers no request of this server's clients.
+    fn foreign_txn(&mut self, _body: &Body<'_>, _bytes: usize) {}
 
     /// Counts data written to a znode; 0 bytes for its deletion.
     fn written(&mut self, _path: &str, _data_bytes: usize) {}
@@ -75,6 +103,23 @@ pub trait Effects {
 
     /// Closes a connection without a reply.
     fn close(&mut self, connection: ConnectionId);
+
+    /// A connection waits for the next leader: it executes no request, and the replies and events from now on are not sent. They are dropped
+    /// if it is closed. This and the next come only after [`super::Replica::keep_connections`].
+    fn suspend(&mut self, connection: ConnectionId) {
+        self.close(connection);
+    }
+
+    /// A suspended connection sends what it has held back, and goes on.
+    fn unsuspend(&mut self, _connection: ConnectionId) {}
+
+    /// Closes a connection because of a change of leader. None of its writes will be answered.
+    fn give_up(&mut self, connection: ConnectionId, _cause: CloseCause) {
+        self.close(connection);
+    }
+
+    /// Closes all connections that are not suspended, those in their handshake too.
+    fn close_all(&mut self, _cause: CloseCause) {}
 
     /// A session has expired.
     fn session_expired(&mut self, session: &SessionCell);

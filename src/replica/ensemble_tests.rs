@@ -140,7 +140,8 @@ fn a_member_that_lost_its_leader_writes_nothing_to_its_disk_store() {
         model.batches() > before
     };
     assert!(is_written(replica));
-    replica.role_changed(zab::RoleChange::Looking { reason: zab::Reason::LeaderLost }, Now { monotonic_ms: 0, wall_ms: 0 });
+    let (shared, looking) = (std::sync::Arc::clone(&replica.shared), zab::RoleChange::Looking { reason: zab::Reason::LeaderLost });
+    replica.role_changed(looking, &shared, Now::default(), &mut super::testing::Outside::default());
     assert!(!is_written(replica));
 }
 

@@ -42,8 +42,8 @@ fn session_packet(random: &mut Random, own: SessionId) -> SessionPacket {
             let data = Some(session_packets::touches([(session, random.int()), (own, random.int())].into_iter()));
             SessionPacket { kind: SessionPacketKind::Ping, zxid: Zxid(-1), data, authinfo: None }
         }
-        2 => session_packets::revalidate(session, random.int()),
-        3 => session_packets::validity(session, random.below(2) == 0),
+        2 => session_packets::revalidate(session, random.int(), Some(Zxid(random.int().into()))),
+        3 => session_packets::validity(session, random.below(2) == 0, Some(Zxid(random.int().into()))),
         _ => {
             let kind = [SessionPacketKind::Request, SessionPacketKind::Ping, SessionPacketKind::Revalidate, SessionPacketKind::Sync]
                 [random.below(4) as usize];

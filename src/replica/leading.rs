@@ -1,18 +1,20 @@
 //! Leader of its own clients: proposes their writes, and opens, resumes and expires sessions. A standalone server is one.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use jute::{Decode, Reader};
 
 use super::common::Common;
-use super::effects::{Effects, View};
+use super::effects::{CloseCause, Effects, View};
 use super::input::{Claim, Request};
+use super::kept::Verdict;
 use super::learner_requests::Validation;
 use super::propose::{RequestId, Requester, TxnEncoder};
 use super::session_packets;
-use super::step::{ReplyTo, ReplyWithoutTxn, Step};
+use super::step::{ReplyWithoutTxn, Step};
 use super::syncs::SyncFor;
+use super::unanswered::Awaits;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
@@ -29,18 +31,16 @@ use crate::zab::{self, LinkId, SyncId};
 /// What is done when a txn is applied.
 pub(super) enum Origin {
     /// An own client gets the result of its write.
-    Request(ReplyTo),
+    Request(Request),
     /// An own client gets the reply to a request that has no txn and came after the one of this txn.
-    WithoutTxn(ReplyTo, ReplyWithoutTxn),
-    /// An own client gets its new session.
+    WithoutTxn(Request, ReplyWithoutTxn),
+    /// An own client gets its new or resumed session.
     OpenSession {
         /// The client's connection.
         connection: ConnectionId,
         /// The session.
         session: Arc<SessionCell>,
     },
-    /// Nothing: expiry, removal of containers, and requests of learners.
-    Server,
 }
 
 /// What a leader does when a quorum has confirmed that it leads.
@@ -54,7 +54,9 @@ enum AwaitingQuorum {
     /// Resumes a session of an own client.
     ResumeSession(Claim),
     /// Tells a learner whether a session of one of its clients is alive.
-    ValidateSession { link: LinkId, session: SessionId, timeout_ms: i32 },
+    ValidateSession { link: LinkId, session: SessionId, timeout_ms: i32, kept: Option<Zxid> },
+    /// Lets a kept connection of this server go on.
+    KeptSession { session: SessionId, seen: Zxid },
 }
 
 /// State of a leader. It ends with the role.
@@ -66,6 +68,8 @@ pub(super) struct Leading {
     /// Answers to learners about sessions, in the order of the zxids after which they are sent.
     pub(super) validations: VecDeque<Validation>,
     pending_quorum: BTreeMap<SyncId, AwaitingQuorum>,
+    /// Requests that came when this server could no longer propose. They are for the next leader.
+    too_late: Vec<Request>,
     pub(super) encoder: TxnEncoder,
 }
 
@@ -77,8 +81,22 @@ impl Leading {
             in_flight: VecDeque::new(),
             validations: VecDeque::new(),
             pending_quorum: BTreeMap::new(),
+            too_late: Vec::new(),
             encoder: TxnEncoder::default(),
         }
+    }
+
+    /// Ends the role. Returns the unanswered requests that were handled, those that were not, and the connections that wait for a session.
+    pub(super) fn into_requests(self) -> (Vec<(Request, Awaits)>, Vec<Request>, BTreeSet<ConnectionId>) {
+        let (mut unanswered, mut handshakes) = (Vec::new(), BTreeSet::new());
+        for (_, origin) in self.in_flight {
+            match origin {
+                Origin::Request(request) => unanswered.push((request, Awaits::Txn { is_ephemeral_of_local: false })),
+                Origin::WithoutTxn(request, reply) => unanswered.push((request, Awaits::Turn(reply))),
+                Origin::OpenSession { connection, .. } => drop(handshakes.insert(connection)),
+            }
+        }
+        (unanswered, self.too_late, handshakes)
     }
 
     pub(super) fn pending_sync_count(&self) -> usize {
@@ -96,17 +114,16 @@ impl Leading {
         let mut was_own = false;
         while let Some((due, origin)) = self.in_flight.pop_front_if(|(due, _)| *due <= zxid) {
             match origin {
-                Origin::Request(to) => {
+                Origin::Request(request) => {
                     debug_assert_eq!(due, zxid, "a write is answered with the result of its own txn");
                     was_own = true;
-                    super::apply::answer_write(view, to, applied, effects);
+                    super::apply::answer_write(view, (&request).into(), applied, effects);
                 }
-                Origin::WithoutTxn(to, reply) => effects.reply(view, to.connection, to.xid, &reply.applied()),
+                Origin::WithoutTxn(request, reply) => effects.reply(view, request.connection, request.xid, &reply.applied()),
                 Origin::OpenSession { connection, session } => {
                     debug_assert_eq!(due, zxid, "a session is open when its own txn is applied");
                     effects.session_opened(connection, session);
                 }
-                Origin::Server => {}
             }
         }
         was_own
@@ -126,11 +143,11 @@ impl Leading {
 
     /// Answers the requests without a txn that wait for nothing any more.
     pub(super) fn reply_without_txn(&mut self, step: &mut Step<'_, impl Effects>) {
-        while let Some((due, Origin::WithoutTxn(to, reply))) = self.in_flight.front() {
+        while let Some((due, Origin::WithoutTxn(request, reply))) = self.in_flight.front() {
             if *due > step.tree.last_zxid() {
                 return;
             }
-            step.reply(*to, &reply.applied());
+            step.reply(request.into(), &reply.applied());
             self.in_flight.pop_front();
         }
     }
@@ -158,13 +175,18 @@ impl<E> LeaderTurn<'_, '_, E> {
     }
 
     /// A learner asks whether a session is alive.
-    pub(super) fn confirm_session(&mut self, link: LinkId, session: SessionId, timeout_ms: i32) {
-        self.confirm(AwaitingQuorum::ValidateSession { link, session, timeout_ms });
+    pub(super) fn confirm_session(&mut self, link: LinkId, session: SessionId, timeout_ms: i32, kept: Option<Zxid>) {
+        self.confirm(AwaitingQuorum::ValidateSession { link, session, timeout_ms, kept });
+    }
+
+    /// This server has kept the connection of a session, and has seen the records of moves up to `seen`.
+    pub(super) fn confirm_kept(&mut self, session: SessionId, seen: Zxid) {
+        self.confirm(AwaitingQuorum::KeptSession { session, seen });
     }
 
     /// Answers a request that has no txn when everything proposed so far is applied.
-    pub(super) fn reply_in_order(&mut self, to: ReplyTo, reply: ReplyWithoutTxn) {
-        self.leading.push(self.common.zab.last_logged(), Origin::WithoutTxn(to, reply));
+    pub(super) fn reply_in_order(&mut self, request: &Request, reply: ReplyWithoutTxn) {
+        self.leading.push(self.common.zab.last_logged(), Origin::WithoutTxn(request.clone(), reply));
     }
 }
 
@@ -175,39 +197,39 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         if self.common.is_superseded(&request) {
             return self.step.effects.close(request.connection);
         }
-        // If not, its connection is closed with the role.
-        if self.common.zab.can_propose() {
-            self.lead(&request);
+        if !self.common.zab.can_propose() {
+            self.leading.too_late.push(request);
+        } else if let Some(zxid) = self.lead(&request) {
+            self.leading.push(zxid, Origin::Request(request));
         }
     }
 
-    fn lead(&mut self, request: &Request) {
-        let to = ReplyTo::from(request);
+    /// Returns the zxid of the request's txn, if it has one.
+    fn lead(&mut self, request: &Request) -> Option<Zxid> {
         let is_close = request.op == OpCode::CLOSE_SESSION;
         if !self.common.is_known_here(request.session.id()) || (is_close && self.close_local(request)) {
-            return;
+            return None;
         }
         if !is_close && !request.session.claim(Owner::Here) {
             // The client uses the session through another server by now.
-            return self.step.effects.close(to.connection);
+            self.step.effects.close(request.connection);
+            return None;
         }
         if request.op == OpCode::SYNC {
-            return match SyncRequest::decode(&mut Reader::new(&request.body)) {
-                Ok(sync) => {
-                    self.common.syncs.begin(to, sync.path.map(Into::into));
-                    self.confirm(AwaitingQuorum::Sync(SyncFor::Own(to.connection)));
-                }
-                Err(_) => self.reply_in_order(to, ReplyWithoutTxn::Undecodable),
-            };
+            self.sync(request);
+            return None;
         }
         let write = match decode::decode(request.op, &request.body) {
             Ok(write) => Ok(write),
             // Java gives a malformed multi a zxid of its own, and no other malformed write.
             Err(error) if request.op == OpCode::MULTI && error != WriteError::NullAcl => Err(ErrorCode::MARSHALLING_ERROR),
-            Err(_) => return self.reply_in_order(to, ReplyWithoutTxn::Undecodable),
+            Err(_) => {
+                self.reply_in_order(request, ReplyWithoutTxn::Undecodable);
+                return None;
+            }
         };
         if is_close && request.session.is_closing() && self.common.sessions.get(request.session.id()).is_none() {
-            return;
+            return None;
         }
         let checked = match write {
             Ok(_) if request.session.is_closing() && !is_close => Err(ErrorCode::SESSION_EXPIRED),
@@ -216,32 +238,49 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         if is_close {
             request.session.set_closing();
         }
-        self.propose_request(request, checked);
+        self.propose_request(request, checked)
     }
 
-    fn propose_request(&mut self, request: &Request, checked: Result<Write<'_>, ErrorCode>) {
+    fn sync(&mut self, request: &Request) {
+        match SyncRequest::decode(&mut Reader::new(&request.body)) {
+            Ok(sync) => {
+                self.common.syncs.begin(request, sync.path.map(Into::into));
+                self.confirm(AwaitingQuorum::Sync(SyncFor::Own(request.connection)));
+            }
+            Err(_) => self.reply_in_order(request, ReplyWithoutTxn::Undecodable),
+        }
+    }
+
+    fn propose_request(&mut self, request: &Request, checked: Result<Write<'_>, ErrorCode>) -> Option<Zxid> {
         let id = RequestId { session: request.session.id(), cxid: request.xid };
         if let Ok(write) = &checked {
             self.upgrade_for(write, id.session);
             if !self.common.zab.can_propose() {
-                // That was the last txn of the epoch. The connection is closed with the role.
-                return;
+                // That was the last txn of the epoch.
+                self.leading.too_late.push(request.clone());
+                return None;
             }
         }
-        let origin = Origin::Request(request.into());
+        let zxid = self.common.zab.next_zxid();
         let requester = Requester { identities: &request.identities, request_bytes: request.body.len() };
         match checked {
-            Ok(write) => self.propose_write(id, requester, write, origin),
-            Err(error) => self.propose_error(id, error, origin),
+            Ok(write) => self.propose_write(id, requester, write),
+            Err(error) => self.propose_error(id, error),
         }
+        Some(zxid)
     }
 
     /// A quorum has confirmed that this server leads, and everything that was proposed before is applied.
-    pub(super) fn confirmed(&mut self, sync: SyncId) {
+    pub(super) fn confirmed(&mut self, sync: SyncId, verdicts: &mut Vec<(SessionId, Verdict)>) {
         match self.leading.pending_quorum.remove(&sync) {
             Some(AwaitingQuorum::OpenSession { connection, timeout_ms }) => self.open_local(connection, timeout_ms),
             Some(AwaitingQuorum::ResumeSession(claim)) => self.resume_confirmed(&claim),
-            Some(AwaitingQuorum::ValidateSession { link, session, timeout_ms }) => self.validate_session(link, session, timeout_ms),
+            Some(AwaitingQuorum::ValidateSession { link, session, timeout_ms, kept }) => {
+                self.validate_session(link, session, timeout_ms, kept)
+            }
+            Some(AwaitingQuorum::KeptSession { session, seen }) => {
+                verdicts.push((session, self.claim_kept(session, seen, Owner::Here).then_some(()).ok_or(CloseCause::SessionEnded)));
+            }
             Some(AwaitingQuorum::Sync(SyncFor::Learner(link))) => {
                 self.common.handle_zab(zab::Input::ToLearner(link, session_packets::synced()), self.step.now);
             }
@@ -270,7 +309,8 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         session.set_owner(Owner::Here);
         sessions.bind(id, Some(connection));
         let body = Body::CreateSession(records::CreateSessionTxn { time_out: timeout_ms });
-        self.propose(RequestId::of_server(id), OpCode::CREATE_SESSION, &body, Origin::OpenSession { connection, session });
+        self.leading.push(self.common.zab.next_zxid(), Origin::OpenSession { connection, session });
+        self.propose(RequestId::of_server(id), OpCode::CREATE_SESSION, &body);
     }
 
     fn open_local(&mut self, connection: ConnectionId, timeout_ms: i32) {
@@ -306,7 +346,12 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
                 cell.set_owner(Owner::Here);
                 sessions.resume(claim.session, claim.timeout_ms, self.step.now.monotonic_ms);
                 sessions.bind(claim.session, Some(claim.connection));
-                self.step.effects.session_opened(claim.connection, cell);
+                let record = self.record_move(claim.session);
+                self.common.sessions.resumed_at(claim.session, record);
+                match record {
+                    Some(zxid) => self.leading.push(zxid, Origin::OpenSession { connection: claim.connection, session: cell }),
+                    None => self.step.effects.session_opened(claim.connection, cell),
+                }
             }
             None => self.step.effects.session_refused(claim.connection),
         }

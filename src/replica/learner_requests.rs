@@ -4,7 +4,7 @@ use jute::{Decode, Reader};
 
 use super::common::Common;
 use super::input::Now;
-use super::leading::{LeaderTurn, Leading, Origin};
+use super::leading::{LeaderTurn, Leading};
 use super::propose::Requester;
 use super::session_packets::{self, Forwarded};
 use crate::ids::{SessionId, Zxid};
@@ -23,15 +23,17 @@ pub(super) struct Validation {
     link: LinkId,
     session: SessionId,
     is_valid: bool,
+    /// The txn that records the move.
+    record: Option<Zxid>,
 }
 
 impl Leading {
     /// Sends the answers that are due. Every commit that learners were told of is applied: one of them may be the end of a session, and an
     /// answer comes after them all.
     pub(super) fn send_validations(&mut self, applied: Zxid, common: &mut Common, now: Now) {
-        while let Some(Validation { link, session, is_valid, .. }) = self.validations.pop_front_if(|next| next.after <= applied) {
+        while let Some(Validation { link, session, is_valid, record, .. }) = self.validations.pop_front_if(|next| next.after <= applied) {
             let is_valid = is_valid && common.sessions.get(session).is_some();
-            common.handle_zab(zab::Input::ToLearner(link, session_packets::validity(session, is_valid)), now);
+            common.handle_zab(zab::Input::ToLearner(link, session_packets::validity(session, is_valid, record)), now);
         }
     }
 }
@@ -47,7 +49,7 @@ impl<E> LeaderTurn<'_, '_, E> {
             SessionPacketKind::Ping => self.touch_sessions(link, packet),
             SessionPacketKind::Revalidate => {
                 if let Some((session, timeout_ms)) = session_packets::read_touches(packet).next() {
-                    self.confirm_session(link, session, timeout_ms);
+                    self.confirm_session(link, session, timeout_ms, session_packets::read_zxid(packet));
                 }
             }
             SessionPacketKind::Sync => {}
@@ -69,20 +71,24 @@ impl<E> LeaderTurn<'_, '_, E> {
     /// A client came to a learner with a session: if the session is alive, it belongs to that learner from now on.
     ///
     /// The answer is sent after the commits of everything proposed so far. The learner matches those with its clients' writes by session and
-    /// cxid, and a client may have begun to count anew.
-    pub(super) fn validate_session(&mut self, link: LinkId, session: SessionId, timeout_ms: i32) {
+    /// cxid, and a client may have begun to count anew. `kept`: see [`session_packets::revalidate`].
+    pub(super) fn validate_session(&mut self, link: LinkId, session: SessionId, timeout_ms: i32, kept: Option<Zxid>) {
         if !self.common.zab.can_propose() {
             // The leadership ended in the same turn, and with it the link.
             return;
         }
-        let cell = self.common.sessions.get(session).filter(|cell| !cell.is_closing());
-        let is_valid = cell.is_some();
-        if let Some(cell) = cell {
-            cell.set_owner(Owner::Learner(link.0));
-            self.common.sessions.resume(session, timeout_ms, self.step.now.monotonic_ms);
-        }
+        let owner = Owner::Learner(link.0);
+        let (is_valid, record) = match (kept, self.common.sessions.get(session).filter(|cell| !cell.is_closing())) {
+            (Some(seen), _) => (self.claim_kept(session, seen, owner), None),
+            (None, Some(cell)) => {
+                cell.set_owner(owner);
+                self.common.sessions.resume(session, timeout_ms, self.step.now.monotonic_ms);
+                (true, self.record_move(session))
+            }
+            (None, None) => (false, None),
+        };
         let after = self.common.zab.last_logged();
-        self.leading.validations.push_back(Validation { after, link, session, is_valid });
+        self.leading.validations.push_back(Validation { after, link, session, is_valid, record });
     }
 
     fn forwarded(&mut self, link: LinkId, packet: &SessionPacket) {
@@ -97,7 +103,7 @@ impl<E> LeaderTurn<'_, '_, E> {
                 if let Some(cell) = self.common.sessions.get(request.session) {
                     cell.set_closing();
                 }
-                self.propose_write(request.id(), Requester::SERVER, Write::CloseSession, Origin::Server);
+                self.propose_write(request.id(), Requester::SERVER, Write::CloseSession);
             }
             _ => self.write(link, &request, packet),
         }
@@ -106,7 +112,7 @@ impl<E> LeaderTurn<'_, '_, E> {
     /// Opens a session whose id the learner has chosen.
     fn create_session(&mut self, link: LinkId, request: &Forwarded) {
         let Ok(create) = records::CreateSessionTxn::decode(&mut Reader::new(&request.body)) else {
-            return self.propose_error(request.id(), ErrorCode::MARSHALLING_ERROR, Origin::Server);
+            return self.propose_error(request.id(), ErrorCode::MARSHALLING_ERROR);
         };
         let (id, sessions, now_ms) = (request.session, &mut self.common.sessions, self.step.now.monotonic_ms);
         if sessions.get(id).is_none() {
@@ -116,7 +122,7 @@ impl<E> LeaderTurn<'_, '_, E> {
             cell.set_owner(Owner::Learner(link.0));
         }
         sessions.resume(id, create.time_out, now_ms);
-        self.propose(request.id(), OpCode::CREATE_SESSION, &Body::CreateSession(create), Origin::Server);
+        self.propose(request.id(), OpCode::CREATE_SESSION, &Body::CreateSession(create));
     }
 
     fn write(&mut self, link: LinkId, request: &Forwarded, packet: &SessionPacket) {
@@ -130,9 +136,9 @@ impl<E> LeaderTurn<'_, '_, E> {
             Ok(write) => {
                 let identities = self.common.last_client.identities(packet);
                 let requester = Requester { identities: &identities, request_bytes: request.body.len() };
-                self.propose_write(request.id(), requester, write, Origin::Server);
+                self.propose_write(request.id(), requester, write);
             }
-            Err(error) => self.propose_error(request.id(), error, Origin::Server),
+            Err(error) => self.propose_error(request.id(), error),
         }
     }
 

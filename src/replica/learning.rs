@@ -1,21 +1,21 @@
-//! Follower or observer with own clients: their writes are forwarded to the leader, and answered when the commit arrives, matched by session
-//! and cxid as Java does (`CommitProcessor`).
+//! Follower or observer with own clients: their writes are forwarded to the leader, and answered when the commit arrives.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use jute::{Decode, Encode, Reader};
 
-use super::apply::answer_write;
 use super::common::Common;
-use super::effects::{Effects, View};
+use super::effects::{CloseCause, Effects, View};
 use super::input::{Claim, Request};
-use super::local_sessions;
+use super::kept::Verdict;
+use super::moves::CLAIM_CXID;
 use super::relay::{PendingValidations, SessionRoutes, ValidationFor};
 use super::session_packets::{self, Forwarded};
-use super::step::{ReplyTo, ReplyWithoutTxn, Step};
+use super::step::{ReplyWithoutTxn, Step};
 use super::syncs::SyncFor;
-use crate::ids::{ConnectionId, SessionId};
+use super::unanswered::{Awaits, Unanswered};
+use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client::SyncRequest;
 use crate::proto::txn::TxnHeader;
@@ -24,25 +24,20 @@ use crate::session::SessionCell;
 use crate::tree::apply::Applied;
 use crate::zab::{LinkId, NetworkOp, Packet, SessionPacket, SessionPacketKind, answer_ping};
 
-/// An unanswered request of an own client.
-enum Unanswered {
-    /// The leader has it. `is_ephemeral_of_local`: it may create ephemerals for a session that stays local, which the leader will refuse.
-    Forwarded { to: ReplyTo, op: OpCode, is_ephemeral_of_local: bool },
-    /// It has no txn, and is answered after the request before it.
-    WithoutTxn(ReplyTo, ReplyWithoutTxn),
-}
-
 /// State of a learner. It ends with the role.
 #[derive(Default)]
 pub(super) struct Learning {
-    unanswered: BTreeMap<SessionId, VecDeque<Unanswered>>,
+    pub(super) unanswered: Unanswered,
     opening: BTreeMap<SessionId, (ConnectionId, Arc<SessionCell>)>,
     pub(super) validations: PendingValidations,
     pub(super) routes: SessionRoutes,
     /// The leader answers syncs in their order, without naming them.
     pub(super) syncs: VecDeque<SyncFor>,
-    /// Clients whose session is alive, and is resumed when a sync for their connection is answered; with its timeout in ms.
-    resuming: BTreeMap<ConnectionId, (SessionId, i32)>,
+    /// Clients whose session is alive, and is resumed when a sync for their connection is answered; with its timeout in ms, and the
+    /// record of the move.
+    resuming: BTreeMap<ConnectionId, (SessionId, i32, Option<Zxid>)>,
+    /// Sessions of kept connections that were claimed by a write.
+    pub(super) claimed: BTreeSet<SessionId>,
     /// Whether the leader answers a REVALIDATE after the commits of everything that was proposed before. A Java leader answers at once.
     pub(super) leader_keeps_order: bool,
     /// Sessions that were active since the last PING, and have no connection here any more or never had one.
@@ -68,19 +63,6 @@ impl Learning {
         self.active.insert(session, timeout_ms);
     }
 
-    fn push(&mut self, session: SessionId, request: Unanswered) {
-        self.unanswered.entry(session).or_default().push_back(request);
-    }
-
-    fn pop_if(&mut self, session: SessionId, is_due: impl FnOnce(&Unanswered) -> bool) -> Option<Unanswered> {
-        let queue = self.unanswered.get_mut(&session)?;
-        let request = queue.pop_front_if(|request| is_due(request));
-        if queue.is_empty() {
-            self.unanswered.remove(&session);
-        }
-        request
-    }
-
     /// Answers the own client whose request became the txn that was just applied, and its requests without a txn. True when there was one.
     pub(super) fn answer(&mut self, header: &TxnHeader, applied: &Applied<'_>, view: &mut View<'_>, effects: &mut impl Effects) -> bool {
         let session = SessionId(header.client_id);
@@ -90,24 +72,8 @@ impl Learning {
             }
             return false;
         }
-        let is_this = |request: &Unanswered| matches!(request, Unanswered::Forwarded { to, op, .. } if to.xid == header.cxid && may_answer(header, *op));
-        let Some(Unanswered::Forwarded { to, is_ephemeral_of_local, .. }) = self.pop_if(session, is_this) else { return false };
-        if is_ephemeral_of_local {
-            answer_write(view, to, &local_sessions::refused(applied), effects);
-        } else {
-            answer_write(view, to, applied, effects);
-        }
-        while let Some(Unanswered::WithoutTxn(to, reply)) = self.pop_if(session, |request| matches!(request, Unanswered::WithoutTxn(..))) {
-            effects.reply(view, to.connection, to.xid, &reply.applied());
-        }
-        true
+        self.unanswered.answer(header, applied, view, effects)
     }
-}
-
-/// Whether a txn may be the result of a request of this kind. A closeSession that no client asked for has cxid 0, and so may the first request
-/// of a client.
-fn may_answer(header: &TxnHeader, op: OpCode) -> bool {
-    OpCode(header.type_) != OpCode::CLOSE_SESSION || op == OpCode::CLOSE_SESSION
 }
 
 /// A learner while it handles an input.
@@ -124,52 +90,53 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
         if self.common.is_superseded(&request) {
             self.step.effects.close(request.connection);
         } else if self.common.is_known_here(request.session.id()) {
-            self.forward(&request);
+            self.forward(request);
         }
     }
 
     /// Forwards a request. What cannot be decoded is refused here: a Java leader must not get it (U6).
-    fn forward(&mut self, request: &Request) {
-        let (session, to) = (request.session.id(), ReplyTo::from(request));
+    fn forward(&mut self, request: Request) {
+        let (session, now) = (request.session.id(), self.step.now);
         if request.op == OpCode::CLOSE_SESSION && self.common.local_sessions.end(session) {
-            return self.reply_in_order(session, to, ReplyWithoutTxn::Closed);
+            return self.reply_in_order(request, ReplyWithoutTxn::Closed);
         }
         // A ZooKeeper leader drops the link over a larger one.
         if !self.common.may_be_read(session, request.body.len()) {
-            return self.reply_in_order(session, to, ReplyWithoutTxn::Undecodable);
+            return self.reply_in_order(request, ReplyWithoutTxn::Undecodable);
         }
-        if request.op == OpCode::SYNC {
-            let Ok(sync) = SyncRequest::decode(&mut Reader::new(&request.body)) else {
-                return self.reply_in_order(session, to, ReplyWithoutTxn::Undecodable);
-            };
-            self.learning.syncs.push_back(SyncFor::Own(to.connection));
-            self.common.syncs.begin(to, sync.path.map(Into::into));
-        } else {
-            let Ok(write) = decode::decode(request.op, &request.body) else {
-                return self.reply_in_order(session, to, ReplyWithoutTxn::Undecodable);
-            };
-            let mut is_ephemeral_of_local = self.common.is_ephemeral_of_local(session, &write);
-            if is_ephemeral_of_local && let Some(cell) = self.common.upgrade(session, self.step.now) {
-                self.common.forward(&Forwarded::create_session(session, cell.created_timeout_ms()), self.step.now);
-                is_ephemeral_of_local = false;
-            }
-            self.learning.push(session, Unanswered::Forwarded { to, op: request.op, is_ephemeral_of_local });
-        }
+        let Ok(awaits) = self.prepare(&request) else { return self.reply_in_order(request, ReplyWithoutTxn::Undecodable) };
         if request.op == OpCode::CLOSE_SESSION {
             request.session.set_closing();
         }
         let forwarded = Forwarded { session, cxid: request.xid, op: request.op, body: request.body.clone() };
         let authinfo = self.common.last_client.authinfo(&request.identities);
-        self.common.tell_leader(forwarded.packet(authinfo), self.step.now);
+        self.common.tell_leader(forwarded.packet(authinfo), now);
+        if let Some(awaits) = awaits {
+            self.learning.unanswered.push(request, awaits, self.step);
+        }
+    }
+
+    /// Begins a sync, or upgrades the session for a write that needs it. Returns what a write waits for.
+    fn prepare(&mut self, request: &Request) -> Result<Option<Awaits>, ()> {
+        let session = request.session.id();
+        if request.op == OpCode::SYNC {
+            let sync = SyncRequest::decode(&mut Reader::new(&request.body)).map_err(drop)?;
+            self.learning.syncs.push_back(SyncFor::Own(request.connection));
+            self.common.syncs.begin(request, sync.path.map(Into::into));
+            return Ok(None);
+        }
+        let write = decode::decode(request.op, &request.body).map_err(drop)?;
+        let mut is_ephemeral_of_local = self.common.is_ephemeral_of_local(session, &write);
+        if is_ephemeral_of_local && let Some(cell) = self.common.upgrade(session, self.step.now) {
+            self.common.forward(&Forwarded::create_session(session, cell.created_timeout_ms()), self.step.now);
+            is_ephemeral_of_local = false;
+        }
+        Ok(Some(Awaits::Txn { is_ephemeral_of_local }))
     }
 
     /// Answers a request that has no txn after the earlier ones of its session.
-    fn reply_in_order(&mut self, session: SessionId, to: ReplyTo, reply: ReplyWithoutTxn) {
-        if self.learning.unanswered.contains_key(&session) {
-            self.learning.push(session, Unanswered::WithoutTxn(to, reply));
-        } else {
-            self.step.reply(to, &reply.applied());
-        }
+    fn reply_in_order(&mut self, request: Request, reply: ReplyWithoutTxn) {
+        self.learning.unanswered.push(request, Awaits::Turn(reply), self.step);
     }
 
     /// A client without a session. The id is chosen here, the leader proposes it.
@@ -193,14 +160,26 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
         for older in self.learning.validations.push_own(claim.session, claim.connection, claim.timeout_ms) {
             self.step.effects.close(older);
         }
-        self.common.tell_leader(session_packets::revalidate(claim.session, claim.timeout_ms), self.step.now);
+        self.common.tell_leader(session_packets::revalidate(claim.session, claim.timeout_ms, None), self.step.now);
+    }
+
+    /// Asks a leader that records moves about a kept connection. This server has seen the records up to `seen`.
+    pub(super) fn revalidate_kept(&mut self, session: SessionId, seen: Zxid) {
+        self.learning.validations.push(session, ValidationFor::Kept);
+        self.common.tell_leader(session_packets::revalidate(session, 0, Some(seen)), self.step.now);
+    }
+
+    /// Asks any other leader. Its REVALIDATE would take the session from a newer connection; a write takes it only if no server has it.
+    pub(super) fn claim_by_write(&mut self, session: SessionId) {
+        self.learning.claimed.insert(session);
+        self.common.forward(&Forwarded::failing(session, CLAIM_CXID), self.step.now);
     }
 
     /// A session packet of the leader.
-    pub(super) fn leader_packet(&mut self, packet: &SessionPacket) {
+    pub(super) fn leader_packet(&mut self, packet: &SessionPacket, verdicts: &mut Vec<(SessionId, Verdict)>) {
         match packet.kind {
             SessionPacketKind::Ping => self.answer_ping(packet),
-            SessionPacketKind::Revalidate => self.revalidated(packet),
+            SessionPacketKind::Revalidate => self.revalidated(packet, verdicts),
             SessionPacketKind::Sync => match self.learning.syncs.pop_front() {
                 Some(SyncFor::Own(connection)) => self.synced(connection),
                 Some(SyncFor::Learner(link)) => self.tell_observer(link, session_packets::synced()),
@@ -211,8 +190,8 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
     }
 
     fn synced(&mut self, connection: ConnectionId) {
-        if let Some((session, timeout_ms)) = self.learning.resuming.remove(&connection) {
-            return self.resume(connection, session, timeout_ms);
+        if let Some((session, timeout_ms, record)) = self.learning.resuming.remove(&connection) {
+            return self.resume(connection, session, timeout_ms, record);
         }
         for request in self.common.syncs.answer(connection, self.step) {
             self.request(request);
@@ -236,27 +215,34 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
     }
 
     /// The leader says whether a session is alive.
-    fn revalidated(&mut self, packet: &SessionPacket) {
+    fn revalidated(&mut self, packet: &SessionPacket, verdicts: &mut Vec<(SessionId, Verdict)>) {
         let Some((session, is_valid)) = session_packets::read_validity(packet) else { return };
+        let record = session_packets::read_zxid(packet);
         let (connection, timeout_ms) = match self.learning.validations.pop(session) {
             Some(ValidationFor::Own(Some(connection), timeout_ms)) => (connection, timeout_ms),
-            Some(ValidationFor::Observer(link)) => return self.revalidated_for(link, session, is_valid),
+            Some(ValidationFor::Kept) => {
+                if is_valid {
+                    self.learning.routes.moved(session, None);
+                }
+                return verdicts.push((session, is_valid.then_some(()).ok_or(CloseCause::SessionEnded)));
+            }
+            Some(ValidationFor::Observer(link)) => return self.revalidated_for(link, session, is_valid, record),
             Some(ValidationFor::Own(None, _)) | None => return,
         };
         if !is_valid {
             self.step.effects.session_refused(connection);
         } else if self.learning.leader_keeps_order {
-            self.resume(connection, session, timeout_ms);
+            self.resume(connection, session, timeout_ms, record);
         } else {
             // Writes that the client sent elsewhere may be committed later, and would be taken for those that it sends here.
-            self.learning.resuming.insert(connection, (session, timeout_ms));
+            self.learning.resuming.insert(connection, (session, timeout_ms, record));
             self.learning.syncs.push_back(SyncFor::Own(connection));
             let body = SyncRequest { path: Some("/".into()) }.to_vec().into();
             self.common.forward(&Forwarded { session, cxid: 0, op: OpCode::SYNC, body }, self.step.now);
         }
     }
 
-    fn resume(&mut self, connection: ConnectionId, session: SessionId, timeout_ms: i32) {
+    fn resume(&mut self, connection: ConnectionId, session: SessionId, timeout_ms: i32, record: Option<Zxid>) {
         let sessions = &mut self.common.sessions;
         let Some(cell) = sessions.get(session).map(Arc::clone) else {
             // The answer of a Java leader may arrive before the createSession or after the closeSession. The client tries again.
@@ -264,6 +250,7 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
         };
         self.learning.routes.moved(session, None);
         sessions.resume(session, timeout_ms, self.step.now.monotonic_ms);
+        sessions.resumed_at(session, record);
         if let Some(older) = sessions.bind(session, Some(connection)) {
             self.step.effects.close(older);
         }
@@ -271,14 +258,14 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
     }
 
     /// An observer's client resumes a session. If it is alive, its connection here is an old one.
-    fn revalidated_for(&mut self, link: LinkId, session: SessionId, is_valid: bool) {
+    fn revalidated_for(&mut self, link: LinkId, session: SessionId, is_valid: bool, record: Option<Zxid>) {
         if is_valid {
             self.learning.routes.moved(session, Some(link));
             if let Some(old) = self.common.sessions.bind(session, None) {
                 self.step.effects.close(old);
             }
         }
-        self.tell_observer(link, session_packets::validity(session, is_valid));
+        self.tell_observer(link, session_packets::validity(session, is_valid, record));
     }
 
     /// Passes an answer of the leader on, in its place between the commits: a Java observer relies on that.

@@ -2,14 +2,14 @@
 //!
 //! A local session writes and watches like any other, but may not own ephemerals. Where sessions may be upgraded, the first create of an
 //! ephemeral makes it a session of the ensemble first: same id, same timeout, and the create follows (`QuorumZooKeeperServer`,
-//! `UpgradeableSessionTracker`). All local sessions end with the role of their server.
+//! `UpgradeableSessionTracker`). A local session ends with the role of its server, unless its connection is kept.
 
 use std::sync::Arc;
 
 use super::common::Common;
 use super::effects::Effects;
 use super::input::{Claim, Now, Request};
-use super::leading::{LeaderTurn, Origin};
+use super::leading::LeaderTurn;
 use super::propose::RequestId;
 use super::step::{ReplyWithoutTxn, Step};
 use crate::ids::{ConnectionId, SessionId};
@@ -69,10 +69,11 @@ impl LocalSessionTable {
         true
     }
 
-    /// Ends all sessions, with the role of this server.
-    pub(super) fn end_all(&mut self) {
-        self.table.cells().for_each(|cell| cell.set_closing());
-        self.table.clear();
+    /// Ends the sessions with the role of this server.
+    pub(super) fn end_all_but(&mut self, is_kept: impl Fn(SessionId) -> bool) {
+        for session in self.table.cells().map(|cell| cell.id()).filter(|&session| !is_kept(session)).collect::<Vec<_>>() {
+            self.end(session);
+        }
     }
 
     /// The connection of a session is gone; false if it is not a local one.
@@ -187,7 +188,7 @@ impl<E> LeaderTurn<'_, '_, E> {
     pub(super) fn close_local(&mut self, request: &Request) -> bool {
         let is_local = self.common.local_sessions.end(request.session.id());
         if is_local {
-            self.reply_in_order(request.into(), ReplyWithoutTxn::Closed);
+            self.reply_in_order(request, ReplyWithoutTxn::Closed);
         }
         is_local
     }
@@ -198,7 +199,7 @@ impl<E> LeaderTurn<'_, '_, E> {
             && let Some(cell) = self.common.upgrade(session, self.step.now)
         {
             let body = Body::CreateSession(records::CreateSessionTxn { time_out: cell.created_timeout_ms() });
-            self.propose(RequestId::of_server(session), OpCode::CREATE_SESSION, &body, Origin::Server);
+            self.propose(RequestId::of_server(session), OpCode::CREATE_SESSION, &body);
         }
     }
 }

@@ -4,7 +4,8 @@
 //!
 //! [`Replica::handle`] (`turn.rs`) dispatches each input to the role of the server: a leader (`leading.rs`, and `learner_requests.rs` for its
 //! learners), a learner (`learning.rs`, and `relay.rs` for observers behind a follower), or a server in read-only mode (`read_only.rs`). The
-//! state of a role ends with it; `common.rs` has the state of all roles. `step.rs` is the context of an input.
+//! state of a role ends with it, but for the connections of `kept.rs`; `common.rs` has the state of all roles.
+//! `step.rs` is the context of an input.
 
 mod apply;
 mod check_proposal;
@@ -14,10 +15,12 @@ mod digest_check;
 mod effects;
 mod input;
 mod isolation;
+mod kept;
 mod leading;
 mod learner_requests;
 mod learning;
 mod local_sessions;
+mod moves;
 mod propose;
 mod read_only;
 mod reconfig;
@@ -31,6 +34,7 @@ mod shared;
 mod step;
 mod syncs;
 mod turn;
+mod unanswered;
 
 #[cfg(test)]
 mod defect_tests;
@@ -38,6 +42,8 @@ mod defect_tests;
 mod ensemble_tests;
 #[cfg(test)]
 mod hostile_tests;
+#[cfg(test)]
+mod kept_tests;
 #[cfg(test)]
 mod local_session_tests;
 #[cfg(test)]
@@ -48,7 +54,7 @@ mod size_limit_tests;
 mod testing;
 
 pub use configuration::{READER, configuration};
-pub use effects::{Effects, View};
+pub use effects::{CloseCause, Effects, View};
 pub use input::{Input, Now, Request};
 pub use local_sessions::LocalSessions;
 pub use replica::{Replica, ReplicaSettings};

@@ -205,7 +205,7 @@ fn askers_are_answered_in_their_order() {
     let answered: Vec<_> = std::iter::from_fn(|| validations.pop(SessionId(1)))
         .map(|asker| match asker {
             super::relay::ValidationFor::Own(connection, timeout_ms) => (connection, timeout_ms),
-            super::relay::ValidationFor::Observer(_) => unreachable!("no observer asked"),
+            _ => unreachable!("only clients asked"),
         })
         .collect();
     assert_eq!(answered, [(None, 10), (None, 20), (Some(own(3)), 30)]);

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::common::Common;
-use super::leading::{LeaderTurn, Origin};
+use super::leading::LeaderTurn;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
@@ -115,9 +115,9 @@ impl<E> LeaderTurn<'_, '_, E> {
     }
 
     /// Proposes a write, or its failure.
-    pub(super) fn propose_write(&mut self, id: RequestId, requester: Requester<'_>, write: Write<'_>, origin: Origin) {
+    pub(super) fn propose_write(&mut self, id: RequestId, requester: Requester<'_>, write: Write<'_>) {
         if !self.common.may_be_read(id.session, requester.request_bytes) {
-            return self.propose_error(id, ErrorCode::MARSHALLING_ERROR, origin);
+            return self.propose_error(id, ErrorCode::MARSHALLING_ERROR);
         }
         let (before, is_close) = (self.leading.overlay.mark(), matches!(write, Write::CloseSession));
         let prepared = match &write {
@@ -130,42 +130,42 @@ impl<E> LeaderTurn<'_, '_, E> {
             Ok(prepared) => prepared,
             Err(error) => {
                 self.assert_nothing_pending();
-                return self.propose_error(id, error, origin);
+                return self.propose_error(id, error);
             }
         };
         let payload = self.encode(id, kind, &body, self.next_digest());
-        let Err(limit) = self.common.check_size(payload.len(), |sizes| sizes.txn) else { return self.propose_payload(payload, origin) };
+        let Err(limit) = self.common.check_size(payload.len(), |sizes| sizes.txn) else { return self.propose_payload(payload) };
         tracing::warn!(session = %id.session, bytes = payload.len(), limit, "a txn is not proposed: {TOO_LARGE}");
         if is_close {
             // The session has more ephemerals than may be listed, from a time with a higher limit. Without a list each server deletes those
             // that it knows. No digest may follow: ZooKeeper's servers would take it for the list.
             let payload = self.encode(id, kind, &Body::CloseSession(None), None);
-            self.propose_payload(payload, origin);
+            self.propose_payload(payload);
         } else {
             self.leading.overlay.take_back(before);
             self.assert_nothing_pending();
-            self.propose_error(id, ErrorCode::MARSHALLING_ERROR, origin);
+            self.propose_error(id, ErrorCode::MARSHALLING_ERROR);
         }
     }
 
     /// Proposes the end of a session, if this server still can.
     pub(super) fn propose_close(&mut self, session: SessionId) {
         if self.common.zab.can_propose() {
-            self.propose_write(RequestId::of_server(session), Requester::SERVER, Write::CloseSession, Origin::Server);
+            self.propose_write(RequestId::of_server(session), Requester::SERVER, Write::CloseSession);
         }
     }
 
     /// Proposes a failure. It has a txn as well: it takes a zxid, and is answered in its turn.
-    pub(super) fn propose_error(&mut self, id: RequestId, error: ErrorCode, origin: Origin) {
+    pub(super) fn propose_error(&mut self, id: RequestId, error: ErrorCode) {
         let body = Body::Error(records::ErrorTxn { err: error.0 });
         let payload = self.encode(id, OpCode::ERROR, &body, None);
-        self.propose_payload(payload, origin);
+        self.propose_payload(payload);
     }
 
     /// Proposes a txn whose changes are in the overlay.
-    pub(super) fn propose(&mut self, id: RequestId, kind: OpCode, body: &Body<'_>, origin: Origin) {
+    pub(super) fn propose(&mut self, id: RequestId, kind: OpCode, body: &Body<'_>) {
         let payload = self.encode(id, kind, body, self.next_digest());
-        self.propose_payload(payload, origin);
+        self.propose_payload(payload);
     }
 
     /// The digest that the tree will have when everything pending is applied.
@@ -181,12 +181,8 @@ impl<E> LeaderTurn<'_, '_, E> {
         self.leading.encoder.encode(&header, body, digest)
     }
 
-    fn propose_payload(&mut self, payload: Bytes, origin: Origin) {
-        let zxid = self.common.zab.next_zxid();
+    fn propose_payload(&mut self, payload: Bytes) {
         self.common.zab.propose(payload, &mut self.common.outputs);
-        if !matches!(origin, Origin::Server) {
-            self.leading.push(zxid, origin);
-        }
     }
 
     /// Removes a container or TTL znode, unless it was changed since the sweep saw it: then the next sweep checks it again.
@@ -195,7 +191,7 @@ impl<E> LeaderTurn<'_, '_, E> {
             return;
         }
         match self.prepare(SessionId::NONE, Requester::SERVER).delete_container(path, seen) {
-            Ok((kind, body)) => self.propose(RequestId::of_server(SessionId::NONE), kind, &body, Origin::Server),
+            Ok((kind, body)) => self.propose(RequestId::of_server(SessionId::NONE), kind, &body),
             Err(_) => self.assert_nothing_pending(),
         }
     }

@@ -28,7 +28,7 @@ impl Replica {
     /// would take missing znodes for deleted ones.
     pub(super) fn read_only_at_ms(&self) -> Option<i64> {
         let Role::Idle { looking_since_ms: Some(since_ms) } = self.role else { return None };
-        let delay_ms = self.common.settings.read_only_delay_ms.filter(|_| self.common.zab.has_state());
+        let delay_ms = self.common.settings.read_only_delay_ms.filter(|_| self.common.zab.has_state() && self.kept.is_empty());
         delay_ms.map(|delay_ms| since_ms + delay_ms)
     }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use jute::{Decode, Encode, Reader};
+use jute::{Decode, Reader};
 
 use super::effects::Effects;
 use super::learning::LearnerTurn;
@@ -14,7 +14,6 @@ use super::session_packets::{self, Forwarded};
 use super::syncs::SyncFor;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::proto::op_code::{OpCode, OpKind};
-use crate::proto::records::client::DeleteRequest;
 use crate::proto::records::txn::CreateSessionTxn;
 use crate::request::decode;
 use crate::zab::{AuthInfo, LinkId, SessionPacket, SessionPacketKind};
@@ -23,6 +22,8 @@ use crate::zab::{AuthInfo, LinkId, SessionPacket, SessionPacketKind};
 pub(super) enum ValidationFor {
     /// An own client, with its timeout in ms; `None` after another connection has resumed the same session.
     Own(Option<ConnectionId>, i32),
+    /// A kept connection.
+    Kept,
     /// An observer.
     Observer(LinkId),
 }
@@ -41,8 +42,9 @@ impl PendingValidations {
         older
     }
 
-    fn push_observer(&mut self, session: SessionId, link: LinkId) {
-        self.0.entry(session).or_default().push_back(ValidationFor::Observer(link));
+    /// Another question.
+    pub(super) fn push(&mut self, session: SessionId, receiver: ValidationFor) {
+        self.0.entry(session).or_default().push_back(receiver);
     }
 
     /// The leader has answered: returns the receiver.
@@ -92,12 +94,6 @@ fn is_sound(request: &Forwarded) -> bool {
     }
 }
 
-/// A request that every leader refuses with BADARGUMENTS and a txn: the observer waits for a txn of this session and cxid.
-fn refused(request: &Forwarded) -> SessionPacket {
-    let body = DeleteRequest { path: Some("/".into()), version: -1 }.to_vec().into();
-    Forwarded { session: request.session, cxid: request.cxid, op: OpCode::DELETE, body }.packet(AuthInfo::none())
-}
-
 impl<E: Effects> LearnerTurn<'_, '_, E> {
     /// A session packet of an observer.
     pub(super) fn observer_packet(&mut self, link: LinkId, packet: &SessionPacket) {
@@ -106,8 +102,9 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
             SessionPacketKind::Ping => self.relay_touches(link, packet),
             SessionPacketKind::Revalidate => {
                 let Some((session, timeout_ms)) = session_packets::read_touches(packet).next() else { return };
-                self.learning.validations.push_observer(session, link);
-                self.common.tell_leader(session_packets::revalidate(session, timeout_ms), self.step.now);
+                self.learning.validations.push(session, ValidationFor::Observer(link));
+                self.common
+                    .tell_leader(session_packets::revalidate(session, timeout_ms, session_packets::read_zxid(packet)), self.step.now);
             }
             SessionPacketKind::Sync => {}
         }
@@ -123,7 +120,8 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
             // Its body is not checked: the observer waits for the answer in any case, and a sync changes nothing.
             self.learning.syncs.push_back(SyncFor::Learner(link));
         } else if !is_sound(&request) || !self.learning.routes.allows(&request, link) {
-            return self.common.tell_leader(refused(&request), now);
+            // The observer waits for a txn of this session and cxid.
+            return self.common.forward(&Forwarded::failing(request.session, request.cxid), now);
         }
         // A Java leader fails on a null, be it the list or a string in it.
         let ids: Vec<_> = packet.authinfo.iter().flat_map(AuthInfo::ids).collect();

@@ -8,7 +8,8 @@ use super::common::Common;
 use super::configuration;
 use super::digest_check::digest_of;
 use super::input::Now;
-use super::isolation::SessionCheck;
+use super::isolation::Isolation;
+use super::kept::Kept;
 use super::leading::Leading;
 use super::local_sessions::LocalSessions;
 use super::role::Role;
@@ -71,7 +72,8 @@ pub struct Replica {
     pub(super) shared: Arc<Shared>,
     pub(super) common: Common,
     pub(super) role: Role,
-    pub(super) last_check: Option<SessionCheck>,
+    pub(super) kept: Kept,
+    pub(super) isolation: Isolation,
     /// Txns that are delivered and not applied yet.
     pub(super) delivered: Vec<Bytes>,
     /// An empty buffer for the outputs of the next round.
@@ -117,13 +119,14 @@ impl Replica {
     }
 
     fn new(common: Common, role: Role, shared: Arc<Shared>) -> Self {
-        Self { shared, common, role, last_check: None, delivered: Vec::new(), spare: Vec::new() }
+        Self { shared, common, role, kept: Kept::default(), isolation: Isolation::default(), delivered: Vec::new(), spare: Vec::new() }
     }
 
     /// Replaces the applied state by what the disk holds after a truncation or the installation of a snapshot, before the input that
     /// reports it. No client is served then. Each session has its whole timeout from now.
     pub fn reload(&mut self, (mut tree, sessions): (DataTree, Vec<(SessionId, i32)>), now: Now) {
         debug_assert!(!self.is_serving(), "the applied state is replaced only while no client is served");
+        self.kept.is_state_replaced = true;
         self.common.sessions.reload(&sessions, now.monotonic_ms);
         if self.common.settings.rules.reconfig_enabled {
             self.common.zab.replace_configuration(configuration::of_tree(&tree));
@@ -179,6 +182,7 @@ impl Replica {
         // Requests of these sessions may still be on their way to the inbox.
         self.common.sessions.cells().for_each(|cell| cell.set_closing());
         self.common.sessions.clear();
+        self.kept.is_state_replaced = true;
         let zxid = tree.last_zxid();
         self.common.zab.applied(digest_of(&tree));
         let old = std::mem::replace(&mut *self.shared.tree.write(), tree);
@@ -239,7 +243,7 @@ impl Replica {
     #[must_use]
     pub fn wake_ms(&self) -> Option<i64> {
         let core_ms = self.common.zab.wake_ms();
-        core_ms.into_iter().chain(self.read_only_at_ms()).chain(self.session_check_at_ms()).min()
+        core_ms.into_iter().chain(self.read_only_at_ms()).chain(self.isolation_check_at_ms()).chain(self.kept.due_ms()).min()
     }
 
     /// The learners of this leader; nothing on any other server.

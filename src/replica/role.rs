@@ -1,19 +1,21 @@
 //! Roles of a server towards its clients, and the changes between them.
 //!
-//! Each role carries its own state, which ends with the role. Clients are disconnected at that moment, and their unanswered requests are
-//! forgotten here; they may be in the log all the same.
+//! Each role carries its own state, which ends with the role. Connections that cannot be kept (`kept.rs`) are closed at that moment, and
+//! their unanswered requests are forgotten here; they may be in the log all the same.
 
 use super::digest_check::digest_of;
+use super::effects::Effects;
 use super::input::Now;
 use super::leading::{LeaderTurn, Leading};
 use super::learning::Learning;
 use super::read_only::ReadOnly;
 use super::replica::Replica;
 use super::session_packets::Forwarded;
+use super::shared::Shared;
 use super::step::Step;
 use crate::ids::SessionId;
 use crate::tree::stat::is_ttl_owner;
-use crate::zab::{RoleChange, ServerState};
+use crate::zab::{Reason, RoleChange, ServerState};
 
 /// What this server does for its clients.
 pub(super) enum Role {
@@ -32,11 +34,14 @@ pub(super) enum Role {
 
 impl Replica {
     /// Takes a change of role. Everything that was delivered before it is applied.
-    pub(super) fn role_changed(&mut self, change: RoleChange, now: Now) {
+    pub(super) fn role_changed(&mut self, change: RoleChange, shared: &Shared, now: Now, effects: &mut impl Effects) {
         match change {
-            RoleChange::Serving { state, .. } => self.start_serving(state, now),
-            RoleChange::Looking { .. } => self.stop_serving(Some(now.monotonic_ms)),
-            RoleChange::Stopped => self.stop_serving(None),
+            RoleChange::Serving { state, epoch, .. } => {
+                self.start_serving(state, now);
+                self.claim_kept(state, epoch, &mut Step::new(now, &shared.tree.read(), shared, effects));
+            }
+            RoleChange::Looking { reason } => self.stop_serving(Some(reason), shared, now, effects),
+            RoleChange::Stopped => self.stop_serving(None, shared, now, effects),
             RoleChange::Elected { .. } => {
                 self.role = Role::Idle { looking_since_ms: None };
                 self.common.zab.applied(digest_of(&self.shared.tree.read()));
@@ -62,12 +67,10 @@ impl Replica {
         }
     }
 
-    fn stop_serving(&mut self, looking_since_ms: Option<i64>) {
-        self.shared.tree.write().set_committed(false);
-        self.role = Role::Idle { looking_since_ms };
-        self.common.syncs.clear();
-        self.common.sessions.stop_serving();
-        self.common.local_sessions.end_all();
+    fn stop_serving(&mut self, reason: Option<Reason>, shared: &Shared, now: Now, effects: &mut impl Effects) {
+        shared.tree.write().set_committed(false);
+        let next = Role::Idle { looking_since_ms: reason.map(|_| now.monotonic_ms) };
+        self.end_role(next, reason, &mut Step::new(now, &shared.tree.read(), shared, effects));
     }
 
     /// Closes sessions that are unknown and own ephemerals, as Java servers leave them behind. A Java leader removes such ephemerals from its

@@ -8,6 +8,7 @@ use jute::{Encode, writer};
 use super::propose::RequestId;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::op_code::OpCode;
+use crate::proto::records::client::DeleteRequest;
 use crate::proto::records::txn::CreateSessionTxn;
 use crate::tree::acl::Identity;
 use crate::zab::{AuthInfo, SessionPacket, SessionPacketKind};
@@ -43,6 +44,11 @@ impl Forwarded {
     /// The end of a session that no client of this server asked for.
     pub(super) fn close(session: SessionId) -> Self {
         Self { session, cxid: 0, op: OpCode::CLOSE_SESSION, body: Bytes::new() }
+    }
+
+    /// A write that every leader refuses with a txn: for its session if that has moved or ended, else with BADARGUMENTS.
+    pub(super) fn failing(session: SessionId, cxid: i32) -> Self {
+        Self { session, cxid, op: OpCode::DELETE, body: DeleteRequest { path: Some("/".into()), version: -1 }.to_vec().into() }
     }
 
     pub(super) fn id(&self) -> RequestId {
@@ -133,22 +139,28 @@ pub(super) fn read_touches(packet: &SessionPacket) -> impl Iterator<Item = (Sess
     })
 }
 
-/// The question to the leader whether a session is alive.
-pub(super) fn revalidate(session: SessionId, timeout_ms: i32) -> SessionPacket {
+/// The zxid of a REVALIDATE, which only servers that record moves use: see [`revalidate`] and [`validity`].
+pub(super) fn read_zxid(packet: &SessionPacket) -> Option<Zxid> {
+    Some(packet.zxid).filter(|zxid| *zxid >= Zxid::ZERO)
+}
+
+/// The question to the leader whether a session is alive. With `kept` it is for a kept connection, of a server that has seen the records of
+/// moves up to that zxid.
+pub(super) fn revalidate(session: SessionId, timeout_ms: i32, kept: Option<Zxid>) -> SessionPacket {
     SessionPacket {
         kind: SessionPacketKind::Revalidate,
-        zxid: Zxid(-1),
+        zxid: kept.unwrap_or(Zxid(-1)),
         data: Some(touches([(session, timeout_ms)].into_iter())),
         authinfo: None,
     }
 }
 
-/// The leader's answer to [`revalidate`].
-pub(super) fn validity(session: SessionId, is_valid: bool) -> SessionPacket {
+/// The leader's answer to [`revalidate`], with the record of the move if it has made one.
+pub(super) fn validity(session: SessionId, is_valid: bool, record: Option<Zxid>) -> SessionPacket {
     let mut data = Vec::with_capacity(9);
     session.0.encode(&mut data);
     writer::write_bool(&mut data, is_valid);
-    SessionPacket { kind: SessionPacketKind::Revalidate, zxid: Zxid(-1), data: Some(data.into()), authinfo: None }
+    SessionPacket { kind: SessionPacketKind::Revalidate, zxid: record.unwrap_or(Zxid(-1)), data: Some(data.into()), authinfo: None }
 }
 
 /// The session in the leader's answer, and whether it is alive.
@@ -192,7 +204,7 @@ mod tests {
         let ping = SessionPacket { kind: SessionPacketKind::Ping, zxid: Zxid(9), data: Some(touches(both.into_iter())), authinfo: None };
         assert_eq!(ping.data.as_ref().map(Bytes::len), Some(24));
         assert_eq!(read_touches(&ping).collect::<Vec<_>>(), both);
-        let valid = validity(SessionId(5), true);
+        let valid = validity(SessionId(5), true, None);
         assert_eq!((valid.data.as_ref().map(Bytes::len), read_validity(&valid)), (Some(9), Some((SessionId(5), true))));
         assert_eq!(read_validity(&SessionPacket { data: Some(Bytes::from_static(&[0; 8])), ..valid }), None);
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::effects::Effects;
 use super::input::Request;
-use super::step::{ReplyTo, Step};
+use super::step::Step;
 use crate::ids::ConnectionId;
 use crate::tree::apply::Applied;
 use crate::zab::LinkId;
@@ -23,7 +23,7 @@ pub(super) enum SyncFor {
 /// A sync of an own client.
 #[derive(Debug)]
 struct PendingSync {
-    xid: i32,
+    request: Request,
     path: Option<String>,
     held: VecDeque<Request>,
 }
@@ -53,16 +53,15 @@ impl Syncs {
     }
 
     /// Begins a sync of `path`.
-    pub(super) fn begin(&mut self, reply_to: ReplyTo, path: Option<String>) {
-        let sync = PendingSync { xid: reply_to.xid, path, held: VecDeque::new() };
-        let before = self.0.insert(reply_to.connection, sync);
+    pub(super) fn begin(&mut self, request: &Request, path: Option<String>) {
+        let before = self.0.insert(request.connection, PendingSync { request: request.clone(), path, held: VecDeque::new() });
         assert!(before.is_none(), "a connection has one sync in flight at most");
     }
 
     /// Answers the sync of a connection, unless the connection is gone. Returns the requests that were held back, for the role to handle.
     pub(super) fn answer(&mut self, connection: ConnectionId, step: &mut Step<'_, impl Effects>) -> VecDeque<Request> {
         let Some(sync) = self.0.remove(&connection) else { return VecDeque::new() };
-        step.reply(ReplyTo { connection, xid: sync.xid }, &Applied::Synced(sync.path.as_deref()));
+        step.reply((&sync.request).into(), &Applied::Synced(sync.path.as_deref()));
         sync.held
     }
 
@@ -71,8 +70,8 @@ impl Syncs {
         self.0.remove(&connection).map(|sync| sync.held).unwrap_or_default()
     }
 
-    /// Forgets everything: all connections are gone.
-    pub(super) fn clear(&mut self) {
-        self.0.clear();
+    /// Removes all syncs, and returns each with the requests behind it.
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = Request> + use<> {
+        std::mem::take(&mut self.0).into_values().flat_map(|sync| std::iter::once(sync.request).chain(sync.held))
     }
 }

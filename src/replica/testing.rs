@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::CloseCause;
 use super::session_packets::{self, Forwarded};
 use super::{Effects, Input, LocalSessions, Now, Replica, ReplicaSettings, Request, Shared, View};
 use crate::ids::{ConnectionId, Epoch, ServerId, SessionId, Zxid};
@@ -48,6 +49,9 @@ pub(super) struct Outside {
     pub(super) open: BTreeMap<ConnectionId, Arc<SessionCell>>,
     pub(super) refused: BTreeSet<ConnectionId>,
     pub(super) closed: BTreeSet<ConnectionId>,
+    pub(super) suspended: BTreeSet<ConnectionId>,
+    /// Why connections were closed at a change of leader, or all at once.
+    pub(super) causes: Vec<CloseCause>,
     pub(super) expired: Vec<SessionId>,
     pub(super) serving: Option<ServerState>,
     pub(super) is_read_only: bool,
@@ -106,6 +110,23 @@ impl Effects for Outside {
 
     fn close(&mut self, connection: ConnectionId) {
         self.closed.insert(connection);
+    }
+
+    fn suspend(&mut self, connection: ConnectionId) {
+        self.suspended.insert(connection);
+    }
+
+    fn unsuspend(&mut self, connection: ConnectionId) {
+        self.suspended.remove(&connection);
+    }
+
+    fn give_up(&mut self, connection: ConnectionId, cause: CloseCause) {
+        self.causes.push(cause);
+        self.close(connection);
+    }
+
+    fn close_all(&mut self, cause: CloseCause) {
+        self.causes.push(cause);
     }
 
     fn session_expired(&mut self, session: &SessionCell) {
@@ -268,7 +289,7 @@ impl Ensemble {
         (0..self.nodes.len()).filter(learns).collect()
     }
 
-    fn turn(&mut self, index: usize, inputs: Vec<Input>) {
+    pub(super) fn turn(&mut self, index: usize, inputs: Vec<Input>) {
         let now = self.now();
         let node = &mut self.nodes[index];
         node.replica.handle(now, inputs, &mut node.outside);

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::check_proposal::check_proposal;
-use super::effects::Effects;
+use super::effects::{CloseCause, Effects};
 use super::input::{Claim, Input, Now, Request};
 use super::leading::LeaderTurn;
 use super::learning::LearnerTurn;
@@ -20,6 +20,9 @@ impl Replica {
     /// Handles a batch of inputs in their order.
     pub fn handle(&mut self, now: Now, inputs: impl IntoIterator<Item = Input>, effects: &mut impl Effects) {
         let shared = Arc::clone(&self.shared);
+        if std::mem::take(&mut self.kept.is_state_replaced) {
+            self.give_up_all(CloseCause::StateReplaced, effects);
+        }
         {
             let tree = shared.tree.read();
             let mut step = Step::new(now, &tree, &shared, effects);
@@ -32,6 +35,11 @@ impl Replica {
             if self.common.outputs.is_empty() {
                 self.catch_up(&shared, now, effects);
                 self.send_validations(now);
+            }
+            // A role that ends in this turn has ended by now.
+            if self.common.outputs.is_empty() && !self.kept.is_empty() {
+                self.settle_kept(&shared, now, effects);
+                self.catch_up(&shared, now, effects);
             }
             if self.common.outputs.is_empty() {
                 self.consider_read_only(now, effects);
@@ -47,7 +55,7 @@ impl Replica {
         match input {
             Input::Request(request) => self.request(request, step),
             Input::OpenSession { connection, .. } | Input::ResumeSession { connection, .. }
-                if matches!(self.role, Role::Leading(_)) && !self.common.settings.leader_serves =>
+                if matches!(self.role, Role::Leading(_)) && (!self.common.settings.leader_serves || self.isolation.is_cut_off) =>
             {
                 step.effects.close(connection);
             }
@@ -76,7 +84,8 @@ impl Replica {
     }
 
     /// A write or a sync of an own client.
-    fn request(&mut self, request: Request, step: &mut Step<'_, impl Effects>) {
+    pub(super) fn request(&mut self, request: Request, step: &mut Step<'_, impl Effects>) {
+        let Some(request) = (if self.kept.is_empty() { Some(request) } else { self.kept.hold(request) }) else { return };
         let common = &mut self.common;
         match &mut self.role {
             Role::Leading(leading) => LeaderTurn { leading, common, step }.request(request),
@@ -107,7 +116,11 @@ impl Replica {
     }
 
     fn disconnected(&mut self, connection: ConnectionId, session: SessionId) {
+        let was_kept = self.kept.forget(session, connection);
         if self.common.local_sessions.disconnected(connection, session) {
+            if was_kept {
+                self.common.local_sessions.end(session);
+            }
             return;
         }
         if let Role::ReadOnly(read_only) = &mut self.role
@@ -158,7 +171,7 @@ impl Replica {
                     if let Role::Learning(learning) = &mut self.role {
                         let tree = shared.tree.read();
                         let step = &mut Step::new(now, &tree, shared, effects);
-                        LearnerTurn { learning, common: &mut self.common, step }.leader_packet(&packet);
+                        LearnerTurn { learning, common: &mut self.common, step }.leader_packet(&packet, &mut self.kept.verdicts);
                     }
                 }
                 Output::SyncConfirmed(sync) => {
@@ -166,7 +179,7 @@ impl Replica {
                     if let Role::Leading(leading) = &mut self.role {
                         let tree = shared.tree.read();
                         let step = &mut Step::new(now, &tree, shared, effects);
-                        LeaderTurn { leading, common: &mut self.common, step }.confirmed(sync);
+                        LeaderTurn { leading, common: &mut self.common, step }.confirmed(sync, &mut self.kept.verdicts);
                     }
                 }
                 Output::LeaderDigest(digest) => {
@@ -182,7 +195,7 @@ impl Replica {
                 }
                 Output::Role(change) => {
                     self.catch_up(shared, now, effects);
-                    self.role_changed(change, now);
+                    self.role_changed(change, shared, now, effects);
                     effects.role_changed(change);
                 }
             }
@@ -226,6 +239,7 @@ impl Replica {
         {
             leading.assert_idle();
         }
-        debug_assert!(self.is_serving() || self.common.local_sessions.table().is_empty(), "local sessions end with the role");
+        let has_no_local = self.common.local_sessions.table().is_empty();
+        debug_assert!(self.is_serving() || has_no_local || !self.kept.is_empty(), "local sessions end with the role");
     }
 }

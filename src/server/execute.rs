@@ -13,9 +13,10 @@ use super::node::Node;
 use crate::admin::Metrics;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::net::peers::Outbox;
-use crate::net::{Connection, Done, Namespaces, namespace};
+use crate::net::{Connection, Done, ForeignWrites, Namespaces, namespace};
 use crate::proto::event::encode_event;
-use crate::replica::{Effects, View};
+use crate::proto::txn::Body;
+use crate::replica::{CloseCause, Effects, View};
 use crate::session::SessionCell;
 use crate::tree::acl::AclList;
 use crate::tree::apply::Applied;
@@ -75,6 +76,7 @@ pub(super) struct Execute<'a> {
     now_ms: i64,
     done: Done,
     observed: Observed,
+    foreign: ForeignWrites,
     /// When the application of the current batch began, if it is timed.
     batch_began: Option<Instant>,
     written: MutexGuard<'a, Namespaces>,
@@ -95,6 +97,7 @@ impl<'a> Execute<'a> {
             now_ms,
             done: Done::default(),
             observed: Observed::default(),
+            foreign: ForeignWrites::default(),
             batch_began: None,
             written: node.written.lock(),
             outbox: node.ensemble.as_ref().map(|ensemble| ensemble.outbox.lock()),
@@ -148,16 +151,6 @@ impl<'a> Execute<'a> {
     fn post(&mut self, ensemble: &Ensemble) {
         if let Some(outbox) = &mut self.outbox {
             ensemble.post(outbox);
-        }
-    }
-
-    /// Ends the service of all clients, which then connect to another server.
-    fn disconnect_clients(&mut self) {
-        self.node.audit.abandon_writes();
-        for connection in self.node.table.all() {
-            if connection.end_service() {
-                self.closed.push(connection);
-            }
         }
     }
 
@@ -233,7 +226,7 @@ impl Effects for Execute<'_> {
         let ensemble = self.ensemble();
         self.post(ensemble);
         match change {
-            RoleChange::Looking { .. } | RoleChange::Elected { .. } | RoleChange::Stopped => self.disconnect_clients(),
+            RoleChange::Looking { .. } | RoleChange::Elected { .. } | RoleChange::Stopped => self.close_all(CloseCause::NotKept),
             RoleChange::Discovered { .. } | RoleChange::Serving { .. } => {}
         }
         ensemble.role_changed(&self.node.handle(), change);
@@ -276,6 +269,10 @@ impl Effects for Execute<'_> {
         }
     }
 
+    fn foreign_txn(&mut self, body: &Body<'_>, bytes: usize) {
+        self.foreign.count(&self.node.stats.tenants, body, bytes, self.now_ms);
+    }
+
     fn written(&mut self, path: &str, data_bytes: usize) {
         self.written.record(&self.node.stats.metrics, path, path.len() + data_bytes);
     }
@@ -314,6 +311,39 @@ impl Effects for Execute<'_> {
         if let Some(connection) = self.node.table.get(connection) {
             connection.close();
             self.closed.push(connection);
+        }
+    }
+
+    fn suspend(&mut self, id: ConnectionId) {
+        let Some(connection) = self.node.table.get(id) else { return };
+        if connection.suspend() {
+            self.node.audit.suspend(id);
+        } else {
+            self.closed.push(connection);
+        }
+    }
+
+    fn unsuspend(&mut self, connection: ConnectionId) {
+        self.node.audit.unsuspend(connection);
+        self.node.stats.metrics.own.paddock_connections_kept.inc();
+        self.with(connection, Connection::unsuspend);
+    }
+
+    fn give_up(&mut self, connection: ConnectionId, cause: CloseCause) {
+        self.node.audit.abandon_writes_of(connection);
+        if self.node.table.get(connection).is_some() {
+            self.node.stats.metrics.connections_closed[cause as usize].inc();
+            self.close(connection);
+        }
+    }
+
+    fn close_all(&mut self, cause: CloseCause) {
+        self.node.audit.abandon_unsuspended_writes();
+        for connection in self.node.table.all() {
+            if connection.end_service() {
+                self.node.stats.metrics.connections_closed[cause as usize].inc();
+                self.closed.push(connection);
+            }
         }
     }
 

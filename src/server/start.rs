@@ -186,6 +186,9 @@ fn new_node(
         }
         None => Replica::standalone(replica_settings, Arc::clone(&shared), &sessions, clock.now()),
     };
+    if ensemble.is_some() && settings.ensemble.keeps_connections {
+        replica.keep_connections();
+    }
     replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
     let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush())?;
     Ok(Node::new(replica, shared, clock, event_writer, ensemble))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::cell::{Owner, SessionCell};
 use super::expiry::ExpiryQueue;
-use crate::ids::{ConnectionId, SessionId};
+use crate::ids::{ConnectionId, SessionId, Zxid};
 
 struct SessionEntry {
     cell: Arc<SessionCell>,
@@ -15,6 +15,10 @@ struct SessionEntry {
     scheduled_ms: i64,
     /// Whether the createSession is applied.
     is_created: bool,
+    /// The newest txn that records a move of the session, as far as this server has seen them.
+    moved_at: Zxid,
+    /// The record of the move to `connection`.
+    resumed_at: Zxid,
 }
 
 /// The sessions, the connection of each, and their expiry.
@@ -51,7 +55,7 @@ impl SessionTable {
         }
     }
 
-    /// The role of this server has ended: all connections are closed, and sessions and ends that were only proposed are forgotten.
+    /// The role of this server has ended: no session has a connection, and sessions and ends that were only proposed are forgotten.
     pub fn stop_serving(&mut self) {
         self.expires = false;
         self.expiry.clear();
@@ -83,7 +87,9 @@ impl SessionTable {
     /// A session of another table is proposed, with its connection.
     pub fn adopt(&mut self, cell: &Arc<SessionCell>, connection: Option<ConnectionId>) {
         let (id, scheduled_ms) = (cell.id(), cell.deadline_ms());
-        self.sessions.insert(id, SessionEntry { cell: Arc::clone(cell), connection, scheduled_ms, is_created: false });
+        let (moved_at, resumed_at) = (Zxid::ZERO, Zxid::ZERO);
+        self.sessions
+            .insert(id, SessionEntry { cell: Arc::clone(cell), connection, scheduled_ms, is_created: false, moved_at, resumed_at });
         if self.expires {
             self.expiry.schedule(id, scheduled_ms);
         }
@@ -142,6 +148,32 @@ impl SessionTable {
     /// Binds a session to a connection, or to none, and returns the previous one.
     pub fn bind(&mut self, id: SessionId, connection: Option<ConnectionId>) -> Option<ConnectionId> {
         self.sessions.get_mut(&id).and_then(|entry| std::mem::replace(&mut entry.connection, connection))
+    }
+
+    /// A txn records that the client of a session has made a new connection, to any server.
+    pub fn moved(&mut self, id: SessionId, zxid: Zxid) {
+        if let Some(entry) = self.sessions.get_mut(&id) {
+            entry.moved_at = entry.moved_at.max(zxid);
+        }
+    }
+
+    /// The connection that was just bound is that of this record; without one, that of the newest.
+    pub fn resumed_at(&mut self, id: SessionId, record: Option<Zxid>) {
+        if let Some(entry) = self.sessions.get_mut(&id) {
+            entry.resumed_at = record.unwrap_or(entry.moved_at);
+        }
+    }
+
+    /// Whether a move of the session is recorded after this txn.
+    #[must_use]
+    pub fn has_moved_after(&self, id: SessionId, zxid: Zxid) -> bool {
+        self.sessions.get(&id).is_some_and(|entry| entry.moved_at > zxid)
+    }
+
+    /// Whether the client has made a newer connection than the one to this server.
+    #[must_use]
+    pub fn has_moved_on(&self, id: SessionId) -> bool {
+        self.sessions.get(&id).is_some_and(|entry| entry.moved_at > entry.resumed_at)
     }
 
     /// The connection of a session.

@@ -44,6 +44,7 @@ impl Learner {
             SignalKind::Tree(digest @ TreeDigest { zxid, .. }) if zxid == core.history.delivered() => {
                 outputs.push(Output::LeaderDigest(digest))
             }
+            SignalKind::RecordsMoves(since) => core.move_records.told(since, self.epoch),
             _ => {}
         }
         Ok(())

@@ -14,6 +14,7 @@ use super::history::History;
 use super::input::{Input, LinkId};
 use super::master_rotation::MasterRotation;
 use super::membership::{ConfigurationReader, Membership};
+use super::move_records::MoveRecords;
 use super::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
 use super::output::{Output, StorageOp};
 use super::timing::Timing;
@@ -93,6 +94,9 @@ pub(super) struct Core {
     pub(super) current_epoch: Epoch,
     pub(super) trust: Trust,
     pub(super) dispute: Dispute,
+    pub(super) move_records: MoveRecords,
+    /// Connections of clients wait for the next role.
+    pub(super) keeps_connections: bool,
     /// Writes in flight, beside appends.
     writing_accepted: Option<Epoch>,
     writing_current: Option<Epoch>,
@@ -142,6 +146,8 @@ impl Core {
             current_epoch: current_epoch.unwrap_or_default(),
             trust,
             dispute: Dispute::default(),
+            move_records: MoveRecords::default(),
+            keeps_connections: false,
             superseded_by: Epoch(0),
             writing_accepted: None,
             writing_current: None,

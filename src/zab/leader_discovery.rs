@@ -135,6 +135,7 @@ impl Leader {
         outputs.push(Output::Role(RoleChange::Discovered { epoch: self.epoch, took_ms: self.now_ms - self.phase_began_ms }));
         self.enter(LeaderPhase::Adopting);
         core.stamp_configuration(self.epoch);
+        core.move_records.lead(core.current_epoch, self.epoch);
         core.store_current_epoch(self.epoch, core.history.last(), outputs);
         let promised: Vec<LinkId> =
             self.learners.values().filter(|handler| handler.stage == Stage::Promised).map(|handler| handler.link).collect();

@@ -6,6 +6,7 @@ use super::doubt::UNINITIALIZED;
 use super::learner::{Learner, LearnerPhase, REFUSAL_LIMIT_MS};
 use super::output::{NetworkOp, Output, Reason, RoleChange};
 use super::packet::{Introduction, Packet};
+use super::signal::{Signal, SignalKind};
 use crate::ids::{Epoch, Zxid};
 
 impl Learner {
@@ -114,6 +115,9 @@ impl Learner {
         }
         self.say_hello(core, outputs);
         self.tell_willingness(core, outputs);
+        if self.is_paddock && core.keeps_connections {
+            self.send(Signal::new(SignalKind::KeepsConnections, self.epoch).packet(), outputs);
+        }
         self.send(Packet::AckEpoch { last_zxid, current_epoch }, outputs);
         outputs.push(Output::Role(RoleChange::Discovered { epoch: self.epoch, took_ms: self.now_ms - self.began_ms }));
         self.began_ms = self.now_ms;

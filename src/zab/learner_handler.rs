@@ -71,6 +71,8 @@ pub(super) struct LearnerHandler {
     pub(super) last_zxid: Zxid,
     /// The floor of its history and the fingerprint of its last txn; `None` from a server that does not compare histories.
     pub(super) end: Option<(Zxid, Option<u32>)>,
+    /// It has connections of clients, which a snapshot would end.
+    pub(super) keeps_connections: bool,
     /// The newest proposal it was given.
     pub(super) sent: Zxid,
     /// The newest commit it was told.
@@ -116,6 +118,7 @@ impl LearnerHandler {
             keeps_order: true,
             last_zxid: Zxid::ZERO,
             end: None,
+            keeps_connections: false,
             sent: Zxid::ZERO,
             told: Zxid::ZERO,
             acked: Zxid::ZERO,

@@ -71,6 +71,7 @@ pub(super) trait LearnerMaster {
     fn compared(&mut self, link: LinkId, kind: SignalKind, core: &mut Core, outputs: &mut Vec<Output>) {
         match (kind, self.learners().get_mut(&link)) {
             (SignalKind::Ends { floor, fingerprint }, Some(handler)) => handler.end = Some((floor, fingerprint)),
+            (SignalKind::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
             (SignalKind::OtherHistory { .. }, Some(_)) => self.refuse(link, core, outputs),
             _ => {}
         }
@@ -88,6 +89,8 @@ pub(super) trait LearnerMaster {
     fn synchronize(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
         let Some(handler) = self.learners().get(&link) else { return };
         let (peer, is_paddock, floor) = (handler.last_zxid, handler.is_paddock, handler.end.map_or(Zxid::ZERO, |(floor, _)| floor));
+        // Such a learner served a second ago at most, so it lacks little, however long the file is that the log is read from.
+        let is_optional = !handler.keeps_connections;
         if handler.ends_otherwise(&core.history) {
             return self.refuse(link, core, outputs);
         }
@@ -106,7 +109,7 @@ pub(super) trait LearnerMaster {
             Plan::Trunc { to } => self.begin(link, Packet::Trunc { zxid: to }, to, core, outputs),
             Plan::DiffFromDisk { after } => {
                 self.stage(link, Stage::Reading { at: after, has_begun: false });
-                outputs.push(Output::Learner(LearnerOp::ReadHistory { link, after, is_optional: true }));
+                outputs.push(Output::Learner(LearnerOp::ReadHistory { link, after, is_optional }));
             }
             Plan::Snap if peer == UNINITIALIZED => self.replenish(link, core, outputs),
             Plan::Snap => self.snapshot(link, core, outputs),
@@ -356,6 +359,9 @@ fn feed(handler: &mut LearnerHandler, after: Zxid, epoch: Epoch, now_ms: i64, co
     // It may be of an earlier txn, and of no use: then the txns that are being applied carry the digest.
     if let Some(digest) = core.dispute.applied {
         handler.signal(SignalKind::Tree(digest), epoch, outputs);
+    }
+    if let Some(since) = core.move_records.since(epoch) {
+        handler.signal(SignalKind::RecordsMoves(since), epoch, outputs);
     }
     handler.told = core.history.delivered();
     handler.stage = Stage::Syncing;

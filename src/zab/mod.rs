@@ -41,6 +41,7 @@ mod learner_sync;
 mod lease;
 mod master_rotation;
 mod membership;
+mod move_records;
 mod notification;
 mod observer_master;
 mod output;

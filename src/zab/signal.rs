@@ -75,6 +75,10 @@ pub enum SignalKind {
     Refused(TransferRefusal),
     /// The last packet of a leader: it has given up its lease, and this server leads next.
     HandOver(ServerId),
+    /// A learner tells its leader that it keeps connections of clients, which a snapshot would end.
+    KeepsConnections,
+    /// The leader records moves of sessions, as all leaders have since this epoch.
+    RecordsMoves(Epoch),
 }
 
 /// Bit of a value that says that its low half is a fingerprint.
@@ -119,6 +123,8 @@ impl Signal {
             13 => SignalKind::Transfer(None),
             14 => SignalKind::Refused(TransferRefusal::of_number(value)?),
             15 => SignalKind::HandOver(ServerId(value)),
+            16 => SignalKind::KeepsConnections,
+            17 => SignalKind::RecordsMoves(Epoch(value)),
             _ => return None,
         };
         Some(Self { kind, epoch, stamp_ms })
@@ -144,6 +150,8 @@ impl Signal {
             SignalKind::Transfer(None) => (13, 0, Zxid::ZERO),
             SignalKind::Refused(refusal) => (14, refusal as i64, Zxid::ZERO),
             SignalKind::HandOver(successor) => (15, successor.0, Zxid::ZERO),
+            SignalKind::KeepsConnections => (16, 0, Zxid::ZERO),
+            SignalKind::RecordsMoves(since) => (17, since.0, Zxid::ZERO),
         };
         let mut bytes = [0; SIGNAL_BYTES];
         let mut out = bytes.as_mut_slice();

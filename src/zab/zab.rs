@@ -175,6 +175,28 @@ impl Zab {
         self.core.diff_syncs_max = diff_syncs_max;
     }
 
+    /// The driver records moves of sessions whenever this server leads. Called before the first input.
+    pub fn record_moves(&mut self) {
+        self.core.move_records.is_on = true;
+    }
+
+    /// On a server that serves: the epoch since which all leaders record moves of sessions; `None` if the present one does not.
+    #[must_use]
+    pub fn moves_recorded_since(&self) -> Option<Epoch> {
+        self.core.move_records.since(self.core.current_epoch)
+    }
+
+    /// Whether connections of clients wait for the next role. The next leader then sends its log, however long, in the place of a snapshot.
+    pub fn set_keeps_connections(&mut self, keeps_connections: bool) {
+        self.core.keeps_connections = keeps_connections;
+    }
+
+    /// See [`Timing::lapse_limit_ms`].
+    #[must_use]
+    pub fn lapse_limit_ms(&self) -> i64 {
+        self.core.timing.lapse_limit_ms()
+    }
+
     /// Has this observer try `master` first when its present link, which is returned, ends. `None` if it cannot observe through that server.
     pub fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
         let ZabRole::Learning(learner) = &self.role else { return None };

@@ -1,11 +1,10 @@
-//! Clients of the simulated ensemble, with one request in flight each, and the checks of their replies.
+//! Clients of the simulated ensemble, with a few requests in flight each, and the checks of their replies.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use jute::Encode;
 use paddock::ids::{ConnectionId, SessionId, Zxid};
-use paddock::proto::error_code::ErrorCode;
 use paddock::proto::op_code::OpCode;
 use paddock::proto::password;
 use paddock::proto::records::client as records;
@@ -13,16 +12,19 @@ use paddock::replica::{Input, LocalSessions, Request};
 use paddock::session::SessionCell;
 use paddock::tree::acl::Identity;
 
+use crate::connections::{Reading, Sent};
 use crate::members;
 use crate::promises::{Promises, Written};
 use crate::requests::{self, Part, Read};
 use crate::watches::Watches;
-use crate::world::{Answer, TICK_MS, Told, World};
+use crate::world::{Answer, Event, TICK_MS, Told, World};
 
 /// Chosen by seed. The shortest expire long before an isolated server leaves its leader.
 const SESSION_TICKS: [i32; 3] = [3, 8, 30];
 /// Maximum time for which a server may serve a session that the others have closed, ms.
 const BEHIND_MAX_MS: i64 = TICK_MS / 2;
+/// Time within which a request is answered, or its connection closed, ms.
+const ANSWER_MS_MAX: i64 = 40 * TICK_MS;
 
 /// A pending request of a client.
 enum Asked {
@@ -39,6 +41,7 @@ struct Client {
     connection: Option<(usize, ConnectionId)>,
     /// With the number of each request, in their order.
     asked: VecDeque<(i32, Asked)>,
+    asked_ms: i64,
     xid: i32,
     seen: Zxid,
     watches: Watches,
@@ -85,7 +88,7 @@ impl Clients {
             match (self.clients[index].connection, self.clients[index].asked.is_empty()) {
                 (None, _) => self.connect(index, world),
                 (Some((node, connection)), true) if self.clients[index].cell.is_some() => self.ask(index, node, connection, world),
-                (Some(_), _) => {}
+                (Some((node, connection)), _) => self.wait(index, node, connection, world),
             }
             if let Some(cell) = &self.clients[index].cell
                 && world.random.chance(90)
@@ -93,6 +96,29 @@ impl Clients {
                 cell.touch(world.now);
             }
         }
+    }
+
+    /// A client waits for replies.
+    fn wait(&mut self, index: usize, node: usize, connection: ConnectionId, world: &mut World) {
+        let client = &self.clients[index];
+        assert!(client.asked.is_empty() || world.now - client.asked_ms <= ANSWER_MS_MAX, "a request of {:?} is lost", client.session);
+        if let Some(suspended_ms) = world.suspended_ms(node, connection) {
+            assert!(suspended_ms <= i64::from(self.session_ms) / 4 + 1, "a connection waits for a leader for {suspended_ms} ms");
+            if !client.asked.iter().any(|(_, asked)| matches!(asked, Asked::Close)) {
+                self.check_alive(index, world);
+            }
+        }
+        if self.clients[index].cell.is_some() && world.random.chance(3) {
+            self.give_up(index);
+        }
+    }
+
+    /// The client leaves its connection, and the server does not learn of it.
+    fn give_up(&mut self, index: usize) {
+        let client = &mut self.clients[index];
+        (client.connection, client.cell) = (None, None);
+        client.asked.clear();
+        client.watches.end(&mut self.promises);
     }
 
     fn connect(&mut self, index: usize, world: &mut World) {
@@ -120,12 +146,34 @@ impl Clients {
         if world.random.chance(2) {
             return self.hang_up(index, world);
         }
-        let session = Arc::clone(self.clients[index].cell.as_ref().expect("it has a session"));
-        let client = (connection, session.id());
-        // One of them does nothing else while its server is cut off: a client that waits for a write gets no reply.
-        if world.random.chance(30) || (index == 0 && world.unplugged.contains(&node)) {
-            return self.read(index, node, client, world, false);
+        self.clients[index].asked_ms = world.now;
+        if world.random.chance(3) {
+            // The network delays a write, for longer than its client waits.
+            let (sent, at) = (self.write(index, connection, world), world.now + world.random.between(0, 8 * TICK_MS));
+            world.at(at, Event::Late { node, connection, sent });
+            return self.give_up(index);
         }
+        // One of them does nothing else while its server is cut off: a client that waits for a write gets no reply.
+        let only_reads = world.random.chance(30) || (index == 0 && world.unplugged.contains(&node));
+        let writes = if only_reads { 0 } else { world.random.pick(&[1, 1, 1, 2, 4]).expect("there are some") };
+        for _ in 0..writes {
+            let sent = self.write(index, connection, world);
+            world.receive(node, connection, sent);
+            if matches!(self.clients[index].asked.back(), Some((_, Asked::Close))) {
+                return;
+            }
+        }
+        let is_behind_write = matches!(self.clients[index].asked.back(), Some((_, Asked::Write { .. })));
+        if only_reads || (is_behind_write && world.random.chance(30)) {
+            let (read, session) = (requests::read(&mut world.random), self.clients[index].cell.as_ref().expect("it has a session").id());
+            let xid = self.number(index, Asked::Read(read.clone()));
+            world.receive(node, connection, Sent::Read(Reading { session, xid, read }));
+        }
+    }
+
+    /// Any write, or a sync.
+    fn write(&mut self, index: usize, connection: ConnectionId, world: &mut World) -> Sent {
+        let session = Arc::clone(self.clients[index].cell.as_ref().expect("it has a session"));
         let (op, body, asked) = match world.random.between(0, 99) {
             0 => (OpCode::CLOSE_SESSION, Vec::new(), Asked::Close),
             1..25 => {
@@ -143,19 +191,8 @@ impl Clients {
                 (op, body, Asked::Write { parts, since: self.newest })
             }
         };
-        let reads_behind = matches!(asked, Asked::Write { .. }) && world.random.chance(30);
-        let xid = self.number(index, asked);
-        if reads_behind {
-            self.read(index, node, client, world, true);
-        }
-        let identities = [Identity::new("ip", "10.0.0.1")].into();
-        world.turn(node, vec![Input::Request(Request { connection, session, xid, op, body: body.into(), identities })]);
-    }
-
-    fn read(&mut self, index: usize, node: usize, client: (ConnectionId, SessionId), world: &mut World, waits: bool) {
-        let read = requests::read(&mut world.random);
-        let xid = self.number(index, Asked::Read(read.clone()));
-        world.read(node, client, (xid, read), waits);
+        let (xid, identities) = (self.number(index, asked), [Identity::new("ip", "10.0.0.1")].into());
+        Sent::Write(Request { connection, session, xid, op, body: body.into(), identities })
     }
 
     fn number(&mut self, index: usize, asked: Asked) -> i32 {
@@ -274,7 +311,6 @@ impl Clients {
                 let names = created.iter().filter_map(|path| path.strip_prefix('/'));
                 self.acknowledged.extend(names.filter(|name| name.starts_with(['p', 'm'])).map(Into::into));
             }
-            Err((ErrorCode::SESSION_EXPIRED, _)) => self.clients[index].session = None,
             Err(_) => {}
         }
         self.promises.writes.push(Written { zxid, asked_by, parts, outcome: answer });

@@ -4,6 +4,7 @@
 //! A seed that fails prints how to replay it.
 
 mod clients;
+mod connections;
 mod disk;
 mod harm;
 mod members;
@@ -20,6 +21,9 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use clients::Clients;
+use paddock::ids::ServerId;
+use paddock::replica::Input;
+use paddock::zab::{self, ServerState};
 use random::Random;
 use world::{Event, Variant, World, names};
 
@@ -30,17 +34,23 @@ const FAULTS_MS: i64 = 12_000;
 const REST_MS: i64 = 20_000;
 
 fn fault(world: &mut World) {
-    let node = world.random.between(0, world.nodes.len() as i64 - 1) as usize;
-    match world.random.between(0, 10) {
+    let any = world.random.between(0, world.nodes.len() as i64 - 1) as usize;
+    let leader = world.nodes.iter().position(|node| node.serving == Some(ServerState::Leading));
+    let node = leader.filter(|_| world.random.chance(35)).unwrap_or(any);
+    match world.random.between(0, 18) {
         _ if world.has_harm && world.random.chance(35) && harm::strike(world, node) => {}
         0..=2 => world.crash(node),
-        3..=5 => (0..world.nodes.len()).for_each(|node| world.start(node)),
-        6 => world.isolate(node),
+        3..=6 => (0..world.nodes.len()).for_each(|node| world.start(node)),
         7 => (0..world.nodes.len()).for_each(|node| world.crash(node)),
         8 => world.unplug(node),
+        9 => world.isolate(node),
+        10..=12 => world.break_a_link(node),
+        13..=15 => world.turn(node, vec![Input::Zab(zab::Input::TransferLeader(Some(ServerId(any as i64 + 1))))]),
         _ => world.heal(),
     }
-    let next = world.now + world.random.between(20, 1500);
+    // Many strike while an election is in progress.
+    let pause_ms_max = if world.random.chance(45) { 80 } else { 1000 };
+    let next = world.now + world.random.between(1, pause_ms_max);
     world.at(next, Event::Fault);
 }
 
@@ -60,8 +70,9 @@ fn run_to(world: &mut World, clients: &mut Clients, until: i64, (has_faults, has
     }
 }
 
-/// One run. Returns the number of acknowledged creates, of watches that fired, of committed reconfigurations, and of engines' batches.
-fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 4] {
+/// One run. Returns the number of acknowledged creates, of watches that fired, of committed reconfigurations, of engines' batches, and
+/// of connections that were kept.
+fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
     let mut world = World::new(seed, variant, trace);
     let mut clients = Clients::new(seed, Random::new(seed).between(2, 6) as usize);
     world.at(500, Event::Workload);
@@ -69,7 +80,14 @@ fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 4] {
     run_to(&mut world, &mut clients, FAULTS_MS, (true, true));
     world.heal();
     (0..world.nodes.len()).for_each(|node| world.start(node));
-    run_to(&mut world, &mut clients, FAULTS_MS + REST_MS, (false, false));
+    let is_over = |world: &World| world.is_at_rest() && (0..world.nodes.len()).all(|node| world.sessions(node).0.is_empty());
+    // Two seconds in a row: every disk has caught up then.
+    let mut calm_seconds = 0;
+    while calm_seconds < 2 && world.now < FAULTS_MS + REST_MS {
+        let until = world.now + 1000;
+        run_to(&mut world, &mut clients, until, (false, false));
+        calm_seconds = if is_over(&world) { calm_seconds + 1 } else { 0 };
+    }
     assert!(world.is_at_rest(), "all servers serve the same state again, some time after the last fault");
     let acknowledged = std::mem::take(&mut clients.acknowledged);
     check(&world, &acknowledged);
@@ -79,7 +97,7 @@ fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 4] {
     world.nodes.iter().for_each(|node| model.compare(&node.shared.tree.read()));
     let batches =
         world.nodes.iter().filter_map(|node| Some(node.disk.store.as_ref()?.check(&node.shared.tree.read(), node.disk.history())));
-    [acknowledged.len(), fired, model.member_changes, batches.sum()]
+    [acknowledged.len(), fired, model.member_changes, batches.sum(), world.kept]
 }
 
 fn check(world: &World, acknowledged: &BTreeSet<String>) {
@@ -131,8 +149,9 @@ fn believe(test: &str, variant: Variant) {
         return;
     }
     let count = environment("REPLICA_SEEDS").unwrap_or(if variant.has_disk_stores { FIXED_SEEDS / 2 } else { FIXED_SEEDS });
-    let (mut totals, mut failed) = ([0; 4], Vec::new());
-    for seed in 0..count {
+    let (mut totals, mut failed) = ([0; 5], Vec::new());
+    let first = environment("REPLICA_FIRST_SEED").unwrap_or(0);
+    for seed in first..first + count {
         match catch_unwind(AssertUnwindSafe(|| run(seed, variant, false))) {
             Ok(counts) => totals.iter_mut().zip(counts).for_each(|(total, count)| *total += count),
             Err(_) => {
@@ -143,12 +162,13 @@ fn believe(test: &str, variant: Variant) {
             }
         }
     }
-    let [acknowledged, fired, changed, batches] = totals;
+    let [acknowledged, fired, changed, batches, kept] = totals;
     println!(
-        "{count} seeds, {acknowledged} acknowledged writes, {fired} watches that fired, {changed} changes of members, {batches} batches"
+        "{count} seeds, {acknowledged} acknowledged writes, {fired} watches that fired, {changed} changes of members, {batches} batches, \
+         {kept} kept connections"
     );
     assert!(failed.is_empty(), "seeds that broke a promise: {failed:?}");
-    assert!(acknowledged > 0 && fired > 0, "creates were acknowledged, and watches fired");
+    assert!(acknowledged > 0 && fired > 0 && kept > 0, "creates were acknowledged, watches fired, and connections were kept");
     assert_eq!(changed > 0, variant.changes, "members change where they may");
     assert_eq!(batches > 0, variant.has_disk_stores, "engines are written to");
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use paddock::ids::{SessionId, Zxid};
+use paddock::proto::error_code::ErrorCode;
 use paddock::proto::op_code::OpCode;
 use paddock::proto::txn::{Body, Txn};
 use paddock::tree::data_tree::DataTree;
@@ -38,6 +39,8 @@ pub struct Model {
     /// Every path that was ever created.
     pub created: BTreeSet<String>,
     ended: BTreeSet<i64>,
+    /// The cxid of each session's newest request that was carried out.
+    newest_cxids: BTreeMap<i64, i32>,
     change_count: usize,
     /// The committed members; empty before the first reconfiguration.
     members: Vec<u8>,
@@ -73,6 +76,7 @@ impl Model {
             changes: BTreeMap::new(),
             created: BTreeSet::new(),
             ended: BTreeSet::new(),
+            newest_cxids: BTreeMap::new(),
             change_count: 0,
             members: Vec::new(),
             member_changes: 0,
@@ -83,6 +87,7 @@ impl Model {
         let txn = Txn::decode(payload).expect("a txn");
         let (session, before) = (txn.header.client_id, self.change_count);
         let mut done = Done { asked_by: (SessionId(session), txn.header.cxid), created: Vec::new(), is_idle: true };
+        self.check_order(zxid, &txn);
         for body in parts(txn) {
             match body {
                 Body::Create(create) => {
@@ -117,6 +122,21 @@ impl Model {
         }
         done.is_idle = self.change_count == before;
         done
+    }
+
+    /// Clients here count their requests up, also from one connection to the next.
+    fn check_order(&mut self, zxid: Zxid, txn: &Txn<'_>) {
+        let for_the_session = [ErrorCode::SESSION_MOVED, ErrorCode::SESSION_EXPIRED, ErrorCode::BAD_ARGUMENTS];
+        let is_refused = matches!(&txn.body, Body::Error(error) if for_the_session.contains(&ErrorCode(error.err)));
+        let (session, cxid) = (txn.header.client_id, txn.header.cxid);
+        // With local sessions a leader takes a session that is over for a local one, as ZooKeeper's does.
+        if cxid > 0 && !is_refused && !self.ended.contains(&session) && !matches!(txn.body, Body::CloseSession(_)) {
+            let newest = self.newest_cxids.insert(session, cxid);
+            assert!(
+                newest < Some(cxid),
+                "{zxid}: each request once, in the order of its session: {session:#x} has {cxid} after {newest:?}"
+            );
+        }
     }
 
     fn create(&mut self, zxid: Zxid, path: &str, owner: i64, data: Vec<u8>) {

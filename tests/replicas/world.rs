@@ -5,22 +5,21 @@ use std::sync::Arc;
 
 use paddock::ids::{ConnectionId, ServerId, SessionId, Zxid};
 use paddock::proto::error_code::ErrorCode;
-use paddock::replica::{Effects, Input, LocalSessions, Now, READER, Replica, ReplicaSettings, Shared, View};
+use paddock::replica::{CloseCause, Effects, Input, LocalSessions, Now, READER, Replica, ReplicaSettings, Shared, View};
 use paddock::request::prepare::WriteRules;
-use paddock::request::read::ReadContext;
 use paddock::session::SessionCell;
 use paddock::tree::acl::AclList;
 use paddock::tree::apply::Applied;
 use paddock::tree::data_tree::DataTree;
-use paddock::tree::watch::{EventType, WatchAccess, Watcher};
+use paddock::tree::watch::{EventType, Watcher};
 use paddock::zab::{
     self, ConfigurationChange, FailoverOp, HistoryLimits, LearnerOp, LinkId, Membership, NetworkOp, Notification, Output, Packet,
     RoleChange, ServerState, Settings, StorageOp, Timing,
 };
 
+use crate::connections::{Act, Behind, Connection, Sent, look};
 use crate::disk::{Disk, History, Write};
 use crate::random::Random;
-use crate::requests::Read;
 use crate::store::Store;
 use crate::{harm, members};
 
@@ -32,13 +31,6 @@ const LEADER_LINKS: u64 = 1 << 32;
 
 /// The paths that a write created, or the error and the index of the part that failed.
 pub type Answer = Result<Vec<String>, (ErrorCode, usize)>;
-
-/// A read that waits for the write before it.
-struct Behind {
-    session: SessionId,
-    xid: i32,
-    read: Read,
-}
 
 /// A reply or an event for a client.
 #[derive(Clone, Debug)]
@@ -85,6 +77,16 @@ pub enum Event {
         connection: ConnectionId,
         told: Told,
     },
+    /// A request on a connection that its client has given up.
+    Late {
+        node: usize,
+        connection: ConnectionId,
+        sent: Sent,
+    },
+    Execute {
+        node: usize,
+        connection: ConnectionId,
+    },
     Workload,
     Fault,
 }
@@ -93,8 +95,8 @@ pub enum Event {
 #[derive(Default)]
 struct Turn {
     outputs: Vec<Output>,
-    told: Vec<(ConnectionId, Told)>,
-    behind: BTreeMap<ConnectionId, Behind>,
+    acts: Vec<Act>,
+    behind: Behind,
     /// Some tree of the ensemble was falsified.
     expects_mismatch: bool,
 }
@@ -119,13 +121,6 @@ fn answer(applied: &Applied<'_>) -> Answer {
     }
 }
 
-/// Answers a read, and sets its watch.
-fn look(tree: &DataTree, watches: WatchAccess<'_>, connection: ConnectionId, Behind { session, xid, read }: &Behind) -> Told {
-    let ((op, body), mut frame) = (read.encode(), Vec::new());
-    ReadContext::new(tree, watches, (connection.slot, *session), &[], false).answer(*xid, op, &body, &mut frame);
-    Told::Read { xid: *xid, zxid: tree.last_zxid(), frame }
-}
-
 impl Effects for Turn {
     fn storage(&mut self, op: StorageOp) {
         self.outputs.push(Output::Storage(op));
@@ -140,6 +135,9 @@ impl Effects for Turn {
         self.outputs.push(Output::Configuration(change));
     }
     fn role_changed(&mut self, change: RoleChange) {
+        if !matches!(change, RoleChange::Discovered { .. } | RoleChange::Serving { .. }) {
+            self.acts.push(Act::CloseAll);
+        }
         self.outputs.push(Output::Role(change));
     }
     fn failover(&mut self, op: FailoverOp) {
@@ -148,25 +146,34 @@ impl Effects for Turn {
     fn reply(&mut self, view: &mut View<'_>, connection: ConnectionId, xid: i32, applied: &Applied<'_>) {
         let zxid = view.tree.last_zxid();
         let children = if matches!(applied, Applied::Synced(_)) { names(view.tree) } else { Vec::new() };
-        self.told.push((connection, Told::Reply { xid, zxid, answer: answer(applied), children }));
-        if let Some(behind) = self.behind.remove(&connection) {
-            self.told.push((connection, look(view.tree, view.watches.reborrow(), connection, &behind)));
+        self.acts.push(Act::Tell(connection, Told::Reply { xid, zxid, answer: answer(applied), children }));
+        if let Some(behind) = self.behind.remove(&(connection, xid)) {
+            self.acts.push(Act::Tell(connection, look(view.tree, view.watches.reborrow(), connection, &behind)));
         }
     }
     fn event(&mut self, watchers: &[Watcher], zxid: Zxid, event: EventType, path: &str, _: &AclList) {
         for &slot in watchers {
-            self.told.push((ConnectionId { slot, generation: 0 }, Told::Event { zxid, event, path: path.to_owned() }));
+            self.acts.push(Act::Tell(ConnectionId { slot, generation: 0 }, Told::Event { zxid, event, path: path.to_owned() }));
         }
     }
     fn written(&mut self, _: &str, _: usize) {}
     fn session_opened(&mut self, connection: ConnectionId, session: Arc<SessionCell>) {
-        self.told.push((connection, Told::Opened(session)));
+        self.acts.push(Act::Tell(connection, Told::Opened(session)));
     }
     fn session_refused(&mut self, connection: ConnectionId) {
-        self.told.push((connection, Told::Refused));
+        self.acts.push(Act::Tell(connection, Told::Refused));
     }
     fn close(&mut self, connection: ConnectionId) {
-        self.told.push((connection, Told::Closed));
+        self.acts.push(Act::Tell(connection, Told::Closed));
+    }
+    fn suspend(&mut self, connection: ConnectionId) {
+        self.acts.push(Act::Suspend(connection));
+    }
+    fn unsuspend(&mut self, connection: ConnectionId) {
+        self.acts.push(Act::Unsuspend(connection));
+    }
+    fn close_all(&mut self, _: CloseCause) {
+        self.acts.push(Act::CloseAll);
     }
     fn session_expired(&mut self, _: &SessionCell) {}
     fn digest_mismatch(&mut self, zxid: Zxid, expected: u64, got: u64) {
@@ -185,8 +192,10 @@ pub struct Node {
     pub run: u64,
     pub disk: Disk,
     pub serving: Option<ServerState>,
-    connections: BTreeSet<ConnectionId>,
-    behind: BTreeMap<ConnectionId, Behind>,
+    pub connections: BTreeMap<ConnectionId, Connection>,
+    pub behind: Behind,
+    /// Reads wait after this time.
+    pub lease_until_ms: i64,
     port_is_open: bool,
     serves_observers: bool,
     wake_at: Option<i64>,
@@ -239,6 +248,11 @@ pub struct World {
     has_observer_masters: bool,
     /// A server that joins gets a snapshot.
     forces_snapshot: bool,
+    /// Servers may start without keeping connections and recording moves, as those of other releases.
+    is_mixed: bool,
+    has_fast_failover: bool,
+    /// Connections that went on after a change of leader.
+    pub kept: usize,
     latency_max_ms: i64,
     disk_max_ms: i64,
     count: u64,
@@ -276,6 +290,9 @@ impl World {
             local_sessions: [LocalSessions::Off, LocalSessions::Kept, LocalSessions::Upgraded][(seed % 3) as usize],
             has_observer_masters: seed % 2 == 1,
             forces_snapshot: seed % 10 == 7,
+            is_mixed: seed % 7 < 2,
+            has_fast_failover: seed % 11 < 6,
+            kept: 0,
             latency_max_ms,
             disk_max_ms,
             count: 0,
@@ -318,6 +335,8 @@ impl World {
                     self.turn(node, vec![Input::Zab(zab::Input::Tick)]);
                 }
                 Event::Disk { node, run } if self.nodes[node].run == run => self.disk_done(node),
+                Event::Late { node, connection, sent } => self.receive(node, connection, sent),
+                Event::Execute { node, connection } => self.execute(node, connection),
                 Event::Tick => {
                     (0..self.nodes.len()).for_each(|node| self.turn(node, vec![Input::Tick]));
                     self.at(self.now + TICK_MS, Event::Tick);
@@ -362,12 +381,13 @@ impl World {
             seed: 1,
             rules,
         };
+        let leader_timeout_ms = if self.has_fast_failover { TICK_MS } else { 0 };
         let ensemble = Settings {
             server_id: id,
             membership: self.membership.clone(),
             reader: self.changes.then_some(READER),
             is_standalone: false,
-            timing: Timing { notification_max_ms: 1000, ..Timing::new(TICK_MS, 20, 10) },
+            timing: Timing { notification_max_ms: 1000, finalize_wait_ms: 40, leader_timeout_ms, ..Timing::new(TICK_MS, 20, 10) },
             history: self.limits,
             reads_disk: self.random.chance(70),
             forces_snapshot: self.forces_snapshot,
@@ -375,7 +395,10 @@ impl World {
             seed: self.random.next(),
         };
         self.say(|| format!("{node} starts at {}", recovered.last_zxid));
-        let replica = Replica::member(settings, (ensemble, recovered), Arc::clone(&shared), &sessions, self.clock());
+        let mut replica = Replica::member(settings, (ensemble, recovered), Arc::clone(&shared), &sessions, self.clock());
+        if !self.is_mixed || self.random.chance(65) {
+            replica.keep_connections();
+        }
         self.nodes[node] = Node { replica: Some(replica), shared, run, ..Node::new(disk) };
         self.turn(node, Vec::new());
         for peer in (0..self.nodes.len()).filter(|&peer| peer != node) {
@@ -403,7 +426,7 @@ impl World {
         let own = &mut self.nodes[node];
         own.disk.crash();
         (own.run, own.serving) = (own.run + 1, None);
-        self.close_all(node);
+        self.drop_connections(node);
         self.last_mail.retain(|&(from, _), _| from != node);
         for end in self.ends_of(node) {
             self.break_link(end);
@@ -429,6 +452,15 @@ impl World {
         }
     }
 
+    /// Breaks one link of a server, which can make it again at once.
+    pub fn break_a_link(&mut self, node: usize) {
+        if let Some(end) = self.random.pick(&self.ends_of(node)) {
+            self.say(|| format!("{node} loses a link"));
+            self.break_link(end);
+            self.hang_up(end);
+        }
+    }
+
     /// Isolates a server, without breaking its connections.
     pub fn unplug(&mut self, node: usize) {
         self.say(|| format!("{node} is unplugged"));
@@ -445,43 +477,6 @@ impl World {
         cut.into_iter().for_each(|(from, to)| self.reach(from, to));
     }
 
-    // Connections of clients.
-
-    pub fn connect_client(&mut self, node: usize, connection: ConnectionId) {
-        self.nodes[node].connections.insert(connection);
-    }
-
-    /// A connection ends, and its watches with it. False when it had ended before.
-    pub fn end(&mut self, node: usize, connection: ConnectionId) -> bool {
-        let own = &mut self.nodes[node];
-        own.behind.remove(&connection);
-        own.shared.watches.lock().remove_watcher(connection.slot);
-        own.connections.remove(&connection)
-    }
-
-    fn close_all(&mut self, node: usize) {
-        for connection in self.nodes[node].connections.clone() {
-            self.end(node, connection);
-            self.tell(connection, Told::Closed);
-        }
-    }
-
-    /// A read: it is answered at once, or right after the write that its client waits for.
-    pub fn read(&mut self, node: usize, (connection, session): (ConnectionId, SessionId), (xid, read): (i32, Read), waits: bool) {
-        let own = &mut self.nodes[node];
-        if !own.connections.contains(&connection) {
-            return;
-        }
-        let behind = Behind { session, xid, read };
-        if waits {
-            own.behind.insert(connection, behind);
-            return;
-        }
-        let shared = Arc::clone(&own.shared);
-        let told = look(&shared.tree.read(), WatchAccess::Free(&shared.watches), connection, &behind);
-        self.tell(connection, told);
-    }
-
     // Turns.
 
     pub fn turn(&mut self, node: usize, inputs: Vec<Input>) {
@@ -494,9 +489,10 @@ impl World {
         for output in turn.outputs {
             self.carry_out(node, output);
         }
-        for (connection, told) in turn.told {
-            self.tell(connection, told);
+        for act in turn.acts {
+            self.act(node, act);
         }
+        self.wake_connections(node);
         let Node { disk, shared, .. } = &mut self.nodes[node];
         if let Some(store) = &mut disk.store {
             store.between_turns(&mut shared.tree.write());
@@ -512,11 +508,6 @@ impl World {
             let run = self.nodes[node].run;
             self.at(at, Event::Wake { node, run });
         }
-    }
-
-    fn tell(&mut self, connection: ConnectionId, told: Told) {
-        let at = self.now + 1;
-        self.at(at, Event::Client { connection, told });
     }
 
     fn disk_done(&mut self, node: usize) {
@@ -567,6 +558,11 @@ impl World {
                     self.zab_later(to.0 as usize - 1, zab::Input::Signal { from: ServerId(node as i64 + 1), signal });
                 }
             }
+            Output::Failover(FailoverOp::Lease { until_ms }) => self.nodes[node].lease_until_ms = until_ms,
+            Output::Failover(FailoverOp::Probe { stamp_ms, .. }) if !self.unplugged.is_empty() => {
+                self.zab_later(node, zab::Input::ProbeFailed(stamp_ms));
+            }
+            Output::Failover(_) => {}
             Output::Network(NetworkOp::Notify { to, notification }) => {
                 let to = to.0 as usize - 1;
                 self.last_mail.insert((node, to), notification.clone());
@@ -621,10 +617,7 @@ impl World {
                 assert!(!harm::is_false(&self.nodes[node].shared.tree.read()), "server index {node} serves a wrong tree");
                 self.nodes[node].serving = Some(state);
             }
-            RoleChange::Looking { .. } | RoleChange::Stopped => {
-                self.nodes[node].serving = None;
-                self.close_all(node);
-            }
+            RoleChange::Looking { .. } | RoleChange::Stopped => self.nodes[node].serving = None,
             RoleChange::Elected { .. } | RoleChange::Discovered { .. } => {}
         }
     }
@@ -731,7 +724,8 @@ impl Node {
             run: 0,
             disk,
             serving: None,
-            connections: BTreeSet::new(),
+            connections: BTreeMap::new(),
+            lease_until_ms: i64::MAX,
             behind: BTreeMap::new(),
             port_is_open: false,
             serves_observers: false,

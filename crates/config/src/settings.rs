@@ -373,6 +373,8 @@ pub struct EnsembleSettings {
     pub leader_serves: bool,
     /// `paddock.leaderTimeoutMs`, default 400: silence of the leader's host after which it is suspected; 0 turns fast failover off.
     pub leader_timeout_ms: u32,
+    /// `paddock.keepConnections`, default true: connections of clients wait through a change of leader.
+    pub keeps_connections: bool,
     /// `paddock.drainTimeMs`, default 3000: the longest time over which a member that stops closes its client connections.
     pub drain_time_ms: u32,
     /// `readonlymode.enabled`, default false: a member without a leader serves reads to clients that put up with it. Adds `isro` to the
@@ -634,6 +636,7 @@ impl Default for EnsembleSettings {
             config_file: None,
             leader_serves: true,
             leader_timeout_ms: 400,
+            keeps_connections: true,
             drain_time_ms: 3000,
             read_only_mode_enabled: false,
             members: Members::default(),

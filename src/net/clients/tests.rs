@@ -489,6 +489,24 @@ fn a_handshake_waits_while_a_leader_is_elected() {
     assert_eq!((connection.handle(&handshake).used, phase(&connection)), (handshake.len(), Phase::Open));
 }
 
+#[test]
+fn a_suspended_connection_executes_and_sends_nothing_until_it_goes_on() {
+    let mut bench = Bench::new(settings());
+    let (connection, ping) = (bench.session(), frame(OpCode::PING, 0));
+    assert_eq!(connection.handle(&frame(OpCode::SET_DATA, 4)).used, 16);
+    tell(&connection, 5);
+    assert!(connection.suspend() && !connection.end_service());
+    tell(&connection, 7);
+    bench.complete_write(&connection);
+    assert_eq!(connection.handle(&ping), Handled { used: 0, next: Wait::Wake });
+    connection.flush();
+    assert_eq!(connection.output_bytes(), 7 + 20, "only what was queued before is sent");
+    was_woken(&connection);
+    connection.unsuspend();
+    connection.flush();
+    assert!(connection.output_bytes() == 0 && was_woken(&connection) && connection.handle(&ping).used == ping.len());
+}
+
 /// When the session has moved to another server, requests behind the refused write must not be answered.
 #[test]
 fn a_closed_connection_answers_nothing_more() {

@@ -19,6 +19,8 @@ struct OfConnection {
     /// In the order of the requests, which is that of the replies.
     writes: VecDeque<AuditedWrite>,
     closed_ms: Option<i64>,
+    /// While the connection is suspended: the writes whose replies it holds back. Their txns may never be committed.
+    held: Option<Vec<AuditedWrite>>,
 }
 
 /// The writes without a reply.
@@ -50,13 +52,36 @@ impl Audit {
     #[inline(never)]
     pub(in crate::server) fn replied(&self, connection: ConnectionId, xid: i32, applied: &Applied<'_>, zxid: Zxid) {
         let PendingWrites { connections, bytes } = &mut *self.pending.lock();
-        let Some(OfConnection { writes, .. }) = connections.get_mut(&connection) else { return };
+        let Some(OfConnection { writes, held, .. }) = connections.get_mut(&connection) else { return };
         let Some(last) = writes.iter().position(|write| write.xid == xid) else { return };
-        for (index, write) in writes.drain(..=last).enumerate() {
+        for (index, mut write) in writes.drain(..=last).enumerate() {
             *bytes -= write.bytes();
-            write.record(self, (index == last).then_some((applied, zxid)));
+            if index == last {
+                write.replied(applied, zxid);
+            }
+            match held {
+                Some(held) => held.push(write),
+                None => write.record(self, true),
+            }
         }
-        if writes.is_empty() {
+        if writes.is_empty() && held.is_none() {
+            connections.remove(&connection);
+        }
+    }
+
+    /// The connection waits for the next leader.
+    pub(in crate::server) fn suspend(&self, connection: ConnectionId) {
+        if self.is_on() {
+            self.pending.lock().connections.entry(connection).or_default().held.get_or_insert_default();
+        }
+    }
+
+    /// The connection goes on: the replies that it has held back are final.
+    pub(in crate::server) fn unsuspend(&self, connection: ConnectionId) {
+        let connections = &mut self.pending.lock().connections;
+        let Some(of) = connections.get_mut(&connection) else { return };
+        of.held.take().into_iter().flatten().for_each(|write| write.record(self, true));
+        if of.writes.is_empty() {
             connections.remove(&connection);
         }
     }
@@ -77,15 +102,27 @@ impl Audit {
         self.abandon_if(&|_| true);
     }
 
+    /// The same for the connections that are not suspended.
+    pub(in crate::server) fn abandon_unsuspended_writes(&self) {
+        self.abandon_if(&|of| of.held.is_none());
+    }
+
+    /// The same for one connection.
+    pub(in crate::server) fn abandon_writes_of(&self, connection: ConnectionId) {
+        let PendingWrites { connections, bytes } = &mut *self.pending.lock();
+        connections.remove(&connection).into_iter().for_each(|of| self.abandon(&of, bytes));
+    }
+
     fn abandon_if(&self, is_due: &dyn Fn(&OfConnection) -> bool) {
         let PendingWrites { connections, bytes } = &mut *self.pending.lock();
         connections.extract_if(.., |_, of| is_due(of)).for_each(|(_, of)| self.abandon(&of, bytes));
     }
 
     fn abandon(&self, of: &OfConnection, bytes: &mut usize) {
+        of.held.iter().flatten().for_each(|write| write.record(self, false));
         for write in &of.writes {
             *bytes -= write.bytes();
-            write.record(self, None);
+            write.record(self, false);
         }
     }
 }

@@ -85,6 +85,8 @@ pub(super) struct AuditedWrite {
     session: SessionId,
     identities: Arc<[Identity]>,
     parts: Vec<Part>,
+    /// The zxid of its reply, and the first error in that.
+    reply: Option<(Zxid, Option<ErrorCode>)>,
 }
 
 impl AuditedWrite {
@@ -94,42 +96,53 @@ impl AuditedWrite {
             Ok(write) => vec![Part::new(&write)],
             Err(_) => vec![Part { operation: operation(request.op), ..Part::default() }],
         };
-        Self { xid: request.xid, op: request.op, session: request.session.id(), identities: Arc::clone(&request.identities), parts }
+        Self {
+            xid: request.xid,
+            op: request.op,
+            session: request.session.id(),
+            identities: Arc::clone(&request.identities),
+            parts,
+            reply: None,
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {
         size_of::<Self>() + self.parts.iter().map(Part::bytes).sum::<usize>()
     }
 
-    /// Records its events. Without a reply nothing is known of its end.
-    pub(super) fn record(&self, audit: &Audit, reply: Option<(&Applied<'_>, Zxid)>) {
-        let results = match reply {
-            Some((Applied::Multi(results), _)) => results.as_slice(),
-            Some((result, _)) => std::slice::from_ref(result),
-            None => &[],
-        };
-        let error = results.iter().map(header_error).find(|&error| error != ErrorCode::OK);
+    /// Takes from its reply what its events show.
+    pub(super) fn replied(&mut self, applied: &Applied<'_>, zxid: Zxid) {
+        let results = if let Applied::Multi(results) = applied { results.as_slice() } else { std::slice::from_ref(applied) };
+        self.reply = Some((zxid, results.iter().map(header_error).find(|&error| error != ErrorCode::OK)));
+        for (part, result) in self.parts.iter_mut().zip(results) {
+            match result {
+                Applied::Created { path, .. } if part.znode.as_deref() != Some(path) => part.znode = Some((*path).to_owned()),
+                Applied::Reconfigured { .. } => part.znode = Some("/zookeeper/config".to_owned()),
+                _ => {}
+            }
+        }
+    }
+
+    /// Records its events. Unless its reply is known to be final, nothing is known of its end.
+    pub(super) fn record(&self, audit: &Audit, is_final: bool) {
+        let reply = self.reply.filter(|_| is_final);
+        let error = reply.and_then(|(_, error)| error);
         let users = users(&self.identities);
         let event = Event {
             session: Some(self.session),
             users: &users,
             ip: self.identities.iter().find(|identity| identity.scheme == "ip").map(|identity| identity.id.as_str()),
             outcome: reply.map_or(Outcome::Invoked, |_| super::outcome(error.is_none())),
-            zxid: reply.filter(|_| error.is_none()).map(|(_, zxid)| zxid),
+            zxid: reply.filter(|_| error.is_none()).map(|(zxid, _)| zxid),
             error: error.map(ErrorCode::name),
             ..Event::default()
         };
         if self.op == OpCode::MULTI && error.is_some() {
             return audit.record(&Event { operation: "multiOperation", ..event });
         }
-        for (index, part) in self.parts.iter().enumerate() {
+        for part in &self.parts {
             let Some(operation) = part.operation else { continue };
-            let znode = match results.get(index) {
-                Some(Applied::Created { path, .. }) => Some(*path),
-                Some(Applied::Reconfigured { .. }) => Some("/zookeeper/config"),
-                _ => part.znode.as_deref(),
-            };
-            let fields = &[("znode", znode), ("znode_type", part.znode_type), ("acl", part.acl.as_deref())];
+            let fields = &[("znode", part.znode.as_deref()), ("znode_type", part.znode_type), ("acl", part.acl.as_deref())];
             audit.record(&Event { operation, fields, ..event });
         }
     }
