@@ -35,7 +35,7 @@ def the_command_says_what_happened(folder):
     load = Load(ensemble, [1, 2, 3, OBSERVER], 12, pause="20ms")
     for asked, to in ((OBSERVER, 2), (WEIGHTLESS, 3), (3, 3), (3, 2)):
         rig.transfer(ensemble, to, asked)
-    code, said = wait_for(lambda: (answer := rig.ask_transfer(ensemble.servers[2]))[0] == 0 and answer, "a transfer to any follower")
+    _, said = wait_for(lambda: (answer := rig.ask_transfer(ensemble.servers[2]))[0] == 0 and answer, "a transfer to any follower")
     assert re.fullmatch(r"server [35] leads in epoch \d+, after server 2 \(\d+ ms\)\n", said), said
     rig.transfer(ensemble, 2)
     for asked in (2, OBSERVER):

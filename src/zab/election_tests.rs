@@ -101,6 +101,16 @@ fn a_server_without_weight_never_leads() {
     assert!(beats(&vote(2, 1, 1), &vote(1, 1, 1), &membership));
 }
 
+/// Only the newest notification of a peer arrives, and this peer has been faster.
+#[test]
+fn a_final_vote_ends_the_waiting_as_the_vote_before_it_would() {
+    let (mut voter, best) = (Voter::new(), vote(3, 2, 5));
+    let mut election = voter.begin();
+    assert_eq!(voter.hear(&mut election, 3, &looking(best, 1), 1), None, "1 may have a better vote");
+    let elected = voter.hear(&mut election, 1, &notification(ServerState::Following, best, 1), 2);
+    assert_eq!(elected, Some(Elected { vote: best, election_epoch: 1, state: ServerState::Following }));
+}
+
 #[test]
 fn a_better_vote_is_adopted_and_told_to_everybody() {
     let mut voter = Voter::new();
