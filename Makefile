@@ -26,7 +26,7 @@ INSTRUCTIONS ?=
 .NOTPARALLEL:
 .PHONY: packages packages-long run run-ensemble check test programs build build-disk-store engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
-	leader-changes self-repair-rounds agent-faults agent-tutorials hosts-long differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
+	leader-changes self-repair-rounds agent-faults agent-tutorials hosts-long tenants-long side-by-side-tenants differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -113,6 +113,9 @@ side-by-side-tls: build ## one server beside ZooKeeper through mutual TLS; SIDE_
 side-by-side-ensemble: build ## three servers beside ZooKeeper, an observer, a follower that catches up; SIDE_BY_SIDE=--help
 	benches/ensemble $(SIDE_BY_SIDE)
 
+side-by-side-tenants: build ## a quiet client beside five floods, with a control and beside ZooKeeper; SIDE_BY_SIDE=--help
+	benches/tenants $(SIDE_BY_SIDE)
+
 failover: build ## time without a write when the leader falls silent, into docs/performance.md; as root; FAILOVER=--help
 	benches/failover faults $(FAILOVER)
 
@@ -172,6 +175,9 @@ self-repair-rounds: build build-disk-store ## wiped and damaged members under lo
 	compat-tests/self-repair/rounds --rounds $(REPAIR_ROUNDS)
 	compat-tests/self-repair/rounds --rounds $(MIXED_ROUNDS) --beside java
 	compat-tests/self-repair/rounds --rounds $(MIXED_ROUNDS) --beside released $(if $(RELEASED),--released $(RELEASED))
+
+tenants-long: build ## five real clients held at one request a second for ten session timeouts; shares of two floods
+	compat-tests/tenants/run --long
 
 hosts-long: build ## 50 agents under 20 changes a second; locks under ROUNDS (20) rounds of ten faults, 2 minutes each
 	compat-tests/hosts/run --long --rounds $(ROUNDS)

@@ -65,7 +65,7 @@ def debian_library(folder):
         command(["dpkg-deb", "-x", package, folder])
 
 
-def c(source):
+def c(source, name="scenario"):
     stage.need("cc")
     flags = []
     if not (pathlib.Path("/usr/include") / HEADER).exists():
@@ -74,7 +74,7 @@ def c(source):
         flags = [f"-I{folder / 'usr' / 'include'}", f"-L{library}", f"-Wl,-rpath,{library}"]
     build = HOME / "c-build"
     build.mkdir(parents=True, exist_ok=True)
-    program = build / "scenario"
+    program = build / name
     command(["cc", "-std=c11", "-D_GNU_SOURCE", "-DTHREADED", "-O1", "-g", "-Wall", "-Wextra", "-Werror", "-o", program,
              *sorted(source.glob("*.c")), *flags, "-lzookeeper_mt", "-lpthread"])
     return [str(program)], dict(os.environ)
