@@ -25,10 +25,12 @@ mod names;
 mod place;
 mod record;
 mod report;
+pub mod restore;
 mod survey;
 mod target;
 mod transfer;
 mod tree;
+pub mod value_diff;
 mod walk;
 mod watch;
 

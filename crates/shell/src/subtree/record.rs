@@ -21,7 +21,7 @@ pub(super) struct ZnodeRecord {
 
 /// Kinds of znodes that outlast their session. A client can set them but not see them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum ZnodeKind {
+pub enum ZnodeKind {
     /// Stays until it is deleted.
     Persistent,
     /// Is deleted some time after its last child.

@@ -23,9 +23,9 @@ use super::survey::{SubtreeCheck, Use};
 use super::walk::full_path;
 
 /// The name of the znode in requests that must fail.
-const TRIAL_PATH: &str = "/paddock-import-trial";
+pub(super) const TRIAL_PATH: &str = "/paddock-import-trial";
 /// A version that a znode has only after four billion writes.
-const NO_VERSION: i32 = -2;
+pub(super) const NO_VERSION: i32 = -2;
 
 /// What happens to a znode that exists with other data or another ACL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -201,20 +201,12 @@ impl Destination {
         Ok(())
     }
 
-    /// No server tells its `jute.maxbuffer`. So it gets a write that cannot succeed and is as large as the create of this znode.
     fn try_size(&self, session: &mut Session, record: &ZnodeRecord) -> Result<(), String> {
         let path = self.full(&record.path);
         let mut create = Vec::new();
         encode_create(&path, record.data.as_deref(), &record.acl, record.kind, &mut create);
-        let trial = |data| SetDataRequest { path: Some(TRIAL_PATH.into()), data: Some(Cow::Borrowed(data)), version: NO_VERSION };
-        let padding = &create[trial(&[]).to_vec().len().min(create.len())..];
-        // A server closes the connection for a request above its limit. One lost connection may have another cause.
-        for _ in 0..2 {
-            match session.call("try the size of a znode", OpCode::SET_DATA, &trial(padding)) {
-                Err(SessionError::ConnectionLost { .. }) => session.exists("/", false).map(drop).or_else(accept_refusal)?,
-                Err(SessionError::Refused { code: ErrorCode::MARSHALLING_ERROR, .. }) => break,
-                outcome => return outcome.map(drop).or_else(accept_refusal),
-            }
+        if takes_request(session, create.len())? {
+            return Ok(());
         }
         let bytes = RequestHeader { xid: 0, type_: 0 }.to_vec().len() + create.len();
         Err(format!(
@@ -390,6 +382,21 @@ impl Destination {
     }
 }
 
+/// No server tells its `jute.maxbuffer`. So it gets a write that cannot succeed and has a body of this size.
+pub(super) fn takes_request(session: &mut Session, body_bytes: usize) -> Result<bool, String> {
+    let trial = |data| SetDataRequest { path: Some(TRIAL_PATH.into()), data: Some(Cow::Owned(data)), version: NO_VERSION };
+    let request = trial(vec![0; body_bytes.saturating_sub(trial(Vec::new()).to_vec().len())]);
+    // A server closes the connection for a request above its limit. One lost connection may have another cause.
+    for _ in 0..2 {
+        match session.call("try the size of a znode", OpCode::SET_DATA, &request) {
+            Err(SessionError::ConnectionLost { .. }) => session.exists("/", false).map(drop).or_else(accept_refusal)?,
+            Err(SessionError::Refused { code: ErrorCode::MARSHALLING_ERROR, .. }) => break,
+            outcome => return outcome.map(drop).or_else(accept_refusal).map(|()| true),
+        }
+    }
+    Ok(false)
+}
+
 /// Any error code shows that the server has read the request.
 fn accept_refusal(error: SessionError) -> Result<(), String> {
     if matches!(error, SessionError::Refused { .. }) { Ok(()) } else { Err(error.to_string()) }
@@ -415,7 +422,7 @@ fn compare(record: &ZnodeRecord, found: &mut Comparison, is_data: bool, reply: &
 }
 
 /// The op code that creates a znode of this kind.
-fn op_of(kind: ZnodeKind) -> OpCode {
+pub(super) fn op_of(kind: ZnodeKind) -> OpCode {
     match kind {
         ZnodeKind::Persistent => OpCode::CREATE,
         ZnodeKind::Container => OpCode::CREATE_CONTAINER,
@@ -429,7 +436,7 @@ fn borrowed<'a>(entry: &'a Acl<'static>) -> Acl<'a> {
     Acl { perms: entry.perms, id: Id { scheme: text(&entry.id.scheme), id: text(&entry.id.id) } }
 }
 
-fn encode_create(path: &str, data: Option<&[u8]>, acl: &[Acl<'static>], kind: ZnodeKind, out: &mut Vec<u8>) {
+pub(super) fn encode_create(path: &str, data: Option<&[u8]>, acl: &[Acl<'static>], kind: ZnodeKind, out: &mut Vec<u8>) {
     let (path, data, acl) = (Some(Cow::Borrowed(path)), data.map(Cow::Borrowed), Some(acl.iter().map(borrowed).collect()));
     match kind {
         ZnodeKind::Persistent => CreateRequest { path, data, acl, flags: PERSISTENT }.encode(out),

@@ -1,0 +1,297 @@
+//! The writes that make a present subtree what it was, and their description.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, BufWriter};
+use std::path::Path;
+
+use paddock_client::session::Session;
+
+use super::PastZnode;
+use crate::output::printable;
+use crate::subtree::json_writer::JsonWriter;
+use crate::subtree::record::{ZnodeRecord, parent};
+use crate::subtree::walk::{Extent, Walk, WalkStep, Znode, full_path};
+use crate::subtree::{acl_text, value_diff};
+
+/// Most creates that are spent on counters.
+const FILLERS_MAX: u64 = 10_000_000;
+/// Digits at the end of a sequential name.
+const SEQUENCE_DIGITS: usize = 10;
+
+/// What a restore may do.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// Deletes the znodes that did not exist then.
+    pub prunes: bool,
+    /// Raises the counters of sequential children to what they were.
+    pub raises_counters: bool,
+}
+
+/// A write to the znode at a path below the root.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Write {
+    Delete,
+    SetAcl,
+    SetData,
+    Create,
+    /// Creates and deletes a child so many times: a server counts the creates, and has no other way to set its counter.
+    Fill(u32),
+}
+
+/// Numbers of znodes.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct Counts {
+    /// Missing ones.
+    pub created: u64,
+    /// Ones with other data or another ACL.
+    pub changed: u64,
+    /// Newer ones that are deleted.
+    pub deleted: u64,
+    /// Newer ones that stay.
+    pub kept: u64,
+    /// Ones that are as they were.
+    pub unchanged: u64,
+    /// Children that are created and deleted to raise counters.
+    pub fillers: u64,
+}
+
+/// The difference between a subtree as it is and as it was. Paths are below its root, which is "/".
+pub struct Plan {
+    pub(super) base: String,
+    pub(super) past: BTreeMap<String, PastZnode>,
+    pub(super) present: BTreeMap<String, Znode>,
+    pub(super) writes: Vec<(String, Write)>,
+    /// What the writes do.
+    pub counts: Counts,
+}
+
+fn is_ephemeral(znode: &Znode) -> bool {
+    znode.stat.ephemeral_owner != 0
+}
+
+fn is_sequential(path: &str) -> bool {
+    path.bytes().rev().take_while(u8::is_ascii_digit).count() >= SEQUENCE_DIGITS
+}
+
+fn read(session: &mut Session, base: &str) -> Result<BTreeMap<String, Znode>, String> {
+    let (mut walk, mut present) =
+        (Walk::new(base, Extent { data: true, acl: true, without_system: true, ..Extent::default() }), BTreeMap::new());
+    session.sync(base).map_err(|error| error.to_string())?;
+    while let Some(step) = walk.next(session).map_err(|error| error.to_string())? {
+        match step {
+            WalkStep::Znode(znode) => present.insert(znode.path.clone(), znode),
+            WalkStep::Refused { path, code } => {
+                return Err(format!("cannot read {}: {code}; give credentials with --auth", full_path(base, &path)));
+            }
+        };
+    }
+    Ok(present)
+}
+
+impl Plan {
+    /// Compares the subtree at the full path `base` with `past`, which has no ephemerals.
+    ///
+    /// # Errors
+    /// When it cannot be read, or not be restored.
+    pub fn new(session: &mut Session, base: &str, past: BTreeMap<String, PastZnode>, options: Options) -> Result<Self, String> {
+        Self::between(base, past, read(session, base)?, options)
+    }
+
+    fn between(base: &str, past: BTreeMap<String, PastZnode>, present: BTreeMap<String, Znode>, options: Options) -> Result<Self, String> {
+        let mut plan = Self { base: base.to_owned(), past, present, writes: Vec::new(), counts: Counts::default() };
+        plan.add_deletes(options.prunes);
+        plan.add_restores(options)?;
+        if plan.counts.fillers > FILLERS_MAX {
+            return Err(format!(
+                "{} creates are needed to bring the numbers of sequential znodes back, and {FILLERS_MAX} is the limit. With \
+                 --skip-counters, new sequential znodes may sort before the restored ones",
+                plan.counts.fillers
+            ));
+        }
+        Ok(plan)
+    }
+
+    /// Children first. An ephemeral belongs to a running program, and stays with its ancestors.
+    fn add_deletes(&mut self, prunes: bool) {
+        let mut staying = BTreeSet::new();
+        for (path, znode) in self.present.iter().rev().filter(|(path, _)| !self.past.contains_key(*path)) {
+            if is_ephemeral(znode) || !prunes || staying.contains(path.as_str()) {
+                staying.extend(parent(path));
+                self.counts.kept += u64::from(!is_ephemeral(znode));
+            } else {
+                self.writes.push((path.clone(), Write::Delete));
+                self.counts.deleted += 1;
+            }
+        }
+    }
+
+    /// Parents first. An ACL comes before the data that it protects, and a counter before the children, so that a client that adds one
+    /// meanwhile gets a high number.
+    fn add_restores(&mut self, options: Options) -> Result<(), String> {
+        let mut creates = BTreeMap::<&str, i64>::new();
+        self.past.keys().filter(|path| !self.present.contains_key(*path)).filter_map(|path| parent(path)).for_each(|parent| {
+            *creates.entry(parent).or_default() += 1;
+        });
+        for (path, past) in &self.past {
+            let (present, full) = (self.present.get(path), || full_path(&self.base, path));
+            let writes = match present {
+                None => vec![Write::Create],
+                Some(present) if is_ephemeral(present) => {
+                    return Err(format!("{} is an ephemeral znode now: stop the program that has it, or restore with --into", full()));
+                }
+                Some(present) => {
+                    let acl = (!acl_text::is_same(&present.acl, &past.acl)).then_some(Write::SetAcl);
+                    acl.into_iter().chain((present.data != past.data).then_some(Write::SetData)).collect()
+                }
+            };
+            let is_other = present.is_some_and(|present| present.stat.ctime != past.created_ms && present.data != past.data);
+            if is_other && is_sequential(path) && !options.prunes {
+                let advice = "Restore with --into, and add the old ones again; or replace the new ones with --prune";
+                return Err(format!("{} is a new sequential znode that has got the name of an old one. {advice}", full()));
+            }
+            *match writes[..] {
+                [] => &mut self.counts.unchanged,
+                [Write::Create] => &mut self.counts.created,
+                _ => &mut self.counts.changed,
+            } += 1;
+            self.writes.extend(writes.into_iter().map(|write| (path.clone(), write)));
+            // The visible cversion counts creates and deletes.
+            let counter = present.map_or(0, |znode| znode.stat.cversion.wrapping_add(znode.stat.num_children) as u32 / 2);
+            let missing = i64::from(past.counter) - i64::from(counter) - creates.get(path.as_str()).unwrap_or(&0);
+            if options.raises_counters && missing > 0 {
+                self.writes.push((path.clone(), Write::Fill(missing as u32)));
+                self.counts.fillers += missing as u64;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether there is nothing to write.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.writes.is_empty()
+    }
+
+    /// Whether something that is there now gets lost.
+    #[must_use]
+    pub fn replaces(&self) -> bool {
+        self.counts.changed + self.counts.deleted > 0
+    }
+
+    /// The writes as full paths, each with a word for what is done.
+    pub fn writes(&self) -> impl Iterator<Item = (String, &'static str)> {
+        self.writes.iter().map(|(path, write)| {
+            let word = match write {
+                Write::Delete => "delete",
+                Write::SetAcl => "setAcl",
+                Write::SetData => "set",
+                Write::Create => "create",
+                Write::Fill(_) => "counter",
+            };
+            (full_path(&self.base, path), word)
+        })
+    }
+
+    /// The difference for people, with at most `limit` writes of each kind.
+    #[must_use]
+    pub fn describe(&self, limit: usize) -> Vec<String> {
+        let (mut lines, mut seen) = (Vec::new(), BTreeMap::<_, usize>::new());
+        for ((path, write), (full, word)) in self.writes.iter().zip(self.writes()) {
+            let count = seen.entry(word).or_default();
+            *count += 1;
+            if *count > limit {
+                continue;
+            }
+            let acl = |sign, acl| format!("{sign} {}", printable(acl_text::list(acl).as_bytes()));
+            let details = match write {
+                Write::SetData => value_diff::lines(self.present[path].data.as_deref(), self.past[path].data.as_deref()),
+                Write::SetAcl => vec![acl('-', &self.present[path].acl), acl('+', &self.past[path].acl)],
+                Write::Fill(count) => vec![format!("up to {}, by {count} children that are created and deleted", self.past[path].counter)],
+                Write::Create | Write::Delete => Vec::new(),
+            };
+            lines.push(format!("{word:7} {}", printable(full.as_bytes())));
+            lines.extend(details.iter().map(|detail| format!("          {detail}")));
+        }
+        lines.extend(seen.iter().filter(|(_, count)| **count > limit).map(|(word, count)| format!("{word:7} and {} more", count - limit)));
+        lines
+    }
+
+    /// Writes the present subtree into a new file that `import` reads, and that no other user can.
+    ///
+    /// # Errors
+    /// When the file exists, or cannot be written.
+    pub fn save(&self, path: &Path) -> io::Result<()> {
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let mut file = tempfile::NamedTempFile::new_in(folder)?;
+        let mut json = JsonWriter::new(BufWriter::new(&mut file), &self.base)?;
+        for (path, znode) in self.present.iter().filter(|(_, znode)| !is_ephemeral(znode)) {
+            let mut record = ZnodeRecord::of(znode.clone());
+            // The server hides the hashes of passwords from all but administrators.
+            if let Some(past) = self.past.get(path).filter(|past| acl_text::is_same(&znode.acl, &past.acl)) {
+                record.acl = past.acl.clone();
+            }
+            json.add(&record)?;
+        }
+        drop(json.finish()?);
+        file.as_file().sync_all()?;
+        file.persist_noclobber(path)?;
+        File::open(folder)?.sync_all()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use paddock_proto::records::data::Stat;
+
+    use super::*;
+    use crate::subtree::record::{ZnodeKind, open_acl};
+
+    const PLAIN: Options = Options { prunes: false, raises_counters: true };
+
+    fn plan(past: &[(&str, &str, i32)], present: &[(&str, &str, Stat)], options: Options) -> Result<Vec<(String, Write)>, String> {
+        let past = past.iter().map(|&(path, data, counter)| {
+            (path.to_owned(), PastZnode { data: Some(data.into()), acl: open_acl(), kind: ZnodeKind::Persistent, counter, created_ms: 0 })
+        });
+        let present = present.iter().map(|(path, data, stat)| {
+            let znode = Znode { path: (*path).to_owned(), stat: stat.clone(), data: Some((*data).into()), acl: open_acl(), is_last: false };
+            (znode.path.clone(), znode)
+        });
+        Plan::between("/app", past.collect(), present.collect(), options).map(|plan| plan.writes)
+    }
+
+    fn writes(list: &[(&str, Write)]) -> Result<Vec<(String, Write)>, String> {
+        Ok(list.iter().map(|&(path, write)| (path.to_owned(), write)).collect())
+    }
+
+    #[test]
+    fn a_counter_ends_where_it_was() {
+        let past = [("/", "", 10), ("/q-0000000009", "job", 0)];
+        assert_eq!(plan(&past, &[], PLAIN), writes(&[("/", Write::Create), ("/", Write::Fill(9)), ("/q-0000000009", Write::Create)]));
+        let used = [("/", "", Stat { cversion: 8, ..Stat::default() })];
+        assert_eq!(plan(&past, &used, PLAIN), writes(&[("/", Write::Fill(5)), ("/q-0000000009", Write::Create)]));
+        assert_eq!(plan(&past, &used, Options { raises_counters: false, ..PLAIN }), writes(&[("/q-0000000009", Write::Create)]));
+        assert!(plan(&[("/", "", i32::MAX)], &[], PLAIN).is_err_and(|why| why.contains("--skip-counters")));
+    }
+
+    #[test]
+    fn newer_znodes_go_only_with_prune_and_never_above_an_ephemeral() {
+        let (plain, ephemeral) = (Stat::default, Stat { ephemeral_owner: 7, ..Stat::default() });
+        let present = [("/", "new", plain()), ("/a", "", plain()), ("/a/b", "", plain()), ("/l", "", plain()), ("/l/e", "", ephemeral)];
+        assert_eq!(plan(&[("/", "old", 0)], &present, PLAIN), writes(&[("/", Write::SetData)]));
+        let pruned = plan(&[("/", "old", 0)], &present, Options { prunes: true, ..PLAIN });
+        assert_eq!(pruned, writes(&[("/a/b", Write::Delete), ("/a", Write::Delete), ("/", Write::SetData)]));
+        assert!(
+            plan(&[("/", "", 0), ("/l", "", 0), ("/l/e", "", 0)], &present, PLAIN)
+                .is_err_and(|why| why.contains("/app/l/e is an ephemeral"))
+        );
+    }
+
+    #[test]
+    fn a_new_item_of_a_queue_is_not_overwritten_by_an_old_one_of_its_name() {
+        let past = [("/", "", 0), ("/q-0000000000", "old", 0)];
+        let present = |ctime| [("/", "", Stat::default()), ("/q-0000000000", "new", Stat { ctime, ..Stat::default() })];
+        assert!(plan(&past, &present(5), PLAIN).is_err_and(|why| why.contains("--into")));
+        assert_eq!(plan(&past, &present(0), PLAIN), writes(&[("/q-0000000000", Write::SetData)]));
+    }
+}

@@ -1,0 +1,162 @@
+//! Trials before the first write of a restore: the server judges permissions, ACLs, times to live and sizes by requests that must fail.
+
+use std::collections::BTreeSet;
+
+use paddock_client::session::{ANY_VERSION, Session};
+use paddock_proto::error_code::ErrorCode;
+
+use super::plan::{Plan, Write};
+use super::write::{Part, filler, request, send};
+use crate::subtree::acl_text;
+use crate::subtree::record::{ZnodeKind, open_acl, parent};
+use crate::subtree::target::{NO_VERSION, TRIAL_PATH, takes_request};
+use crate::subtree::walk::full_path;
+
+/// Most trials. A subtree with more ACLs gets to know of the others while it is written.
+const TRIALS_MAX: usize = 2_000;
+
+/// What a write needs of the ACL that guards it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Need {
+    /// Only that the server accepts the ACL.
+    Valid,
+    Create,
+    CreateAndDelete,
+    Delete,
+    Write,
+    Admin,
+}
+
+/// Sends parts, of which only the last must fail. Returns the error of any other kind.
+fn attempt(session: &mut Session, parts: &[Part], expected: ErrorCode) -> Result<Option<ErrorCode>, String> {
+    let failed = send(session, parts).map_err(|error| error.to_string())?;
+    Ok(failed.map(|(_, code)| code).filter(|code| *code != expected))
+}
+
+/// Tries parts on a znode that is created for them, and again behind them.
+fn attempt_at(session: &mut Session, create: &dyn Fn() -> Part, parts: Vec<Part>) -> Result<Option<ErrorCode>, String> {
+    attempt(session, &[create()].into_iter().chain(parts).chain([create()]).collect::<Vec<_>>(), ErrorCode::NODE_EXISTS)
+}
+
+impl Plan {
+    /// Finds out whether the server would take the writes, and changes nothing.
+    ///
+    /// # Errors
+    /// The reason for which one would fail.
+    pub fn try_out(&self, session: &mut Session) -> Result<(), String> {
+        let place = self.trial_place(session)?;
+        let new_acls: BTreeSet<_> =
+            self.writes.iter().filter(|(_, write)| *write == Write::SetAcl).map(|(path, _)| path.as_str()).collect();
+        let mut tried = BTreeSet::new();
+        for (path, write) in &self.writes {
+            let above = parent(path).unwrap_or_default();
+            let needs = match write {
+                Write::Delete => vec![(above, Need::Delete)],
+                Write::SetAcl => vec![(path.as_str(), Need::Admin)],
+                Write::SetData => vec![(path.as_str(), Need::Write)],
+                Write::Create => vec![(path.as_str(), Need::Valid), (above, Need::Create)],
+                Write::Fill(_) => vec![(path.as_str(), Need::CreateAndDelete)],
+            };
+            for (guard, need) in needs.into_iter().filter(|(guard, _)| !guard.is_empty()) {
+                // Deletes and setACL come before the past ACL is back.
+                let is_past = new_acls.contains(guard) && !matches!(need, Need::Delete | Need::Admin);
+                let present = self.present.get(guard).filter(|_| !is_past);
+                let acl = present.map_or_else(|| &self.past[guard].acl, |znode| &znode.acl);
+                if tried.len() == TRIALS_MAX || !tried.insert((acl_text::list(acl), need)) {
+                    continue;
+                }
+                let refusal = match (present, &place) {
+                    (Some(_), _) => self.try_present(session, guard, path, need)?,
+                    (None, Some(place)) => self.try_past(session, place, guard, need)?,
+                    (None, None) => None,
+                };
+                refusal.map_or(Ok(()), |code| Err(self.refused(guard, need, code)))?;
+            }
+        }
+        self.try_ttl(session, place.as_deref())?;
+        self.try_size(session)
+    }
+
+    /// A free path at which this session may create a znode. There may be none if the restore creates nothing.
+    fn trial_place(&self, session: &mut Session) -> Result<Option<String>, String> {
+        let first = self.writes.iter().find(|(_, write)| *write == Write::Create).map(|(path, _)| path.as_str());
+        let place = full_path(&self.base, first.unwrap_or(TRIAL_PATH));
+        match attempt_at(session, &|| Part::create(&place, None, &open_acl(), ZnodeKind::Persistent), Vec::new())? {
+            None => Ok(Some(place)),
+            Some(_) if first != Some("/") => Ok(None),
+            Some(ErrorCode::NO_NODE) => {
+                Err(format!("{} does not exist: restore that path, or create it first", parent(&place).unwrap_or_default()))
+            }
+            Some(ErrorCode::NO_AUTH) => Err(format!("this session may not create {place}; give credentials with --auth")),
+            Some(code) => Err(format!("cannot create {place}: {code}")),
+        }
+    }
+
+    /// A write that the present ACL of `guard` must allow. Servers check the ACL before the version.
+    fn try_present(&self, session: &mut Session, guard: &str, path: &str, need: Need) -> Result<Option<ErrorCode>, String> {
+        let (guard, full) = (full_path(&self.base, guard), full_path(&self.base, path));
+        let child = || Part::create(&full_path(&guard, TRIAL_PATH), None, &open_acl(), ZnodeKind::Persistent);
+        match need {
+            Need::Valid => Ok(None),
+            Need::Create => attempt_at(session, &child, Vec::new()),
+            Need::CreateAndDelete => attempt_at(session, &child, filler(&guard)),
+            Need::Delete => attempt(session, &[Part::delete(&full, NO_VERSION)], ErrorCode::BAD_VERSION),
+            Need::Write => attempt(session, &[Part::set(&full, None, NO_VERSION)], ErrorCode::BAD_VERSION),
+            Need::Admin => attempt(session, &[Part::set_acl(&full, &self.past[path].acl, NO_VERSION)], ErrorCode::BAD_VERSION),
+        }
+    }
+
+    /// A write that the past ACL of `guard` must allow, on a znode that gets this ACL.
+    fn try_past(&self, session: &mut Session, place: &str, guard: &str, need: Need) -> Result<Option<ErrorCode>, String> {
+        let parts = match need {
+            Need::Valid | Need::Delete | Need::Admin => Vec::new(),
+            Need::Create => filler(place).into_iter().take(1).collect(),
+            Need::CreateAndDelete => filler(place),
+            Need::Write => vec![Part::set(place, None, ANY_VERSION)],
+        };
+        attempt_at(session, &|| Part::create(place, None, &self.past[guard].acl, ZnodeKind::Persistent), parts)
+    }
+
+    fn refused(&self, guard: &str, need: Need, code: ErrorCode) -> String {
+        let (full, what) = (
+            full_path(&self.base, guard),
+            match need {
+                Need::Valid => "be created with its ACL",
+                Need::Create => "get its children back",
+                Need::CreateAndDelete => "get its counter back (--skip-counters leaves that out)",
+                Need::Delete => "lose its newer children",
+                Need::Write => "get its data back",
+                Need::Admin => "get its ACL back",
+            },
+        );
+        match code {
+            ErrorCode::NO_AUTH => {
+                format!(
+                    "{full} cannot {what}: its ACL does not let this session. Give credentials that it names, or the super user's, with --auth"
+                )
+            }
+            code => format!("{full} cannot {what}: {code}"),
+        }
+    }
+
+    fn try_ttl(&self, session: &mut Session, place: Option<&str>) -> Result<(), String> {
+        let has_ttl = |(path, write): &&(String, Write)| *write == Write::Create && matches!(self.past[path].kind, ZnodeKind::Ttl(_));
+        let Some(((path, _), place)) = self.writes.iter().find(has_ttl).zip(place) else { return Ok(()) };
+        match attempt_at(session, &|| Part::create(place, None, &open_acl(), ZnodeKind::Ttl(1)), Vec::new())? {
+            None => Ok(()),
+            Some(code) => {
+                Err(format!("{} has a time to live: {code}; the servers need extendedTypesEnabled=true", full_path(&self.base, path)))
+            }
+        }
+    }
+
+    fn try_size(&self, session: &mut Session) -> Result<(), String> {
+        let sizes = self.requests().map(|parts| (request(&parts).1.len(), parts[0].path.clone()));
+        match sizes.max() {
+            Some((bytes, path)) if !takes_request(session, bytes)? => {
+                Err(format!("the server does not take the {bytes} bytes of the request that begins with {path}; raise jute.maxbuffer"))
+            }
+            _ => Ok(()),
+        }
+    }
+}

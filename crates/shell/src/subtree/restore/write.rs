@@ -1,0 +1,159 @@
+//! The requests of a restore: as few multis as its writes fit into, one after the other.
+
+use std::borrow::Cow;
+
+use jute::{Encode, Reader};
+use paddock_client::frames::{self, Reply};
+use paddock_client::multi::Multi;
+use paddock_client::session::{ANY_VERSION, Session, SessionError};
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::{DeleteRequest, SetAclRequest, SetDataRequest};
+use paddock_proto::records::data::Acl;
+
+use super::plan::{Plan, Write};
+use crate::subtree::record::{ZnodeKind, open_acl};
+use crate::subtree::target::{encode_create, op_of};
+use crate::subtree::walk::full_path;
+
+/// Bytes of a multi: half of what servers take by default, since its txn is larger.
+const MULTI_BYTES_MAX: usize = 512 << 10;
+/// Parts of a multi. Other clients wait while it is applied.
+const PARTS_MAX: usize = 2_000;
+/// Bytes of a multi for each part, beside its record.
+const PART_HEADER_BYTES: usize = 9;
+/// The child that raises a counter. No client sees it: one multi creates and deletes it.
+const FILLER: &str = "/paddock-restore-filler";
+
+/// An operation.
+pub(super) struct Part {
+    pub(super) path: String,
+    op: OpCode,
+    record: Vec<u8>,
+}
+
+impl Part {
+    pub(super) fn create(path: &str, data: Option<&[u8]>, acl: &[Acl<'static>], kind: ZnodeKind) -> Self {
+        let mut record = Vec::new();
+        encode_create(path, data, acl, kind, &mut record);
+        Self { path: path.to_owned(), op: op_of(kind), record }
+    }
+
+    pub(super) fn delete(path: &str, version: i32) -> Self {
+        Self { path: path.to_owned(), op: OpCode::DELETE, record: DeleteRequest { path: Some(path.into()), version }.to_vec() }
+    }
+
+    pub(super) fn set(path: &str, data: Option<&[u8]>, version: i32) -> Self {
+        let record = SetDataRequest { path: Some(path.into()), data: data.map(Cow::Borrowed), version }.to_vec();
+        Self { path: path.to_owned(), op: OpCode::SET_DATA, record }
+    }
+
+    pub(super) fn set_acl(path: &str, acl: &[Acl<'static>], version: i32) -> Self {
+        let record = SetAclRequest { path: Some(path.into()), acl: Some(acl.to_vec()), version }.to_vec();
+        Self { path: path.to_owned(), op: OpCode::SET_ACL, record }
+    }
+}
+
+/// The parts that create and delete a child of a znode.
+pub(super) fn filler(parent: &str) -> Vec<Part> {
+    let path = full_path(parent, FILLER);
+    vec![Part::create(&path, None, &open_acl(), ZnodeKind::Persistent), Part::delete(&path, ANY_VERSION)]
+}
+
+/// The op code and the body of the request for these parts.
+pub(super) fn request(parts: &[Part]) -> (OpCode, Vec<u8>) {
+    if let [part] = parts {
+        return (part.op, part.record.clone());
+    }
+    let mut body = Vec::new();
+    Multi::encode(&mut body, |multi| parts.iter().for_each(|part| multi.part(part.op, |out| out.extend_from_slice(&part.record))));
+    (OpCode::MULTI, body)
+}
+
+/// The index of the part that has failed, and its error.
+fn failure(reply: &Reply<'_>, op: OpCode) -> Option<(usize, ErrorCode)> {
+    let code = if op == OpCode::MULTI && reply.err == ErrorCode::OK { reply.multi_error() } else { reply.err };
+    let mut reader = Reader::new(reply.body);
+    let mut next_code = || (reader.read_int().ok()?, reader.read_bool().ok()?, reader.read_int().ok()?, reader.read_int().ok()).3;
+    (code != ErrorCode::OK).then(|| (std::iter::from_fn(&mut next_code).position(|found| found == code.0).unwrap_or(0), code))
+}
+
+/// Sends parts, which are all carried out or none. Returns the one that has failed.
+pub(super) fn send(session: &mut Session, parts: &[Part]) -> Result<Option<(usize, ErrorCode)>, SessionError> {
+    let ((op, body), mut failed) = (request(parts), None);
+    let encode = |_, out: &mut Vec<u8>, xid| frames::encode_request(out, xid, op, |out| out.extend_from_slice(&body));
+    session.pipeline(1, encode, |_, reply| failed = failure(reply, op))?;
+    Ok(failed.map(|(index, code)| (index.min(parts.len() - 1), code)))
+}
+
+impl Plan {
+    /// The parts of the writes, in groups that stay in one request.
+    fn groups(&self) -> impl Iterator<Item = Vec<Part>> {
+        self.writes.iter().flat_map(move |(path, write)| {
+            let (full, count) = (full_path(&self.base, path), if let Write::Fill(count) = write { *count } else { 1 });
+            let (past, stat) = (move || &self.past[path], move || &self.present[path].stat);
+            (0..count).map(move |_| match write {
+                Write::Delete => vec![Part::delete(&full, stat().version)],
+                Write::SetAcl => vec![Part::set_acl(&full, &past().acl, stat().aversion)],
+                Write::SetData => vec![Part::set(&full, past().data.as_deref(), stat().version)],
+                Write::Create => vec![Part::create(&full, past().data.as_deref(), &past().acl, past().kind)],
+                Write::Fill(_) => filler(&full),
+            })
+        })
+    }
+
+    /// The parts of each request. No multi can hold a setACL.
+    pub(super) fn requests(&self) -> impl Iterator<Item = Vec<Part>> {
+        let mut groups = self.groups().peekable();
+        let size = |parts: &[Part]| parts.iter().map(|part| PART_HEADER_BYTES + part.record.len()).sum::<usize>();
+        std::iter::from_fn(move || {
+            let mut parts = groups.next()?;
+            let mut bytes = size(&parts);
+            while let Some(group) = groups.next_if(|group| {
+                let has_acl = parts[0].op == OpCode::SET_ACL || group[0].op == OpCode::SET_ACL;
+                !has_acl && bytes + size(group) <= MULTI_BYTES_MAX && parts.len() + group.len() <= PARTS_MAX
+            }) {
+                bytes += size(&group);
+                parts.extend(group);
+            }
+            Some(parts)
+        })
+    }
+
+    /// Whether one request has all writes.
+    #[must_use]
+    pub fn is_atomic(&self) -> bool {
+        self.requests().nth(1).is_none()
+    }
+
+    /// Sends the writes. `progress` gets the number of operations that are done, and of all.
+    ///
+    /// # Errors
+    /// Why it has stopped, and how far it has come.
+    pub fn write(&self, session: &mut Session, progress: &mut dyn FnMut(u64, u64)) -> Result<(), String> {
+        let all = self.writes.iter().map(|(_, write)| if let Write::Fill(count) = write { 2 * u64::from(*count) } else { 1 }).sum();
+        let mut done = 0;
+        for parts in self.requests() {
+            let state = if done == 0 { "Nothing was written".to_owned() } else { format!("{done} of {all} operations are done") };
+            let (path, code) = match send(session, &parts) {
+                Ok(None) => {
+                    done += parts.len() as u64;
+                    progress(done, all);
+                    continue;
+                }
+                Ok(Some((index, code))) => (&parts[index].path, code),
+                Err(error) => {
+                    return Err(format!("{error}. {done} of {all} operations are known to be done; the same command goes on from there"));
+                }
+            };
+            return Err(match code {
+                ErrorCode::BAD_VERSION | ErrorCode::NODE_EXISTS | ErrorCode::NO_NODE | ErrorCode::NOT_EMPTY => format!(
+                    "another client has changed {path} or its parent since the comparison ({code}). {state}; stop that client, and the \
+                     same command compares anew"
+                ),
+                _ => format!("cannot write {path}: {code}. {state}; remove the cause, and the same command goes on from there"),
+            });
+        }
+        Ok(())
+    }
+}
