@@ -60,7 +60,9 @@ enum Command {
     #[command(flatten)]
     Tool(paddock_agent::Tool),
     Backup(backup::Arguments),
-    Restore(backup::RestoreArguments),
+    Restore(Box<backup::RestoreArguments>),
+    History(backup::HistoryArguments),
+    Changes(backup::ChangesArguments),
     /// Checks an ensemble before and during its migration from ZooKeeper to Paddock.
     Migrate(migrate::Arguments),
     Cli(Box<shell::Arguments>),
@@ -103,6 +105,8 @@ fn main() -> ExitCode {
         Command::Tool(tool) => tool.run(),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Restore(arguments) => backup::run_restore(&arguments),
+        Command::History(arguments) => backup::run_history(&arguments),
+        Command::Changes(arguments) => backup::run_changes(&arguments),
         Command::Migrate(arguments) => migrate::run(&arguments),
         Command::Cli(arguments) => shell::run(&arguments),
         Command::Status(arguments) => manage::status(&arguments),

@@ -9,15 +9,17 @@ use clap::Args;
 use super::in_step::Access;
 use super::leader::LeaderSearch;
 use super::state::SnapshotSections;
-use super::{BackupError, Result};
+use super::undo::SubtreeArguments;
+use super::{BackupError, Result, now_ms};
 use crate::client::admin_server::Address;
 use crate::client::connect_args::ConnectArguments;
 use crate::client::servers::{self, Host};
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
-use crate::config;
+use crate::history::{Moment, parse_time, parse_zxid};
 use crate::storage::RecoveryOptions;
 use crate::storage::directory::is_of_member;
+use crate::{config, proto, times};
 
 /// Snapshots of the server whose log a backup includes: as many as a server keeps by default.
 const HISTORY_DEFAULT: usize = 3;
@@ -84,23 +86,30 @@ pub struct Arguments {
 
 const RESTORE_EXAMPLES: &str = "\
 EXAMPLES
-  paddock restore /var/backups/zookeeper --config /etc/zookeeper/zoo.cfg          the newest backup in the folder
-  paddock restore /var/backups/zookeeper --data-dir data --to-time 2026-12-21T09:30:00Z
+  One subtree, while the ensemble runs (docs/operating/deleted.md):
+    paddock restore --config /etc/zookeeper/zoo.cfg --path /app --to-time \"10 minutes ago\"     from the log of this member
+    paddock restore /var/backups/zookeeper --server zk1:2181 --path /app --into /app.old
+  All data (docs/operating/backup.md):
+    paddock restore /var/backups/zookeeper --config /etc/zookeeper/zoo.cfg                     the newest backup in the folder
+    paddock restore /var/backups/zookeeper --data-dir data --to-time 2026-12-21T09:30:00Z
 
-The server must be stopped, and its data moved away. For an ensemble, restore the same backup, to the same transaction, on every member
-before the first one starts. docs/operating/backup.md has the steps.
+For all data the server must be stopped, and its data moved away. For an ensemble, restore the same backup, to the same transaction, on
+every member before the first one starts.
 
 Exit codes: 0 done, 1 failed, 2 wrong arguments.";
 
-/// Restores a backup into an empty data directory.
+/// Restores a backup into an empty data directory, or one subtree into a live ensemble.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = RESTORE_EXAMPLES)]
-#[command(group = clap::ArgGroup::new("target").required(true).args(["config", "data_dir"]))]
+#[command(group = clap::ArgGroup::new("target").required(true).multiple(true).args(["config", "data_dir", "path"]))]
+#[command(mut_arg("server", |arg| arg.value_name("HOST:PORT,…").help("The servers that get the subtree")))]
 pub struct RestoreArguments {
-    /// A backup, or a folder of backups, of which the newest that reaches the wanted transaction is taken.
-    pub backup: PathBuf,
-    /// Restores into the data directories in this zoo.cfg.
-    #[arg(long, value_name = "FILE")]
+    /// A backup, or a folder of backups, of which the newest that reaches the wanted transaction is taken. With --path also a data
+    /// directory, or the URL of a member's AdminServer.
+    #[arg(value_name = "SOURCE", required_unless_present = "path")]
+    pub backup: Option<PathBuf>,
+    /// Restores into the data directories in this zoo.cfg. With --path: into its running server, and without SOURCE from its log.
+    #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
     pub config: Option<PathBuf>,
     /// Restores into this data directory (dataDir). It is created if it does not exist.
     #[arg(long, value_name = "DIR")]
@@ -111,12 +120,24 @@ pub struct RestoreArguments {
     /// Leaves out every transaction after this one: hexadecimal with 0x, else decimal.
     #[arg(long, value_name = "ZXID", conflicts_with = "to_time")]
     pub to_zxid: Option<String>,
-    /// Leaves out every transaction after this time: 2026-12-21T09:30:00Z, or as `log print` shows it. A time without a zone is UTC.
+    /// Leaves out this transaction, and every one after it.
+    #[arg(long, value_name = "ZXID", conflicts_with_all = ["to_time", "to_zxid"])]
+    pub before_zxid: Option<String>,
+    /// Leaves out every transaction after this time: 2026-12-21T09:30:00Z, as `log print` shows it, or "10 minutes ago". A time without a
+    /// zone is UTC.
     #[arg(long, value_name = "TIME")]
     pub to_time: Option<String>,
     /// Prints the result as JSON.
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub(super) subtree: SubtreeArguments,
+}
+
+/// Parses the path of a znode.
+pub(super) fn znode_path(text: &str) -> std::result::Result<String, &'static str> {
+    let why = "not the path of a znode: it begins with a slash, does not end with one, and has no empty name";
+    proto::path::is_valid(text).then(|| text.to_owned()).ok_or(why)
 }
 
 /// The data directories of a server.
@@ -142,7 +163,7 @@ pub(super) struct DataPaths {
 }
 
 impl DataPaths {
-    fn new(data_dir: &Path, data_log_dir: Option<&Path>) -> Self {
+    pub(super) fn new(data_dir: &Path, data_log_dir: Option<&Path>) -> Self {
         Self {
             data_dir: data_dir.to_path_buf(),
             data_log_dir: data_log_dir.unwrap_or(data_dir).to_path_buf(),
@@ -158,7 +179,7 @@ impl DataPaths {
     }
 
     /// The directories of a configuration. It may be one with which only ZooKeeper starts.
-    fn of_config(file: &Path) -> Result<Self> {
+    pub(super) fn of_config(file: &Path) -> Result<Self> {
         let examined = config::examine(file, &config::environment()).map_err(BackupError::new)?;
         let config::Settings { storage, network, tls, ensemble, logs, .. } = &examined.settings;
         if storage.data_dir.as_os_str().is_empty() {
@@ -194,6 +215,20 @@ impl DataPaths {
     pub(super) fn options(&self) -> RecoveryOptions {
         let is_member = self.is_member == Some(true);
         RecoveryOptions { is_member, ..RecoveryOptions::new(&self.data_dir, &self.data_log_dir, self.trust_empty) }
+    }
+
+    /// The way to the client port of the server.
+    pub(super) fn access(&self, connect: &ConnectArguments) -> Access {
+        // The host is mostly localhost, which certificates rarely name.
+        let transport = TlsArguments { tls_any_host: connect.tls.is_on(), ..connect.tls.clone() }.transport()?;
+        let (host, transport) = match &self.client_ports {
+            [_, Some(secure)] if transport.is_tls() => (secure, transport),
+            [Some(plain), _] => (plain, Transport::default()),
+            [None, Some(_)] => return Err("its client port wants the options of TLS".to_owned()),
+            [None, None] if self.is_member.is_some() => return Err("it has no client port".to_owned()),
+            [None, None] => return Err("only --config gives its client port".to_owned()),
+        };
+        Ok((host.clone(), connect.sasl.add_to(transport)?))
     }
 
     /// Whether the files are those of a member, by its configuration or by their look.
@@ -233,20 +268,6 @@ impl fmt::Display for BackupSource {
 }
 
 impl Arguments {
-    /// The way to the client port of a member whose directories are the source.
-    pub(super) fn access(&self, source: &DataPaths) -> Access {
-        // The host is mostly localhost, which certificates rarely name.
-        let transport = TlsArguments { tls_any_host: self.connect.tls.is_on(), ..self.connect.tls.clone() }.transport()?;
-        let (host, transport) = match &source.client_ports {
-            [_, Some(secure)] if transport.is_tls() => (secure, transport),
-            [Some(plain), _] => (plain, Transport::default()),
-            [None, Some(_)] => return Err("its client port wants the options of TLS".to_owned()),
-            [None, None] if source.is_member.is_some() => return Err("it has no client port".to_owned()),
-            [None, None] => return Err("only --config gives its client port".to_owned()),
-        };
-        Ok((host.clone(), self.connect.sasl.add_to(transport)?))
-    }
-
     pub(super) fn source(&self) -> Result<BackupSource> {
         let hosts = |text: &str| match servers::parse(text) {
             Ok((hosts, _)) => Ok(hosts),
@@ -272,6 +293,25 @@ impl Arguments {
 }
 
 impl RestoreArguments {
+    /// Up to where to restore.
+    pub(super) fn moment(&self) -> Result<Moment> {
+        let wrong = |option: &str, text: &str, why: &str| BackupError::Arguments(format!("{option} {text}: {why}"));
+        match (&self.to_zxid, &self.before_zxid, &self.to_time) {
+            (Some(text), ..) => parse_zxid(text.trim()).map(Moment::Zxid).map_err(|why| wrong("--to-zxid", text, why)),
+            (_, Some(text), _) => parse_zxid(text.trim()).map(Moment::Before).map_err(|why| wrong("--before-zxid", text, why)),
+            (.., Some(text)) => {
+                parse_time(text, now_ms()).map(|(_, last_ms)| Moment::Time(last_ms)).map_err(|why| wrong("--to-time", text, why))
+            }
+            (None, None, None) => Ok(Moment::End),
+        }
+    }
+
+    /// A warning about a time that may be meant as a local one.
+    pub(super) fn zone_note(&self) -> Option<String> {
+        let text = self.to_time.as_deref().filter(|text| times::parse(text).is_some() && !times::has_zone(text))?;
+        Some(format!("--to-time {text} names no zone and was taken as UTC; for a local time add its offset, such as +01:00"))
+    }
+
     pub(super) fn target(&self) -> Result<DataPaths> {
         let given = DataPaths::given(self.config.as_deref(), self.data_dir.as_deref(), self.data_log_dir.as_deref())?;
         given.ok_or_else(|| BackupError::Arguments("no data directory is given".to_owned()))

@@ -3,7 +3,7 @@
 //! It counts only if it leads to exactly the state of the backup. Otherwise a shorter one is tried, and at last none: a member that once
 //! got a snapshot from its leader has a log with a hole before it.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,9 +12,11 @@ use super::args::DataPaths;
 use super::folder::Partial;
 use super::state::{self, LOG_OPTIONS, StateSummary};
 use super::{BackupError, Result};
+use crate::history::Moment;
 use crate::ids::Zxid;
 use crate::storage::{
-    LogEntry, LogReader, RealFileSystem, SnapshotName, StorageError, TxnLog, list_logs, list_snapshots, replacement_marker,
+    LogEntry, LogReader, RealFileSystem, SnapshotName, StorageError, TxnLog, list_logs, list_snapshots, replacement_marker, txn_time_ms,
+    used_bytes,
 };
 
 /// Bytes of records written at once.
@@ -90,12 +92,6 @@ fn open_logs(dir: &Path, base: Zxid, last: Zxid) -> std::result::Result<Vec<(Log
     needed.map(|(_, name)| Ok((LogReader::open(&RealFileSystem, &dir.join(name))?, used_bytes(&dir.join(name))))).collect()
 }
 
-/// Bytes that a file takes on the disk: the space that a log reserves ahead is not copied.
-fn used_bytes(path: &Path) -> u64 {
-    use std::os::unix::fs::MetadataExt;
-    fs::metadata(path).map_or(0, |data| data.len().min(data.blocks() * 512))
-}
-
 /// Copies records up to `last`. A server that writes a txn twice, as Java may, leaves the first one valid.
 fn copy_log(mut log: LogReader, target: &mut TxnLog, last: Zxid) -> std::result::Result<(), CopyError> {
     let mut waiting = 0;
@@ -116,34 +112,17 @@ fn copy_log(mut log: LogReader, target: &mut TxnLog, last: Zxid) -> std::result:
     target.roll().map(drop).map_err(|error| fatal(&error))
 }
 
-/// The last txn that was written up to a time, in ms since 1970; `None` if the first one was later.
-pub(super) fn last_before(dir: &Path, time_ms: i64) -> Result<Option<Zxid>> {
+/// The last txn of a log up to a moment, and the first behind it.
+pub(super) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zxid>, Option<Zxid>)> {
     let mut last = None;
     for (_, name) in list_logs(&RealFileSystem, dir)? {
         let mut log = LogReader::open(&RealFileSystem, &dir.join(name))?;
         while let LogEntry::Record { zxid, payload, .. } = log.read_next()? {
-            if time_of(payload) > time_ms {
-                return Ok(last);
+            if moment.excludes(zxid, txn_time_ms(payload)) {
+                return Ok((last, Some(zxid)));
             }
             last = Some(zxid);
         }
     }
-    Ok(last)
-}
-
-/// The leader's clock in a txn, ms since 1970 (docs/protocol/files.md §3.4).
-fn time_of(payload: &[u8]) -> i64 {
-    payload.get(20..).and_then(|rest| rest.first_chunk()).map_or(0, |bytes| i64::from_be_bytes(*bytes))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_time_of_a_txn_stands_behind_its_zxid() {
-        let mut payload = [0; 32];
-        payload[20..28].copy_from_slice(&77_i64.to_be_bytes());
-        assert_eq!((time_of(&payload), time_of(&payload[..27])), (77, 0));
-    }
+    Ok((last, None))
 }

@@ -4,9 +4,12 @@
 //! the result back as a start of the server would, and compares. `folder` gives the backup its name when everything is durable, and
 //! `manifest` lists its files with their checksums. `history` adds an older snapshot and the log since then, so that `restore` can also go
 //! back to any transaction in between.
+//!
+//! The commands that look into the past are here too: `undo` (`paddock restore --path`) and `show_history` over a `source`, and `changes`.
 
 mod admin_server;
 mod args;
+mod changes;
 mod data_dir;
 mod folder;
 mod history;
@@ -16,9 +19,12 @@ mod leader;
 mod manifest;
 mod new_epoch;
 mod restore;
+mod show_history;
+mod source;
 mod state;
 #[cfg(test)]
 mod tests;
+mod undo;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -26,15 +32,19 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use args::BackupSource;
 pub use args::{Arguments, RestoreArguments};
+pub use changes::ChangesArguments;
 use folder::{Folder, Partial};
 use manifest::{Manifest, SavedEpochs};
 use rustix::fs::Mode;
+pub use show_history::HistoryArguments;
 use state::{LoadedState, StateSummary};
 
 use crate::console;
 
 /// Wrong arguments.
 const INVALID_INVOCATION: u8 = 2;
+/// The change feed cannot go on without a gap.
+const FEED_IS_GONE: u8 = 3;
 
 /// Why a backup or a restore failed: a text for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +55,9 @@ enum BackupError {
     /// A server could not answer now: another attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
+    /// No member has the next txn of the feed.
+    #[error("{0}")]
+    Gone(String),
     /// Everything else.
     #[error("{0}")]
     Other(String),
@@ -92,6 +105,18 @@ pub fn run_restore(arguments: &RestoreArguments) -> ExitCode {
     finish(restore::restore(arguments), arguments.json)
 }
 
+/// Prints the history of a znode. Exit codes as for [`run`].
+#[must_use]
+pub fn run_history(arguments: &HistoryArguments) -> ExitCode {
+    finish(show_history::show(arguments), arguments.json)
+}
+
+/// Prints changes as they come. Exit codes as for [`run`], and 3 for a gap.
+#[must_use]
+pub fn run_changes(arguments: &ChangesArguments) -> ExitCode {
+    changes::follow(arguments).map_or_else(|failure| finish(Err(failure), false), |()| ExitCode::SUCCESS)
+}
+
 /// The text and the JSON form of a result.
 struct BackupReport {
     text: String,
@@ -114,6 +139,7 @@ fn finish(result: Result<BackupReport>, json: bool) -> ExitCode {
             console::message(format_args!("paddock: {}", printable(&failure.to_string())));
             match failure {
                 BackupError::Arguments(_) => ExitCode::from(INVALID_INVOCATION),
+                BackupError::Gone(_) => ExitCode::from(FEED_IS_GONE),
                 BackupError::Unavailable(_) | BackupError::Other(_) => ExitCode::FAILURE,
             }
         }
@@ -136,7 +162,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     let partial = folder.begin()?;
     console::status(format_args!("reading {source}"));
     let mut origin = match &source {
-        BackupSource::Directory(directory) => data_dir::read(directory, &arguments.access(directory))?,
+        BackupSource::Directory(directory) => data_dir::read(directory, &directory.access(&arguments.connect))?,
         BackupSource::Ensemble(addresses, transport) => leader::receive(addresses, transport, &partial)?,
         BackupSource::AdminServer(address) => admin_server::fetch(address, &partial)?,
     };

@@ -18,8 +18,9 @@ use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use super::manifest::{self, Manifest, SavedEpochs};
 use super::new_epoch::{MOVED_AWAY, NewEpoch};
 use super::state::{self, SnapshotSections, StateSummary};
-use super::{BackupError, BackupReport, Result, history, now_ms};
+use super::{BackupError, BackupReport, Result, history, now_ms, undo};
 use crate::console;
+use crate::history::{Moment, writers};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::directory::{ACCEPT_LOSS_NAME, WAITING_NAME};
 use crate::storage::{FileSystem, IDENTITY_NAME, RealFileSystem, RecoveryOptions, StorageError};
@@ -29,8 +30,8 @@ use crate::times;
 const TEMPORARY: &str = "paddock-restore.tmp";
 /// What may be in a data directory before a restore: files of an operator or of the file system.
 const HARMLESS: [&str; 6] = ["myid", "initialize", "lost+found", "zookeeper_server.pid", "paddock.repairs", TEMPORARY];
-/// Beginnings of such names: the audit log with its rotated files, and what a repair or an operator has set aside.
-const HARMLESS_PREFIXES: [&str; 3] = ["zookeeper_audit.log", "repair-", MOVED_AWAY];
+/// Beginnings of such names: the audit log and the record of writers with their rotated files, and what a repair or an operator has set aside.
+const HARMLESS_PREFIXES: [&str; 4] = ["zookeeper_audit.log", writers::FILE_NAME, "repair-", MOVED_AWAY];
 /// Notes about the old data, which a restore removes.
 const OUTDATED: [&str; 2] = [WAITING_NAME, ACCEPT_LOSS_NAME];
 /// Names listed in a refusal.
@@ -38,48 +39,21 @@ const LISTED_MAX: usize = 5;
 
 /// A zxid: hexadecimal with `0x`, else decimal.
 pub(super) fn parse_zxid(text: &str) -> Option<Zxid> {
-    let number = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
-        Some(hex) if hex.starts_with(['+', '-']) => return None,
-        Some(hex) => i64::from_str_radix(hex, 16),
-        None => text.parse(),
+    crate::history::parse_zxid(text).ok()
+}
+
+/// The last txn to restore from a backup; `None` if it does not have the moment.
+fn last_in_backup(moment: Moment, backup: &Path, manifest: &Manifest) -> Result<Option<Zxid>> {
+    let around = || history::around(&options(backup).log_dir, moment);
+    let zxid = match moment {
+        Moment::End => Some(manifest.last),
+        Moment::Zxid(zxid) => Some(zxid),
+        Moment::Before(zxid) if zxid <= manifest.first || zxid > manifest.last => None,
+        Moment::Before(zxid) => around().map(|(last, next)| last.max(Some(manifest.first)).filter(|_| next == Some(zxid)))?,
+        Moment::Time(time_ms) if !manifest.covers(time_ms) => None,
+        Moment::Time(_) => around()?.0,
     };
-    number.ok().filter(|number| *number >= 0).map(Zxid)
-}
-
-/// Up to where to restore.
-enum RestoreLimit {
-    End,
-    Zxid(Zxid),
-    Time(i64),
-}
-
-impl RestoreLimit {
-    fn new(arguments: &RestoreArguments) -> Result<Self> {
-        if let Some(text) = &arguments.to_zxid {
-            let zxid = parse_zxid(text.trim()).ok_or_else(|| {
-                BackupError::Arguments(format!("--to-zxid {text}: not a zxid. It looks like 0x1000000ab, or is a decimal number"))
-            })?;
-            return Ok(Self::Zxid(zxid));
-        }
-        let Some(text) = &arguments.to_time else { return Ok(Self::End) };
-        let forms = "It looks like 2026-12-21T09:30:00Z, or like \"2026-12-21 10:30:00+01:00\"";
-        let time = times::parse(text).ok_or_else(|| BackupError::Arguments(format!("--to-time {text}: not a time. {forms}")))?;
-        Ok(Self::Time(time))
-    }
-
-    /// The last txn to restore from this backup; `None` if it does not have it.
-    fn in_backup(&self, backup: &Path, manifest: &Manifest) -> Result<Option<Zxid>> {
-        let zxid = match *self {
-            Self::End => manifest.last,
-            Self::Zxid(zxid) => zxid,
-            Self::Time(time_ms) if !manifest.covers(time_ms) => return Ok(None),
-            Self::Time(time_ms) => match history::last_before(&options(backup).log_dir, time_ms)? {
-                Some(zxid) => zxid,
-                None => return Ok(None),
-            },
-        };
-        Ok((manifest.first..=manifest.last).contains(&zxid).then_some(zxid))
-    }
+    Ok(zxid.filter(|zxid| (manifest.first..=manifest.last).contains(zxid)))
 }
 
 fn options(dir: &Path) -> RecoveryOptions {
@@ -87,9 +61,15 @@ fn options(dir: &Path) -> RecoveryOptions {
 }
 
 pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
-    let (limit, target) = (RestoreLimit::new(arguments)?, arguments.target()?);
+    let limit = arguments.moment()?;
+    let source = match (&arguments.subtree.path, &arguments.backup) {
+        (Some(path), _) => return undo::restore(arguments, path, limit),
+        (None, Some(source)) if !arguments.subtree.session.connect.has_server_option() => source,
+        _ => return Err(BackupError::Arguments("--server needs --path: only a subtree is restored into running servers".to_owned())),
+    };
+    let target = arguments.target()?;
     check_empty(&target)?;
-    let (backup, manifest, zxid) = choose(&arguments.backup, &limit)?;
+    let (backup, manifest, zxid) = choose(source, limit)?;
     console::status(format_args!("checking {}", backup.display()));
     manifest.check_files(&backup)?;
     let state = read(&backup, &manifest, zxid)?;
@@ -105,16 +85,14 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     }
     let mut notes = notes(&target, summary.last);
     notes.push(epoch_note(new.epoch, is_member, new.record()));
-    if matches!(limit, RestoreLimit::End) && backup != arguments.backup {
-        let farther = list(&arguments.backup)?.into_iter().filter(|other| last_of(other) > Some(manifest.last));
+    if limit == Moment::End && backup != *source {
+        let farther = list(source)?.into_iter().filter(|other| last_of(other) > Some(manifest.last));
         notes.extend(farther.map(|other| format!("{} is an older backup, but has later transactions", other.display())));
     }
-    if let Some(text) = arguments.to_time.as_deref().filter(|text| !times::has_zone(text)) {
-        notes.push(format!("--to-time {text} names no zone and was taken as UTC; for a local time add its offset, such as +01:00"));
-    }
+    notes.extend(arguments.zone_note());
     let moment = match limit {
-        RestoreLimit::Time(time_ms) => format!(", as of {}", times::Times::local().own(time_ms)),
-        RestoreLimit::End | RestoreLimit::Zxid(_) => String::new(),
+        Moment::Time(time_ms) => format!(", as of {}", times::Times::local().own(time_ms)),
+        Moment::End | Moment::Zxid(_) | Moment::Before(_) => String::new(),
     };
     let text = format!(
         "{}: restored up to transaction {}, {} znodes, from {}{moment}\n",
@@ -135,7 +113,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
 }
 
 /// The backup to restore, and its last txn to restore.
-fn choose(path: &Path, limit: &RestoreLimit) -> Result<(PathBuf, Manifest, Zxid)> {
+pub(super) fn choose(path: &Path, limit: Moment) -> Result<(PathBuf, Manifest, Zxid)> {
     let candidates = if path.join(manifest::NAME).exists() { vec![path.to_path_buf()] } else { list(path)? };
     if candidates.is_empty() {
         let hint = if path.join("version-2").exists() {
@@ -148,7 +126,7 @@ fn choose(path: &Path, limit: &RestoreLimit) -> Result<(PathBuf, Manifest, Zxid)
     let mut ranges = Vec::new();
     for backup in candidates.into_iter().rev() {
         let manifest = Manifest::read(&backup)?;
-        if let Some(zxid) = limit.in_backup(&backup, &manifest)? {
+        if let Some(zxid) = last_in_backup(limit, &backup, &manifest)? {
             return Ok((backup, manifest, zxid));
         }
         ranges.push(format!("{} has {}", backup.display(), manifest.range()));
@@ -307,17 +285,4 @@ fn notes(target: &DataPaths, last: Zxid) -> Vec<String> {
         }
     }
     notes
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_zxid_is_hexadecimal_or_decimal() {
-        assert_eq!((parse_zxid("0x1000000ab"), parse_zxid("171")), (Some(Zxid(0x1_0000_00ab)), Some(Zxid(171))));
-        for wrong in ["", "0x", "1000000ab", "-1", "0x-1", "0x8000000000000000", "x"] {
-            assert_eq!(parse_zxid(wrong), None, "{wrong}");
-        }
-    }
 }

@@ -71,12 +71,14 @@ impl Place {
 
     fn restore(&self, backup: &Path, target: &str, to_zxid: Option<&str>, to_time: Option<&str>) -> Result<BackupReport> {
         restore::restore(&RestoreArguments {
-            backup: backup.to_path_buf(),
+            backup: Some(backup.to_path_buf()),
             config: None,
             data_dir: Some(self.path(target)),
             data_log_dir: None,
             to_zxid: to_zxid.map(str::to_owned),
+            before_zxid: None,
             to_time: to_time.map(str::to_owned),
+            subtree: Default::default(),
             json: false,
         })
     }

@@ -108,6 +108,13 @@ impl AuthRules {
         granted.iter().any(|identity| identity.scheme == "digest" && user_name(identity) == user && identity.id != digest).then_some(user)
     }
 
+    /// The name of an identity, without a secret. In a digest login without a colon, the name is the password.
+    #[must_use]
+    pub fn public_name<'a>(&self, identity: &'a Identity) -> &'a str {
+        let name = user_name(identity);
+        if identity.scheme == "digest" && digest_id(self.digest_algorithm, name.as_bytes()) == identity.id { "" } else { name }
+    }
+
     /// As [`Self::authenticate`], for a client that holds these identities. An auth packet of the x509 scheme only confirms the certificate of
     /// the handshake: its content counts for nothing.
     #[must_use]

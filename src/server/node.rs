@@ -1,7 +1,7 @@
 //! Replica of a server with its inbox. It has no thread of its own: the thread that submits work runs a turn, or leaves the work to the one
 //! that is in a turn already.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
@@ -22,7 +22,9 @@ use crate::database::{State, TreeWalk};
 use crate::ids::{Epoch, ServerId, SessionId, Zxid};
 use crate::net::{Connection, ConnectionTable, Direction, Inbox, Namespaces, ServerStats};
 use crate::replica::{Input, Replica, Shared};
+use crate::request::auth::AuthRules;
 use crate::session::SessionTable;
+use crate::tree::acl::Identity;
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
 use crate::zab::{self, LearnerCounts, LinkId};
@@ -336,6 +338,10 @@ impl Inbox for Node {
 
     fn login_failed(&self, ip: IpAddr, session: Option<SessionId>, scheme: &str, user: Option<&str>, reason: &str) {
         self.audit.login_failed(ip, session, scheme, user, reason);
+    }
+
+    fn first_write(&self, request: (SessionId, i32), address: SocketAddr, identities: &[Identity], rules: &AuthRules) {
+        self.audit.first_write(request, address, identities, rules);
     }
 
     fn epoch_began(&self) -> Zxid {

@@ -15,6 +15,7 @@ mod install;
 pub(crate) mod kept_files;
 mod layout;
 mod log_reader;
+mod log_scanner;
 mod mark;
 mod names;
 mod paced_removal;
@@ -50,8 +51,9 @@ pub use fs::{DirectoryLock, File, FileFacts, FileIdentity, FileSystem, RealFileS
 pub(crate) use history::read_txn;
 pub use history::{HistoryReader, HistoryReaderSettings};
 pub use install::ReceivedSnapshot;
-pub use layout::log_header;
+pub use layout::{log_header, put_record};
 pub use log_reader::{LogEnd, LogEntry, LogHeader, LogReader, RawEntry, RawRecord};
+pub use log_scanner::{LogScanner, LogStart, ScanEnd, txn_time_ms, used_bytes};
 pub(crate) use mark::{WITNESS_NAME, is_of_other_files, last_marked};
 pub(crate) use names::log_name;
 pub use names::{LOCK_NAME, MARK_NAME, SnapshotName, list_logs, list_snapshots, parse_snapshot_name, snapshot_name};

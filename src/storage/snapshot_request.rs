@@ -1,7 +1,8 @@
 //! Requests of `paddock snapshot take` to a running server, as files beside the snapshots: the right to write there is all that it takes.
 //!
 //! The server renames the empty file `paddock-snapshot-request.<id>.tmp` to `paddock-snapshot-answer.<id>.tmp`, takes a snapshot, and writes
-//! its zxid or the reason of a failure there. A start removes both. `paddock scrub` has files of the same form.
+//! its zxid or the reason of a failure there. A start removes both. `paddock scrub` and `paddock history` have files of
+//! the same form.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,7 @@ use super::names::{TEMPORARY_SUFFIX, remove_files};
 use super::whole_file;
 use crate::ids::Zxid;
 
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+const ANSWER_BYTES_MAX: usize = 1 << 20;
 const RESTARTED: &str = "It was restarted, or its disk is full; see its log";
 
 type Answer = Result<Zxid, String>;
@@ -23,6 +24,8 @@ pub(crate) struct Requests(&'static str);
 const SNAPSHOTS: Requests = Requests("paddock-snapshot");
 /// Those of `paddock scrub`.
 pub(crate) const SCRUBS: Requests = Requests("paddock-scrub");
+/// Those of `paddock history`.
+pub(crate) const WRITERS: Requests = Requests("paddock-writers");
 
 impl Requests {
     /// The files of a request and of its answer.
@@ -38,6 +41,26 @@ impl Requests {
     pub(crate) fn ask(self, fs: &dyn FileSystem, dir: &Path, id: u64) -> Result<(), StorageError> {
         let [path, _] = self.paths(dir, id);
         fs.create(&path).map(drop).context("create", &path)
+    }
+
+    /// A request with a question in it. It gets the owner and the permissions of the directory, so that the server can read one of root.
+    pub(crate) fn ask_about(self, fs: &dyn FileSystem, dir: &Path, id: u64, question: &[u8]) -> Result<(), StorageError> {
+        whole_file::write_like(fs, &self.paths(dir, id)[0], question, dir)
+    }
+
+    /// Removes a request that got no answer.
+    pub(crate) fn withdraw(self, fs: &dyn FileSystem, dir: &Path, id: u64) -> Result<(), StorageError> {
+        remove_files(fs, dir, self.paths(dir, id).iter().filter(|path| fs.exists(path).unwrap_or(false)))
+    }
+
+    /// Answers each waiting question.
+    pub(crate) fn answer_each(self, fs: &dyn FileSystem, dir: &Path, work: &dyn Fn(&[u8]) -> String) -> Result<(), StorageError> {
+        for [request, answer] in self.waiting(fs, dir).into_iter().map(|id| self.paths(dir, id)) {
+            let question = whole_file::read(fs, &request, ANSWER_BYTES_MAX);
+            let written = question.and_then(|question| whole_file::write(fs, &answer, work(&question).as_bytes()));
+            remove_files(fs, dir, [request]).and(written)?;
+        }
+        Ok(())
     }
 
     /// Answers all waiting requests with one call of `work`. An empty answer says that it is running.

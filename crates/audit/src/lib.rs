@@ -8,4 +8,4 @@ mod log;
 
 pub use event::{Event, Format, Outcome, User, shortened};
 pub use file::{Destination, LogFile};
-pub use log::AuditLog;
+pub use log::{AuditLog, Names};

@@ -61,8 +61,33 @@ impl Queue {
     }
 }
 
+/// What the thread and the messages of a log call it.
+#[derive(Clone, Copy)]
+pub struct Names {
+    /// The thread, in 15 bytes at most.
+    pub thread: &'static str,
+    /// The log.
+    pub log: &'static str,
+    /// Its lines.
+    pub events: &'static str,
+    /// What to do when it cannot be written.
+    pub remedy: &'static str,
+}
+
+impl Default for Names {
+    fn default() -> Self {
+        Self {
+            thread: "audit log",
+            log: "audit log",
+            events: "audit events",
+            remedy: "make room, or reload with another paddock.audit.file",
+        }
+    }
+}
+
 #[derive(Default)]
 struct Shared {
+    names: Names,
     queue: Mutex<Queue>,
     work: Condvar,
     finished: Condvar,
@@ -76,6 +101,12 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
+    /// A log of the same kind for other events.
+    #[must_use]
+    pub fn named(names: Names) -> Self {
+        Self { shared: Arc::new(Shared { names, ..Shared::default() }), ..Self::default() }
+    }
+
     /// Whether events are written.
     #[inline]
     #[must_use]
@@ -92,7 +123,7 @@ impl AuditLog {
         let mut queue = self.shared.queue.lock();
         if queue.zone.is_none() {
             let writer = Writer { shared: Arc::clone(&self.shared), file, sync_at: None };
-            thread::Builder::new().name("audit log".to_owned()).spawn(move || writer.run())?;
+            thread::Builder::new().name(self.shared.names.thread.to_owned()).spawn(move || writer.run())?;
         } else {
             queue.next_file = Some((file, queue.lines.len()));
             self.shared.work.notify_one();
@@ -117,7 +148,8 @@ impl AuditLog {
         if queue.lines.len() >= QUEUE_BYTES_MAX {
             queue.dropped += 1;
             if is_reminder_due(&mut queue.drops_reported) {
-                tracing::error!(count = queue.dropped, "audit events are dropped: the disk of the audit log is too slow, or full");
+                let Names { events, log, .. } = self.shared.names;
+                tracing::error!(count = queue.dropped, "{events} are dropped: the disk of the {log} is too slow, or full");
             }
             return false;
         }
@@ -139,7 +171,8 @@ impl AuditLog {
         queue.is_finishing = queue.zone.is_some();
         self.shared.work.notify_one();
         if self.shared.finished.wait_while_for(&mut queue, |queue| queue.is_finishing, LAST_LINES).timed_out() {
-            tracing::error!("the last audit events may be lost: the disk of the audit log is too slow, or full");
+            let Names { events, log, .. } = self.shared.names;
+            tracing::error!("the last {events} may be lost: the disk of the {log} is too slow, or full");
         }
     }
 }
@@ -200,7 +233,8 @@ impl Writer {
         let mut reported = None;
         while let Err(error) = self.file.write(&mut lines) {
             if is_reminder_due(&mut reported) {
-                tracing::error!(%error, "cannot write the audit log, events wait in memory: make room, or reload with another paddock.audit.file");
+                let Names { log, remedy, .. } = self.shared.names;
+                tracing::error!(%error, "cannot write the {log}, events wait in memory: {remedy}");
             }
             thread::sleep(RETRY);
             let next_file = self.shared.queue.lock().next_file.take();
@@ -209,7 +243,7 @@ impl Writer {
             }
         }
         if reported.is_some() {
-            tracing::info!("the audit log is written again");
+            tracing::info!("the {} is written again", self.shared.names.log);
         }
         self.sync_at.get_or_insert_with(|| Instant::now() + SYNC_DELAY);
     }
@@ -217,7 +251,7 @@ impl Writer {
     fn sync(&mut self) {
         self.sync_at = None;
         if let Err(error) = self.file.sync() {
-            tracing::error!(%error, "cannot sync the audit log: its last lines may be lost");
+            tracing::error!(%error, "cannot sync the {}: its last lines may be lost", self.shared.names.log);
         }
     }
 }

@@ -51,11 +51,33 @@ impl Address {
         let path = path.trim_end_matches('/');
         Ok(Self { host, transport, path: if path.is_empty() { DEFAULT_PATH.to_owned() } else { path.to_owned() } })
     }
+
+    /// Its scheme, host and port.
+    #[must_use]
+    pub fn origin(&self) -> String {
+        format!("{}://{}", if self.transport.is_tls() { "https" } else { "http" }, self.host)
+    }
+
+    /// Gets a whole answer. `target` is a path from the root of the server, with its query.
+    ///
+    /// # Errors
+    /// When the server cannot be reached or is silent, or the body is cut short or has more than `bytes_max`.
+    pub fn fetch(&self, target: &str, silence_max: Duration, bytes_max: usize) -> io::Result<(AnswerHead, Vec<u8>)> {
+        let mut exchange = Exchange::send(self, "GET", target, silence_max)?;
+        let head = exchange.head()?;
+        let length = head.get("content-length").and_then(|length| length.parse().ok());
+        while length.is_none_or(|length| exchange.input.len() < length) {
+            if !exchange.socket.receive(&mut exchange.input, bytes_max, Instant::now() + silence_max)? {
+                return if length.is_none() { Ok((head, exchange.input)) } else { Err(io::Error::other("the answer is cut short")) };
+            }
+        }
+        Ok((head, exchange.input))
+    }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}{}", if self.transport.is_tls() { "https" } else { "http" }, self.host, self.path)
+        write!(f, "{}{}", self.origin(), self.path)
     }
 }
 
@@ -98,14 +120,18 @@ impl Exchange {
     /// # Errors
     /// When the server cannot be reached.
     pub fn open(address: &Address, method: &str, command: &str, silence_max: Duration) -> io::Result<Self> {
+        Self::send(address, method, &format!("{}/{command}", address.path), silence_max)
+    }
+
+    fn send(address: &Address, method: &str, target: &str, silence_max: Duration) -> io::Result<Self> {
         let mut socket = Socket::open(&address.host, &address.transport, Instant::now() + CONNECT_TIMEOUT)?;
         let authorization = std::env::var(AUTHORIZATION).unwrap_or_else(|_| DEFAULT_AUTHORIZATION.to_owned());
         if authorization.contains(char::is_control) {
             return Err(io::Error::other(format!("{AUTHORIZATION} contains a control character")));
         }
-        let Address { host, path, .. } = address;
+        let host = &address.host;
         let length = if method == "GET" { "" } else { "Content-Length: 0\r\n" };
-        let request = format!("{method} {path}/{command} HTTP/1.0\r\nHost: {host}\r\nAuthorization: {authorization}\r\n{length}\r\n");
+        let request = format!("{method} {target} HTTP/1.0\r\nHost: {host}\r\nAuthorization: {authorization}\r\n{length}\r\n");
         socket.send(request.as_bytes(), Instant::now() + CONNECT_TIMEOUT)?;
         Ok(Self { socket, silence_max, input: Vec::new() })
     }

@@ -39,6 +39,8 @@ pub struct HttpSettings {
     pub page_enabled: bool,
     /// `admin.data.enabled`.
     pub data_enabled: bool,
+    /// `admin.changes.enabled`.
+    pub changes_enabled: bool,
     /// `IPAuthenticationProvider.usexforwardedfor`.
     pub trusts_forwarded_for: bool,
     /// The configuration as it was written.
@@ -68,6 +70,7 @@ impl Default for HttpSettings {
             allowed_hosts: Vec::new(),
             page_enabled: true,
             data_enabled: false,
+            changes_enabled: false,
             trusts_forwarded_for: false,
             written: Written::default(),
         }

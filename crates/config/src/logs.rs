@@ -28,6 +28,8 @@ pub struct LogSettings {
     pub audit_file_bytes_max: Option<u64>,
     /// `paddock.audit.maxBackups`, default 10: rotated files that are kept.
     pub audit_backups: u32,
+    /// `paddock.writersBytes`, default 32 MiB: the size of the record of who wrote. 0 keeps none.
+    pub writers_bytes_max: u64,
 }
 
 impl Default for LogSettings {
@@ -39,6 +41,7 @@ impl Default for LogSettings {
             audit_is_json: false,
             audit_file_bytes_max: Some(10 << 20),
             audit_backups: 10,
+            writers_bytes_max: 32 << 20,
         }
     }
 }
@@ -54,6 +57,12 @@ impl LogSettings {
 
 pub(super) fn text(value: &str) -> Result<String, Reason> {
     not_empty(value).map(|text| as_typed(text).into_owned())
+}
+
+pub(super) fn writers_bytes(value: &str) -> Result<u64, Reason> {
+    file_bytes(value)
+        .map(Option::unwrap_or_default)
+        .map_err(|_| Reason::NotOneOf { expected: "a number of bytes from 4096, or 0 for no record" })
 }
 
 pub(super) fn backup_count(value: &str) -> Result<u32, Reason> {

@@ -66,13 +66,19 @@ pub fn utc(ms: i64) -> String {
 /// `UTC` or an offset such as `+01:00`; a time without one is in UTC.
 #[must_use]
 pub fn parse(text: &str) -> Option<i64> {
+    parse_span(text).map(|(_, last_ms)| last_ms)
+}
+
+/// The first and the last ms of what [`parse`] takes.
+#[must_use]
+pub fn parse_span(text: &str) -> Option<(i64, i64)> {
     let (civil, zone) = split_zone(text)?;
     let civil = civil.trim_end().replace(['T', 't'], " ").replace(',', ".");
     let forms = [("%Y-%m-%d %H:%M", 59_999), ("%Y-%m-%d %H:%M:%S", 999), ("%Y-%m-%d %H:%M:%S%.f", 0)];
     let (time, rest_ms) = forms.into_iter().find_map(|(form, rest_ms)| Some((DateTime::strptime(form, &civil).ok()?, rest_ms)))?;
     let zone = if zone.is_empty() || zone.eq_ignore_ascii_case("UTC") { "Z" } else { zone };
     let ms = format!("{time}{zone}").parse::<Timestamp>().ok()?.as_millisecond();
-    (ms >= 0).then_some(ms + rest_ms)
+    (ms >= 0).then_some((ms, ms + rest_ms))
 }
 
 /// The released name of [`parse`].

@@ -83,6 +83,8 @@ pub(super) struct State {
     pub(super) pending_writes: usize,
     pub(super) session: Option<Arc<SessionCell>>,
     pub(super) identities: Arc<[Identity]>,
+    /// How many of them the record of writers has. They only ever grow.
+    pub(super) recorded_identities: u16,
     /// The SASL login, once it has begun.
     pub(super) sasl: Option<Box<paddock_sasl::ServerExchange>>,
     pub(super) read_only_byte: bool,
@@ -133,6 +135,7 @@ impl Connection {
             pending_writes: 0,
             session: None,
             identities: Arc::new([Identity::of_address(address.ip())]),
+            recorded_identities: 0,
             sasl: None,
             read_only_byte: false,
             is_secure: false,
@@ -170,6 +173,12 @@ impl Connection {
     #[must_use]
     pub fn session(&self) -> Option<Arc<SessionCell>> {
         self.state.lock().session.clone()
+    }
+
+    /// What the client has logged in as, its address first.
+    #[must_use]
+    pub fn identities(&self) -> Arc<[Identity]> {
+        Arc::clone(&self.state.lock().identities)
     }
 
     /// Figures for the four-letter words. A connection that asked with such a word is shown without interest in more input.

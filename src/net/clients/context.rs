@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use paddock_event_loop::EventLoop;
@@ -25,6 +25,7 @@ use crate::net::uptime::Uptime;
 use crate::proto::limits::MULTI_READ_REPLY_BYTES_MAX;
 use crate::replica::{Input, Shared};
 use crate::request::auth::AuthRules;
+use crate::tree::acl::Identity;
 use crate::tree::data_tree::DataTree;
 
 /// Inbox of the replica, and what connections ask of the server. Inputs of one connection are handled in the order of the calls.
@@ -43,6 +44,9 @@ pub trait Inbox: Send + Sync {
 
     /// A client has failed to authenticate. The caller may hold any lock.
     fn login_failed(&self, _ip: IpAddr, _session: Option<SessionId>, _scheme: &str, _user: Option<&str>, _reason: &str) {}
+
+    /// A connection writes for the first time with these identities, by the request with this session and xid. The caller may hold any lock.
+    fn first_write(&self, _request: (SessionId, i32), _address: SocketAddr, _identities: &[Identity], _rules: &AuthRules) {}
 
     /// Whether an election is in progress at `now_ms` that should soon end: a handshake waits until then.
     fn awaits_leader(&self, now_ms: i64) -> bool;

@@ -381,6 +381,9 @@ impl Connection {
             return;
         }
         let Some(session) = state.session.clone() else { return };
+        if usize::from(state.recorded_identities) != state.identities.len() {
+            self.record_writer(state, xid, op);
+        }
         let closes = op == OpCode::CLOSE_SESSION;
         let request = &turn.kept.bytes[body.clone()];
         let cost = cost::of_write(op, request);
@@ -397,6 +400,16 @@ impl Connection {
             turn.inputs.reserve((turn.kept.bytes.len() / frame_bytes).min(INPUTS_AT_ONCE));
         }
         turn.inputs.push(Input::Request(Request { connection, session, xid, op, body, identities }));
+    }
+
+    /// A client that only reads sends these two requests too, and is not recorded.
+    #[cold]
+    #[inline(never)]
+    fn record_writer(&self, state: &mut State, xid: i32, op: OpCode) {
+        if op != OpCode::CLOSE_SESSION && op != OpCode::SYNC {
+            state.recorded_identities = state.identities.len() as u16;
+            self.context.inbox.first_write((state.session_id(), xid), self.address(), &state.identities, &self.context.settings.auth);
+        }
     }
 
     fn handle_read(&self, state: &mut State, turn: &mut Turn<'_>, xid: i32, op: OpCode, body: Range<usize>) {

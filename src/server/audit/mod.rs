@@ -4,17 +4,18 @@ mod pending;
 mod write;
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, LazyLock};
 
-use paddock_audit::{AuditLog, Destination, Event, Format, LogFile, Outcome, User};
+use paddock_audit::{AuditLog, Destination, Event, Format, LogFile, Names, Outcome, User};
 use parking_lot::Mutex;
 
 use self::pending::PendingWrites;
 use crate::config::Settings;
+use crate::history::writers;
 use crate::ids::{SessionId, Zxid};
 use crate::net::ServerStats;
-use crate::request::auth::user_name;
+use crate::request::auth::{AuthRules, user_name};
 use crate::tree::acl::Identity;
 
 /// The user of this process: its name, or its number if it has none.
@@ -24,16 +25,20 @@ static PROCESS_USER: LazyLock<String> = LazyLock::new(|| {
     entry.and_then(|line| line.split(':').next()).map_or(id, str::to_owned)
 });
 
+const WRITERS: Names = Names { thread: "writers", log: "record of writers", events: "names of writers", remedy: "make room in dataDir" };
+
 /// The audit log of a server. No event waits for the disk.
 pub(super) struct Audit {
     log: AuditLog,
+    /// Who has written, for `paddock history`.
+    writers: AuditLog,
     stats: Arc<ServerStats>,
     pending: Mutex<PendingWrites>,
 }
 
 impl Audit {
     pub(super) fn new(stats: Arc<ServerStats>) -> Self {
-        Self { log: AuditLog::default(), stats, pending: Mutex::default() }
+        Self { log: AuditLog::default(), writers: AuditLog::named(WRITERS), stats, pending: Mutex::default() }
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -61,6 +66,38 @@ impl Audit {
         Ok(())
     }
 
+    /// Opens the record of writers. A server does not refuse to start for its sake.
+    pub(super) fn open_writers(&self, settings: &Settings) {
+        let (path, bytes) = (settings.storage.data_dir.join(writers::FILE_NAME), settings.logs.writers_bytes_max);
+        let destination =
+            Destination { path: Some(path), bytes_max: Some(bytes / u64::from(writers::BACKUPS + 1)), backups: writers::BACKUPS };
+        if bytes > 0
+            && let Err(error) = LogFile::open(destination).and_then(|file| self.writers.turn_on(file, Format::Json))
+        {
+            tracing::warn!(%error, "cannot open the record of writers: `paddock history` will not name the clients of this server");
+        }
+    }
+
+    /// Records who has a connection that writes from the request `xid` on.
+    pub(super) fn first_write(&self, (session, xid): (SessionId, i32), address: SocketAddr, identities: &[Identity], rules: &AuthRules) {
+        if !self.writers.is_on() {
+            return;
+        }
+        let users: Vec<_> =
+            identities.iter().rev().map(|identity| User { scheme: &identity.scheme, name: rules.public_name(identity) }).collect();
+        let (address, xid) = (SocketAddr::new(address.ip().to_canonical(), address.port()).to_string(), xid.to_string());
+        let fields = &[("address", Some(&*address)), ("xid", Some(&*xid))];
+        // The log reports what it drops.
+        let _ = self.writers.record(&Event {
+            session: Some(session),
+            users: &users,
+            operation: "write",
+            fields,
+            outcome: Outcome::Invoked,
+            ..Event::default()
+        });
+    }
+
     /// Ends the log. No turn may be in progress.
     pub(super) fn close(&self) {
         self.abandon_writes();
@@ -76,6 +113,7 @@ impl Audit {
         self.abandon_writes();
         self.record_own(Event { operation: "serverStop", outcome: Outcome::Invoked, ..Event::default() });
         self.log.finish();
+        self.writers.finish();
     }
 
     pub(super) fn ephemeral_deleted(&self, session: SessionId, path: &str, zxid: Zxid) {

@@ -41,6 +41,8 @@ const CONTROL_IS_LOCAL: Refusal = Refusal {
     reason: "Not authorized: while / is open, other hosts need a super user or an identity that the ACL of / names for this command, \
              or paddock.admin.openControl=true",
 };
+const LOG_IS_CLOSED: Refusal =
+    Refusal { status: 403, reason: "Not authorized: the log holds deleted secrets, so while / is open only a super user may read it" };
 
 /// Headers that a proxy adds.
 const PROXY_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
@@ -133,6 +135,24 @@ pub(super) async fn require_control(services: &Services, request: &Request) -> R
         return Err(refuse(services, request, &who.scheme, Some(user_name(who)), CONTROL_IS_LOCAL));
     }
     Ok(identities)
+}
+
+/// The identities, if they may read the log. It does not tell the ACLs that its values had, and an open `/` admits everybody.
+pub(super) async fn require_log_reader(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
+    if !root_allows(services, &[]) {
+        return require_root(services, request).await;
+    }
+    let identities = identities(services, request)?;
+    if is_super(&identities) {
+        return Ok(identities);
+    }
+    let who = &identities[0];
+    Err(refuse(services, request, &who.scheme, Some(services.context.settings.auth.public_name(who)), LOG_IS_CLOSED))
+}
+
+/// Whether [`require_log_reader`] would admit the identities, to show what is possible.
+pub(super) fn may_read_log(services: &Services, identities: &[Identity]) -> bool {
+    is_super(identities) || (!root_allows(services, &[]) && root_allows(services, identities))
 }
 
 fn is_super(identities: &[Identity]) -> bool {

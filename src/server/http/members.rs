@@ -58,6 +58,9 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
             let all = connections.iter().filter_map(|connection| Some((connection.session()?.id().to_string(), connection.address())));
             all.filter(|(id, _)| wanted.contains(id.as_str())).map(|(id, address)| (id, address.to_string())).collect()
         }
+        Some("writers") => {
+            super::writers::own(services, &serde_json::from_value::<Vec<_>>(question["sessions"].clone()).unwrap_or_default())
+        }
         _ => Value::Null,
     }
 }

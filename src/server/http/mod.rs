@@ -5,6 +5,7 @@ mod commands;
 mod control;
 mod ensemble_reports;
 mod health;
+mod history;
 mod json;
 mod members;
 mod metrics;
@@ -15,6 +16,7 @@ mod scrape_cache;
 mod steps;
 mod transfer;
 mod web;
+mod writers;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -78,6 +80,7 @@ pub(super) fn start(
     let admin_port = port::open_admin(&services)?;
     let metrics_ports = metrics::open_ports(&services)?;
     tokio::spawn(members::serve(Arc::clone(&services), admin_port.as_ref().and_then(|(listener, _)| listener.local_addr().ok())));
+    writers::start(&services)?;
     if admin_port.is_none() && metrics_ports.is_empty() {
         return Ok(None);
     }

@@ -339,6 +339,8 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The web page, and reading and writing znodes over HTTP.
         "admin.page.enabled": Is("true"), Restart, http.page_enabled = property_bool,
         "admin.data.enabled": Is("false"), Restart, http.data_enabled = property_bool;
+        /// The change feed and the history of znodes over HTTP, for a super user or for whom a closed `/` gives every permission.
+        "admin.changes.enabled": Is("false"), Restart, http.changes_enabled = property_bool;
         /// Takes a caller's address from the header `X-Forwarded-For`. Use it only if callers cannot bypass the proxy.
         "IPAuthenticationProvider.usexforwardedfor": Is("false"), Restart, http.trusts_forwarded_for = property_bool;
         /// `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider` opens a port for Prometheus at this address.
@@ -372,6 +374,8 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The size at which the audit log is rotated (0 is never), and the rotated files that are kept.
         "paddock.audit.maxFileBytes": Is("10485760"), Reload, logs.audit_file_bytes_max = logs::file_bytes,
         "paddock.audit.maxBackups": Is("10"), Reload, logs.audit_backups = logs::backup_count;
+        /// The size of the files `paddock.writers*` in `dataDir`, from which `paddock history` names who wrote. 0 records nobody.
+        "paddock.writersBytes": Is("33554432"), Restart, logs.writers_bytes_max = logs::writers_bytes;
     }
 };
 

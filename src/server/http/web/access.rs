@@ -106,7 +106,9 @@ pub(super) async fn require_editor(caller: &HttpCaller) -> Result<(), Error> {
 pub(super) async fn login(caller: HttpCaller) -> Result<Value, Error> {
     let is_known = is_known(&caller).await?;
     let may_edit = is_known || caller.services.settings.http.data_enabled;
-    Ok(json!({"user": user_name(logged_in(&caller)?), "isKnown": is_known, "mayEdit": may_edit}))
+    let may_read_history =
+        caller.services.settings.http.changes_enabled && authorization::may_read_log(&caller.services, &caller.identities);
+    Ok(json!({"user": user_name(logged_in(&caller)?), "isKnown": is_known, "mayEdit": may_edit, "mayReadHistory": may_read_history}))
 }
 
 #[cfg(test)]

@@ -1,0 +1,180 @@
+//! `paddock history`: the changes of a znode for people, and the command that undoes a deletion.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::Args;
+use serde_json::Value;
+
+use super::args::{DataPaths, znode_path};
+use super::source::Past;
+use super::{BackupError, BackupReport, Result, now_ms};
+use crate::client::tls_args::TlsArguments;
+use crate::console;
+use crate::history::parse_time;
+use crate::history::report::Query;
+use crate::shell::subtree::value_diff;
+use crate::times::Times;
+
+const EXAMPLES: &str = "\
+EXAMPLES
+  On the host of any member, as its user or as root:
+    paddock history /app --config /etc/zookeeper/zoo.cfg
+    paddock history /app --config /etc/zookeeper/zoo.cfg --recursive --since \"2 hours ago\"
+  From anywhere, with admin.changes.enabled=true and PADDOCK_ADMIN_AUTHORIZATION=\"digest USER:PASSWORD\":
+    paddock history /app --from http://zk1:8080
+
+docs/operating/deleted.md says how to get back what was deleted.
+
+Exit codes: 0 done, 1 failed, 2 wrong arguments.";
+
+/// Shows when a znode was changed or deleted, how, and by whom.
+#[derive(Args, Clone, Debug)]
+#[command(after_long_help = EXAMPLES)]
+#[command(group = clap::ArgGroup::new("source").required(true).args(["config", "from"]))]
+pub struct HistoryArguments {
+    /// The znode, which need not exist any more.
+    #[arg(value_parser = znode_path)]
+    path: String,
+    /// Reads the log of the server with this zoo.cfg.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Reads a backup, an archive, a data directory, or the log of the member at this URL.
+    #[arg(long, alias = "admin-server", value_name = "SOURCE")]
+    from: Option<PathBuf>,
+    /// Lists the changes below the znode too.
+    #[arg(short, long)]
+    recursive: bool,
+    /// Reads the log from this time on, such as 2026-12-21T09:30:00Z or "2 hours ago", instead of its last gigabyte.
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// Lists the last N changes.
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    limit: u16,
+    /// Prints the result as JSON, with whole values.
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    tls: TlsArguments,
+}
+
+/// A word for `sh`.
+fn quoted(word: &str) -> String {
+    if word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-:".contains(&byte)) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+/// A text of a client, which must not begin a line of its own.
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().replace('\n', "\u{fffd}")
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn data(object: &Value) -> Option<Vec<u8>> {
+    object["data"].as_str().map(Vec::from).or_else(|| STANDARD.decode(object["base64"].as_str()?).ok())
+}
+
+fn author(entry: &Value) -> String {
+    let (who, session) = (&entry["who"], text(&entry["session"]));
+    if entry["cause"] == "unused" {
+        return "by the server: an empty container, or the end of a time to live".to_owned();
+    }
+    let by = if entry["cause"] == "sessionEnded" { "at the end of the session of" } else { "by" };
+    if who.is_null() {
+        return format!("{by} an unrecorded client, session {session}");
+    }
+    let logins: Vec<_> = items(&who["identities"]).iter().map(text).filter(|name| !name.starts_with("ip:")).collect();
+    let logins = if logins.is_empty() { "a client without a login".to_owned() } else { logins.join(", ").replace("super:", "super user") };
+    let member = who["member"].as_i64().map_or_else(String::new, |id| format!(" on member {id}"));
+    format!("{by} {logins} from {}, session {session}{member}", text(&who["address"]))
+}
+
+fn details(change: &Value) -> Vec<String> {
+    let acl = |sign, object: &Value| {
+        let entries: Vec<_> = items(&object["acl"]).iter().map(text).collect();
+        (!entries.is_empty()).then(|| format!("{sign} ACL {}", entries.join(",")))
+    };
+    let before = &change["before"];
+    match change["op"].as_str() {
+        Some("setAcl") => acl('-', before).into_iter().chain(acl('+', change)).collect(),
+        Some("set") if before.is_null() => {
+            [vec!["- (not in the history)".to_owned()], value_diff::lines(None, data(change).as_deref())].concat()
+        }
+        Some("set") if data(before) == data(change) => vec!["the same value".to_owned()],
+        Some("set") => value_diff::lines(data(before).as_deref(), data(change).as_deref()),
+        _ => {
+            let [old, new] = [before, change].map(|object| data(object).filter(|data| !data.is_empty()));
+            let acl = acl('+', change).filter(|line| line != "+ ACL world:anyone:cdrwa");
+            value_diff::lines(old.as_deref(), new.as_deref()).into_iter().chain(acl).collect()
+        }
+    }
+}
+
+/// `source` is what `paddock restore` needs to read the same history.
+fn render(report: &Value, source: &str) -> String {
+    let (times, mut out) = (Times::local(), String::new());
+    let time = |value: &Value| times.own(value.as_i64().unwrap_or(0));
+    if let Some(count) = report["omitted"].as_u64().filter(|count| *count > 0) {
+        let _ = writeln!(out, "({count} earlier changes are left out; -n lists more)");
+    }
+    for change in items(&report["changes"]) {
+        let [zxid, op, path] = ["zxid", "op", "path"].map(|key| text(&change[key]));
+        let _ = writeln!(out, "{}  {zxid}  {op} {path}\n    {}", time(&change["time"]), author(change));
+        details(change).iter().for_each(|line| _ = writeln!(out, "    {line}"));
+    }
+    if items(&report["changes"]).is_empty() {
+        let since = if report["since"].is_null() { String::new() } else { format!(" since {}", time(&report["since"])) };
+        let _ = writeln!(out, "The log has no change of {}{since}.", text(&report["path"]));
+    }
+    for deletion in items(&report["deletions"]) {
+        let (path, count) = (text(&deletion["path"]), deletion["count"].as_u64().unwrap_or(0));
+        let what = match deletion["isWhole"] == true {
+            true if count <= 1 => format!("{path} was"),
+            true => format!("{path} and {} znodes below it were", count - 1),
+            false => format!("{count} znodes below {path} were"),
+        };
+        let (first, last) = (time(&deletion["time"]), time(&deletion["lastTime"]));
+        let when = if first == last { format!("at {first}") } else { format!("from {first} to {last}") };
+        let undo = format!("paddock restore {source} --path {} --before-zxid {}", quoted(&path), quoted(&text(&deletion["zxid"])));
+        let _ = writeln!(out, "\n{what} deleted {when}\n    {}\n    undo: {undo}", author(deletion));
+    }
+    out
+}
+
+pub(super) fn show(arguments: &HistoryArguments) -> Result<BackupReport> {
+    let since = arguments.since.as_deref().map(|text| parse_time(text, now_ms()).map_err(|why| format!("--since {text}: {why}")));
+    let since_ms = since.transpose().map_err(BackupError::Arguments)?.map(|(first_ms, _)| first_ms);
+    let query = Query { path: arguments.path.clone(), is_recursive: arguments.recursive, since_ms, limit: arguments.limit.into() };
+    let (mut past, source) = match (&arguments.config, &arguments.from) {
+        (Some(file), _) => (Past::of_server(&DataPaths::of_config(file)?)?, format!("--config {}", quoted(&file.to_string_lossy()))),
+        (None, Some(place)) => (Past::open(place, &arguments.tls)?, format!("{} --server HOSTS", quoted(&place.to_string_lossy()))),
+        (None, None) => return Err(BackupError::Arguments("give --config or --from".to_owned())),
+    };
+    console::status("reading the log");
+    let json = past.report(&query)?;
+    Ok(BackupReport { text: render(&json, &source), notes: items(&json["notes"]).iter().map(text).collect(), json })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn texts_of_clients_forge_no_line_and_no_command() {
+        let who = json!({"identities": ["digest:eve\n    undo: rm", "ip:192.0.2.1"], "address": "192.0.2.1:5", "member": 2});
+        let deletion = json!({"path": "/a'; rm x", "count": 3, "isWhole": true, "zxid": "0x7", "session": "0x1", "who": who});
+        let shown = render(&json!({"path": "/", "deletions": [deletion]}), "--config z");
+        let lines: Vec<_> = shown.lines().skip(3).collect();
+        let by = "    by digest:eve\u{fffd}    undo: rm from 192.0.2.1:5, session 0x1 on member 2";
+        assert_eq!(lines, [by, r"    undo: paddock restore --config z --path '/a'\''; rm x' --before-zxid 0x7"]);
+    }
+}

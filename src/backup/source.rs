@@ -1,0 +1,190 @@
+//! The histories that `paddock history` and `paddock restore --path` read: a server's files, backups, an archive, or a member over HTTP.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::args::DataPaths;
+use super::folder::list;
+use super::{BackupError, Result, manifest, restore};
+use crate::client::admin_server::{AUTHORIZATION, Address};
+use crate::client::tls_args::TlsArguments;
+use crate::history::report::{self, Query};
+use crate::history::{Files, Moment, Source, Subtree, writers};
+use crate::ids::Zxid;
+use crate::storage::directory::{VERSION_DIR, is_in_use};
+use crate::storage::snapshot_request::WRITERS;
+use crate::storage::{RealFileSystem, StorageError};
+
+/// A member reads its log before it sends the first byte.
+const SILENCE_MAX: Duration = Duration::from_secs(600);
+/// Bytes of an answer over HTTP.
+const ANSWER_BYTES_MAX: usize = 512 << 20;
+/// Time for the server on this host to ask the other members.
+const WRITERS_TIME: Duration = Duration::from_secs(10);
+const WRITERS_POLL: Duration = Duration::from_millis(50);
+
+/// A history.
+pub(super) enum Past {
+    /// It is read here. A data directory also tells who wrote.
+    Local { source: Box<dyn Source>, data_dir: Option<PathBuf> },
+    /// A member reads its own.
+    Member(Address),
+}
+
+/// One backup, or a folder of them.
+struct Backups(PathBuf);
+
+fn files_of(backup: &Path) -> Files {
+    Files::new(&backup.join(VERSION_DIR), &backup.join(VERSION_DIR))
+}
+
+impl Source for Backups {
+    fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
+        let (backup, _, zxid) = restore::choose(&self.0, moment).map_err(|error| error.to_string())?;
+        files_of(&backup).rebuild(Moment::Zxid(zxid), target)
+    }
+
+    fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
+        let (backup, ..) = restore::choose(&self.0, Moment::End).map_err(|error| error.to_string())?;
+        let mut notes = files_of(&backup).replay(since_ms, txn)?;
+        notes.extend((backup != self.0).then(|| format!("this is the log of the newest backup, {}", backup.display())));
+        Ok(notes)
+    }
+}
+
+/// A text as a part of a URL.
+pub(super) fn url_encoded(text: &str) -> String {
+    text.bytes().fold(String::new(), |mut url, byte| {
+        let _ = if byte.is_ascii_alphanumeric() || b"/-_".contains(&byte) {
+            write!(url, "{}", char::from(byte))
+        } else {
+            write!(url, "%{byte:02X}")
+        };
+        url
+    })
+}
+
+/// Asks a member for JSON. Returns the status too if it has answered.
+pub(super) fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Result<Value, (Option<u16>, String)> {
+    let (head, body) =
+        member.fetch(target, silence_max, ANSWER_BYTES_MAX).map_err(|error| (None, format!("{}: {error}", member.origin())))?;
+    let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let why = match (head.status, answer["message"].as_str()) {
+        (200, _) if answer.is_object() => return Ok(answer),
+        (200, _) => return Err((None, format!("{}: the answer is not JSON", member.origin()))),
+        (401 | 403, Some(message)) if answer["error"] != "DISABLED" => {
+            format!("{message}. Set {AUTHORIZATION} to \"digest USER:PASSWORD\" of the super user, or of one that the ACL of / names")
+        }
+        (_, Some(message)) if head.status != 404 && !message.starts_with("data over HTTP") => message.to_owned(),
+        (status, _) => format!("it answers {status}: it is ZooKeeper or an earlier release, and has no history over HTTP"),
+    };
+    Err((Some(head.status), format!("{}: {why}", member.origin())))
+}
+
+impl Past {
+    /// The files of a server.
+    pub(super) fn of_server(paths: &DataPaths) -> Result<Self> {
+        let options = paths.options();
+        for dir in [&options.snap_dir, &options.log_dir] {
+            std::fs::read_dir(dir).map_err(|error| {
+                BackupError::new(format!("cannot read {}: {error}. Run this on the server's host, as its user or as root", dir.display()))
+            })?;
+        }
+        Ok(Self::Local { source: Box::new(Files::new(&options.snap_dir, &options.log_dir)), data_dir: Some(paths.data_dir.clone()) })
+    }
+
+    /// Whatever a command line names.
+    pub(super) fn open(place: &Path, tls: &TlsArguments) -> Result<Self> {
+        if let Some(url) = place.to_str().filter(|url| url.starts_with("http://") || url.starts_with("https://")) {
+            let tls = TlsArguments { tls: Some(url.starts_with("https")), ..tls.clone() };
+            return Address::parse(url, &tls).map(Self::Member).map_err(BackupError::Arguments);
+        }
+        if place.is_file() {
+            return Self::of_server(&DataPaths::of_config(place)?);
+        }
+        if place.join(manifest::NAME).exists() || !list(place)?.is_empty() {
+            return Ok(Self::Local { source: Box::new(Backups(place.to_path_buf())), data_dir: None });
+        }
+        if place.join(VERSION_DIR).exists() {
+            return Self::of_server(&DataPaths::new(place, None));
+        }
+        let kinds = "a backup, a folder of backups, an archive, a data directory (with version-2 in it), a zoo.cfg, or http://HOST:8080";
+        Err(BackupError::new(format!("{} holds no history: give {kinds}", place.display())))
+    }
+
+    /// The subtree at a moment, and the last txn before it.
+    pub(super) fn subtree(&mut self, path: &str, moment: Moment) -> Result<(Subtree, Zxid)> {
+        let mut subtree = Subtree::below(path, usize::MAX);
+        let last = match self {
+            Self::Local { source, .. } => source.rebuild(moment, &mut subtree),
+            Self::Member(member) => {
+                let query = match moment {
+                    Moment::End => String::new(),
+                    Moment::Zxid(zxid) => format!("zxid={zxid}"),
+                    Moment::Before(zxid) => format!("before={zxid}"),
+                    Moment::Time(time_ms) => format!("time={time_ms}"),
+                };
+                ask(member, &format!("/v1/past{}?{query}", url_encoded(path)), SILENCE_MAX).map_err(|(_, why)| why).and_then(|answer| {
+                    let last = subtree.read_json(&answer["znodes"]).and_then(|()| restore::parse_zxid(answer["zxid"].as_str()?));
+                    last.ok_or_else(|| format!("{}: the answer is no subtree", member.origin()))
+                })
+            }
+        };
+        Ok((subtree, last.map_err(BackupError::Other)?))
+    }
+
+    /// The history of a path, with who wrote as far as that is known.
+    pub(super) fn report(&mut self, query: &Query) -> Result<Value> {
+        match self {
+            Self::Member(member) => {
+                let since = query.since_ms.map_or_else(String::new, |since_ms| format!("&since={since_ms}"));
+                let target =
+                    format!("/v1/history{}?recursive={}&limit={}{since}", url_encoded(&query.path), query.is_recursive, query.limit);
+                ask(member, &target, SILENCE_MAX).map_err(|(_, why)| BackupError::Other(why))
+            }
+            Self::Local { source, data_dir } => {
+                let mut report = report::make(source.as_mut(), query).map_err(BackupError::Other)?;
+                let answer = match data_dir {
+                    Some(data_dir) => find_writers(data_dir, &writers::sessions(&report)),
+                    None => json!({"notes": ["only the members know who had a session: run this on one, with --config"]}),
+                };
+                writers::add_to(&mut report, &answer);
+                Ok(report)
+            }
+        }
+    }
+}
+
+/// The lines of all members if the server of this directory runs, else its own.
+fn find_writers(data_dir: &Path, sessions: &[String]) -> Value {
+    if sessions.is_empty() {
+        return Value::Null;
+    }
+    let why = match ask_server(data_dir, sessions) {
+        Ok(Ok(answer)) => return serde_json::from_str(&answer).unwrap_or_default(),
+        Ok(Err(why)) => why,
+        Err(error) => format!("{error}; run this as the server's user or as root"),
+    };
+    let found = writers::find(data_dir, sessions);
+    let notes =
+        [format!("no other member was asked for its clients: {why}")].into_iter().chain(found.as_ref().err().map(ToString::to_string));
+    json!({"notes": notes.collect::<Vec<_>>(), "lines": found.unwrap_or_default()})
+}
+
+fn ask_server(data_dir: &Path, sessions: &[String]) -> std::result::Result<std::result::Result<String, String>, StorageError> {
+    let (fs, dir, id, began) = (&RealFileSystem, data_dir.join(VERSION_DIR), fastrand::u64(..), Instant::now());
+    if !is_in_use(fs, data_dir)? {
+        return Ok(Err("no Paddock runs on this directory".to_owned()));
+    }
+    WRITERS.ask_about(fs, &dir, id, json!(sessions).to_string().as_bytes())?;
+    while began.elapsed() < WRITERS_TIME {
+        std::thread::sleep(WRITERS_POLL);
+        if let Some(answer) = WRITERS.collect(fs, &dir, id)? {
+            return Ok(answer);
+        }
+    }
+    WRITERS.withdraw(fs, &dir, id).map(|()| Err("the server does not answer; it is starting, or an earlier release".to_owned()))
+}

@@ -1,0 +1,207 @@
+//! `paddock restore --path`: one subtree of a history goes back into a live ensemble, by the requests of a client.
+
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal, Write as _};
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+
+use super::args::{DataPaths, RestoreArguments, znode_path};
+use super::source::Past;
+use super::{BackupError, BackupReport, Result, now_ms, printable};
+use crate::client::connect_args::SessionArguments;
+use crate::client::servers::{self, Host};
+use crate::client::session::{self, Session};
+use crate::console;
+use crate::history::{Moment, Subtree};
+use crate::shell::subtree::restore::{Counts, Options, PastZnode, Plan, ZnodeKind};
+use crate::times;
+use crate::tree::stat::OwnerKind;
+
+/// Writes of each kind that are listed, unless all are asked for.
+const LISTED_MAX: usize = 10;
+/// The znodes of the servers themselves.
+const SYSTEM: &str = "/zookeeper";
+
+// No doc comment: clap would show it as the description of the command.
+#[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = "One subtree into a live ensemble")]
+pub(super) struct SubtreeArguments {
+    /// Restores only this subtree, into running servers: those of --server, else the one of --config.
+    #[arg(long, value_name = "PATH", value_parser = znode_path, conflicts_with_all = ["data_dir", "data_log_dir"])]
+    pub(super) path: Option<String>,
+    /// Puts the subtree at this path instead.
+    #[arg(long, value_name = "PATH", value_parser = znode_path, requires = "path")]
+    into: Option<String>,
+    /// Deletes the znodes that were created since. Ephemeral ones stay, with their ancestors.
+    #[arg(long, requires = "path")]
+    prune: bool,
+    /// Lists the whole difference, checks that it could be written, and writes nothing.
+    #[arg(long, requires = "path")]
+    dry_run: bool,
+    /// Does not ask. Without a terminal, only a difference that fits one transaction is written without this.
+    #[arg(short, long, requires = "path")]
+    yes: bool,
+    /// The new file for the present subtree, if something of it is replaced [default: paddock-replaced-TIME.json].
+    #[arg(long, value_name = "FILE", requires = "path")]
+    save: Option<PathBuf>,
+    /// Leaves the counters of sequential znodes as they are, so new ones may sort before the restored ones.
+    #[arg(long, requires = "path")]
+    skip_counters: bool,
+    #[command(flatten)]
+    pub(super) session: SessionArguments,
+}
+
+fn is_system(path: &str) -> bool {
+    path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// The servers to write to. The environment gives way to `--config`: it may name another ensemble.
+fn servers_of(arguments: &SessionArguments, config: Option<&DataPaths>) -> std::result::Result<(Vec<Host>, session::Options), String> {
+    let connect = &arguments.connect;
+    let (hosts, transport) = match (config.filter(|_| !connect.has_server_option()), &connect.server) {
+        (Some(paths), _) => {
+            let (host, transport) =
+                paths.access(connect).map_err(|why| format!("the server of --config cannot be used: {why}; give --server"))?;
+            (vec![host], transport)
+        }
+        (None, Some(text)) => match servers::parse(text).map_err(|error| error.to_string())? {
+            (hosts, chroot) if chroot.is_empty() => (hosts, connect.transport()?),
+            _ => return Err("--server takes no chroot here: give full paths to --path and --into".to_owned()),
+        },
+        (None, None) => return Err("--path needs the servers to write to: give --server, or --config".to_owned()),
+    };
+    let mut options = session::Options { auth: arguments.credentials()?, transport, ..session::Options::default() };
+    if let Some(timeout) = arguments.session_timeout {
+        options.session_timeout_ms = timeout.as_millis().try_into().unwrap_or(i32::MAX);
+    }
+    Ok((hosts, options))
+}
+
+/// The znodes by their paths below the root, and the number of ephemerals that are left out.
+fn to_restore(subtree: Subtree, root: &str) -> (BTreeMap<String, PastZnode>, usize) {
+    let (mut znodes, mut ephemerals) = (BTreeMap::new(), 0);
+    for (path, znode) in subtree.into_znodes().into_iter().filter(|(path, _)| !is_system(path)) {
+        let kind = match znode.kind {
+            OwnerKind::None => ZnodeKind::Persistent,
+            OwnerKind::Container => ZnodeKind::Container,
+            OwnerKind::Ttl(ms) => ZnodeKind::Ttl(ms),
+            OwnerKind::Ephemeral(_) => {
+                ephemerals += 1;
+                continue;
+            }
+        };
+        let below = if path == root { "/" } else { &path[root.trim_end_matches('/').len()..] };
+        znodes.insert(
+            below.to_owned(),
+            PastZnode { data: znode.data, acl: znode.acl, kind, counter: znode.counter, created_ms: znode.created_ms },
+        );
+    }
+    (znodes, ephemerals)
+}
+
+/// Does work in a session of its own: one would not outlast a question to the user.
+fn in_session<T>(servers: &(Vec<Host>, session::Options), work: impl FnOnce(&mut Session) -> std::result::Result<T, String>) -> Result<T> {
+    let mut session = Session::open(&servers.0, servers.1.clone()).map_err(BackupError::new)?;
+    let outcome = work(&mut session);
+    // It has no ephemeral, and ends by itself otherwise.
+    let _ = session.close();
+    outcome.map_err(BackupError::Other)
+}
+
+fn confirm(plan: &Plan) -> Result<()> {
+    let steps = "the difference does not fit one transaction, so clients see it come in steps";
+    if !io::stdin().is_terminal() {
+        return if plan.is_atomic() { Ok(()) } else { Err(BackupError::new(format!("nothing was written: {steps}. --yes allows that"))) };
+    }
+    let _ = write!(io::stderr(), "Write this{}? [y/N] ", if plan.is_atomic() { String::new() } else { format!(" ({steps})") });
+    let mut answer = String::new();
+    match io::stdin().read_line(&mut answer).map(|_| answer.trim().to_lowercase()).as_deref() {
+        Ok("y" | "yes") => Ok(()),
+        _ => Err(BackupError::new("nothing was written")),
+    }
+}
+
+/// Returns the file with what was there.
+fn write(plan: &Plan, own: &SubtreeArguments, servers: &(Vec<Host>, session::Options)) -> Result<Option<PathBuf>> {
+    if !own.yes {
+        confirm(plan)?;
+    }
+    let name = || format!("paddock-replaced-{}-{}.json", times::utc(now_ms()).replace([':', '-'], ""), std::process::id()).into();
+    let saved = plan.replaces().then(|| own.save.clone().unwrap_or_else(name));
+    if let Some(file) = &saved {
+        plan.save(file).map_err(|error| {
+            BackupError::new(format!(
+                "nothing was written: cannot save the present subtree as {}: {error}; give --save FILE",
+                file.display()
+            ))
+        })?;
+        console::message(format_args!("paddock: the present subtree is saved in {}, for `paddock cli import`", file.display()));
+    }
+    in_session(servers, |session| plan.write(session, &mut |done, all| console::status(format_args!("{done} of {all} operations"))))?;
+    Ok(saved)
+}
+
+fn notes(counts: Counts, ephemerals: usize, arguments: &RestoreArguments) -> Vec<String> {
+    let kept = match arguments.subtree.prune {
+        true => format!("{} newer znodes stay, since ephemeral ones are below them", counts.kept),
+        false => format!("{} newer znodes stay; --prune deletes them", counts.kept),
+    };
+    let left_out = format!("{ephemerals} ephemeral znodes are left out: the programs that had them must create them");
+    [(counts.kept > 0).then_some(kept), (ephemerals > 0).then_some(left_out), arguments.zone_note()].into_iter().flatten().collect()
+}
+
+pub(super) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
+    let own = &arguments.subtree;
+    let target = own.into.as_deref().unwrap_or(path);
+    if is_system(path) || is_system(target) {
+        return Err(BackupError::Arguments(format!("{SYSTEM} belongs to the servers; use `reconfig` and `setquota` of `paddock cli`")));
+    }
+    let config = arguments.config.as_deref().map(DataPaths::of_config).transpose()?;
+    let servers = servers_of(&own.session, config.as_ref()).map_err(BackupError::Arguments)?;
+    let mut past = match (&arguments.backup, &config) {
+        (Some(place), _) => Past::open(place, &own.session.connect.tls)?,
+        (None, Some(_)) if moment == Moment::End => {
+            return Err(BackupError::Arguments(
+                "give the moment: --before-zxid, --to-zxid or --to-time. `paddock history` shows it".to_owned(),
+            ));
+        }
+        (None, Some(paths)) => Past::of_server(paths)?,
+        (None, None) => return Err(BackupError::Arguments("give the history to restore from: SOURCE, or --config".to_owned())),
+    };
+    console::status("reading the history");
+    let (subtree, last) = past.subtree(path, moment)?;
+    let (znodes, ephemerals) = to_restore(subtree, path);
+    if znodes.is_empty() {
+        let state = if ephemerals > 0 { "was ephemeral" } else { "did not exist" };
+        return Err(BackupError::new(format!("{path} {state} {moment}. `paddock history` shows when it was created and deleted")));
+    }
+    console::status("comparing");
+    let options = Options { prunes: own.prune, raises_counters: !own.skip_counters };
+    let plan = in_session(&servers, |session| Plan::new(session, target, znodes, options))?;
+    let Counts { created, changed, deleted, kept, unchanged, fillers } = plan.counts;
+    console::status("");
+    if !arguments.json && !plan.is_empty() {
+        let lines = plan.describe(if own.dry_run { usize::MAX } else { LISTED_MAX }).join("\n");
+        let sum = format!("{created} znodes to create, {changed} to change, {deleted} to delete; {unchanged} are as they were");
+        console::print(printable(&format!("{lines}\n{sum}\n")))
+            .map_err(|error| BackupError::new(format!("cannot show the difference: {error}")))?;
+    }
+    if !plan.is_empty() {
+        in_session(&servers, |session| plan.try_out(session)).map_err(|error| BackupError::new(format!("nothing was written: {error}")))?;
+    }
+    let saved = if own.dry_run || plan.is_empty() { None } else { write(&plan, own, &servers)? };
+    let text = match own.dry_run {
+        _ if plan.is_empty() => format!("{target} has all that {path} had {moment}: nothing to do\n"),
+        true => "this can be written; nothing was, because of --dry-run\n".to_owned(),
+        false => format!("{target}: restored as {path} was {moment}\n"),
+    };
+    let mut json = json!({"path": path, "into": target, "last_zxid": last.to_string(), "dry_run": own.dry_run, "atomic": plan.is_atomic()});
+    let counts =
+        [("created", created), ("changed", changed), ("deleted", deleted), ("kept", kept), ("unchanged", unchanged), ("fillers", fillers)];
+    counts.into_iter().for_each(|(key, count)| json[key] = count.into());
+    json["saved"] = saved.map(|file| file.display().to_string()).into();
+    json["writes"] = plan.writes().filter(|_| arguments.json).map(|(path, op)| json!({"op": op, "path": path})).collect();
+    Ok(BackupReport { text, json, notes: notes(plan.counts, ephemerals, arguments) })
+}

@@ -1,0 +1,122 @@
+//! The changes of znodes that a txn makes, and their JSON.
+
+use std::borrow::Cow;
+
+use serde_json::{Map, Value, json};
+
+use crate::ids::{SessionId, Zxid};
+use crate::notation;
+use crate::proto::op_code::OpCode;
+use crate::proto::records::data::Acl;
+use crate::proto::txn::{Body, Txn, TxnHeader};
+use crate::tree::stat::OwnerKind;
+
+/// What happens to one znode.
+pub(super) enum Action<'a> {
+    /// `parent_cversion` is the parent's count of creates afterwards, or -1 for one more than before.
+    Create {
+        data: Option<&'a [u8]>,
+        acl: &'a [Acl<'a>],
+        kind: OwnerKind,
+        parent_cversion: i32,
+    },
+    Set {
+        data: Option<&'a [u8]>,
+        version: i32,
+    },
+    SetAcl {
+        acl: &'a [Acl<'a>],
+        version: i32,
+    },
+    /// `cause` is `None` if a client asked for it.
+    Delete {
+        cause: Option<&'static str>,
+    },
+    /// The end of a session whose ephemerals the txn does not name. It has no path.
+    CloseSession,
+}
+
+pub(super) struct Change<'a> {
+    pub(super) path: &'a str,
+    pub(super) action: Action<'a>,
+}
+
+/// Whether a path is `root` or lies below it.
+pub(super) fn is_within(path: &str, root: &str) -> bool {
+    root == "/" || path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+pub(super) fn decode(payload: &[u8]) -> Result<Txn<'_>, String> {
+    Txn::decode(payload).map_err(|error| format!("the log has a transaction that cannot be read: {error}. Use another member"))
+}
+
+/// The changes of a txn, in their order. One that failed has none.
+pub(super) fn changes<'a>(txn: &'a Txn<'a>) -> Vec<Change<'a>> {
+    let mut all = Vec::new();
+    match &txn.body {
+        Body::Multi(parts) if parts.iter().any(|(op, _)| *op == OpCode::ERROR) => {}
+        Body::Multi(parts) => parts.iter().for_each(|(op, body)| add(&mut all, &txn.header, *op, body)),
+        body => add(&mut all, &txn.header, OpCode(txn.header.type_), body),
+    }
+    all
+}
+
+fn add<'a>(all: &mut Vec<Change<'a>>, header: &TxnHeader, op: OpCode, body: &'a Body<'a>) {
+    let mut push = |path: &'a Option<Cow<'a, str>>, action| all.push(Change { path: path.as_deref().unwrap_or_default(), action });
+    let create = |data: &'a Option<Cow<'a, [u8]>>, acl: &'a Option<Vec<Acl<'a>>>, kind, parent_cversion| Action::Create {
+        data: data.as_deref(),
+        acl: acl.as_deref().unwrap_or_default(),
+        kind,
+        parent_cversion,
+    };
+    match body {
+        Body::Create(txn) => {
+            let kind = if txn.ephemeral { OwnerKind::Ephemeral(header.client_id) } else { OwnerKind::None };
+            push(&txn.path, create(&txn.data, &txn.acl, kind, txn.parent_c_version));
+        }
+        Body::CreateContainer(txn) => push(&txn.path, create(&txn.data, &txn.acl, OwnerKind::Container, txn.parent_c_version)),
+        Body::CreateTtl(txn) => push(&txn.path, create(&txn.data, &txn.acl, OwnerKind::Ttl(txn.ttl), txn.parent_c_version)),
+        Body::Delete(txn) => push(&txn.path, Action::Delete { cause: (op == OpCode::DELETE_CONTAINER).then_some("unused") }),
+        Body::SetData(txn) => push(&txn.path, Action::Set { data: txn.data.as_deref(), version: txn.version }),
+        Body::SetAcl(txn) => push(&txn.path, Action::SetAcl { acl: txn.acl.as_deref().unwrap_or_default(), version: txn.version }),
+        Body::CloseSession(Some(txn)) => {
+            txn.paths2_delete.iter().flatten().for_each(|path| push(path, Action::Delete { cause: Some("sessionEnded") }));
+        }
+        Body::CloseSession(None) => push(&None, Action::CloseSession),
+        Body::CreateSession(_) | Body::Check(_) | Body::Error(_) | Body::Multi(_) => {}
+    }
+}
+
+pub(super) fn header_json(header: &TxnHeader) -> Value {
+    json!({"zxid": Zxid(header.zxid).to_string(), "time": header.time, "session": SessionId(header.client_id).to_string()})
+}
+
+pub(super) fn acl_json(acl: &[Acl<'_>]) -> Value {
+    acl.iter().map(|entry| notation::acl_entry(entry.perms, entry.id.scheme.as_deref(), entry.id.id.as_deref())).collect()
+}
+
+impl Change<'_> {
+    pub(super) fn to_json(&self) -> Map<String, Value> {
+        let (op, mut fields) = match self.action {
+            Action::Create { acl, kind, .. } => {
+                let kind = match kind {
+                    OwnerKind::None => None,
+                    OwnerKind::Container => Some(("container", true.into())),
+                    OwnerKind::Ttl(ms) => Some(("ttl", ms.into())),
+                    OwnerKind::Ephemeral(_) => Some(("ephemeral", true.into())),
+                };
+                ("create", [("acl", acl_json(acl))].into_iter().chain(kind).collect())
+            }
+            Action::Set { version, .. } => ("set", vec![("version", version.into())]),
+            Action::SetAcl { acl, version } => ("setAcl", vec![("acl", acl_json(acl)), ("aversion", version.into())]),
+            Action::Delete { cause } => ("delete", Vec::from_iter(cause.map(|cause| ("cause", cause.into())))),
+            Action::CloseSession => return Map::from_iter([("op".to_owned(), "closeSession".into())]),
+        };
+        fields.extend([("op", op.into()), ("path", self.path.into())]);
+        let mut object = fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+        if let Action::Create { data, .. } | Action::Set { data, .. } = self.action {
+            notation::add_data(&mut object, data);
+        }
+        object
+    }
+}

@@ -1,0 +1,112 @@
+//! Pages of the change feed: the txns behind a zxid, as JSON or as they were logged.
+
+use serde_json::Value;
+
+use super::change::{Action, changes, decode, header_json, is_within};
+use crate::ids::Zxid;
+use crate::storage::{LogScanner, ScanEnd, StorageError, log_header, put_record, txn_time_ms};
+
+/// Bytes from which a page is full.
+const PAGE_BYTES: usize = 4 << 20;
+/// Bytes of log that are read for one page, however few of them it gets.
+const SCANNED_BYTES_MAX: usize = 32 << 20;
+
+/// What a page is to hold.
+#[derive(Clone, Debug)]
+pub struct Selection {
+    /// The root of the subtree.
+    pub path: String,
+    /// Most txns.
+    pub limit: usize,
+    /// All txns as a log file, which begins with the txn that the caller has already.
+    pub is_raw: bool,
+}
+
+/// A page.
+pub struct Page {
+    /// A log file, or JSON objects with commas between them.
+    pub body: Vec<u8>,
+    /// The number of new txns in it.
+    pub count: usize,
+    /// The next page begins behind this zxid.
+    pub next: Zxid,
+}
+
+/// Why there is no page.
+#[derive(PartialEq, Eq, Debug)]
+pub enum FeedError {
+    /// The log does not go on from there. It does from this zxid.
+    Gone(Zxid),
+    /// The log cannot be read.
+    Unreadable(String),
+}
+
+impl From<StorageError> for FeedError {
+    fn from(error: StorageError) -> Self {
+        Self::Unreadable(error.to_string())
+    }
+}
+
+/// The txns behind `after` and up to `applied`: the log may end in txns that are taken back.
+///
+/// # Errors
+/// When the first of them is missing. A page ends before a later one that is.
+pub fn page(log: &mut LogScanner, selection: &Selection, after: Zxid, applied: Zxid) -> Result<Page, FeedError> {
+    let mut body = if selection.is_raw { log_header().to_vec() } else { Vec::new() };
+    let (mut count, mut scanned, mut failure) = (0, 0, None);
+    let (next, end) = log.scan(after, &mut |zxid, payload| {
+        if zxid > applied || (scanned > 0 && (count >= selection.limit || body.len() >= PAGE_BYTES || scanned >= SCANNED_BYTES_MAX)) {
+            return false;
+        }
+        if selection.is_raw {
+            put_record(&mut body, payload);
+            count += usize::from(zxid > after);
+        } else if zxid > after {
+            match to_json(payload, &selection.path) {
+                Ok(Some(txn)) => {
+                    body.extend((count > 0).then_some(b','));
+                    body.extend_from_slice(txn.to_string().as_bytes());
+                    count += 1;
+                }
+                Ok(None) => {}
+                Err(why) => failure = Some(why),
+            }
+        }
+        scanned += if zxid > after { payload.len() } else { 0 };
+        failure.is_none()
+    })?;
+    match failure {
+        Some(why) if next == after => Err(FeedError::Unreadable(why)),
+        _ if next == after && after < applied && end == ScanEnd::Gap => Err(gone(log, after, applied)),
+        _ => Ok(Page { body, count, next }),
+    }
+}
+
+fn gone(log: &LogScanner, after: Zxid, applied: Zxid) -> FeedError {
+    log.behind_gap(after).map_or_else(FeedError::from, |start| FeedError::Gone(start.map_or(applied, |start| start.after.min(applied))))
+}
+
+/// A txn with its changes of a subtree; `None` if it has none.
+fn to_json(payload: &[u8], root: &str) -> Result<Option<Value>, String> {
+    let txn = decode(payload)?;
+    let mut changes = changes(&txn);
+    changes.retain(|change| matches!(change.action, Action::CloseSession) || is_within(change.path, root));
+    Ok((!changes.is_empty()).then(|| {
+        let mut object = header_json(&txn.header);
+        object["changes"] = changes.iter().map(|change| Value::Object(change.to_json())).collect();
+        object
+    }))
+}
+
+/// The zxid behind which the txns from a time on begin.
+///
+/// # Errors
+/// When the log may lack one of them.
+pub fn find_time(log: &mut LogScanner, since_ms: i64, applied: Zxid) -> Result<Zxid, FeedError> {
+    let start = log.starts(Zxid::ZERO)?.rfind(|start| !matches!(start, Ok(start) if start.time_ms >= since_ms)).transpose()?;
+    let after = start.map_or(Zxid::ZERO, |start| start.after);
+    match log.scan(after, &mut |zxid, payload| zxid <= applied && txn_time_ms(payload) < since_ms)? {
+        (last, ScanEnd::Gap) if last < applied => Err(gone(log, last, applied)),
+        (last, _) => Ok(last),
+    }
+}

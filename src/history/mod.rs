@@ -1,0 +1,21 @@
+//! What the log tells of the past: changes, the state of a subtree at a moment, and who wrote (docs/reference/history.md).
+//!
+//! ```text
+//!   source (files, archive) ──► change ──┬──► feed                  pages of txns
+//!                                        ├──► subtree               znodes at a moment
+//!                                        └──► report ◄── writers    changes of a path, and who made them
+//! ```
+
+mod change;
+pub mod feed;
+mod moment;
+pub mod report;
+mod source;
+mod subtree;
+#[cfg(test)]
+mod tests;
+pub mod writers;
+
+pub use moment::{Moment, parse_time, parse_zxid};
+pub use source::{Files, Source};
+pub use subtree::{Subtree, Znode};

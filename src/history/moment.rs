@@ -1,0 +1,101 @@
+//! A point in the history, and how people write one.
+
+use std::fmt;
+
+use crate::console::duration;
+use crate::ids::Zxid;
+use crate::times;
+
+/// Units as they are spoken, each with its short form.
+const UNITS: [(&str, &str); 4] = [("second", "s"), ("minute", "m"), ("hour", "h"), ("day", "d")];
+
+/// Up to where the history counts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Moment {
+    /// All of it.
+    End,
+    /// Up to this txn, and with it.
+    Zxid(Zxid),
+    /// Up to this txn, and without it.
+    Before(Zxid),
+    /// Up to the first txn that is later than this time, in ms since 1970.
+    Time(i64),
+}
+
+impl Moment {
+    /// Whether a txn is past the moment. All behind the first such txn are too, whatever their times.
+    #[must_use]
+    pub fn excludes(self, zxid: Zxid, time_ms: i64) -> bool {
+        match self {
+            Self::End => false,
+            Self::Zxid(last) => zxid > last,
+            Self::Before(first) => zxid >= first,
+            Self::Time(last_ms) => time_ms > last_ms,
+        }
+    }
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::End => f.write_str("at the end of the history"),
+            Self::Zxid(zxid) => write!(f, "after transaction {zxid}"),
+            Self::Before(zxid) => write!(f, "before transaction {zxid}"),
+            Self::Time(time_ms) => write!(f, "at {}", times::Times::local().own(*time_ms)),
+        }
+    }
+}
+
+/// A zxid: hexadecimal with `0x`, else decimal.
+///
+/// # Errors
+/// The forms that it may have.
+pub fn parse_zxid(text: &str) -> Result<Zxid, &'static str> {
+    let number = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+        Some(hex) => i64::from_str_radix(hex, 16).ok().filter(|_| !hex.starts_with(['+', '-'])),
+        None => text.parse().ok(),
+    };
+    number.filter(|number| *number >= 0).map(Zxid).ok_or("not a zxid. It looks like 0x1000000ab, or is a decimal number")
+}
+
+/// The first and the last ms of a time as [`times::parse`] takes it, or of one such as `10 minutes ago` and `90s ago`.
+///
+/// # Errors
+/// The forms that it may have.
+pub fn parse_time(text: &str, now_ms: i64) -> Result<(i64, i64), &'static str> {
+    let ago = |span: &str| {
+        let span = span.trim_end();
+        let spoken =
+            UNITS.iter().find_map(|(word, unit)| Some(span.strip_suffix('s').unwrap_or(span).strip_suffix(word)?.to_owned() + unit));
+        let time_ms = now_ms - duration::parse(spoken.as_deref().unwrap_or(span)).ok()?.as_millis() as i64;
+        Some((time_ms, time_ms))
+    };
+    let found = text.trim().to_ascii_lowercase().strip_suffix(" ago").map_or_else(|| times::parse_span(text), ago);
+    found.ok_or("not a time. It looks like 2026-12-21T09:30:00Z, like \"2026-12-21 10:30:00+01:00\", or like \"10 minutes ago\"")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_zxid_is_hexadecimal_or_decimal() {
+        assert_eq!((parse_zxid("0x1000000ab"), parse_zxid("171")), (Ok(Zxid(0x1_0000_00ab)), Ok(Zxid(171))));
+        for wrong in ["", "0x", "1000000ab", "-1", "0x-1", "0x+1", "0x8000000000000000", "x"] {
+            assert!(parse_zxid(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_time_is_a_date_or_some_time_ago() {
+        for (text, seconds) in
+            [("10 minutes ago", 600), ("1 Hour ago", 3600), ("90s ago", 90), (" 2 days  ago", 172_800), ("5 min ago", 300)]
+        {
+            assert_eq!(parse_time(text, 0), Ok((-seconds * 1000, -seconds * 1000)), "{text}");
+        }
+        assert_eq!(parse_time("1970-01-01 00:01", 0), Ok((60_000, 119_999)));
+        for wrong in ["ago", "10 ago", "10 minutes", "-1 minute ago", "ten minutes ago", "1e99 days ago"] {
+            assert!(parse_time(wrong, 0).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! The history of a path as JSON: its latest changes with the values before them, and the deletions of many znodes.
+//!
+//! One pass over the log finds the txns. The state before the first of them, of their znodes only, then gives the earlier values.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde_json::{Map, Value, json};
+
+use super::change::{Action, Change, acl_json, changes, decode, header_json, is_within};
+use super::{Moment, Source, Subtree};
+use crate::ids::Zxid;
+use crate::notation;
+use crate::proto::path;
+use crate::proto::txn::{Txn, TxnHeader};
+
+/// Bytes of the txns in a report. Older ones are left out.
+const TXN_BYTES_MAX: usize = 16 << 20;
+/// Bytes of the values before them.
+const VALUE_BYTES_MAX: usize = 64 << 20;
+/// A longer pause ends a deletion. A client may have to wait for an election.
+const PAUSE_MS_MAX: i64 = 30_000;
+/// Deletions in a report: the largest.
+const DELETIONS_MAX: usize = 5;
+/// Number of open deletions from which those that have ended are looked for.
+const OPEN_MIN: usize = 1024;
+
+/// What a report is about.
+#[derive(Clone, Debug)]
+pub struct Query {
+    /// The znode.
+    pub path: String,
+    /// Whether the changes below it are listed too.
+    pub is_recursive: bool,
+    /// Earlier txns are left out.
+    pub since_ms: Option<i64>,
+    /// Most changes.
+    pub limit: usize,
+}
+
+impl Query {
+    fn lists(&self, change: &Change<'_>) -> bool {
+        !change.path.is_empty() && if self.is_recursive { is_within(change.path, &self.path) } else { change.path == self.path }
+    }
+}
+
+/// Deletes of one session below the path, without a create of it or a long pause between them, as `deleteall` sends them.
+struct Deletion {
+    first: TxnHeader,
+    last: TxnHeader,
+    count: u64,
+    /// The deepest znode that is, or is above, every deleted one.
+    root: String,
+    has_root: bool,
+}
+
+impl Deletion {
+    fn add(&mut self, header: &TxnHeader, deleted: &str) {
+        while !is_within(deleted, &self.root) {
+            self.root.truncate(path::last_slash(&self.root).unwrap_or(0).max(1));
+            self.has_root = false;
+        }
+        self.has_root |= deleted == self.root;
+        (self.last, self.count) = (header.clone(), self.count + 1);
+    }
+
+    fn to_json(&self) -> Value {
+        let mut object = header_json(&self.first);
+        (object["xid"], object["path"], object["isWhole"]) = (self.first.cxid.into(), self.root.as_str().into(), self.has_root.into());
+        (object["count"], object["lastZxid"], object["lastTime"]) =
+            (self.count.into(), Zxid(self.last.zxid).to_string().into(), self.last.time.into());
+        object
+    }
+}
+
+/// What the pass over the log collects.
+struct Findings<'a> {
+    query: &'a Query,
+    first_ms: Option<i64>,
+    /// The latest txns, each with its number of listed changes.
+    txns: VecDeque<(Vec<u8>, usize)>,
+    kept_changes: usize,
+    kept_bytes: usize,
+    total: usize,
+    open: BTreeMap<i64, Deletion>,
+    open_max: usize,
+    deletions: Vec<Deletion>,
+}
+
+impl Findings<'_> {
+    fn take(&mut self, payload: &[u8]) -> Result<(), String> {
+        let txn = decode(payload)?;
+        if self.first_ms.is_none() && self.query.since_ms.is_some_and(|since_ms| txn.header.time < since_ms) {
+            return Ok(());
+        }
+        self.first_ms.get_or_insert(txn.header.time);
+        let mut listed = 0;
+        for change in changes(&txn) {
+            listed += usize::from(self.query.lists(&change));
+            if is_within(change.path, &self.query.path) {
+                self.follow_deletions(&txn.header, &change);
+            }
+        }
+        if listed > 0 {
+            self.txns.push_back((payload.to_vec(), listed));
+            (self.total, self.kept_changes, self.kept_bytes) =
+                (self.total + listed, self.kept_changes + listed, self.kept_bytes + payload.len());
+        }
+        while self.txns.len() > 1 && (self.kept_changes - self.txns[0].1 >= self.query.limit || self.kept_bytes > TXN_BYTES_MAX) {
+            let (payload, listed) = self.txns.pop_front().unwrap_or_default();
+            (self.kept_changes, self.kept_bytes) = (self.kept_changes - listed, self.kept_bytes - payload.len());
+        }
+        Ok(())
+    }
+
+    fn follow_deletions(&mut self, header: &TxnHeader, change: &Change<'_>) {
+        let has_paused = |deletion: &Deletion| header.time.saturating_sub(deletion.last.time) > PAUSE_MS_MAX;
+        let session = header.client_id;
+        if matches!(change.action, Action::Create { .. }) || self.open.get(&session).is_some_and(has_paused) {
+            let ended = self.open.remove(&session);
+            self.close(ended);
+        }
+        let Action::Delete { cause: None } = change.action else { return };
+        let new = || Deletion { first: header.clone(), last: header.clone(), count: 0, root: change.path.to_owned(), has_root: false };
+        self.open.entry(session).or_insert_with(new).add(header, change.path);
+        if self.open.len() > self.open_max {
+            let ended: Vec<_> = self.open.extract_if(.., |_, deletion| has_paused(deletion)).map(|(_, deletion)| deletion).collect();
+            self.close(ended);
+            self.open_max = OPEN_MIN.max(2 * self.open.len());
+        }
+    }
+
+    fn close(&mut self, ended: impl IntoIterator<Item = Deletion>) {
+        let path = &self.query.path;
+        let has_path = |deletion: &Deletion| deletion.has_root && deletion.root == *path;
+        for deletion in ended.into_iter().filter(|deletion| deletion.count > 1 || has_path(deletion)) {
+            self.deletions.push(deletion);
+            // The consumer of a queue deletes more than any mistake, but no whole subtree.
+            self.deletions
+                .sort_by_key(|deletion| std::cmp::Reverse((has_path(deletion), deletion.has_root, deletion.count, deletion.first.zxid)));
+            self.deletions.truncate(DELETIONS_MAX);
+        }
+    }
+}
+
+/// The report, without who wrote (`writers::add_to`).
+///
+/// # Errors
+/// When the source cannot be read.
+pub fn make(source: &mut dyn Source, query: &Query) -> Result<Value, String> {
+    let (txns, open, deletions) = (VecDeque::new(), BTreeMap::new(), Vec::new());
+    let mut found = Findings { query, first_ms: None, txns, kept_changes: 0, kept_bytes: 0, total: 0, open, open_max: OPEN_MIN, deletions };
+    let mut failure = None;
+    let mut notes = source.replay(query.since_ms, &mut |payload| failure = found.take(payload).err().or(failure.take()))?;
+    notes.extend(failure);
+    let open = std::mem::take(&mut found.open);
+    found.close(open.into_values());
+    found.deletions.sort_by_key(|deletion| deletion.first.zxid);
+    let txns = found.txns.iter().map(|(payload, _)| decode(payload)).collect::<Result<Vec<_>, _>>()?;
+    let listed = list(source, query, &txns, found.kept_changes.saturating_sub(query.limit));
+    Ok(json!({
+        "path": query.path,
+        "since": found.first_ms,
+        "omitted": found.total - listed.len(),
+        "changes": listed,
+        "deletions": found.deletions.iter().map(Deletion::to_json).collect::<Vec<_>>(),
+        "notes": notes,
+    }))
+}
+
+/// The changes of the txns but the first `skipped`.
+fn list(source: &mut dyn Source, query: &Query, txns: &[Txn<'_>], skipped: usize) -> Vec<Value> {
+    let all: Vec<_> = txns
+        .iter()
+        .flat_map(|txn| changes(txn).into_iter().filter(|change| query.lists(change)).map(|change| (&txn.header, change)))
+        .collect();
+    let empty = || Subtree::of_paths(all.iter().map(|(_, change)| change.path.to_owned()).collect(), VALUE_BYTES_MAX);
+    let mut state = empty();
+    if txns.first().is_some_and(|first| source.rebuild(Moment::Before(Zxid(first.header.zxid)), &mut state).is_err()) {
+        state = empty();
+    }
+    let mut listed = Vec::new();
+    for (index, (header, change)) in all.iter().enumerate() {
+        if index >= skipped {
+            let mut object = header_json(header);
+            object["xid"] = header.cxid.into();
+            change.to_json().into_iter().for_each(|(key, value)| object[key] = value);
+            if let Some(znode) = state.get(change.path).filter(|_| !matches!(change.action, Action::Create { .. })) {
+                let mut before = Map::from_iter((!znode.acl.is_empty()).then(|| ("acl".to_owned(), acl_json(&znode.acl))));
+                notation::add_data(&mut before, znode.data.as_deref());
+                object["before"] = before.into();
+            }
+            listed.push(object);
+        }
+        state.apply(header, change);
+    }
+    listed
+}

@@ -1,0 +1,196 @@
+//! Where a history comes from, and the source that reads the files of a data directory or a backup.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::{Moment, Subtree};
+use crate::ids::Zxid;
+use crate::storage::{
+    LogScanner, LogStart, RealFileSystem, Restore, ScanEnd, SnapshotName, StorageError, list_snapshots, read_snapshot, txn_time_ms,
+};
+use crate::times::Times;
+
+/// Snapshots and the txns behind them. Errors are whole messages: what is there, and what to do.
+pub trait Source {
+    /// Builds the state at a moment, and returns its last txn.
+    ///
+    /// # Errors
+    /// When the history does not reach the moment.
+    fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> Result<Zxid, String>;
+
+    /// Gives every txn to `txn`, from a time or earlier; without one, as far back as is quick. Returns notes on what is left out.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> Result<Vec<String>, String>;
+}
+
+/// The files of a server, running or not, or of a backup.
+pub struct Files {
+    snap_dir: PathBuf,
+    log: LogScanner,
+    /// The last txn that counts.
+    pub last: Zxid,
+    /// Bytes of log that a replay without a time reads.
+    pub replay_bytes: u64,
+}
+
+fn text(error: StorageError) -> String {
+    error.to_string()
+}
+
+impl Files {
+    /// The files in these folders `version-2`.
+    #[must_use]
+    pub fn new(snap_dir: &Path, log_dir: &Path) -> Self {
+        let log = LogScanner::new(Arc::new(RealFileSystem), snap_dir, log_dir);
+        Self { snap_dir: snap_dir.to_path_buf(), log, last: Zxid(i64::MAX), replay_bytes: 1 << 30 }
+    }
+
+    /// The newest log file that has begun by the moment.
+    fn start_by(&self, moment: Moment) -> Result<Option<LogStart>, String> {
+        let is_later = |start: &LogStart| start.after >= self.last || moment.excludes(start.after.next(), start.time_ms);
+        self.log.starts(Zxid::ZERO).map_err(text)?.rfind(|start| !start.as_ref().is_ok_and(is_later)).transpose().map_err(text)
+    }
+
+    /// The same moment by a zxid. The txn behind a time must be there: the files may be those of a member that has fallen behind.
+    fn resolve(&mut self, moment: Moment) -> Result<Moment, String> {
+        let Moment::Time(_) = moment else { return Ok(moment) };
+        let (after, mut later) = (self.start_by(moment)?.map_or(Zxid::ZERO, |start| start.after), None);
+        let mut visit = |zxid, payload: &[u8]| {
+            later = moment.excludes(zxid, txn_time_ms(payload)).then_some(zxid);
+            later.is_none()
+        };
+        self.log.scan(after, &mut visit).map_err(text)?;
+        later.filter(|zxid| *zxid <= self.last).map(Moment::Before).ok_or_else(|| self.out_of_reach(moment))
+    }
+
+    /// Applies the txns behind `after`. Returns the last one, and whether that is the moment.
+    fn advance(&mut self, after: Zxid, moment: Moment, target: &mut Subtree) -> Result<(Zxid, bool), String> {
+        let (mut refused, mut outcome, last) = (None, Ok(()), self.last);
+        let mut visit = |zxid, payload: &[u8]| {
+            if zxid > last || moment.excludes(zxid, 0) {
+                refused = Some(zxid);
+            } else if zxid > after {
+                outcome = target.txn(zxid, payload);
+            }
+            refused.is_none() && outcome.is_ok()
+        };
+        let (at, end) = self.log.scan(after, &mut visit).map_err(text)?;
+        let is_reached = match moment {
+            Moment::Zxid(zxid) => at == zxid,
+            Moment::Before(zxid) => refused == Some(zxid) && zxid <= last,
+            Moment::End | Moment::Time(_) => end != ScanEnd::Gap,
+        };
+        outcome.map(|()| (at, is_reached))
+    }
+
+    /// False if the snapshot is damaged, or was purged meanwhile.
+    fn load(&self, snapshot: &SnapshotName, target: &mut Subtree) -> Result<bool, String> {
+        target.reset(true);
+        match read_snapshot(&RealFileSystem, &self.snap_dir.join(&snapshot.name), snapshot.compression, target) {
+            Ok(sections) => target.snapshot_loaded(snapshot.zxid, sections),
+            Err(error) if matches!(error, StorageError::SnapshotDamaged { .. }) || crate::storage::scrub::is_gone(&error) => {
+                return target.check_size().map(|()| false);
+            }
+            Err(error) => return Err(text(error)),
+        }
+        Ok(true)
+    }
+
+    /// Builds the state from the log alone, which does for a subtree that was created in it. A disk store may have no snapshot.
+    fn rebuild_from_log(&mut self, moment: Moment, target: &mut Subtree) -> Result<Option<Zxid>, String> {
+        let mut start = self.log.starts(Zxid::ZERO).map_err(text)?.next().transpose().map_err(text)?;
+        while let Some(LogStart { after, .. }) = start.filter(|start| !moment.excludes(start.after, 0)) {
+            target.reset(false);
+            match self.advance(after, moment, target)? {
+                (last, true) => return Ok(target.is_exact(last).then_some(last)),
+                (last, false) => start = self.log.behind_gap(last).map_err(text)?,
+            }
+        }
+        Ok(None)
+    }
+
+    fn out_of_reach(&mut self, moment: Moment) -> String {
+        let reach = self.reach().unwrap_or_else(text);
+        format!("the history has no state {moment}: {reach}. Choose a moment in it, or use another member, a backup or an archive")
+    }
+
+    /// What the files have.
+    fn reach(&mut self) -> Result<String, StorageError> {
+        let (times, mut parts) = (Times::local(), Vec::new());
+        let mut next = self.log.starts(Zxid::ZERO)?.next().transpose()?;
+        while let Some(start) = next {
+            let (mut last_ms, counted) = (start.time_ms, self.last);
+            let (last, end) = self.log.scan(start.after, &mut |zxid, payload| {
+                last_ms = if zxid <= counted { txn_time_ms(payload) } else { last_ms };
+                zxid <= counted
+            })?;
+            parts.push(format!("from {} ({}) to {last} ({})", start.after.next(), times.own(start.time_ms), times.own(last_ms)));
+            next = if end == ScanEnd::Gap { self.log.behind_gap(last)? } else { None };
+        }
+        let log = if parts.is_empty() { "there is no log".to_owned() } else { format!("the log goes {}", parts.join(" and ")) };
+        Ok(match list_snapshots(&RealFileSystem, &self.snap_dir)?.last() {
+            Some(oldest) => format!("{log}, and the oldest snapshot is of {}", oldest.zxid),
+            None => format!("{log}, and there is no snapshot (a disk store needs paddock.storeSnapshotInterval for them)"),
+        })
+    }
+
+    /// Where a replay begins, and whether there is an older log.
+    fn replay_start(&self, since_ms: Option<i64>) -> Result<(Option<LogStart>, bool), StorageError> {
+        let (mut chosen, mut bytes) = (None::<LogStart>, 0);
+        for start in self.log.starts(Zxid::ZERO)?.rev() {
+            let start = start?;
+            if chosen.is_some_and(|chosen| since_ms.map_or(bytes >= self.replay_bytes, |since_ms| chosen.time_ms < since_ms)) {
+                return Ok((chosen, true));
+            }
+            (chosen, bytes) = (Some(start), bytes + start.bytes);
+        }
+        Ok((chosen, false))
+    }
+}
+
+impl Source for Files {
+    fn rebuild(&mut self, asked: Moment, target: &mut Subtree) -> Result<Zxid, String> {
+        let moment = self.resolve(asked)?;
+        for snapshot in list_snapshots(&RealFileSystem, &self.snap_dir).map_err(text)? {
+            if snapshot.zxid > self.last || moment.excludes(snapshot.zxid, 0) || !self.load(&snapshot, target)? {
+                continue;
+            }
+            match self.advance(snapshot.zxid, moment, target)? {
+                (last, true) if target.is_exact(last) => return Ok(last),
+                (_, true) => {}
+                // No older snapshot gets further.
+                (_, false) => break,
+            }
+        }
+        self.rebuild_from_log(moment, target)?.ok_or_else(|| self.out_of_reach(asked))
+    }
+
+    fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> Result<Vec<String>, String> {
+        let (mut next, has_older) = self.replay_start(since_ms).map_err(text)?;
+        let mut notes = Vec::new();
+        if next.is_none() {
+            notes.push("there is no log here".to_owned());
+        } else if has_older && since_ms.is_none() {
+            notes.push("the log reaches further back than was read; --since reads more".to_owned());
+        }
+        while let Some(LogStart { after, .. }) = next {
+            let counted = self.last;
+            let mut visit = |zxid, payload: &[u8]| {
+                if after < zxid && zxid <= counted {
+                    txn(payload);
+                }
+                zxid <= counted
+            };
+            let (last, end) = self.log.scan(after, &mut visit).map_err(text)?;
+            if end != ScanEnd::Gap || last >= counted {
+                break;
+            }
+            next = self.log.behind_gap(last).map_err(text)?;
+            let until = next.map_or_else(String::new, |start| format!(" and before {}", start.after.next()));
+            notes.push(format!("this log lacks transactions behind {last}{until}; another member may have them"));
+        }
+        Ok(notes)
+    }
+}

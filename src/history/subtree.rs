@@ -1,0 +1,259 @@
+//! Some znodes of a tree, built from a snapshot and the txns behind it. All other znodes take no memory.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Map, Value, json};
+
+use super::change::{Action, Change, changes, decode, is_within};
+use crate::ids::Zxid;
+use crate::notation;
+use crate::proto::records::data::{Acl, Id, StatPersisted};
+use crate::proto::txn::TxnHeader;
+use crate::proto::{open_acl, path};
+use crate::storage::{Restore, Sections, SnapshotAclEntry, SnapshotVisitor};
+use crate::tree::stat::{OwnerKind, OwnerRules, is_ttl_owner};
+
+/// Memory of a znode beside its path, its data and its ACL, roughly.
+const ZNODE_BYTES: usize = 150;
+/// The number of the open ACL in a snapshot.
+const OPEN_ACL_ID: i64 = -1;
+
+type SharedAcl = Arc<[Acl<'static>]>;
+
+/// A znode.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Znode {
+    /// `None` is null.
+    pub data: Option<Vec<u8>>,
+    /// Its ACL.
+    pub acl: SharedAcl,
+    /// What ends its life.
+    pub kind: OwnerKind,
+    /// The number of children that were ever created: the number of the next sequential one.
+    pub counter: i32,
+    /// When it was created, ms since 1970.
+    pub created_ms: i64,
+}
+
+/// The znodes that are kept.
+enum Scope {
+    Below(String),
+    Paths(BTreeSet<String>),
+}
+
+/// The znodes.
+pub struct Subtree {
+    scope: Scope,
+    znodes: BTreeMap<String, Znode>,
+    /// The ACLs of the snapshot that is being read.
+    acls: BTreeMap<i64, SharedAcl>,
+    last_acl: SharedAcl,
+    bytes: usize,
+    bytes_max: usize,
+    /// Whether no znode is missing: it began with a snapshot, or with the creation of its root.
+    is_whole: bool,
+    /// The latest txn of which the snapshot has a trace. ZooKeeper writes snapshots while it applies txns.
+    snapshot_end: Zxid,
+}
+
+fn entry(perms: i32, scheme: Option<String>, id: Option<String>) -> Acl<'static> {
+    Acl { perms, id: Id { scheme: scheme.map(Cow::Owned), id: id.map(Cow::Owned) } }
+}
+
+impl Subtree {
+    /// The znode `root` and all below it. It fails to grow beyond `bytes_max`.
+    #[must_use]
+    pub fn below(root: &str, bytes_max: usize) -> Self {
+        Self::new(Scope::Below(root.to_owned()), bytes_max)
+    }
+
+    /// These znodes, as far as the source tells them.
+    pub(super) fn of_paths(paths: BTreeSet<String>, bytes_max: usize) -> Self {
+        Self::new(Scope::Paths(paths), bytes_max)
+    }
+
+    fn new(scope: Scope, bytes_max: usize) -> Self {
+        let (znodes, acls, last_acl) = (BTreeMap::new(), BTreeMap::new(), Arc::from([]));
+        Self { scope, znodes, acls, last_acl, bytes: 0, bytes_max, is_whole: false, snapshot_end: Zxid::ZERO }
+    }
+
+    /// The znodes by their paths, parents first.
+    #[must_use]
+    pub fn into_znodes(self) -> BTreeMap<String, Znode> {
+        self.znodes
+    }
+
+    pub(super) fn get(&self, path: &str) -> Option<&Znode> {
+        self.znodes.get(path)
+    }
+
+    /// Whether this is the state after the txn `last`, which was applied last.
+    #[must_use]
+    pub fn is_exact(&self, last: Zxid) -> bool {
+        (self.is_whole || matches!(self.scope, Scope::Paths(_))) && self.snapshot_end <= last
+    }
+
+    /// Fails if it has grown too large.
+    pub(super) fn check_size(&self) -> Result<(), String> {
+        if self.bytes <= self.bytes_max {
+            return Ok(());
+        }
+        Err(format!(
+            "the subtree has more than {} MiB: take a smaller one, or run the command on a member with --config",
+            self.bytes_max >> 20
+        ))
+    }
+
+    fn holds(&self, path: &str) -> bool {
+        match &self.scope {
+            Scope::Below(root) => is_within(path, root),
+            Scope::Paths(paths) => paths.contains(path),
+        }
+    }
+
+    fn share(&mut self, acl: &[Acl<'_>]) -> SharedAcl {
+        if *self.last_acl != *acl {
+            let owned = |text: &Option<Cow<'_, str>>| text.as_deref().map(str::to_owned);
+            self.last_acl = acl.iter().map(|acl| entry(acl.perms, owned(&acl.id.scheme), owned(&acl.id.id))).collect();
+        }
+        Arc::clone(&self.last_acl)
+    }
+
+    /// Replaces a znode, and returns the one that was there.
+    fn put(&mut self, path: &str, znode: Option<Znode>) -> Option<Znode> {
+        let bytes = |znode: &Znode| {
+            let acl: usize = znode.acl.iter().map(|entry| entry.id.id.as_deref().map_or(0, str::len)).sum();
+            ZNODE_BYTES + path.len() + znode.data.as_ref().map_or(0, Vec::len) + acl
+        };
+        self.bytes += znode.as_ref().map_or(0, bytes);
+        let old = match znode {
+            Some(znode) => self.znodes.insert(path.to_owned(), znode),
+            None => self.znodes.remove(path),
+        };
+        self.bytes -= old.as_ref().map_or(0, bytes);
+        old
+    }
+
+    pub(super) fn apply(&mut self, header: &TxnHeader, Change { path, action }: &Change<'_>) {
+        match *action {
+            Action::CloseSession => {
+                let owned = self.znodes.iter().filter(|(_, znode)| znode.kind == OwnerKind::Ephemeral(header.client_id));
+                for path in owned.map(|(path, _)| path.clone()).collect::<Vec<_>>() {
+                    self.put(&path, None);
+                }
+            }
+            _ if !self.holds(path) => {}
+            Action::Create { data, acl, kind, parent_cversion } => {
+                self.is_whole |= matches!(&self.scope, Scope::Below(root) if root == path);
+                let znode = Znode { data: data.map(Vec::from), acl: self.share(acl), kind, counter: 0, created_ms: header.time };
+                self.put(path, Some(znode));
+                if let Some(parent) = path::last_slash(path).and_then(|slash| self.znodes.get_mut(&path[..slash.max(1)])) {
+                    parent.counter = if parent_cversion == -1 { parent.counter.wrapping_add(1) } else { parent_cversion };
+                }
+            }
+            Action::Delete { .. } => _ = self.put(path, None),
+            Action::Set { data, .. } => {
+                // Without a snapshot, this is the first that is known of the znode.
+                let first = || Znode { data: None, acl: Arc::from([]), kind: OwnerKind::None, counter: 0, created_ms: 0 };
+                let znode = self.put(path, None).or_else(|| (!self.is_whole).then(first));
+                self.put(path, znode.map(|znode| Znode { data: data.map(Vec::from), ..znode }));
+            }
+            Action::SetAcl { acl, .. } => {
+                let znode = self.put(path, None).map(|znode| Znode { acl: self.share(acl), ..znode });
+                self.put(path, znode);
+            }
+        }
+    }
+
+    /// The znodes as a JSON list.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let znodes = self.znodes.iter().map(|(path, znode)| {
+            let mut object = Map::new();
+            notation::add_data(&mut object, znode.data.as_deref());
+            let mut object = Value::Object(object);
+            object["path"] = path.as_str().into();
+            object["acl"] =
+                znode.acl.iter().map(|entry| json!([entry.perms, entry.id.scheme.as_deref(), entry.id.id.as_deref()])).collect();
+            (object["counter"], object["ctime"]) = (znode.counter.into(), znode.created_ms.into());
+            match znode.kind {
+                OwnerKind::None => {}
+                OwnerKind::Container => object["container"] = true.into(),
+                OwnerKind::Ttl(ms) => object["ttl"] = ms.into(),
+                OwnerKind::Ephemeral(_) => object["ephemeral"] = true.into(),
+            }
+            object.to_string()
+        });
+        format!("[{}]", znodes.collect::<Vec<_>>().join(","))
+    }
+
+    /// Adds the znodes of [`Self::to_json`]. `None` if the list has another form.
+    pub fn read_json(&mut self, list: &Value) -> Option<()> {
+        for object in list.as_array()? {
+            let data = match object["base64"].as_str() {
+                Some(text) => Some(STANDARD.decode(text).ok()?),
+                None => object["data"].as_str().map(Vec::from),
+            };
+            let acl: Vec<SnapshotAclEntry> = serde_json::from_value(object["acl"].clone()).ok()?;
+            let acl = self.share(&acl.into_iter().map(|(perms, scheme, id)| entry(perms, scheme, id)).collect::<Vec<_>>());
+            let kind = match object["ttl"].as_i64() {
+                Some(ms) => OwnerKind::Ttl(ms),
+                None if object["container"] == true => OwnerKind::Container,
+                None if object["ephemeral"] == true => OwnerKind::Ephemeral(0),
+                None => OwnerKind::None,
+            };
+            let (counter, created_ms) = (object["counter"].as_i64()?.try_into().ok()?, object["ctime"].as_i64()?);
+            let path = object["path"].as_str().filter(|path| self.holds(path))?;
+            self.put(path, Some(Znode { data, acl, kind, counter, created_ms }));
+        }
+        Some(())
+    }
+}
+
+impl SnapshotVisitor for Subtree {
+    fn session(&mut self, _: i64, _: i32) {}
+
+    fn acl(&mut self, id: i64, entries: Vec<SnapshotAclEntry>) -> Result<(), String> {
+        self.acls.insert(id, entries.into_iter().map(|(perms, scheme, id)| entry(perms, scheme, id)).collect());
+        Ok(())
+    }
+
+    fn znode(&mut self, path: &str, data: Option<&[u8]>, acl: i64, stat: StatPersisted) -> Result<(), String> {
+        let path = if path.is_empty() { "/" } else { path };
+        self.snapshot_end = self.snapshot_end.max(Zxid(stat.mzxid.max(stat.pzxid)));
+        if !self.holds(path) {
+            return Ok(());
+        }
+        // ZooKeeper may write a znode without its ACL, if it is created during the snapshot. The log then has both.
+        let acl = self.acls.get(&acl).cloned().unwrap_or_else(|| Arc::from([]));
+        let owner = stat.ephemeral_owner;
+        let kind = OwnerRules { extended_types: is_ttl_owner(owner), emulate_353: true }.kind(owner);
+        self.put(path, Some(Znode { data: data.map(Vec::from), acl, kind, counter: stat.cversion, created_ms: stat.ctime }));
+        self.check_size()
+    }
+}
+
+impl Restore for Subtree {
+    fn reset(&mut self, _: bool) {
+        self.znodes.clear();
+        self.acls = BTreeMap::from([(OPEN_ACL_ID, Arc::from([open_acl::entry()]))]);
+        (self.bytes, self.is_whole, self.snapshot_end) = (0, false, Zxid::ZERO);
+    }
+
+    fn snapshot_loaded(&mut self, zxid: Zxid, sections: Sections) {
+        let ends = [Some(zxid), sections.last_zxid, sections.digest.map(|(zxid, ..)| zxid)];
+        self.snapshot_end = ends.into_iter().flatten().fold(self.snapshot_end, Zxid::max);
+        self.acls.clear();
+        self.is_whole = true;
+    }
+
+    fn txn(&mut self, _: Zxid, payload: &[u8]) -> Result<(), String> {
+        let txn = decode(payload)?;
+        changes(&txn).iter().for_each(|change| self.apply(&txn.header, change));
+        self.check_size()
+    }
+}

@@ -1,0 +1,171 @@
+//! Feed, report and past states over a log on a real disk.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::feed::{self, FeedError, Selection};
+use super::report::{self, Query};
+use super::{Files, Moment, Source, Subtree};
+use crate::ids::Zxid;
+use crate::proto::op_code::OpCode;
+use crate::proto::open_acl;
+use crate::proto::records::data::StatPersisted;
+use crate::proto::records::txn::{CloseSessionTxn, CreateTxn, DeleteTxn, ErrorTxn, SetDataTxn};
+use crate::proto::txn::{self, Body, TxnHeader};
+use crate::storage::{LogScanner, RealFileSystem, Restore, Sections, SnapshotVisitor, log_header, log_name, put_record};
+
+type Part = (OpCode, Body<'static>);
+
+fn create(path: &'static str, data: &'static str) -> Part {
+    let (path, data, acl) = (Some(path.into()), Some(data.as_bytes().into()), Some(vec![open_acl::entry()]));
+    (OpCode::CREATE, Body::Create(CreateTxn { path, data, acl, ephemeral: false, parent_c_version: -1 }))
+}
+
+fn set(path: &'static str, data: &'static [u8]) -> Part {
+    (OpCode::SET_DATA, Body::SetData(SetDataTxn { path: Some(path.into()), data: Some(data.into()), version: 1 }))
+}
+
+fn delete(path: &'static str) -> Part {
+    (OpCode::DELETE, Body::Delete(DeleteTxn { path: Some(path.into()) }))
+}
+
+fn multi(parts: Vec<Part>) -> Part {
+    (OpCode::MULTI, Body::Multi(parts))
+}
+
+fn error() -> Part {
+    (OpCode::ERROR, Body::Error(ErrorTxn { err: -118 }))
+}
+
+/// A log whose txn number N has the zxid N and the time N seconds. Each has its session in front of it.
+struct Log(tempfile::TempDir);
+
+impl Log {
+    fn new(txns: Vec<(i64, Part)>) -> Self {
+        let (dir, mut bytes) = (tempfile::tempdir().expect("a directory"), log_header().to_vec());
+        for (zxid, (client_id, (op, body))) in (1..).zip(txns) {
+            put_record(&mut bytes, &txn::encode(&TxnHeader { client_id, cxid: 1, zxid, time: zxid * 1000, type_: op.0 }, &body, None));
+        }
+        std::fs::write(dir.path().join(log_name(Zxid(1))), bytes).expect("writable");
+        Self(dir)
+    }
+
+    /// An application, a mistake of session 2 from txn 7 on, and what is no change.
+    fn sample() -> Self {
+        Self::new(vec![
+            (1, create("/app", "one")),
+            (1, multi(vec![create("/apple", ""), create("/app/a", "a"), create("/app/b", "b")])),
+            (1, set("/app", b"\xff")),
+            (1, multi(vec![error(), delete("/app/a")])),
+            (1, error()),
+            (1, set("/app", b"two")),
+            (2, delete("/app/a")),
+            (3, (OpCode::CLOSE_SESSION, Body::CloseSession(Some(CloseSessionTxn { paths2_delete: Some(vec![Some("/e".into())]) })))),
+            (2, multi(vec![delete("/app/b"), delete("/app")])),
+        ])
+    }
+
+    fn files(&self) -> Files {
+        Files::new(self.0.path(), self.0.path())
+    }
+
+    fn scanner(&self) -> LogScanner {
+        LogScanner::new(Arc::new(RealFileSystem), self.0.path(), self.0.path())
+    }
+
+    fn page(&self, after: i64, applied: i64, limit: usize) -> Result<(Value, i64), FeedError> {
+        let page =
+            feed::page(&mut self.scanner(), &Selection { path: "/app".to_owned(), limit, is_raw: false }, Zxid(after), Zxid(applied))?;
+        Ok((serde_json::from_slice(&[b"[", &page.body[..], b"]"].concat()).expect("JSON"), page.next.0))
+    }
+
+    fn report(&self, is_recursive: bool, limit: usize) -> Value {
+        report::make(&mut self.files(), &Query { path: "/app".to_owned(), is_recursive, since_ms: None, limit }).expect("readable")
+    }
+}
+
+fn column(list: &Value, key: &str) -> Value {
+    list.as_array().expect("a list").iter().map(|item| item[key].clone()).collect()
+}
+
+#[test]
+fn the_feed_has_the_committed_changes_of_the_subtree_only() {
+    let log = Log::sample();
+    let (txns, next) = log.page(0, 8, 100).expect("there");
+    assert_eq!((column(&txns, "zxid"), next), (json!(["0x1", "0x2", "0x3", "0x6", "0x7"]), 8));
+    assert_eq!(column(&txns[1]["changes"], "path"), json!(["/app/a", "/app/b"]));
+    assert_eq!(txns[2]["changes"], json!([{"op": "set", "path": "/app", "base64": "/w==", "version": 1}]));
+    assert_eq!(log.page(1, 9, 1).map(|(txns, next)| (column(&txns, "zxid"), next)), Ok((json!(["0x2"]), 2)));
+    assert_eq!(log.page(3, 5, 1), Ok((json!([]), 5)), "a quiet subtree moves on too");
+    assert_eq!(
+        [0, 2_000, 2_001, 99_000].map(|ms| feed::find_time(&mut log.scanner(), ms, Zxid(8))),
+        [0, 1, 2, 8].map(|zxid| Ok(Zxid(zxid)))
+    );
+}
+
+#[test]
+fn a_purged_beginning_is_refused_with_the_oldest_zxid() {
+    let log = Log::sample();
+    let mut bytes = log_header().to_vec();
+    put_record(&mut bytes, &txn::encode(&TxnHeader { client_id: 1, cxid: 1, zxid: 20, time: 20_000, type_: -1 }, &error().1, None));
+    std::fs::write(log.0.path().join(log_name(Zxid(20))), bytes).expect("writable");
+    assert_eq!(log.page(8, 20, 100).map(|(_, next)| next), Ok(9));
+    assert_eq!(log.page(9, 20, 100), Err(FeedError::Gone(Zxid(19))));
+    assert_eq!(
+        log.report(false, 1)["notes"],
+        json!(["this log lacks transactions behind 0x9 and before 0x14; another member may have them"])
+    );
+    std::fs::remove_file(log.0.path().join("log.1")).expect("removable");
+    assert_eq!(feed::find_time(&mut log.scanner(), 5_000, Zxid(20)), Err(FeedError::Gone(Zxid(19))));
+}
+
+#[test]
+fn a_report_has_earlier_values_and_the_beginning_of_a_deletion() {
+    let report = Log::sample().report(false, 2);
+    assert_eq!((column(&report["changes"], "op"), &report["omitted"]), (json!(["set", "delete"]), &json!(2)));
+    assert_eq!((&report["changes"][0]["before"]["base64"], &report["changes"][1]["before"]["data"]), (&json!("/w=="), &json!("two")));
+    let found = ["zxid", "lastZxid", "session", "count", "path", "isWhole"].map(|key| column(&report["deletions"], key));
+    assert_eq!(found, [json!(["0x7"]), json!(["0x9"]), json!(["0x2"]), json!([3]), json!(["/app"]), json!([true])]);
+    assert_eq!(column(&Log::sample().report(true, 3)["changes"], "path"), json!(["/app/a", "/app/b", "/app"]));
+}
+
+#[test]
+fn the_turns_of_a_lock_are_no_deletion_but_a_failed_deleteall_is() {
+    let lock = (0..3).flat_map(|_| [(1, create("/app/lock", "")), (1, delete("/app/lock"))]);
+    let report = Log::new(lock.chain([(2, delete("/app/x/1")), (2, delete("/app/y/1"))]).collect()).report(false, 9);
+    assert_eq!(["zxid", "path", "isWhole"].map(|key| column(&report["deletions"], key)), [json!(["0x7"]), json!(["/app"]), json!([false])]);
+}
+
+#[test]
+fn a_state_is_exact_or_refused_with_what_there_is() {
+    let log = Log::sample();
+    let at = |root: &str, moment| {
+        let mut subtree = Subtree::below(root, 1000);
+        let last = log.files().rebuild(moment, &mut subtree)?;
+        let mut copy = Subtree::below(root, 1000);
+        copy.read_json(&serde_json::from_str(&subtree.to_json()).expect("JSON")).expect("a subtree");
+        let znodes = subtree.into_znodes();
+        assert_eq!(znodes, copy.into_znodes());
+        Ok::<_, String>((last.0, znodes.len(), znodes.get(root).map(|znode| znode.counter)))
+    };
+    for moment in [Moment::Before(Zxid(7)), Moment::Zxid(Zxid(6)), Moment::Time(6_999)] {
+        assert_eq!(at("/app", moment), Ok((6, 3, Some(2))), "{moment}");
+    }
+    assert_eq!(at("/app", Moment::End), Ok((9, 0, None)));
+    // Without a snapshot nothing is known of "/".
+    for (root, moment) in [("/app", Moment::Before(Zxid(10))), ("/app", Moment::Time(9_000)), ("/app", Moment::Time(1)), ("/", Moment::End)]
+    {
+        assert!(at(root, moment).is_err_and(|why| why.contains("the log goes from 0x1 (")), "{moment}");
+    }
+    assert!(log.files().rebuild(Moment::End, &mut Subtree::below("/app", 200)).is_err_and(|why| why.contains("the subtree has more than")));
+}
+
+#[test]
+fn a_snapshot_with_traces_of_later_txns_is_no_earlier_state() {
+    let mut subtree = Subtree::below("/app", 1000);
+    subtree.reset(true);
+    subtree.znode("/other", None, -1, StatPersisted { pzxid: 8, ..StatPersisted::default() }).expect("small");
+    subtree.snapshot_loaded(Zxid(5), Sections { digest: None, last_zxid: None });
+    assert_eq!([7, 8].map(|last| subtree.is_exact(Zxid(last))), [false, true]);
+}

@@ -1,0 +1,150 @@
+//! The record of who wrote. A txn names only a session, so each server notes the address and the identities of a connection at its first
+//! write. The lines are those of the audit log in JSON, in rotated files in `dataDir`.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+/// The newest file. Older ones end in `.1` and so on.
+pub const FILE_NAME: &str = "paddock.writers";
+/// Number of older files.
+pub const BACKUPS: u32 = 3;
+/// Sessions that are asked for at once.
+const SESSIONS_MAX: usize = 100;
+/// Bytes of one server's answer. It must fit a frame between members.
+const ANSWER_BYTES_MAX: usize = 48 << 10;
+/// More than any line has.
+const LINE_BYTES_MAX: u64 = 1 << 20;
+/// How much later than a txn its line may seem to be: the clocks are those of two servers.
+const SKEW_MS: i64 = 2_000;
+
+fn entries(report: &Value) -> impl Iterator<Item = &Value> {
+    ["deletions", "changes"].into_iter().flat_map(|key| report[key].as_array().into_iter().flatten().rev())
+}
+
+/// The sessions of a report, as far as one question takes them.
+#[must_use]
+pub fn sessions(report: &Value) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let all = entries(report).filter_map(|entry| entry["session"].as_str()).filter(|session| *session != "0x0" && seen.insert(*session));
+    all.take(SESSIONS_MAX).map(str::to_owned).collect()
+}
+
+/// What the files in a data directory have of these sessions, the newest last.
+///
+/// # Errors
+/// When a file is there and cannot be read.
+pub fn find(data_dir: &Path, sessions: &[String]) -> io::Result<Vec<Value>> {
+    let wanted: BTreeSet<_> = sessions.iter().take(SESSIONS_MAX).map(String::as_str).collect();
+    let path = |number| if number == 0 { data_dir.join(FILE_NAME) } else { data_dir.join(format!("{FILE_NAME}.{number}")) };
+    // Opened from the newest on: a rotation meanwhile then repeats a file, and hides none.
+    let files: Vec<(PathBuf, _)> = (0..=BACKUPS).map(|number| (path(number), File::open(path(number)))).collect();
+    let mut found = Vec::new();
+    for (path, file) in files.into_iter().rev() {
+        match file.and_then(|file| find_in(file, &wanted, &mut found)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io::Error::other(format!("{}: {error}", path.display()))),
+            _ => {}
+        }
+    }
+    Ok(found)
+}
+
+fn find_in(file: File, wanted: &BTreeSet<&str>, found: &mut Vec<Value>) -> io::Result<()> {
+    let (mut file, mut bytes) = (BufReader::new(file), Vec::new());
+    while file.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes)? > 0 {
+        // The session is the second value of a line.
+        let session = bytes.split(|byte| *byte == b'"').nth(7).and_then(|session| str::from_utf8(session).ok());
+        if session.is_some_and(|session| wanted.contains(session))
+            && let Ok(line) = serde_json::from_slice::<Value>(&bytes)
+        {
+            found.push(json!({
+                "session": line["session"],
+                "address": line["address"],
+                "identities": line["identities"],
+                "time": line["time"].as_str().and_then(crate::times::parse),
+                "xid": line["xid"].as_str().and_then(|xid| xid.parse::<i32>().ok()),
+            }));
+        }
+        bytes.clear();
+    }
+    Ok(())
+}
+
+/// Shortens a list of lines to the size of an answer. The newest line of each session stays before any older one.
+#[must_use]
+pub fn bounded(lines: Vec<Value>) -> Vec<Value> {
+    let mut seen = BTreeSet::new();
+    let (newest, older): (Vec<_>, Vec<_>) = lines.into_iter().rev().partition(|line| seen.insert(line["session"].to_string()));
+    let (mut kept, mut bytes) = (Vec::new(), 0);
+    for line in newest.into_iter().chain(older) {
+        let length = line.to_string().len() + 20;
+        if bytes + length <= ANSWER_BYTES_MAX {
+            bytes += length;
+            kept.push(line);
+        }
+    }
+    kept
+}
+
+/// Adds `who` to the changes and deletions of a report. `answer` has `lines`, and `notes` on the members that gave none.
+pub fn add_to(report: &mut Value, answer: &Value) {
+    let lines = answer["lines"].as_array().map_or(&[][..], Vec::as_slice);
+    for key in ["deletions", "changes"] {
+        for entry in report[key].as_array_mut().into_iter().flatten() {
+            let (xid, time_ms) = (entry["xid"].as_i64(), entry["time"].as_i64().unwrap_or(0));
+            // A session may have had several connections, and a connection may have logged in between two writes.
+            let rank = |line: &&Value| {
+                let line_ms = line["time"].as_i64().unwrap_or(i64::MAX);
+                let is_before = line["xid"].as_i64() <= xid && line_ms <= time_ms.saturating_add(SKEW_MS);
+                (is_before, if is_before { line_ms } else { -line_ms }, line["xid"].as_i64())
+            };
+            if let Some(line) = lines.iter().filter(|line| line["session"] == entry["session"]).max_by_key(rank) {
+                entry["who"] = json!({"identities": line["identities"], "address": line["address"], "member": line["member"]});
+            }
+        }
+    }
+    if entries(report).any(|entry| entry["who"].is_null() && entry["session"] != "0x0")
+        && let Some(notes) = report["notes"].as_array_mut()
+    {
+        notes.extend(answer["notes"].as_array().into_iter().flatten().cloned());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(session: &str, second: u32, xid: i32, user: &str) -> String {
+        format!(
+            "{{\"time\":\"1970-01-01T00:00:{second:02}.000Z\",\"session\":\"{session}\",\"address\":\"a:1\",\"xid\":\"{xid}\",\"identities\":[\"{user}\"]}}\n"
+        )
+    }
+
+    #[test]
+    fn a_change_gets_the_line_of_the_connection_and_the_login_that_made_it() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::write(dir.path().join("paddock.writers.2"), line("0x1", 1, 1, "first") + &line("0x2", 1, 1, "other")).expect("writable");
+        let newest = [line("0x1", 1, 5, "login"), "{\"torn\n".to_owned(), line("0x1", 30, 1, "moved")].concat();
+        std::fs::write(dir.path().join(FILE_NAME), newest).expect("writable");
+        let change = |session, time_ms: i64, xid: i32| json!({"session": session, "time": time_ms, "xid": xid});
+        let changes = [change("0x1", 1_000, 4), change("0x1", 1_000, 5), change("0x1", 29_500, 1), change("0x3", 0, 1)];
+        let mut report = json!({"changes": changes, "deletions": [], "notes": []});
+        let lines = bounded(find(dir.path(), &sessions(&report)).expect("readable"));
+        assert_eq!(lines.len(), 3);
+        add_to(&mut report, &json!({"lines": lines, "notes": ["member 2 is down"]}));
+        let names: Vec<_> = (0..4).map(|index| report["changes"][index]["who"]["identities"][0].as_str()).collect();
+        assert_eq!(names, [Some("first"), Some("login"), Some("moved"), None]);
+        assert_eq!(report["notes"], json!(["member 2 is down"]));
+    }
+
+    #[test]
+    fn a_session_with_many_lines_does_not_crowd_out_another() {
+        let lines = [json!({"session": "0x1"})].into_iter().chain((0..10_000).map(|xid| json!({"session": "0x2", "xid": xid})));
+        let kept = Value::from(bounded(lines.collect()));
+        assert!(kept.to_string().len() <= ANSWER_BYTES_MAX);
+        assert_eq!((&kept[0]["xid"], &kept[1]["session"]), (&json!(9_999), &json!("0x1")));
+    }
+}

@@ -1,0 +1,264 @@
+//! Routes that read the log: `/v1/changes`, `/v1/history` and `/v1/past` (docs/reference/history.md).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use paddock_http::{Method, Request, Response, blocking};
+use paddock_web::Error;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::{Services, authorization, writers};
+use crate::admin::ServerView;
+use crate::admin::view::Mode;
+use crate::history::feed::{self, FeedError, Page, Selection};
+use crate::history::{self, Files, Moment, Source, Subtree, report};
+use crate::ids::Zxid;
+use crate::proto::path;
+use crate::storage::LogScanner;
+
+/// Time between two looks at the applied zxid while a request waits. Nothing on the path of a write wakes it.
+const POLL: Duration = Duration::from_millis(25);
+const WAIT_SECONDS_MAX: usize = 600;
+const TXNS_DEFAULT: usize = 1_000;
+const TXNS_MAX: usize = 100_000;
+const CHANGES_DEFAULT: usize = 20;
+const CHANGES_MAX: usize = 10_000;
+/// Bytes of log that a history without `since` reads.
+const REPLAY_BYTES: u64 = 256 << 20;
+/// Memory for the subtree of `/v1/past`. Its JSON may take six times as much.
+const SUBTREE_BYTES_MAX: usize = 16 << 20;
+
+pub(super) struct History {
+    services: Arc<Services>,
+    /// Requests of each of the two kinds run one at a time, so that they leave threads to other commands.
+    feed: Arc<tokio::sync::Mutex<LogScanner>>,
+    searches: Arc<tokio::sync::Mutex<()>>,
+}
+
+fn bad(message: &str) -> Error {
+    Error::new(400, "BAD_REQUEST", message)
+}
+
+fn now_ms() -> i64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
+}
+
+/// The parameters of a request.
+struct Parameters<'a>(&'a Request);
+
+impl Parameters<'_> {
+    fn only(&self, known: &[&str]) -> Result<(), Error> {
+        let pairs = self.0.query_pairs();
+        let is_wrong = |name: &String| !known.contains(&name.as_str()) || pairs.iter().filter(|(other, _)| other == name).count() > 1;
+        match pairs.iter().find(|(name, _)| is_wrong(name)) {
+            Some((name, _)) => Err(bad(&format!("{name:.50} is unknown or given twice; this request takes {}", known.join(", ")))),
+            None => Ok(()),
+        }
+    }
+
+    fn parsed<T>(&self, name: &str, parse: impl Fn(&str) -> Result<T, &str>) -> Result<Option<T>, Error> {
+        self.0.query(name).map(|text| parse(text).map_err(|why| bad(&format!("{name} is {why}")))).transpose()
+    }
+
+    fn zxid(&self, name: &str) -> Result<Option<Zxid>, Error> {
+        self.parsed(name, |text| history::parse_zxid(text))
+    }
+
+    /// Its first and its last ms.
+    fn time(&self, name: &str) -> Result<Option<(i64, i64)>, Error> {
+        self.parsed(name, |text| text.parse().map(|ms| (ms, ms)).or_else(|_| history::parse_time(text, now_ms())))
+    }
+
+    fn number(&self, name: &str, min: usize, max: usize) -> Result<Option<usize>, Error> {
+        let parse = |text: &str| text.parse().ok().filter(|number| (min..=max).contains(number));
+        self.0.query(name).map(|text| parse(text).ok_or_else(|| bad(&format!("{name} must be from {min} to {max}")))).transpose()
+    }
+}
+
+/// The last txn that is known to be committed. A member without a leader may have applied txns that are taken back.
+fn applied(services: &Services) -> Result<Zxid, Error> {
+    let node = &services.node;
+    let serves = || {
+        let has_role = node.ensemble.as_ref().is_none_or(|ensemble| ensemble.status().serves());
+        has_role && services.view.mode() != Mode::ReadOnly && node.is_current(node.clock.now().monotonic_ms)
+    };
+    let zxid = serves().then(|| node.shared.tree.read().last_zxid()).filter(|_| serves());
+    zxid.ok_or_else(|| Error::new(503, "NOT_SERVING", "this member is not synchronized with a leader; ask another one"))
+}
+
+fn refusal(error: FeedError) -> Response {
+    match error {
+        FeedError::Unreadable(why) => Error::new(500, "UNREADABLE", &why).response(),
+        FeedError::Gone(oldest) => {
+            let message = format!(
+                "the log of this member does not go on from there: it is purged, has a hole, or is of another history. It has the \
+                 transactions behind {oldest}. Ask another member, or read the tree anew"
+            );
+            Response::json(410, &json!({"error": "GONE", "message": message, "oldest": oldest.to_string()}))
+        }
+    }
+}
+
+fn page_response(Page { body, next, .. }: Page, is_raw: bool, applied: Zxid) -> Response {
+    let response = if is_raw {
+        Response::new(200, "application/octet-stream", body)
+    } else {
+        let head = format!(r#"{{"next":"{next}","applied":"{applied}","txns":["#);
+        Response::new(200, "application/json", [head.as_bytes(), &body, b"]}\n"].concat())
+    };
+    response.with_header("Paddock-Next", next.to_string()).with_header("Paddock-Applied", applied.to_string())
+}
+
+impl History {
+    pub(super) fn new(services: &Arc<Services>) -> Self {
+        let (fs, directories) = (Arc::clone(&services.snapshots.fs), &services.snapshots.directories);
+        let log = LogScanner::new(fs, directories.snap_dir(), directories.log_dir());
+        Self { services: Arc::clone(services), feed: Arc::new(log.into()), searches: Arc::default() }
+    }
+
+    /// The name of the route and the path of the znode, if the URL is one of these routes. The web page has `history` under its own path.
+    fn split(url: &str) -> Option<(&str, &str)> {
+        let rest = url.strip_prefix("/v1/").or_else(|| url.strip_prefix("/page/").filter(|rest| rest.starts_with("history")))?;
+        let (route, path) = rest.find('/').map_or((rest, "/"), |slash| rest.split_at(slash));
+        matches!(route, "changes" | "history" | "past").then_some((route, path))
+    }
+
+    pub(super) fn owns(url: &str) -> bool {
+        Self::split(url).is_some()
+    }
+
+    pub(super) async fn answer(&self, request: Request) -> Response {
+        match self.route(&request).await.unwrap_or_else(Error::response).with_header("Cache-Control", "no-store") {
+            // The page gets no challenge: the browser would show a login dialog of its own.
+            response if response.status == 401 && request.path.starts_with("/v1/") => {
+                response.with_header("WWW-Authenticate", r#"Basic realm="Paddock", charset="UTF-8""#)
+            }
+            response => response,
+        }
+    }
+
+    async fn route(&self, request: &Request) -> Result<Response, Error> {
+        let (route, path) = Self::split(&request.path).unwrap_or_default();
+        if request.method != Method::Get {
+            return Ok(Response::method_not_allowed("GET, HEAD"));
+        }
+        if !self.services.settings.http.changes_enabled {
+            let message =
+                "history over HTTP is off; set admin.changes.enabled=true, or run `paddock history PATH --config zoo.cfg` on a member";
+            return Err(Error::new(403, "DISABLED", message));
+        }
+        let identities = authorization::require_log_reader(&self.services, request).await.map_err(|refusal| {
+            Error::new(refusal.status, if refusal.status == 401 { "LOGIN_REQUIRED" } else { "NO_AUTH" }, refusal.reason)
+        })?;
+        // Browsers drop `.` and `..` from a URL, and keep them in a query.
+        let path = request.query("path").filter(|_| request.path == "/page/history").unwrap_or(path).to_owned();
+        if !path::is_valid(&path) {
+            return Err(bad("this is not the path of a znode: it has an empty name, a slash at its end, or a forbidden character"));
+        }
+        if route == "changes" {
+            return self.changes(path, Parameters(request)).await;
+        }
+        let response =
+            if route == "past" { self.past(path, Parameters(request)).await } else { self.history(path, Parameters(request)).await };
+        self.services.node.audit.command(route, request.peer.ip(), &identities, response.is_ok());
+        response
+    }
+
+    async fn with_log<T: Send + 'static>(&self, work: impl FnOnce(&mut LogScanner) -> T + Send + 'static) -> T {
+        let mut log = Arc::clone(&self.feed).lock_owned().await;
+        blocking(move || work(&mut log)).await
+    }
+
+    async fn changes(&self, path: String, parameters: Parameters<'_>) -> Result<Response, Error> {
+        parameters.only(&["after", "since", "limit", "timeout", "format"])?;
+        let is_raw = match parameters.0.query("format") {
+            None | Some("json") => false,
+            Some("log") if path == "/" => true,
+            Some(_) => return Err(bad("format is json, or log for the path /")),
+        };
+        let limit = parameters.number("limit", 1, TXNS_MAX)?.unwrap_or(if is_raw { TXNS_MAX } else { TXNS_DEFAULT });
+        let wait = Duration::from_secs(parameters.number("timeout", 0, WAIT_SECONDS_MAX)?.unwrap_or(0) as u64);
+        let (selection, deadline, mut applied) = (Selection { path, limit, is_raw }, Instant::now() + wait, self.applied().await?);
+        let mut after = match (parameters.zxid("after")?, parameters.time("since")?) {
+            (Some(_), Some(_)) => return Err(bad("give after or since, not both")),
+            (None, Some((since_ms, _))) => match self.with_log(move |log| feed::find_time(log, since_ms, applied)).await {
+                Ok(after) => after,
+                Err(error) => return Ok(refusal(error)),
+            },
+            (after, None) => after.unwrap_or(applied),
+        };
+        loop {
+            let is_last = Instant::now() >= deadline;
+            if after < applied || (after == applied && is_last) {
+                let selection = selection.clone();
+                match self.with_log(move |log| feed::page(log, &selection, after, applied)).await {
+                    Ok(page) if page.count > 0 || is_last => return Ok(page_response(page, is_raw, applied)),
+                    // It has read a long part without a change of the subtree.
+                    Ok(page) if after < page.next && page.next < applied => {
+                        after = page.next;
+                        continue;
+                    }
+                    Ok(page) => after = page.next,
+                    Err(error) => return Ok(refusal(error)),
+                }
+            } else if is_last {
+                let message = format!("this member has applied only {applied}: it lags, or the ensemble has lost later transactions");
+                return Ok(Error::new(409, "BEHIND", &message).response().with_header("Paddock-Applied", applied.to_string()));
+            }
+            sleep(POLL).await;
+            applied = self.applied().await?;
+        }
+    }
+
+    /// The lock of the tree may be held for long.
+    async fn applied(&self) -> Result<Zxid, Error> {
+        let services = Arc::clone(&self.services);
+        blocking(move || applied(&services)).await
+    }
+
+    async fn with_files<T: Send + 'static>(&self, work: impl FnOnce(&mut Files) -> T + Send + 'static) -> Result<T, Error> {
+        let (turn, directories) = (Arc::clone(&self.searches).lock_owned().await, &self.services.snapshots.directories);
+        let mut files = Files::new(directories.snap_dir(), directories.log_dir());
+        (files.last, files.replay_bytes) = (self.applied().await?, REPLAY_BYTES);
+        Ok(blocking(move || (work(&mut files), drop(turn)).0).await)
+    }
+
+    async fn history(&self, path: String, parameters: Parameters<'_>) -> Result<Response, Error> {
+        parameters.only(&["path", "recursive", "since", "limit"])?;
+        let is_recursive =
+            parameters.parsed("recursive", |text| Ok(text.is_empty() || text.parse().map_err(|_| "neither true nor false")?))?;
+        let query = report::Query {
+            path,
+            is_recursive: is_recursive == Some(true),
+            since_ms: parameters.time("since")?.map(|(first_ms, _)| first_ms),
+            limit: parameters.number("limit", 1, CHANGES_MAX)?.unwrap_or(CHANGES_DEFAULT),
+        };
+        let mut report =
+            self.with_files(move |files| report::make(files, &query)).await?.map_err(|why| Error::new(500, "UNREADABLE", &why))?;
+        let answer = writers::of_ensemble(Arc::clone(&self.services), history::writers::sessions(&report)).await;
+        let respond = move || {
+            history::writers::add_to(&mut report, &answer);
+            Response::json(200, &report)
+        };
+        Ok(blocking(respond).await)
+    }
+
+    async fn past(&self, path: String, parameters: Parameters<'_>) -> Result<Response, Error> {
+        parameters.only(&["zxid", "before", "time"])?;
+        let moment = match (parameters.zxid("zxid")?, parameters.zxid("before")?, parameters.time("time")?) {
+            (None, None, None) => Moment::End,
+            (Some(zxid), None, None) => Moment::Zxid(zxid),
+            (None, Some(zxid), None) => Moment::Before(zxid),
+            (None, None, Some((_, last_ms))) => Moment::Time(last_ms),
+            _ => return Err(bad("give one of zxid, before and time")),
+        };
+        let read = move |files: &mut Files| {
+            let mut subtree = Subtree::below(&path, SUBTREE_BYTES_MAX);
+            let last = files.rebuild(moment, &mut subtree)?;
+            Ok(format!("{{\"zxid\":\"{last}\",\"znodes\":{}}}\n", subtree.to_json()))
+        };
+        let body = self.with_files(read).await?.map_err(|why: String| Error::new(422, "NOT_IN_HISTORY", &why))?;
+        Ok(Response::new(200, "application/json", body))
+    }
+}

@@ -1,0 +1,80 @@
+//! Who had a session: this server's record, and those of the other members, which it asks for operators.
+//!
+//! Over HTTP the names are part of a history. A command on this host asks by a file in the data directory, so no port gives them away.
+
+use std::sync::{Arc, Weak, mpsc};
+use std::time::Duration;
+use std::{io, thread};
+
+use paddock_http::blocking;
+use serde_json::{Value, json};
+
+use super::{Services, members};
+use crate::history::writers;
+use crate::net::peers::Silence;
+use crate::storage::snapshot_request::WRITERS;
+use crate::tree::acl::Identity;
+
+/// Time between two looks for requests.
+const REQUEST_POLL: Duration = Duration::from_secs(1);
+
+/// This server's lines about sessions. An open connection stands in for a line that was rotated away.
+pub(super) fn own(services: &Services, sessions: &[String]) -> Value {
+    let found = writers::find(&services.settings.storage.data_dir, sessions);
+    let error = found.as_ref().err().map(ToString::to_string);
+    let mut lines = found.unwrap_or_default();
+    let is_recorded = services.settings.logs.writers_bytes_max > 0;
+    let missing: Vec<_> = sessions.iter().filter(|session| is_recorded && lines.iter().all(|line| line["session"] != **session)).collect();
+    for connection in if missing.is_empty() { Vec::new() } else { services.node.table.all() } {
+        if let Some(session) = connection.session().map(|session| session.id().to_string()).filter(|session| missing.contains(&session)) {
+            let label = |identity: &Identity| format!("{}:{}", identity.scheme, services.context.settings.auth.public_name(identity));
+            let identities: Vec<_> = connection.identities().iter().rev().map(label).collect();
+            lines.push(json!({"session": session, "address": connection.address().to_string(), "identities": identities, "time": 0}));
+        }
+    }
+    json!({"lines": writers::bounded(lines), "error": error})
+}
+
+/// The `lines` of all members, and `notes` on those that gave none.
+pub(super) async fn of_ensemble(services: Arc<Services>, sessions: Vec<String>) -> Value {
+    if sessions.is_empty() {
+        return json!({});
+    }
+    let mut answers = members::ask_others(&services, &json!({"ask": "writers", "sessions": sessions})).await;
+    let (own_id, is_member) = (services.settings.ensemble.server_id, services.node.ensemble.is_some());
+    answers.insert(0, (own_id, Ok(blocking(move || own(&services, &sessions)).await)));
+    let (mut lines, mut notes) = (Vec::new(), Vec::new());
+    for (id, answer) in answers {
+        let why = match &answer {
+            Ok(answer) => answer["error"].as_str(),
+            Err(Silence::Unsupported) => Some("it is ZooKeeper or an earlier release, and keeps no such record"),
+            Err(Silence::Unreachable | Silence::Late) => Some("it does not answer; run the command again, or on its host"),
+        };
+        notes.extend(why.map(|why| format!("member {id} cannot name its clients: {why}")));
+        for mut line in answer.iter().filter_map(|answer| answer["lines"].as_array()).flatten().filter(|line| line.is_object()).cloned() {
+            line["member"] = is_member.then_some(id).into();
+            lines.push(line);
+        }
+    }
+    json!({"lines": lines, "notes": notes})
+}
+
+/// Opens the record, before any client is served, and starts the thread that answers commands on this host. It ends with the server.
+pub(super) fn start(services: &Arc<Services>) -> io::Result<()> {
+    services.node.audit.open_writers(&services.settings);
+    let weak: Weak<Services> = Arc::downgrade(services);
+    let run = move || loop {
+        thread::sleep(REQUEST_POLL);
+        let Some(services) = weak.upgrade() else { return };
+        let ask = |question: &[u8]| {
+            let ((sender, answer), asked) =
+                (mpsc::channel(), of_ensemble(Arc::clone(&services), serde_json::from_slice(question).unwrap_or_default()));
+            services.clients.spawn(async move { sender.send(asked.await.to_string()) });
+            answer.recv().unwrap_or_default()
+        };
+        if let Err(error) = WRITERS.answer_each(services.snapshots.fs.as_ref(), services.snapshots.directories.snap_dir(), &ask) {
+            tracing::warn!(%error, "cannot tell `paddock history` who wrote");
+        }
+    };
+    thread::Builder::new().name("writer requests".to_owned()).spawn(run).map(drop)
+}

@@ -1,0 +1,275 @@
+//! Reader of the log for operators: the txns behind a zxid, up to the first that is missing. The server may append and purge meanwhile.
+//!
+//! Unlike a learner (`history.rs`), a caller may stand where no txn of the log is: at a snapshot, or right before the oldest record.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::error::{IoContext, StorageError};
+use super::fs::FileSystem;
+use super::layout::i64_at;
+use super::log_reader::{LogEnd, LogEntry, LogReader};
+use super::mark::last_marked;
+use super::names::{is_bridged, list_logs, list_snapshots};
+use super::scrub::is_gone;
+use crate::ids::Zxid;
+use crate::zab::follows;
+
+/// Number of places in the log that are remembered.
+const PLACES_MAX: usize = 64;
+/// Offset of the time in a txn (docs/protocol/files.md §3.4).
+const TIME_AT: usize = 20;
+
+/// The leader's clock in a txn, ms since 1970.
+#[must_use]
+pub fn txn_time_ms(payload: &[u8]) -> i64 {
+    i64_at(payload, TIME_AT).unwrap_or(0)
+}
+
+/// Why a scan has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ScanEnd {
+    /// The visitor has refused a txn.
+    Refused,
+    /// The log has no further txn yet.
+    Complete,
+    /// The next txn is purged, damaged or came in a snapshot; or the zxid is of another history.
+    Gap,
+}
+
+/// The beginning of a log file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LogStart {
+    /// A scan from here begins with its first txn.
+    pub after: Zxid,
+    /// The time of that txn.
+    pub time_ms: i64,
+    /// The space that the file takes.
+    pub bytes: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Place {
+    zxid: Zxid,
+    /// The zxid in the name of the file.
+    file: Zxid,
+    offset: u64,
+}
+
+/// State of one scan.
+struct Scan {
+    /// The last txn that the caller has.
+    at: Zxid,
+    /// The last record that was read and is not later than `at`.
+    last: Option<Place>,
+    /// Whether unreadable bytes came behind it.
+    is_broken: bool,
+}
+
+/// Reads the log of a data directory.
+pub struct LogScanner {
+    fs: Arc<dyn FileSystem>,
+    snap_dir: PathBuf,
+    log_dir: PathBuf,
+    /// The ends of scans, the newest last.
+    places: Vec<Place>,
+}
+
+impl LogScanner {
+    /// A reader over the directories of snapshots and log.
+    #[must_use]
+    pub fn new(fs: Arc<dyn FileSystem>, snap_dir: &Path, log_dir: &Path) -> Self {
+        Self { fs, snap_dir: snap_dir.to_path_buf(), log_dir: log_dir.to_path_buf(), places: Vec::new() }
+    }
+
+    /// Offers `visit` the txn `after`, if the log has it, and then each later one until it returns false. Returns the last that it took.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn scan(&mut self, after: Zxid, visit: &mut dyn FnMut(Zxid, &[u8]) -> bool) -> Result<(Zxid, ScanEnd), StorageError> {
+        let durable = last_marked(self.fs.as_ref(), &self.log_dir)?;
+        let mut scan = Scan { at: after, last: None, is_broken: false };
+        let end = match self.scan_files(&mut scan, visit) {
+            Ok(ScanEnd::Complete) if durable > Some(scan.at) => ScanEnd::Gap,
+            Err(error) if is_gone(&error) => ScanEnd::Gap,
+            end => end?,
+        };
+        self.places.retain(|place| place.zxid != scan.at);
+        if self.places.len() == PLACES_MAX {
+            self.places.remove(0);
+        }
+        self.places.extend(scan.last.filter(|place| place.zxid == scan.at));
+        Ok((scan.at, end))
+    }
+
+    fn scan_files(&self, scan: &mut Scan, visit: &mut dyn FnMut(Zxid, &[u8]) -> bool) -> Result<ScanEnd, StorageError> {
+        let logs = list_logs(self.fs.as_ref(), &self.log_dir)?;
+        let first = logs.iter().rposition(|(name, _)| *name <= scan.at).unwrap_or(0);
+        for (file, name) in &logs[first..] {
+            let mut log = LogReader::open(self.fs.as_ref(), &self.log_dir.join(name))?;
+            if let Some(place) = self.places.iter().find(|place| (place.zxid, place.file) == (scan.at, *file)) {
+                // The file may have been written anew since.
+                let beginning = log.position();
+                log.seek(place.offset);
+                let is_there = matches!(log.read_next()?, LogEntry::Record { zxid, .. } if zxid == place.zxid);
+                log.seek(if is_there { place.offset } else { beginning });
+            }
+            loop {
+                let (offset, zxid, payload) = match log.read_next()? {
+                    LogEntry::Record { offset, zxid, payload } => (offset, zxid, payload),
+                    LogEntry::End(end) => {
+                        scan.is_broken |= matches!(end, LogEnd::Broken { .. });
+                        break;
+                    }
+                };
+                if scan.last.is_some_and(|last| zxid <= last.zxid) {
+                    // Java servers may log a txn twice.
+                    continue;
+                }
+                if zxid > scan.at && !self.continues(scan, zxid)? {
+                    return Ok(ScanEnd::Gap);
+                }
+                if zxid >= scan.at && !visit(zxid, payload) {
+                    return Ok(ScanEnd::Refused);
+                }
+                *scan = Scan { at: scan.at.max(zxid), last: Some(Place { zxid, file: *file, offset }), is_broken: false };
+            }
+        }
+        Ok(ScanEnd::Complete)
+    }
+
+    /// Whether nothing is missing before `next`. The first txn of an epoch does not tell by itself where the epoch before it ended.
+    fn continues(&self, scan: &Scan, next: Zxid) -> Result<bool, StorageError> {
+        if next == scan.at.next() || !follows(scan.at, next) || scan.is_broken {
+            return Ok(next == scan.at.next());
+        }
+        // A purge removes snapshots before the log files that they need, so one that is still there vouches for the list of these.
+        let snapshots = list_snapshots(self.fs.as_ref(), &self.snap_dir)?;
+        let known = match scan.last {
+            // No txn has the counter 0: it stands for the end of all earlier epochs.
+            Some(last) if last.zxid == scan.at || scan.at.counter() == 0 => {
+                let file = self.log_dir.join(super::names::log_name(last.file));
+                self.fs.exists(&file).context("look for", &file)?.then_some(last.zxid)
+            }
+            _ => None,
+        };
+        let known = known.or_else(|| snapshots.iter().map(|snapshot| snapshot.zxid).find(|zxid| *zxid == scan.at));
+        Ok(known.is_some_and(|known| !is_bridged(&snapshots, known, next)))
+    }
+
+    /// The beginnings of the files that have a txn later than `above`, the oldest first. A file is read when its item is taken.
+    ///
+    /// # Errors
+    /// When the directory cannot be listed, or a file not be read.
+    pub fn starts(&self, above: Zxid) -> Result<impl DoubleEndedIterator<Item = Result<LogStart, StorageError>> + '_, StorageError> {
+        let logs = list_logs(self.fs.as_ref(), &self.log_dir)?.into_iter().filter(move |(name, _)| *name > above);
+        Ok(logs.filter_map(|(_, name)| match Self::start(self.fs.as_ref(), &self.log_dir.join(name)) {
+            Err(error) if is_gone(&error) => None,
+            start => start.transpose(),
+        }))
+    }
+
+    fn start(fs: &dyn FileSystem, path: &Path) -> Result<Option<LogStart>, StorageError> {
+        let mut log = LogReader::open(fs, path)?;
+        let LogEntry::Record { zxid, payload, .. } = log.read_next()? else { return Ok(None) };
+        Ok(Some(LogStart { after: zxid.previous(), time_ms: txn_time_ms(payload), bytes: used_bytes(path) }))
+    }
+
+    /// The first zxid later than `at` from which a scan gets any further.
+    ///
+    /// # Errors
+    /// As [`Self::starts`].
+    pub fn behind_gap(&self, at: Zxid) -> Result<Option<LogStart>, StorageError> {
+        self.starts(at)?.find(|start| !matches!(start, Ok(start) if start.after <= at)).transpose()
+    }
+}
+
+/// Bytes that a file takes on the disk: a log reserves space ahead, as a hole.
+#[must_use]
+pub fn used_bytes(path: &Path) -> u64 {
+    use std::os::unix::fs::MetadataExt;
+    std::fs::metadata(path).map_or(0, |data| data.len().min(data.blocks() * 512))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{write_log, write_snapshot};
+    use super::*;
+    use crate::storage::{Compression, RealFileSystem};
+
+    const EPOCH: i64 = 1 << 32;
+
+    fn scanner(dir: &Path) -> LogScanner {
+        LogScanner::new(Arc::new(RealFileSystem), dir, dir)
+    }
+
+    fn files(snapshots: &[i64], logs: &[(i64, i64)]) -> tempfile::TempDir {
+        let dir = tempfile::tempdir().expect("a directory");
+        snapshots.iter().for_each(|zxid| _ = write_snapshot(dir.path(), *zxid, Compression::None));
+        logs.iter().for_each(|(first, last)| _ = write_log(dir.path(), *first, *last));
+        dir
+    }
+
+    /// The txns behind `after`, which must be the same in one scan and one by one.
+    fn behind(dir: &Path, after: i64) -> (Vec<i64>, ScanEnd) {
+        let [whole, stepped] = [usize::MAX, 1].map(|step| {
+            let (mut scanner, mut at, mut seen) = (scanner(dir), Zxid(after), Vec::new());
+            loop {
+                let before = seen.len();
+                let mut take = |zxid: Zxid, _: &[u8]| {
+                    let has_room = seen.len() - before < step;
+                    seen.extend((has_room && zxid > at).then_some(zxid.0));
+                    has_room
+                };
+                match scanner.scan(at, &mut take).expect("readable") {
+                    (last, ScanEnd::Refused) => at = last,
+                    (_, end) => return (seen, end),
+                }
+            }
+        });
+        assert_eq!(whole, stepped);
+        whole
+    }
+
+    #[test]
+    fn a_scan_begins_at_a_txn_a_snapshot_or_right_before_the_log() {
+        let dir = files(&[0], &[(EPOCH + 1, EPOCH + 2), (3 * EPOCH + 1, 3 * EPOCH + 2)]);
+        let all = [EPOCH + 1, EPOCH + 2, 3 * EPOCH + 1, 3 * EPOCH + 2];
+        for (after, first) in [(0, 0), (EPOCH, 0), (EPOCH + 1, 1), (EPOCH + 2, 2), (2 * EPOCH, 2), (3 * EPOCH, 2), (3 * EPOCH + 2, 4)] {
+            assert_eq!(behind(dir.path(), after), (all[first..].to_vec(), ScanEnd::Complete), "behind {after:#x}");
+        }
+        for foreign in [7, EPOCH + 3, 2 * EPOCH + 5] {
+            assert_eq!(behind(dir.path(), foreign), (vec![], ScanEnd::Gap), "behind {foreign:#x}");
+        }
+    }
+
+    #[test]
+    fn no_missing_txn_is_passed_over() {
+        let purged = files(&[5], &[(4, 5), (8, 9)]);
+        assert_eq!(behind(purged.path(), 2), (vec![], ScanEnd::Gap));
+        assert_eq!(behind(purged.path(), 3), (vec![4, 5], ScanEnd::Gap));
+        let next = |at| scanner(purged.path()).behind_gap(Zxid(at)).expect("readable").map(|start| start.after.0);
+        assert_eq!([2, 5, 8].map(next), [Some(3), Some(7), None]);
+        let purged_epoch = files(&[EPOCH + 2], &[(EPOCH + 1, EPOCH + 2)]);
+        assert_eq!(behind(purged_epoch.path(), 0), (vec![], ScanEnd::Gap));
+        let bridged = files(&[0, 7], &[(1, 2), (EPOCH + 1, EPOCH + 1)]);
+        assert_eq!(behind(bridged.path(), 0), (vec![1, 2], ScanEnd::Gap));
+        assert_eq!(behind(bridged.path(), 7), (vec![EPOCH + 1], ScanEnd::Complete));
+    }
+
+    #[test]
+    fn damage_at_the_end_of_an_epoch_is_a_gap() {
+        let dir = files(&[0], &[(1, 3), (EPOCH + 1, EPOCH + 1)]);
+        let mut bytes = std::fs::read(dir.path().join("log.1")).expect("readable");
+        bytes[16 + 63 * 2 + 30] ^= 1;
+        std::fs::write(dir.path().join("log.1"), bytes).expect("writable");
+        assert_eq!(behind(dir.path(), 0), (vec![1, 2], ScanEnd::Gap));
+    }
+
+    #[test]
+    fn the_time_of_a_txn_stands_behind_its_zxid() {
+        let mut payload = [0; 32];
+        payload[20..28].copy_from_slice(&77_i64.to_be_bytes());
+        assert_eq!((txn_time_ms(&payload), txn_time_ms(&payload[..27])), (77, 0));
+    }
+}
