@@ -16,6 +16,7 @@ function openTree(path) {
   // It still shows the znode before.
   byId("znode").inert = true;
   byId("value").scrollTop = 0;
+  resetHistory();
   loadZnode();
 }
 

@@ -18,6 +18,7 @@ const SCRIPT: &str = concat!(
     include_str!("../page/roles.js"),
     include_str!("../page/value.js"),
     include_str!("../page/tree.js"),
+    include_str!("../page/history.js"),
     include_str!("../page/dialogs.js"),
     include_str!("../page/main.js"),
 );
