@@ -1,0 +1,104 @@
+"""Servers, clients and commands for the cases of the history."""
+import base64
+import hashlib
+import http.client
+import json
+import os
+import pathlib
+import subprocess
+from collections.abc import Iterable
+from typing import Any
+
+import servers
+import stage
+import zkwire as zk
+from runner import Ensemble
+
+SECONDS = 120
+DEPLOY, SUPER = "deploy:secret", "super:open sesame"
+Request = tuple[int, bytes]
+Tree = dict[str, tuple[Any, ...]]
+
+
+def digest(login: str) -> str:
+    return f"{login.partition(':')[0]}:{base64.b64encode(hashlib.sha1(login.encode()).digest()).decode()}"
+
+
+PRIVATE = ((31, "digest", digest(DEPLOY)),)
+READABLE = (*PRIVATE, (1, "world", "anyone"))
+FEED = {"admin.changes.enabled": "true", "DigestAuthenticationProvider.superDigest": digest(SUPER)}
+
+
+def admin_settings() -> dict[str, str]:
+    return {"admin.enableServer": "true", "admin.serverAddress": servers.HOST, "admin.serverPort": str(servers.free_port())}
+
+
+def url(server: servers.Server) -> str:
+    return f"http://{servers.HOST}:{server.settings['admin.serverPort']}"
+
+
+def standalone(folder: pathlib.Path, settings: dict[str, str] | None = None, kind: str = "paddock") -> servers.Server:
+    admin = admin_settings() if kind == "paddock" else {}
+    server = servers.Server(kind, folder, {**admin, "maxSessionTimeout": "600000", **(settings or {})}, ["zookeeper.extendedTypesEnabled=true"])
+    server.start()
+    return server
+
+
+def ensemble(folder: pathlib.Path, settings: dict[str, str] | None = None) -> Ensemble:
+    members = Ensemble("paddock", folder, settings={"initLimit": "60", "syncLimit": "30", "maxSessionTimeout": "600000", **(settings or {})})
+    for server in members.servers.values():
+        server.settings.update(admin_settings())
+    members.start()
+    return members
+
+
+def connect(server: servers.Server, login: str | None = DEPLOY, timeout_ms: int = 600000) -> zk.Client:
+    client = zk.Client(server.host, server.port, timeout_ms, seconds=SECONDS)
+    if login:
+        client.auth("digest", login.encode())
+    return client
+
+
+def send_all(client: zk.Client, requests: Iterable[Request]) -> None:
+    """Sends writes that must succeed, many at a time."""
+    listed = list(requests)
+    for start in range(0, len(listed), 200):
+        for _ in [client.submit(*request) for request in listed[start:start + 200]]:
+            assert client.receive().error == 0
+
+
+def tree(client: zk.Client, root: str) -> Tree:
+    """Data, ACL and the number of the next sequential child, by the paths below the root. Ephemerals are left out."""
+    client.call(zk.SYNC, zk.buffer("/"))
+    entries = zk.dump(client, root).items()
+    return {path.removeprefix(root): (entry.data, entry.acl, (entry.stat.cversion + len(entry.children)) // 2)
+            for path, entry in entries if not entry.stat.ephemeralOwner}
+
+
+def same(found: Any, expected: Any) -> None:
+    if isinstance(found, dict) and isinstance(expected, dict):
+        keys = sorted(key for key in found.keys() | expected.keys() if found.get(key) != expected.get(key))
+        assert not keys, f"{len(keys)} differ: {[(key, found.get(key), expected.get(key)) for key in keys[:5]]}"
+    assert found == expected, f"{found!r} instead of {expected!r}"
+
+
+def environment(login: str = SUPER) -> dict[str, str]:
+    return {**os.environ, "TZ": "UTC", "PADDOCK_ADMIN_AUTHORIZATION": f"digest {login}"}
+
+
+def paddock(folder: pathlib.Path, *words: object, code: int = 0, says: str = "", login: str = SUPER, stdin: int = subprocess.DEVNULL) -> str:
+    """Runs a command, checks its exit code and a part of its messages, and returns its standard output."""
+    done = subprocess.run([stage.paddock_binary(), *map(str, words)], cwd=folder, env=environment(login), stdin=stdin, capture_output=True,
+                          text=True, timeout=SECONDS, check=False)
+    assert done.returncode == code and says in done.stdout + done.stderr, f"{words}: code {done.returncode}\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def get(server: servers.Server, target: str, authorization: str | None = f"digest {SUPER}") -> tuple[int, Any]:
+    connection = http.client.HTTPConnection(servers.HOST, int(server.settings["admin.serverPort"]), timeout=SECONDS)
+    try:
+        connection.request("GET", target, headers={"Authorization": authorization} if authorization else {})
+        response = connection.getresponse()
+        return response.status, json.loads(response.read())
+    finally:
+        connection.close()

@@ -1,0 +1,274 @@
+"""Cases of `paddock history` and `paddock restore --path`."""
+import contextlib
+import json
+import os
+import pty
+import re
+import select
+import shlex
+import subprocess
+import sys
+import threading
+import time
+
+import deps
+import stage
+import zkwire as zk
+from runner import wait_for
+from scene import DEPLOY, FEED, PRIVATE, READABLE, SECONDS, connect, digest, ensemble, get, paddock, same, send_all, standalone, tree, url
+
+sys.path += [str(stage.TESTS / "clients"), str(stage.TESTS / "migration")]
+
+from programs import curator_jars
+
+PAGE = stage.ROOT / "docs" / "operating" / "deleted.md"
+AUTH = ("--auth", f"digest:{DEPLOY}")
+ZNODES = int(os.environ.get("ZNODES", "10000"))
+
+
+def plant(client, count):
+    """/app with `count` znodes, in folders with three kinds of ACL."""
+    client.create("/app", b"root", READABLE)
+    acls = (zk.OPEN, PRIVATE, READABLE)
+    paths = [f"/app/d{number // 100}" + (f"/n{number}" if number % 100 else "") for number in range(count - 1)]
+    send_all(client, ((zk.CREATE, zk.create_body(path, os.urandom(number % 90), acls[number % 3])) for number, path in enumerate(paths)))
+
+
+def delete_all(folder, server, path="/app"):
+    paddock(folder, "cli", "--server", server.address, *AUTH, "deleteall", path)
+
+
+def last_zxid(client):
+    return hex(client.call(zk.EXISTS, zk.buffer("/") + b"\0").zxid)
+
+
+def jobs(server, *words):
+    log = f"-Dlogback.configurationFile={deps.HERE / 'logback.xml'}"
+    command = ["java", *deps.SMALL_JVM, log, "-Dcompat.log=OFF", "-cp", f"{curator_jars()}/*:{deps.java_server()}/*"]
+    command += [stage.TESTS / "history" / "Jobs.java", server.address, DEPLOY, "/app/queue", *map(str, words)]
+    return [int(line) for line in subprocess.run(command, stdout=subprocess.PIPE, check=True, timeout=SECONDS).stdout.split()]
+
+
+@contextlib.contextmanager
+def busy(server):
+    """Keeps writing below /other, and checks at the end that exactly these writes are there."""
+    client, ends, rounds = connect(server, None), threading.Event(), [0]
+    send_all(client, ((zk.CREATE, zk.create_body(path)) for path in ["/other", *(f"/other/{number}" for number in range(100))]))
+
+    def write():
+        while not ends.wait(0.02):
+            send_all(client, ((zk.SET_DATA, zk.set_data_body(f"/other/{number}", b"%d" % rounds[0], rounds[0])) for number in range(100)))
+            rounds[0] += 1
+
+    thread = threading.Thread(target=write, daemon=True)
+    thread.start()
+    yield
+    assert thread.is_alive(), "a write outside the subtree has failed"
+    ends.set()
+    thread.join(SECONDS)
+    same({(entry.data, entry.stat.version) for entry in zk.dump(client, "/other").values()}, {(b"", 0), (b"%d" % (rounds[0] - 1), rounds[0])})
+
+
+def follow_the_page(folder, member):
+    """Runs its two commands on a member's host, and returns the first one's output."""
+    look, undo = (shlex.split(block.replace("/etc/zookeeper/zoo.cfg", str(member.config_path)))[1:]
+                  for block in re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL))
+    shown = paddock(folder, *look)
+    offered = shlex.split(re.findall(r"undo: paddock (.* --path /app .*)", shown)[0])
+    undo[undo.index("--before-zxid") + 1] = offered[-1]
+    same(undo, [*offered, *AUTH])
+    keyboard, terminal = pty.openpty()
+    os.write(keyboard, b"y\n")
+    paddock(folder, *undo, stdin=terminal, says="Write this")
+    os.close(keyboard)
+    os.close(terminal)
+    return shown
+
+
+def the_page(folder, count=300, has_curator=False):
+    members = ensemble(folder)
+    first, second, third = members.servers.values()
+    client = connect(third)
+    plant(client, count)
+    client.create("/app/queue", b"", PRIVATE)
+    if has_curator:
+        jobs(first, 0, 150)
+    else:
+        send_all(client, ((zk.CREATE, zk.create_body("/app/queue/qn-", b"%d" % job, PRIVATE, zk.SEQUENTIAL)) for job in range(150)))
+    client.call(zk.SYNC, zk.buffer("/"))
+    send_all(client, ((zk.DELETE, zk.delete_body(f"/app/queue/{name}")) for name in client.children("/app/queue")[:100]))
+    before = tree(client, "/app")
+    with busy(first):
+        delete_all(folder, second)
+        began = time.monotonic()
+        shown = follow_the_page(folder, first)
+        seconds = time.monotonic() - began
+        same(tree(client, "/app"), before)
+    culprit = rf"/app and {len(before) - 1} znodes below it were deleted .*\n    by digest:deploy from 127.0.0.1:\d+, session 0x2\w+ on member 2\n"
+    assert re.search(culprit, shown), shown
+    same(client.children("/"), ["app", "other", "zookeeper"])
+    if has_curator:
+        same(jobs(third, 150, 20, "take"), list(range(100, 170)))
+        print(f"{len(before)} znodes are back, and the culprit is named, after two commands and {seconds:.1f} s; the limit is 60 s")
+    else:
+        same(client.create("/app/queue/qn-", flags=zk.SEQUENTIAL), "/app/queue/qn-0000000150")
+    for server in members.servers.values():
+        same(get(server, "/v1/history/app", "ip")[0], 403)
+    # The culprit's member is down: the note says so, and its own files still tell.
+    second.kill()
+    members.leader()
+    paddock(folder, "history", "/app", "--config", first.config_path, says="member 2 cannot name its clients")
+    paddock(folder, "history", "/app", "--config", second.config_path, says="were deleted")
+    assert "by digest:deploy from" in paddock(folder, "history", "/app", "--from", second.data_dir).rpartition("were deleted")[2]
+
+
+def the_page_at_full_size(folder):
+    the_page(folder, ZNODES - 51, has_curator=True)
+
+
+def kinds(folder, server, path):
+    """The paths below `path` that were last created as containers or with a time to live."""
+    report = json.loads(paddock(folder, "history", path, "--from", server.data_dir, "-r", "-n", 10000, "--json"))
+    created = {change["path"].removeprefix(path): change for change in report["changes"] if change["op"] == "create"}
+    return {name: change.get("ttl", "container") for name, change in created.items() if "ttl" in change or "container" in change}
+
+
+def every_source_gives_the_same_subtree(folder, kind="paddock", count=30):
+    server = standalone(folder / "server", {**FEED, "snapCount": "20"} if kind == "paddock" else {}, kind)
+    client = connect(server)
+    plant(client, count)
+    client.create("/app/locks", None, PRIVATE, zk.CONTAINER, zk.CREATE_CONTAINER)
+    client.create("/app/locks/ü ?#%", b"\xff\0")
+    client.create("/app/locks/held-", flags=zk.EPHEMERAL_SEQUENTIAL)
+    client.create("/app/lease", b"", zk.OPEN, zk.TTL, zk.CREATE_TTL, 3_600_000)
+    client.set_acl("/app/d0", READABLE)
+    before, zxid = tree(client, "/app"), last_zxid(client)
+    moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    wait_for(lambda: time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()) != moment, "the next second")
+    delete_all(folder, server)
+    first = json.loads(paddock(folder, "history", "/app", "--from", server.data_dir, "--json"))["deletions"][0]["zxid"]
+    paddock(folder, "backup", "--data-dir", server.data_dir, "--history", 100, "backups")
+    moments = [("--before-zxid", first), ("--to-zxid", zxid), ("--to-time", moment)]
+    sources = [server.data_dir, "backups", url(server)] if kind == "paddock" else [server.data_dir]
+    for number, (source, moment) in enumerate((source, moment) for source in sources for moment in moments):
+        into = f"/copy{number}" if number else "/app"
+        words = ("restore", source, "--server", server.address, "--path", "/app", "--into", into, *moment, *AUTH)
+        paddock(folder, *words, "--yes", says="1 ephemeral znodes are left out")
+        same(tree(client, into), before)
+        same(kinds(folder, server, into)["/locks"], "container")
+        same(kinds(folder, server, into)["/lease"], 3_600_000)
+        paddock(folder, *words, says="nothing to do")
+    return server
+
+
+def the_same_undo_into_zookeeper(folder):
+    server = every_source_gives_the_same_subtree(folder, "java", ZNODES)
+    jobs(server, 0, 30, "take")
+    jobs(server, 30, 10)
+    delete_all(folder, server)
+    deletions = json.loads(paddock(folder, "history", "/app", "--config", server.config_path, "--json"))["deletions"]
+    words = ("restore", "--config", server.config_path, "--path", "/app", "--before-zxid", deletions[-1]["zxid"], "--yes")
+    paddock(folder, *words, code=1, says="nothing was written")
+    paddock(folder, *words, *AUTH)
+    same(jobs(server, 40, 10, "take"), list(range(30, 50)))
+
+
+def values_and_acls_come_back_and_what_they_replace_is_saved(folder):
+    server = standalone(folder / "server")
+    client, other = connect(server), connect(server, "a password without a name")
+    plant(client, 5)
+    client.set_data("/app/d0", b"a=1\nb=2")
+    before, zxid = tree(client, "/app"), last_zxid(client)
+    other.set_data("/app/d0", b"a=1\nb=\x1b3")
+    other.auth("digest", b"eve:hunter2")
+    other.set_acl("/app/d0", READABLE)
+    client.create("/app/d0/new")
+    client.create("/app/live")
+    client.create("/app/live/e", flags=zk.EPHEMERAL)
+    changed = tree(client, "/app")
+    shown = paddock(folder, "history", "/app/d0", "--config", server.config_path)
+    assert re.search(r"set /app/d0\n    by digest: from .*\n    - b=2\n    \+ b=\\x1b3\n.*setAcl /app/d0\n    by digest:eve, ", shown), shown
+    record = (server.data_dir / "paddock.writers").read_text()
+    assert not any(secret in record for secret in ("password", "hunter2", "secret", digest(DEPLOY))) and record.count("\n") == 3, record
+    words = ("restore", "--config", server.config_path, "--path", "/app", "--to-zxid", zxid, "--prune", *AUTH)
+    paddock(folder, *words, "--dry-run", says="0 znodes to create, 1 to change, 1 to delete")
+    paddock(folder, *words, code=1, says="--yes allows that")
+    paddock(folder, *words, "--yes", "--save", "missing/file", code=1, says="nothing was written")
+    same(tree(client, "/app"), changed)
+    paddock(folder, *words, "--yes", says="1 newer znodes stay")
+    same({path: entry[:2] for path, entry in tree(client, "/app").items()}, {path: entry[:2] for path, entry in (before | {"/live": changed["/live"]}).items()})
+    [saved] = folder.glob("paddock-replaced-*.json")
+    same(saved.stat().st_mode & 0o077, 0)
+    paddock(folder, "cli", "--server", server.address, *AUTH, "import", "--overwrite", "/app", saved)
+    same(client.get_data("/app/d0")[0], b"a=1\nb=\x1b3")
+
+
+def a_refusal_writes_nothing(folder):
+    server = standalone(folder / "server")
+    client = connect(server)
+    client.create("/top")
+    client.create("/top/open")
+    send_all(client, ((zk.CREATE, zk.create_body(f"/top/open/{number}")) for number in range(2500)))
+    client.create("/top/private", acl=PRIVATE)
+    client.create("/top/private/child")
+    zxid = last_zxid(client)
+    delete_all(folder, server, "/top")
+    words = ("restore", "--config", server.config_path, "--yes", "--path")
+    for more, code, says in [
+        (("/top", "--to-zxid", zxid), 1, "/top/private cannot get its children back"),
+        (("/top", "--to-zxid", zxid, "--auth", "digest:deploy:wrong"), 1, "with --auth"),
+        (("/top/open", "--to-zxid", zxid), 1, "/top does not exist: restore that path"),
+        (("/tpo", "--to-zxid", zxid), 1, "/tpo did not exist"),
+        (("/top", "--before-zxid", "0x7000000001"), 1, "the log goes from 0x1 ("),
+        (("/top", "--to-time", "2 days ago"), 1, "/top did not exist"),
+        (("/top", "--to-time", "2999-01-01 00:00"), 1, "the history has no state"),
+        (("/top", "--to-time", "yesterday"), 2, '"10 minutes ago"'),
+        (("/top",), 2, "give the moment"),
+        (("/top/", "--to-zxid", zxid), 2, "not the path of a znode"),
+        (("/zookeeper/config", "--to-zxid", zxid), 2, "belongs to the servers"),
+        (("/top", "--to-zxid", zxid, "--server", f"{server.address}/chroot"), 2, "no chroot"),
+        (("/top", url(server)), 1, "admin.changes.enabled=true"),
+        (("/top", folder), 1, "holds no history"),
+    ]:
+        paddock(folder, *words, *more, code=code, says=says)
+    same(client.children("/"), ["zookeeper"])
+
+
+def a_concurrent_change_stops_it_and_a_second_run_goes_on(folder):
+    server = standalone(folder / "server")
+    client = connect(server)
+    plant(client, 2500)
+    client.create("/app/z", b"old")
+    before, zxid = tree(client, "/app"), last_zxid(client)
+    for name in client.children("/app")[:-1]:
+        send_all(client, ((zk.DELETE, zk.delete_body(path)) for path in reversed(zk.dump(client, f"/app/{name}"))))
+    client.set_data("/app/z", b"wrong")
+    words = ("restore", "--config", server.config_path, "--path", "/app", "--to-zxid", zxid, "--skip-counters", *AUTH)
+    keyboard, terminal = pty.openpty()
+    with subprocess.Popen([stage.paddock_binary(), *words], cwd=folder, stdin=terminal, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as restore:
+        assert select.select([restore.stderr], [], [], SECONDS)[0], "no question came"
+        client.set_data("/app/z", b"concurrent")
+        os.write(keyboard, b"y\n")
+        said = restore.communicate(timeout=SECONDS)[1].decode()
+    assert restore.returncode == 1 and "another client has changed /app/z" in said and "2000 of 2500 operations" in said, said
+    same(client.get_data("/app/z")[0], b"concurrent")
+    paddock(folder, *words, says="499 znodes to create, 1 to change")
+    same({path: entry[:2] for path, entry in tree(client, "/app").items()}, {path: entry[:2] for path, entry in before.items()})
+
+
+def the_record_is_bounded_and_an_open_connection_stays_named(folder):
+    server = standalone(folder / "server", {"paddock.writersBytes": "4096"})
+    lasting = connect(server)
+    lasting.create("/a")
+    for number in range(60):
+        with connect(server, f"user{number}:x") as client:
+            client.set_data("/a", b"")
+    lasting.delete("/a")
+    shown = paddock(folder, "history", "/a", "--config", server.config_path, "-n", 100)
+    assert all(text in shown for text in ("delete /a\n    by digest:deploy", "by digest:user59", "by an unrecorded client")), shown
+    assert sum(path.stat().st_size for path in server.data_dir.glob("paddock.writers*")) <= 4096
+
+
+CASES = [the_page, every_source_gives_the_same_subtree, values_and_acls_come_back_and_what_they_replace_is_saved, a_refusal_writes_nothing,
+         a_concurrent_change_stops_it_and_a_second_run_goes_on, the_record_is_bounded_and_an_open_connection_stays_named]
+LONG_CASES = [the_page_at_full_size, the_same_undo_into_zookeeper]
