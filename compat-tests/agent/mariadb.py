@@ -78,6 +78,9 @@ class Database(Host):
 
     def start_server(self):
         self.launch_server()
+        self.await_server()
+
+    def await_server(self):
         wait(f"the database on {self.name}", lambda: self.sql("SELECT 1", code=None) == "1", pause=0.3)
 
     def kill_server(self):

@@ -33,7 +33,7 @@ def mysql(kind: str) -> pathlib.Path:
 
 
 def install(*kinds):
-    """Sets the environment in which the cases find the programs. MariaDB is always installed."""
+    """Sets the environment in which the cases find the programs. It installs MariaDB, and each MySQL that `kinds` names."""
     for kind in set(kinds) & set(MYSQL):
         mysql(kind)
     debian.unpacked("agent", *PACKAGES)

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/agent/failover.md on five hosts. Each has its own folder for /etc, and the test stands in for systemctl."""
+"""Runs the commands of a tutorial in docs/agent on five hosts. Each has its own folder for /etc, and the test stands in for systemctl."""
 import re
 import signal
 
@@ -7,13 +7,27 @@ from mariadb import SHOP, Database
 from network import Host, active, send, wait
 
 
+def blocks_of(recipe: str) -> list[tuple[str, str]]:
+    """The hosts and the text of each block of commands that a user of this database runs."""
+    page = (stage.ROOT / "docs/agent/failover.md").read_text()
+    if recipe == "mysql":
+        own = (stage.ROOT / "docs/agent/mysql.md").read_text()
+        page = page[:page.index("## The databases")] + own + page[page.index("## The web hosts"):]
+    blocks = re.findall(r"```sh\n# on ([^\n]*)\n(.*?)```", page, re.DOTALL)
+    assert len(blocks) == page.count("```sh")
+    return blocks
+
+
 def execute(host, script):
     script = script.replace("/etc/", f"{host.folder}/etc/").replace("systemctl reload shop", "touch reloaded")
-    script = script.replace('recipe = "mariadb"', 'recipe = "mariadb"\npassword_file = "replication.password"')
+    if "\nrecipe =" in script:
+        script = script.replace("\nrecipe =", f'\n{host.control()}password_file = "replication.password"\nrecipe =')
     script = script.replace("\nservers =", '\ndir = "state"\nrun_dir = "/run/paddock-agent"\nservers =')
     functions = f'paddock() {{ "{stage.paddock_binary()}" "$@"; }}; systemctl() {{ echo "systemctl $*"; }}\n'
     said = host.run("sh", "-ec", functions + script)
-    if "systemctl restart mariadb" in said:
+    if "systemctl restart m" in said:
+        lacking = host.command("setup", "db", code=1)
+        assert "add these lines" in lacking and re.search("\n(gtid-strict-mode=1|gtid-mode=ON)\n", lacking), lacking
         host.kill_server()
         host.start_server()
     if "systemctl enable --now paddock-agent" in said:
@@ -22,22 +36,21 @@ def execute(host, script):
     return said
 
 
-def run(network):
+def run(network, kind):
     network.start_ensemble()
-    db1, db2 = [Database(network, number, f"!includedir {network.folder}/db{number}/etc/mysql/mariadb.conf.d\n") for number in (1, 2)]
+    options = f"mysql/{kind.split('-')[0]}.conf.d"
+    db1, db2 = [Database(network, number, f"!includedir {network.folder}/db{number}/etc/{options}\n", kind) for number in (1, 2)]
     webs = [Host(network, f"web{number}", 20 + number) for number in (1, 2, 3)]
     hosts = {host.name: host for host in (db1, db2, *webs)}
     for host in hosts.values():
-        for folder in ("paddock", "shop", "mysql/mariadb.conf.d"):
+        for folder in ("paddock", "shop", options):
             (host.folder / "etc" / folder).mkdir(parents=True)
         host.environment["PADDOCK_AGENT_CONFIG"] = str(host.folder / "etc/paddock/agent.toml")
     db1.start_server()
     db2.start_server()
     db1.sql(SHOP + "; CREATE EVENT shop.nightly ON SCHEDULE EVERY 1 DAY DO SET @done = 1")
     assert db1.insert(1)
-    page = (stage.ROOT / "docs/agent/failover.md").read_text()
-    blocks = re.findall(r"```sh\n# on ([^\n]*)\n(.*?)```", page, re.DOTALL)
-    assert len(blocks) == page.count("```sh")
+    blocks = blocks_of(db1.recipe)
 
     def until(word):
         while True:
@@ -53,29 +66,28 @@ def run(network):
             wait(file, lambda file=file: file.exists() and file.read_text() == f"DB_HOST={master.ip}\n")
             wait("the web host is on", lambda web=web: web.get("/serve/web")[0] == 200)
 
-    until("replication.password")
-    said = db1.command("setup", "db", code=1)
-    assert all(f"\n{line}" in said for line in ("log-bin", "read-only=1", "gtid-strict-mode=1", "event-scheduler=ON")), said
+    assert "by a physical copy" in until("agent setup")
     until("[[render]]")
     if active([db1, db2]) is db2:
         db1.command("switch", "db")
     all_use(db1)
-    assert db2.sql("SELECT status FROM mysql.event WHERE db = 'shop'") == "SLAVESIDE_DISABLED"
     assert "holder db1 (10.0.0.11:3306)" in until("agent status")
     until("agent switch")
     all_use(db2)
     assert db2.insert(2) and not db1.insert(3)
+    wait("the event has moved", lambda: db2.sql("SELECT status FROM information_schema.events WHERE event_name = 'nightly'") == "ENABLED")
     wait("db1 is in step", db1.is_ready)
     with network.cut(db2):
         send(db2.processes(), signal.SIGKILL)
         all_use(db1)
         db2.start_server()
-        db2.sql("INSERT INTO shop.numbers VALUES (4)")
-    db2.start_agent().says("only this host has: 0-2-")
+        db2.load("INSERT INTO shop.numbers VALUES (4)")
+    db2.start_agent().says("only this host has: ")
     until("agent rebuild")
     assert db1.insert(5) and not blocks
     wait("equal tables", lambda: db1.rows() == db2.rows() == {1, 2, 5})
-    assert "(4)" in next(db2.folder.glob("etc/paddock/state/db-before-rebuild-*.sql")).read_text(errors="replace")
+    logs = db2.folder.glob("etc/paddock/state/db-before-rebuild-*/*bin*.0*")
+    assert any(re.search(rb"VALUES \(4\)|numbers.*\x04\0{7}", log.read_bytes(), re.DOTALL) for log in logs)
     (db2.folder / "wrong.cnf").write_text("[client]\nuser=nobody\npassword=wrong\n")
     execute(db2, f"echo 'defaults_file = \"{db2.folder}/wrong.cnf\"' >> /etc/paddock/agent.toml")
     db2.agent.send_signal(signal.SIGHUP)

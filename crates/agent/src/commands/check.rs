@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use crate::config::Config;
+use crate::config::{Config, addresses};
 use crate::service;
+use crate::service::database::Database;
 
 /// Reads the configuration and the files that it names.
 pub(crate) fn load(file: &Path) -> Result<Config, String> {
@@ -27,6 +28,15 @@ pub(crate) fn ask_servers(config: &Config) -> Result<Option<String>, String> {
 }
 
 pub(super) fn run(file: &Path) -> Result<String, String> {
-    let remark = ask_servers(&load(file)?)?.map(|why| format!("; session_timeout was not checked against the servers: {why}"));
-    Ok(format!("{} is valid{}", file.display(), remark.unwrap_or_default()))
+    let config = load(file)?;
+    addresses::unusable(&config).map_or(Ok(()), Err)?;
+    let remark = ask_servers(&config)?.map(|why| format!("; session_timeout was not checked against the servers: {why}"));
+    let mut text = format!("{} is valid{}", file.display(), remark.unwrap_or_default());
+    let missing = [addresses::missing_listener(&config), addresses::missing_service(&config)];
+    text.extend(missing.iter().flatten().map(|warning| format!("\nwarning: {warning}")));
+    for (name, role) in &config.roles {
+        let warnings = Database::new(role, &config.dir, &config.run_dir).map(|database| database.inspect()).unwrap_or_default();
+        text.extend(warnings.iter().map(|warning| format!("\nwarning: role {name}: {warning}")));
+    }
+    Ok(text)
 }

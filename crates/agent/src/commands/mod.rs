@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use paddock_client::session::SessionError;
 use serde_json::json;
 
+use crate::config::role::Flavor;
 use crate::config::section::Section;
 use crate::config::{self, Config};
 use crate::daemon;
@@ -19,7 +20,7 @@ use crate::output::answers;
 use crate::output::dns::powerdns;
 use crate::records::names;
 use crate::role::guard;
-use crate::service::mariadb::{self, MariaDb};
+use crate::service::database::{self, Database};
 use crate::session::ensemble;
 use crate::system::clock::parse_duration;
 use requests::Operator;
@@ -84,23 +85,23 @@ enum Command {
         #[arg(value_parser = names::name)]
         name: String,
     },
-    /// Checks a configuration.
+    /// Checks a configuration, and warns of what it finds in this host's databases.
     Check {
         /// The file [default: that of --config].
         file: Option<PathBuf>,
     },
-    /// Prepares this host's MariaDB. Run it first where the data is.
+    /// Prepares this host's MariaDB or MySQL. Run it first where the data is.
     Setup {
         #[command(flatten)]
         target: RoleArgument,
-        /// Fills this database from its peer although it has tables. They are kept in a dump.
+        /// Fills this database from its peer although it has tables. The old data is kept.
         #[arg(long)]
         replace_data: bool,
     },
     /// Prints the statements of a recipe.
     Hooks {
         /// The recipe.
-        #[arg(value_parser = ["mariadb"])]
+        #[arg(value_parser = ["mariadb", "mysql"])]
         recipe: String,
     },
     /// Turns this host's services off when their leases end, unless an agent renews them.
@@ -160,7 +161,7 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
     let result = match command {
         Command::Status => return status::run(file, arguments.json),
         Command::Powerdns(arguments) => return Ok(powerdns::run(arguments).map(|()| String::new())?),
-        Command::Hooks { .. } => return Ok(mariadb::STATEMENTS.to_owned()),
+        Command::Hooks { recipe } => return Ok(database::statements(Flavor::of(recipe))),
         Command::Guard { role, id } => guard::run(file, role, *id).map(|()| String::new())?,
         Command::Fence => guard::run_once(file).map(|()| String::new())?,
         Command::Switch { target, to, wait } => Operator::open(config()?, &target.role)?.switch(to.as_deref(), *wait)?,
@@ -176,7 +177,7 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
                 .roles
                 .get(&target.role)
                 .ok_or_else(|| Failure::Invalid(format!("{} has no [role.{}]", file.display(), target.role)))?;
-            MariaDb::new(role, &config.dir, &config.run_dir).map_err(Failure::Invalid)?.setup(*replace_data)?
+            Database::new(role, &config.dir, &config.run_dir).map_err(Failure::Invalid)?.setup(*replace_data)?
         }
     };
     let text = if arguments.json { json!({ "ok": true, "result": result }).to_string() } else { result };

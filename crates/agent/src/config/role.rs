@@ -10,14 +10,32 @@ use crate::system::process::Program;
 
 const COMMON_KEYS: &[&str] =
     &["recipe", "path", "address", "peers", "prefer", "failback", "max_lag", "rebuild", "hook_timeout", "rebuild_timeout", "last_resort"];
-const MARIADB_KEYS: &[&str] = &["lossless", "socket", "defaults_file", "password_file", "client", "dump", "statements"];
+const DATABASE_KEYS: &[&str] =
+    &["lossless", "socket", "defaults_file", "password_file", "client", "statements", "stop", "start", "copy_dir"];
+const MARIADB_KEYS: &[&str] = &["dump", "copy_port"];
+/// The port on which Galera receives its copies, so it is open between many database hosts.
+const COPY_PORT: u16 = 4444;
 const HOOKS: &[&str] = &["promote", "demote", "fence", "follow", "position", "rejoin", "rebuild", "check"];
 /// The database's event runs once a second, and must find time between S/2 and 3S/4.
-const MARIADB_TIMEOUT_MIN: Duration = Duration::from_secs(6);
+const DATABASE_TIMEOUT_MIN: Duration = Duration::from_secs(6);
 
-/// The settings of the recipe `mariadb`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flavor {
+    MariaDb,
+    MySql,
+}
+
+impl Flavor {
+    /// `recipe` is `mariadb` or `mysql`.
+    pub fn of(recipe: &str) -> Self {
+        if recipe == "mysql" { Self::MySql } else { Self::MariaDb }
+    }
+}
+
+/// The settings of the recipes `mariadb` and `mysql`.
 #[derive(Clone, Debug)]
-pub(crate) struct MariaDbSettings {
+pub(crate) struct DatabaseSettings {
+    pub flavor: Flavor,
     pub socket: PathBuf,
     pub defaults_file: Option<PathBuf>,
     /// Holds the password of the replication user.
@@ -25,6 +43,10 @@ pub(crate) struct MariaDbSettings {
     pub client: String,
     pub dump: String,
     pub statements: Option<PathBuf>,
+    /// What stops and what starts the server.
+    pub control: Option<(Program, Program)>,
+    pub copy_dir: Option<PathBuf>,
+    pub copy_port: u16,
 }
 
 #[derive(Clone, Debug)]
@@ -36,7 +58,7 @@ pub(crate) enum Recipe {
         member: Option<String>,
     },
     Hooks(BTreeMap<&'static str, Program>),
-    MariaDb(MariaDbSettings),
+    Database(Box<DatabaseSettings>),
 }
 
 /// One role.
@@ -83,7 +105,7 @@ impl Role {
             rebuild_timeout: time("rebuild_timeout", 86_400)?,
             last_resort: section.program("last_resort")?,
         };
-        let is_mariadb = matches!(role.recipe, Recipe::MariaDb(_));
+        let is_database = matches!(role.recipe, Recipe::Database(_));
         let lacks_rebuild = matches!(&role.recipe, Recipe::Hooks(hooks) if !hooks.contains_key("rebuild"));
         let faults = [
             (role.failback && role.prefer.is_none(), "failback", "it needs prefer, the site to go back to"),
@@ -92,13 +114,13 @@ impl Role {
                 "peers",
                 "it has this host's own address; name only the others",
             ),
-            (is_mariadb && role.address.is_none(), "address", "missing; write the host:port at which others reach this database"),
-            (is_mariadb && role.peers.is_empty(), "peers", "missing; list the addresses of the other databases"),
-            (is_mariadb && timeout < MARIADB_TIMEOUT_MIN, "recipe", "mariadb needs a session_timeout of 6s or more"),
+            (is_database && role.address.is_none(), "address", "missing; write the host:port at which others reach this database"),
+            (is_database && role.peers.is_empty(), "peers", "missing; list the addresses of the other databases"),
+            (is_database && timeout < DATABASE_TIMEOUT_MIN, "recipe", "a database needs a session_timeout of 6s or more"),
             (
                 role.lossless && role.peers.len() > 1,
                 "lossless",
-                "it needs exactly one peer: MariaDB does not tell which standby has acknowledged",
+                "it needs exactly one peer: the database does not tell which standby has acknowledged",
             ),
             (role.rebuilds_itself && lacks_rebuild, "rebuild", "\"auto\" needs the hook rebuild"),
             (matches!(role.recipe, Recipe::Patroni { .. }) && !section.has("path"), "path", "missing; write Patroni's /NAMESPACE/SCOPE"),
@@ -108,7 +130,7 @@ impl Role {
 
     /// Whether this host can hold the role.
     pub(crate) fn is_candidate(&self) -> bool {
-        matches!(self.recipe, Recipe::Hooks(_) | Recipe::MariaDb(_))
+        matches!(self.recipe, Recipe::Hooks(_) | Recipe::Database(_))
     }
 
     /// Whether a successor needs the holder's data.
@@ -119,23 +141,34 @@ impl Role {
     /// What cannot change within a term.
     pub(crate) fn identity(&self) -> String {
         let address = self.address.as_ref().map(Address::to_string).unwrap_or_default();
-        format!("{} {} {address} {} {}", self.name, self.path, self.lossless, matches!(self.recipe, Recipe::MariaDb(_)))
+        format!("{} {} {address} {} {}", self.name, self.path, self.lossless, matches!(self.recipe, Recipe::Database(_)))
     }
 }
 
+fn database(section: &Section<'_>, recipe: &str) -> Result<DatabaseSettings, String> {
+    let flavor = Flavor::of(recipe);
+    section.allow(&[COMMON_KEYS, DATABASE_KEYS, if flavor == Flavor::MariaDb { MARIADB_KEYS } else { &[] }].concat())?;
+    if section.has("stop") != section.has("start") {
+        return Err(section.error(if section.has("stop") { "start" } else { "stop" }, "missing; a copy needs both stop and start"));
+    }
+    let port = section.number("copy_port")?.map_or(Some(COPY_PORT), |port| port.try_into().ok().filter(|port| *port != 0));
+    Ok(DatabaseSettings {
+        flavor,
+        socket: section.path("socket")?.unwrap_or("/run/mysqld/mysqld.sock".into()),
+        defaults_file: section.path("defaults_file")?,
+        password_file: section.path("password_file")?.unwrap_or("/etc/paddock/replication.password".into()),
+        client: section.string("client")?.unwrap_or(recipe.to_owned()),
+        dump: section.string("dump")?.unwrap_or("mariadb-dump".to_owned()),
+        statements: section.path("statements")?,
+        control: section.program("stop")?.zip(section.program("start")?),
+        copy_dir: section.path("copy_dir")?,
+        copy_port: port.ok_or_else(|| section.error("copy_port", "must be a port from 1 to 65535"))?,
+    })
+}
+
 fn recipe(section: &Section<'_>) -> Result<Recipe, String> {
-    match section.choice("recipe", &["mariadb", "patroni"])? {
-        Some("mariadb") => {
-            section.allow(&[COMMON_KEYS, MARIADB_KEYS].concat())?;
-            Ok(Recipe::MariaDb(MariaDbSettings {
-                socket: section.path("socket")?.unwrap_or("/run/mysqld/mysqld.sock".into()),
-                defaults_file: section.path("defaults_file")?,
-                password_file: section.path("password_file")?.unwrap_or("/etc/paddock/replication.password".into()),
-                client: section.string("client")?.unwrap_or("mariadb".to_owned()),
-                dump: section.string("dump")?.unwrap_or("mariadb-dump".to_owned()),
-                statements: section.path("statements")?,
-            }))
-        }
+    match section.choice("recipe", &["mariadb", "mysql", "patroni"])? {
+        Some(recipe @ ("mariadb" | "mysql")) => Ok(Recipe::Database(Box::new(database(section, recipe)?))),
         Some(_) => {
             section.allow(&["recipe", "path", "member"])?;
             Ok(Recipe::Patroni { member: section.parsed("member", names::name)? })

@@ -1,4 +1,4 @@
-//! Positions in a replication log: a number, MariaDB's GTIDs, or a word that can only be compared for equality.
+//! Positions in a replication log: a number, MariaDB's GTIDs, MySQL's GTID set, or a word that can only be compared for equality.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -40,6 +40,56 @@ fn gtids(text: &str) -> Option<Gtids> {
     Some(all)
 }
 
+/// MySQL's GTID set: the ranges of numbers for each server's UUID and tag, sorted and apart.
+#[derive(Default)]
+struct GtidSet(BTreeMap<(String, String), Vec<(u64, u64)>>);
+
+impl GtidSet {
+    fn parse(text: &str) -> Option<Self> {
+        let mut all = Self::default();
+        for part in text.split(',').filter(|part| !part.is_empty()) {
+            let (uuid, rest) = part.split_once(':').filter(|(uuid, _)| uuid.len() == 36)?;
+            let mut tag = "";
+            for word in rest.split(':') {
+                if word.starts_with(|c: char| c.is_ascii_digit()) {
+                    let (first, last) = word.split_once('-').unwrap_or((word, word));
+                    let range =
+                        Some((first.parse().ok()?, last.parse().ok()?)).filter(|(first, last)| first <= last && *last < u64::MAX)?;
+                    all.0.entry((uuid.to_owned(), tag.to_owned())).or_default().push(range);
+                } else {
+                    tag = word;
+                }
+            }
+        }
+        all.0.values_mut().for_each(|ranges| ranges.sort_unstable());
+        Some(all)
+    }
+
+    fn without(mut self, other: &Self) -> Self {
+        for (key, ranges) in &mut self.0 {
+            for &(from, to) in other.0.get(key).into_iter().flatten() {
+                let parts = |&(first, last): &(u64, u64)| {
+                    [(first < from).then(|| (first, last.min(from - 1))), (last > to).then(|| (first.max(to + 1), last))]
+                };
+                *ranges = ranges.iter().flat_map(parts).flatten().collect();
+            }
+        }
+        self.0.retain(|_, ranges| !ranges.is_empty());
+        self
+    }
+}
+
+/// As MySQL and `mysqlbinlog` read it.
+impl fmt::Display for GtidSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, ((uuid, tag), ranges)) in self.0.iter().enumerate() {
+            write!(f, "{}{uuid}{}{tag}", if index == 0 { "" } else { "," }, if tag.is_empty() { "" } else { ":" })?;
+            ranges.iter().try_for_each(|(first, last)| if first == last { write!(f, ":{first}") } else { write!(f, ":{first}-{last}") })?;
+        }
+        Ok(())
+    }
+}
+
 impl Position {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_,:/.".contains(c));
@@ -49,6 +99,10 @@ impl Position {
 
     /// Merges a list of GTIDs. The newest of a domain comes last, as `gtid_binlog_state` wants it.
     pub(crate) fn from_gtids(list: &str) -> Result<Self, String> {
+        if list.contains(':') {
+            let set = GtidSet::parse(list).ok_or_else(|| format!("{list:?} is not a set of GTIDs"))?.to_string();
+            return Self::parse(&set).map_err(|_| format!("gtid_executed has {} bytes, and the agent takes {BYTES_MAX}", set.len()));
+        }
         let mut all: Vec<_> = gtids(list).ok_or_else(|| format!("{list:?} is not a list of GTIDs"))?.into_iter().collect();
         all.sort_by_key(|((domain, _), sequence)| (*domain, *sequence));
         Self::parse(&all.iter().map(|((domain, server), sequence)| format!("{domain}-{server}-{sequence}")).collect::<Vec<_>>().join(","))
@@ -63,6 +117,9 @@ impl Position {
     fn compare(&self, other: &Self) -> Option<bool> {
         if let (Ok(own), Ok(other)) = (self.0.parse::<u128>(), other.0.parse::<u128>()) {
             return Some(own >= other);
+        }
+        if let (Some(own), Some(other)) = (GtidSet::parse(&self.0), GtidSet::parse(&other.0)) {
+            return Some(other.without(&own).0.is_empty());
         }
         // The newest GTID of a domain implies those before it, which a server that began from a backup does not list.
         let own = gtids(&self.0)?;
@@ -81,8 +138,22 @@ impl Position {
         self.compare(other) == Some(false)
     }
 
-    /// Names the transactions that are not in the history of a term which the server `origin` began at `start`.
+    /// Whether two lists of GTIDs have transactions of the same server, so that one database has come from the other.
+    pub(crate) fn is_related_to(&self, other: &Self) -> bool {
+        match (GtidSet::parse(&self.0).zip(GtidSet::parse(&other.0)), gtids(&self.0).zip(gtids(&other.0))) {
+            (Some((own, other)), _) => own.0.keys().any(|key| other.0.contains_key(key)),
+            (_, both) => both.is_some_and(|(own, other)| own.keys().any(|key| other.contains_key(key))),
+        }
+    }
+
+    /// Names the transactions that are not in the history of a term which the server `origin` began at `start`. For MySQL, `origin` is the
+    /// CRC-32 of the server's UUID.
     pub(crate) fn beyond(&self, start: &Self, origin: u64) -> Option<String> {
+        if let Some(own) = GtidSet::parse(&self.0) {
+            let mut extra = own.without(&GtidSet::parse(&start.0).unwrap_or_default());
+            extra.0.retain(|(uuid, _), _| u64::from(crc32fast::hash(uuid.as_bytes())) != origin);
+            return Some(extra.to_string()).filter(|text| !text.is_empty());
+        }
         let own = gtids(&self.0)?;
         let start = gtids(&start.0).unwrap_or_default();
         let extra = own.iter().filter(|(key, last)| key.1 != origin && start.get(key) < Some(last));
@@ -111,6 +182,31 @@ mod tests {
         assert!(at("0-1-5,0-2-9").covers(&at("0-1-5")));
         assert!(at("10").covers(&at("9")) && at("9").lacks(&at("10")));
         assert!(!at("a").covers(&at("b")) && !at("a").lacks(&at("b")));
+    }
+
+    const A: &str = "3e11fa47-71ca-11e1-9e33-c80aa9429562";
+    const B: &str = "8a94f357-aab4-11df-86ab-c80aa9429562";
+
+    fn set(text: &str) -> Position {
+        Position::from_gtids(&text.replace('A', A).replace('B', B)).unwrap()
+    }
+
+    #[test]
+    fn a_set_covers_only_what_it_has_without_a_gap() {
+        assert!(set("A:1-9,B:1-2").covers(&set("A:3-5:9")) && set("A:1").covers(&set("")) && set("").lacks(&set("A:1")));
+        assert!(set("A:1-3:5-9").lacks(&set("A:1-5")) && set("A:1-9").lacks(&set("A:1,B:1")));
+        assert!(set("A:1-9").lacks(&set("A:1:import:1")) && set("A:1:import:1-2").covers(&set("A:import:2")));
+        assert!(set("A:1-3").is_related_to(&set("A:1,B:1")) && !set("A:1").is_related_to(&set("B:1")) && !set("").is_related_to(&set("")));
+        for bad in ["A:1", "3e11fa47-71ca-11e1-9e33-c80aa9429562:5-1", "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-18446744073709551615"] {
+            assert!(Position::from_gtids(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_diverged_set_is_named() {
+        let origin = crc32fast::hash(B.as_bytes()).into();
+        assert_eq!(set("A:1-5,B:1-90").beyond(&set("A:1-5,B:1"), origin), None);
+        assert_eq!(set("A:1-9:fix:1,B:1-90").beyond(&set("A:1-3:5-7"), origin).unwrap(), set("A:4:8-9,A:fix:1").as_str());
     }
 
     #[test]

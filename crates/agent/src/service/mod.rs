@@ -1,10 +1,7 @@
 //! The service behind a role: the operator's own hooks, or a recipe.
 
+pub(crate) mod database;
 mod hooks;
-pub(crate) mod mariadb;
-mod mariadb_client;
-mod mariadb_process;
-mod mariadb_setup;
 
 use std::path::Path;
 use std::time::Duration;
@@ -83,10 +80,10 @@ pub(crate) trait Service: Send {
     fn rebuild(&mut self, call: &Call<'_>) -> Result<(), String>;
 }
 
-/// The service of a role on the host `name`. Dumps go into `dir`.
+/// The service of a role on the host `name`. Its files go into `dir`.
 pub(crate) fn open(role: &Role, name: &str, dir: &Path, run_dir: &Path) -> Result<Box<dyn Service>, String> {
     match &role.recipe {
         Recipe::Hooks(programs) => Ok(Box::new(hooks::Hooks { role: role.clone(), name: name.to_owned(), programs: programs.clone() })),
-        _ => Ok(Box::new(mariadb::MariaDb::new(role, dir, run_dir)?)),
+        _ => Ok(Box::new(database::Database::new(role, dir, run_dir)?)),
     }
 }

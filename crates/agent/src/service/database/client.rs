@@ -1,21 +1,22 @@
-//! One `mariadb` client that stays connected, since starting one each second would cost more than all else that the agent does.
+//! One client program that stays connected, since starting one each second would cost more than all else that the agent does.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use crate::records::position::Position;
 use crate::system::clock::Moment;
 use crate::system::process::{Group, OUTPUT_MAX, POLL, wait_readable};
 
 /// Header and row of the statement that ends each batch.
 const END: &[u8] = b"paddock_end\npaddock_end\n";
-const SESSION: &str =
-    "SET sql_log_bin = 0, sql_mode = '', autocommit = 1, time_zone = '+00:00', max_statement_time = 0, sql_safe_updates = 0";
+/// Enough for the checksums of 100,000 tables.
+const RESULT_BYTES_MAX: usize = 16 << 20;
 
 /// The columns of all results of a batch.
 #[derive(Debug, Default)]
-pub(super) struct Row(BTreeMap<String, String>);
+pub(super) struct Row(pub BTreeMap<String, String>);
 
 impl Row {
     fn parse(text: &str) -> Self {
@@ -24,13 +25,23 @@ impl Row {
         Self(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
-    /// Empty if the column is missing.
+    /// Empty if the column is missing or NULL.
     pub fn text(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
+        self.0.get(name).filter(|value| *value != "NULL").map_or("", String::as_str)
+    }
+
+    /// 0 if the column has no number.
+    pub fn count(&self, name: &str) -> u64 {
+        self.text(name).parse().unwrap_or(0)
+    }
+
+    pub fn position(&self, name: &str) -> Result<Position, String> {
+        // MySQL breaks the line after each server, and the client program escapes that.
+        Position::from_gtids(&self.text(name).replace("\\n", ""))
     }
 
     pub fn number(&self, name: &str) -> Result<u64, String> {
-        self.text(name).parse().map_err(|_| format!("MariaDB gave {:?} for {name}, not a number", self.text(name)))
+        self.text(name).parse().map_err(|_| format!("the database gave {:?} for {name}, not a number", self.text(name)))
     }
 }
 
@@ -40,12 +51,15 @@ pub(super) enum QueryError {
     /// The server runs, but does not accept the user, its password or its host.
     #[error("{0}")]
     LoginRefused(String),
+    /// The password is right, and the account is locked.
+    #[error("{0}")]
+    Locked(String),
     /// The server cannot be reached, or a statement has failed.
     #[error("{0}")]
     Failed(String),
-    #[error("MariaDB did not answer in time")]
+    #[error("the database did not answer in time")]
     TimedOut,
-    #[error("MariaDB answered with more than {OUTPUT_MAX} bytes")]
+    #[error("the database answered with more than {RESULT_BYTES_MAX} bytes")]
     TooLong,
 }
 
@@ -57,19 +71,21 @@ impl From<QueryError> for String {
 
 /// It ends at its first error.
 pub(super) struct Client {
+    product: &'static str,
     group: Group,
     output: Vec<u8>,
 }
 
 impl Client {
     /// `command` has the options of the connection.
-    pub fn start(mut command: Command, is_local: bool) -> Result<Self, String> {
+    pub fn start(mut command: Command, product: &'static str) -> Result<Self, String> {
         command.args(["--batch", "--column-names", "--unbuffered", "--skip-reconnect", "--skip-force", "--delimiter=;;"]);
-        command.args(is_local.then(|| format!("--init-command={SESSION}")));
-        let mut group = Group::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()))?;
+        command.args(["--binary-mode", "--default-character-set=utf8mb4"]);
+        let mut group = Group::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()))
+            .map_err(|why| format!("{why}, which is the key client; the recipe is for {product}"))?;
         let input = group.child().stdin.as_ref().expect("piped");
         rustix::io::ioctl_fionbio(input, true).map_err(|error| error.to_string())?;
-        Ok(Self { group, output: Vec::new() })
+        Ok(Self { product, group, output: Vec::new() })
     }
 
     /// Sends statements. A failure shows in `receive`.
@@ -88,7 +104,7 @@ impl Client {
             }
             match pipe.read(&mut buffer) {
                 Ok(0) | Err(_) => return Err(self.failure()),
-                Ok(_) if self.output.len() > OUTPUT_MAX => return Err(QueryError::TooLong),
+                Ok(_) if self.output.len() > RESULT_BYTES_MAX => return Err(QueryError::TooLong),
                 Ok(count) => self.output.extend_from_slice(&buffer[..count]),
             }
         }
@@ -111,24 +127,30 @@ impl Client {
         let pipe = self.group.child().stderr.as_mut().expect("piped");
         let mut buffer = vec![0; OUTPUT_MAX];
         let count = if wait_readable(&[&*pipe], POLL) { pipe.read(&mut buffer).unwrap_or(0) } else { 0 };
-        classify(&String::from_utf8_lossy(&buffer[..count]))
+        classify(self.product, &String::from_utf8_lossy(&buffer[..count]))
     }
 }
 
 /// Reads the client's standard error. That also has the statement, which is left out, since it may hold a password.
-fn classify(text: &str) -> QueryError {
+fn classify(product: &str, text: &str) -> QueryError {
     let error = text.lines().find(|line| line.starts_with("ERROR")).or(text.lines().next()).unwrap_or("the client ended");
     let remedy = match error.split(' ').nth(1) {
         Some("1045") if error.contains("paddock_replication") => "; password_file must be the same on all hosts",
         Some("1044" | "1045" | "1227" | "1698") => "; run as root, or put an administrator's user and password into defaults_file",
-        Some("1049" | "1146") => "; run `paddock agent setup`",
-        Some("2002") => "; start MariaDB, or correct socket and peers",
+        Some("1049" | "1146" | "1193" | "1305") => "; run `paddock agent setup`",
+        Some("2002" | "2003") => "; start the database, or correct socket and peers",
         _ => "",
     };
-    let message = format!("MariaDB: {}{remedy}", error.split(" near '").next().unwrap_or(error));
+    let message = format!("{product}: {}{remedy}", error.split(" near '").next().unwrap_or(error));
     // The server's code may stand anywhere in the line, inside an error of the client.
-    let is_refused = [" 1130 ", " 1045 ", " 1698 "].iter().any(|code| message.contains(code));
-    if is_refused { QueryError::LoginRefused(message) } else { QueryError::Failed(message) }
+    let has = |codes: &[&str]| codes.iter().any(|code| message.contains(code));
+    if has(&[" 1130 ", " 1045 ", " 1698 "]) {
+        QueryError::LoginRefused(message)
+    } else if has(&["ERROR 3118 ", "ERROR 4151 "]) {
+        QueryError::Locked(message)
+    } else {
+        QueryError::Failed(message)
+    }
 }
 
 #[cfg(test)]
@@ -137,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_refused_login_is_told_from_a_server_that_is_down() {
-        let is_refused = |text| matches!(classify(text), QueryError::LoginRefused(_));
+        let is_refused = |text| matches!(classify("MariaDB", text), QueryError::LoginRefused(_));
         assert!(is_refused("ERROR 1045 (28000): Access denied for user 'paddock_replication'@'db2' (using password: YES)"));
         assert!(is_refused("ERROR 2002 (HY000): Received error packet: 1130 - Host 'db2' is not allowed to connect"));
         assert!(!is_refused("ERROR 2002 (HY000): Can't connect to server on 'db1' (115)"));
@@ -146,6 +168,6 @@ mod tests {
     #[test]
     fn a_message_has_no_statement() {
         let printed = "-----\nCREATE USER u IDENTIFIED BY 'secret'\n-----\nERROR 1064 (42000) at line 1: bad syntax near 'secret'";
-        assert_eq!(classify(printed).to_string(), "MariaDB: ERROR 1064 (42000) at line 1: bad syntax");
+        assert_eq!(classify("MariaDB", printed).to_string(), "MariaDB: ERROR 1064 (42000) at line 1: bad syntax");
     }
 }

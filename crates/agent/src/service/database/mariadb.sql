@@ -14,7 +14,13 @@ CREATE TABLE IF NOT EXISTS paddock_agent.unfinished_rebuild (id INT PRIMARY KEY)
 SET sql_log_bin = 1;;
 CREATE OR REPLACE USER paddock_replication@'{host}' IDENTIFIED BY '{password}';;
 GRANT REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, EVENT, TRIGGER ON *.* TO paddock_replication@'{host}';;
+-- Nobody can log in as this user. Its refusal tells a peer with a wrong password that this database is set up.
+CREATE OR REPLACE USER paddock_marker@'{host}' IDENTIFIED BY '{marker}' ACCOUNT LOCK;;
 SET sql_log_bin = 0;;
+
+-- [writable]
+-- From MariaDB 12 on, read_only is a word, and each word is 0 as a number.
+(CONCAT(@@read_only) IN ('0', 'OFF'))
 
 -- [leased]
 -- The count ends a lease when the clock runs slow, the clock when the machine was frozen.
@@ -23,9 +29,11 @@ EXISTS (SELECT 1 FROM lease WHERE ticks < until_tick AND UNIX_TIMESTAMP(SYSDATE(
 
 -- [kill_clients]
 -- A commit that waits for a lost standby or a full disk holds up read_only, and must never be acknowledged.
+-- One thread waits for a whole group of commits. It is killed last, since its end lets the others through.
 FOR client IN (
   SELECT id FROM information_schema.processlist
   WHERE NOT db <=> 'paddock_agent' AND command NOT IN ('Binlog Dump', 'Daemon') AND user NOT IN ('system user', 'unauthenticated user')
+  ORDER BY IFNULL(state, '') LIKE 'Waiting for semi-sync ACK%'
 ) DO
   BEGIN
     DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
@@ -33,47 +41,74 @@ FOR client IN (
   END;
 END FOR
 
+-- [refusal]
+'SIGNAL SQLSTATE ''45000'' SET MESSAGE_TEXT = ''paddock agent'';'
+
+-- [refuse_clients]
+-- Before kill_clients. A killed thread does not wait for the standby, and a new client's commit could join its group.
+IF LOCATE({refusal}, @@init_connect) = 0 THEN SET GLOBAL init_connect = CONCAT({refusal}, @@init_connect); END IF
+
+-- [admit_clients]
+IF LOCATE({refusal}, @@init_connect) THEN SET GLOBAL init_connect = REPLACE(@@init_connect, {refusal}, ''); END IF
+
+-- [stop_clients]
+IF {writable} THEN {refuse_clients}; {kill_clients}; END IF;;
+
+-- [stop_events]
+-- read_only does not stop the events of an administrator. The agent parks them, and then starts the scheduler again.
+IF EXISTS (SELECT 1 FROM mysql.event WHERE db <> 'paddock_agent' AND status = 'ENABLED') THEN SET GLOBAL event_scheduler = OFF; END IF
+
+-- [scheduler]
+SET GLOBAL event_scheduler = ON;;
+
 -- [event]
 CREATE OR REPLACE EVENT end_lease ON SCHEDULE EVERY 1 SECOND DO run: BEGIN
   DECLARE CONTINUE HANDLER FOR 1205 BEGIN END;
   SET sql_log_bin = 0, lock_wait_timeout = 0;
-  IF @@read_only THEN
+  IF NOT {writable} THEN
 -- MariaDB 10.11.19 can crash if an event opens a MEMORY table while the server starts. A client shows that the start is over.
     IF (SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'MAX_USED_CONNECTIONS') = 0 THEN LEAVE run; END IF;
   END IF;
   UPDATE lease SET ticks = ticks + 1;
-  IF @@read_only = 0 AND GET_LOCK('paddock_agent_event', 0) THEN
-    WHILE @@read_only = 0 AND NOT {leased} DO
+  IF {writable} AND NOT {leased} AND GET_LOCK('paddock_agent_event', 0) THEN
+    WHILE {writable} AND NOT {leased} DO
+      {refuse_clients};
       {kill_clients};
-      SET GLOBAL read_only = 1;
+      SET GLOBAL read_only = ON;
       DO SLEEP(0.002);
     END WHILE;
+    {admit_clients};
+    IF NOT {writable} THEN {stop_events}; END IF;
   END IF;
 END;;
 
 -- [watchdog]
 -- Schedules, SLEEP and lock timeouts follow the wall clock, and stall when it is set back. This thread needs none of them: it waits for
 -- the lock of the agent's connection, which ends with the agent or by wait_timeout. It then spins until an agent is back or the lease is over.
+SET GLOBAL event_scheduler = ON;;
 ALTER TABLE lease ADD IF NOT EXISTS scheduler BIGINT INVISIBLE, ADD IF NOT EXISTS until_uptime_ms BIGINT INVISIBLE;;
 CREATE OR REPLACE EVENT watchdog ON SCHEDULE AT CURRENT_TIMESTAMP ON COMPLETION PRESERVE DO run: BEGIN
   DECLARE is_over BOOL DEFAULT FALSE;
   SET sql_log_bin = 0, lock_wait_timeout = 0, max_statement_time = 0;
-  IF (@@read_only AND IS_FREE_LOCK('paddock_agent_alive')) OR NOT GET_LOCK('paddock_agent_watchdog', 0) THEN LEAVE run; END IF;
+  IF (NOT {writable} AND IS_FREE_LOCK('paddock_agent_alive')) OR NOT GET_LOCK('paddock_agent_watchdog', 0) THEN LEAVE run; END IF;
   WHILE NOT is_over DO
     DO RELEASE_LOCK('paddock_agent_alive'), BENCHMARK(10000, MD5(RAND()));
     IF GET_LOCK('paddock_agent_alive', 2) THEN BEGIN
       DECLARE CONTINUE HANDLER FOR SQLEXCEPTION SET is_over = TRUE;
       DECLARE CONTINUE HANDLER FOR 1205 BEGIN END;
-      SET is_over = @@read_only OR NOT EXISTS (
+      SET is_over = NOT {writable} OR NOT EXISTS (
         SELECT 1 FROM lease, information_schema.processlist AS thread WHERE thread.id = scheduler AND time_ms < until_uptime_ms
       );
     END; END IF;
   END WHILE;
-  WHILE @@read_only = 0 DO BEGIN
+  WHILE {writable} DO BEGIN
     DECLARE CONTINUE HANDLER FOR 1205 DO BENCHMARK(10000, MD5(RAND()));
+    {refuse_clients};
     {kill_clients};
-    SET GLOBAL read_only = 1;
+    SET GLOBAL read_only = ON;
   END; END WHILE;
+  {admit_clients};
+  {stop_events};
 -- Before the other lock, so that no agent relies on a watchdog that is ending.
   DO RELEASE_LOCK('paddock_agent_watchdog');
 END;;
@@ -98,13 +133,17 @@ END IF;;
 
 -- [disarm]
 -- After demote.
+{admit_clients};;
 SET SESSION wait_timeout = DEFAULT;;
 DO RELEASE_LOCK('paddock_agent_alive');;
+
+-- [source]
+SHOW SLAVE STATUS;;
 
 -- [position]
 IF NOT EXISTS (SELECT 1 FROM lease) THEN INSERT INTO lease VALUES (1, {instance}, 0, 0, 0); END IF;;
 SHOW SLAVE STATUS;;
-SELECT CONCAT(@@gtid_binlog_state, ',', @@gtid_slave_pos) AS position, @@read_only + 0 AS read_only, @@server_id AS server_id,
+SELECT CONCAT(@@gtid_binlog_state, ',', @@gtid_slave_pos) AS position, {writable} AS writable, @@server_id AS server_id,
   instance, ticks, FLOOR(UNIX_TIMESTAMP(SYSDATE(3)) * 1000) AS clock_ms, @@datadir AS data_dir, @@log_bin_basename AS binlog,
   EXISTS (SELECT 1 FROM unfinished_rebuild) AS unfinished_rebuild,
   EXISTS (SELECT 1 FROM mysql.event WHERE db = 'paddock_agent' AND status = 'ENABLED') AS has_event,
@@ -114,12 +153,50 @@ SELECT SUM(variable_name LIKE '%STATUS' AND variable_value = 'ON') AS synchronou
   MAX(IF(variable_name LIKE '%CLIENTS', variable_value, '')) AS acknowledgers
 FROM information_schema.global_status WHERE variable_name IN ('RPL_SEMI_SYNC_MASTER_STATUS', 'RPL_SEMI_SYNC_MASTER_CLIENTS');;
 
+-- [copy_request]
+-- With each probe: whether a peer waits for a physical copy.
+SELECT @@event_scheduler AS scheduler_state, MAX(info) AS copy_request FROM information_schema.processlist
+WHERE user = 'paddock_replication' AND info LIKE 'DO SLEEP(%paddock_copy %';;
+
 -- [check]
 -- Lines that my.cnf lacks. Without sync-binlog a master could come back from a power cut with less than its standby has.
 SELECT CONCAT_WS(' ', IF(@@log_bin, NULL, 'log-bin'), IF(@@log_slave_updates, NULL, 'log-slave-updates=1'),
-  IF(@@gtid_strict_mode, NULL, 'gtid-strict-mode=1'), IF(@@event_scheduler = 'ON', NULL, 'event-scheduler=ON'),
+  IF(@@gtid_strict_mode, NULL, 'gtid-strict-mode=1'), IF(@@event_scheduler = 'DISABLED', 'event-scheduler=OFF', NULL),
   IF(@@sync_binlog = 1, NULL, 'sync-binlog=1'), IF(@@innodb_flush_log_at_trx_commit IN (1, 3), NULL, 'innodb-flush-log-at-trx-commit=1')
 ) AS missing;;
+
+-- [audit]
+-- Each minute. `filters` are the options by which a standby can miss a transaction, and `accounts` those that read_only does not stop.
+SHOW MASTER STATUS;;
+SELECT GROUP_CONCAT(LOWER(REPLACE(variable_name, '_', '-')) SEPARATOR ' ') AS filters FROM information_schema.global_variables
+WHERE variable_name RLIKE '^REPLICATE_(WILD_)?(DO|IGNORE|REWRITE)_|^SLAVE_SKIP_ERRORS' AND variable_value NOT IN ('', 'OFF');;
+SELECT @@global.max_statement_time > 0 AS interrupts;;
+-- The bit is READ_ONLY ADMIN. Before 10.11, SUPER implies it.
+WITH RECURSIVE mighty (user, host) AS (
+  SELECT user, host FROM mysql.global_priv
+  WHERE CAST(JSON_VALUE(priv, '$.access') AS UNSIGNED) & IF(@@version LIKE '10.10.%', 1 << 33 | 1 << 15, 1 << 33)
+    AND IFNULL(JSON_VALUE(priv, '$.account_locked'), '0') IN ('0', 'false')
+  UNION SELECT holder.user, holder.host FROM mysql.roles_mapping AS holder JOIN mighty ON holder.role = mighty.user AND mighty.host = ''
+)
+SELECT GROUP_CONCAT(user, '@', host SEPARATOR ', ') AS accounts FROM mighty
+WHERE host NOT IN ('localhost', '127.0.0.1', '::1', LOWER(@@hostname)) AND (host <> '' OR user = 'PUBLIC');;
+
+-- [facts]
+-- What `setup` and a copy need to know. A peer is asked for them too, as paddock_replication.
+SELECT @@version AS version, @@server_id AS server_id, @@gtid_domain_id AS domain, @@bind_address AS bind_address,
+  CONCAT(@@gtid_binlog_state, ',', @@gtid_slave_pos) AS position, {writable} AS writable, @@datadir AS data_dir, @@pid_file AS pid_file,
+  @@log_bin_index AS binlog_index, @@relay_log_index AS relay_index,
+  (SELECT COUNT(*) FROM mysql.user WHERE user = 'paddock_replication') AS users,
+  (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'paddock_agent') AS own_tables,
+  (SELECT IF(global_value_origin = 'SQL', 'unknown', global_value) FROM information_schema.system_variables
+   WHERE variable_name = 'READ_ONLY') AS starts_read_only,
+  CONCAT_WS(' ', IF(IFNULL(@@innodb_data_home_dir, '') IN ('', './', @@datadir), NULL, 'innodb-data-home-dir'),
+    IF(IFNULL(@@innodb_log_group_home_dir, './') IN ('./', @@datadir), NULL, 'innodb-log-group-home-dir'),
+    IF(IFNULL(@@innodb_undo_directory, './') IN ('./', @@datadir), NULL, 'innodb-undo-directory'),
+    IF(@@aria_log_dir_path IN ('./', @@datadir), NULL, 'aria-log-dir-path'),
+    IF(SUM(create_options LIKE '%DATA DIRECTORY%'), 'DATA DIRECTORY', NULL)) AS other_dirs,
+  COUNT(*) AS user_tables, IFNULL(SUM(data_length + index_length), 0) AS bytes
+FROM information_schema.tables WHERE table_schema NOT IN {own_schemas};;
 
 -- [detach]
 -- The agent then waits until the relay log is applied.
@@ -127,10 +204,10 @@ STOP SLAVE IO_THREAD;;
 
 -- [renew]
 UPDATE lease SET until_tick = {until_tick}, until_ms = {until_ms} WHERE instance = {instance};;
--- With AFTER_SYNC one thread waits for a whole group of commits, and killing it would let the others through.
+-- With AFTER_SYNC no client sees a row before the standby has it.
 IF {synchronous} THEN
   SET GLOBAL rpl_semi_sync_master_timeout = 1000000000000, GLOBAL rpl_semi_sync_master_wait_no_slave = 1,
-    GLOBAL rpl_semi_sync_master_wait_point = AFTER_COMMIT;
+    GLOBAL rpl_semi_sync_master_wait_point = AFTER_SYNC;
 END IF;;
 IF @@rpl_semi_sync_master_enabled <> {synchronous} THEN SET GLOBAL rpl_semi_sync_master_enabled = {synchronous}; END IF;;
 
@@ -139,15 +216,16 @@ STOP SLAVE;;
 RESET SLAVE ALL;;
 -- The lock keeps a slow promote from overtaking the demote that follows it.
 IF GET_LOCK('paddock_agent', 60) THEN
-  IF {leased} THEN SET GLOBAL read_only = 0; END IF;
+  IF {leased} THEN {admit_clients}; SET GLOBAL read_only = OFF; END IF;
 END IF;;
-SELECT RELEASE_LOCK('paddock_agent') AS released, @@read_only + 0 AS read_only;;
+SELECT RELEASE_LOCK('paddock_agent') AS released, NOT {writable} AS read_only;;
 
 -- [demote]
--- While this waits, the agent runs kill_clients on a second connection.
+-- While this waits, the agent runs stop_clients on a second connection.
 DO GET_LOCK('paddock_agent', 60);;
-SET @was_on = @@read_only = 0 OR @@rpl_semi_sync_master_enabled;;
-SET GLOBAL read_only = 1;;
+SET @was_on = {writable} OR @@rpl_semi_sync_master_enabled;;
+SET GLOBAL read_only = ON;;
+{stop_events};;
 IF {leased} THEN UPDATE lease SET until_tick = 0; END IF;;
 IF @was_on THEN {kill_clients}; END IF;;
 DO RELEASE_LOCK('paddock_agent');;
@@ -161,6 +239,40 @@ SET GLOBAL rpl_semi_sync_master_enabled = 0, GLOBAL rpl_semi_sync_slave_enabled 
 CHANGE MASTER TO MASTER_HOST = '{host}', MASTER_PORT = {port}, MASTER_USER = 'paddock_replication', MASTER_PASSWORD = '{password}',
   MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1, MASTER_USE_GTID = slave_pos, MASTER_DEMOTE_TO_SLAVE = 1;;
 START SLAVE;;
+
+-- [restored]
+-- After the server has started with a physical copy, and before `loaded`.
+STOP SLAVE;;
+RESET SLAVE ALL;;
+RESET MASTER;;
+SET GLOBAL gtid_slave_pos = '{snapshot}';;
+DELETE FROM lease;;
+
+-- [checksums]
+-- The proof of a dump: one result for each table. The first number counts the rows with a FLOAT that a dump would round.
+START TRANSACTION READ ONLY, WITH CONSISTENT SNAPSHOT;;
+SELECT BINLOG_GTID_POS(MAX(IF(variable_name LIKE '%FILE', variable_value, '')), MAX(IF(variable_name LIKE '%POSITION', variable_value, '')))
+  AS snapshot
+FROM information_schema.session_status WHERE variable_name LIKE 'BINLOG_SNAPSHOT_%';;
+FOR found IN (
+  SELECT table_schema AS db, table_name AS name, table_type AS kind FROM information_schema.tables
+  WHERE table_schema NOT IN {own_schemas} AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')
+) DO BEGIN
+  DECLARE db, name VARCHAR(64) CHARACTER SET utf8mb3;
+  DECLARE rounded, hashes LONGTEXT CHARACTER SET utf8mb3;
+  SET db = found.db, name = found.name;
+  SELECT GROUP_CONCAT(IF(data_type = 'float', CONCAT('CAST(CONCAT(', quoted, ') AS FLOAT) <> ', quoted), 'FALSE') SEPARATOR ' OR '),
+    GROUP_CONCAT('IFNULL(MD5(', IF(data_type = 'float', CONCAT('CAST(', quoted, ' AS DOUBLE)'), quoted), '), 0)' ORDER BY ordinal_position)
+  INTO rounded, hashes FROM (
+    SELECT CONCAT('`', REPLACE(column_name, '`', '``'), '`') AS quoted, IF(is_generated = 'NEVER', data_type, '') AS data_type, ordinal_position
+    FROM information_schema.columns WHERE table_schema = db AND table_name = name AND extra NOT LIKE 'VIRTUAL%'
+  ) AS stored;
+  EXECUTE IMMEDIATE CONCAT('SELECT CONCAT_WS('' '', COUNT(IF(', rounded, ', 1, NULL)), COUNT(*), ',
+    'SUM(CAST(CONV(LEFT(MD5(CONCAT_WS('' '', ', hashes, ')), 15), 16, 10) AS UNSIGNED))) AS ',
+    QUOTE(REGEXP_REPLACE(CONCAT(db, '.', name), '[[:cntrl:]]', '?')),
+    ' FROM `', REPLACE(db, '`', '``'), '`.`', REPLACE(name, '`', '``'), '`', IF(found.kind = 'BASE TABLE', '', ' FOR SYSTEM_TIME ALL'));
+END; END FOR;;
+COMMIT;;
 
 -- [wipe]
 -- Before a rebuild loads the holder's dump.
@@ -181,13 +293,9 @@ RESET MASTER;;
 SET GLOBAL gtid_slave_pos = '';;
 
 -- [loaded]
--- The application's events must not run on a standby.
-FOR job IN (SELECT db, name, definer FROM mysql.event WHERE db <> 'paddock_agent' AND status = 'ENABLED') DO
-  EXECUTE IMMEDIATE CONCAT('ALTER EVENT `', REPLACE(job.db, '`', '``'), '`.`', REPLACE(job.name, '`', '``'), '` DISABLE ON SLAVE');
-  UPDATE mysql.event SET definer = job.definer WHERE db = job.db AND name = job.name;
-END FOR;;
 FLUSH PRIVILEGES;;
 RESET MASTER;;
 SET GLOBAL gtid_binlog_state = '{position}';;
-SET GLOBAL event_scheduler = ON;;
+
+-- [proven]
 DELETE FROM unfinished_rebuild;;

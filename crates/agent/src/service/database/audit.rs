@@ -1,0 +1,86 @@
+//! What an operator should correct in a database that works: found by `setup`, by `check`, and each minute by the agent.
+
+use std::time::Duration;
+
+use super::client::{Client, Row};
+use super::process::{Options, ServerProcess};
+use super::{Call, Database};
+use crate::system::clock::Moment;
+
+const INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(super) struct Audit {
+    due: Moment,
+    /// It has a connection of its own that nobody waits for, since it stalls behind commits that wait for a standby.
+    running: Option<Client>,
+    found: Vec<String>,
+    options: Option<Options>,
+}
+
+/// Why a standby may lack transactions although its position has them. `row` is the result of the section `audit`.
+pub(super) fn filters(row: &Row) -> Option<String> {
+    let logged = [("Binlog_Do_DB", "binlog-do-db"), ("Binlog_Ignore_DB", "binlog-ignore-db")];
+    let logged = logged.into_iter().filter(|(column, _)| !row.text(column).is_empty()).map(|(_, option)| option);
+    let all: Vec<&str> = logged.chain(row.text("filters").split_whitespace()).collect();
+    (!all.is_empty()).then(|| format!("remove {} from my.cnf: what does not reach the standby is lost in a switch", all.join(", ")))
+}
+
+impl Database {
+    /// `row` is the result of the section `audit`.
+    pub(super) fn findings(&self, row: &Row) -> Vec<String> {
+        let named = |column, text: &str| Some(row.text(column)).filter(|names| !names.is_empty()).map(|names| format!("{text}: {names}"));
+        let interrupts = self.role.lossless && row.text("interrupts") == "1";
+        let all = [
+            filters(row),
+            interrupts.then(|| "remove max-statement-time: a commit that it interrupts does not wait for the standby".to_owned()),
+            named("channels", "the agent does not stop or move these replication channels"),
+            named("accounts", "revoke READ_ONLY ADMIN from these accounts, which can write to a standby"),
+        ];
+        all.into_iter().flatten().collect()
+    }
+
+    /// What the option files would do at the next start.
+    pub(super) fn option_findings(&self, options: Option<&Options>, has_events: bool) -> Vec<String> {
+        let Some(options) = options else { return Vec::new() };
+        let (product, read_only) = (self.dialect.product, self.dialect.read_only_option);
+        let all = [
+            (!options.is_on(read_only))
+                .then(|| format!("add {read_only}=1 to my.cnf: after a restart {product} would be writable without the role")),
+            (self.is_mariadb() && has_events && options.is_on("event-scheduler"))
+                .then(|| "remove event-scheduler from my.cnf: after a crash, events would run before the agent can stop them".to_owned()),
+        ];
+        all.into_iter().flatten().collect()
+    }
+
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let has_events = self.status.count("enabled_events") + self.status.count("parked_events") > 0;
+        let mut all = self.option_findings(self.audit.options.as_ref(), has_events);
+        all.extend(self.audit.found.iter().chain(&self.events.problem).cloned());
+        all
+    }
+
+    pub(super) fn tend_audit(&mut self, is_new: bool, call: &Call<'_>) {
+        if let Some(mut client) = self.audit.running.take() {
+            match client.receive() {
+                Ok(None) => self.audit.running = Some(client),
+                Ok(Some(row)) => {
+                    self.audit.found = self.findings(&row);
+                    // An operator who corrects it wants to see that soon.
+                    self.audit.due =
+                        self.audit.due.min(Moment::now() + if self.audit.found.is_empty() { INTERVAL } else { self.role.timeout });
+                }
+                // A demotion or a restart may have ended it. The probe tells whether the server is well.
+                Err(_) => self.audit.due = self.audit.due.min(Moment::now() + self.role.timeout),
+            }
+        }
+        if is_new || Moment::now() >= self.audit.due {
+            let options = ServerProcess::load(&self.process_file()).and_then(|process| process.options(self.dialect, call.cancelled));
+            self.audit.options = options.or(self.audit.options.take());
+            self.audit.running = self.connect().ok();
+            let statements = self.sql("audit", &[]);
+            self.audit.running.iter_mut().for_each(|client| client.send(&statements));
+            self.audit.due = Moment::now() + if self.warnings().is_empty() { INTERVAL } else { self.role.timeout };
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! MariaDB's physical copy. `mariadb-backup` must run beside the source's files, so the source's agent sends its output.
+//!
+//! The receiver listens only while it waits. It asks by a statement that sleeps in the source's process list, so the database checks its
+//! password, and the source connects only to hosts among its `peers`. The stream is the secret of that request, and then frames: a length of
+//! four bytes and that many bytes. After an empty frame comes `ok`, or the reason of a failure.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rustix::process::Signal;
+
+use super::copy::{CopyError, Order, Progress};
+use super::{Call, Database};
+use crate::agent::log;
+use crate::records::position::Position;
+use crate::system::clock::Moment;
+use crate::system::process::{self, Group, POLL, wait_readable};
+
+const PROGRAM: &str = "mariadb-backup";
+const FRAME_BYTES_MAX: usize = 256 << 10;
+const SECRET_BYTES: usize = 16;
+/// How long either side waits for the other. The source may wait for a lock on a table.
+const SILENCE_MAX: Duration = Duration::from_secs(600);
+const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+
+/// A copy that this host sends.
+#[derive(Clone)]
+pub(super) struct Donation {
+    request: String,
+    state: Arc<Mutex<Sending>>,
+}
+
+#[derive(Default)]
+struct Sending {
+    backup: Option<Group>,
+    /// Why it was ended early.
+    abortion: Option<&'static str>,
+}
+
+impl Donation {
+    /// Ends the backup, if it still runs.
+    pub fn abort(&self, why: &'static str) {
+        let mut state = self.state.lock();
+        state.abortion.get_or_insert(why);
+        state.backup.iter().for_each(|backup| backup.signal(Signal::KILL));
+    }
+
+    fn send(&self, receiver: (&str, u16), secret: &str, backup: Command, log_file: &Path) -> io::Result<Result<(), String>> {
+        let mut addresses = receiver.to_socket_addrs()?;
+        let mut stream =
+            addresses.find_map(|address| TcpStream::connect_timeout(&address, CONNECT_LIMIT).ok()).ok_or(ErrorKind::HostUnreachable)?;
+        stream.set_write_timeout(Some(SILENCE_MAX))?;
+        stream.write_all(secret.as_bytes())?;
+        let result = self.send_frames(&mut stream, backup, log_file).inspect_err(|_| self.abort("the receiver is gone"))?;
+        stream.write_all(&[&[0; 4], result.as_ref().map_or_else(|why| why.as_bytes(), |()| b"ok")].concat())?;
+        Ok(result)
+    }
+
+    fn send_frames(&self, stream: &mut TcpStream, mut backup: Command, log_file: &Path) -> io::Result<Result<(), String>> {
+        let mut group = match Group::spawn(backup.stdout(Stdio::piped()).stderr(File::create(log_file)?)) {
+            Ok(group) => group,
+            Err(why) => return Ok(Err(why)),
+        };
+        let mut output = group.child().stdout.take().expect("piped");
+        self.state.lock().backup = Some(group);
+        let mut frame = vec![0; 4 + FRAME_BYTES_MAX];
+        while let count @ 1.. = output.read(&mut frame[4..])? {
+            frame[..4].copy_from_slice(&(count as u32).to_be_bytes());
+            stream.write_all(&frame[..4 + count])?;
+        }
+        while self.state.lock().backup.as_ref().is_some_and(|backup| !backup.has_ended()) {
+            std::thread::sleep(POLL);
+        }
+        let Sending { backup, abortion } = std::mem::take(&mut *self.state.lock());
+        Ok(match (backup.map(Group::finish).transpose()?.is_some_and(|status| status.success()), abortion) {
+            (true, _) => Ok(()),
+            (false, Some(why)) => Err(format!("{PROGRAM} was ended: {why}")),
+            (false, None) => Err(format!("{PROGRAM} has failed; see {}", log_file.display())),
+        })
+    }
+}
+
+/// Host, port and secret of a request.
+fn parse_request(statement: &str) -> Option<(&str, u16, &str)> {
+    let [host, port, secret] = statement.split_once("'paddock_copy ")?.1.strip_suffix('\'')?.split(' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    Some((host, port.parse().ok()?, secret))
+}
+
+fn new_secret() -> io::Result<String> {
+    let mut bytes = [0; SECRET_BYTES];
+    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+    Ok(bytes.map(|byte| format!("{byte:02x}")).concat())
+}
+
+/// A stream whose reads can be cancelled.
+struct Incoming<'a> {
+    stream: TcpStream,
+    bytes: u64,
+    deadline: Moment,
+    progress: &'a Progress<'a>,
+}
+
+impl Read for Incoming<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let deadline = self.deadline.min(Moment::now() + SILENCE_MAX);
+        while !self.progress.tell(&|| self.bytes) && Moment::now() < deadline {
+            if wait_readable(&[&self.stream], POLL) {
+                return self.stream.read(buffer).inspect(|count| self.bytes += *count as u64);
+            }
+        }
+        Err(ErrorKind::TimedOut.into())
+    }
+}
+
+/// Passes the frames on. Gives the last words of the source.
+fn receive_frames(input: &mut impl Read, output: &mut impl Write) -> io::Result<String> {
+    let mut frame = vec![0; FRAME_BYTES_MAX];
+    loop {
+        let mut length = [0; 4];
+        input.read_exact(&mut length)?;
+        let frame = frame.get_mut(..u32::from_be_bytes(length) as usize).ok_or(ErrorKind::InvalidData)?;
+        if frame.is_empty() {
+            return io::read_to_string(input.take(FRAME_BYTES_MAX as u64));
+        }
+        input.read_exact(frame)?;
+        output.write_all(frame)?;
+    }
+}
+
+/// The last lines of a program's log, which say why it failed.
+fn last_words(log_file: &Path) -> String {
+    let text = fs::read_to_string(log_file).unwrap_or_default();
+    let lines: Vec<&str> = text.lines().collect();
+    lines[lines.len().saturating_sub(2)..].join(" ")
+}
+
+impl Database {
+    /// Starts to send a copy, if a peer asks for one.
+    pub(super) fn donate(&mut self) {
+        let request = self.status.text("copy_request").to_owned();
+        let is_known = self.donation.as_ref().is_some_and(|donation| donation.request == request);
+        if is_known || !parse_request(&request).is_some_and(|(host, ..)| self.role.peers.iter().any(|peer| peer.host == host)) {
+            return;
+        }
+        // The server allows one backup at a time.
+        self.donation.iter().for_each(|donation| donation.abort("another peer has asked for a copy"));
+        let donation = Donation { request, state: Arc::default() };
+        self.donation = Some(donation.clone());
+        let mut backup = self.local(PROGRAM);
+        backup.args(["--backup", "--stream=xbstream", "--log-copy-interval=100", "--target-dir"]).arg(&self.run_dir);
+        // It takes no name from the system, as the client does.
+        backup.args(self.settings.defaults_file.is_none().then_some("--user=root"));
+        let log_file = self.own_file("backup.log");
+        let role = self.role.name.clone();
+        let _ = fs::create_dir_all(&self.dir);
+        let _ = std::thread::Builder::new().spawn(move || {
+            let Some((host, port, secret)) = parse_request(&donation.request) else { return };
+            match donation.send((host, port), secret, backup, &log_file).unwrap_or_else(|error| Err(error.to_string())) {
+                Ok(()) => log(format_args!("role {role}: sent a physical copy to {host}")),
+                Err(why) => log(format_args!("role {role}: cannot send a physical copy to port {port} of {host}: {why}")),
+            }
+        });
+    }
+
+    /// Asks the source's agent for a copy, and waits until it connects.
+    fn await_source(&self, order: &Order<'_>, call: &Call<'_>) -> Result<TcpStream, String> {
+        let port = self.settings.copy_port;
+        let host = &self.role.address.as_ref().ok_or("the role has no address")?.host;
+        let any: SocketAddr = if host.contains(':') { (Ipv6Addr::UNSPECIFIED, port).into() } else { (Ipv4Addr::UNSPECIFIED, port).into() };
+        // Behind NAT the address is not this host's own.
+        let listener = TcpListener::bind((host.as_str(), port)).or_else(|_| TcpListener::bind(any));
+        let listener = listener.map_err(|error| format!("the agent cannot listen on copy_port {port}: {error}"))?;
+        let secret = new_secret().map_err(|error| error.to_string())?;
+        let patience = self.role.timeout * 2;
+        let deadline = Moment::now() + patience;
+        let mut client = self.connect_to(order.source)?;
+        client.send(&format!("DO SLEEP({}), 'paddock_copy {host} {port} {secret}';;", patience.as_secs()));
+        while Moment::now() < deadline && !(call.cancelled)() {
+            client.receive()?;
+            if wait_readable(&[&listener], POLL)
+                && let Ok((mut stream, _)) = listener.accept()
+            {
+                let mut heard = [0; SECRET_BYTES * 2];
+                let read = stream.set_read_timeout(Some(self.role.timeout / 3)).and_then(|()| stream.read_exact(&mut heard));
+                if read.is_ok() && heard == secret.as_bytes() {
+                    return Ok(stream);
+                }
+            }
+        }
+        Err(format!("no agent on {} has connected to port {port}; start or upgrade it, and open that port", order.source.host))
+    }
+
+    /// Fetches a copy into `dir`, and makes it ready for a start. Gives its position.
+    pub(super) fn fetch_backup(&self, order: &Order<'_>, dir: &Path, call: &Call<'_>) -> Result<Position, CopyError> {
+        let version = process::run(Command::new(PROGRAM).arg("--version").stdin(Stdio::null()), self.role.hook_timeout, call.cancelled);
+        version.map_err(|_| CopyError::Unavailable(format!("{PROGRAM} is not installed here")))?;
+        let stream = self.await_source(order, call).map_err(CopyError::Unavailable)?;
+        let log_file = self.own_file("backup.log");
+        let new_log = || File::create(&log_file).map_err(|error| format!("cannot write {}: {error}", log_file.display()));
+        let progress = Progress::new(call, format!("copying the files of {}", order.source), order.peer.count("bytes"));
+        let mut incoming = Incoming { stream, bytes: 0, deadline: Moment::now() + self.role.rebuild_timeout, progress: &progress };
+        let mut unpacker = Group::spawn(Command::new("mbstream").args(["-x", "-C"]).arg(dir).stdin(Stdio::piped()).stderr(new_log()?))?;
+        let verdict = receive_frames(&mut incoming, &mut unpacker.child().stdin.take().expect("piped"));
+        match verdict.map_err(|error| format!("the copy from {} broke off: {error}. {}", order.source, last_words(&log_file)))? {
+            verdict if verdict == "ok" => self.finish_step(unpacker, &log_file, call)?,
+            why => return Err(CopyError::Unavailable(format!("on {}, {why}", order.source.host))),
+        }
+        (call.progress)("preparing the copy");
+        let mut prepare = Command::new(PROGRAM);
+        prepare.args(["--no-defaults", "--prepare", "--target-dir"]).arg(dir).stdin(Stdio::null()).stdout(Stdio::null());
+        self.finish_step(Group::spawn(prepare.stderr(new_log()?))?, &log_file, call)?;
+        // The file has the name of the binary log, the offset and the GTIDs. It was renamed in 11.1.
+        let files: [PathBuf; 2] = ["mariadb_backup_binlog_info", "xtrabackup_binlog_info"].map(|name| dir.join(name));
+        let info = files.iter().find_map(|file| fs::read_to_string(file).ok()).ok_or_else(|| "the copy has no position".to_owned())?;
+        Ok(Position::from_gtids(info.split('\t').nth(2).unwrap_or_default().trim())?)
+    }
+
+    fn finish_step(&self, group: Group, log_file: &Path, call: &Call<'_>) -> Result<(), String> {
+        let deadline = Moment::now() + self.role.rebuild_timeout;
+        while !group.has_ended() && !(call.cancelled)() && Moment::now() < deadline {
+            std::thread::sleep(POLL);
+        }
+        let has_succeeded = group.finish().is_ok_and(|status| status.success());
+        if has_succeeded {
+            Ok(())
+        } else {
+            Err(format!("the copy cannot be unpacked: {} See {}", last_words(log_file), log_file.display()))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_counts_only_with_its_end() {
+        let stream = b"\0\0\0\x02ab\0\0\0\x01c\0\0\0\0ok";
+        let mut output = Vec::new();
+        assert_eq!((receive_frames(&mut &stream[..], &mut output).unwrap().as_str(), &output[..]), ("ok", &b"abc"[..]));
+        for length in 0..stream.len() {
+            assert!(!receive_frames(&mut &stream[..length], &mut io::sink()).is_ok_and(|verdict| verdict == "ok"), "{length}");
+        }
+        assert!(receive_frames(&mut &b"\xff\xff\xff\xff"[..], &mut io::sink()).is_err());
+    }
+
+    #[test]
+    fn a_request_has_three_words() {
+        assert_eq!(parse_request("DO SLEEP(12), 'paddock_copy db2 4444 ab'"), Some(("db2", 4444, "ab")));
+        assert_eq!(parse_request("DO SLEEP(12), 'paddock_copy db2 70000 ab'").or(parse_request("")), None);
+    }
+}

@@ -1,0 +1,207 @@
+//! Filling a database from a peer: chooses between a physical copy and a dump, and has MySQL's clone.
+
+use std::cell::Cell;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use super::client::Row;
+use super::dialect::series;
+use super::swap::{self, Swap};
+use super::{Call, Database};
+use crate::records::names::Address;
+use crate::records::position::Position;
+use crate::system::clock::Moment;
+use crate::system::process::{self, Program};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Why a physical copy was not made. The old data is untouched in either case.
+pub(super) enum CopyError {
+    /// A dump may do instead.
+    Unavailable(String),
+    Failed(String),
+}
+
+impl From<String> for CopyError {
+    fn from(why: String) -> Self {
+        Self::Failed(why)
+    }
+}
+
+/// A copy that is about to be made.
+pub(super) struct Order<'a> {
+    pub source: &'a Address,
+    /// A position that the source has passed. MariaDB's copies have only the last GTID of each domain.
+    pub history: &'a Position,
+    /// The section `facts` of this database and of the source.
+    pub own: Row,
+    pub peer: Row,
+}
+
+/// Tells from time to time how far a step is.
+pub(super) struct Progress<'a> {
+    call: &'a Call<'a>,
+    what: String,
+    total_bytes: u64,
+    due: Cell<Moment>,
+}
+
+impl<'a> Progress<'a> {
+    /// `total_bytes` is an estimate, or 0.
+    pub fn new(call: &'a Call<'a>, what: String, total_bytes: u64) -> Self {
+        (call.progress)(&what);
+        Self { call, what, total_bytes, due: Cell::new(Moment::now() + PROGRESS_INTERVAL) }
+    }
+
+    /// To be called while the step waits. Gives whether it is cancelled.
+    pub fn tell(&self, bytes: &dyn Fn() -> u64) -> bool {
+        if Moment::now() >= self.due.get() {
+            let bytes = bytes();
+            let total = if self.total_bytes > bytes { format!(" of about {}", self.total_bytes >> 20) } else { String::new() };
+            (self.call.progress)(&format!("{}: {}{total} MiB", self.what, bytes >> 20));
+            self.due.set(Moment::now() + PROGRESS_INTERVAL);
+        }
+        (self.call.cancelled)()
+    }
+}
+
+pub(super) fn free_bytes(dir: &Path) -> Option<u64> {
+    rustix::fs::statvfs(dir).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+/// What a file or a directory takes on its disk.
+pub(super) fn used_bytes(path: &Path) -> u64 {
+    let Ok(file) = fs::symlink_metadata(path) else { return 0 };
+    let entries = file.is_dir().then(|| fs::read_dir(path).ok()).flatten().into_iter().flatten().flatten();
+    file.blocks() * 512 + entries.map(|entry| used_bytes(&entry.path())).sum::<u64>()
+}
+
+pub(super) fn need_room(dir: &Path, bytes: u64) -> Result<(), String> {
+    let Some(free) = free_bytes(dir).filter(|free| *free < bytes) else { return Ok(()) };
+    Err(format!("the copy needs about {} MiB in {}, and {} MiB are free; make room", bytes >> 20, dir.display(), free >> 20))
+}
+
+impl Database {
+    pub(super) fn run_long(&self, command: &mut Command, cancelled: &dyn Fn() -> bool) -> Result<(), String> {
+        let result = process::run(command, self.role.rebuild_timeout, cancelled).and_then(process::Output::success);
+        result.map(drop).map_err(|why| format!("{}: {why}", command.get_program().display()))
+    }
+
+    /// Where dumps and old data go.
+    pub(super) fn copy_dir(&self) -> &Path {
+        self.settings.copy_dir.as_deref().unwrap_or(&self.dir)
+    }
+
+    /// Replaces all data with that of `source`, which has passed `history`. Gives what was done.
+    pub(super) fn fill(&mut self, source: &Address, history: &Position, call: &Call<'_>) -> Result<String, String> {
+        let _lock = self.lock_copy()?;
+        let limit = self.role.rebuild_timeout;
+        let facts = self.sql("facts", &[]);
+        let peer = self.connect_to(source)?.query(&facts, limit, call.cancelled).map_err(|why| format!("cannot ask {source}: {why}"))?;
+        let order = Order { source, history, own: self.query(&facts, limit, call)?, peer };
+        let (method, kept) = match self.copy_files(&order, call) {
+            Ok(kept) => ("a physical copy".to_owned(), kept),
+            Err(CopyError::Unavailable(why)) if self.is_mariadb() => {
+                (call.progress)(&format!("making a dump, since {why}"));
+                let kept = self.copy_dump(&order, call).map_err(|error| format!("{error}. No physical copy is possible, since {why}"))?;
+                (format!("a dump whose checksums are equal (no physical copy, since {why})"), kept)
+            }
+            Err(CopyError::Unavailable(why)) => return Err(format!("no copy is possible, since {why}")),
+            Err(CopyError::Failed(why)) => return Err(why),
+        };
+        let kept = kept.map(|path| format!(" The old data is kept in {}.", path.display())).unwrap_or_default();
+        Ok(format!("Filled this database from {source} by {method}.{kept}"))
+    }
+
+    /// How the server is stopped and started for a physical copy, if nothing speaks against one.
+    fn control(&self, order: &Order<'_>, call: &Call<'_>) -> Result<(Program, Program), String> {
+        let Order { own, peer, .. } = order;
+        let process = self.server_process(own).filter(|process| process.shares(Path::new(own.text("data_dir"))));
+        let process = process.ok_or("the agent does not see the server's process and data directory")?;
+        let systemctl = |verb: &str| Some(Program(vec!["systemctl".to_owned(), verb.to_owned(), process.unit()?]));
+        let control = self.settings.control.clone().or_else(|| systemctl("stop").zip(systemctl("start")));
+        let starts_scheduler = || process.options(self.dialect, call.cancelled).is_none_or(|options| options.is_on("event-scheduler"));
+        let has_events = || {
+            let row = self.connect_to(order.source).ok()?.query(&self.sql("events", &[]), self.role.hook_timeout, call.cancelled).ok()?;
+            Some(row.count("enabled_events") > 0)
+        };
+        if let Some(options) = [own, peer].iter().map(|facts| facts.text("other_dirs")).find(|options| !options.is_empty()) {
+            Err(format!("files lie outside the data directory: {options}"))
+        } else if series(own.text("version")) != series(peer.text("version")) {
+            Err(format!("the versions differ: {} here, {} there", own.text("version"), peer.text("version")))
+        } else if !peer.text("uncopied").is_empty() {
+            Err(format!("a clone leaves tables empty that are not InnoDB; change the engine of {}", peer.text("uncopied")))
+        } else if self.is_mariadb() && starts_scheduler() && has_events() != Some(false) {
+            Err("the copied events would run here at the start; remove event-scheduler from my.cnf".to_owned())
+        } else {
+            control.ok_or_else(|| "the server has no systemd unit, and the role lacks the keys stop and start".to_owned())
+        }
+    }
+
+    /// Gives where the old data is.
+    fn copy_files(&mut self, order: &Order<'_>, call: &Call<'_>) -> Result<Option<PathBuf>, CopyError> {
+        let (stop, start) = self.control(order, call).map_err(CopyError::Unavailable)?;
+        let data_dir = PathBuf::from(order.own.text("data_dir"));
+        let incoming = swap::begin(&data_dir)?;
+        let fetched = need_room(&data_dir, order.peer.count("bytes")).map_err(CopyError::from).and_then(|()| {
+            if self.is_mariadb() { self.fetch_backup(order, &incoming, call) } else { Ok(self.fetch_clone(order, &incoming, call)?) }
+        });
+        let snapshot = fetched.inspect_err(|_| swap::abandon(&data_dir))?;
+        let swap = Swap {
+            data_dir,
+            indexes: ["binlog_index", "relay_index"].map(|column| order.own.text(column).into()).into(),
+            stop: stop.0,
+            start: start.0,
+            kept: (order.own.count("user_tables") > 0).then(|| self.kept_path("")),
+            position: Position::from_gtids(&format!("{},{snapshot}", if self.is_mariadb() { order.history.as_str() } else { "" }))?,
+            snapshot,
+        };
+        Ok(self.swap_in(&swap, call)?)
+    }
+
+    /// A new name for the data that a copy replaces.
+    pub(super) fn kept_path(&self, extension: &str) -> PathBuf {
+        self.copy_dir().join(format!("{}-before-rebuild-{}{extension}", self.role.name, Moment::now().unix_ms()))
+    }
+
+    fn end_clones(&mut self) -> Result<(), String> {
+        let deadline = Moment::now() + self.role.hook_timeout;
+        while let Ok(id) = self.query(&self.sql("clones", &[]), self.role.timeout, &Call::PLAIN)?.number("id") {
+            // It may have ended meanwhile.
+            let _ = self.query(&format!("KILL {id};;"), self.role.timeout, &Call::PLAIN);
+            if Moment::now() >= deadline {
+                return Err("an earlier clone does not end; restart MySQL".to_owned());
+            }
+            std::thread::sleep(process::POLL);
+        }
+        Ok(())
+    }
+
+    /// MySQL refuses to clone into its data directory, and AppArmor and SELinux let it write to little else than `secure_file_priv`.
+    fn fetch_clone(&mut self, order: &Order<'_>, incoming: &Path, call: &Call<'_>) -> Result<Position, String> {
+        let files_dir = Some(Path::new(order.own.text("files_dir"))).filter(|dir| dir.is_absolute());
+        let parent = self.settings.copy_dir.as_deref().or(files_dir).unwrap_or(&self.dir).join(format!("{}-incoming", self.role.name));
+        let target = parent.join("data");
+        self.end_clones()?;
+        let _ = fs::remove_dir_all(&parent);
+        fs::create_dir_all(&parent).map_err(|error| format!("cannot make {}: {error}", parent.display()))?;
+        swap::give_to_server(&parent, Path::new(order.own.text("data_dir")))?;
+        let total = order.peer.count("bytes");
+        need_room(&parent, total).map_err(|why| format!("{why}, or set copy_dir"))?;
+        let directory = target.to_string_lossy().replace('\\', "\\\\").replace('\'', "''");
+        let values: [(&str, &dyn ToString); 4] =
+            [("host", &order.source.host), ("port", &order.source.port), ("password", &self.password()?), ("directory", &directory)];
+        let progress = Progress::new(call, format!("cloning {}", order.source), total);
+        let watching = Call { cancelled: &|| progress.tell(&|| used_bytes(&target)), ..*call };
+        let cloned = self.query(&self.sql("clone", &values), self.role.rebuild_timeout, &watching);
+        let result = cloned
+            .inspect_err(|_| drop(self.end_clones()))
+            .and_then(|_| self.run_long(Command::new("mv").arg("-T").args([&target, incoming]), call.cancelled));
+        let _ = fs::remove_dir_all(&parent);
+        // A clone has its position inside.
+        result.map(|()| Position::default())
+    }
+}

@@ -1,0 +1,192 @@
+//! What tells MariaDB from MySQL outside their statements, and the sections of those statements.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use crate::config::read_text;
+use crate::config::role::Flavor;
+
+/// How deep sections may name each other.
+const NESTING_MAX: usize = 3;
+/// The session of the agent's own statements. It is the same on all hosts, since results are compared.
+const SESSION: &str = "SET sql_mode = '', autocommit = 1, time_zone = '+00:00', sql_safe_updates = 0, group_concat_max_len = 4000000";
+
+pub(super) struct Dialect {
+    pub product: &'static str,
+    /// Its group in `my.cnf`.
+    pub group: &'static str,
+    /// The option that makes it start read-only, and one that all option files for the recipe have.
+    pub read_only_option: &'static str,
+    pub usual_option: &'static str,
+    pub oldest: [u32; 3],
+    /// The series with which the tests have run.
+    pub tested: &'static [&'static str],
+    pub password_chars_max: usize,
+    statements: &'static str,
+    /// The variable that limits the time of a statement.
+    time_limit: &'static str,
+    /// What only an administrator may set.
+    pub own_session: &'static str,
+    /// The columns of the replica's status.
+    pub source_host: &'static str,
+    pub source_port: &'static str,
+    pub receiver: &'static str,
+    pub applier: &'static str,
+    pub received: &'static str,
+    /// A column and its value, if the replica asks its source by GTIDs.
+    pub uses_gtids: (&'static str, &'static str),
+}
+
+const MARIADB: Dialect = Dialect {
+    product: "MariaDB",
+    group: "mariadbd",
+    read_only_option: "read-only",
+    usual_option: "log-bin",
+    oldest: [10, 10, 0],
+    tested: &["10.11", "11.8"],
+    password_chars_max: 96,
+    statements: include_str!("mariadb.sql"),
+    time_limit: "max_statement_time",
+    own_session: "sql_log_bin = 0, enforce_storage_engine = NULL",
+    source_host: "Master_Host",
+    source_port: "Master_Port",
+    receiver: "Slave_IO_Running",
+    applier: "Slave_SQL_Running",
+    received: "Gtid_IO_Pos",
+    uses_gtids: ("Using_Gtid", "Slave_Pos"),
+};
+
+const MYSQL: Dialect = Dialect {
+    product: "MySQL",
+    group: "mysqld",
+    read_only_option: "super-read-only",
+    usual_option: "gtid-mode",
+    // From here on, the plugins and statements have today's names, and a clone does not block DDL.
+    oldest: [8, 0, 27],
+    tested: &["8.0", "8.4", "9.6"],
+    password_chars_max: 32,
+    statements: include_str!("mysql.sql"),
+    time_limit: "max_execution_time",
+    own_session: "sql_log_bin = 0",
+    source_host: "Source_Host",
+    source_port: "Source_Port",
+    receiver: "Replica_IO_Running",
+    applier: "Replica_SQL_Running",
+    received: "Retrieved_Gtid_Set",
+    uses_gtids: ("Auto_Position", "1"),
+};
+
+impl Dialect {
+    pub fn of(flavor: Flavor) -> &'static Self {
+        match flavor {
+            Flavor::MariaDb => &MARIADB,
+            Flavor::MySql => &MYSQL,
+        }
+    }
+
+    pub fn statements(&self) -> String {
+        [self.statements, include_str!("shared.sql")].concat()
+    }
+
+    pub fn peer_session(&self) -> String {
+        format!("{SESSION}, {} = 0", self.time_limit)
+    }
+
+    pub fn session(&self) -> String {
+        format!("{}, {}", self.peer_session(), self.own_session)
+    }
+
+    /// Fails if the recipe cannot work with the server that has this `@@version`. Gives a remark if it is not known to.
+    pub fn judge_version(&self, version: &str) -> Result<Option<String>, String> {
+        let product = self.product;
+        let found = if version.contains("MariaDB") { &MARIADB } else { &MYSQL };
+        if found.product != product {
+            return Err(format!("this is {} {version}; write recipe = \"{}\"", found.product, found.product.to_lowercase()));
+        } else if version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).lt(self.oldest) {
+            let [major, minor, patch] = self.oldest;
+            return Err(format!("this is version {version}; the recipe needs {product} {major}.{minor}.{patch} or later"));
+        }
+        let remark = || format!("{product} {version} is not tested, only {}; try a failover before you rely on it", self.tested.join(", "));
+        Ok((!self.tested.contains(&series(version))).then(remark))
+    }
+}
+
+/// The first two numbers of a version.
+pub(super) fn series(version: &str) -> &str {
+    version.match_indices('.').nth(1).map_or(version, |(end, _)| &version[..end])
+}
+
+/// The statements of a recipe by name, with the operator's own in place.
+pub(super) struct Sections(BTreeMap<String, String>);
+
+fn split(text: &str) -> BTreeMap<String, String> {
+    let code = |body: &str| body.lines().filter(|line| !line.starts_with("--")).collect::<Vec<_>>().join("\n").trim().to_owned();
+    text.split("-- [").skip(1).filter_map(|part| part.split_once(']')).map(|(name, body)| (name.to_owned(), code(body))).collect()
+}
+
+/// Replaces each `{name}` that `value` knows. What it puts in is not read again.
+fn substitute(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
+    let mut parts = text.split('{');
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_once('}').and_then(|(name, rest)| Some((value(name)?, rest))) {
+            Some((value, rest)) => result.extend([&value, rest]),
+            None => result.extend(["{", part]),
+        }
+    }
+    result
+}
+
+impl Sections {
+    pub fn load(dialect: &Dialect, file: Option<&Path>) -> Result<Self, String> {
+        let mut all = split(&dialect.statements());
+        if let Some(file) = file {
+            let own = split(&read_text(file)?);
+            if own.is_empty() || own.keys().any(|name| !all.contains_key(name)) {
+                return Err(format!("{}: each section must begin with `-- [NAME]`, with NAME one of {:?}", file.display(), all.keys()));
+            }
+            all.extend(own);
+        }
+        Ok(Self(all))
+    }
+
+    /// The sections that `names` lists between blanks, without those that this recipe does not need. No value may hold a bare quote.
+    pub fn sql(&self, names: &str, values: &[(&str, &dyn ToString)]) -> String {
+        let text = names.split(' ').filter_map(|name| self.0.get(name).cloned()).collect::<Vec<_>>().join("\n");
+        let value = |name: &str| values.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
+        let section = |name: &str| self.0.get(name).filter(|_| value(name).is_none()).cloned();
+        substitute(&(0..NESTING_MAX).fold(text, |text, _| substitute(&text, &section)), &value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_judged() {
+        assert_eq!(MARIADB.judge_version("10.11.19-MariaDB-0+deb12u1-log"), Ok(None));
+        assert!(MARIADB.judge_version("12.3.1-MariaDB").unwrap().unwrap().contains("not tested"));
+        assert!(MARIADB.judge_version("10.6.4-MariaDB").unwrap_err().contains("10.10"));
+        assert!(MARIADB.judge_version("8.4.2").unwrap_err().contains("recipe = \"mysql\""));
+        assert!(MYSQL.judge_version("11.8.9-MariaDB").unwrap_err().contains("recipe = \"mariadb\""));
+        assert!(MYSQL.judge_version("8.0.26-0ubuntu0").is_err() && MYSQL.judge_version("5.7.44").is_err());
+        assert_eq!(MYSQL.judge_version("8.0.33-0ubuntu0"), Ok(None));
+    }
+
+    #[test]
+    fn a_password_stays_text() {
+        let sql = Sections::load(&MYSQL, None).unwrap().sql("follow", &[("password", &"{leased}{host}"), ("host", &"db1")]);
+        assert!(sql.contains("SOURCE_PASSWORD = '{leased}{host}'") && sql.contains("SOURCE_HOST = 'db1'"), "{sql}");
+    }
+
+    #[test]
+    fn a_value_goes_before_a_section_of_its_name() {
+        assert!(Sections::load(&MARIADB, None).unwrap().sql("loaded", &[("position", &"0-1-2")]).contains("= '0-1-2'"));
+    }
+
+    #[test]
+    fn read_only_is_never_a_number_on_mariadb() {
+        assert_eq!(MARIADB.statements.matches("@@read_only").count(), 1, "use the section `writable`");
+    }
+}

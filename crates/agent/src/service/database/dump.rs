@@ -1,0 +1,118 @@
+//! MariaDB's copy by a dump, for where no physical copy is possible. A dump is text, so it counts only if the checksums of all tables agree.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, OpenOptions};
+use std::io::Seek;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::client::Row;
+use super::copy::{Order, Progress, need_room, used_bytes};
+use super::{Call, Database, REPLICATION_USER};
+use crate::records::position::Position;
+use crate::system::clock::Moment;
+use crate::system::process::POLL;
+
+const OPTIONS: &[&str] = &[
+    "--all-databases",
+    "--single-transaction",
+    "--routines",
+    "--events",
+    "--hex-blob",
+    // The client of 10.10 does not know it.
+    "--loose-dump-history",
+    "--max-allowed-packet=1G",
+    "--ignore-database=paddock_agent",
+    "--ignore-table=mysql.gtid_slave_pos",
+];
+const NAMED_TABLES_MAX: usize = 20;
+
+/// The tables of two results of the section `checksums` for which `differ` is true.
+fn tables(one: &Row, other: &Row, differ: impl Fn(&str, &str) -> bool) -> Option<String> {
+    let all: BTreeSet<&String> = one.0.keys().chain(other.0.keys()).filter(|name| name.contains('.')).collect();
+    let found: Vec<&str> = all.into_iter().filter(|name| differ(one.text(name), other.text(name))).map(String::as_str).collect();
+    let more = found.len().checked_sub(NAMED_TABLES_MAX).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+    (!found.is_empty()).then(|| found[..found.len().min(NAMED_TABLES_MAX)].join(", ") + &more.unwrap_or_default())
+}
+
+impl Database {
+    /// Gives the file, which is on the disk and which only its owner can read.
+    fn dump(&self, command: &mut Command, path: &Path, progress: &Progress<'_>) -> Result<File, String> {
+        let failed = |error| format!("cannot write {}: {error}", path.display());
+        fs::create_dir_all(self.copy_dir()).map_err(failed)?;
+        let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(path).map_err(failed)?;
+        let dumped = self.run_long(command.args(OPTIONS).arg("--result-file").arg(path), &|| progress.tell(&|| used_bytes(path)));
+        dumped.and_then(|()| file.sync_all().map_err(failed)).inspect_err(|_| drop(fs::remove_file(path)))?;
+        Ok(file)
+    }
+
+    /// Nothing is deleted before both the new and the old data are in dumps. Gives the dump of the old data.
+    pub(super) fn copy_dump(&mut self, order: &Order<'_>, call: &Call<'_>) -> Result<Option<PathBuf>, String> {
+        let limit = self.role.rebuild_timeout;
+        let source = order.source;
+        let bytes = order.peer.count("bytes");
+        need_room(Path::new(order.own.text("data_dir")), bytes.saturating_sub(order.own.count("bytes")))?;
+        let path = self.copy_dir().join(format!("{}-incoming.sql", self.role.name));
+        let mut command = self.remote(&self.settings.dump, source, REPLICATION_USER, &self.password()?);
+        let incoming =
+            self.dump(command.args(["--master-data=1", "--gtid"]), &path, &Progress::new(call, format!("dumping {source}"), bytes))?;
+        let _ = fs::remove_file(&path);
+        (call.progress)(&format!("reading the checksums of {source}"));
+        let expected = self.connect_to(source)?.query(&self.sql("checksums", &[]), limit, call.cancelled)?;
+        if let Some(names) = tables(&expected, &expected, |sums, _| !sums.starts_with("0 ")) {
+            return Err(format!("a dump would round the FLOAT values of {names}, so nothing was changed"));
+        }
+        let is_whole = self.query("SELECT id FROM unfinished_rebuild;;", limit, call)?.text("id").is_empty();
+        let kept = (is_whole && order.own.count("user_tables") > 0).then(|| self.kept_path(".sql"));
+        if let Some(path) = &kept {
+            self.dump(&mut self.local(&self.settings.dump), path, &Progress::new(call, "dumping the old data".to_owned(), 0))?;
+        }
+        let result = self.load(&incoming, order.history, call).and_then(|()| self.prove(order, &expected, call));
+        result.map_err(|why| why + &kept.as_ref().map(|path| format!("; the old data is in {}", path.display())).unwrap_or_default())?;
+        Ok(kept)
+    }
+
+    fn load(&mut self, dump: &File, history: &Position, call: &Call<'_>) -> Result<(), String> {
+        let limit = self.role.rebuild_timeout;
+        self.query(&self.sql("wipe", &[]), limit, call)?;
+        let progress = Progress::new(call, "loading the dump".to_owned(), dump.metadata().map_or(0, |file| file.len()));
+        let mut client = self.local(&self.settings.client);
+        client.arg(format!("--init-command=SET {}, max_statement_time = 0", self.dialect.own_session));
+        client.args(["--max-allowed-packet=1G", "--binary-mode", "--skip-force", "--skip-reconnect"]);
+        client.stdin(dump.try_clone().map_err(|error| error.to_string())?);
+        self.run_long(&mut client, &|| progress.tell(&|| (&mut &*dump).stream_position().unwrap_or(0)))?;
+        while self.park_events(call)? {}
+        let loaded = self.query("SELECT @@gtid_slave_pos AS position;;", limit, call)?;
+        let position = Position::from_gtids(&format!("{history},{}", loaded.text("position")))?;
+        self.query(&self.sql("loaded", &[("position", &position)]), limit, call).map(drop)
+    }
+
+    /// The source has gone on since the dump. So this replicates up to the snapshot in which its checksums were read, and compares there.
+    fn prove(&mut self, order: &Order<'_>, expected: &Row, call: &Call<'_>) -> Result<(), String> {
+        let limit = self.role.rebuild_timeout;
+        let deadline = Moment::now() + limit;
+        let snapshot = expected.position("snapshot")?;
+        (call.progress)("comparing the checksums");
+        self.status = self.read_status(call)?;
+        if !self.status.position("position")?.covers(&snapshot) {
+            let until = format!("START SLAVE UNTIL master_gtid_pos = '{snapshot}';;");
+            self.query(&self.follow_statements(order.source, false)?.replace("START SLAVE;;", &until), limit, call)?;
+            loop {
+                // The applier is read before the position, so one that has ended shows where.
+                self.status = self.read_status(call)?;
+                if self.status.position("position")?.covers(&snapshot) {
+                    break;
+                } else if !self.is_applying() || Moment::now() >= deadline || (call.cancelled)() {
+                    return Err(format!("the copy does not catch up with {}{}", order.source, self.remark()));
+                }
+                std::thread::sleep(POLL * 5);
+            }
+        }
+        let found = self.query(&format!("STOP SLAVE;;\n{}", self.sql("checksums", &[])), limit, call)?;
+        match tables(expected, &found, |expected, found| expected != found) {
+            Some(names) => Err(format!("the dump has not given an exact copy of {names}")),
+            None => self.query(&self.sql("proven", &[]), limit, call).map(drop),
+        }
+    }
+}

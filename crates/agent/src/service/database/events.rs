@@ -1,0 +1,132 @@
+//! The application's events: they run on the master, and are parked everywhere else.
+//!
+//! Replication parks every event that it brings, also one that is disabled on the master. So a standby keeps a list of the master's disabled
+//! events, and leaves those disabled when it is promoted.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use super::{Call, Database};
+use crate::system::clock::Moment;
+
+/// An event that has run for the last time is disabled without a trace in the binary log.
+const ASK_INTERVAL: Duration = Duration::from_secs(30);
+const LIST: &str = "disabled-events";
+
+#[derive(Default)]
+pub(super) struct Events {
+    /// Of this host's events, when the master was last asked.
+    checksum: String,
+    ask_at: Moment,
+    pub problem: Option<String>,
+}
+
+impl Events {
+    pub fn ask_again(&mut self) {
+        self.ask_at = Moment(0);
+    }
+}
+
+fn from_hex(hex: &str) -> Option<String> {
+    let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok());
+    String::from_utf8(bytes.collect::<Option<_>>()?).ok()
+}
+
+fn quoted(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+/// The statements that give an event of the section `some_events` another status. ALTER EVENT would also take definer and character set
+/// from the session.
+fn alter(description: &str, status: &dyn Fn(&str) -> &'static str) -> Option<String> {
+    let [key, schema, name, definer, character_set, collation] = description.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let definer = from_hex(definer)?;
+    let (user, host) = definer.rsplit_once('@')?;
+    // A role has no host.
+    let definer = if host.is_empty() { quoted(user) } else { format!("{}@{}", quoted(user), quoted(host)) };
+    let alter = format!("ALTER DEFINER = {definer} EVENT {}.{} {};;", quoted(&from_hex(schema)?), quoted(&from_hex(name)?), status(key));
+    let character_set = if alter.is_ascii() || character_set.starts_with("utf8") { character_set } else { "utf8mb4" };
+    let session = format!("SET character_set_client = {}, collation_connection = {};;", quoted(character_set), quoted(collation));
+    Some(format!("{session}\n{alter}\nSET NAMES utf8mb4;;\n"))
+}
+
+impl Database {
+    /// Changes some of the events whose status is like `from`, so that many of them do not hold up the lease. Gives whether there were any.
+    fn alter_events(&mut self, from: &str, status: &dyn Fn(&str) -> &'static str, call: &Call<'_>) -> Result<bool, String> {
+        // On a connection of its own: an error ends it, and the lease depends on the other.
+        let mut client = self.connect()?;
+        let limit = self.role.timeout / 6;
+        let row = client.query(&self.sql("some_events", &[("status", &from)]), limit, call.cancelled)?;
+        let statements: String = row.text("events").split(',').filter_map(|description| alter(description, status)).collect();
+        client.query(&statements, limit, call.cancelled)?;
+        Ok(!statements.is_empty())
+    }
+
+    /// Only MariaDB needs it: under super_read_only, MySQL runs no event.
+    pub(super) fn park_events(&mut self, call: &Call<'_>) -> Result<bool, String> {
+        self.alter_events("ENABLED", &|_| "DISABLE ON SLAVE", call)
+    }
+
+    fn disabled_events(&self) -> BTreeSet<String> {
+        fs::read_to_string(self.own_file(LIST)).unwrap_or_default().split_whitespace().map(String::from).collect()
+    }
+
+    fn ask_source(&mut self, call: &Call<'_>) -> Result<(), String> {
+        let source = self.source();
+        let is_due = self.events.checksum != self.status.text("events_checksum") || Moment::now() >= self.events.ask_at;
+        if !is_due || !self.role.peers.contains(&source) {
+            return Ok(());
+        }
+        self.events.checksum = self.status.text("events_checksum").to_owned();
+        self.events.ask_at = Moment::now() + self.role.timeout;
+        // A master that is gone is no problem of this host.
+        let statements = self.sql("events disabled_events", &[]);
+        let Ok(row) = self.connect_to(&source)?.query(&statements, self.role.timeout / 8, call.cancelled) else { return Ok(()) };
+        self.events.ask_at = Moment::now() + ASK_INTERVAL;
+        // A master that has parked events itself has not yet told those apart.
+        let old = self.disabled_events();
+        let mut list = if row.count("parked_events") > 0 { old.clone() } else { BTreeSet::new() };
+        list.extend(row.text("disabled").split_terminator(',').map(String::from));
+        if list == old { Ok(()) } else { super::swap::write_durably(&self.own_file(LIST), &Vec::from_iter(list).join("\n")) }
+    }
+
+    /// Brings the events closer to what this host is now. An event that cannot be changed is a warning, not a failure.
+    pub(super) fn tend_events(&mut self, is_writable: bool, call: &Call<'_>) -> Result<(), String> {
+        let must_park = self.is_mariadb() && !is_writable && self.status.count("enabled_events") > 0;
+        let result = if must_park {
+            self.park_events(call).map(drop)
+        } else if self.status.count("parked_events") == 0 {
+            Ok(())
+        } else if is_writable {
+            let disabled = self.disabled_events();
+            self.alter_events("%SIDE_DISABLED", &|key| if disabled.contains(key) { "DISABLE" } else { "ENABLE" }, call).map(drop)
+        } else {
+            self.ask_source(call)
+        };
+        // The lease needs MariaDB's scheduler.
+        if self.status.text("scheduler_state") == "OFF" && !self.is_unfinished() {
+            let is_clear = !must_park || self.query(&self.sql("events", &[]), self.role.timeout / 2, call)?.count("enabled_events") == 0;
+            if is_clear {
+                self.query(&self.sql("scheduler", &[]), self.role.timeout / 2, call)?;
+            }
+        }
+        self.events.problem = result.err().map(|why| format!("the application's events cannot be moved: {why}"));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::alter;
+
+    #[test]
+    fn names_stay_names() {
+        let hex = |text: &str| text.bytes().map(|byte| format!("{byte:02X}")).collect::<String>();
+        let description = format!("k {} {} {} latin1 latin1_bin", hex("shop"), hex("a`;; DROP é"), hex("me@work@%"));
+        let statements = alter(&description, &|_| "ENABLE").unwrap();
+        assert!(statements.contains("ALTER DEFINER = `me@work`@`%` EVENT `shop`.`a``;; DROP é` ENABLE;;"), "{statements}");
+        assert!(statements.contains("character_set_client = `utf8mb4`"));
+        assert_eq!(alter("", &|_| "ENABLE"), None);
+    }
+}

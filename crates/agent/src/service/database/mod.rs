@@ -1,0 +1,477 @@
+//! The recipes `mariadb` and `mysql`: runs the sections of their `.sql` files through the client program.
+
+mod audit;
+mod backup;
+mod client;
+mod copy;
+mod dialect;
+mod dump;
+mod events;
+mod process;
+mod setup;
+mod swap;
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use super::{Call, Probe, Replication, Service};
+use crate::agent::log;
+use crate::config::read_text;
+use crate::config::role::{DatabaseSettings, Flavor, Recipe, Role};
+use crate::records::names::Address;
+use crate::role::guard::Orders;
+use crate::role::rule::Lease;
+use crate::system::clock::Moment;
+use crate::system::process::POLL;
+use client::{Client, Row};
+use dialect::{Dialect, Sections};
+use process::ServerProcess;
+
+/// With less, commits are about to hang.
+const FREE_BYTES_MIN: u64 = 1 << 20;
+const EVENT_SILENCE_MAX: Duration = Duration::from_millis(2500);
+/// Time for the event to do its work.
+const EVENT_MARGIN: Duration = Duration::from_millis(100);
+/// How long `demote` waits for running commits before it kills their connections.
+const COMMIT_GRACE: Duration = Duration::from_millis(100);
+const REPLICATION_USER: &str = "paddock_replication";
+
+/// All statements of a recipe, for `paddock agent hooks`.
+pub(crate) fn statements(flavor: Flavor) -> String {
+    Dialect::of(flavor).statements()
+}
+
+/// The database's clocks, read before `at`. MySQL has only `clock_ms`.
+#[derive(Clone, Copy, Default)]
+struct Reading {
+    at: Moment,
+    clock_ms: u64,
+    ticks: u64,
+    /// The id of the scheduler's thread, and its age.
+    scheduler: u64,
+    uptime_ms: u64,
+    instance: u64,
+}
+
+pub(crate) struct Database {
+    role: Role,
+    settings: DatabaseSettings,
+    dialect: &'static Dialect,
+    dir: PathBuf,
+    run_dir: PathBuf,
+    sections: Sections,
+    client: Option<Client>,
+    reading: Reading,
+    /// When MariaDB's event was last seen to have counted.
+    ticked_at: Moment,
+    /// The result of the last probe.
+    status: Row,
+    audit: audit::Audit,
+    events: events::Events,
+    /// The last physical copy that a peer has asked for.
+    donation: Option<backup::Donation>,
+    /// Since when every attempt to turn it off has failed.
+    stuck_since: Option<Moment>,
+}
+
+/// Connections.
+impl Database {
+    pub fn new(role: &Role, dir: &Path, run_dir: &Path) -> Result<Self, String> {
+        let Recipe::Database(settings) = &role.recipe else { return Err(format!("role {} has no recipe for a database", role.name)) };
+        let dialect = Dialect::of(settings.flavor);
+        Ok(Self {
+            role: role.clone(),
+            sections: Sections::load(dialect, settings.statements.as_deref())?,
+            settings: DatabaseSettings::clone(settings),
+            dialect,
+            dir: dir.to_owned(),
+            run_dir: run_dir.to_owned(),
+            client: None,
+            reading: Reading::default(),
+            ticked_at: Moment(0),
+            status: Row::default(),
+            audit: audit::Audit::default(),
+            events: events::Events::default(),
+            donation: None,
+            stuck_since: None,
+        })
+    }
+
+    fn is_mariadb(&self) -> bool {
+        self.settings.flavor == Flavor::MariaDb
+    }
+
+    fn log(&self, text: impl std::fmt::Display) {
+        log(format_args!("role {}: {text}", self.role.name));
+    }
+
+    /// A file of this role that outlasts a reboot.
+    fn own_file(&self, suffix: &str) -> PathBuf {
+        self.dir.join(format!("{}-{suffix}", self.role.name))
+    }
+
+    /// A program with the options for this host's database.
+    fn local(&self, program: &str) -> Command {
+        let mut command = Command::new(program);
+        command.args(self.settings.defaults_file.as_ref().map(|file| format!("--defaults-file={}", file.display())));
+        command.args(["--host=localhost", "--protocol=socket", "--socket"]).arg(&self.settings.socket).stdin(Stdio::null());
+        command
+    }
+
+    /// A program with the options for a peer's database.
+    fn remote(&self, program: &str, peer: &Address, user: &str, password: &str) -> Command {
+        let mut command = Command::new(program);
+        command.args(["--no-defaults", "--protocol=tcp", "--user", user, "--host", &peer.host]).arg(format!("--port={}", peer.port));
+        command.args((!self.is_mariadb()).then_some("--get-server-public-key")).env("MYSQL_PWD", password).stdin(Stdio::null());
+        command
+    }
+
+    /// A connection that works before the set-up.
+    fn connect_plainly(&self, options: &[&str]) -> Result<Client, String> {
+        let mut command = self.local(&self.settings.client);
+        command.arg(format!("--init-command={}", self.dialect.session())).args(options);
+        Client::start(command, self.dialect.product)
+    }
+
+    fn connect(&self) -> Result<Client, String> {
+        self.connect_plainly(&["--database=paddock_agent"])
+    }
+
+    fn connect_to(&self, peer: &Address) -> Result<Client, String> {
+        let mut command = self.remote(&self.settings.client, peer, REPLICATION_USER, &self.password()?);
+        command.arg(format!("--init-command={}", self.dialect.peer_session()));
+        Client::start(command, self.dialect.product)
+    }
+
+    fn sql(&self, sections: &str, values: &[(&str, &dyn ToString)]) -> String {
+        self.sections.sql(sections, values)
+    }
+
+    fn query(&mut self, statements: &str, limit: Duration, call: &Call<'_>) -> Result<Row, String> {
+        let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
+        let row = client.query(statements, limit, call.cancelled)?;
+        self.client = Some(client);
+        Ok(row)
+    }
+
+    fn password(&self) -> Result<String, String> {
+        let file = &self.settings.password_file;
+        let most = self.dialect.password_chars_max;
+        let text = read_text(file).map_err(|why| format!("{why}; put the replication user's password there, the same on each database"))?;
+        let is_plain = (1..=most).contains(&text.trim().len()) && text.trim().chars().all(|c| c.is_ascii_graphic() && !"'\\".contains(c));
+        is_plain
+            .then(|| text.trim().to_owned())
+            .ok_or_else(|| format!("{} must hold 1 to {most} ASCII characters, without blank, ' and \\", file.display()))
+    }
+}
+
+/// The server's process.
+impl Database {
+    /// The process that listens on the socket. It need not answer for that.
+    fn listener(&self) -> io::Result<Option<i32>> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+        runtime.block_on(async { Ok(tokio::net::UnixStream::connect(&self.settings.socket).await?.peer_cred()?.pid()) })
+    }
+
+    fn listening_process(&self) -> Option<ServerProcess> {
+        ServerProcess::find(self.listener().ok()??)
+    }
+
+    /// `row` has the column `pid_file`, which is needed with socket activation: the listener is then systemd.
+    fn server_process(&self, row: &Row) -> Option<ServerProcess> {
+        self.listening_process().or_else(|| ServerProcess::find(read_text(Path::new(row.text("pid_file"))).ok()?.trim().parse().ok()?))
+    }
+
+    /// Where the process is left for the guard and for later agents.
+    fn process_file(&self) -> PathBuf {
+        self.run_dir.join(format!("{}.process", self.role.name))
+    }
+
+    /// Whether the database is certain not to run. It starts read-only.
+    fn is_down(&self) -> bool {
+        let refuses = |address: &Address| {
+            let ip = address.host.parse().unwrap_or(IpAddr::from([127, 0, 0, 1]));
+            TcpStream::connect_timeout(&(ip, address.port).into(), COMMIT_GRACE)
+                .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        };
+        // A server that shuts down closes its ports before its clients' connections.
+        let has_process = || ServerProcess::load(&self.process_file()).is_some();
+        match self.listener().map_err(|error| error.kind()) {
+            Err(ErrorKind::ConnectionRefused) => !has_process(),
+            Err(ErrorKind::NotFound) => self.role.address.as_ref().is_some_and(refuses) && !has_process(),
+            _ => false,
+        }
+    }
+}
+
+/// The lease and replication.
+impl Database {
+    fn make_read_only(&mut self, is_over: &dyn Fn() -> bool) -> Result<(), String> {
+        let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
+        let mut second = None;
+        let kill_at = Moment::now() + COMMIT_GRACE;
+        client.send(&self.sql("demote", &[]));
+        while client.receive()?.is_none() {
+            if is_over() {
+                return Err(format!("{} did not become read-only in time", self.dialect.product));
+            } else if Moment::now() >= kill_at {
+                second = second.or_else(|| self.connect().ok());
+                second.take_if(|second| second.query(&self.sql("stop_clients", &[]), self.role.timeout, is_over).is_err());
+            }
+        }
+        // Only now, since it undoes a part of stop_clients.
+        client.query(&self.sql("disarm", &[]), self.role.timeout, is_over)?;
+        self.client = Some(client);
+        Ok(())
+    }
+
+    fn turn_off(&mut self, limit: Duration, call: &Call<'_>) -> Result<(), String> {
+        let deadline = Moment::now() + limit;
+        let is_over = || (call.cancelled)() || Moment::now() >= deadline;
+        // The locks of a backup would hold up read_only.
+        self.donation.iter().for_each(|donation| donation.abort("its database was demoted"));
+        // The first attempt may meet the connection to a server that has restarted.
+        let mut attempt = || if self.is_down() { Ok(()) } else { self.make_read_only(&is_over) };
+        let result = attempt().or_else(|why| if is_over() { Err(why) } else { attempt() });
+        self.stuck_since = result.is_err().then(|| self.stuck_since.unwrap_or_else(Moment::now));
+        result
+    }
+
+    /// Where it is set to replicate from.
+    fn source(&self) -> Address {
+        let port = self.status.text(self.dialect.source_port).parse().unwrap_or(0);
+        Address { host: self.status.text(self.dialect.source_host).to_owned(), port }
+    }
+
+    fn is_applying(&self) -> bool {
+        self.status.text(self.dialect.applier) == "Yes"
+    }
+
+    fn is_unfinished(&self) -> bool {
+        self.status.text("unfinished_rebuild") == "1"
+    }
+
+    fn replication(&self) -> Replication {
+        let row = &self.status;
+        let (column, wanted) = self.dialect.uses_gtids;
+        let is_set_up = row.text(column) == wanted && (row.text("acknowledges") == "1") == self.role.lossless;
+        match (row.text(self.dialect.receiver), is_set_up && self.is_applying()) {
+            ("Yes", true) => Replication::From(self.source()),
+            // After a wrong password the file is read again.
+            ("Connecting" | "Preparing", true) if row.text("Last_IO_Errno") != "1045" => Replication::Connecting(self.source()),
+            _ => Replication::Stopped,
+        }
+    }
+
+    /// An error of replication, without the statement: that may hold the application's data, and the report is public.
+    fn remark(&self) -> String {
+        let error = [self.status.text("Last_SQL_Error"), self.status.text("Last_IO_Error")].into_iter().find(|error| !error.is_empty());
+        error.and_then(|error| error.split("Query:").next()).map(|error| format!(" ({error})")).unwrap_or_default()
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let row = &self.status;
+        if !row.text("missing").is_empty() && !self.is_unfinished() {
+            return Err(format!("add to my.cnf and restart {}: {}", self.dialect.product, row.text("missing")));
+        }
+        let dirs = [Some(Path::new(row.text("data_dir"))), Path::new(row.text("binlog")).parent()];
+        let is_full = |dir: &&Path| copy::free_bytes(dir).is_some_and(|free| free < FREE_BYTES_MIN);
+        dirs.into_iter().flatten().find(is_full).map_or(Ok(()), |dir| Err(format!("the disk of {} is full", dir.display())))
+    }
+
+    fn read_status(&mut self, call: &Call<'_>) -> Result<Row, String> {
+        let limit = self.role.timeout / 2;
+        let was_connected = self.client.is_some();
+        let statements = self.sql("position check events copy_request uptime", &[("instance", &fastrand::u32(1..))]);
+        let began = Moment::now();
+        self.query(&statements, limit, call).or_else(|why| {
+            // An operator may have killed only the connection.
+            if was_connected && Moment::now() < began + limit / 3 && !(call.cancelled)() {
+                self.query(&statements, limit, call)
+            } else {
+                Err(why)
+            }
+        })
+    }
+
+    /// Makes MariaDB's event anew whenever its next run may lie in the future: after the clock was set back, after a restart, and after a
+    /// rebuild, which brings the event of a host with another clock. Only its count proves that it runs.
+    fn tend_lease_event(&mut self, old: Reading, call: &Call<'_>) -> Result<(), String> {
+        let reading = self.reading;
+        let is_new = reading.instance != old.instance;
+        if is_new || reading.ticks != old.ticks || self.status.text("scheduler_state") != "ON" {
+            self.ticked_at = reading.at;
+        }
+        let silence = reading.at.since(self.ticked_at);
+        if is_new || reading.clock_ms < old.clock_ms || silence > EVENT_SILENCE_MAX || self.status.text("has_event") != "1" {
+            self.query(&self.sql("event", &[]), self.role.timeout / 2, call).inspect_err(|_| self.reading = old)?;
+        }
+        let was_silent = old.at.since(self.ticked_at) > self.role.timeout;
+        if was_silent { Err("the event paddock_agent.end_lease does not run; see MariaDB's error log".to_owned()) } else { Ok(()) }
+    }
+
+    fn follow_statements(&self, source: &Address, acknowledges: bool) -> Result<String, String> {
+        let values: [(&str, &dyn ToString); 5] = [
+            ("instance", &fastrand::u32(1..)),
+            ("lossless", &acknowledges),
+            ("host", &source.host),
+            ("port", &source.port),
+            ("password", &self.password()?),
+        ];
+        Ok(self.sql("follow", &values))
+    }
+
+    fn follow_address(&mut self, source: &Address, call: &Call<'_>) -> Result<(), String> {
+        self.query(&self.follow_statements(source, self.role.lossless)?, self.role.hook_timeout, call).map(drop)
+    }
+
+    /// The holder's address. The password is sent there and data is taken from there, so a znode's word is not enough.
+    fn holder(&self, call: &Call<'_>) -> Result<Address, String> {
+        let address = call.term.and_then(|term| term.address.clone()).ok_or("the holder has no address")?;
+        if self.role.peers.contains(&address) {
+            Ok(address)
+        } else {
+            Err(format!("the holder's address {address} is not in peers; add it"))
+        }
+    }
+}
+
+impl Service for Database {
+    fn probe(&mut self, call: &Call<'_>) -> Result<Probe, String> {
+        self.resume_swap(call)?;
+        self.status = self.read_status(call)?;
+        let row = &self.status;
+        let reading = Reading {
+            at: Moment::now(),
+            clock_ms: row.number("clock_ms")?,
+            ticks: row.count("ticks"),
+            scheduler: row.count("scheduler"),
+            uptime_ms: row.count("uptime_ms"),
+            instance: row.number("instance")?,
+        };
+        // A section `position` in a file of `statements` may give the other column.
+        let is_writable = row.number("writable").or_else(|_| row.number("read_only").map(|read_only| u64::from(read_only == 0)))? == 1;
+        self.check()?;
+        let is_new = reading.instance != self.reading.instance;
+        if is_new && let Some(process) = self.server_process(&self.status) {
+            process.save(&self.process_file())?;
+        }
+        let old = std::mem::replace(&mut self.reading, reading);
+        if self.is_mariadb() {
+            self.tend_lease_event(old, call)?;
+            self.donate();
+        }
+        self.tend_events(is_writable, call)?;
+        self.tend_audit(is_new, call);
+        let row = &self.status;
+        Ok(Probe {
+            position: row.position("position")?,
+            replication: self.replication(),
+            remark: self.remark(),
+            warning: Some(self.warnings().join("; ")).filter(|text| !text.is_empty()),
+            is_writable: Some(is_writable),
+            instance: reading.instance,
+            origin: row.number("server_id")?,
+            is_synchronous: row.number("synchronous")? == 1,
+            acknowledgers: row.number("acknowledgers")?,
+        })
+    }
+
+    fn prepare(&mut self, call: &Call<'_>, accepts_loss: bool) -> Result<Probe, String> {
+        let deadline = Moment::now() + self.role.hook_timeout;
+        self.query(&self.sql("detach", &[]), self.role.hook_timeout, call)?;
+        self.events.ask_again();
+        loop {
+            let probe = self.probe(call)?;
+            if self.is_unfinished() {
+                return Err("its rebuild was not finished".to_owned());
+            } else if probe.position.covers(&self.status.position(self.dialect.received)?) || (accepts_loss && !self.is_applying()) {
+                return Ok(probe);
+            } else if !self.is_applying() || Moment::now() >= deadline || (call.cancelled)() {
+                return Err(format!("its relay log is not applied to the end{}", probe.remark));
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+
+    fn promote(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String> {
+        self.query(&self.sql("unlock", &[]), self.role.timeout / 2, call)?;
+        self.renew(call, lease, is_synchronous)?;
+        let row = self.query(&self.sql("promote", &[]), self.role.hook_timeout, call)?;
+        if row.number("read_only")? == 0 { Ok(()) } else { Err(format!("the lease ended before {} was promoted", self.dialect.product)) }
+    }
+
+    fn renew(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String> {
+        let Reading { at, clock_ms, ticks, scheduler, uptime_ms, instance } = self.reading;
+        let [until_ms, until_uptime_ms] = [clock_ms, uptime_ms].map(|read| read + lease.off_at().since(at).as_millis() as u64);
+        let idle_seconds = lease.off_at().remaining().as_millis().div_ceil(1000).max(1);
+        let until_tick = ticks + lease.fence_at().since(at + EVENT_MARGIN).as_secs();
+        let values: [(&str, &dyn ToString); 8] = [
+            ("idle_seconds", &idle_seconds),
+            ("scheduler", &scheduler),
+            ("until_uptime_ms", &until_uptime_ms),
+            ("until_tick", &until_tick),
+            ("from_ms", &clock_ms),
+            ("until_ms", &until_ms),
+            ("instance", &instance),
+            ("synchronous", &is_synchronous),
+        ];
+        // The lock of a backup holds up the renewal. The lease is worth more than the copy.
+        let donation = self.donation.clone();
+        let abort_at = Moment::now() + self.role.timeout / 5;
+        let cancelled = || {
+            donation.iter().filter(|_| Moment::now() >= abort_at).for_each(|donation| donation.abort("it blocked writes for too long"));
+            (call.cancelled)()
+        };
+        for sections in ["arm renew", "watchdog arm"] {
+            let call = Call { cancelled: &cancelled, ..*call };
+            if self.query(&self.sql(sections, &values), self.role.timeout / 2, &call)?.text("watched") == "1" {
+                return Ok(());
+            }
+        }
+        Err(format!("the event paddock_agent.watchdog does not run; see {}'s error log", self.dialect.product))
+    }
+
+    fn demote(&mut self, call: &Call<'_>) -> Result<(), String> {
+        self.turn_off(self.role.timeout / 2, call)
+    }
+
+    fn fence(&mut self, call: &Call<'_>) -> Result<(), String> {
+        let Err(why) = self.turn_off(self.role.timeout / 8, call) else { return Ok(()) };
+        let server = self.dialect.group;
+        // A shutdown may take `hook_timeout`, if the lease is renewed for that long.
+        let orders = Orders::read(&Orders::path(&self.run_dir, &self.role.name));
+        let is_stuck = self.stuck_since.is_some_and(|since| Moment::now() >= since + self.role.hook_timeout);
+        let is_late = is_stuck || orders.is_none_or(|orders| Moment::now() >= orders.lease.fence_at());
+        let Some(process) = self.listening_process().or_else(|| ServerProcess::load(&self.process_file()).filter(|_| is_late)) else {
+            return Err(format!("{why}; and no {server} was found at its socket"));
+        };
+        process.kill().map_err(|error| format!("{why}; and {server} cannot be killed: {error}"))?;
+        self.stuck_since = None;
+        self.log(format_args!("killed {server}: {why}"));
+        Ok(())
+    }
+
+    fn compares_positions(&self) -> bool {
+        true
+    }
+
+    fn divergence(&mut self, call: &Call<'_>, probe: &Probe) -> Result<Option<String>, String> {
+        if self.is_unfinished() {
+            return Ok(Some("its rebuild was not finished".to_owned()));
+        }
+        Ok(call.term.and_then(|term| probe.position.beyond(&term.start, term.origin)).map(|list| format!("only this host has: {list}")))
+    }
+
+    fn follow(&mut self, call: &Call<'_>) -> Result<(), String> {
+        self.follow_address(&self.holder(call)?, call)
+    }
+
+    fn rebuild(&mut self, call: &Call<'_>) -> Result<(), String> {
+        let source = self.holder(call)?;
+        self.fill(&source, &call.term.map(|term| term.start.clone()).unwrap_or_default(), call).map(|done| self.log(done))
+    }
+}

@@ -1,0 +1,228 @@
+-- The statements of the recipe `mysql`. To change some, put their sections into a file and name it in the role's key `statements`.
+-- They run with sql_log_bin = 0 in the schema paddock_agent, and end with two semicolons. Each result has one row at most.
+-- The agent fills in the names in braces.
+-- MySQL has IF and loops only in stored programs, and nothing can be stored under super_read_only.
+
+-- [unlock]
+-- Lets the agent write. read_only still stops the application, but not its events.
+-- The lock keeps a slow promote from overtaking the demote that follows it.
+DO GET_LOCK('paddock_agent', 60);;
+SET GLOBAL event_scheduler = NOT @@read_only;;
+SET GLOBAL super_read_only = OFF;;
+
+-- [lock]
+-- After unlock. A master stays writable.
+SET GLOBAL super_read_only = @@read_only;;
+DO RELEASE_LOCK('paddock_agent');;
+
+-- [install]
+-- After a change here or in `leased`, run `paddock agent setup` again.
+CREATE DATABASE IF NOT EXISTS paddock_agent;;
+-- Not MEMORY: MySQL would write the loss of its rows into the binary log after each start.
+CREATE TABLE IF NOT EXISTS paddock_agent.lease (id INT PRIMARY KEY, from_ms BIGINT NOT NULL, until_ms BIGINT NOT NULL) ENGINE = InnoDB;;
+USE paddock_agent;;
+DROP PROCEDURE IF EXISTS kill_clients;;
+CREATE PROCEDURE kill_clients() BEGIN
+  DECLARE client BIGINT UNSIGNED;
+  DECLARE clients CURSOR FOR SELECT id FROM information_schema.processlist
+    WHERE NOT db <=> 'paddock_agent' AND command NOT IN ('Binlog Dump', 'Binlog Dump GTID', 'Daemon')
+      AND user NOT IN ('system user', 'unauthenticated user', 'paddock_replication');
+  DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
+  DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
+  OPEN clients;
+  LOOP
+    FETCH clients INTO client;
+    KILL CONNECTION client;
+  END LOOP;
+END;;
+DROP PROCEDURE IF EXISTS stop_clients;;
+-- A killed commit goes on waiting for the standby. It is let go when no client can hear of it, and offline_mode keeps new clients out.
+CREATE PROCEDURE stop_clients() IF NOT @@read_only THEN
+  IF (SELECT variable_value FROM performance_schema.global_status WHERE variable_name = 'Rpl_semi_sync_source_wait_sessions') > 0 THEN
+    SET GLOBAL offline_mode = ON;
+    CALL kill_clients();
+    SET GLOBAL rpl_semi_sync_source_enabled = OFF;
+  ELSE
+    CALL kill_clients();
+  END IF;
+END IF;;
+DROP PROCEDURE IF EXISTS promote;;
+CREATE PROCEDURE promote() BEGIN
+  IF {leased} THEN SET GLOBAL offline_mode = OFF, GLOBAL read_only = OFF; END IF;
+  IF IS_FREE_LOCK('paddock_agent_watchdog') THEN SET GLOBAL super_read_only = ON; END IF;
+END;;
+DROP PROCEDURE IF EXISTS demote;;
+CREATE PROCEDURE demote() BEGIN
+  DECLARE was_on BOOL DEFAULT NOT @@read_only OR @@rpl_semi_sync_source_enabled;
+  SET GLOBAL super_read_only = ON;
+  IF was_on THEN CALL kill_clients(); END IF;
+END;;
+DROP PROCEDURE IF EXISTS await_watchdog;;
+CREATE PROCEDURE await_watchdog() BEGIN
+  DECLARE attempt INT DEFAULT 0;
+  WHILE attempt < 500 AND IS_FREE_LOCK('paddock_agent_watchdog') DO SET attempt = attempt + 1 + SLEEP(0.004); END WHILE;
+END;;
+
+-- [user]
+SET sql_log_bin = 1;;
+DROP USER IF EXISTS paddock_replication@'{host}', paddock_marker@'{host}';;
+CREATE USER paddock_replication@'{host}' IDENTIFIED BY '{password}' PASSWORD EXPIRE NEVER;;
+GRANT REPLICATION SLAVE, REPLICATION CLIENT, BACKUP_ADMIN, SELECT, EVENT ON *.* TO paddock_replication@'{host}';;
+-- Nobody can log in as this user. Its refusal tells a peer with a wrong password that this database is set up.
+CREATE USER paddock_marker@'{host}' IDENTIFIED BY '{marker}' ACCOUNT LOCK;;
+SET sql_log_bin = 0;;
+
+-- [leased]
+-- Both limits are absolute, so a renewal that arrives late gains nothing. A clock that is set back before the renewal ends the lease.
+EXISTS (SELECT 1 FROM lease WHERE UNIX_TIMESTAMP(SYSDATE(3)) * 1000 BETWEEN from_ms AND until_ms)
+
+-- [watchdog]
+-- Schedules, SLEEP and lock timeouts follow the wall clock, and stall when it is set back. So this thread also waits for the lock of the
+-- agent's connection, which ends with the agent or by wait_timeout. It then spins until an agent is back or the lease is over.
+SET GLOBAL event_scheduler = ON;;
+DROP EVENT IF EXISTS watchdog;;
+CREATE EVENT watchdog ON SCHEDULE AT CURRENT_TIMESTAMP ON COMPLETION PRESERVE DO run: BEGIN
+  DECLARE is_over BOOL DEFAULT FALSE;
+  SET sql_log_bin = 0, lock_wait_timeout = 1, transaction_isolation = 'READ-COMMITTED';
+  IF NOT GET_LOCK('paddock_agent_watchdog', 0) THEN LEAVE run; END IF;
+  WHILE NOT is_over DO BEGIN
+    DECLARE CONTINUE HANDLER FOR SQLEXCEPTION SET is_over = TRUE;
+    IF GET_LOCK('paddock_agent_alive', 1) THEN
+      SET is_over = @@super_read_only OR NOT {leased};
+      DO RELEASE_LOCK('paddock_agent_alive'), BENCHMARK(1000000, RAND());
+    ELSE
+      SET is_over = NOT EXISTS (SELECT 1 FROM lease WHERE UNIX_TIMESTAMP(SYSDATE(3)) * 1000 < until_ms);
+    END IF;
+  END; END WHILE;
+-- Before the test of super_read_only, so that neither a promote nor an agent relies on a watchdog that is ending.
+  DO RELEASE_LOCK('paddock_agent_watchdog');
+-- super_read_only reads as on while another thread still waits to set it.
+  WHILE NOT (@@super_read_only AND @@read_only) DO BEGIN
+    DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
+    CALL stop_clients();
+    SET GLOBAL super_read_only = ON;
+    IF @@read_only THEN SET GLOBAL offline_mode = OFF; END IF;
+  END; END WHILE;
+END;;
+CALL await_watchdog();;
+
+-- [arm]
+-- Before each renew. Unless it gives `watched`, the agent starts the watchdog and repeats it.
+SET SESSION wait_timeout = {idle_seconds};;
+SELECT IF(IS_USED_LOCK('paddock_agent_alive') <=> CONNECTION_ID(), 1, GET_LOCK('paddock_agent_alive', 1))
+  AND IS_USED_LOCK('paddock_agent_watchdog') AS watched;;
+
+-- [disarm]
+-- After demote.
+SET GLOBAL offline_mode = OFF;;
+SET SESSION wait_timeout = DEFAULT;;
+DO RELEASE_LOCK('paddock_agent_alive');;
+
+-- [source]
+SHOW REPLICA STATUS FOR CHANNEL '';;
+
+-- [position]
+SHOW REPLICA STATUS FOR CHANNEL '';;
+-- `instance` changes with each start of the server or of the applier, since either may drop the relay log.
+SELECT @@gtid_executed AS position, NOT @@read_only AS writable, CRC32(@@server_uuid) AS server_id,
+  CRC32(CONCAT_WS(' ', UNIX_TIMESTAMP() - CAST(CAST(variable_value AS UNSIGNED) AS SIGNED), (
+    SELECT MIN(thread_id) FROM performance_schema.replication_applier_status_by_worker WHERE channel_name = ''
+  ))) AS instance,
+  FLOOR(UNIX_TIMESTAMP(SYSDATE(3)) * 1000) AS clock_ms, @@datadir AS data_dir, @@log_bin_basename AS binlog,
+  @@rpl_semi_sync_replica_enabled AS acknowledges, @@pid_file AS pid_file
+FROM performance_schema.global_status WHERE variable_name = 'Uptime';;
+SELECT SUM(variable_name LIKE '%status' AND variable_value = 'ON') AS synchronous,
+  MAX(IF(variable_name LIKE '%clients', variable_value, '')) AS acknowledgers
+FROM performance_schema.global_status WHERE variable_name IN ('Rpl_semi_sync_source_status', 'Rpl_semi_sync_source_clients');;
+
+-- [check]
+-- Lines that my.cnf lacks. Without sync-binlog a master could come back from a power cut with less than its standby has.
+SELECT CONCAT_WS(' ', IF(@@log_bin, NULL, 'log-bin'), IF(@@log_replica_updates, NULL, 'log-replica-updates=1'),
+  IF(@@gtid_mode = 'ON', NULL, 'gtid-mode=ON enforce-gtid-consistency=ON'), IF(@@event_scheduler = 'DISABLED', 'event-scheduler=ON', NULL),
+  IF(@@sync_binlog = 1, NULL, 'sync-binlog=1'), IF(@@innodb_flush_log_at_trx_commit = 1, NULL, 'innodb-flush-log-at-trx-commit=1'),
+  IF(@@performance_schema, NULL, 'performance-schema=ON'),
+  IF(SUM(plugin_name = 'rpl_semi_sync_source'), NULL, 'plugin-load-add=semisync_source.so'),
+  IF(SUM(plugin_name = 'rpl_semi_sync_replica'), NULL, 'plugin-load-add=semisync_replica.so'),
+  IF(SUM(plugin_name = 'clone'), NULL, 'plugin-load-add=mysql_clone.so')
+) AS missing,
+GROUP_CONCAT(IF(plugin_name IN ('rpl_semi_sync_master', 'rpl_semi_sync_slave'), plugin_name, NULL)) AS old_plugins
+FROM information_schema.plugins WHERE plugin_status = 'ACTIVE';;
+
+-- [audit]
+-- Each minute. `filters` are the options by which a standby can miss a transaction. super_read_only stops all accounts.
+SET @statement = IF(@@version LIKE '8.0.%', 'SHOW MASTER STATUS', 'SHOW BINARY LOG STATUS');;
+PREPARE log_status FROM @statement;;
+EXECUTE log_status;;
+SELECT CONCAT_WS(' ',
+  (SELECT GROUP_CONCAT(DISTINCT LOWER(REPLACE(filter_name, '_', '-')) SEPARATOR ' ') FROM (
+    SELECT filter_name, filter_rule FROM performance_schema.replication_applier_global_filters
+    UNION SELECT filter_name, filter_rule FROM performance_schema.replication_applier_filters
+  ) AS filter WHERE filter_rule <> ''),
+  IF(@@replica_skip_errors = 'OFF', NULL, 'replica-skip-errors')
+) AS filters,
+(SELECT GROUP_CONCAT(channel_name) FROM performance_schema.replication_connection_configuration WHERE channel_name <> '') AS channels;;
+
+-- [facts]
+-- What `setup` and a copy need to know. A peer is asked for them too, as paddock_replication.
+SELECT @@version AS version, @@server_id AS server_id, @@bind_address AS bind_address, @@gtid_executed AS position,
+  NOT @@read_only AS writable, @@datadir AS data_dir, @@pid_file AS pid_file, @@log_bin_index AS binlog_index,
+  @@relay_log_index AS relay_index, @@secure_file_priv AS files_dir,
+  (SELECT COUNT(*) FROM mysql.user WHERE user = 'paddock_replication') AS users,
+  (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'paddock_agent') AS own_tables,
+  (SELECT IF(variable_source = 'DYNAMIC', 'unknown', IF(@@super_read_only, 'ON', 'OFF')) FROM performance_schema.variables_info
+   WHERE variable_name = 'super_read_only') AS starts_read_only,
+  CONCAT_WS(' ', IF(IFNULL(@@innodb_data_home_dir, '') IN ('', './', @@datadir), NULL, 'innodb-data-home-dir'),
+    IF(@@innodb_log_group_home_dir IN ('./', @@datadir), NULL, 'innodb-log-group-home-dir'),
+    IF(IFNULL(@@innodb_undo_directory, './') IN ('./', @@datadir), NULL, 'innodb-undo-directory')) AS other_dirs,
+  COUNT(*) AS user_tables, IFNULL(SUM(data_length + index_length), 0) AS bytes,
+  IFNULL(GROUP_CONCAT(IF(engine <> 'InnoDB', CONCAT(table_schema, '.', table_name), NULL) SEPARATOR ', '), '') AS uncopied
+FROM information_schema.tables WHERE table_schema NOT IN {own_schemas};;
+
+-- [detach]
+-- The agent then waits until the relay log is applied.
+STOP REPLICA IO_THREAD FOR CHANNEL '';;
+
+-- [renew]
+REPLACE INTO lease VALUES (1, {from_ms}, {until_ms});;
+-- With AFTER_SYNC no client sees a row before the standby has it.
+SET GLOBAL rpl_semi_sync_source_timeout = 4294967295, GLOBAL rpl_semi_sync_source_wait_no_replica = ON,
+  GLOBAL rpl_semi_sync_source_wait_point = AFTER_SYNC, GLOBAL rpl_semi_sync_source_wait_for_replica_count = 1;;
+SET GLOBAL rpl_semi_sync_source_enabled = {synchronous};;
+
+-- [promote]
+-- After unlock and renew.
+STOP REPLICA FOR CHANNEL '';;
+RESET REPLICA ALL FOR CHANNEL '';;
+CALL promote();;
+SELECT RELEASE_LOCK('paddock_agent') AS released, @@read_only AS read_only;;
+
+-- [demote]
+-- While this waits, the agent runs stop_clients on a second connection.
+DO GET_LOCK('paddock_agent', 60);;
+CALL demote();;
+DO RELEASE_LOCK('paddock_agent');;
+
+-- [stop_clients]
+CALL stop_clients();;
+
+-- [follow]
+STOP REPLICA FOR CHANNEL '';;
+SET GLOBAL rpl_semi_sync_source_enabled = OFF, GLOBAL rpl_semi_sync_replica_enabled = {lossless}, GLOBAL replica_net_timeout = 3;;
+CHANGE REPLICATION SOURCE TO SOURCE_HOST = '{host}', SOURCE_PORT = {port}, SOURCE_USER = 'paddock_replication',
+  SOURCE_PASSWORD = '{password}', SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1000000000, SOURCE_HEARTBEAT_PERIOD = 1,
+  SOURCE_AUTO_POSITION = 1, GET_SOURCE_PUBLIC_KEY = 1 FOR CHANNEL '';;
+START REPLICA FOR CHANNEL '';;
+
+-- [clone]
+-- Into a directory of its own. Without one, CLONE would drop the old data first.
+SET GLOBAL clone_valid_donor_list = '{host}:{port}';;
+CLONE INSTANCE FROM paddock_replication@'{host}':{port} IDENTIFIED BY '{password}' DATA DIRECTORY = '{directory}';;
+
+-- [clones]
+-- A clone goes on when its client is gone, so the agent kills it.
+SELECT id FROM information_schema.processlist WHERE db = 'paddock_agent' AND info LIKE 'CLONE%' LIMIT 1;;
+
+-- [restored]
+-- After the server has started with the copy.
+STOP REPLICA;;
+RESET REPLICA ALL;;

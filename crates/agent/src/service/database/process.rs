@@ -1,0 +1,112 @@
+//! The process of a database server, as the operating system shows it.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::dialect::Dialect;
+use crate::system::process;
+use crate::system::slot::Slot;
+
+const PRINT_DEFAULTS_LIMIT: Duration = Duration::from_millis(500);
+
+/// A running `mariadbd` or `mysqld`.
+#[derive(Clone, Copy)]
+pub(super) struct ServerProcess {
+    pid: Pid,
+    /// In clock ticks since the boot. It tells this process from a later one with its id.
+    started: u64,
+}
+
+impl ServerProcess {
+    pub fn find(pid: i32) -> Option<Self> {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        let (_, fields) = stat.split_once(" (mariadbd) ").or(stat.split_once(" (mysqld) "))?;
+        let started = fields.split(' ').nth(19)?.parse().ok()?;
+        Pid::from_raw(pid).filter(|_| !fields.starts_with('Z')).map(|pid| Self { pid, started })
+    }
+
+    pub fn save(self, file: &Path) -> Result<(), String> {
+        Slot::open(file, 0o600)?.write(&(self.pid.as_raw_pid(), self.started))
+    }
+
+    /// The saved process, if it still runs.
+    pub fn load(file: &Path) -> Option<Self> {
+        let (pid, started): (i32, u64) = Slot::read(file)?;
+        Self::find(pid).filter(|found| found.started == started)
+    }
+
+    pub fn kill(self) -> rustix::io::Result<()> {
+        kill_process(self.pid, Signal::KILL)
+    }
+
+    pub fn is_running(self) -> bool {
+        Self::find(self.pid.as_raw_pid()).is_some_and(|found| found.started == self.started)
+    }
+
+    /// Its systemd unit, if that is a database's own and not, say, the session from which it was started.
+    pub fn unit(self) -> Option<String> {
+        let groups = fs::read_to_string(format!("/proc/{}/cgroup", self.pid.as_raw_pid())).ok()?;
+        let is_own = |unit: &&str| unit.ends_with(".service") && (unit.starts_with("mariadb") || unit.starts_with("mysql"));
+        groups.lines().filter_map(|line| line.rsplit('/').next()).find(is_own).map(String::from)
+    }
+
+    /// Whether `path` names the same file for it as for the agent. In a container it may not.
+    pub fn shares(self, path: &Path) -> bool {
+        let identity = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino())).ok();
+        let inside = format!("/proc/{}/root{}", self.pid.as_raw_pid(), fs::canonicalize(path).unwrap_or_default().display());
+        identity(path).is_some() && identity(path) == identity(Path::new(&inside))
+    }
+
+    /// The options that the same command line would give it, with the option files as they are now. `None` if that cannot be told.
+    pub fn options(self, dialect: &Dialect, cancelled: &dyn Fn() -> bool) -> Option<Options> {
+        let line = fs::read_to_string(format!("/proc/{}/cmdline", self.pid.as_raw_pid())).ok()?;
+        let mut command = Command::new("my_print_defaults");
+        command.args(line.split('\0').filter(|word| word.starts_with("--defaults-") || *word == "--no-defaults"));
+        command.args(if dialect.group == "mariadbd" { &["--mysqld"][..] } else { &["mysqld", "server"] });
+        let printed = process::run(command.stdin(Stdio::null()), PRINT_DEFAULTS_LIMIT, cancelled).ok()?.success().ok()?;
+        // Without a usual option they are not this server's, whose files may be in a container.
+        Some(Options::parse(&format!("{printed}\n{}", line.replace('\0', "\n")))).filter(|options| options.0.contains(dialect.usual_option))
+    }
+}
+
+/// A server's options, one on each line.
+pub(super) struct Options(String);
+
+impl Options {
+    fn parse(text: &str) -> Self {
+        Self(text.to_lowercase().replace('_', "-").replace("--loose-", "--"))
+    }
+
+    /// Whether an option that is off by default is on.
+    pub fn is_on(&self, name: &str) -> bool {
+        let last = self.0.lines().rev().find_map(|option| {
+            let (key, value) = option.split_once('=').unwrap_or((option, "1"));
+            match key.strip_suffix(name)? {
+                "--" | "--enable-" => Some(!["0", "off", "false"].contains(&value)),
+                "--skip-" | "--disable-" => Some(false),
+                _ => None,
+            }
+        });
+        last == Some(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Options;
+
+    #[test]
+    fn the_last_option_counts_in_any_spelling() {
+        for options in ["--read-only", "--read-only=0\n--loose_read_only=ON", "--read_only=NO_LOCK_NO_ADMIN"] {
+            assert!(Options::parse(options).is_on("read-only"), "{options}");
+        }
+        for options in ["--innodb-read-only=1", "--read-only\n--read_only=OFF", "--read-only=1\n--skip-read-only", ""] {
+            assert!(!Options::parse(options).is_on("read-only"), "{options}");
+        }
+    }
+}

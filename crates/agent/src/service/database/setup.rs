@@ -1,0 +1,193 @@
+//! `paddock agent setup`, and the part of `paddock agent check` that looks at the database.
+
+use std::time::Duration;
+
+use super::client::{Client, QueryError, Row};
+use super::{Call, Database, audit};
+use crate::records::names::Address;
+
+/// A locked account that each database has after its set-up. The password is no secret: it passes the servers' rules for passwords.
+const MARKER_USER: &str = "paddock_marker";
+const MARKER_PASSWORD: &str = "Locked-account-0";
+/// `check` also runs at each reload.
+const CHECK_LIMIT: Duration = Duration::from_secs(3);
+
+/// What the peers say to this host's login.
+enum Peers {
+    /// This one accepts it. The row has its facts.
+    Accepted(Address, Box<Row>),
+    /// This one is set up, with another password.
+    OtherPassword(Address),
+    /// None is set up, or they were set up before there was a marker.
+    Refused,
+}
+
+/// What `setup` and `check` have found out about this host's database.
+struct Survey {
+    /// The sections `facts`, `check`, `audit`, `events` and `event_names`.
+    own: Row,
+    peers: Result<Peers, String>,
+    /// What `my.cnf` lacks.
+    lines: Vec<String>,
+    warnings: Vec<String>,
+}
+
+/// Whether a server with this `bind_address` takes no connection from other hosts.
+fn is_loopback(bind_address: &str) -> bool {
+    bind_address.split(',').all(|address| address == "localhost" || address.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback()))
+}
+
+impl Database {
+    /// A peer that cannot be reached is an error: it may have the data.
+    fn ask_peers(&self, limit: Duration) -> Result<Peers, String> {
+        let mut found = Peers::Refused;
+        for peer in &self.role.peers {
+            match self.connect_to(peer)?.query(&self.sql("facts", &[]), limit, &|| false) {
+                Ok(facts) => return Ok(Peers::Accepted(peer.clone(), Box::new(facts))),
+                Err(QueryError::LoginRefused(_)) => {}
+                Err(why) => return Err(format!("cannot ask the peer {peer}: {why}")),
+            }
+            let marker = self.remote(&self.settings.client, peer, MARKER_USER, MARKER_PASSWORD);
+            if let Err(QueryError::Locked(_)) = Client::start(marker, self.dialect.product)?.query("", limit, &|| false) {
+                found = Peers::OtherPassword(peer.clone());
+            }
+        }
+        Ok(found)
+    }
+
+    fn missing_lines(&self, own: &Row, starts_read_only: Option<bool>, peers: Option<&Peers>) -> Vec<String> {
+        let mut lines: Vec<String> = own.text("missing").split_whitespace().map(String::from).collect();
+        // Once a statement has set read_only, the server does not tell how it started.
+        let is_told = own.text("starts_read_only") != "unknown";
+        if !starts_read_only.unwrap_or(if is_told { own.text("starts_read_only") != "OFF" } else { own.count("own_tables") > 0 }) {
+            lines.push(format!("{}=1", self.dialect.read_only_option));
+        }
+        if is_loopback(own.text("bind_address")) && self.role.address.as_ref().is_some_and(|address| !is_loopback(&address.host)) {
+            lines.push("bind-address=*".to_owned());
+        }
+        if let Some(Peers::Accepted(_, peer)) = peers {
+            lines.extend((peer.text("server_id") == own.text("server_id")).then(|| format!("server-id={}", own.count("server_id") + 1)));
+            lines.extend((peer.text("domain") != own.text("domain")).then(|| format!("gtid-domain-id={}", peer.text("domain"))));
+        }
+        lines
+    }
+
+    fn survey(&self, limit: Duration) -> Result<Survey, String> {
+        // Without the options of the session, which the other product does not know.
+        let mut plain = Client::start(self.local(&self.settings.client), self.dialect.product)?;
+        let untested = self.dialect.judge_version(plain.query("SELECT @@version AS version;;", limit, &|| false)?.text("version"))?;
+        let mut client = self.connect_plainly(&[])?;
+        let own = client.query(&self.sql("facts check audit events event_names", &[]), limit, &|| false)?;
+        let peers = self.ask_peers(limit);
+        let options = self.server_process(&own).and_then(|process| process.options(self.dialect, &|| false));
+        let starts_read_only = options.as_ref().map(|options| options.is_on(self.dialect.read_only_option));
+        let lines = self.missing_lines(&own, starts_read_only, peers.as_ref().ok());
+        let mut warnings: Vec<String> = untested.into_iter().chain(self.findings(&own)).collect();
+        warnings.extend(self.option_findings(options.as_ref().filter(|_| lines.is_empty()), !own.text("event_names").is_empty()));
+        let uncopied = Some(own.text("uncopied")).filter(|names| !names.is_empty());
+        warnings.extend(uncopied.map(|names| format!("no copy can be made while these tables are not InnoDB: {names}")));
+        let address = self.role.address.iter().filter(|_| lines.is_empty());
+        let is_closed = |address: &&Address| {
+            self.connect_to(address).is_ok_and(|mut own| matches!(own.query("", limit, &|| false), Err(QueryError::Failed(_))))
+        };
+        warnings
+            .extend(address.filter(is_closed).map(|address| format!("no database answers at address {address}, as seen from this host")));
+        Ok(Survey { own, peers, lines, warnings })
+    }
+
+    fn other_password(&self, peer: &Address) -> String {
+        format!("{peer} is set up, but does not accept the password in {}", self.settings.password_file.display())
+    }
+
+    /// For `paddock agent check`: all that speaks against this database, which need not be ready yet.
+    pub fn inspect(&self) -> Vec<String> {
+        let Survey { own, peers, lines, mut warnings } = match self.survey(CHECK_LIMIT) {
+            Ok(survey) => survey,
+            Err(why) => return vec![why],
+        };
+        warnings.extend((!lines.is_empty()).then(|| format!("my.cnf lacks {}", lines.join(" "))));
+        warnings.extend(match peers {
+            Err(why) => Some(why),
+            Ok(Peers::OtherPassword(peer)) => Some(self.other_password(&peer)),
+            _ if own.count("own_tables") == 0 => Some(format!("`paddock agent setup {}` has not run here", self.role.name)),
+            Ok(Peers::Refused) => Some("no peer accepts the replication user; run `setup` there, with the same password_file".to_owned()),
+            Ok(Peers::Accepted(..)) => None,
+        });
+        warnings
+    }
+
+    /// `paddock agent setup`. Gives what was done.
+    pub fn setup(&mut self, replaces_data: bool) -> Result<String, String> {
+        let call = Call { progress: &|text| paddock_console::message(text), ..Call::PLAIN };
+        self.resume_swap(&call)?;
+        let Survey { own, peers, lines, warnings } = self.survey(self.role.hook_timeout)?;
+        let (product, group) = (self.dialect.product, self.dialect.group);
+        if !own.text("old_plugins").is_empty() {
+            return Err(format!("unload {}, which the plugins of today replace, and run this again", own.text("old_plugins")));
+        } else if !lines.is_empty() {
+            return Err(format!("add these lines to my.cnf, restart {product} and run this again:\n[{group}]\n{}", lines.join("\n")));
+        } else if let Some(why) = audit::filters(&own).filter(|_| self.role.lossless) {
+            return Err(format!("lossless cannot hold; {why}"));
+        }
+        let done = match peers? {
+            Peers::Accepted(peer, facts) => self.join(&own, &peer, &facts, replaces_data, &call)?,
+            Peers::OtherPassword(peer) => return Err(format!("{}; it must be the same on all hosts", self.other_password(&peer))),
+            Peers::Refused => self.begin(&own)?,
+        };
+        let events = Some(own.text("event_names")).filter(|names| !names.is_empty());
+        let events =
+            events.map(|names| format!("\nThese events will run on the master, and only there; disable any that must not: {names}"));
+        Ok(done + &events.unwrap_or_default() + &warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect::<String>())
+    }
+
+    /// Runs statements that write.
+    fn install(&self, statements: &str) -> Result<(), String> {
+        let run = |statements: &str| Ok::<_, String>(self.connect_plainly(&[])?.query(statements, self.role.hook_timeout, &|| false)?);
+        let result = run(&format!("{}\n{statements}", self.sql("unlock install", &[])));
+        run(&self.sql("lock", &[])).and(result).map(drop)
+    }
+
+    /// Sets up the first database. Run again, it takes a corrected password or address.
+    fn begin(&mut self, own: &Row) -> Result<String, String> {
+        if own.count("users") > 0 {
+            // A write here would make a standby diverge.
+            let status = self.connect_plainly(&[])?.query(&self.sql("source", &[]), self.role.hook_timeout, &|| false)?;
+            if !status.text(self.dialect.source_host).is_empty() || own.text("writable") == "1" && self.process_file().exists() {
+                return Err("this database is in use, but no peer accepts the replication user; correct password_file or peers".to_owned());
+            }
+        }
+        let password = self.password()?;
+        let user = |address: &Address| self.sql("user", &[("host", &address.host), ("password", &password), ("marker", &MARKER_PASSWORD)]);
+        self.install(&self.role.address.iter().chain(&self.role.peers).map(user).collect::<Vec<_>>().join("\n"))?;
+        let remark = if own.count("user_tables") > 0 { "" } else { " It has no tables: if a peer has the data, run this there first." };
+        Ok(format!(
+            "Created the replication user, since no peer is set up: this is the first database.{remark} Now run this on the others."
+        ))
+    }
+
+    /// Sets up a database whose `peer` is set up.
+    fn join(&mut self, own: &Row, peer: &Address, facts: &Row, replaces_data: bool, call: &Call<'_>) -> Result<String, String> {
+        let is_installed = self.is_mariadb() && own.count("own_tables") > 0;
+        let limit = self.role.hook_timeout;
+        let is_unfinished = is_installed && !self.query("SELECT id FROM unfinished_rebuild;;", limit, call)?.text("id").is_empty();
+        let has_data = own.count("user_tables") > 0 && !is_unfinished;
+        let peer_has_data = facts.count("user_tables") > 0;
+        // The user has come by an earlier run, or by replication that was there before.
+        let is_related = own.count("users") > 0 && !is_unfinished && own.position("position")?.is_related_to(&facts.position("position")?);
+        let is_master = own.text("writable") == "1" && own.count("users") > 0 && own.count("own_tables") > 0;
+        if is_master || (is_related && (has_data || !peer_has_data)) {
+            return self.install("").map(|()| "This database is set up.".to_owned());
+        } else if has_data && !peer_has_data {
+            // Its set-up will find that it is not related, and take the data.
+            return self.begin(own).map(|_| format!("This database is set up, and {peer} is empty. Run this there again."));
+        } else if has_data && !replaces_data {
+            return Err(format!(
+                "this database has tables and does not replicate from {peer}; --replace-data replaces them with the peer's"
+            ));
+        }
+        self.install("")?;
+        let done = self.fill(peer, &facts.position("position")?, call)?;
+        self.follow_address(peer, call)?;
+        Ok(format!("{done} Start the agents."))
+    }
+}

@@ -1,0 +1,292 @@
+//! Puts a whole physical copy in the place of a server's data. A journal lets a later agent finish that after a crash.
+//!
+//! The data directory may be a mount point, so all happens inside it, by renames. The name of the copy tells how far it is:
+//!
+//! ```text
+//!   .paddock/incoming   being fetched; the next attempt deletes it
+//!   .paddock/whole      complete and on the disk; the server is stopped, and its files go to .paddock/old
+//!   .paddock/moving     the old files are out, and these go up; then the server is started
+//! ```
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::copy::{free_bytes, used_bytes};
+use super::process::ServerProcess;
+use super::{Call, Database};
+use crate::records::position::Position;
+use crate::system::clock::Moment;
+use crate::system::process::{self, Program};
+
+const WORK_DIR: &str = ".paddock";
+const JOURNAL: &str = "swap.json";
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Swap {
+    pub data_dir: PathBuf,
+    /// The index files of the binary and the relay log. Those logs belong to the old data, wherever they lie.
+    pub indexes: Vec<PathBuf>,
+    pub stop: Vec<String>,
+    pub start: Vec<String>,
+    /// Where the old data goes at the end, unless it had no tables.
+    pub kept: Option<PathBuf>,
+    /// For MariaDB: the GTIDs of the copy, and those with its history.
+    pub snapshot: Position,
+    pub position: Position,
+}
+
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+pub(super) fn write_durably(path: &Path, text: &str) -> Result<(), String> {
+    let dir = path.parent().unwrap_or(path);
+    let temporary = path.with_extension("new");
+    let write = || {
+        fs::create_dir_all(dir)?;
+        let mut file = File::create(&temporary)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)?;
+        sync_dir(dir)
+    };
+    write().map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+/// Gives `path`, and all below it, the owner of the data directory.
+pub(super) fn give_to_server(path: &Path, data_dir: &Path) -> Result<(), String> {
+    fn give(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
+        if fs::symlink_metadata(path)?.is_dir() {
+            fs::read_dir(path)?.try_for_each(|entry| give(&entry?.path(), owner))?;
+        }
+        std::os::unix::fs::lchown(path, Some(owner.uid()), Some(owner.gid()))
+    }
+    fs::metadata(data_dir).and_then(|owner| give(path, &owner)).map_err(|error| format!("cannot hand over {}: {error}", path.display()))
+}
+
+/// Gives the empty directory into which a copy is fetched.
+pub(super) fn begin(data_dir: &Path) -> Result<PathBuf, String> {
+    let work = data_dir.join(WORK_DIR);
+    if work.join("old").exists() {
+        return Err(format!("{} has the data from before the last rebuild; move it away or delete it", work.join("old").display()));
+    }
+    abandon(data_dir);
+    let incoming = work.join("incoming");
+    fs::create_dir_all(&incoming).map_err(|error| format!("cannot make {}: {error}", incoming.display()))?;
+    Ok(incoming)
+}
+
+/// Deletes a copy of which nothing is in use.
+pub(super) fn abandon(data_dir: &Path) {
+    let work = data_dir.join(WORK_DIR);
+    let _ = ["incoming", "whole"].map(|name| fs::remove_dir_all(work.join(name)));
+    let _ = fs::remove_dir(work);
+}
+
+/// Whether a file in the data directory belongs to the host, not to the data: its UUID, options, keys, error log and the marks of packages.
+fn stays(name: &str) -> bool {
+    let has_ending = [".cnf", ".pem", ".err", ".flag", "_upgrade_info", ".my"].iter().any(|ending| name.ends_with(ending));
+    has_ending || name.starts_with("keyring") || [WORK_DIR, "lost+found"].contains(&name)
+}
+
+/// Moves a file into `dir`, and overwrites nothing there. A server that was started in the middle of a swap has made new files.
+fn set_aside(path: &Path, dir: &Path) -> io::Result<()> {
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    while dir.join(&name).symlink_metadata().is_ok() {
+        name.push("~");
+    }
+    fs::rename(path, dir.join(name))
+}
+
+impl Swap {
+    fn part(&self, name: &str) -> PathBuf {
+        self.data_dir.join(WORK_DIR).join(name)
+    }
+
+    /// Does the renames that are left. The server must be down.
+    fn exchange(&self) -> io::Result<()> {
+        let [whole, moving, old] = ["whole", "moving", "old"].map(|name| self.part(name));
+        fs::create_dir_all(&old)?;
+        if whole.exists() {
+            for entry in fs::read_dir(&self.data_dir)?.collect::<io::Result<Vec<_>>>()? {
+                let name = entry.file_name().to_string_lossy().into_owned();
+                // A schema may be called anything.
+                if !stays(&name) || (name.starts_with("keyring") && entry.file_type()?.is_dir()) {
+                    set_aside(&entry.path(), &old)?;
+                }
+            }
+            for index in self.indexes.iter().filter(|index| index.is_absolute() && index.exists()) {
+                fs::rename(index, index.with_extension("index-before-rebuild"))?;
+            }
+            [&old, &self.data_dir].into_iter().try_for_each(|dir| sync_dir(dir))?;
+            fs::rename(&whole, &moving)?;
+            sync_dir(&self.part(""))?;
+        }
+        for entry in fs::read_dir(&moving)?.collect::<io::Result<Vec<_>>>()? {
+            let target = self.data_dir.join(entry.file_name());
+            if target.symlink_metadata().is_ok() {
+                set_aside(&target, &old)?;
+            }
+            fs::rename(entry.path(), target)?;
+        }
+        sync_dir(&self.data_dir)?;
+        fs::remove_dir(moving)
+    }
+}
+
+impl Database {
+    /// Keeps `setup` and the agent from copying at the same time.
+    pub(super) fn lock_copy(&self) -> Result<File, String> {
+        let path = self.own_file("copy.lock");
+        let file = fs::create_dir_all(&self.dir).and_then(|()| File::create(&path));
+        let file = file.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
+        file.try_lock().map(|()| file).map_err(|_| "another process is filling this database; wait for its end".to_owned())
+    }
+
+    /// Takes the copy that was fetched. Gives where the old data is.
+    pub(super) fn swap_in(&mut self, swap: &Swap, call: &Call<'_>) -> Result<Option<PathBuf>, String> {
+        let seal = || {
+            give_to_server(&swap.part(""), &swap.data_dir)?;
+            let synced = File::open(&swap.data_dir).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
+            let renamed =
+                synced.and_then(|()| fs::rename(swap.part("incoming"), swap.part("whole"))).and_then(|()| sync_dir(&swap.part("")));
+            renamed.map_err(|error| format!("cannot write {}: {error}", swap.part("").display()))?;
+            write_durably(&self.own_file(JOURNAL), &serde_json::to_string(swap).map_err(|error| error.to_string())?)
+        };
+        seal().inspect_err(|_| abandon(&swap.data_dir))?;
+        self.finish_swap(swap, call)
+    }
+
+    /// Finishes a swap that was interrupted, if there is one. Until then the server's position means nothing.
+    pub(super) fn resume_swap(&mut self, call: &Call<'_>) -> Result<(), String> {
+        let path = self.own_file(JOURNAL);
+        if !path.exists() {
+            return Ok(());
+        }
+        let _lock = self.lock_copy()?;
+        let text = fs::read_to_string(&path).map_err(|error| error.to_string());
+        let swap = text.and_then(|text| serde_json::from_str(&text).map_err(|error| error.to_string()));
+        let kept = self.finish_swap(&swap.map_err(|why| format!("cannot read {}: {why}", path.display()))?, call)?;
+        self.log(format_args!(
+            "finished the rebuild{}",
+            kept.map(|path| format!("; the old data is kept in {}", path.display())).unwrap_or_default()
+        ));
+        Ok(())
+    }
+
+    fn control_server(&self, key: &str, program: &[String], call: &Call<'_>) -> Result<(), String> {
+        self.run_long(&mut Program(program.to_vec()).command(), call.cancelled).map_err(|why| format!("{key}: {why}"))
+    }
+
+    fn stop_server(&mut self, swap: &Swap, call: &Call<'_>) -> Result<(), String> {
+        let process = self.listening_process().or_else(|| ServerProcess::load(&self.process_file()));
+        self.client = None;
+        self.control_server("stop", &swap.stop, call)?;
+        let deadline = Moment::now() + self.role.hook_timeout;
+        while process.is_some_and(ServerProcess::is_running) || self.listener().is_ok() {
+            if Moment::now() >= deadline || (call.cancelled)() {
+                return Err("the server still runs after stop, or systemd holds its socket".to_owned());
+            }
+            std::thread::sleep(process::POLL);
+        }
+        Ok(())
+    }
+
+    fn start_server(&mut self, swap: &Swap, call: &Call<'_>) -> Result<(), String> {
+        self.control_server("start", &swap.start, call)?;
+        let deadline = Moment::now() + self.role.hook_timeout * 2;
+        while let Err(why) = self.query("", self.role.hook_timeout, call) {
+            if Moment::now() >= deadline || (call.cancelled)() {
+                return Err(why);
+            }
+            std::thread::sleep(LOOK_INTERVAL);
+        }
+        let statements = self.sql("restored loaded proven", &[("snapshot", &swap.snapshot), ("position", &swap.position)]);
+        self.query(&statements, self.role.hook_timeout, call).map(drop)
+    }
+
+    fn finish_swap(&mut self, swap: &Swap, call: &Call<'_>) -> Result<Option<PathBuf>, String> {
+        let journal = self.own_file(JOURNAL);
+        let old = swap.part("old");
+        let close_journal = |dir: &Path| {
+            fs::remove_file(&journal).and_then(|()| sync_dir(dir)).map_err(|error| format!("cannot remove {}: {error}", journal.display()))
+        };
+        let unfinished = |why| format!("the rebuild is not finished, and the old data is in {}: {why}", old.display());
+        (call.progress)("restarting the database with the copy");
+        if swap.part("whole").exists() || swap.part("moving").exists() {
+            match self.stop_server(swap, call) {
+                // The old data is in place. A server that is down by now is left to the next attempt.
+                Err(why) if !old.exists() && !(call.cancelled)() && self.listener().is_ok() => {
+                    close_journal(&self.dir)?;
+                    abandon(&swap.data_dir);
+                    return Err(why);
+                }
+                stopped => stopped?,
+            }
+            swap.exchange().map_err(|error| unfinished(error.to_string()))?;
+            give_to_server(&swap.part(""), &swap.data_dir)?;
+        }
+        self.start_server(swap, call).map_err(unfinished)?;
+        close_journal(&self.dir)?;
+        let kept = match &swap.kept {
+            Some(path) if self.move_out(&old, path, call) => Some(path.clone()),
+            Some(_) => Some(old),
+            None => fs::remove_dir_all(&old).err().map(|_| old),
+        };
+        abandon(&swap.data_dir);
+        Ok(kept)
+    }
+
+    /// Gives whether the old data has left the data directory. It does not fill more than half of what is free on another disk.
+    fn move_out(&self, old: &Path, target: &Path, call: &Call<'_>) -> bool {
+        let has_room = || free_bytes(self.copy_dir()).is_some_and(|free| free / 2 > used_bytes(old));
+        // The data directory has kept other users out.
+        let _ = fs::set_permissions(old, std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        let _ = fs::create_dir_all(self.copy_dir());
+        fs::rename(old, target).is_ok()
+            || (has_room() && self.run_long(Command::new("mv").arg("-T").args([old, target]), call.cancelled).is_ok())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn make(root: &Path, files: &[(&str, &str)]) -> Swap {
+        for (path, text) in files {
+            write_durably(&root.join(path), text).unwrap();
+        }
+        let (snapshot, position) = Default::default();
+        let indexes = vec![root.join("logs/bin.index"), PathBuf::new()];
+        Swap { data_dir: root.join("data"), indexes, stop: vec![], start: vec![], kept: None, snapshot, position }
+    }
+
+    #[test]
+    fn the_host_keeps_its_identity_and_the_old_data() {
+        let root = tempfile::tempdir().unwrap();
+        let read = |path| fs::read_to_string(root.path().join(path)).unwrap();
+        let files =
+            [("data/auto.cnf", "own"), ("data/shop/t.ibd", "old"), ("logs/bin.index", "old"), ("data/.paddock/whole/shop/u.ibd", "new")];
+        make(root.path(), &files).exchange().unwrap();
+        assert_eq!([read("data/auto.cnf"), read("data/shop/u.ibd"), read("data/.paddock/old/shop/t.ibd")], ["own", "new", "old"]);
+        assert!(!root.path().join("data/shop/t.ibd").exists() && !root.path().join("logs/bin.index").exists());
+    }
+
+    #[test]
+    fn a_server_that_started_in_the_middle_overwrites_nothing() {
+        for stage in ["whole", "moving"] {
+            let root = tempfile::tempdir().unwrap();
+            let read = |path| fs::read_to_string(root.path().join(path)).unwrap();
+            let copy = format!("data/.paddock/{stage}/ibdata1");
+            make(root.path(), &[("data/.paddock/old/ibdata1", "old"), ("data/ibdata1", "empty"), (&copy, "new")]).exchange().unwrap();
+            assert_eq!([read("data/ibdata1"), read("data/.paddock/old/ibdata1")], ["new", "old"]);
+        }
+    }
+}
