@@ -81,6 +81,21 @@ fn released_znodes_are_read_and_written_unchanged() {
 }
 
 #[test]
+fn the_added_fields_are_read_and_checked() {
+    let changes = r#""changes":[{"cause":"recovery-with-loss","host":"db1","since_ms":5,"term":1}],"final""#;
+    let recovery = r#""recovery":{"awaited":["db1"],"token":14,"version":3},"released""#;
+    let text = TERM.replace(r#""final""#, changes).replace(r#""released""#, recovery).replace("6000}", r#"6000,"token_offset":100}"#);
+    assert_eq!(round_trip::<Term>(&text).token(7), 107);
+    let later = json::parse::<Term>(text.replace("recovery-with-loss", "later").as_bytes()).unwrap();
+    assert_eq!(later.changes[0].cause, None);
+    let wrong = json!({
+        "changes": [1, [{}], [{ "host": "<b>", "since_ms": 5, "term": 1 }]],
+        "recovery": [true, { "awaited": ["../x"], "token": 1, "version": 1 }],
+    });
+    assert_refused::<Term>(&text, wrong);
+}
+
+#[test]
 fn released_files_are_read_and_written_unchanged() {
     let orders = file_round_trip::<Option<Orders>>(LEASE_FILE).unwrap();
     assert!(orders.is_on && !orders.is_demoting && orders.token == 14);

@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::role::Role;
+use crate::records::names::Address;
 use crate::records::view::RoleView;
 use crate::records::{CHANGES_MAX, Cause, Recovery, Term, json};
 use crate::session::reader::Versions;
@@ -25,6 +27,11 @@ pub(super) struct KnownTerm {
     /// Whether a term has begun without regard to what this host knew. Its data may then be the better copy.
     #[serde(rename = "passed_over")]
     pub is_passed_over: bool,
+}
+
+/// Whether an address is that of a host in another pair, as far as `peers` tells.
+pub(super) fn is_stranger(role: &Role, address: Option<&Address>) -> bool {
+    address.is_some_and(|address| !role.peers.is_empty() && !role.peers.iter().chain(&role.address).any(|known| known == address))
 }
 
 /// Orders the records of a role, across ensembles.
@@ -48,12 +55,14 @@ fn follows_from(new: &Term, old: Option<&Term>) -> bool {
 
 impl KnownTerm {
     /// Takes a read whose record and version belong together. Gives what the ensemble has lost, if it has.
-    pub fn learn(&mut self, view: &RoleView, versions: Versions, is_holder: bool) -> Option<String> {
+    pub fn learn(&mut self, role: &Role, view: &RoleView, versions: Versions, is_holder: bool) -> Option<String> {
         let known = self.term.as_ref();
         let (Some(term), Some(version)) = (&view.term, versions.term) else {
             return known.map(|known| format!("the ensemble has lost the record of term {}", known.number));
         };
-        if let Some(known) = known.filter(|known| rank(term, version) < rank(known, self.version)) {
+        // What this host saw of another pair, while it had the wrong servers, must not unseat its own master.
+        let counts = |known: &Term| !is_stranger(role, known.address.as_ref()) || is_stranger(role, term.address.as_ref());
+        if let Some(known) = known.filter(|known| rank(term, version) < rank(known, self.version) && counts(known)) {
             return Some(format!("the ensemble has an older record, of term {}, than this host, of term {}", term.number, known.number));
         }
         self.is_passed_over |= !follows_from(term, known);

@@ -2,8 +2,11 @@
 
 use super::fake::{Backup, Pair, S, World};
 use super::known_term::KnownTerm;
+use super::state::Handover;
 use super::worker_tests::{A, B, LOSSLESS, calls, cause_fault, heal, is_in, is_in_step, is_master, reason, settled};
-use crate::records::{Action, CHANGES_MAX, Cause, Condition};
+use crate::records::names::Address;
+use crate::records::view::RoleView;
+use crate::records::{Action, CHANGES_MAX, Candidate, Cause, Condition, Term};
 use crate::session::reader::Versions;
 
 const AUTO: &str = "lossless = true\nrebuild = 'auto'";
@@ -183,16 +186,28 @@ fn a_master_that_has_noticed_nothing_does_not_overwrite_the_better_copy() {
 }
 
 #[test]
-fn the_holder_of_another_pair_is_left_alone() {
-    let (pair, backup) = failed_over(LOSSLESS);
-    pair.world().restore(&backup, false);
-    pair.world().view.term.as_mut().unwrap().address.as_mut().unwrap().host = "other".to_owned();
+fn a_host_with_the_wrong_servers_unseats_no_master() {
+    let (pair, _) = failed_over(LOSSLESS);
     let agent = pair.agent(B);
     let state = &mut *agent.seat.state.lock();
-    let versions = Versions { term: Some(0), has_record: true, owner: Some(7), ..Default::default() };
-    state.observe(agent.now(), &agent.seat.role, 1, &pair.world().view, versions);
-    assert!(state.take_handover(agent.now()).is_none());
-    assert!(state.public_report().reason.unwrap().contains("other:1 is not in peers"));
+    let own = pair.world().view.clone();
+    let mut writes_back = |view: &RoleView| {
+        state.observe(agent.now(), &agent.seat.role, 9, view, Versions { term: Some(1000), has_record: true, ..Versions::default() });
+        (matches!(state.take_handover(agent.now()), Some(Handover::Recover { .. })), state.view.unknown.clone())
+    };
+    let address = Some(Address::parse("other:1").unwrap());
+    let other = |number, token| RoleView {
+        term: Some(Term { number, address: address.clone(), ..Term::default() }),
+        token,
+        candidates: [("other".to_owned(), Candidate { address: address.clone(), ..Candidate::default() })].into(),
+        ..RoleView::default()
+    };
+    for token in [Some(1), None] {
+        let (does, why) = writes_back(&other(1, token));
+        assert!(!does && why.unwrap().contains("other:1 is not in peers"));
+    }
+    assert!(writes_back(&RoleView { candidates: [].into(), ..other(1, None) }).0, "a backup from before the hosts were replaced");
+    assert_eq!([writes_back(&other(50, Some(1))), writes_back(&own)], [(false, None), (false, None)]);
 }
 
 #[test]

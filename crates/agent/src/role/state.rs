@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::known_term::KnownTerm;
+use super::known_term::{KnownTerm, is_stranger};
 use super::rule::{Lease, Machine, Owner, Phase, Sight, Step};
 use crate::config::role::Role;
 use crate::records::view::RoleView;
@@ -75,11 +75,11 @@ pub(super) enum Handover {
 }
 
 impl Setback {
-    /// A holder outside `peers` is left alone: this host may have been given the wrong servers, or moved to another pair.
+    /// Another pair is left alone while its agents run: this host may have been given the wrong servers, or have been moved.
     fn new(why: String, role: &Role, view: &RoleView) -> Self {
-        let holder = view.token.and(view.term.as_ref()).and_then(|term| term.address.as_ref());
-        let is_stranger = |holder: &&_| !role.peers.is_empty() && !role.peers.iter().chain(&role.address).any(|known| known == *holder);
-        let Some(holder) = holder.filter(is_stranger) else { return Self { why, is_mended: true } };
+        let is_in_use = view.token.is_some() || view.candidates.values().any(|other| is_stranger(role, other.address.as_ref()));
+        let holder = view.term.as_ref().and_then(|term| term.address.as_ref());
+        let Some(holder) = holder.filter(|_| is_in_use && is_stranger(role, holder)) else { return Self { why, is_mended: true } };
         let remedy = format!("if this host has moved to that holder, stop the agent and delete {}.term in its dir", role.name);
         Self { why: format!("{why}, and its holder {holder} is not in peers; {remedy}"), is_mended: false }
     }
@@ -104,7 +104,7 @@ impl State {
     pub(super) fn observe(&mut self, now: Moment, role: &Role, session: i64, view: &RoleView, versions: Versions) -> bool {
         // A holder's znode that differs from the record was read before a proof, or another client has changed one of them.
         if view.unknown.is_none() && (versions.term.is_some() || !versions.has_record) {
-            let why = self.known.learn(view, versions, versions.owner == Some(session));
+            let why = self.known.learn(role, view, versions, versions.owner == Some(session));
             self.setback = why.map(|why| Setback::new(why, role, view));
         }
         self.longest_timeout = self.longest_timeout.max(view.term.as_ref().map_or(role.timeout, |term| term.timeout));
