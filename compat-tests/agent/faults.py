@@ -62,15 +62,18 @@ class Pair:
         self.settle()
         self.first_backup = network.back_up()
 
+    def start_what_has_ended(self):
+        for host in self.both:
+            server = host.server
+            if server.poll() is not None and host.own().get("state") != "rebuilding" and host.server is server:
+                host.start_server()
+            if host.agent.poll() is not None:
+                host.start_agent()
+
     def settle(self):
-        """Starts what has ended, and waits for a master with a ready standby."""
+        """Waits for a master with a ready standby."""
         def is_whole():
-            for host in self.both:
-                server = host.server
-                if server.poll() is not None and host.own().get("state") != "rebuilding" and host.server is server:
-                    host.start_server()
-                if host.agent.poll() is not None:
-                    host.start_agent()
+            self.start_what_has_ended()
             for order in (self.both, self.both[::-1]):
                 self.master, self.standby = order
                 if self.master.is_active():
@@ -301,14 +304,14 @@ class Pair:
     @contextlib.contextmanager
     def recovers(self, holder):
         """A new term begins without a restart of the agents, with all rows of the host that was master last."""
-        rows, before = holder.rows(), holder.log().count("promoted in term")
+        def promotions():
+            return sum(host.log().count("promoted in term") for host in self.both)
+
+        rows, before = holder.rows(), promotions()
         yield
-        self.timed("s until a new term", lambda: holder.log().count("promoted in term") > before or self.other(holder).is_active())
+        self.timed("s until a new term", lambda: self.start_what_has_ended() or promotions() > before)
         self.settle()
         assert rows <= self.master.rows(), "THE BETTER COPY IS LOST"
-
-    def other(self, host):
-        return self.both[1 - self.both.index(host)]
 
     def ensemble_restored(self):
         with self.recovers(self.master):
@@ -343,6 +346,7 @@ class Pair:
         old, new = self.master, self.standby
         with self.network.cut(old):
             send(old.processes(), signal.SIGKILL)
+            old.server.wait()
             old.run("rm", "-r", "/run/paddock-agent")
             self.fails_over()
         with self.recovers(new), self.network.cut(new):

@@ -13,6 +13,7 @@ from commands import attempt, run, wait_for
 sys.path.append(str(stage.ROOT / "compat-tests/agent"))
 
 import programs
+from pages import blocks_of
 
 NUMBERS = {"zk1": 1, "zk2": 2, "zk3": 3, "db1": 11, "db2": 12, "web1": 21, "web2": 22, "web3": 23}
 # Debian has no MySQL. This gives conda-forge's the user, the paths and the unit of a package.
@@ -125,15 +126,6 @@ def unit(site: Site, program: pathlib.Path) -> None:
     wait_for("the role again", lambda: on("db1", "tail -n 1 /run/hooks") == "promote")
 
 
-def blocks_of(recipe: str) -> list[tuple[str, str]]:
-    """The hosts and the text of each block of commands that a user of this database runs."""
-    page = (stage.ROOT / "docs/agent/failover.md").read_text()
-    blocks = re.findall(r"```sh\n# on ([^\n]*)\n(.*?)```", page, re.DOTALL)
-    assert len(blocks) == page.count("```sh")
-    other = {"mariadb": "MySQL", "mysql": "MariaDB"}[recipe]
-    return [(hosts, script) for hosts, script in blocks if other not in hosts]
-
-
 def tutorial(site: Site, program: pathlib.Path, recipe: str) -> None:
     def sql(host: str, statements: str) -> str:
         return says(host, f'{recipe} -NBe "{statements}"').strip()
@@ -162,9 +154,8 @@ def tutorial(site: Site, program: pathlib.Path, recipe: str) -> None:
     site.boot(program, {host: site.mariadb if recipe == "mariadb" and host.startswith("db") else site.bare for host in NUMBERS})
     # What the page asks for: an ensemble, the databases with data on db1, and an application.
     for host in ("zk1", "zk2", "zk3"):
-        if not any(host in hosts for hosts, _ in blocks):
-            on(host, r"sed -i '/^clientPortAddress/d; s/^#\(server...\)zk\(.\).example.com/\110.0.0.\2/' /etc/paddock/zoo.cfg")
-            on(host, f"echo {NUMBERS[host]} > /var/lib/paddock/myid; systemctl enable --now paddock")
+        on(host, r"sed -i '/^clientPortAddress/d; s/^#\(server...\)zk\(.\).example.com/\110.0.0.\2/' /etc/paddock/zoo.cfg")
+        on(host, f"echo {NUMBERS[host]} > /var/lib/paddock/myid; systemctl enable --now paddock")
     for host in ("db1", "db2") if recipe == "mysql" else ():
         on(host, MYSQL)
     assert sql("db1", "CREATE DATABASE shop; CREATE TABLE shop.numbers (n INT PRIMARY KEY); INSERT INTO shop.numbers VALUES (1)") == ""

@@ -455,6 +455,7 @@ impl Planner<'_> {
     pub fn end_repair(&mut self, state: &mut State, now: Moment, repair: Repair, has_succeeded: bool) {
         match repair {
             Repair::Rebuild => {
+                self.report.reason = None;
                 self.report.rebuilt = self.rebuild_request.unwrap_or_default();
                 self.rebuild_at = now + if has_succeeded { self.role.timeout } else { REBUILD_RETRY };
                 self.memory = TermMemory::default();
