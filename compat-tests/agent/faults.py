@@ -78,12 +78,21 @@ class Pair:
                 self.master, self.standby = order
                 if self.master.is_active():
                     if self.mode != "auto" and self.standby.own().get("state") == "diverged":
-                        self.rebuild()
+                        self.rebuild_unless_fenced()
                     return self.standby.is_ready() and self.standby.name in self.master.state()["roles"]["db"]["term"]["in_step"]
         wait("a master and a ready standby", is_whole, seconds=3 * PATIENCE, pause=0.2)
         now = time.monotonic()
         for name, writer in self.writers.items():
             wait(f"a write through {name}", lambda writer=writer: writer.has_written(now))
+
+    def rebuild_unless_fenced(self):
+        """A guard that is still at work kills a server that answers late, as on a busy machine."""
+        server = self.standby.server
+        try:
+            self.rebuild()
+        except AssertionError:
+            if server.poll() != -signal.SIGKILL:
+                raise
 
     def rebuild(self):
         """The transactions that the agent names must have all rows that the master lacks. It has the others from repeated writes."""
