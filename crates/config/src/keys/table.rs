@@ -180,6 +180,8 @@ pub(super) const TABLE: &[Section] = sections! {
         "paddock.leaderTimeoutMs": Is("400"), Restart, ensemble.leader_timeout_ms = words::leader_timeout;
         /// The longest time over which a member that stops closes its client connections; with 0 it stops at once, and does not hand over.
         "paddock.drainTimeMs": Is("3000"), Reload, ensemble.drain_time_ms = |v| decode_u32(v, 0);
+        /// A member keeps the connections of its clients through a change of leader. With `false` it closes them, as ZooKeeper does.
+        "paddock.keepConnections": Is("true"), Restart, ensemble.keeps_connections = strict_bool;
         /// With `no`, the leader accepts no clients.
         "leaderServes": Is("yes"), Restart, ensemble.leader_serves = words::leader_serves;
         /// A member without a quorum serves reads to clients that allow it.
