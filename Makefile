@@ -216,6 +216,10 @@ environments-long: build ## about 200 sets of JVM flags and environment files th
 metrics-long: build ## Telegraf's input on `mntr` of Java and Paddock; minutes to build
 	compat-tests/metrics/run --long
 
+.PHONY: history-long
+history-long: build ## undo of ZNODES (10000) znodes with a Curator queue, also into ZooKeeper; a tree from the feed after WRITES (1000000) writes
+	compat-tests/history/run --long
+
 web-long: build ## the web page in Chromium, also with a million children; keeps the screenshots
 	compat-tests/web/run --long --keep
 

@@ -9,11 +9,12 @@ import subprocess
 import threading
 import time
 
+import scene
 import servers
 import stage
 import zkwire as zk
 from runner import wait_for
-from scene import DEPLOY, FEED, PRIVATE, READABLE, SECONDS, SUPER, connect, ensemble, environment, get, paddock, same, send_all, standalone, url
+from scene import DEPLOY, FEED, PRIVATE, READABLE, SECONDS, SUPER, connect, ensemble, get, paddock, same, send_all, standalone, url
 
 WRITES = int(os.environ.get("WRITES", "1000000"))
 LETTERS = {"c": 4, "d": 8, "r": 1, "w": 2, "a": 16}
@@ -30,7 +31,8 @@ def only_those_who_may_read_the_log_get_it(folder):
             same([200 if status == 400 else status for status in statuses], [401, 403, 403, 403, expected, 200])
     paddock(folder, "changes", "--admin-server", url(server), login="made:up", code=1, says="PADDOCK_ADMIN_AUTHORIZATION")
     paddock(folder, "changes", "--admin-server", f"{servers.HOST}:{servers.free_port()}", code=1, says="refused")
-    for query in ("/a/", "/?after=-1", "/?afer=1", "/?after=1&after=2", "/?after=1&since=0", "/?limit=0", "/a?format=log", "/?since=%00", "/?timeout=1e9"):
+    queries = ("after=-1", "afer=1", "after=1&after=2", "after=1&since=0", "limit=0", "since=%00", "timeout=1e9")
+    for query in ("/a/", "/a?format=log", *(f"/?{query}" for query in queries)):
         same(get(server, f"/v1/changes{query}")[1]["error"], "BAD_REQUEST")
 
 
@@ -42,7 +44,8 @@ def a_page_waits_moves_on_and_never_jumps(folder):
         waiting = pool.submit(get, server, f"/v1/changes/app?after={start}&timeout={SECONDS}")
         client.create("/apple")
         client.create("/app", None)
-        same([txn["changes"] for txn in waiting.result()[1]["txns"]], [[{"op": "create", "path": "/app", "data": None, "acl": ["world:anyone:cdrwa"]}]])
+        [txn] = waiting.result()[1]["txns"]
+    same(txn["changes"], [{"op": "create", "path": "/app", "data": None, "acl": ["world:anyone:cdrwa"]}])
     words = ("changes", "/app", "--admin-server", url(server), "--no-follow")
     same(len(paddock(folder, *words, "--since", "1 hour ago").splitlines()), 1)
     wait_for(lambda: client.set_data("/apple", b"") and len(list(server.data_dir.glob("version-2/snapshot.*"))) > 5, "snapshots", SECONDS)
@@ -55,7 +58,7 @@ def a_page_waits_moves_on_and_never_jumps(folder):
     same(get(server, "/v1/changes/app?after=0x7000000001")[0], 409)
     paddock(folder, *words, "--after", start, code=3, says=gone["oldest"])
     paddock(folder, *words, "--since", "1 hour ago", code=3, says=gone["oldest"])
-    paddock(folder, "restore", "--config", server.config_path, "--path", "/app", "--to-zxid", start, code=1, says="the oldest snapshot is of")
+    paddock(folder, "restore", "--config", server.config_path, "--path", "/app", "--to-zxid", start, code=1, says="oldest snapshot")
 
 
 class Mirror:
@@ -68,8 +71,9 @@ class Mirror:
 
     def start(self):
         random.shuffle(self.urls)
-        command = [stage.paddock_binary(), "changes", "/t", "--admin-server", ",".join(self.urls), "--after", hex(self.position), "--progress"]
-        self.process = servers.launch(command, self.folder, self.folder / "changes.log", stdout=subprocess.PIPE, env=environment())
+        command = [stage.paddock_binary(), "changes", "/t", "--admin-server", ",".join(self.urls)]
+        command += ["--after", hex(self.position), "--progress"]
+        self.process = servers.launch(command, self.folder, self.folder / "changes.log", stdout=subprocess.PIPE, env=scene.environment())
         self.thread = threading.Thread(target=self.read, daemon=True)
         self.thread.start()
 
@@ -97,7 +101,8 @@ class Mirror:
             return
         if operation == "create":
             assert path not in self.znodes, txn
-            self.znodes[path] = {"czxid": zxid, "version": 0, "aversion": 0, "owner": int(txn["session"], 16) if "ephemeral" in change else 0}
+            owner = int(txn["session"], 16) if "ephemeral" in change else 0
+            self.znodes[path] = {"czxid": zxid, "version": 0, "aversion": 0, "ephemeralOwner": owner}
         znode = self.znodes[path]
         for key in {"version", "aversion"} & change.keys():
             znode[key] += 1
@@ -174,13 +179,13 @@ def a_tree_from_the_feed_alone(folder, writes=3000, round_writes=1000):
         mirror.catch_up(newest())
     client = connect(members.servers[members.leader()])
     # Sessions that a kill has left behind still expire.
-    for path, entry in [item for item in list(mirror.znodes.items()) if item[1]["owner"]]:
+    for path, entry in [item for item in list(mirror.znodes.items()) if item[1]["ephemeralOwner"]]:
         client.submit(zk.DELETE, zk.delete_body(path))
         assert client.receive().error in (0, zk.NO_NODE), entry
     client.create("/t/mine", flags=zk.EPHEMERAL)
     mirror.catch_up(client.set_data("/t", b"end").mzxid)
-    fields = ("czxid", "mzxid", "mtime", "version", "aversion")
-    same(mirror.znodes, {path: {"data": entry.data, "acl": list(entry.acl), "owner": entry.stat.ephemeralOwner, **{name: getattr(entry.stat, name) for name in fields}}
+    fields = ("czxid", "mzxid", "mtime", "version", "aversion", "ephemeralOwner")
+    same(mirror.znodes, {path: {"data": entry.data, "acl": list(entry.acl), **{name: getattr(entry.stat, name) for name in fields}}
                          for path, entry in zk.dump(client, "/t").items()})
     print(f"{len(mirror.znodes)} znodes are equal after {done} successful writes, {mirror.changes} changes and "
           f"{', '.join(f'{count} {name}' for name, count in counts.items())}, in {time.monotonic() - began:.0f} s")

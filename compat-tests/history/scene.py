@@ -26,6 +26,7 @@ def digest(login: str) -> str:
 
 PRIVATE = ((31, "digest", digest(DEPLOY)),)
 READABLE = (*PRIVATE, (1, "world", "anyone"))
+PATIENT = {"initLimit": "60", "syncLimit": "30", "maxSessionTimeout": "600000"}
 FEED = {"admin.changes.enabled": "true", "DigestAuthenticationProvider.superDigest": digest(SUPER)}
 
 
@@ -39,13 +40,13 @@ def url(server: servers.Server) -> str:
 
 def standalone(folder: pathlib.Path, settings: dict[str, str] | None = None, kind: str = "paddock") -> servers.Server:
     admin = admin_settings() if kind == "paddock" else {}
-    server = servers.Server(kind, folder, {**admin, "maxSessionTimeout": "600000", **(settings or {})}, ["zookeeper.extendedTypesEnabled=true"])
+    server = servers.Server(kind, folder, {**admin, **PATIENT, **(settings or {})}, ["zookeeper.extendedTypesEnabled=true"])
     server.start()
     return server
 
 
 def ensemble(folder: pathlib.Path, settings: dict[str, str] | None = None) -> Ensemble:
-    members = Ensemble("paddock", folder, settings={"initLimit": "60", "syncLimit": "30", "maxSessionTimeout": "600000", **(settings or {})})
+    members = Ensemble("paddock", folder, settings={**PATIENT, **(settings or {})})
     for server in members.servers.values():
         server.settings.update(admin_settings())
     members.start()
@@ -86,7 +87,8 @@ def environment(login: str = SUPER) -> dict[str, str]:
     return {**os.environ, "TZ": "UTC", "PADDOCK_ADMIN_AUTHORIZATION": f"digest {login}"}
 
 
-def paddock(folder: pathlib.Path, *words: object, code: int = 0, says: str = "", login: str = SUPER, stdin: int = subprocess.DEVNULL) -> str:
+def paddock(folder: pathlib.Path, *words: object, code: int = 0, says: str = "", login: str = SUPER,
+            stdin: int = subprocess.DEVNULL) -> str:
     """Runs a command, checks its exit code and a part of its messages, and returns its standard output."""
     done = subprocess.run([stage.paddock_binary(), *map(str, words)], cwd=folder, env=environment(login), stdin=stdin, capture_output=True,
                           text=True, timeout=SECONDS, check=False)

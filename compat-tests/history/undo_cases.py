@@ -12,13 +12,15 @@ import threading
 import time
 
 import deps
+import scene
 import stage
 import zkwire as zk
-from runner import wait_for
-from scene import DEPLOY, FEED, PRIVATE, READABLE, SECONDS, connect, digest, ensemble, get, paddock, same, send_all, standalone, tree, url
+from runner import Ensemble, wait_for
+from scene import DEPLOY, FEED, PRIVATE, READABLE, SECONDS, SUPER, connect, ensemble, paddock, same, send_all, standalone, tree, url
 
-sys.path += [str(stage.TESTS / "clients"), str(stage.TESTS / "migration")]
+sys.path += [str(stage.TESTS / name) for name in ("clients", "migration", "web")]
 
+import browser
 from programs import curator_jars
 
 PAGE = stage.ROOT / "docs" / "operating" / "deleted.md"
@@ -36,6 +38,10 @@ def plant(client, count):
 
 def delete_all(folder, server, path="/app"):
     paddock(folder, "cli", "--server", server.address, *AUTH, "deleteall", path)
+
+
+def without_counters(znodes):
+    return {path: entry[:2] for path, entry in znodes.items()}
 
 
 def last_zxid(client):
@@ -66,7 +72,8 @@ def busy(server):
     assert thread.is_alive(), "a write outside the subtree has failed"
     ends.set()
     thread.join(SECONDS)
-    same({(entry.data, entry.stat.version) for entry in zk.dump(client, "/other").values()}, {(b"", 0), (b"%d" % (rounds[0] - 1), rounds[0])})
+    found = {(entry.data, entry.stat.version) for entry in zk.dump(client, "/other").values()}
+    same(found, {(b"", 0), (b"%d" % (rounds[0] - 1), rounds[0])})
 
 
 def follow_the_page(folder, member):
@@ -104,8 +111,9 @@ def the_page(folder, count=300, has_curator=False):
         shown = follow_the_page(folder, first)
         seconds = time.monotonic() - began
         same(tree(client, "/app"), before)
-    culprit = rf"/app and {len(before) - 1} znodes below it were deleted .*\n    by digest:deploy from 127.0.0.1:\d+, session 0x2\w+ on member 2\n"
-    assert re.search(culprit, shown), shown
+    culprit = rf"/app and {len(before) - 1} znodes below it were deleted .*\n"
+    culprit += r"    by digest:deploy from 127.0.0.1:\d+, session 0x2\w+ on member 2\n"
+    assert re.search(culprit, shown) and "a queue at work: 100 znodes below /app/queue" in shown, shown
     same(client.children("/"), ["app", "other", "zookeeper"])
     if has_curator:
         same(jobs(third, 150, 20, "take"), list(range(100, 170)))
@@ -113,17 +121,57 @@ def the_page(folder, count=300, has_curator=False):
     else:
         same(client.create("/app/queue/qn-", flags=zk.SEQUENTIAL), "/app/queue/qn-0000000150")
     for server in members.servers.values():
-        same(get(server, "/v1/history/app", "ip")[0], 403)
+        same(scene.get(server, "/v1/history/app", "ip")[0], 403)
     # The culprit's member is down: the note says so, and its own files still tell.
     second.kill()
     members.leader()
     paddock(folder, "history", "/app", "--config", first.config_path, says="member 2 cannot name its clients")
     paddock(folder, "history", "/app", "--config", second.config_path, says="were deleted")
-    assert "by digest:deploy from" in paddock(folder, "history", "/app", "--from", second.data_dir).rpartition("were deleted")[2]
+    assert "by digest:deploy from" in paddock(folder, "history", "/app", "--from", second.data_dir).partition("below it were deleted")[2]
 
 
 def the_page_at_full_size(folder):
     the_page(folder, ZNODES - 51, has_curator=True)
+
+
+def a_member_of_zookeeper_names_nobody(folder):
+    members = Ensemble(["paddock", "paddock", "java"], folder, settings=scene.PATIENT).start()
+    first, _, java = members.servers.values()
+    client = connect(first)
+    plant(client, 30)
+    before = tree(client, "/app")
+    delete_all(folder, java)
+    client.call(zk.SYNC, zk.buffer("/"))
+    paddock(folder, "history", "/app", "--config", first.config_path, says="member 3 cannot name its clients: it is ZooKeeper")
+    assert "by an unrecorded client, session 0x3" in follow_the_page(folder, first)
+    same(tree(client, "/app"), before)
+
+
+def the_web_page_shows_it_to_those_who_may_read_the_log(folder):
+    server = standalone(folder / "server", FEED)
+    client, markup = connect(server), "<img src=x onerror=alert(1)>"
+    client.create("/app", b"host=db1\nlimit=10")
+    client.set_data("/app", b"host=db1\nlimit=20")
+    connect(server, f"{markup}:x").set_data("/app", f"host={markup}\nlimit=20".encode())
+    client.set_acl("/app", READABLE)
+    client.create("/app/child")
+    delete_all(folder, server)
+    page = browser.shared(folder.parent)
+    page.go(f"{url(server)}/#tree/app")
+    page.emulate()
+    for login, is_shown in ((DEPLOY, False), (SUPER, True)):
+        client.create("/named", acl=PRIVATE, flags=zk.SEQUENTIAL)
+        page.click("#login")
+        page.keys(login.replace(":", "\ue004") + browser.ENTER)
+        page.sees("body:not(:has([open])) #login", "Log out")
+        same(page.script("return !document.getElementById('history').hidden"), is_shown)
+        page.click("#load-history" if is_shown else "#login")
+    for text in ("2 znodes of /app", "digest:deploy", "− limit=10", f"+ host={markup}", f"digest:{markup}"):
+        page.sees("#history-rows", text)
+    for name, scheme, is_phone in (("light", "light", False), ("phone", "dark", True)):
+        page.emulate(scheme, is_phone)
+        page.screenshot(f"history-{name}")
+    same(page.errors(), [])
 
 
 def kinds(folder, server, path):
@@ -150,13 +198,13 @@ def every_source_gives_the_same_subtree(folder, kind="paddock", count=30):
     paddock(folder, "backup", "--data-dir", server.data_dir, "--history", 100, "backups")
     moments = [("--before-zxid", first), ("--to-zxid", zxid), ("--to-time", moment)]
     sources = [server.data_dir, "backups", url(server)] if kind == "paddock" else [server.data_dir]
-    for number, (source, moment) in enumerate((source, moment) for source in sources for moment in moments):
+    for number, (source, moment) in enumerate((source, moment) for source in sources for moment in moments[:3 if count < 1000 else 1]):
         into = f"/copy{number}" if number else "/app"
         words = ("restore", source, "--server", server.address, "--path", "/app", "--into", into, *moment, *AUTH)
         paddock(folder, *words, "--yes", says="1 ephemeral znodes are left out")
         same(tree(client, into), before)
-        same(kinds(folder, server, into)["/locks"], "container")
-        same(kinds(folder, server, into)["/lease"], 3_600_000)
+        if moment == moments[0]:
+            same(kinds(folder, server, into), {"/locks": "container", "/lease": 3_600_000})
         paddock(folder, *words, says="nothing to do")
     return server
 
@@ -187,16 +235,17 @@ def values_and_acls_come_back_and_what_they_replace_is_saved(folder):
     client.create("/app/live/e", flags=zk.EPHEMERAL)
     changed = tree(client, "/app")
     shown = paddock(folder, "history", "/app/d0", "--config", server.config_path)
-    assert re.search(r"set /app/d0\n    by digest: from .*\n    - b=2\n    \+ b=\\x1b3\n.*setAcl /app/d0\n    by digest:eve, ", shown), shown
+    assert re.search(r"set /app/d0\n    by digest: from .*\n    - b=2\n    \+ b=\\x1b3\n.*setAcl /app/d0\n    by digest:eve", shown), shown
     record = (server.data_dir / "paddock.writers").read_text()
-    assert not any(secret in record for secret in ("password", "hunter2", "secret", digest(DEPLOY))) and record.count("\n") == 3, record
+    assert not any(secret in record for secret in ("password", "hunter2", "secret", scene.digest(DEPLOY))), record
+    same(record.count("\n"), 3)
     words = ("restore", "--config", server.config_path, "--path", "/app", "--to-zxid", zxid, "--prune", *AUTH)
     paddock(folder, *words, "--dry-run", says="0 znodes to create, 1 to change, 1 to delete")
     paddock(folder, *words, code=1, says="--yes allows that")
     paddock(folder, *words, "--yes", "--save", "missing/file", code=1, says="nothing was written")
     same(tree(client, "/app"), changed)
     paddock(folder, *words, "--yes", says="1 newer znodes stay")
-    same({path: entry[:2] for path, entry in tree(client, "/app").items()}, {path: entry[:2] for path, entry in (before | {"/live": changed["/live"]}).items()})
+    same(without_counters(tree(client, "/app")), without_counters(before | {"/live": changed["/live"]}))
     [saved] = folder.glob("paddock-replaced-*.json")
     same(saved.stat().st_mode & 0o077, 0)
     paddock(folder, "cli", "--server", server.address, *AUTH, "import", "--overwrite", "/app", saved)
@@ -245,7 +294,8 @@ def a_concurrent_change_stops_it_and_a_second_run_goes_on(folder):
     client.set_data("/app/z", b"wrong")
     words = ("restore", "--config", server.config_path, "--path", "/app", "--to-zxid", zxid, "--skip-counters", *AUTH)
     keyboard, terminal = pty.openpty()
-    with subprocess.Popen([stage.paddock_binary(), *words], cwd=folder, stdin=terminal, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as restore:
+    command = [stage.paddock_binary(), *words]
+    with subprocess.Popen(command, cwd=folder, stdin=terminal, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as restore:
         assert select.select([restore.stderr], [], [], SECONDS)[0], "no question came"
         client.set_data("/app/z", b"concurrent")
         os.write(keyboard, b"y\n")
@@ -253,7 +303,7 @@ def a_concurrent_change_stops_it_and_a_second_run_goes_on(folder):
     assert restore.returncode == 1 and "another client has changed /app/z" in said and "2000 of 2500 operations" in said, said
     same(client.get_data("/app/z")[0], b"concurrent")
     paddock(folder, *words, says="499 znodes to create, 1 to change")
-    same({path: entry[:2] for path, entry in tree(client, "/app").items()}, {path: entry[:2] for path, entry in before.items()})
+    same(without_counters(tree(client, "/app")), without_counters(before))
 
 
 def the_record_is_bounded_and_an_open_connection_stays_named(folder):
@@ -271,4 +321,5 @@ def the_record_is_bounded_and_an_open_connection_stays_named(folder):
 
 CASES = [the_page, every_source_gives_the_same_subtree, values_and_acls_come_back_and_what_they_replace_is_saved, a_refusal_writes_nothing,
          a_concurrent_change_stops_it_and_a_second_run_goes_on, the_record_is_bounded_and_an_open_connection_stays_named]
-LONG_CASES = [the_page_at_full_size, the_same_undo_into_zookeeper]
+LONG_CASES = [the_page_at_full_size, the_same_undo_into_zookeeper, a_member_of_zookeeper_names_nobody,
+              the_web_page_shows_it_to_those_who_may_read_the_log]

@@ -99,7 +99,7 @@ impl Members {
             }
             let text = failures.iter().map(|(_, why)| why.as_str()).collect::<Vec<_>>().join("\n");
             let has = |statuses: &[u16]| failures.iter().any(|(status, _)| status.is_some_and(|status| statuses.contains(&status)));
-            let may_pass = has(&[503]) || failures.iter().any(|(status, _)| status.is_none() && self.has_answered);
+            let may_pass = has(&[503]) || failures.iter().any(|(status, _)| status.is_none() && (self.has_answered || has(&[409, 410])));
             gone_rounds += u32::from(has(&[409, 410]));
             if has(&[409, 410]) && (!may_pass || gone_rounds == GONE_ROUNDS_MAX) {
                 return Err(BackupError::Gone(text));

@@ -138,6 +138,7 @@ fn render(report: &Value, source: &str) -> String {
         let what = match deletion["isWhole"] == true {
             true if count <= 1 => format!("{path} was"),
             true => format!("{path} and {} znodes below it were", count - 1),
+            false if deletion["isSequential"] == true => format!("Perhaps only a queue at work: {count} znodes below {path} were"),
             false => format!("{count} znodes below {path} were"),
         };
         let (first, last) = (time(&deletion["time"]), time(&deletion["lastTime"]));

@@ -23,6 +23,8 @@ const PAUSE_MS_MAX: i64 = 30_000;
 const DELETIONS_MAX: usize = 5;
 /// Number of open deletions from which those that have ended are looked for.
 const OPEN_MIN: usize = 1024;
+/// Digits at the end of a sequential name.
+const SEQUENCE_DIGITS: usize = 10;
 
 /// What a report is about.
 #[derive(Clone, Debug)]
@@ -51,6 +53,8 @@ struct Deletion {
     /// The deepest znode that is, or is above, every deleted one.
     root: String,
     has_root: bool,
+    /// Whether all had sequential names, as the items that a consumer takes from a queue.
+    is_sequential: bool,
 }
 
 impl Deletion {
@@ -60,14 +64,19 @@ impl Deletion {
             self.has_root = false;
         }
         self.has_root |= deleted == self.root;
+        self.is_sequential &= deleted.bytes().rev().take_while(u8::is_ascii_digit).count() >= SEQUENCE_DIGITS;
         (self.last, self.count) = (header.clone(), self.count + 1);
     }
 
     fn to_json(&self) -> Value {
         let mut object = header_json(&self.first);
-        (object["xid"], object["path"], object["isWhole"]) = (self.first.cxid.into(), self.root.as_str().into(), self.has_root.into());
-        (object["count"], object["lastZxid"], object["lastTime"]) =
-            (self.count.into(), Zxid(self.last.zxid).to_string().into(), self.last.time.into());
+        object["xid"] = self.first.cxid.into();
+        object["lastZxid"] = Zxid(self.last.zxid).to_string().into();
+        object["lastTime"] = self.last.time.into();
+        object["path"] = self.root.as_str().into();
+        object["count"] = self.count.into();
+        object["isWhole"] = self.has_root.into();
+        object["isSequential"] = self.is_sequential.into();
         object
     }
 }
@@ -120,7 +129,14 @@ impl Findings<'_> {
             self.close(ended);
         }
         let Action::Delete { cause: None } = change.action else { return };
-        let new = || Deletion { first: header.clone(), last: header.clone(), count: 0, root: change.path.to_owned(), has_root: false };
+        let new = || Deletion {
+            first: header.clone(),
+            last: header.clone(),
+            count: 0,
+            root: change.path.to_owned(),
+            has_root: false,
+            is_sequential: true,
+        };
         self.open.entry(session).or_insert_with(new).add(header, change.path);
         if self.open.len() > self.open_max {
             let ended: Vec<_> = self.open.extract_if(.., |_, deletion| has_paused(deletion)).map(|(_, deletion)| deletion).collect();

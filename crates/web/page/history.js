@@ -48,7 +48,7 @@ function showHistory({ changes, deletions, omitted, since, notes }) {
       ? lineDifference(change.before?.acl ?? [], change.acl)
       : lineDifference(valueLines(change.before), valueLines(change)))),
     ...deletions.filter(({ count }) => count > 1).map((deletion) => row(deletion, "deletion", "bad", [
-      `${counted(deletion.count, "znode")} ${deletion.isWhole ? "of" : "below"} `, pathLink(deletion.path), ". To undo it: ", code(`--before-zxid ${deletion.zxid}`),
+      `${counted(deletion.count, deletion.isSequential ? "sequential znode" : "znode")} ${deletion.isWhole ? "of" : "below"} `, pathLink(deletion.path), ". To undo it: ", code(`--before-zxid ${deletion.zxid}`),
     ])),
   ].sort(([one], [other]) => Number(BigInt(other.zxid) - BigInt(one.zxid)));
   const head = element("thead", {}, element("tr", {}, columns.map((name) => element("th", {}, name))));

@@ -1,7 +1,7 @@
 //! One subtree back into a live ensemble, as it was: the client's side of `paddock restore --path`.
 //!
-//! `plan` compares and lists the writes, `trial` lets the server judge them without a change, and `write` sends them. Each write carries the
-//! version that was compared, so a concurrent change stops the restore, and a second one goes on where it stopped.
+//! `plan` compares and lists the writes, `trial` lets the server judge them without a change, and `write` sends them. Each write carries
+//! the version that was compared, so a concurrent change stops the restore, and a second one goes on where it stopped.
 
 mod plan;
 mod trial;
