@@ -171,7 +171,7 @@ impl Source for Files {
         let (mut next, has_older) = self.replay_start(since_ms).map_err(text)?;
         let mut notes = Vec::new();
         if next.is_none() {
-            notes.push("there is no log here".to_owned());
+            notes.push("there is no log here; for a server with a dataLogDir, give its zoo.cfg".to_owned());
         } else if has_older && since_ms.is_none() {
             notes.push("the log reaches further back than was read; --since reads more".to_owned());
         }
