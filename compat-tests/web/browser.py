@@ -112,7 +112,7 @@ class Browser:
         retry(check)
 
     def emulate(self, scheme="light", is_phone=False):
-        width, height = (375, 1100) if is_phone else (1280, 920)
+        width, height = (390, 1100) if is_phone else (1280, 920)
         for name, parameters in (
             ("setDeviceMetricsOverride", {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": is_phone}),
             ("setEmulatedMedia", {"features": [{"name": "prefers-color-scheme", "value": scheme}]}),

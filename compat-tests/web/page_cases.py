@@ -1,5 +1,6 @@
 """Cases of the web page, with clicks and keys in a real browser."""
 import contextlib
+import re
 import time
 
 import browser
@@ -86,6 +87,7 @@ def keyboard_create_delete_and_exact_bytes(folder):
         client.create("/private", b"hidden", PRIVATE)
         with opened(folder, server, "tree/private") as page:
             page.sees("#znode-error", "ACL does not allow")
+            page.sees("#children [title=private]", "no access")
             log_in(page)
             page.sees("#value", "hidden")
             page.keys(f"g/a{ENTER}")
@@ -158,7 +160,20 @@ def an_ensemble_with_roles_lag_and_charts(folder):
         with opened(folder, follower, "overview") as page:
             page.sees("#members .own", "follower")
             page.sees("#members", f"Server {leader.folder.name}leader")
-            page.go(url(leader))
+            page.sees("#members", f"Server {other.folder.name}follower")
+            with zk.Client(other.host, other.port) as client:
+                def write_and_look():
+                    client.set_data("/0", b"")
+                    assert re.search("[1-9]", page.text("#ensemble .legend b")), "the follower shows no write of another member"
+
+                browser.retry(write_and_look)
+                page.keys("3")
+                page.sees("#rows", f" on server {other.folder.name}")
+                screenshots(page, "sessions")
+            page.keys("1")
+            screenshots(page, "follower")
+            page.click(f"#members [href='{url(leader)}/']")
+            page.sees("#members .own", "leader")
             page.sees("#members", "Lag 0 txns")
             page.sees("#election", "took")
             page.sees("#charts", "znodes 55")
@@ -168,6 +183,10 @@ def an_ensemble_with_roles_lag_and_charts(folder):
             other.kill()
             page.sees("#members", f"Server {other.folder.name}not connected")
             screenshots(page, "overview")
+            page.click(f"#members [href='{url(follower)}/']")
+            page.sees("#members .own", "follower")
+            page.sees("#members", f"Server {other.folder.name}not connected")
+            page.go(url(leader))
             follower.kill()
             page.sees("#banner", "no leader")
 

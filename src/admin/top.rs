@@ -111,10 +111,12 @@ impl Query {
         self.tables.iter().copied().filter(|table| *table != "size")
     }
 
-    /// The rows that have some of the measure, the heaviest first.
+    /// The heaviest rows first. Among equals the cost decides.
     fn ordered<K: Ord, T>(&self, rows: HashMap<K, (Sums, T)>) -> Vec<(K, (Sums, T))> {
-        let mut rows: Vec<_> = rows.into_iter().filter(|(_, (sums, _))| sums[self.sort] > 0.0).collect();
-        rows.sort_unstable_by(|(key, (sums, _)), (other, (others, _))| others[self.sort].total_cmp(&sums[self.sort]).then(key.cmp(other)));
+        let mut rows = Vec::from_iter(rows);
+        rows.sort_unstable_by(|(key, (sums, _)), (other, (others, _))| {
+            others[self.sort].total_cmp(&sums[self.sort]).then(others[0].total_cmp(&sums[0])).then(key.cmp(other))
+        });
         rows
     }
 }
@@ -221,6 +223,7 @@ pub fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str
                 add(&mut rows.entry((shown, shown != key)).or_insert((Sums::default(), (server, row))).0, read_sums(&row[1]));
             }
         }
+        rows.retain(|_, (sums, _)| sums[query.sort] > 0.0);
         let rows = query.ordered(rows).into_iter().take(query.limit).map(|((key, is_cut), (sums, (server, first)))| {
             let mut row = Value::from(rates(sums, query));
             row["key"] = key.into();

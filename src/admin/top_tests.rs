@@ -149,6 +149,17 @@ fn hidden_paths_make_one_row_and_any_answer_of_a_server_is_taken() {
 }
 
 #[test]
+fn a_row_by_events_has_the_requests_of_a_server_without_events() {
+    let (mut written, mut watched, mut event) = (Server::new(1), Server::new(2), Vec::new());
+    encode_event(&mut event, Zxid(1), EventType::NodeDataChanged, "/a");
+    written.get("/a", 3, 0);
+    watched.work(Work::Event(&event), 1, 0);
+    let query = query("by=path&seconds=1&sort=events").expect("valid");
+    let top = merge(&[(1, written.part(&query, 1000)), (2, watched.part(&query, 1000))], &query, &mut |path| path);
+    assert_eq!(column(&top, "path", "cost"), [("/a", 4.0)]);
+}
+
+#[test]
 fn a_part_is_small_whatever_the_paths() {
     let (mut server, query) = (Server::new(1), query("seconds=60").expect("valid"));
     (0..3000).for_each(|number| server.get(&format!("/{number}{}", "\u{1}é".repeat(400)), 1, number * 10));

@@ -258,8 +258,9 @@ fn largest(size: &Value) -> String {
     let lines = rows(&size["rows"])
         .map(|row| line(&share(&row["bytes"], &size["bytes"]), &bytes(&row["bytes"]), &number(&row["znodes"]), &key(row)));
     let note = match (size["is_complete"] == true, size["is_exact"] == true) {
-        (false, _) => format!("The count ended after {} znodes. `--by size` alone counts for longer.\n", number(&size["znodes"])),
+        (false, _) => format!("The count ended after {} znodes. `--by size` alone counts for 20 s.\n", number(&size["znodes"])),
         (true, false) => "There are very many subtrees, so these sizes may be too low.\n".to_owned(),
+        (true, true) if size["znodes"] == 0 => "There is no znode below this path.\n".to_owned(),
         (true, true) => String::new(),
     };
     line("SHARE", "BYTES", "ZNODES", "LARGEST SUBTREE") + &lines.collect::<String>() + &note

@@ -19,7 +19,8 @@ const element = (tag, attributes = {}, ...children) => fill(document.createEleme
 const badge = (text, tone = "") => element("span", { class: `badge ${tone}` }, text);
 const code = (text) => element("code", {}, text);
 /** On a phone each cell has a line, with the name of its column. */
-const labelledRow = (columns, cells) => element("tr", {}, cells.map((cell, index) => element("td", { "data-label": columns[index] }, element("div", {}, cell))));
+const labelledRow = (columns, cells) => element("tr", {}, cells.map((cell, index) =>
+  element("td", { "data-label": columns[index], class: cell === "–" ? "blank" : "" }, element("div", {}, cell))));
 const facts = (pairs) => pairs.map(([name, ...value]) => [element("dt", {}, name), element("dd", {}, value)]);
 
 /** Replaces the children that differ, so that polling keeps selected text, and keeps the focus on its link. */

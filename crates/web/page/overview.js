@@ -10,7 +10,7 @@ const CHARTS = [
   new Chart("Znodes", "", { znodes: "znodes" }),
   new Chart("Watches", "", { watches: "watches" }),
 ];
-const ENSEMBLE_CHART = new Chart("Writes of the ensemble", "per second", { ensembleWrites: "through all members, with sessions" });
+const ENSEMBLE_CHART = new Chart("Writes of the ensemble", "per second", { ensembleWrites: "transactions" });
 /** `others` has what the other members say of themselves, by their ids. */
 const overview = { status: null, samples: [], minutes: null, others: {}, loader: new Loader() };
 

@@ -26,16 +26,17 @@ function describeRole({ unknown, term, token, holder }) {
   const where = term.address ? `${term.address} · ` : "";
   if (holder) return [badge("active", "good"), `${holder} is master`, `${where}term ${term.term} · began ${ago(term.since_ms)} · fencing token ${token}`];
   if (token !== null) return [badge("changing", "warning"), `${term.host} holds the role, but is not active`, `${where}term ${term.term}`];
-  const end = term.successor ? `handed it to ${term.successor}` : term.released ? "gave it up" : "has lost its session";
-  const awaited = term.recovery ? ` The ensemble had lost the record; the hosts ${(term.recovery.awaited ?? []).join(", ")} must compare their data.` : "";
-  return [badge("no master", "bad"), "No master", term.recovery ? `Term ${term.term}.${awaited}` : `${term.host} held term ${term.term} and ${end}.`];
+  const end = term.successor ? `handed it to ${term.successor}` : term.released ? "gave it up" : "has lost it";
+  const recovery = term.recovery && `The ensemble had lost the record of term ${term.term}. These hosts must compare their data: ${term.recovery.awaited.join(", ")}.`;
+  return [badge("no master", "bad"), "No master", recovery ?? `${term.host} held term ${term.term} and ${end}.`];
 }
 
 function candidateRow(name, report, role) {
   if (!report) return [element("b", {}, name), badge("no agent", "bad"), "–", "–", "Its agent is down or cut off"];
   const { state, site, lag_ms: lag, position, reason } = report;
   const isInStep = role.term && Object.hasOwn(role.term.in_step, name);
-  const ready = state !== "standby" ? "–" : isInStep ? "In step, may succeed" : role.term ? "Not listed as in step" : "Ready";
+  const waits = { true: "Commits wait for a standby", false: element("span", { class: "amber" }, "Not lossless now: commits wait for no standby") };
+  const ready = state !== "standby" ? (waits[report.synchronous] ?? "–") : isInStep ? "In step, may succeed" : role.term ? "Not listed as in step" : "Ready";
   return [
     [element("b", {}, name), site ? element("span", { class: "muted" }, ` ${site}`) : []],
     badge(state === "active" && name === role.holder ? "master" : state, state === "standby" && reason ? "warning" : CONDITION_TONES[state]),

@@ -2,16 +2,16 @@
 
 /** A larger tree is counted on demand only. */
 const COUNTED_ZNODES_MAX = 1_000_000;
-const rate = (value) => (value < 1000 ? number(value) : compact(value));
+const rate = (value) => (value < 100_000 ? number(value < 10 ? value : Math.round(value)) : compact(value));
 const MEASURES = { cost: ["Cost/s", rate], requests: ["Requests/s", rate], bytes: ["Bytes/s", (value) => size(Math.round(value))], events: ["Events/s", rate] };
 /** Title of each table, and the parameter that narrows the view to one of its rows. */
 const TOP_TABLES = {
   subtree: ["Subtree", "path"],
-  path: ["Path", "path"],
   identity: ["Identity", "identity"],
-  address: ["Address", "address"],
-  session: ["Session", "session"],
   operation: ["Operation"],
+  address: ["Address", "address"],
+  path: ["Path", "path"],
+  session: ["Session", "session"],
 };
 const TOP_FILTERS = ["path", "identity", "address", "session"];
 const SILENCES = {
@@ -32,7 +32,8 @@ function keyCell(row, parameter, share, detail = []) {
   const title = row.is_cut ? "You may not list this znode, it is gone, or the path is very long" : text;
   const bar = element("span", { class: "share" });
   bar.style.width = `${(100 * Math.min(share || 0, 1)).toFixed(1)}%`;
-  const name = parameter && !row.is_cut ? element("a", { href: topHash({ [parameter]: row.key }) }, text) : code(text);
+  const parts = text.split(/(?=\/)/).map((part) => [part, element("wbr")]).flat();
+  const name = parameter && !row.is_cut ? element("a", { href: topHash({ [parameter]: row.key }) }, parts) : code(parts);
   return element("td", { title }, name, detail, bar);
 }
 
@@ -79,7 +80,8 @@ function loadSizes() {
       const cells = (row) => [size(row.bytes), number(row.znodes)].map((text) => element("td", { class: "number" }, text));
       show(byId("sizes"), rows.map((row) => element("tr", {}, keyCell(row, "path", row.bytes / bytes), cells(row))));
       const doubt = !isComplete ? " The count ran out of time." : isExact ? "" : " There are very many subtrees, so sizes may be too low.";
-      show(byId("size-note"), `${counted(znodes, "znode")} with ${size(bytes)} of paths and values, at ${clockTime(Date.now())}.${doubt}`);
+      const sum = znodes ? `${counted(znodes, "znode")} with ${size(bytes)} of paths and values` : "No znode below this path";
+      show(byId("size-note"), `${sum}, at ${clockTime(Date.now())}.${doubt}`);
     },
     (error) => show(byId("size-note"), error.message),
   );
@@ -105,7 +107,7 @@ function pollTop(status) {
 }
 
 byId("top-tables").prepend(...Object.keys(TOP_TABLES).map((table) =>
-  element("div", { class: "card" }, element("table", { id: `top-${table}` }, element("thead"), element("tbody")))));
+  element("div", { class: ["path", "session"].includes(table) ? "card wide" : "card" }, element("table", { id: `top-${table}` }, element("thead"), element("tbody")))));
 onChoice(byId("top-sort"), (sort) => (location.hash = topHash({ sort })));
 onChoice(byId("top-seconds"), (seconds) => (location.hash = topHash({ seconds })));
 byId("count-sizes").onclick = loadSizes;
