@@ -213,7 +213,7 @@ def paths_stay_behind_their_permission_and_stay_text(folder):
 
 def wrong_arguments_and_other_servers_get_a_reason(folder):
     with standalone(folder) as (server, _):
-        for words in (("--limit", "0"), ("--seconds", "1m"), ("--path", "app"), ("--by", "colour"), ("--session", "7"), ("--address", "a:1")):
+        for words in (("--limit", "0"), ("--seconds", "1m"), ("--path", "app"), ("--by", "size,x"), ("--session", "7"), ("--address", "a")):
             assert words[0] in top(server, *words, code=2)
         assert "not its client port" in top(server, "--admin-server", server.address, code=1)
         assert "--admin-server" in top(server, "--admin-server", f"{servers.HOST}:{servers.free_port()}", code=1)
@@ -232,7 +232,8 @@ def the_largest_subtrees(folder, count=3000):
         size = report(server, "--by", "size", "--path", "/apps")["size"]
         print(f"       {count} znodes: {time.monotonic() - began:.2f} s")
         many = len("/apps/many") + sum(len(f"/apps/many/{name}") for name in names)
-        same({row["key"]: (row["znodes"], row["bytes"]) for row in size["rows"]}, {"/apps/large": (1, 900_011), "/apps/many": (count + 1, many)})
+        found = {row["key"]: (row["znodes"], row["bytes"]) for row in size["rows"]}
+        same(found, {"/apps/large": (1, 900_011), "/apps/many": (count + 1, many)})
         same((size["is_exact"], keys(report(server, "--by", "size")["size"]["rows"])), (True, ["/apps", "/zookeeper", "/apple"]))
         flat = report(server, "--by", "size", "--depth", "3", "--limit", "2")["size"]
         same((flat["is_exact"], keys(flat["rows"])[0]), (True, "/apps/large"))
@@ -245,7 +246,8 @@ def the_largest_subtrees_of_a_million_znodes(folder):
 def the_view_leads_to_the_culprit(folder):
     shards = [f"/search/collections/products/shard-{number}/state.json" for number in range(1, 13)]
     with ensemble(folder) as (leader, follower, other), contextlib.ExitStack() as clients:
-        create(leader, "/search", "/search/collections", "/search/collections/products", *(path.rsplit("/", 1)[0] for path in shards), *shards)
+        create(leader, "/search", "/search/collections", "/search/collections/products")
+        create(leader, *(path.rsplit("/", 1)[0] for path in shards), *shards)
         create(leader, "/kafka", "/kafka/controller", "/shop", "/shop/config")
         for server, next_round, login in (
             (follower, load.zipf(shards, 1, 60), "indexer:secret"),
