@@ -302,6 +302,11 @@ impl<'a> ReadContext<'a> {
     /// Returns the total length of the names, bytes. `out` will lie at `offset` in the frame.
     fn encode_children(&mut self, path: &str, znode: &Znode<'_>, offset: usize, out: &mut Vec<u8>) -> usize {
         match znode.in_memory() {
+            Some((tree, id)) if self.tree.had_long_list() && znode.has_long_list() => {
+                let (start, count) = (out.len(), znode.child_count());
+                self.tree.long_lists.append(id, znode, out, |out| _ = encode_list(count, tree.child_names(id), out));
+                out.len() - start - 4 * (1 + count as usize)
+            }
             Some((tree, id)) => encode_list(znode.child_count(), tree.child_names(id), out),
             None if self.gaps.is_some() && is_streamed_list(znode) => {
                 (znode.child_count() as i32).encode(out);

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use super::acl::{AclEntry, AclId, AclList, AclTable, Identity, perms};
 use super::disk::DiskState;
 use super::footprint::Pinned;
+use super::list_cache::ListCache;
 use super::path;
 use super::quota::{self, QuotaIndex, StatsTrack};
 use super::snapshot_walk::{self, Frozen};
@@ -37,6 +38,7 @@ pub struct DataTree {
     pub(super) acls: AclTable,
     /// Snapshots in progress.
     pub(super) walks: Mutex<Vec<Frozen>>,
+    pub(crate) long_lists: ListCache,
     pub(super) quotas: QuotaIndex,
     /// Number of znodes and bytes of data of the subtrees that were counted for a quota, kept up to date from then on: counting takes time
     /// proportional to the subtree while all other requests wait, and a client can cause it again and again.
@@ -122,6 +124,7 @@ impl DataTree {
             disk: None,
             acls: AclTable::default(),
             walks: Mutex::default(),
+            long_lists: ListCache::default(),
             quotas: QuotaIndex::default(),
             subtree_sizes: BTreeMap::new(),
             ephemerals: BTreeMap::new(),

@@ -9,6 +9,7 @@ pub mod digest;
 pub mod disk;
 pub mod footprint;
 mod invariants;
+mod list_cache;
 pub mod memory_tree;
 pub mod path;
 mod path_arena;

@@ -1,0 +1,47 @@
+//! The last long lists of children, as they were encoded.
+//!
+//! Many clients ask for the same list when it has changed. A copy takes a fraction of the time of a walk, for which every write must wait.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::store::NodeId;
+use super::znode::Znode;
+
+const LISTS_MAX: usize = 4;
+/// Bytes of all lists together.
+const BYTES_MAX: usize = 8 << 20;
+
+/// A znode by its id and czxid, and the state of its children: pzxid, cversion and their number.
+type Key = ((NodeId, i64), (i64, i32, u32));
+
+/// It belongs to one tree, so a restored or truncated history with the same zxids finds none of its lists.
+#[derive(Default)]
+pub(crate) struct ListCache(Mutex<VecDeque<(Key, Arc<[u8]>)>>);
+
+impl ListCache {
+    /// Appends the list of a znode to `out`. `encode` does that if the list is not kept.
+    #[inline(never)]
+    pub(crate) fn append(&self, id: NodeId, znode: &Znode<'_>, out: &mut Vec<u8>, encode: impl FnOnce(&mut Vec<u8>)) {
+        let stat = znode.stat_fields();
+        let key = ((id, stat.czxid), (stat.pzxid, stat.cversion, znode.child_count()));
+        let kept = self.0.lock().iter().find(|(other, _)| *other == key).map(|(_, list)| Arc::clone(list));
+        if let Some(list) = kept {
+            // A stat may follow.
+            out.reserve(list.len() + 128);
+            return out.extend_from_slice(&list);
+        }
+        let start = out.len();
+        encode(out);
+        if out.len() - start <= BYTES_MAX {
+            let mut lists = self.0.lock();
+            lists.retain(|((other, _), _)| *other != key.0);
+            lists.push_back((key, out[start..].into()));
+            while lists.len() > LISTS_MAX || lists.iter().map(|(_, list)| list.len()).sum::<usize>() > BYTES_MAX {
+                lists.pop_front();
+            }
+        }
+    }
+}
