@@ -149,6 +149,7 @@ impl LogThread {
         if node.stats.metrics.is_exported() {
             node.stats.metrics.histograms.fsync.record(took);
         }
+        node.stats.tenants.commit_time.record_sync(took);
         node.stats.add_flush(appends.len(), started_ms - since_ms, took_ms as i64);
         if took_ms > self.warning_threshold_ms {
             node.slow_fsync_count.fetch_add(1, Relaxed);

@@ -137,7 +137,7 @@ fn is_exempt(op: OpCode) -> bool {
 impl Context {
     /// Takes the configured tenants. The caller holds no lock.
     pub fn set_tenants(&self, settings: &TenantSettings) {
-        self.stats.tenants.configure(settings);
+        self.stats.tenants.configure(settings, self.limits.outstanding_max.get());
         for connection in self.table.all() {
             let account = &mut connection.state.lock().account;
             account.choose_ms = i64::MIN;

@@ -3,6 +3,7 @@
 mod accept;
 mod account;
 mod client_socket;
+mod commit_time;
 mod connection;
 mod connection_task;
 mod connection_throttle;

@@ -148,6 +148,7 @@ impl ServerStats {
         }
         for (latency_ms, count) in done.write_latency.all() {
             self.server.request_latency.record_batch(&Batch::repeated(latency_ms, count));
+            self.tenants.commit_time.record_write(latency_ms);
             percentiles.updatelatency.record_many(latency_ms, count);
             // A server without an ensemble applies what it received itself.
             percentiles.propagation_latency.record_many(latency_ms, count);

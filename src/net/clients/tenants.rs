@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, O
 use foldhash::HashMap;
 use parking_lot::Mutex;
 
+use super::commit_time::CommitTime;
 use super::cost;
 use super::lanes::{COMMON_LANE, Lane, OWN_LANES, SHARED_LANE};
 use super::tenant_rules::TenantRules;
@@ -33,7 +34,9 @@ const HEAVY_COST: f64 = 625.0;
 const HEAVY_WRITER_PART: f64 = 0.25;
 /// What a tenant's cost is multiplied by when it defends a state, so that one near a threshold does not change at each review.
 const HYSTERESIS: f64 = 2.0;
-/// Size of the window in the whole ensemble.
+/// What the window grows by with each ms of a commit: about the writes that a server handles meanwhile.
+const WINDOW_COST_PER_MS: f64 = 1200.0;
+/// Size of the window in the whole ensemble, if a commit takes no time.
 const WINDOW_COST: f64 = 600.0;
 /// The window is so much larger if only heavy writers are active: it has to order them, and nobody needs a short queue.
 const WIDE_WINDOW_FACTOR: f64 = 4.0;
@@ -169,6 +172,8 @@ fn defended(cost: f64, has_state: bool) -> f64 {
 
 struct Table {
     is_fair: bool,
+    /// A larger window would leave the order to `globalOutstandingLimit`, which goes by connections.
+    window_cost_max: f64,
     rules: Arc<TenantRules>,
     /// The first is [`Tenants::sessions`], the second [`Tenants::other`].
     entries: Vec<Entry>,
@@ -196,7 +201,7 @@ impl Table {
         }
     }
 
-    /// Marks the heavy writers, and returns the size of this member's window if there are any.
+    /// Marks the heavy writers, and returns this member's part of the window if there are any.
     fn find_heavy_writers(&self, is_contended: bool, now_ms: i64) -> Option<f64> {
         let applications = &self.entries[1..];
         let threshold = applications.iter().map(|entry| entry.writes() * HEAVY_WRITER_PART).fold(HEAVY_COST, f64::max);
@@ -210,7 +215,7 @@ impl Table {
                 local_parts += (entry.recent[1] / entry.writes()).max(LOCAL_PART_MIN);
             }
         }
-        (count > 0.0).then(|| WINDOW_COST * local_parts / count * if has_others { 1.0 } else { WIDE_WINDOW_FACTOR })
+        (count > 0.0).then(|| local_parts / count * if has_others { 1.0 } else { WIDE_WINDOW_FACTOR })
     }
 }
 
@@ -225,6 +230,8 @@ pub struct Tenants {
     pub(super) sessions: Arc<Tenant>,
     other: Arc<Tenant>,
     pub(super) window: WriteWindow,
+    /// What the size of the window follows.
+    pub commit_time: CommitTime,
 }
 
 impl Default for Tenants {
@@ -232,13 +239,21 @@ impl Default for Tenants {
         let (sessions, other) = (Tenant::new("(sessions)", false), Tenant::new("(other)", false));
         let entries = [&sessions, &other].map(|tenant| Entry::new(Arc::clone(tenant))).into();
         Self {
-            table: Mutex::new(Table { is_fair: true, rules: Arc::default(), entries, automatic: HashMap::default(), reviewed_ms: 0 }),
+            table: Mutex::new(Table {
+                is_fair: true,
+                window_cost_max: f64::MAX,
+                rules: Arc::default(),
+                entries,
+                automatic: HashMap::default(),
+                reviewed_ms: 0,
+            }),
             next_review_ms: AtomicI64::new(0),
             generation: AtomicU64::new(1),
             has_heavy_writers: AtomicBool::new(false),
             sessions,
             other,
             window: WriteWindow::default(),
+            commit_time: CommitTime::default(),
         }
     }
 }
@@ -250,9 +265,10 @@ impl fmt::Debug for Tenants {
 }
 
 impl Tenants {
-    /// Takes the configured tenants. One that stays keeps its counters and watches.
-    pub(super) fn configure(&self, settings: &TenantSettings) {
+    /// Takes the configured tenants. One that stays keeps its counters and watches. `outstanding_max` is the limit on all writes.
+    pub(super) fn configure(&self, settings: &TenantSettings, outstanding_max: usize) {
         let mut table = self.table.lock();
+        table.window_cost_max = outstanding_max as f64 * f64::from(cost::WRITE);
         let is_removed = |entry: &mut Entry| entry.tenant.is_configured() && !settings.named.contains_key(&*entry.tenant.name);
         for Entry { tenant, .. } in table.entries.extract_if(.., is_removed) {
             tenant.rate.store(0, Relaxed);
@@ -324,7 +340,8 @@ impl Tenants {
         // Every application opens sessions, so those make nobody else heavy.
         let active = table.entries[1..].iter().filter(|entry| table.is_fair && entry.is_active(now_ms)).count();
         table.assign_lanes(|index| active > usize::from(index > 0));
-        let window = table.find_heavy_writers(active > 1, now_ms);
+        let whole = WINDOW_COST + WINDOW_COST_PER_MS * self.commit_time.ms(now_ms);
+        let window = table.find_heavy_writers(active > 1, now_ms).map(|part| (whole * part).min(table.window_cost_max));
         table.entries.iter().for_each(|entry| entry.tenant.update_is_limited());
         self.has_heavy_writers.store(window.is_some(), Relaxed);
         self.window.set_size(window.map_or(u32::MAX, |size| (size as u32).max(1)));

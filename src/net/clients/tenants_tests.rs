@@ -45,7 +45,7 @@ fn members_divide_the_window_and_see_a_writer_elsewhere() {
         let (tenants, mut now_ms) = (Tenants::default(), 0);
         run(&tenants, &mut now_ms, 2, load);
         let size = tenants.table.lock().find_heavy_writers(tenants.has_heavy_writers(), now_ms);
-        size.map(|size| (size / WINDOW_COST * 100.0).round())
+        size.map(|size| (size * 100.0).round())
     };
     assert_eq!(window(&[("/a", [0, 100_000, 200_000])]), None);
     assert_eq!(window(&[("/a", [0, 100_000, 0]), ("/quiet", [0, 0, 30])]), Some(100.0));
