@@ -1,7 +1,8 @@
 //! The check of a write against the ceiling of the tree's memory (docs/operating/memory.md).
 //!
 //! Only growth is refused. Above the ceiling lies a reserve of a tenth, for the little that locks and elections need. It has steps, so that
-//! a flood of one kind of write cannot take the room of the kinds above it.
+//! a flood of one kind of write cannot take the room of the kinds above it. A tree that is far above its ceiling from the beginning, as after
+//! an upgrade, has the reserve above its own size.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -31,13 +32,14 @@ pub(super) enum Reach {
 }
 
 impl Reach {
-    fn fortieths(self) -> i64 {
-        match self {
+    fn reserve_bytes(self, ceiling: i64) -> i64 {
+        let fortieths = match self {
             Self::Ceiling => 0,
             Self::Parent => 1,
             Self::Small => 2,
             Self::Ephemeral | Self::Super => 4,
-        }
+        };
+        ceiling / 40 * fortieths
     }
 }
 
@@ -58,7 +60,7 @@ impl Claim {
             if growth <= 0 || above <= 0 {
                 return true;
             }
-            let left = ceiling / 40 * self.reach.fortieths() - above;
+            let left = self.reach.reserve_bytes(ceiling) - above;
             left >= 0 && (self.reach != Reach::Ephemeral || session_bytes() <= left / SESSION_SHARE_DIVISOR)
         })
     }
@@ -72,12 +74,25 @@ pub(super) struct PendingGrowth {
     sum: Footprint,
     /// The lowest reach of the operations of the multi in progress that have grown.
     pub(super) multi_reach: Option<Reach>,
+    /// The ceiling of the last check, and the least that the tree has been above the first step of its reserve since that is in force.
+    excess: (Footprint, Footprint),
     warned_ms: Option<i64>,
 }
 
 impl PendingGrowth {
     pub(super) fn sum(&self) -> Footprint {
         self.sum
+    }
+
+    /// The size of the tree without the excess that it had before this leader or this ceiling, as far as that is not deleted yet.
+    pub(super) fn without_excess(&mut self, size: Footprint, ceiling: Footprint) -> Footprint {
+        let before = if self.excess.0 == ceiling { self.excess.1 } else { Footprint::UNLIMITED };
+        let [whole, pinned] = [false, true].map(|on_disk| {
+            let above = size.in_store(on_disk).saturating_sub(ceiling.in_store(on_disk));
+            above.saturating_sub(Reach::Parent.reserve_bytes(ceiling.in_store(on_disk))).clamp(0, before.in_store(on_disk))
+        });
+        self.excess = (ceiling, Footprint { whole, pinned });
+        size + -self.excess.1
     }
 
     /// Counts the growth of the change with this number.

@@ -87,8 +87,9 @@ impl Prepare<'_> {
     }
 
     /// `unlisted_bytes` are the part of the claim that the overlay does not have among the session's ephemerals.
-    fn fits(&self, claim: Claim, pending: Footprint, unlisted_bytes: i64) -> bool {
-        let (size, ceiling) = (self.tree.footprint() + pending, self.readers.ceiling());
+    fn fits(&mut self, claim: Claim, pending: Footprint, unlisted_bytes: i64) -> bool {
+        let ceiling = self.readers.ceiling();
+        let size = self.overlay.growth.without_excess(self.tree.footprint() + pending, ceiling);
         let session_bytes =
             || self.tree.ephemeral_footprint_of(self.session) + self.overlay.ephemeral_footprint_of(self.session.0) + unlisted_bytes;
         let is_super = || self.identities.iter().any(|identity| identity.scheme == "super");

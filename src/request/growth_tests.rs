@@ -149,6 +149,16 @@ fn only_growth_is_refused_and_a_delete_makes_room() {
 }
 
 #[test]
+fn a_tree_far_above_a_new_ceiling_has_a_reserve_too() {
+    let mut leader = full();
+    leader.ceiling.whole /= 2;
+    assert!(!leader.write(create("/parent", 0, 0)) && !leader.write(create("/new", 1, 0)));
+    assert!(leader.write(create("/locks", 0, CONTAINER)) && leader.write(create("/locks/l", 10, LOCK)));
+    assert!(leader.write(delete("/big")) && !leader.write(create("/new", 1, 0)));
+    assert!((960..970).contains(&leader.flood(|index| create(&format!("/c{index}"), 0, CONTAINER))), "it has moved down with the tree");
+}
+
+#[test]
 fn the_sum_of_a_multi_counts() {
     let mut leader = full();
     assert!(!leader.write(Write::Multi(vec![create("/new", 120_000, 0), delete("/big")])));

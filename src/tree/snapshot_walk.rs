@@ -441,6 +441,31 @@ mod tests {
         assert_eq!(tree.continue_snapshot(&walk, 1, &mut body), Walked::Ended);
     }
 
+    #[test]
+    fn old_forms_are_written_first_and_a_walk_with_too_many_is_ended() {
+        let mut tree = DataTree::new(1, OwnerRules::default(), true);
+        let set = |tree: &mut DataTree, index: usize, byte: u8| {
+            let path = format!("/{index}");
+            tree.set_data(tree.find(&path).expect("created"), &path, Some(&vec![byte; 100_000]), 1, Zxid(1), 1);
+        };
+        for index in 0..60 {
+            create(&mut tree, &format!("/{index}"), 1);
+            set(&mut tree, index, 1);
+        }
+        let [steady, stalled] = [(); 2].map(|()| tree.begin_snapshot(&[], &mut Vec::new()).walk);
+        let mut body = Vec::new();
+        for index in (30..60).rev() {
+            set(&mut tree, index, 2);
+            assert_eq!(tree.continue_snapshot(&steady, body.len() + 100_000, &mut body), Walked::More);
+            assert!(tree.walks.get_mut()[0].saved_bytes <= SAVED_BYTES_UNHURRIED);
+        }
+        assert!(tree.end_snapshot_beyond(5_000_000).is_none() && tree.end_snapshot_beyond(3_000_000).is_some());
+        assert_eq!(tree.continue_snapshot(&stalled, 1, &mut Vec::new()), Walked::Ended);
+        assert_eq!(tree.continue_snapshot(&steady, usize::MAX, &mut body), Walked::Whole);
+        assert_eq!(nodes(&body).values().filter(|(data, _)| data.first() == Some(&1)).count(), 60);
+        assert_eq!(steady.fault(), None);
+    }
+
     /// A disk and two learners at once: each gets the state at its own beginning, independent of what the others have written.
     #[test]
     fn several_walks_do_not_disturb_one_another() {
