@@ -149,6 +149,7 @@ fn may_need_disk_store(command: &Command) -> bool {
 }
 
 fn serve(arguments: &[String]) -> ExitCode {
+    manage::fit_into_address_limit();
     let wrong_level = start_log();
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -1,6 +1,7 @@
 //! Commands for the server of one `zoo.cfg`: its state and settings, its old files, and its data directories before the first start. The
 //! scripts in `bin/` call them.
 
+mod address_limit;
 mod disk_program;
 mod env_files;
 mod initialize;
@@ -16,6 +17,7 @@ use std::process::ExitCode;
 use crate::config::{self, Examined};
 use crate::console;
 
+pub use address_limit::fit_into_address_limit;
 pub use disk_program::DiskProgram;
 pub use env_files::EnvFiles;
 pub use initialize::{Initialize, initialize};
