@@ -19,7 +19,7 @@ pub mod load;
 pub mod metrics;
 mod mntr;
 mod own_metrics;
-mod process;
+pub(crate) mod process;
 pub mod prometheus;
 mod quantile_window;
 pub mod stats;

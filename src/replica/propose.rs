@@ -14,6 +14,7 @@ use crate::request::prepare::{Prepare, acl_bytes_max};
 use crate::request::size_limits::{Readers, Sizes};
 use crate::tree::acl::Identity;
 use crate::tree::digest::DIGEST_VERSION;
+use crate::tree::footprint::Footprint;
 use crate::zab::Zab;
 
 /// Bytes of a request before its body, which count for `jute.maxbuffer`: xid and type.
@@ -24,6 +25,11 @@ const TOO_LARGE: &str = "it exceeds jute.maxbuffer, which counts in zoo.cfg only
 impl Readers for Zab {
     fn are_all_paddock(&self) -> bool {
         self.reaches_only_paddock()
+    }
+
+    fn ceiling(&self) -> Footprint {
+        let lowest = |on_disk| self.lowest_ceiling(on_disk).map_or(i64::MAX, |(_, bytes)| bytes);
+        Footprint { whole: lowest(false), pinned: lowest(true) }
     }
 }
 

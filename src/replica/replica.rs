@@ -143,6 +143,17 @@ impl Replica {
         self.common.settings.rules.enforce_quota = enforce_quota;
     }
 
+    /// See [`Zab::set_ceiling`].
+    pub fn set_ceiling(&mut self, ceiling: Option<crate::zab::Ceiling>) {
+        self.common.zab.set_ceiling(ceiling);
+    }
+
+    /// See [`Zab::lowest_ceiling`].
+    #[must_use]
+    pub fn lowest_ceiling(&self, on_disk: bool) -> Option<(ServerId, i64)> {
+        self.common.zab.lowest_ceiling(on_disk)
+    }
+
     /// See [`Zab::set_timing`].
     pub fn set_timing(&mut self, timing: Timing) {
         self.common.zab.set_timing(timing);
@@ -191,7 +202,11 @@ impl Replica {
                 self.role = Role::Idle { looking_since_ms: None };
                 self.common.zab.restored(zxid, accepted, now.monotonic_ms, &mut self.common.outputs);
             }
-            None => *self = Self::standalone(self.common.settings.clone(), Arc::clone(&self.shared), &[], now),
+            None => {
+                let ceiling = self.common.zab.own_ceiling();
+                *self = Self::standalone(self.common.settings.clone(), Arc::clone(&self.shared), &[], now);
+                self.set_ceiling(ceiling);
+            }
         }
         old
     }

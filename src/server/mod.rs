@@ -24,6 +24,7 @@ mod limits;
 mod log_filter;
 mod log_output;
 mod log_thread;
+mod memory;
 mod mend;
 mod node;
 mod notify;

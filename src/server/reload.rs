@@ -94,6 +94,7 @@ impl Reloader {
         self.words.set_whitelist(settings::whitelist(settings));
         node.with_replica(|replica| {
             replica.set_limits(MemoryPlan::of(settings).sessions_max as usize, settings.tree.enforce_quota);
+            replica.set_ceiling(super::memory::ceiling(settings));
             if settings.ensemble.is_member {
                 replica.set_timing(join::timing(settings));
                 replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);

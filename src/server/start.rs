@@ -36,9 +36,9 @@ use super::reload::{Reloader, Source};
 use super::signals::{handle_other_signals, reload_on, reload_signal, stop_signals};
 use super::snapshots::Snapshots;
 use super::view::NodeView;
-use super::{disk_store, http, notify, open_files, purge, repair, scrub, settings, timers};
+use super::{disk_store, http, memory, notify, open_files, purge, repair, scrub, settings, timers};
 use crate::admin::CommandResponder;
-use crate::config::{Loaded, Settings, Values};
+use crate::config::{Loaded, MemoryPlan, Settings, Values};
 use crate::database::{Journal, RestoredDatabase};
 use crate::net::peers;
 use crate::net::{Connection, Context, Fetcher, ReservedPort};
@@ -66,8 +66,10 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
     configured_filter(settings.logs.level.as_deref()).map_or_else(|wrong| tracing::warn!("{wrong}"), set_filter);
     let started = Instant::now();
     open_files::raise_limit();
+    memory::configure(&settings);
     repair::configure(&settings, file.as_deref());
     let runtime = Runtime::new()?;
+    runtime.spawn(memory::pace_allocator());
     let stop = stop_signals(&runtime)?;
     repair::note_stop_signals()?;
     let reload = (Source { running: loaded, file }, reload_signal(&runtime)?);
@@ -190,6 +192,7 @@ fn new_node(
         replica.keep_connections();
     }
     replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
+    replica.set_ceiling(memory::ceiling(settings));
     let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush())?;
     Ok(Node::new(replica, shared, clock, event_writer, ensemble))
 }
@@ -263,8 +266,9 @@ async fn serve(
         settings::net(settings),
         node.clock.monotonic(),
     );
+    let reply_bytes_max = MemoryPlan::of(settings).reply_bytes_max as usize;
     let fetcher = Fetcher::start(&node.shared, &node.stats.fetches)?;
-    let context = Arc::new(context.with_sasl(logins.clients.clone()).with_fetcher(fetcher.clone()));
+    let context = Arc::new(context.with_sasl(logins.clients.clone()).with_fetcher(fetcher.clone()).with_reply_bytes_max(reply_bytes_max));
     context.set_tenants(&settings.tenants);
     let reloader = Arc::new(Reloader {
         source: Mutex::new(source),
@@ -301,6 +305,7 @@ async fn serve(
 
 fn start_timers(node: &Arc<Node>, data: &Data, settings: &Settings, fetcher: Option<Arc<Fetcher>>) {
     tokio::spawn(timers::tick(Arc::clone(node), i64::from(settings.session.tick_time_ms)));
+    tokio::spawn(memory::watch(Arc::clone(node)));
     tokio::spawn(timers::sweep(Arc::clone(node), settings.tree.clone(), fetcher));
     if let Some(period) = settings.storage.purge_interval() {
         let (node, retain) = (Arc::clone(node), settings.storage.autopurge_snap_retain_count as usize);

@@ -361,7 +361,11 @@ impl ServerView for NodeView {
             ("request_bytes", stats.requests.bytes()),
             ("watch_bytes", watch_bytes),
         ];
-        held.into_iter().map(|(name, bytes)| (name, bytes as u64)).chain(limits::view(&self.settings())).collect()
+        held.into_iter()
+            .map(|(name, bytes)| (name, bytes as u64))
+            .chain(self.node.tree_use().metrics())
+            .chain(limits::view(&self.settings()))
+            .collect()
     }
 
     fn reset_connection_stats(&self) {

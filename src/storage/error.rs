@@ -110,8 +110,8 @@ pub enum StorageError {
         /// The snapshot.
         path: PathBuf,
     },
-    /// The tree was replaced by another while a snapshot of it was being written.
-    #[error("the snapshot of {zxid} was cancelled: it is no longer part of the history")]
+    /// The tree was replaced by another while a snapshot of it was being written, or has changed more than the memory can keep.
+    #[error("the snapshot of {zxid} was cancelled: it is no longer part of the history, or too much has changed since")]
     SnapshotGivenUp {
         /// The zxid of the snapshot.
         zxid: Zxid,

@@ -45,7 +45,7 @@ impl Learner {
                 outputs.push(Output::LeaderDigest(digest))
             }
             SignalKind::RecordsMoves(since) => core.move_records.told(since, self.epoch),
-            _ => {}
+            kind => core.ceiling_from_leader(kind),
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::ceilings::Ceilings;
 use super::dispute::Dispute;
 use super::doubt::{Doubt, Trust, UNINITIALIZED};
 use super::election::ElectionContext;
@@ -94,6 +95,7 @@ pub(super) struct Core {
     pub(super) current_epoch: Epoch,
     pub(super) trust: Trust,
     pub(super) dispute: Dispute,
+    pub(super) ceilings: Ceilings,
     pub(super) move_records: MoveRecords,
     /// Connections of clients wait for the next role.
     pub(super) keeps_connections: bool,
@@ -146,6 +148,7 @@ impl Core {
             current_epoch: current_epoch.unwrap_or_default(),
             trust,
             dispute: Dispute::default(),
+            ceilings: Ceilings::default(),
             move_records: MoveRecords::default(),
             keeps_connections: false,
             superseded_by: Epoch(0),

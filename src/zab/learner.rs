@@ -363,6 +363,7 @@ impl Learner {
             Packet::Unknown { type_code, data, .. } => {
                 // Other unknown packets are from a later release.
                 let Some(signal) = Signal::of_packet(type_code, data) else { return Ok(()) };
+                core.ceiling_from_leader(signal.kind);
                 if let SignalKind::HandOver(successor) = signal.kind {
                     return Err(Reason::HandedOver { successor });
                 }

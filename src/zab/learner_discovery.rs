@@ -113,6 +113,7 @@ impl Learner {
         if !self.needs_snapshot {
             self.tell_end(core, outputs);
         }
+        self.tell_own_ceiling(core, outputs);
         self.say_hello(core, outputs);
         self.tell_willingness(core, outputs);
         if self.is_paddock && core.keeps_connections {

@@ -67,11 +67,12 @@ pub(super) trait LearnerMaster {
         self.close(link, CloseReason::OtherPast, outputs);
     }
 
-    /// Takes the signals with which a learner compares histories.
+    /// Takes the signals that leader and follower handle alike: those with which a learner compares histories, and ceilings.
     fn compared(&mut self, link: LinkId, kind: SignalKind, core: &mut Core, outputs: &mut Vec<Output>) {
         match (kind, self.learners().get_mut(&link)) {
             (SignalKind::Ends { floor, fingerprint }, Some(handler)) => handler.end = Some((floor, fingerprint)),
             (SignalKind::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
+            (SignalKind::Ceiling(server, ceiling), Some(handler)) => core.ceiling_from_learner(handler, server, ceiling),
             (SignalKind::OtherHistory { .. }, Some(_)) => self.refuse(link, core, outputs),
             _ => {}
         }
@@ -94,6 +95,7 @@ pub(super) trait LearnerMaster {
         if handler.ends_otherwise(&core.history) {
             return self.refuse(link, core, outputs);
         }
+        core.forget_untold_ceiling(handler);
         if let Some(common) = core.history.at_or_below(peer) {
             self.tell_common(link, common, core.history.fingerprint(common), outputs);
         }
@@ -363,6 +365,7 @@ fn feed(handler: &mut LearnerHandler, after: Zxid, epoch: Epoch, now_ms: i64, co
     if let Some(since) = core.move_records.since(epoch) {
         handler.signal(SignalKind::RecordsMoves(since), epoch, outputs);
     }
+    core.ceilings.tell_all(handler, epoch, outputs);
     handler.told = core.history.delivered();
     handler.stage = Stage::Syncing;
     handler.send(Packet::NewLeader { epoch, config: Some(offered_configuration(core, epoch)) }, outputs);

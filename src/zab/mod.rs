@@ -19,6 +19,7 @@
 
 mod acks;
 mod authinfo;
+mod ceilings;
 mod comparison;
 mod core;
 mod discovery;
@@ -61,6 +62,7 @@ mod transfer;
 mod zab;
 
 pub use authinfo::AuthInfo;
+pub use ceilings::Ceiling;
 pub use core::{Recovered, Settings};
 pub use dispute::{Difference, TreeDigest};
 pub use doubt::{Doubt, Waiting};

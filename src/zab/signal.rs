@@ -5,6 +5,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
+use super::ceilings::Ceiling;
 use super::dispute::{Difference, TreeDigest};
 use super::packet::Packet;
 use super::transfer::TransferRefusal;
@@ -67,6 +68,8 @@ pub enum SignalKind {
     Differs(Difference),
     /// A quorum differs in this way.
     Upheld(Difference),
+    /// The ceiling of a server's memory, or that it has none.
+    Ceiling(ServerId, Option<Ceiling>),
     /// A learner tells its leader that it knows transfers, and whether it would lead.
     Willing(bool),
     /// A member asks the leader to hand over to this server, or to any.
@@ -125,6 +128,7 @@ impl Signal {
             15 => SignalKind::HandOver(ServerId(value)),
             16 => SignalKind::KeepsConnections,
             17 => SignalKind::RecordsMoves(Epoch(value)),
+            20 => SignalKind::Ceiling(ServerId(zxid.0), Ceiling::decode(value)),
             _ => return None,
         };
         Some(Self { kind, epoch, stamp_ms })
@@ -152,6 +156,7 @@ impl Signal {
             SignalKind::HandOver(successor) => (15, successor.0, Zxid::ZERO),
             SignalKind::KeepsConnections => (16, 0, Zxid::ZERO),
             SignalKind::RecordsMoves(since) => (17, since.0, Zxid::ZERO),
+            SignalKind::Ceiling(server, ceiling) => (20, Ceiling::encode(ceiling), Zxid(server.0)),
         };
         let mut bytes = [0; SIGNAL_BYTES];
         let mut out = bytes.as_mut_slice();

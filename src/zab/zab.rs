@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::LinkId;
+use super::ceilings::Ceiling;
 use super::core::{Core, Recovered, Settings};
 use super::dispute::{Difference, TreeDigest};
 use super::doubt::{Doubt, EMPTY, Waiting};
@@ -112,6 +113,9 @@ impl Zab {
         if let Err(reason) = result {
             self.look(reason, now_ms, outputs);
         }
+        if !self.core.ceilings.news.is_empty() {
+            self.pass_on_ceilings(outputs);
+        }
         self.advance(now_ms, outputs);
         self.check();
     }
@@ -195,6 +199,35 @@ impl Zab {
     #[must_use]
     pub fn lapse_limit_ms(&self) -> i64 {
         self.core.timing.lapse_limit_ms()
+    }
+
+    /// Sets the ceiling of this server's memory. The others are told after the next input.
+    pub fn set_ceiling(&mut self, ceiling: Option<Ceiling>) {
+        self.core.announce_ceiling(self.core.own, ceiling);
+    }
+
+    /// The ceiling of this server's memory.
+    #[must_use]
+    pub fn own_ceiling(&self) -> Option<Ceiling> {
+        self.core.own_ceiling()
+    }
+
+    /// The lowest known ceiling of a member with this store, in bytes, and that member.
+    #[must_use]
+    pub fn lowest_ceiling(&self, on_disk: bool) -> Option<(ServerId, i64)> {
+        self.core.lowest_ceiling(on_disk)
+    }
+
+    /// A server without a role, or a learner that has promised nothing yet, tells its ceiling when it does.
+    #[cold]
+    fn pass_on_ceilings(&mut self, outputs: &mut Vec<Output>) {
+        for server in std::mem::take(&mut self.core.ceilings.news) {
+            match &self.role {
+                ZabRole::Leading(leader) => leader.spread_ceiling(server, &self.core, outputs),
+                ZabRole::Learning(learner) if learner.has_promised() => learner.report_ceiling(server, &self.core, outputs),
+                _ => {}
+            }
+        }
     }
 
     /// Has this observer try `master` first when its present link, which is returned, ends. `None` if it cannot observe through that server.

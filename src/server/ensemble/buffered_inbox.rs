@@ -42,7 +42,7 @@ impl QueueingInbox for BufferedInbox {
     }
 
     fn make_room_beside(&self, waiting_bytes: usize) -> bool {
-        self.node.make_room_for_leader(waiting_bytes)
+        self.node.make_room_for_leader(waiting_bytes) && self.node.has_room_for_backlog()
     }
 }
 
@@ -58,5 +58,9 @@ impl PeerInbox for BufferedInbox {
 
     fn is_full(&self) -> bool {
         self.node.is_log_full() || self.node.inbox_count() > INBOX_INPUTS_MAX
+    }
+
+    fn make_room_for_leader(&self) -> bool {
+        self.node.has_room_for_backlog()
     }
 }
