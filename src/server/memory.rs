@@ -1,4 +1,4 @@
-//! The memory of a running server: the ceiling of its tree with its warnings, and the bounds on snapshots, the leader's packets and the allocator.
+//! The memory of a running server: warnings about the ceiling of its tree, and bounds on snapshots, on packets and on the allocator.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -107,7 +107,6 @@ pub(super) async fn pace_allocator() {
 pub(super) async fn watch(node: Arc<Node>) {
     let mut warned: Option<Instant> = None;
     loop {
-        node.bound_snapshots();
         let tree_use = node.tree_use();
         let (percent, (member, bytes_max)) = (tree_use.percent().unwrap_or(0), tree_use.ceiling.unwrap_or((ServerId(0), 0)));
         if warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
