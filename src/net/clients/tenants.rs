@@ -39,7 +39,7 @@ const WINDOW_COST_PER_MS: f64 = 1200.0;
 /// Size of the window in the whole ensemble, if a commit takes no time.
 const WINDOW_COST: f64 = 600.0;
 /// The window is so much larger if only heavy writers are active: it has to order them, and nobody needs a short queue.
-const WIDE_WINDOW_FACTOR: f64 = 4.0;
+const WIDE_WINDOW_FACTOR: f64 = 2.0;
 /// Least part of a tenant's window that a member gets, so that clients that come to it later can catch up.
 const LOCAL_PART_MIN: f64 = 0.125;
 /// Most automatic tenants. Further applications count as one.
@@ -341,7 +341,10 @@ impl Tenants {
         let active = table.entries[1..].iter().filter(|entry| table.is_fair && entry.is_active(now_ms)).count();
         table.assign_lanes(|index| active > usize::from(index > 0));
         let whole = WINDOW_COST + WINDOW_COST_PER_MS * self.commit_time.ms(now_ms);
-        let window = table.find_heavy_writers(active > 1, now_ms).map(|part| (whole * part).min(table.window_cost_max));
+        let part = table.find_heavy_writers(active > 1, now_ms);
+        // Of several heavy writers, one may overdraw the window by its size.
+        let writers = table.entries.iter().filter(|entry| entry.tenant.is_heavy_writer.load(Relaxed)).count();
+        let window = part.map(|part| (whole * part).min(table.window_cost_max / writers.clamp(1, 2) as f64));
         table.entries.iter().for_each(|entry| entry.tenant.update_is_limited());
         self.has_heavy_writers.store(window.is_some(), Relaxed);
         self.window.set_size(window.map_or(u32::MAX, |size| (size as u32).max(1)));

@@ -50,7 +50,7 @@ fn members_divide_the_window_and_see_a_writer_elsewhere() {
     assert_eq!(window(&[("/a", [0, 100_000, 200_000])]), None);
     assert_eq!(window(&[("/a", [0, 100_000, 0]), ("/quiet", [0, 0, 30])]), Some(100.0));
     assert_eq!(window(&[("/a", [0, 100_000, 300_000]), ("/quiet", [0, 0, 30])]), Some(25.0));
-    assert_eq!(window(&[("/a", [0, 100_000, 0]), ("/b", [0, 100_000, 0])]), Some(400.0));
+    assert_eq!(window(&[("/a", [0, 100_000, 0]), ("/b", [0, 100_000, 0])]), Some(200.0));
 }
 
 #[test]

@@ -41,24 +41,26 @@ struct State {
     /// Grants that their connections have not taken yet.
     granted: BTreeMap<WindowTicket, u32>,
     tickets_issued: WindowTicket,
-    /// The tenant and the cost of the last write that took most of the window, since the size was set.
-    large: Option<(Arc<Tenant>, u32)>,
+    /// Of the grants since the size was set: the tenant that has written most, and the cost of the largest write.
+    ahead: Option<Arc<Tenant>>,
+    largest: u32,
 }
 
 impl State {
-    /// A large write overdraws the window. A tenant that has written less may do so by as much, or large values would gain a share.
-    fn room_for(&self, tenant: &Tenant) -> u64 {
-        let large =
-            self.large.as_ref().filter(|(other, _)| !std::ptr::eq(tenant, &**other) && tenant.recent_writes() < other.recent_writes());
-        (u64::from(self.size) + large.map_or(0, |&(_, cost)| 2 * u64::from(cost))).saturating_sub(self.used)
-    }
-
+    /// Returns the cost that is granted; `None` if there is no room.
+    ///
+    /// A tenant that is behind may overdraw the window, and so keeps the one that is ahead waiting. Otherwise all room that it cannot use at
+    /// once would go to the one with more connections, and a large write would take the whole window.
     fn grant(&mut self, tenant: &Arc<Tenant>, wanted: Wanted) -> Option<u32> {
-        let room = Some(self.room_for(tenant)).filter(|&room| room > 0)?.min(u32::MAX.into()) as u32;
+        let is_behind =
+            self.ahead.as_ref().is_some_and(|ahead| !Arc::ptr_eq(ahead, tenant) && tenant.recent_writes() < ahead.recent_writes());
+        let overdraft = if is_behind { self.size.max(self.largest.saturating_mul(2)) } else { 0 };
+        let room = u64::from(self.size.saturating_add(overdraft)).checked_sub(self.used).filter(|&room| room > 0)? as u32;
         let cost = wanted.all.min(room.max(self.size / GRANT_DIVISOR)).max(wanted.first);
         self.used += u64::from(cost);
-        if wanted.first > self.size / 2 {
-            self.large = Some((Arc::clone(tenant), wanted.first));
+        self.largest = self.largest.max(wanted.first);
+        if !is_behind {
+            self.ahead = Some(Arc::clone(tenant));
         }
         Some(cost)
     }
@@ -85,7 +87,7 @@ pub(super) struct WriteWindow(Mutex<State>);
 impl WriteWindow {
     pub(super) fn set_size(&self, size: u32) {
         let mut state = self.0.lock();
-        (state.size, state.large) = (size, None);
+        (state.size, state.ahead, state.largest) = (size, None, 0);
         state.serve_waiting();
     }
 
@@ -160,8 +162,8 @@ mod tests {
 
     #[test]
     fn neither_connections_nor_large_values_gain_a_share() {
-        for (count, cost) in [(200, 3), (8, 1027)] {
-            let (window, mut all) = (window(300), clients(count, cost));
+        for (size, count, cost) in [(300, 200, 3), (3000, 200, 3), (300, 8, 1027)] {
+            let (window, mut all) = (window(size), clients(count, cost));
             all.extend(clients(1, 3));
             for _ in 0..2000 {
                 let mut outstanding = 0;
@@ -171,7 +173,7 @@ mod tests {
                         outstanding += granted;
                     }
                 }
-                assert!(outstanding > 0 && outstanding < 375 + 2 * cost, "{outstanding}");
+                assert!(outstanding > 0 && outstanding < 3 * size + 2 * cost, "{outstanding}");
                 window.release(outstanding.into());
             }
             let (many, one) = (all[0].tenant.recent_writes(), all[count].tenant.recent_writes());
