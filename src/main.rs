@@ -60,6 +60,7 @@ enum Command {
     #[command(flatten)]
     Tool(paddock_agent::Tool),
     Backup(backup::Arguments),
+    Archive(Box<backup::ArchiveArguments>),
     Restore(Box<backup::RestoreArguments>),
     History(backup::HistoryArguments),
     Changes(backup::ChangesArguments),
@@ -104,6 +105,7 @@ fn main() -> ExitCode {
         Command::Agent(arguments) => paddock_agent::run(&arguments),
         Command::Tool(tool) => tool.run(),
         Command::Backup(arguments) => backup::run(&arguments),
+        Command::Archive(arguments) => backup::run_archive(&arguments),
         Command::Restore(arguments) => backup::run_restore(&arguments),
         Command::History(arguments) => backup::run_history(&arguments),
         Command::Changes(arguments) => backup::run_changes(&arguments),
@@ -142,7 +144,7 @@ fn may_need_disk_store(command: &Command) -> bool {
         // A pipe can be read only once.
         Command::Server { arguments } if matches!(&arguments[..], [file] if !Path::new(file).is_file()) => true,
         Command::Server { arguments } => load(arguments).is_ok_and(|loaded| loaded.settings.storage.store.on_disk),
-        Command::Agent(_) | Command::Tool(_) | Command::Cli(_) | Command::Bench(_) => false,
+        Command::Agent(_) | Command::Archive(_) | Command::Tool(_) | Command::Cli(_) | Command::Bench(_) => false,
         Command::Status(_) | Command::Top(_) | Command::TransferLeader(_) => false,
         _ => true,
     }

@@ -51,14 +51,24 @@ pub(super) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetail
                 }
             }
             Err(DownloadError::TooSoon) if attempt < ATTEMPTS => {}
-            Err(DownloadError::TooSoon) => {
-                return Err(BackupError::new(format!("{address} refuses a snapshot so soon after the last one: try later")));
-            }
+            Err(DownloadError::TooSoon) => return Err(too_soon(address)),
             Err(DownloadError::Final(failure)) => return Err(failure),
         }
         attempt += 1;
         thread::sleep(PAUSE);
     }
+}
+
+/// One attempt of [`download`].
+pub(super) fn download_once(address: &Address, path: &Path) -> Result<Zxid> {
+    download(address, path).map_err(|error| match error {
+        DownloadError::TooSoon => too_soon(address),
+        DownloadError::Final(failure) => failure,
+    })
+}
+
+fn too_soon(address: &Address) -> BackupError {
+    BackupError::new(format!("{address} refuses a snapshot so soon after the last one: try later"))
 }
 
 fn note(begun: Zxid, ended: Zxid) -> String {
@@ -69,7 +79,7 @@ fn note(begun: Zxid, ended: Zxid) -> String {
 }
 
 /// The compression of a snapshot, by its first bytes.
-fn compression(path: &Path) -> Result<Compression> {
+pub(super) fn compression(path: &Path) -> Result<Compression> {
     let mut begin = [0; 4];
     let read = File::open(path).and_then(|mut file| io::Read::read_exact(&mut file, &mut begin));
     read.map_err(|error| BackupError::io("read", path, &error))?;

@@ -104,7 +104,7 @@ Exit codes: 0 done, 1 failed, 2 wrong arguments.";
 #[command(group = clap::ArgGroup::new("target").required(true).multiple(true).args(["config", "data_dir", "path"]))]
 #[command(mut_arg("server", |arg| arg.value_name("HOST:PORT,…").help("The servers that get the subtree")))]
 pub struct RestoreArguments {
-    /// A backup, or a folder of backups, of which the newest that reaches the wanted transaction is taken. With --path also a data
+    /// An archive, a backup, or a folder of backups, of which the newest that reaches the wanted transaction is taken. With --path also a data
     /// directory, or the URL of a member's AdminServer.
     #[arg(value_name = "SOURCE", required_unless_present = "path")]
     pub backup: Option<PathBuf>,

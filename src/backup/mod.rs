@@ -3,11 +3,12 @@
 //! A source (`data_dir`, `leader`, `admin_server`) gives the state at one zxid. `state` writes it as a snapshot of exactly that zxid, reads
 //! the result back as a start of the server would, and compares. `folder` gives the backup its name when everything is durable, and
 //! `manifest` lists its files with their checksums. `history` adds an older snapshot and the log since then, so that `restore` can also go
-//! back to any transaction in between.
+//! back to any transaction in between. `archive` is `paddock archive`, which copies every transaction as it comes.
 //!
 //! The commands that look into the past are here too: `undo` (`paddock restore --path`) and `show_history` over a `source`, and `changes`.
 
 mod admin_server;
+mod archive;
 mod args;
 mod changes;
 mod data_dir;
@@ -30,6 +31,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+pub use archive::{ArchiveArguments, run_archive};
 use args::BackupSource;
 pub use args::{Arguments, RestoreArguments};
 pub use changes::ChangesArguments;
@@ -58,6 +60,9 @@ enum BackupError {
     /// No member has the next txn of the feed.
     #[error("{0}")]
     Gone(String),
+    /// An object of an archive is missing, or not as it was written.
+    #[error("{0}")]
+    Damaged(String),
     /// Everything else.
     #[error("{0}")]
     Other(String),
@@ -140,7 +145,7 @@ fn finish(result: Result<BackupReport>, json: bool) -> ExitCode {
             match failure {
                 BackupError::Arguments(_) => ExitCode::from(INVALID_INVOCATION),
                 BackupError::Gone(_) => ExitCode::from(FEED_IS_GONE),
-                BackupError::Unavailable(_) | BackupError::Other(_) => ExitCode::FAILURE,
+                BackupError::Unavailable(_) | BackupError::Damaged(_) | BackupError::Other(_) => ExitCode::FAILURE,
             }
         }
     }

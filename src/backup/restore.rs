@@ -12,12 +12,13 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
+use super::archive::Archive;
 use super::args::{DataPaths, RestoreArguments};
 use super::folder::{check_room, last_of, list, sync};
 use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use super::manifest::{self, Manifest, SavedEpochs};
 use super::new_epoch::{MOVED_AWAY, NewEpoch};
-use super::state::{self, SnapshotSections, StateSummary};
+use super::state::{self, LoadedState, SnapshotSections, StateSummary};
 use super::{BackupError, BackupReport, Result, history, now_ms, undo};
 use crate::console;
 use crate::history::{Moment, writers};
@@ -69,13 +70,11 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     };
     let target = arguments.target()?;
     check_empty(&target)?;
-    let (backup, manifest, zxid) = choose(source, limit)?;
-    console::status(format_args!("checking {}", backup.display()));
-    manifest.check_files(&backup)?;
-    let state = read(&backup, &manifest, zxid)?;
+    let RestoreOrigin { backup, state, epochs, of_backup, remarks } = match Archive::open(source)? {
+        Some(archive) => from_archive(source, &archive, limit)?,
+        None => from_backups(source, limit)?,
+    };
     let summary = state.summary;
-    let epochs = SavedEpochs::read(&options(&backup).snap_dir)?;
-    let of_backup = manifest.last.epoch().max(Epoch(epochs.accepted.max(epochs.current).unwrap_or(0)));
     let new = NewEpoch::choose(&backup, of_backup, &target, now_ms());
     let is_member = target.is_member.unwrap_or_else(|| epochs.accepted.is_some() || target.data_dir.join("myid").exists());
     console::status(format_args!("writing {}", target.data_dir.display()));
@@ -85,10 +84,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     }
     let mut notes = notes(&target, summary.last);
     notes.push(epoch_note(new.epoch, is_member, new.record()));
-    if limit == Moment::End && backup != *source {
-        let farther = list(source)?.into_iter().filter(|other| last_of(other) > Some(manifest.last));
-        notes.extend(farther.map(|other| format!("{} is an older backup, but has later transactions", other.display())));
-    }
+    notes.extend(remarks);
     notes.extend(arguments.zone_note());
     let moment = match limit {
         Moment::Time(time_ms) => format!(", as of {}", times::Times::local().own(time_ms)),
@@ -112,6 +108,38 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     Ok(BackupReport { text, json, notes })
 }
 
+/// What a backup or an archive gives to a restore.
+struct RestoreOrigin {
+    backup: PathBuf,
+    state: Chosen,
+    epochs: SavedEpochs,
+    /// The highest epoch that it knows of.
+    of_backup: Epoch,
+    remarks: Vec<String>,
+}
+
+fn from_backups(source: &Path, limit: Moment) -> Result<RestoreOrigin> {
+    let (backup, manifest, zxid) = choose(source, limit)?;
+    console::status(format_args!("checking {}", backup.display()));
+    manifest.check_files(&backup)?;
+    let state = read(&backup, &manifest, zxid)?;
+    let epochs = SavedEpochs::read(&options(&backup).snap_dir)?;
+    let of_backup = manifest.last.epoch().max(Epoch(epochs.accepted.max(epochs.current).unwrap_or(0)));
+    let mut remarks = Vec::new();
+    if limit == Moment::End && backup != source {
+        let farther = list(source)?.into_iter().filter(|other| last_of(other) > Some(manifest.last));
+        remarks.extend(farther.map(|other| format!("{} is an older backup, but has later transactions", other.display())));
+    }
+    Ok(RestoreOrigin { backup, state, epochs, of_backup, remarks })
+}
+
+fn from_archive(source: &Path, archive: &Archive, limit: Moment) -> Result<RestoreOrigin> {
+    console::status(format_args!("replaying {}", source.display()));
+    let (state, remarks) = archive.state_at(limit)?;
+    let (backup, epochs) = (source.to_path_buf(), SavedEpochs::default());
+    Ok(RestoreOrigin { backup, state: state.into(), epochs, of_backup: archive.highest_epoch(), remarks })
+}
+
 /// The backup to restore, and its last txn to restore.
 pub(super) fn choose(path: &Path, limit: Moment) -> Result<(PathBuf, Manifest, Zxid)> {
     let candidates = if path.join(manifest::NAME).exists() { vec![path.to_path_buf()] } else { list(path)? };
@@ -119,7 +147,7 @@ pub(super) fn choose(path: &Path, limit: Moment) -> Result<(PathBuf, Manifest, Z
         let hint = if path.join("version-2").exists() {
             format!("it is a copy of a data directory. `paddock backup --data-dir {} FOLDER` makes a backup of it", path.display())
         } else {
-            "give a folder that `paddock backup` has written".to_owned()
+            "give a folder that `paddock backup` or `paddock archive` has written".to_owned()
         };
         return Err(BackupError::new(format!("{} is not a backup, and holds none: {hint}", path.display())));
     }
@@ -144,18 +172,20 @@ struct Chosen {
     write: WriteSnapshot,
 }
 
+impl From<LoadedState> for Chosen {
+    fn from(state: LoadedState) -> Self {
+        let (summary, snapshot_bytes) = (state.summary(), state.snapshot_bytes());
+        Self { summary, snapshot_bytes, write: Box::new(|at, dir, form| state.at(at).write(dir, form)) }
+    }
+}
+
 fn read(backup: &Path, manifest: &Manifest, zxid: Zxid) -> Result<Chosen> {
     let options = options(backup);
     let large = if zxid == manifest.last { LargeSnapshot::read(&options.snap_dir, zxid, LARGE_BYTES)? } else { None };
     let state = if let Some(large) = large {
         Chosen { summary: large.summary, snapshot_bytes: large.bytes, write: Box::new(move |at, dir, form| large.at(at).write(dir, form)) }
     } else {
-        let state = if zxid == manifest.last { state::load(&options)? } else { state::load_up_to(&options, zxid)? };
-        Chosen {
-            summary: state.summary(),
-            snapshot_bytes: state.snapshot_bytes(),
-            write: Box::new(|at, dir, form| state.at(at).write(dir, form)),
-        }
+        if zxid == manifest.last { state::load(&options)? } else { state::load_up_to(&options, zxid)? }.into()
     };
     let found = state.summary;
     if zxid == manifest.last && !manifest.is_of(&found) {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use super::archive::Archive;
 use super::args::DataPaths;
 use super::folder::list;
 use super::{BackupError, Result, manifest, restore};
@@ -101,6 +102,9 @@ impl Past {
         if let Some(url) = place.to_str().filter(|url| url.starts_with("http://") || url.starts_with("https://")) {
             let tls = TlsArguments { tls: Some(url.starts_with("https")), ..tls.clone() };
             return Address::parse(url, &tls).map(Self::Member).map_err(BackupError::Arguments);
+        }
+        if let Some(archive) = Archive::open(place)? {
+            return Ok(Self::Local { source: Box::new(archive), data_dir: None });
         }
         if place.is_file() {
             return Self::of_server(&DataPaths::of_config(place)?);

@@ -76,20 +76,30 @@ pub(super) fn load_with(options: &RecoveryOptions, compares_digest: bool) -> Res
 
 /// Reads the state after the last txn up to `limit`. Changes nothing.
 pub(super) fn load_up_to(options: &RecoveryOptions, limit: Zxid) -> Result<LoadedState, StorageError> {
-    let mut target = Restored::new(fastrand::u64(..), OwnerRules::default(), true);
+    let mut target = LoadedState::begin();
     storage::rebuild(&RealFileSystem, options, limit, &mut target)?;
-    if let Some(zxid) = target.differs_at() {
-        return Err(StorageError::DigestDiffers { dir: options.snap_dir.clone(), zxid });
-    }
-    let (tree, sessions) = target.finish();
-    Ok(LoadedState { tree, sessions })
+    LoadedState::finish(target).map_err(|zxid| StorageError::DigestDiffers { dir: options.snap_dir.clone(), zxid })
 }
 
 impl LoadedState {
+    /// An empty state, to be filled with a snapshot and txns.
+    pub(super) fn begin() -> Restored {
+        Restored::new(fastrand::u64(..), OwnerRules::default(), true)
+    }
+
+    /// The filled state, or the txn at which its digest is wrong.
+    pub(super) fn finish(target: Restored) -> Result<Self, Zxid> {
+        if let Some(zxid) = target.differs_at() {
+            return Err(zxid);
+        }
+        let (tree, sessions) = target.finish();
+        Ok(Self { tree, sessions })
+    }
+
     /// Reads a single snapshot. Its zxid is the last one applied when it was complete, or `begun` if it does not tell. Returns
     /// too whether its digest differs.
     pub(super) fn of_snapshot(path: &Path, compression: Compression, begun: Zxid) -> Result<(Self, bool), StorageError> {
-        let mut target = Restored::new(fastrand::u64(..), OwnerRules::default(), true);
+        let mut target = Self::begin();
         Restore::reset(&mut target, true);
         let sections = read_snapshot(&RealFileSystem, path, compression, &mut target)?;
         Restore::snapshot_loaded(&mut target, sections.last_zxid.unwrap_or(begun).max(begun), sections);

@@ -1,0 +1,137 @@
+//! Bases: snapshots of a member, stored in parts so that memory does not grow with the tree. The manifest is written last.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::os::fd::AsRawFd;
+use std::path::PathBuf;
+use std::thread;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::catalog::{Base, LineId, SnapshotId};
+use super::segment::{compress, decompress};
+use super::store::ObjectStore;
+use crate::backup::admin_server::{compression, download_once};
+use crate::backup::state::StateSummary;
+use crate::backup::{BackupError, Result, now_ms};
+use crate::client::admin_server::Address;
+use crate::ids::Zxid;
+use crate::storage::{RealFileSystem, Restore, StorageError, read_snapshot};
+
+const PART_BYTES: u64 = 8 << 20;
+/// A short outage of the target must not cost a member another snapshot.
+const PART_ATTEMPTS: u32 = 30;
+const PART_PAUSE: Duration = Duration::from_secs(1);
+
+/// A file without a name, of which a killed process leaves nothing.
+pub(super) struct Scratch(File);
+
+impl Scratch {
+    pub(super) fn new() -> Result<Self> {
+        tempfile::tempfile().map(Self).map_err(|error| Self::failure(&error))
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+    }
+
+    fn failure(error: &dyn std::fmt::Display) -> BackupError {
+        let dir = std::env::temp_dir();
+        BackupError::new(format!("cannot keep a snapshot in {}: {error}. Set TMPDIR to a folder with room for one", dir.display()))
+    }
+}
+
+/// A snapshot on this machine, checked.
+pub(super) struct LocalSnapshot {
+    pub(super) id: SnapshotId,
+    file: Scratch,
+    summary: StateSummary,
+}
+
+/// A snapshot whose parts are stored.
+pub(super) struct StoredSnapshot {
+    pub(super) line: LineId,
+    pub(super) id: SnapshotId,
+    pub(super) bytes: u64,
+    pub(super) manifest: Value,
+}
+
+impl LocalSnapshot {
+    pub(super) fn fetch(member: &Address) -> Result<Self> {
+        let file = Scratch::new()?;
+        let zxid = download_once(member, &file.path()).map_err(|error| match error.to_string() {
+            text if text.contains(&*file.path().to_string_lossy()) => Scratch::failure(&text),
+            text => BackupError::Unavailable(text),
+        })?;
+        Self::check(file, zxid).map_err(|error| BackupError::Unavailable(format!("{member} sent a snapshot that is of no use: {error}")))
+    }
+
+    pub(super) fn check(file: Scratch, zxid: Zxid) -> Result<Self> {
+        // A server counts the root twice.
+        let mut summary = StateSummary { last: zxid, znodes: 1, sessions: 0, digest: 0 };
+        let sections = read_snapshot(&RealFileSystem, &file.path(), compression(&file.path())?, &mut summary)?;
+        if sections.last_zxid.is_some_and(|last| last != zxid) {
+            return Err(BackupError::new("it has parts of later transactions"));
+        }
+        if sections.digest.is_some_and(|(at, _, digest)| at == zxid && digest != 0 && digest as u64 != summary.digest) {
+            return Err(BackupError::new("its digest is not that of its znodes"));
+        }
+        Ok(Self { id: SnapshotId { zxid, taken_ms: now_ms() }, file, summary })
+    }
+
+    pub(super) fn upload(self, store: &ObjectStore, line: LineId) -> Result<StoredSnapshot> {
+        let (mut parts, mut bytes, mut part) = (0, 0, Vec::new());
+        loop {
+            part.clear();
+            (&self.file.0).take(PART_BYTES).read_to_end(&mut part).map_err(|error| Scratch::failure(&error))?;
+            if part.is_empty() {
+                break;
+            }
+            let object = compress(&[&part]);
+            if let Err(error) = create_patiently(store, &line.part(self.id, parts), &object) {
+                // The log needs the room more. What stays is removed with the next old objects.
+                let _ = (0..parts).try_for_each(|index| store.remove(&line.part(self.id, index)));
+                return Err(error);
+            }
+            (parts, bytes) = (parts + 1, bytes + object.len() as u64);
+        }
+        let StateSummary { znodes, sessions, digest, .. } = self.summary;
+        let manifest = json!({"parts": parts, "znodes": znodes, "sessions": sessions, "digest": format!("{digest:#x}")});
+        Ok(StoredSnapshot { line, id: self.id, bytes, manifest })
+    }
+}
+
+fn create_patiently(store: &ObjectStore, name: &str, content: &[u8]) -> Result<bool> {
+    for _ in 1..PART_ATTEMPTS {
+        match store.create(name, content) {
+            Err(BackupError::Unavailable(_)) => thread::sleep(PART_PAUSE),
+            done => return done,
+        }
+    }
+    store.create(name, content)
+}
+
+/// Replaces the state of `target` by that of a base.
+pub(super) fn load(store: &ObjectStore, line: LineId, base: &Base, target: &mut impl Restore) -> Result<()> {
+    let manifest = line.manifest(base);
+    let parts = store.get_json(&manifest)?["parts"].as_u64().filter(|parts| *parts > 0);
+    let mut file = Scratch::new()?;
+    for index in 0..parts.ok_or_else(|| store.damaged(&manifest, "it names no parts"))? {
+        let name = line.part(base.snapshot, index);
+        let object = store.get(&name)?.ok_or_else(|| BackupError::Damaged(format!("{store}/{name} is missing")))?;
+        file.0.write_all(&decompress(&object).map_err(|why| store.damaged(&name, why))?).map_err(|error| Scratch::failure(&error))?;
+    }
+    let damaged = |why: &dyn std::fmt::Display| store.damaged(&manifest, format_args!("its parts are not its snapshot: {why}"));
+    target.reset(true);
+    let compression = compression(&file.path()).map_err(|_| damaged(&"they are empty"))?;
+    let sections = read_snapshot(&RealFileSystem, &file.path(), compression, target).map_err(|error| match error {
+        StorageError::SnapshotDamaged { reason, .. } => damaged(&reason),
+        error => Scratch::failure(&error),
+    })?;
+    if let Some(other) = sections.last_zxid.filter(|last| *last != base.snapshot.zxid) {
+        return Err(damaged(&format_args!("they are of transaction {other}")));
+    }
+    target.snapshot_loaded(base.snapshot.zxid, sections);
+    Ok(())
+}

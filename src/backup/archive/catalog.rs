@@ -1,0 +1,177 @@
+//! What an archive holds. The names of its objects are its only index, so no crash can leave index and content apart.
+//!
+//! A line is a history without a gap. Its segments are named by the txn before their first, so two archivers that want to continue the
+//! line try to create the same object, and one of them fails.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use super::segment::{self, TxnHead};
+use super::store::ObjectStore;
+use crate::backup::{BackupError, Result};
+use crate::ids::Zxid;
+
+/// The object that makes a place an archive.
+pub(super) const MARKER: &str = "paddock-archive.json";
+pub(super) const LINE_PREFIX: &str = "line-";
+const FORMAT: i64 = 1;
+
+/// Whether the store holds an archive. Fails if this version cannot read it.
+pub(super) fn is_archive(store: &ObjectStore) -> Result<bool> {
+    let Some(marker) = store.get(MARKER)? else { return Ok(false) };
+    match serde_json::from_slice::<serde_json::Value>(&marker).ok().and_then(|marker| marker["format"].as_i64()) {
+        Some(FORMAT) => Ok(true),
+        Some(later) if later > FORMAT => Err(BackupError::new(format!(
+            "{store} was written by a later version of Paddock (format {later}, this version reads {FORMAT}): use that version"
+        ))),
+        _ => Err(store.damaged(MARKER, format_args!("write {} into it", marker_text().trim_end()))),
+    }
+}
+
+pub(super) fn marker_text() -> String {
+    format!("{}\n", json!({"format": FORMAT}))
+}
+
+/// The number of a line, from 1 on. It makes the names of the line's objects.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(super) struct LineId(pub(super) u32);
+
+impl std::fmt::Display for LineId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{LINE_PREFIX}{:06}", self.0)
+    }
+}
+
+impl LineId {
+    pub(super) fn start(self) -> String {
+        format!("{self}/start.json")
+    }
+
+    pub(super) fn progress(self) -> String {
+        format!("{self}/progress.json")
+    }
+
+    pub(super) fn segment(self, after: Zxid) -> String {
+        format!("{self}/log.{:016x}.gz", after.0)
+    }
+
+    pub(super) fn part(self, snapshot: SnapshotId, index: u64) -> String {
+        format!("{self}/snapshot.{:016x}.{}.{index:06}.gz", snapshot.zxid.0, snapshot.taken_ms)
+    }
+
+    pub(super) fn manifest(self, base: &Base) -> String {
+        format!("{self}/base.{:016x}.{}.{}.json", base.snapshot.zxid.0, base.snapshot.taken_ms, base.from_ms)
+    }
+}
+
+/// Two members write different bytes for the same state, so the zxid alone does not name a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct SnapshotId {
+    pub(super) zxid: Zxid,
+    pub(super) taken_ms: i64,
+}
+
+/// A snapshot that is complete, and belongs to the history of its line.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Base {
+    pub(super) snapshot: SnapshotId,
+    /// None of its txns is later.
+    pub(super) from_ms: i64,
+}
+
+/// The objects of a line. All lists are sorted, the oldest first.
+#[derive(Default, Debug)]
+pub(super) struct ArchiveLine {
+    pub(super) id: LineId,
+    pub(super) bases: Vec<Base>,
+    /// For each the txn before its first, and its size.
+    pub(super) segments: Vec<(Zxid, u64)>,
+    /// The parts of snapshots, each with its index and size.
+    pub(super) parts: Vec<(SnapshotId, u64, u64)>,
+}
+
+/// How far a line goes.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct LineEnd {
+    pub(super) last: Zxid,
+    /// The line has all txns up to this time.
+    pub(super) complete_ms: i64,
+}
+
+/// The lines of an archive, the oldest first. Objects with other names are ignored.
+pub(super) fn lines(store: &ObjectStore) -> Result<Vec<ArchiveLine>> {
+    let mut lines = BTreeMap::new();
+    for (name, bytes) in store.list()? {
+        let Some((number, file)) = name.strip_prefix(LINE_PREFIX).and_then(|rest| rest.split_once('/')) else { continue };
+        let Some(id) = number.parse().ok().map(LineId).filter(|id| id.0 < u32::MAX && !file.is_empty()) else { continue };
+        lines.entry(id).or_insert_with(|| ArchiveLine { id, ..ArchiveLine::default() }).add(&name, file, bytes);
+    }
+    for line in lines.values_mut() {
+        line.bases.sort_unstable();
+        line.segments.sort_unstable();
+        line.parts.sort_unstable();
+    }
+    Ok(lines.into_values().collect())
+}
+
+pub(super) fn zxid_of(value: &serde_json::Value) -> Option<Zxid> {
+    hexadecimal(value.as_str()?.strip_prefix("0x")?)
+}
+
+fn hexadecimal(digits: &str) -> Option<Zxid> {
+    i64::from_str_radix(digits, 16).ok().filter(|number| (0..i64::MAX).contains(number)).map(Zxid)
+}
+
+impl ArchiveLine {
+    fn add(&mut self, name: &str, file: &str, bytes: u64) -> Option<()> {
+        let snapshot = |zxid, taken: &str| Some(SnapshotId { zxid: hexadecimal(zxid)?, taken_ms: taken.parse().ok()? });
+        match file.split('.').collect::<Vec<_>>()[..] {
+            ["log", after, "gz"] => self.segments.push((hexadecimal(after).filter(|after| self.id.segment(*after) == name)?, bytes)),
+            ["snapshot", zxid, taken, index, "gz"] => self.parts.push((snapshot(zxid, taken)?, index.parse().ok()?, bytes)),
+            ["base", zxid, taken, from, "json"] => self.bases.push(Base { snapshot: snapshot(zxid, taken)?, from_ms: from.parse().ok()? }),
+            _ => {}
+        }
+        Some(())
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.segments.iter().map(|(_, bytes)| bytes).chain(self.parts.iter().map(|(.., bytes)| bytes)).sum()
+    }
+
+    /// The index of the segment that has the txn behind `zxid`, if any has it.
+    pub(super) fn segment_behind(&self, zxid: Zxid) -> usize {
+        self.segments.partition_point(|(after, _)| *after <= zxid).saturating_sub(1)
+    }
+
+    /// The end by what is readable. The note of the progress tells of times without a write, and of segments that were lost.
+    pub(super) fn end(&self, store: &ObjectStore) -> Result<LineEnd> {
+        let progress = store.get_json(&self.id.progress())?;
+        let last_segment = self.segments.last().map(|(after, _)| *after);
+        let head = match last_segment.map(|after| last_txn(store, self.id, after)) {
+            None | Some(Err(BackupError::Damaged(_))) => None,
+            Some(read) => read?,
+        };
+        let last = [zxid_of(&progress["last_zxid"]), last_segment, head.map(|head| head.zxid())].into_iter().max().flatten();
+        // A further txn of the same millisecond may be missing.
+        let complete_ms = progress["complete_ms"].as_i64().max(head.map(|head| head.time_ms().saturating_sub(1)));
+        Ok(LineEnd { last: last.unwrap_or_default(), complete_ms: complete_ms.unwrap_or_default() })
+    }
+
+    /// The highest zxid that the line knows of. That of a base may be the beginning of an epoch, which is no txn.
+    pub(super) fn highest(&self, end: LineEnd) -> Zxid {
+        self.bases.last().map_or(end.last, |base| base.snapshot.zxid.max(end.last))
+    }
+}
+
+/// The txns of a segment; `None` if it does not exist.
+pub(super) fn heads(store: &ObjectStore, line: LineId, after: Zxid) -> Result<Option<Vec<TxnHead>>> {
+    let name = line.segment(after);
+    let Some(object) = store.get(&name)? else { return Ok(None) };
+    let heads = |log: Vec<u8>| segment::parse_segment(&log, after).map(|txns| Some(txns.iter().map(|txn| txn.head).collect()));
+    segment::decompress(&object).and_then(heads).map_err(|why| store.damaged(&name, why))
+}
+
+pub(super) fn last_txn(store: &ObjectStore, line: LineId, after: Zxid) -> Result<Option<TxnHead>> {
+    Ok(heads(store, line, after)?.and_then(|heads| heads.last().copied()))
+}

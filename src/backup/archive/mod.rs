@@ -1,0 +1,50 @@
+//! `paddock archive`: a continuous copy of the history of an ensemble, in a folder or in S3.
+//!
+//! `archiver` reads the change feed of the members (`feed`) and writes it to a `store` in segments; `base` adds a snapshot now and then.
+//! `catalog` knows what an archive holds by the names of its objects, and `retention` removes the old ones. `reader` rebuilds the state of
+//! any moment, and `report` lists and verifies. docs/operating/archive.md has the layout.
+//!
+//! The archiver is a process of its own, and members keep no log for it. So a slow target costs a gap in the archive, and never a write.
+
+mod archiver;
+mod args;
+mod base;
+mod catalog;
+mod feed;
+mod metrics;
+mod reader;
+mod report;
+mod retention;
+mod segment;
+mod store;
+mod tail;
+#[cfg(test)]
+mod tests;
+
+use std::fmt::Display;
+use std::process::ExitCode;
+
+pub use args::ArchiveArguments;
+use args::ArchiveCommand;
+pub(super) use reader::Archive;
+use rustix::fs::Mode;
+
+use super::{finish, now_ms, printable};
+use crate::{console, times};
+
+/// Archives until SIGTERM or SIGINT, or lists or verifies an archive. Exit codes: 0 done, 1 failed, 2 wrong arguments.
+#[must_use]
+pub fn run_archive(arguments: &ArchiveArguments) -> ExitCode {
+    // Values of znodes are often secrets: no other user reads an archive.
+    rustix::process::umask(Mode::from_raw_mode(0o077));
+    match &arguments.command {
+        None => finish(archiver::run(arguments), false),
+        Some(ArchiveCommand::List(source)) => finish(report::list(&source.archive), source.json),
+        Some(ArchiveCommand::Verify(source)) => finish(report::verify(&source.archive), source.json),
+    }
+}
+
+/// Writes a line of the archiver's log.
+fn log(text: impl Display) {
+    console::message(format_args!("{} {}", times::utc(now_ms()), printable(&text.to_string())));
+}

@@ -1,0 +1,279 @@
+//! The state of any moment from an archive: the newest base before it, and the log behind that. A hole or damage on the way is refused.
+
+use std::path::Path;
+use std::thread;
+
+use super::base;
+use super::catalog::{self, ArchiveLine, Base, LineEnd};
+use super::segment::{self, LoggedTxn};
+use super::store::ObjectStore;
+use crate::backup::state::LoadedState;
+use crate::backup::{BackupError, Result};
+use crate::history::{Moment, Source, Subtree};
+use crate::ids::{Epoch, Zxid};
+use crate::storage::Restore;
+use crate::times::Times;
+
+/// Segments that are fetched at once. A day has thousands, and each costs a round trip to S3.
+const FETCHED_AT_ONCE: usize = 8;
+/// A time that names a second stands for its last millisecond.
+const REST_OF_SECOND_MS: i64 = 999;
+/// Stored bytes of log that a replay without a time reads.
+const REPLAY_BYTES: u64 = 256 << 20;
+
+/// An archive as it was when it was opened. An archiver may go on writing it.
+pub(in crate::backup) struct Archive {
+    pub(super) store: ObjectStore,
+    /// The oldest first.
+    pub(super) lines: Vec<(ArchiveLine, LineEnd)>,
+}
+
+impl Archive {
+    /// `None` if the location is a folder that holds no archive.
+    pub(in crate::backup) fn open(location: &Path) -> Result<Option<Self>> {
+        let store = ObjectStore::new(location)?;
+        match (catalog::is_archive(&store)?, &store) {
+            (true, _) => {}
+            (false, ObjectStore::Folder(_)) => return Ok(None),
+            (false, ObjectStore::Bucket(..)) => return Err(Self::none_in(&store)),
+        }
+        let lines = catalog::lines(&store)?.into_iter().map(|line| line.end(&store).map(|end| (line, end))).collect::<Result<_>>()?;
+        Ok(Some(Self { store, lines }))
+    }
+
+    pub(super) fn none_in(place: &dyn std::fmt::Display) -> BackupError {
+        BackupError::new(format!("{place} is no archive: it has no {}. Give the target of `paddock archive`", catalog::MARKER))
+    }
+
+    pub(in crate::backup) fn highest_epoch(&self) -> Epoch {
+        self.lines.iter().map(|(line, end)| line.highest(*end).epoch()).max().unwrap_or_default()
+    }
+
+    /// The whole tree at a moment, checked against the digest of its last txn, and notes on damage that did not matter.
+    pub(in crate::backup) fn state_at(&self, moment: Moment) -> Result<(LoadedState, Vec<String>)> {
+        let mut target = LoadedState::begin();
+        let (last, notes) = self.rebuild_into(moment, &mut target)?;
+        match LoadedState::finish(target) {
+            Ok(state) => Ok((state.at(last), notes)),
+            Err(zxid) => Err(BackupError::new(format!(
+                "the tree from {} has a wrong digest at transaction {zxid}. `paddock archive verify` shows which periods are sound",
+                self.store
+            ))),
+        }
+    }
+
+    fn rebuild_into(&self, moment: Moment, target: &mut impl Restore) -> Result<(Zxid, Vec<String>)> {
+        let (line, end) = self.line_of(moment)?;
+        let mut notes = Vec::new();
+        for base in line.bases.iter().rev().filter(|base| !moment.excludes(base.snapshot.zxid, base.from_ms)) {
+            match base::load(&self.store, line.id, base, target) {
+                Err(BackupError::Damaged(why)) => notes.push(why),
+                loaded => return loaded.and_then(|()| self.advance((line, *end), base, moment, target)).map(|last| (last, notes)),
+            }
+        }
+        Err(BackupError::new(format!("{}. There is no sound base before that moment. {}", notes.join(". "), self.contents())))
+    }
+
+    /// Applies the txns from a base up to a moment. Returns the zxid of the state.
+    pub(super) fn advance(&self, line: (&ArchiveLine, LineEnd), base: &Base, moment: Moment, target: &mut impl Restore) -> Result<Zxid> {
+        let (mut last, mut last_ms, mut next) = (base.snapshot.zxid, base.from_ms, None);
+        if moment == Moment::Zxid(last) {
+            return Ok(last);
+        }
+        let walked = self.walk(line, last, &mut |txn| {
+            let zxid = txn.head.zxid();
+            if moment.excludes(zxid, txn.head.time_ms()) {
+                next = Some(zxid);
+                return Ok(false);
+            }
+            let refused =
+                |why| BackupError::Damaged(format!("transaction {zxid} in {}/{} cannot be applied: {why}", self.store, line.0.id));
+            target.txn(zxid, txn.payload).map_err(refused)?;
+            (last, last_ms) = (zxid, txn.head.time_ms());
+            Ok(moment != Moment::Zxid(zxid))
+        });
+        if let Err(BackupError::Damaged(why)) = walked {
+            let later = line.0.bases.iter().find(|base| base.snapshot.zxid > last);
+            let again = later.map(|base| format!(", and again from {}", Times::local().own(base.from_ms))).unwrap_or_default();
+            let until = Times::local().own(last_ms);
+            return Err(BackupError::Damaged(format!("{why}. The archive can be restored up to --to-zxid {last}, of {until}{again}")));
+        }
+        walked?;
+        match moment {
+            // The beginning of an epoch is the zxid of a state, and of no txn.
+            Moment::Zxid(zxid) if zxid != last && !(zxid.counter() == 0 && line.0.bases.iter().any(|base| base.snapshot.zxid == zxid)) => {}
+            Moment::Before(zxid) if next != Some(zxid) => {}
+            _ => return Ok(last),
+        }
+        Err(self.out_of_reach(moment))
+    }
+
+    /// Gives the txns of a line behind `from` to `visit`, until that returns false.
+    fn walk(&self, (line, end): (&ArchiveLine, LineEnd), from: Zxid, visit: &mut dyn FnMut(&LoggedTxn<'_>) -> Result<bool>) -> Result<()> {
+        let mut chain = SegmentChain { store: &self.store, line, reached: from, last_stored: from, visit };
+        for group in line.segments[line.segment_behind(from)..].chunks(FETCHED_AT_ONCE) {
+            let objects = thread::scope(|scope| {
+                let fetch = |&(after, _): &(Zxid, u64)| scope.spawn(move || self.store.get(&line.id.segment(after)));
+                let threads: Vec<_> = group.iter().map(fetch).collect();
+                threads.into_iter().map(|thread| thread.join().expect("a panic ends the process")).collect::<Vec<_>>()
+            });
+            for (&(after, _), object) in group.iter().zip(objects) {
+                if !chain.reach(after)? || !object?.map_or(Ok(true), |object| chain.add(after, &object))? {
+                    return Ok(());
+                }
+            }
+        }
+        chain.reach(end.last).map(drop)
+    }
+
+    /// The line that has a moment.
+    fn line_of(&self, moment: Moment) -> Result<&(ArchiveLine, LineEnd)> {
+        let has_base = |line: &ArchiveLine| line.bases.iter().any(|base| !moment.excludes(base.snapshot.zxid, base.from_ms));
+        let reaches = |line: &ArchiveLine, end: LineEnd| match moment {
+            Moment::End => true,
+            Moment::Time(time_ms) => time_ms <= end.complete_ms,
+            Moment::Zxid(zxid) | Moment::Before(zxid) => zxid <= line.highest(end),
+        };
+        let candidates: Vec<_> = self.lines.iter().filter(|(line, end)| has_base(line) && reaches(line, *end)).collect();
+        let &newest = candidates.last().ok_or_else(|| self.out_of_reach(moment))?;
+        match moment {
+            Moment::End if candidates.iter().any(|(line, end)| line.highest(*end) > newest.0.highest(newest.1)) => {
+                Err(BackupError::new(format!(
+                    "the newest line has lower zxids than an older one, as when the ensemble has lost its data. Choose with --to-time or --to-zxid. {}",
+                    self.contents()
+                )))
+            }
+            Moment::Zxid(zxid) | Moment::Before(zxid) if candidates.len() > 1 => {
+                self.line_with(zxid, &candidates).map(|line| line.unwrap_or(newest))
+            }
+            _ => Ok(newest),
+        }
+    }
+
+    /// The zxids of lines overlap after the ensemble went back.
+    fn line_with<'a>(&self, zxid: Zxid, lines: &[&'a (ArchiveLine, LineEnd)]) -> Result<Option<&'a (ArchiveLine, LineEnd)>> {
+        let mut found = Vec::new();
+        for &entry @ (line, _) in lines {
+            let Some(&(after, _)) = line.segments.get(line.segment_behind(Zxid(zxid.0 - 1))) else { continue };
+            let heads = catalog::heads(&self.store, line.id, after)?.unwrap_or_default();
+            found.extend(heads.into_iter().find(|head| head.zxid() == zxid).map(|head| (head, entry)));
+        }
+        if found.iter().any(|(head, _)| *head != found[0].0) {
+            return Err(BackupError::new(format!(
+                "several histories have a transaction {zxid}: choose with --to-time. {}",
+                self.contents()
+            )));
+        }
+        Ok(found.pop().map(|(_, entry)| entry))
+    }
+
+    fn out_of_reach(&self, moment: Moment) -> BackupError {
+        BackupError::new(format!("{} has no state {moment}. {}", self.store, self.contents()))
+    }
+
+    /// The first and the last second to which a line can be restored, if there is one.
+    pub(super) fn period(line: &ArchiveLine, end: LineEnd) -> Option<(i64, i64)> {
+        let (from_ms, to_ms) = (line.bases.iter().map(|base| base.from_ms).min()?, end.complete_ms.saturating_sub(REST_OF_SECOND_MS));
+        (from_ms / 1000 <= to_ms / 1000).then_some((from_ms, to_ms))
+    }
+
+    /// What a line has, in words.
+    pub(super) fn describe(line: &ArchiveLine, end: LineEnd) -> String {
+        let Some(first) = line.bases.first() else { return format!("{} has no base, and cannot be restored", line.id) };
+        let times = Times::local();
+        let period = match Self::period(line, end) {
+            Some((from_ms, to_ms)) => format!("from {} to {}", times.own(from_ms), times.own(to_ms)),
+            None => format!("less than a second of {}", times.own(first.from_ms)),
+        };
+        format!("{} has {period}, transactions {} to {}", line.id, first.snapshot.zxid, line.highest(end))
+    }
+
+    fn contents(&self) -> String {
+        let lines: Vec<_> = self.lines.iter().map(|(line, end)| Self::describe(line, *end)).collect();
+        if lines.is_empty() { "It is empty: see the log of `paddock archive`".to_owned() } else { format!("Its {}", lines.join("; ")) }
+    }
+}
+
+/// The segments of a line as they are read. Each function returns whether the visitor wants more.
+struct SegmentChain<'a> {
+    store: &'a ObjectStore,
+    line: &'a ArchiveLine,
+    /// Nothing up to here is missing.
+    reached: Zxid,
+    /// The last txn of the last segment, which names the next one.
+    last_stored: Zxid,
+    visit: &'a mut dyn FnMut(&LoggedTxn<'_>) -> Result<bool>,
+}
+
+impl SegmentChain<'_> {
+    fn add(&mut self, after: Zxid, object: &[u8]) -> Result<bool> {
+        let damaged = |why| self.store.damaged(&self.line.id.segment(after), why);
+        let log = segment::decompress(object).map_err(damaged)?;
+        for txn in segment::parse_segment(&log, after).map_err(damaged)? {
+            self.last_stored = txn.head.zxid();
+            if self.last_stored > self.reached {
+                self.reached = self.last_stored;
+                if !(self.visit)(&txn)? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Reads the segments up to `zxid` that the list lacks, because they were written while it was made.
+    fn reach(&mut self, zxid: Zxid) -> Result<bool> {
+        while self.reached < zxid {
+            let after = self.last_stored;
+            let Some(object) = self.store.get(&self.line.id.segment(after))? else {
+                let (store, line, reached) = (self.store, self.line.id, self.reached);
+                return Err(BackupError::Damaged(format!(
+                    "{store}/{line} has a hole: the log behind transaction {reached} is missing, up to {zxid}"
+                )));
+            };
+            if !self.add(after, &object)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl Source for Archive {
+    fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
+        self.rebuild_into(moment, target).map(|(last, _)| last).map_err(|error| error.to_string())
+    }
+
+    fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
+        let (mut starts, mut notes, mut bytes) = (Vec::new(), Vec::new(), 0);
+        // Bases are the only places whose times are known without reading the log.
+        'lines: for (line, end) in self.lines.iter().rev() {
+            let mut first = line.segments.len();
+            let places = line.bases.iter().rev().map(|base| (line.segment_behind(base.snapshot.zxid), base.from_ms)).chain([(0, i64::MAX)]);
+            for (index, from_ms) in places {
+                bytes += line.segments[index..first].iter().map(|(_, bytes)| bytes).sum::<u64>();
+                first = index;
+                if since_ms.map_or(bytes >= REPLAY_BYTES, |since_ms| from_ms < since_ms) {
+                    notes.extend(
+                        since_ms.is_none().then(|| "the archive may reach further back than was read; --since reads more".to_owned()),
+                    );
+                    starts.push((line, *end, first));
+                    break 'lines;
+                }
+            }
+            starts.push((line, *end, first));
+        }
+        for (position, (line, end, first)) in starts.into_iter().rev().enumerate() {
+            if position > 0 {
+                notes.push(format!("the archive has a gap: after it, {}", Self::describe(line, end)));
+            }
+            let Some(&(after, _)) = line.segments.get(first) else { continue };
+            let mut visit = |logged: &LoggedTxn<'_>| {
+                txn(logged.payload);
+                Ok(true)
+            };
+            self.walk((line, end), after, &mut visit).map_err(|error| error.to_string())?;
+        }
+        Ok(notes)
+    }
+}

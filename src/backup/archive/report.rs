@@ -1,0 +1,88 @@
+//! `paddock archive list` and `paddock archive verify`.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::base;
+use super::catalog::{ArchiveLine, Base, LineEnd};
+use super::reader::Archive;
+use crate::backup::state::LoadedState;
+use crate::backup::{BackupError, BackupReport, Result};
+use crate::history::Moment;
+use crate::{console, times};
+
+fn open(location: &Path) -> Result<Archive> {
+    Archive::open(location)?.ok_or_else(|| Archive::none_in(&location.display()))
+}
+
+pub(super) fn list(location: &Path) -> Result<BackupReport> {
+    Ok(contents(&open(location)?))
+}
+
+fn contents(archive: &Archive) -> BackupReport {
+    let text = |(line, end): &(ArchiveLine, LineEnd)| {
+        let (bases, segments) = (line.bases.len(), line.segments.len());
+        format!("{} (bases: {bases}, segments: {segments}, bytes: {})\n", Archive::describe(line, *end), line.bytes())
+    };
+    let json = |(line, end): &(ArchiveLine, LineEnd)| {
+        let period = Archive::period(line, *end);
+        json!({
+            "line": line.id.0,
+            "from": period.map(|(from_ms, _)| times::utc(from_ms)),
+            "to": period.map(|(_, to_ms)| times::utc(to_ms)),
+            "first_zxid": line.bases.first().map(|base| base.snapshot.zxid.to_string()),
+            "last_zxid": line.highest(*end).to_string(),
+            "bases": line.bases.len(),
+            "segments": line.segments.len(),
+            "bytes": line.bytes(),
+        })
+    };
+    let notes = archive.lines.is_empty().then(|| "the archive is empty: see the log of `paddock archive`".to_owned());
+    BackupReport {
+        text: archive.lines.iter().map(text).collect(),
+        json: json!({"lines": archive.lines.iter().map(json).collect::<Vec<_>>()}),
+        notes: notes.into_iter().collect(),
+    }
+}
+
+/// Restores each base, and replays the log to the next one. That must give the state of the next one.
+pub(super) fn verify(location: &Path) -> Result<BackupReport> {
+    let archive = open(location)?;
+    let mut findings = Vec::new();
+    for (line, end) in &archive.lines {
+        for (index, base) in line.bases.iter().enumerate() {
+            console::status(format_args!("verifying {} from transaction {}", line.id, base.snapshot.zxid));
+            match verify_period(&archive, (line, *end), base, line.bases.get(index + 1)) {
+                Err(BackupError::Damaged(finding)) => findings.push(finding),
+                other => other?,
+            }
+        }
+    }
+    if archive.lines.iter().all(|(line, _)| line.bases.is_empty()) {
+        findings.push("it has no base, so nothing can be restored. See the log of `paddock archive`".to_owned());
+    }
+    let mut report = contents(&archive);
+    if !findings.is_empty() {
+        let advice = "Other periods can be restored. If the newest base is among these, make a backup now";
+        return Err(BackupError::new(format!("{} is not sound:\n{}\n{}{advice}", archive.store, findings.join("\n"), report.text)));
+    }
+    report.text += &format!("{}: verified\n", archive.store);
+    Ok(report)
+}
+
+fn verify_period(archive: &Archive, line: (&ArchiveLine, LineEnd), base: &Base, next: Option<&Base>) -> Result<()> {
+    let (store, id, mut target) = (&archive.store, line.0.id, LoadedState::begin());
+    base::load(store, id, base, &mut target)?;
+    archive.advance(line, base, next.map_or(Moment::End, |next| Moment::Zxid(next.snapshot.zxid)), &mut target)?;
+    let wrong = |why: String| BackupError::Damaged(format!("the log of {store}/{id} behind transaction {} {why}", base.snapshot.zxid));
+    let found = LoadedState::finish(target).map_err(|zxid| wrong(format!("gives a wrong digest at transaction {zxid}")))?.summary();
+    // A manifest that cannot be read is a finding of its own period.
+    let expected = next.map(|next| store.get_json(&id.manifest(next))).transpose()?.filter(Value::is_object);
+    match expected {
+        Some(expected) if expected["digest"] != format!("{:#x}", found.digest) || expected["sessions"] != found.sessions => {
+            Err(wrong(format!("leads to {found}, but the next base has {expected}")))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,89 @@
+//! Segments: pieces of the transaction log in ZooKeeper's format, compressed with gzip, whose checksum and length cover the whole piece.
+
+use std::io::{Read, Write};
+
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+
+use super::store::OBJECT_BYTES_MAX;
+use crate::ids::Zxid;
+use crate::storage::log_header;
+use crate::zab::follows;
+
+/// Bytes of a record before its payload: checksum and length.
+const RECORD_HEADER_BYTES: usize = 12;
+/// Bytes at the beginning of a txn: its session, its number there, its zxid, its time and its type.
+const HEAD_BYTES: usize = 32;
+
+/// The beginning of a txn. It tells txns of two histories apart that have the same zxid.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct TxnHead(pub(super) [u8; HEAD_BYTES]);
+
+impl TxnHead {
+    fn number(&self, at: usize) -> i64 {
+        i64::from_be_bytes(*self.0[at..].first_chunk().expect("the field lies in the head"))
+    }
+
+    pub(super) fn zxid(&self) -> Zxid {
+        Zxid(self.number(12))
+    }
+
+    /// The leader's clock, ms since 1970.
+    pub(super) fn time_ms(&self) -> i64 {
+        self.number(20)
+    }
+}
+
+/// A txn of a log in memory.
+pub(super) struct LoggedTxn<'a> {
+    pub(super) head: TxnHead,
+    pub(super) payload: &'a [u8],
+    /// The payload with its framing.
+    pub(super) record: &'a [u8],
+}
+
+/// The txns of a log file, all checked.
+pub(super) fn parse(log: &[u8]) -> Result<Vec<LoggedTxn<'_>>, String> {
+    let mut rest = log.strip_prefix(&log_header()).ok_or("it is not a transaction log")?;
+    let mut txns = Vec::new();
+    while !rest.is_empty() {
+        let txn = first_of(rest).ok_or_else(|| format!("the record at byte {} is broken", log.len() - rest.len()))?;
+        rest = &rest[txn.record.len()..];
+        txns.push(txn);
+    }
+    Ok(txns)
+}
+
+fn first_of(records: &[u8]) -> Option<LoggedTxn<'_>> {
+    let (checksum, rest) = records.split_first_chunk()?;
+    let (length, rest) = rest.split_first_chunk()?;
+    let payload = rest.get(..u32::from_be_bytes(*length) as usize)?;
+    let record = records.get(..=RECORD_HEADER_BYTES + payload.len())?;
+    let is_sound = u64::from_be_bytes(*checksum) == u64::from(simd_adler32::adler32(&payload)) && record.ends_with(b"B");
+    is_sound.then_some(LoggedTxn { head: TxnHead(*payload.first_chunk()?), payload, record })
+}
+
+/// Checks that the txns follow `after` and each other.
+pub(super) fn check_order(after: Zxid, txns: &[LoggedTxn<'_>]) -> Result<(), String> {
+    let step = |last, next| if follows(last, next) { Ok(next) } else { Err(format!("transaction {next} does not follow {last}")) };
+    txns.iter().map(|txn| txn.head.zxid()).try_fold(after, step).map(drop)
+}
+
+/// The txns of the segment behind `after`, without its compression. There is at least one.
+pub(super) fn parse_segment(log: &[u8], after: Zxid) -> Result<Vec<LoggedTxn<'_>>, String> {
+    let txns = parse(log)?;
+    check_order(after, &txns)?;
+    if txns.is_empty() { Err("it has no transaction".to_owned()) } else { Ok(txns) }
+}
+
+pub(super) fn compress(pieces: &[&[u8]]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    pieces.iter().try_for_each(|piece| encoder.write_all(piece)).and_then(|()| encoder.finish()).expect("memory takes everything")
+}
+
+pub(super) fn decompress(object: &[u8]) -> Result<Vec<u8>, String> {
+    let mut content = Vec::new();
+    GzDecoder::new(object).take(OBJECT_BYTES_MAX as u64).read_to_end(&mut content).map_err(|error| error.to_string())?;
+    if content.len() < OBJECT_BYTES_MAX { Ok(content) } else { Err("it is larger than any object of an archive".to_owned()) }
+}

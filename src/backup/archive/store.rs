@@ -1,0 +1,192 @@
+//! The place of an archive: named objects in a folder or in S3. An object is whole and durable when it has its name.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
+
+use paddock_s3::{Objects, SCHEME};
+use serde_json::Value;
+
+use crate::backup::{BackupError, Result};
+use crate::storage::{FileSystem, RealFileSystem};
+
+/// Maximum size of an object, also without its compression. It leaves room for a txn far above any usual `jute.maxbuffer`.
+pub(super) const OBJECT_BYTES_MAX: usize = 256 << 20;
+/// How the name of a file begins while it is written.
+const TEMPORARY: &str = ".partial";
+/// Age from which such a file is that of a killed process.
+const ABANDONED_AGE: Duration = Duration::from_secs(3600);
+const READ_ATTEMPTS: u32 = 3;
+const READ_PAUSE: Duration = Duration::from_millis(500);
+
+pub(super) enum ObjectStore {
+    Folder(PathBuf),
+    Bucket(String, Box<Objects>),
+}
+
+impl From<paddock_s3::Error> for BackupError {
+    fn from(error: paddock_s3::Error) -> Self {
+        match error {
+            paddock_s3::Error::Unavailable(text) => Self::Unavailable(text),
+            paddock_s3::Error::Refused(text) => Self::Other(text),
+        }
+    }
+}
+
+impl fmt::Display for ObjectStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Folder(path) => path.display().fmt(f),
+            Self::Bucket(location, _) => f.write_str(location),
+        }
+    }
+}
+
+impl ObjectStore {
+    /// Touches nothing yet.
+    pub(super) fn new(location: &Path) -> Result<Self> {
+        let text = location.to_string_lossy();
+        if text.starts_with(SCHEME) {
+            let objects =
+                Objects::new(&text, &|name| std::env::var(name).ok()).map_err(|error| BackupError::Arguments(error.to_string()))?;
+            return Ok(Self::Bucket(text.trim_end_matches('/').to_owned(), Box::new(objects)));
+        }
+        if text.contains("://") || text.to_ascii_lowercase().starts_with("s3:") {
+            return Err(BackupError::Arguments("a location is a folder or s3://BUCKET/PREFIX, and no other kind of URL".to_owned()));
+        }
+        Ok(Self::Folder(location.to_path_buf()))
+    }
+
+    /// The names and sizes of all objects.
+    pub(super) fn list(&self) -> Result<Vec<(String, u64)>> {
+        let root = match self {
+            Self::Folder(root) => root,
+            Self::Bucket(_, objects) => return patiently(|| objects.list("")),
+        };
+        let mut found = Vec::new();
+        for (name, data) in entries(root)? {
+            match data.is_dir() && name.starts_with(super::catalog::LINE_PREFIX) {
+                true => found.extend(entries(&root.join(&name))?.into_iter().map(|(inner, data)| (format!("{name}/{inner}"), data.len()))),
+                false if name == "lost+found" || name.starts_with('.') => {}
+                false => found.push((name, data.len())),
+            }
+        }
+        Ok(found)
+    }
+
+    /// `None` if there is no such object.
+    pub(super) fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        let path = match self {
+            Self::Folder(root) => root.join(name),
+            Self::Bucket(_, objects) => return patiently(|| objects.get(name, OBJECT_BYTES_MAX)),
+        };
+        let mut content = Vec::new();
+        match File::open(&path).and_then(|file| file.take(OBJECT_BYTES_MAX as u64).read_to_end(&mut content)) {
+            Ok(_) => Ok(Some(content)),
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+            Err(error) => Err(BackupError::io("read", &path, &error)),
+        }
+    }
+
+    /// `Null` if the object is missing or is no JSON.
+    pub(super) fn get_json(&self, name: &str) -> Result<Value> {
+        Ok(self.get(name)?.and_then(|content| serde_json::from_slice(&content).ok()).unwrap_or_default())
+    }
+
+    /// Writes an object unless it exists. Returns whether it was written. This is how two archivers agree.
+    pub(super) fn create(&self, name: &str, content: &[u8]) -> Result<bool> {
+        match self {
+            Self::Folder(root) => write(root, name, content, false),
+            Self::Bucket(_, objects) => Ok(objects.create(name, content)?),
+        }
+    }
+
+    pub(super) fn replace(&self, name: &str, content: &[u8]) -> Result<()> {
+        match self {
+            Self::Folder(root) => write(root, name, content, true).map(drop),
+            Self::Bucket(_, objects) => Ok(objects.replace(name, content)?),
+        }
+    }
+
+    pub(super) fn remove(&self, name: &str) -> Result<()> {
+        let path = match self {
+            Self::Folder(root) => root.join(name),
+            Self::Bucket(_, objects) => return Ok(objects.remove(name)?),
+        };
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(BackupError::io("remove", &path, &error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Removes the files of killed writers, and the folders of lines that have no object left.
+    pub(super) fn tidy(&self) -> Result<()> {
+        let Self::Folder(root) = self else { return Ok(()) };
+        for (name, data) in entries(root)? {
+            let is_old = data.modified().is_ok_and(|time| time.elapsed().is_ok_and(|age| age > ABANDONED_AGE));
+            if is_old && name.starts_with(TEMPORARY) {
+                self.remove(&name)?;
+            } else if name.starts_with(super::catalog::LINE_PREFIX) {
+                // This fails unless it is empty.
+                let _ = fs::remove_dir(root.join(name));
+            }
+        }
+        Ok(())
+    }
+
+    /// The error for an object that is not as it was written.
+    pub(super) fn damaged(&self, name: &str, why: impl fmt::Display) -> BackupError {
+        BackupError::Damaged(format!("{self}/{name} is damaged: {why}"))
+    }
+}
+
+/// A restore reads thousands of objects, and must not fail for one hiccup.
+fn patiently<T>(read: impl Fn() -> std::result::Result<T, paddock_s3::Error>) -> Result<T> {
+    for _ in 1..READ_ATTEMPTS {
+        match read() {
+            Err(paddock_s3::Error::Unavailable(_)) => thread::sleep(READ_PAUSE),
+            done => return Ok(done?),
+        }
+    }
+    Ok(read()?)
+}
+
+/// What is removed meanwhile is left out.
+fn entries(dir: &Path) -> Result<Vec<(String, fs::Metadata)>> {
+    let entry = |entry: fs::DirEntry| Some((entry.file_name().to_string_lossy().into_owned(), fs::metadata(entry.path()).ok()?));
+    match fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+        Ok(entries) => Ok(entries.into_iter().filter_map(entry).collect()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(BackupError::io("list", dir, &error)),
+    }
+}
+
+fn write(root: &Path, name: &str, content: &[u8], replaces: bool) -> Result<bool> {
+    let path = root.join(name);
+    let dir = path.parent().unwrap_or(root);
+    let write = || {
+        if !dir.exists() {
+            fs::create_dir_all(dir)?;
+            RealFileSystem.sync_dir(&dir.join(".."))?;
+        }
+        let mut file = tempfile::Builder::new().prefix(TEMPORARY).tempfile_in(root)?;
+        file.as_file_mut().write_all(content)?;
+        file.as_file().sync_all()?;
+        let is_written = match if replaces { file.persist(&path) } else { file.persist_noclobber(&path) } {
+            Ok(_) => true,
+            Err(failure) if failure.error.kind() == io::ErrorKind::AlreadyExists => false,
+            Err(failure) => return Err(failure.error),
+        };
+        // Also for the file of another writer, on which this one goes on.
+        RealFileSystem.sync_dir(dir).map(|()| is_written)
+    };
+    write().map_err(|error: io::Error| match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            BackupError::Unavailable(format!("cannot write {}: {error}. Make room, or shorten --keep", path.display()))
+        }
+        _ => BackupError::io("write", &path, &error),
+    })
+}

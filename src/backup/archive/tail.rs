@@ -1,0 +1,187 @@
+//! The end of the line that the archiver writes: what is stored, and what was read and is not stored yet.
+
+use std::time::{Duration, Instant};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::json;
+
+use super::base::StoredSnapshot;
+use super::catalog::{self, ArchiveLine, Base, LineId, zxid_of};
+use super::feed::{FeedCursor, FeedPage};
+use super::segment::{TxnHead, compress};
+use super::store::ObjectStore;
+use crate::backup::{BackupError, Result, now_ms};
+use crate::ids::Zxid;
+use crate::storage::log_header;
+
+/// Bytes of records from which a segment is written before its time. While the target fails, no more are read.
+const SEGMENT_BYTES: usize = 8 << 20;
+/// A txn has its time before it is committed, so a member may not have the txns of the last moment yet.
+const IN_FLIGHT_MS: i64 = 1000;
+
+pub(super) struct LineTail {
+    pub(super) line: LineId,
+    /// When the line began, if there was one before; else 0.
+    pub(super) gap_ms: i64,
+    /// The addresses from which the line was last read.
+    pub(super) members: Vec<String>,
+    /// The last txn that was read.
+    pub(super) cursor: FeedCursor,
+    /// The newest base, and its size.
+    pub(super) base: Option<(Base, u64)>,
+    /// Stored bytes behind it.
+    pub(super) log_bytes: u64,
+    /// The last txn that is stored.
+    stored: Zxid,
+    /// The txns from there to the cursor.
+    records: Vec<u8>,
+    /// All txns up to this time were read.
+    read_ms: i64,
+    /// All txns up to this time are stored.
+    stored_ms: i64,
+    /// When a member last answered, if that was after the last write.
+    answered: Option<Instant>,
+    /// When a member last answered before the last write.
+    written: Option<Instant>,
+    /// A snapshot that waits for its manifest, and whether the feed has shown since then that it is of this history.
+    offered: Option<(StoredSnapshot, bool)>,
+}
+
+impl LineTail {
+    fn new(line: LineId, cursor: FeedCursor, began_ms: i64) -> Self {
+        Self {
+            line,
+            gap_ms: if line > LineId(1) { began_ms } else { 0 },
+            members: Vec::new(),
+            cursor,
+            base: None,
+            log_bytes: 0,
+            stored: cursor.zxid,
+            records: Vec::new(),
+            read_ms: 0,
+            stored_ms: 0,
+            answered: None,
+            written: None,
+            offered: None,
+        }
+    }
+
+    /// `None` if another archiver has begun this line.
+    pub(super) fn create(store: &ObjectStore, line: LineId, cursor: FeedCursor) -> Result<Option<Self>> {
+        let (began_ms, head) = (now_ms(), cursor.head.map(|head| STANDARD.encode(head.0)));
+        let start = json!({"began_ms": began_ms, "zxid": cursor.zxid.to_string(), "txn_header": head});
+        Ok(store.create(&line.start(), format!("{start}\n").as_bytes())?.then(|| Self::new(line, cursor, began_ms)))
+    }
+
+    pub(super) fn resume(store: &ObjectStore, line: &ArchiveLine) -> Result<Self> {
+        let (start, progress) = (store.get_json(&line.id.start())?, store.get_json(&line.id.progress())?);
+        let head = start["txn_header"].as_str().and_then(|text| STANDARD.decode(text).ok()?.try_into().ok()).map(TxnHead);
+        let cursor = match line.segments.last() {
+            Some(&(after, _)) => catalog::last_txn(store, line.id, after)?.map(FeedCursor::from),
+            None => zxid_of(&start["zxid"]).map(|zxid| FeedCursor { zxid, head }),
+        };
+        let cursor = cursor.ok_or_else(|| store.damaged(&line.id.to_string(), "its last transaction is not known"))?;
+        let mut tail = Self::new(line.id, cursor, start["began_ms"].as_i64().unwrap_or_default());
+        tail.members = progress["members"].as_array().into_iter().flatten().filter_map(|name| Some(name.as_str()?.to_owned())).collect();
+        // The note may tell of segments that are lost.
+        let noted_ms = progress["complete_ms"].as_i64().filter(|_| zxid_of(&progress["last_zxid"]) <= Some(cursor.zxid));
+        tail.stored_ms = noted_ms.max(cursor.head.map(|head| head.time_ms().saturating_sub(1))).unwrap_or_default();
+        tail.read_ms = tail.stored_ms;
+        if let Some(&base) = line.bases.last() {
+            tail.base = Some((base, line.parts.iter().filter(|part| part.0 == base.snapshot).map(|part| part.2).sum()));
+            tail.log_bytes = line.segments[line.segment_behind(base.snapshot.zxid)..].iter().map(|(_, bytes)| bytes).sum();
+        }
+        Ok(tail)
+    }
+
+    /// Adds the answer to a request of the time `asked_ms`.
+    pub(super) fn add(&mut self, page: &FeedPage, asked_ms: i64) {
+        self.records.extend_from_slice(&page.records);
+        if let Some(last) = page.last {
+            self.cursor = last.into();
+            self.read_ms = self.read_ms.max(last.time_ms().saturating_sub(1));
+        }
+        if page.exhausts.is_some() {
+            self.read_ms = self.read_ms.max(asked_ms - IN_FLIGHT_MS);
+        }
+        if let Some((snapshot, is_confirmed)) = &mut self.offered {
+            *is_confirmed |= self.cursor.zxid.max(page.exhausts.unwrap_or_default()) >= snapshot.id.zxid;
+        }
+        self.answered = Some(Instant::now());
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.records.len() >= SEGMENT_BYTES
+    }
+
+    pub(super) fn has_news(&self) -> bool {
+        self.answered.is_some()
+    }
+
+    pub(super) fn is_due(&self, interval: Duration) -> bool {
+        let has_base = matches!(self.offered, Some((_, true)));
+        self.has_news() && (self.is_full() || has_base || self.written.is_none_or(|written| written.elapsed() >= interval))
+    }
+
+    /// Stores what was read, and notes the progress. Returns the bytes of the new segment.
+    pub(super) fn write(&mut self, store: &ObjectStore) -> Result<u64> {
+        let mut bytes = 0;
+        if !self.records.is_empty() {
+            let object = compress(&[&log_header(), &self.records]);
+            if !store.create(&self.line.segment(self.stored), &object)? {
+                return self.catch_up(store).map(|()| 0);
+            }
+            bytes = object.len() as u64;
+            (self.stored, self.log_bytes) = (self.cursor.zxid, self.log_bytes + bytes);
+            self.records.clear();
+        }
+        let progress = json!({"last_zxid": self.stored.to_string(), "complete_ms": self.read_ms, "members": self.members});
+        store.replace(&self.line.progress(), format!("{progress}\n").as_bytes())?;
+        (self.stored_ms, self.written) = (self.read_ms, self.answered.take());
+        Ok(bytes)
+    }
+
+    /// Goes on behind the segments of another archiver, or behind one of its own whose write seemed to fail.
+    fn catch_up(&mut self, store: &ObjectStore) -> Result<()> {
+        let missing = || BackupError::Unavailable(format!("{store}/{} can be neither created nor read", self.line.segment(self.stored)));
+        let mut last = catalog::last_txn(store, self.line, self.stored)?.ok_or_else(missing)?;
+        while let Some(later) = catalog::last_txn(store, self.line, last.zxid())? {
+            last = later;
+        }
+        (self.cursor, self.stored) = (last.into(), last.zxid());
+        self.stored_ms = self.stored_ms.max(last.time_ms().saturating_sub(1));
+        (self.read_ms, self.answered) = (self.stored_ms, None);
+        self.records.clear();
+        self.offered.iter_mut().for_each(|(_, is_confirmed)| *is_confirmed = false);
+        Ok(())
+    }
+
+    pub(super) fn offer_base(&mut self, snapshot: StoredSnapshot) {
+        self.offered = (snapshot.line == self.line).then_some((snapshot, false));
+    }
+
+    pub(super) fn has_offered_base(&self) -> bool {
+        self.offered.is_some()
+    }
+
+    /// Makes the offered snapshot a base once the stored log reaches it. The ensemble may have been replaced while it was taken.
+    pub(super) fn finish_base(&mut self, store: &ObjectStore) -> Result<Option<StoredSnapshot>> {
+        let Some((snapshot, true)) = self.offered.as_ref().filter(|_| self.records.is_empty()) else { return Ok(None) };
+        // The leader's clock may be ahead of this one.
+        let base = Base { snapshot: snapshot.id, from_ms: snapshot.id.taken_ms.max(self.cursor.head.map_or(0, |head| head.time_ms())) };
+        store.create(&self.line.manifest(&base), format!("{}\n", snapshot.manifest).as_bytes())?;
+        (self.base, self.log_bytes) = (Some((base, snapshot.bytes)), 0);
+        Ok(self.offered.take().map(|(snapshot, _)| snapshot))
+    }
+
+    /// The time up to which the line can be restored, if it can at all.
+    pub(super) fn restorable_ms(&self) -> Option<i64> {
+        self.base.map(|(base, _)| self.stored_ms.max(base.snapshot.taken_ms - IN_FLIGHT_MS))
+    }
+
+    /// Whether the newest line of the archive is this one, and still has a base.
+    pub(super) fn is_in(&self, newest: Option<&ArchiveLine>) -> bool {
+        newest.is_some_and(|line| line.id == self.line && (self.base.is_none() || !line.bases.is_empty()))
+    }
+}

@@ -1,0 +1,217 @@
+//! Archives that are written here without a server, then damaged, pruned and restored. The stage `archive` runs the archiver itself.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::base::{LocalSnapshot, Scratch};
+use super::catalog::{self, LineId};
+use super::feed::{FeedCursor, FeedPage};
+use super::segment::TxnHead;
+use super::store::ObjectStore;
+use super::tail::LineTail;
+use super::{Archive, report, retention};
+use crate::backup::state::{LoadedState, SnapshotSections};
+use crate::history::Moment;
+use crate::ids::{Epoch, Zxid};
+use crate::proto::op_code::OpCode;
+use crate::proto::records::data::{Acl, Id};
+use crate::proto::records::txn::CreateTxn;
+use crate::proto::txn::{self, Body, TxnHeader};
+use crate::storage::{Compression, put_record, snapshot_name};
+
+/// The znodes of an empty tree, as a server counts them.
+const PREDEFINED: usize = 5;
+
+/// A history in which each txn creates a znode, a second after the one before.
+struct Written {
+    dir: tempfile::TempDir,
+    store: ObjectStore,
+    tail: LineTail,
+    payloads: Vec<Vec<u8>>,
+    time_ms: i64,
+}
+
+fn payload(zxid: Zxid, time: i64) -> Vec<u8> {
+    let acl = Some(vec![Acl { perms: 31, id: Id { scheme: Some("world".into()), id: Some("anyone".into()) } }]);
+    let create = CreateTxn { path: Some(format!("/{zxid}").into()), data: None, acl, ephemeral: false, parent_c_version: -1 };
+    txn::encode(&TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time, type_: OpCode::CREATE.0 }, &Body::Create(create), None)
+}
+
+fn page(payloads: &[Vec<u8>], applied: Zxid) -> FeedPage {
+    let mut records = Vec::new();
+    payloads.iter().for_each(|payload| put_record(&mut records, payload));
+    let last = payloads.last().map(|payload| TxnHead(*payload.first_chunk().expect("a header")));
+    FeedPage { anchor: None, records, last, exhausts: Some(applied) }
+}
+
+impl Written {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = ObjectStore::new(dir.path()).expect("a folder");
+        store.create(catalog::MARKER, catalog::marker_text().as_bytes()).expect("writable");
+        let tail = Self::line(&store, 1, Zxid::ZERO);
+        Self { dir, store, tail, payloads: Vec::new(), time_ms: 1_000_000 }.base(Zxid::ZERO)
+    }
+
+    fn line(store: &ObjectStore, number: u32, zxid: Zxid) -> LineTail {
+        LineTail::create(store, LineId(number), FeedCursor { zxid, head: None }).expect("writable").expect("it is new")
+    }
+
+    /// The ensemble goes on from its first `count` txns, whose last is `zxid`.
+    fn new_line(mut self, count: usize, zxid: Zxid) -> Self {
+        self.payloads.truncate(count);
+        self.time_ms += 10_000;
+        self.tail = Self::line(&self.store, self.tail.line.0 + 1, zxid);
+        self.base(zxid)
+    }
+
+    fn segment(mut self, first: i64, last: i64) -> Self {
+        let known = self.payloads.len();
+        for zxid in first..=last {
+            self.time_ms += 1000;
+            self.payloads.push(payload(Zxid(zxid), self.time_ms));
+        }
+        self.tail.add(&page(&self.payloads[known..], Zxid(last)), self.time_ms + 1000);
+        self.tail.write(&self.store).expect("writable");
+        self
+    }
+
+    fn base(mut self, zxid: Zxid) -> Self {
+        let (mut target, scratch, dir) = (LoadedState::begin(), Scratch::new().expect("a file"), self.dir.path());
+        self.payloads.iter().for_each(|payload| target.txn(payload).expect("a txn"));
+        let state = LoadedState::finish(target).expect("sound");
+        state.at(zxid).write(dir, &SnapshotSections::default()).expect("writable");
+        let file = dir.join(snapshot_name(zxid, Compression::None));
+        fs::copy(&file, scratch.path()).and_then(|_| fs::remove_file(&file)).expect("writable");
+        let mut snapshot = LocalSnapshot::check(scratch, zxid).expect("sound");
+        snapshot.id.taken_ms = self.time_ms;
+        self.tail.offer_base(snapshot.upload(&self.store, self.tail.line).expect("writable"));
+        assert!(self.tail.finish_base(&self.store).expect("writable").is_none(), "the feed has not confirmed it");
+        self.tail.add(&page(&[], zxid), self.time_ms + 1000);
+        self.tail.write(&self.store).expect("writable");
+        assert!(self.tail.finish_base(&self.store).expect("writable").is_some());
+        self
+    }
+
+    /// The number of txns in the state of a moment.
+    fn count(&self, moment: Moment) -> Result<usize, String> {
+        let archive = Archive::open(self.dir.path()).map_err(|error| error.to_string())?.expect("an archive");
+        archive.state_at(moment).map(|(state, _)| state.summary().znodes - PREDEFINED).map_err(|error| error.to_string())
+    }
+
+    fn refusal(&self, moment: Moment) -> String {
+        self.count(moment).expect_err("refused")
+    }
+
+    fn verify(&self) -> Result<(), String> {
+        report::verify(self.dir.path()).map(drop).map_err(|error| error.to_string())
+    }
+
+    fn files(&self) -> Vec<PathBuf> {
+        let mut files: Vec<_> = self.store.list().expect("readable").iter().map(|(name, _)| self.dir.path().join(name)).collect();
+        files.sort();
+        files
+    }
+}
+
+const SECOND_EPOCH: i64 = 2 << 32;
+
+/// Twelve txns, and bases behind 0, 6 and 9 of them. The last base is of the beginning of an epoch.
+fn twelve() -> Written {
+    let written = Written::new().segment(1, 3).segment(4, 6).base(Zxid(6)).segment(7, 9);
+    written.base(Epoch(2).zxid()).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 2).segment(SECOND_EPOCH + 3, SECOND_EPOCH + 3)
+}
+
+fn time_of(count: usize) -> Moment {
+    Moment::Time(1_000_000 + 1000 * count as i64)
+}
+
+#[test]
+fn every_moment_has_exactly_its_txns() {
+    let written = twelve();
+    for count in 0..=12 {
+        assert_eq!(written.count(time_of(count)), Ok(count));
+    }
+    for (count, zxid) in (1..).zip((1..=9).chain(SECOND_EPOCH + 1..=SECOND_EPOCH + 3).map(Zxid)) {
+        assert_eq!((written.count(Moment::Zxid(zxid)), written.count(Moment::Before(zxid))), (Ok(count), Ok(count - 1)), "{zxid}");
+    }
+    assert_eq!((written.count(Moment::End), written.count(Moment::Zxid(Zxid(SECOND_EPOCH))), written.verify()), (Ok(12), Ok(9), Ok(())));
+    for moment in [Moment::Time(999_999), Moment::Time(1_012_001), Moment::Zxid(Zxid(10)), Moment::Before(Zxid(SECOND_EPOCH + 4))] {
+        assert!(written.refusal(moment).contains("line-000001 has from"), "{moment}");
+    }
+}
+
+#[test]
+fn no_damage_gives_a_wrong_state_and_verify_finds_all_that_costs_a_moment() {
+    let written = twelve();
+    let moments: Vec<_> = (0..=12).map(|count| (time_of(count), count)).collect();
+    for file in written.files().into_iter().filter(|file| !file.ends_with(catalog::MARKER)) {
+        let sound = fs::read(&file).expect("readable");
+        let flipped = [&sound[..sound.len() / 2], &[sound[sound.len() / 2] ^ 4], &sound[sound.len() / 2 + 1..]].concat();
+        let other =
+            fs::read(written.dir.path().join(LineId(1).segment(Zxid(if file.ends_with("log.0000000000000003.gz") { 0 } else { 3 }))));
+        for content in [None, Some(Vec::new()), Some(sound[..sound.len() - 2].to_vec()), Some(flipped), other.ok()] {
+            content.as_ref().map_or_else(|| fs::remove_file(&file), |content| fs::write(&file, content)).expect("writable");
+            for (moment, count) in &moments {
+                assert!(written.count(*moment).ok().is_none_or(|found| found == *count), "{} {moment}", file.display());
+            }
+            assert!(written.count(Moment::End).ok().is_none_or(|found| found == 12), "{}", file.display());
+            assert!(written.verify().is_err() || file.extension().is_some_and(|end| end == "json"), "{} {content:?}", file.display());
+        }
+        fs::write(&file, sound).expect("writable");
+    }
+}
+
+#[test]
+fn a_hole_costs_only_the_moments_up_to_the_next_base_and_a_damaged_base_none() {
+    let written = twelve();
+    let part = written.files().into_iter().rfind(|file| file.to_string_lossy().contains("snapshot.")).expect("a part");
+    fs::write(part, "rot").expect("writable");
+    assert_eq!(written.count(Moment::End), Ok(12));
+    written.store.remove(&LineId(1).segment(Zxid(3))).expect("removable");
+    let said = written.refusal(time_of(4));
+    assert!(said.contains("has a hole") && said.contains("up to --to-zxid 0x3,") && said.contains("again from"), "{said}");
+    assert_eq!((written.count(time_of(2)), written.count(time_of(6))), (Ok(2), Ok(6)));
+}
+
+#[test]
+fn the_second_of_two_archivers_goes_on_behind_the_first() {
+    let written = Written::new().segment(1, 2);
+    let resume =
+        |written: &Written| LineTail::resume(&written.store, &catalog::lines(&written.store).expect("readable")[0]).expect("sound");
+    let mut second = resume(&written);
+    let mut written = written.segment(3, 4).segment(5, 6);
+    second.add(&page(&written.payloads[2..5], Zxid(5)), 0);
+    assert_eq!((second.write(&written.store).ok(), second.cursor.zxid), (Some(0), Zxid(6)));
+    written.tail = second;
+    let written = written.segment(7, 7);
+    assert_eq!((written.count(Moment::End), written.verify(), resume(&written).cursor.zxid), (Ok(7), Ok(()), Zxid(7)));
+}
+
+#[test]
+fn retention_keeps_every_moment_from_its_limit_on() {
+    for limit in 0..=13 {
+        let written = twelve();
+        let Moment::Time(from_ms) = time_of(limit) else { unreachable!() };
+        retention::prune(&written.store, from_ms, from_ms).expect("removable");
+        let first = [9, 6, 0].into_iter().find(|base| *base <= limit).expect("the first base");
+        for count in 0..=12 {
+            assert_eq!(written.count(time_of(count)).ok(), (count >= first).then_some(count), "{count} with the limit {limit}");
+        }
+        assert_eq!((written.verify(), written.files().len()), (Ok(()), [14, 10, 7][first / 4]));
+    }
+}
+
+#[test]
+fn lines_are_told_apart_and_the_last_state_before_a_loss_stays() {
+    let restored = Written::new().segment(1, 5).new_line(2, Zxid(2)).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1);
+    assert_eq!([Moment::End, Moment::Zxid(Zxid(4)), time_of(5)].map(|moment| restored.count(moment)), [Ok(3), Ok(4), Ok(5)]);
+    assert!(restored.refusal(time_of(8)).contains("line-000002 has"), "it lies in the gap");
+    retention::prune(&restored.store, i64::MAX, 0).expect("removable");
+    assert!(!restored.dir.path().join("line-000001").exists() && restored.count(Moment::End) == Ok(3));
+
+    let wiped = Written::new().segment(1, 5).new_line(0, Zxid::ZERO).segment(1, 2);
+    retention::prune(&wiped.store, i64::MAX, 0).expect("removable");
+    assert!(wiped.refusal(Moment::End).contains("lost its data") && wiped.refusal(Moment::Zxid(Zxid(2))).contains("several histories"));
+    assert_eq!(wiped.count(Moment::Zxid(Zxid(5))), Ok(5));
+}
