@@ -17,6 +17,14 @@ containerPorts: {client: 12181}
 service: {type: LoadBalancer, annotations: {a: b}}
 adminServer: {expose: true}
 metrics: {enabled: true, serviceMonitor: {enabled: true, labels: {release: prometheus}}}
+archive:
+  enabled: true
+  target: /archive/shop
+  existingClaim: archive
+  existingSecret: archive
+  extraEnvVars: [{name: A, value: b}]
+  extraVolumes: [{name: more, emptyDir: {}}]
+  extraVolumeMounts: [{name: more, mountPath: /more}]
 persistence: {storageClass: "-", annotations: {a: b}}
 networkPolicy: {allowExternal: false}
 livenessProbe: {enabled: false}

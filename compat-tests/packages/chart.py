@@ -68,9 +68,26 @@ def values_reach_the_server(folder):
     for key, value in {"snapCount": "10000000", "maxSessionTimeout": "3600000", "globalOutstandingLimit": "500", "clientPort": "12181",
                        "server.15": "paddock-4.paddock-headless.shop.svc.cluster.local:2888:3888"}.items():
         assert run(*check, key).strip() == value
+    archiver_reaches_the_members(folder)
+
+
+def archiver_reaches_the_members(folder):
+    items = objects(template("--set", "archive.enabled=true,archive.target=s3://bucket/zk,archive.existingSecret=archive"))
+    lines = of_kind(items, "ConfigMap")["data"]["zoo.cfg"].splitlines()
+    assert {"admin.changes.enabled=true", "admin.serverAddress=0.0.0.0"} <= set(lines)
+    pod = of_kind(items, "Deployment")["spec"]["template"]
+    labels = pod["metadata"]["labels"]
+    assert all(item["spec"]["selector"] != labels for item in items if item["kind"] == "Service")
+    rules = of_kind(items, "NetworkPolicy")["spec"]["ingress"]
+    assert [rule["from"] for rule in rules if {"port": 8080} in rule.get("ports", [])] == [[{"podSelector": {"matchLabels": labels}}]]
+    # The command gets as far as the variables that the secret would give.
+    arguments = pod["spec"]["containers"][0]["command"][1:]
+    assert "set AWS_ENDPOINT_URL" in run(stage.paddock_binary(), *arguments, code=2, env={}, cwd=folder)
 
 
 def bad_values_are_refused():
     for value, named in {"auth.client.enabled=true": "auth", "tls.quorum.enabled=true": "tls.quorum.existingSecret",
-                         "service.disableBaseClientPort=true": "tls.client.enabled", "tickTime=2s": "tickTime"}.items():
+                         "service.disableBaseClientPort=true": "tls.client.enabled", "tickTime=2s": "tickTime",
+                         "archive.enabled=true,archive.target=s3://b": "archive.existingSecret",
+                         "archive.enabled=true,archive.existingSecret=s,archive.target=/tmp/a": "archive.existingClaim"}.items():
         assert named in template("--set", value, code=1)

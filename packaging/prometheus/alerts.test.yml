@@ -351,3 +351,52 @@ tests:
             exp_annotations:
               summary: Writes on bad wait for compaction more than a quarter of the time.
               description: The disk or the CPU is too slow for this rate of writes, or paddock.storeCache is very small.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_archive_lag_seconds{job="zk",instance="bad"}', values: '5+60x30'}
+      - {series: 'paddock_archive_lag_seconds{job="zk",instance="good"}', values: '11x30'}
+    alert_rule_test:
+      - alertname: PaddockArchiveBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zk, instance: bad}
+            exp_annotations:
+              summary: The archive of bad is more than a minute behind.
+              description: A disaster would lose the writes since then. The log of the archiver says whether the members or the target fail.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_archive_lag_seconds{job="bad",instance="a"}', values: '5x5 stale'}
+      - {series: 'paddock_archive_lag_seconds{job="good",instance="replaced"}', values: '5x5 stale'}
+      - {series: 'paddock_archive_lag_seconds{job="good",instance="b"}', values: '_x6 5x30'}
+    alert_rule_test:
+      - alertname: PaddockArchiverAbsent
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: The archiver of bad does not answer scrapes.
+              description: Start it before the members purge the log that it has not read.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_archive_last_gap_timestamp_seconds{job="zk",instance="bad"}', values: '600x30'}
+      - {series: 'paddock_archive_last_gap_timestamp_seconds{job="zk",instance="good"}', values: '0x30'}
+    alert_rule_test:
+      - alertname: PaddockArchiveGap
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: The archive of bad has a new gap.
+              description: The log was purged before it was read, or the ensemble went back or lost its data. paddock archive list shows the periods.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_archive_failures_total{job="zk",instance="bad",task="base"}', values: '0+1x30'}
+      - {series: 'paddock_archive_failures_total{job="zk",instance="good",task="read"}', values: '0+1x30'}
+    alert_rule_test:
+      - alertname: PaddockArchiveUpkeepFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad, task: base}
+            exp_annotations:
+              summary: The task base of the archiver bad fails.
+              description: The archive grows, and a restore takes longer. The log of the archiver has the cause.

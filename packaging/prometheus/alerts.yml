@@ -176,3 +176,32 @@ groups:
         annotations:
           summary: 'Writes on {{ $labels.instance }} wait for compaction more than a quarter of the time.'
           description: The disk or the CPU is too slow for this rate of writes, or paddock.storeCache is very small.
+  - name: paddock-archive
+    rules:
+      - alert: PaddockArchiveBehind
+        expr: 'paddock_archive_lag_seconds > 60'
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The archive of {{ $labels.instance }} is more than a minute behind.'
+          description: A disaster would lose the writes since then. The log of the archiver says whether the members or the target fail.
+      - alert: PaddockArchiverAbsent
+        expr: 'count by (job) (max_over_time(paddock_archive_lag_seconds[1d])) unless count by (job) (paddock_archive_lag_seconds)'
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The archiver of {{ $labels.job }} does not answer scrapes.'
+          description: Start it before the members purge the log that it has not read.
+      - alert: PaddockArchiveGap
+        expr: 'paddock_archive_last_gap_timestamp_seconds > 0 and time() - paddock_archive_last_gap_timestamp_seconds < 3600'
+        labels: {severity: warning}
+        annotations:
+          summary: 'The archive of {{ $labels.instance }} has a new gap.'
+          description: The log was purged before it was read, or the ensemble went back or lost its data. paddock archive list shows the periods.
+      - alert: PaddockArchiveUpkeepFailing
+        expr: 'increase(paddock_archive_failures_total{task=~"base|retention"}[2h]) > 1'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The task {{ $labels.task }} of the archiver {{ $labels.instance }} fails.'
+          description: The archive grows, and a restore takes longer. The log of the archiver has the cause.

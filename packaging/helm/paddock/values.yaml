@@ -71,6 +71,22 @@ metrics:
     interval: 30s
     labels: {}
 
+# Runs `paddock archive` in a pod of its own. The AdminServers then listen on their pods' addresses.
+archive:
+  enabled: false
+  target: ""              # s3://BUCKET/PREFIX, or a folder in /archive
+  existingClaim: ""       # a volume to mount as /archive
+  existingSecret: ""      # has SUPER_DIGEST, PADDOCK_ADMIN_AUTHORIZATION and, for S3, the AWS_ variables
+  interval: 10s
+  keep: 7d
+  extraEnvVars: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  resources:
+    requests:
+      cpu: 50m
+      memory: 128Mi
+
 persistence:
   enabled: true
   storageClass: ""        # "-" for none

@@ -17,6 +17,21 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 {{- end }}
 
+{{/* Not empty if the archiver runs. `helm upgrade --reuse-values` from an earlier chart has no such value. */}}
+{{- define "paddock.archives" -}}
+{{- if dig "archive" "enabled" false .Values.AsMap }}true{{ end }}
+{{- end }}
+
+{{/* The archiver has another name than the members, so that their services and their budget do not select it. */}}
+{{- define "paddock.archiveSelector" -}}
+app.kubernetes.io/name: {{ printf "%s-archive" (default .Chart.Name .Values.nameOverride | trunc 55) | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "paddock.archiveSecret" -}}
+{{- required "archive.existingSecret must name a secret with SUPER_DIGEST and PADDOCK_ADMIN_AUTHORIZATION" .Values.archive.existingSecret | quote }}
+{{- end }}
+
 {{- define "paddock.image" -}}
 {{- with .Values.image -}}
 {{- with .registry }}{{ . }}/{{ end }}{{ .repository }}
@@ -53,8 +68,11 @@ snapCount={{ int64 . }}
 autopurge.snapRetainCount={{ int64 .Values.autopurge.snapRetainCount }}
 autopurge.purgeInterval={{ int64 .Values.autopurge.purgeInterval }}
 4lw.commands.whitelist={{ .Values.fourlwCommandsWhitelist }}
-admin.serverAddress={{ ternary "0.0.0.0" "127.0.0.1" .Values.adminServer.expose }}
+admin.serverAddress={{ ternary "0.0.0.0" "127.0.0.1" (or .Values.adminServer.expose (ne (include "paddock.archives" .) "")) }}
 admin.serverPort={{ $ports.adminServer }}
+{{- if include "paddock.archives" . }}
+admin.changes.enabled=true
+{{- end }}
 standaloneEnabled=false
 quorumListenOnAllIPs={{ .Values.listenOnAllIPs }}
 electionPortBindRetry=0

@@ -25,6 +25,13 @@ spec:
             matchLabels:
               {{ include "paddock.name" . }}-client: "true"
       {{- end }}
+    {{- if include "paddock.archives" . }}
+    - from:
+        - podSelector:
+            matchLabels: {{- include "paddock.archiveSelector" . | nindent 14 }}
+      ports:
+        - port: {{ .Values.containerPorts.adminServer }}
+    {{- end }}
     {{- if .Values.metrics.enabled }}
     - ports:
         - port: {{ .Values.containerPorts.metrics }}

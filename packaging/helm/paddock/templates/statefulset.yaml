@@ -70,6 +70,10 @@ spec:
             {{- with .Values.jvmFlags }}
             - {name: JVMFLAGS, value: {{ quote . }}}
             {{- end }}
+            {{- if include "paddock.archives" . }}
+            - {name: SUPER_DIGEST, valueFrom: {secretKeyRef: {name: {{ include "paddock.archiveSecret" . }}, key: SUPER_DIGEST}}}
+            - {name: SERVER_JVMFLAGS, value: "-Dzookeeper.DigestAuthenticationProvider.superDigest=$(SUPER_DIGEST)"}
+            {{- end }}
             {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             {{- range concat (include "paddock.clientPorts" . | splitList " ") (list "follower" "election") }}
