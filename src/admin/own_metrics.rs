@@ -33,6 +33,15 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     all.push(single("repairs", "Repairs of damaged data in the last hour.", view.repair_count()));
     all.push(single("scrub_completed_seconds", "Unix time at which the last scrub ended; 0 before.", view.scrub_completed_seconds()));
     all.push(single("scrub_findings_total", "Times that files were found damaged or gone.", view.scrub_findings()));
+    if let Some((bytes, replays)) = view.watch_replay() {
+        all.push(single("watch_replay_bytes", "Memory of the recent watch events.", bytes));
+        all.push(single("watch_replay_events_total", "Events that persistent watches got after a reconnect.", replays.events));
+        all.push(single(
+            "watch_replays_incomplete_total",
+            "Reconnects after which a persistent watch may lack events.",
+            replays.incomplete,
+        ));
+    }
     all.extend(of_queues(view, &holdings));
     all.extend(of_learners(learners));
     all.extend(of_certificates(view));

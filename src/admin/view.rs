@@ -9,7 +9,7 @@ use super::metrics::Metrics;
 use super::stats::ResettableStats;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::version::full_version;
-use crate::tree::watch::WatchQuota;
+use crate::tree::watch::{ReplayCounts, WatchQuota};
 
 /// One application, as this member sees it.
 #[derive(Clone, Debug)]
@@ -464,6 +464,11 @@ pub trait ServerView {
 
     /// Memory that clients occupy, and the limits: names and values for the end of `mntr`.
     fn holdings(&self) -> Vec<(&'static str, u64)>;
+
+    /// The bytes of the recent watch events, and what was replayed of them; `None` if none are kept.
+    fn watch_replay(&self) -> Option<(u64, ReplayCounts)> {
+        None
+    }
 
     /// Resets the statistics of every connection.
     fn reset_connection_stats(&self);

@@ -2,6 +2,7 @@
 
 use crate::replica::Restored;
 use crate::storage::{Compression, Directories, RecoveryOptions, TxnLogOptions};
+use crate::tree::recent_events::ReplayLimits;
 use crate::tree::stat::OwnerRules;
 use crate::zab::HistoryLimits;
 
@@ -33,6 +34,8 @@ pub struct DatabaseSettings {
     pub is_member: bool,
     /// How many of the newest txns a start keeps in memory, for learners.
     pub kept: HistoryLimits,
+    /// How many watch events the tree keeps for clients that reconnect; `None` for none.
+    pub watch_replay: Option<ReplayLimits>,
 }
 
 /// Bytes of znodes that a tool writes at once.
@@ -56,6 +59,7 @@ impl DatabaseSettings {
             trust_empty,
             is_member: false,
             kept: HistoryLimits { delivered_count_max: 0, delivered_bytes_max: 0 },
+            watch_replay: None,
         }
     }
 
@@ -70,6 +74,6 @@ impl DatabaseSettings {
 
     /// An empty state, to be filled from disk. `seed` keys its hashes.
     pub(super) fn empty_state(&self, seed: u64) -> Restored {
-        Restored::new(seed, self.owner_rules, self.digest_enabled)
+        Restored::new(seed, self.owner_rules, self.digest_enabled).keeping_events(self.watch_replay)
     }
 }

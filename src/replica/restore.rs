@@ -8,6 +8,7 @@ use crate::proto::op_code::OpCode;
 use crate::proto::txn::{Body, Txn};
 use crate::tree::acl::{AclEntry, AclId, Identity};
 use crate::tree::data_tree::DataTree;
+use crate::tree::recent_events::ReplayLimits;
 use crate::tree::stat::{OwnerRules, StatFields};
 use crate::zab::Configuration;
 
@@ -23,6 +24,7 @@ pub struct Restored {
     digest_mismatches: u64,
     differs_at: Option<Zxid>,
     succeeded: Option<Configuration>,
+    watch_replay: Option<ReplayLimits>,
 }
 
 impl Restored {
@@ -40,11 +42,21 @@ impl Restored {
             digest_mismatches: 0,
             differs_at: None,
             succeeded: None,
+            watch_replay: None,
         }
     }
 
+    /// The same, but its tree keeps the watch events of the txns that it gets.
+    #[must_use]
+    pub fn keeping_events(mut self, limits: Option<ReplayLimits>) -> Self {
+        self.watch_replay = limits;
+        self.tree.keep_events(limits);
+        self
+    }
+
     /// Goes on from the state of a disk store.
-    pub(crate) fn with_state(self, tree: DataTree, sessions: Vec<(SessionId, i32)>) -> Self {
+    pub(crate) fn with_state(self, mut tree: DataTree, sessions: Vec<(SessionId, i32)>) -> Self {
+        tree.keep_events(self.watch_replay);
         Self { tree, sessions: sessions.into_iter().collect(), ..self }
     }
 
@@ -54,10 +66,11 @@ impl Restored {
 
     /// Clears the state, so that nothing of an earlier attempt remains.
     pub fn reset(&mut self, for_snapshot: bool) {
-        *self = Self::new(self.seed, self.rules, self.digest_enabled);
+        *self = Self { watch_replay: self.watch_replay, ..Self::new(self.seed, self.rules, self.digest_enabled) };
         if for_snapshot {
             self.tree = DataTree::bare(self.seed, self.rules, self.digest_enabled);
         }
+        self.tree.keep_events(self.watch_replay);
     }
 
     /// A session of the snapshot.

@@ -20,6 +20,7 @@ use crate::proto::reply::{HEADER_BYTES, PING_XID, encode_frame, encode_header};
 use crate::tree::acl::{Identity, perms};
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::DescendantCount;
+use crate::tree::recent_events::StandingWatches;
 use crate::tree::snapshot_walk::acl_records;
 use crate::tree::store::NodeId;
 use crate::tree::watch::{WatchAccess, WatchQuota, WatchTable, Watcher, modes};
@@ -408,6 +409,7 @@ impl<'a> ReadContext<'a> {
             OpCode::SET_WATCHES2 => (Decode::decode(reader)?, Decode::decode(reader)?),
             _ => (Some(Vec::new()), Some(Vec::new())),
         };
+        self.replay(Zxid(request.relative_zxid), [(&persistent, modes::PERSISTENT), (&recursive, modes::RECURSIVE)], events);
         for path in request.data_watches.ok_or(Failure::Undecodable)? {
             self.catch_up(&path.ok_or(Failure::Undecodable)?, modes::DATA, request.relative_zxid, events);
         }
@@ -424,6 +426,24 @@ impl<'a> ReadContext<'a> {
             self.watch(path.as_deref().unwrap_or(NULL_PATH), modes::RECURSIVE);
         }
         Ok(())
+    }
+
+    /// Sends persistent watches the events behind `after`, if the tree keeps them. All that the client has read is older than these.
+    fn replay(&mut self, after: Zxid, lists: [(&Paths<'_>, u8); 2], events: &mut Vec<u8>) {
+        let Some(recent) = self.tree.recent_events() else { return };
+        let mut watches = StandingWatches::default();
+        for (paths, mode) in lists {
+            paths.iter().flatten().flatten().for_each(|path| watches.add(path, mode));
+        }
+        if watches.is_empty() {
+            return;
+        }
+        let replayed = recent.replay(after, &watches, |acl| self.skip_acl || acl.allows(perms::READ, self.identities));
+        replayed.events.iter().for_each(|&(zxid, event, path)| encode_event(events, zxid, event, path));
+        self.watches.with(|table| {
+            table.replays.events += replayed.events.len() as u64;
+            table.replays.incomplete += u64::from(!replayed.is_complete);
+        });
     }
 
     fn catch_up(&mut self, path: &str, mode: u8, relative_zxid: i64, events: &mut Vec<u8>) {

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use jute::{Decode, DecodeError, Reader};
 
 use super::streamed_reply::is_streamed_list;
-use crate::ids::SessionId;
+use crate::ids::{SessionId, Zxid};
 use crate::proto::limits::{CHILDREN_PER_QUICK_LIST_MAX, LONG_NAMES_KIB_PER_QUICK_LIST_MAX, QUICK_SET_WATCHES_BYTES_MAX};
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client::{GetDataRequest, MultiHeader};
@@ -30,13 +30,21 @@ pub fn exceeds(tree: &DataTree, session: impl FnOnce() -> SessionId, op: OpCode,
     match op {
         // Few trees have a long list: in others the path is looked up only once.
         OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 if tree.had_long_list() => znode_of(tree, body).is_some_and(|znode| is_long(&znode)),
-        OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => body.len() > QUICK_SET_WATCHES_BYTES_MAX,
+        OpCode::SET_WATCHES => body.len() > QUICK_SET_WATCHES_BYTES_MAX,
+        OpCode::SET_WATCHES2 => body.len() > QUICK_SET_WATCHES_BYTES_MAX || replay_exceeds(tree, body, cost_max),
         OpCode::GET_EPHEMERALS => tree.ephemeral_bytes_of(session()) > cost_max / EPHEMERAL_PATH_BYTE_COST,
         OpCode::GET_ALL_CHILDREN_NUMBER => znode_of(tree, body).is_some_and(|znode| !znode.has_few_descendants(cost_max / DESCENDANT_COST)),
         // A request that cannot be decoded fails before it reads anything.
         OpCode::MULTI_READ => multi_read_exceeds(tree, body, cost_max).unwrap_or(false),
         _ => false,
     }
+}
+
+/// The request begins with the zxid behind which events are replayed.
+#[inline(never)]
+fn replay_exceeds(tree: &DataTree, body: &[u8], cost_max: usize) -> bool {
+    let after = body.first_chunk().map(|bytes| Zxid(i64::from_be_bytes(*bytes)));
+    tree.recent_events().zip(after).is_some_and(|(events, after)| events.has_more_behind(after, cost_max))
 }
 
 fn znode_of<'a>(tree: &'a DataTree, body: &[u8]) -> Option<Znode<'a>> {

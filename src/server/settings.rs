@@ -11,6 +11,7 @@ use crate::request::auth::{AuthRules, X509Rules};
 use crate::request::prepare::WriteRules;
 use crate::request::size_limits::{SizeLimits, Sizes};
 use crate::storage::{Compression, TxnLogOptions};
+use crate::tree::recent_events::ReplayLimits;
 use crate::tree::stat::OwnerRules;
 use crate::tree::watch::WatchLimits;
 use crate::zab::HistoryLimits;
@@ -138,6 +139,10 @@ pub(crate) fn database(settings: &Settings) -> DatabaseSettings {
         trust_empty: storage.trust_empty_snapshot,
         is_member: settings.ensemble.is_member,
         kept: if settings.ensemble.is_member { kept_history(settings) } else { NOTHING_KEPT },
+        watch_replay: (settings.limits.watch_replay_bytes > 0).then(|| ReplayLimits {
+            bytes_max: usize::try_from(settings.limits.watch_replay_bytes).unwrap_or(usize::MAX),
+            age_ms_max: 2 * i64::from(settings.session.max_session_timeout_ms()),
+        }),
     }
 }
 

@@ -27,6 +27,7 @@ use crate::replica::Replica;
 use crate::session::SessionTable;
 use crate::storage::directory::size_bytes;
 use crate::storage::{Directories, FileSystem};
+use crate::tree::watch::ReplayCounts;
 use crate::zab::ServerState;
 
 /// A node as its operators see it.
@@ -366,6 +367,11 @@ impl ServerView for NodeView {
             .chain(self.node.tree_use().metrics())
             .chain(limits::view(&self.settings()))
             .collect()
+    }
+
+    fn watch_replay(&self) -> Option<(u64, ReplayCounts)> {
+        let tree = self.node.shared.tree.read();
+        Some((tree.recent_events()?.bytes() as u64, self.node.shared.watches.lock().replays))
     }
 
     fn reset_connection_stats(&self) {

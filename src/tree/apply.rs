@@ -10,6 +10,7 @@ use super::acl::AclList;
 use super::data_tree::{Creation, DataTree};
 use super::path;
 use super::stat::{CONTAINER_OWNER, OwnerKind, ttl_owner};
+use super::store::NodeId;
 use super::watch::EventType;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
@@ -31,6 +32,13 @@ pub trait Observer {
 
     /// A znode with a TTL was created, or deleted.
     fn ttl_znode_changed(&mut self, _is_created: bool) {}
+}
+
+/// Where the ACL of an event is.
+#[derive(Clone, Copy)]
+enum Guarded<'a> {
+    Znode(NodeId),
+    List(&'a Arc<AclList>),
 }
 
 /// No observer: replay at start.
@@ -81,12 +89,33 @@ pub enum Applied<'a> {
 impl DataTree {
     /// Applies a txn, reports to `observer` what watches can see, and advances the last zxid.
     pub fn apply<'a>(&mut self, txn: &'a Txn<'_>, observer: &mut impl Observer) -> Applied<'a> {
+        match &mut self.recent_events {
+            None => {}
+            // The znodes and ACLs that this txn finds may be those of a later time.
+            Some(events) if self.is_fuzzy => events.restart(Zxid(txn.header.zxid)),
+            Some(events) => events.tick(txn.header.time),
+        }
         let applied = match &txn.body {
             Body::Multi(ops) => self.apply_multi(&txn.header, ops, observer),
             body => self.apply_body(&txn.header, OpCode(txn.header.type_), body, observer),
         };
         self.applied(Zxid(txn.header.zxid));
         applied
+    }
+
+    /// Tells the observer of a change, and keeps its event for clients that are not connected.
+    #[inline(always)]
+    fn report(&mut self, observer: &mut impl Observer, event: EventType, path: &str, zxid: Zxid, guarded: Guarded<'_>) {
+        let acl = match guarded {
+            Guarded::Znode(id) => self.acls.list_ref(self.store.acl(id)),
+            Guarded::List(acl) => acl,
+        };
+        observer.changed(event, path, zxid, acl);
+        if let Some(events) = &mut self.recent_events
+            && !self.is_fuzzy
+        {
+            events.push(zxid, event, path, acl);
+        }
     }
 
     fn apply_multi<'a>(&mut self, header: &TxnHeader, ops: &'a [(OpCode, Body<'_>)], observer: &mut impl Observer) -> Applied<'a> {
@@ -158,8 +187,8 @@ impl DataTree {
         }
         let id = self.create(parent, Creation { path, data, acl, owner, parent_cversion, zxid, time_ms: header.time });
         observer.written(path, data.map_or(0, <[u8]>::len));
-        observer.changed(EventType::NodeCreated, path, zxid, self.acl(id));
-        observer.changed(EventType::NodeChildrenChanged, path::event_parent(path), zxid, self.acl(parent));
+        self.report(observer, EventType::NodeCreated, path, zxid, Guarded::Znode(id));
+        self.report(observer, EventType::NodeChildrenChanged, path::event_parent(path), zxid, Guarded::Znode(parent));
         Applied::Created { op, path, stat: self.stat(id) }
     }
 
@@ -179,8 +208,8 @@ impl DataTree {
         self.remove_subtree(id, path);
         self.raise_pzxid(parent, pzxid);
         observer.written(path, 0);
-        observer.changed(EventType::NodeDeleted, path, zxid, &own_acl);
-        observer.changed(EventType::NodeChildrenChanged, path::event_parent(path), zxid, &parent_acl);
+        self.report(observer, EventType::NodeDeleted, path, zxid, Guarded::List(&own_acl));
+        self.report(observer, EventType::NodeChildrenChanged, path::event_parent(path), zxid, Guarded::List(&parent_acl));
         Applied::Deleted
     }
 
@@ -196,7 +225,7 @@ impl DataTree {
         let zxid = Zxid(header.zxid);
         self.set_data(id, path, txn.data.as_deref(), txn.version, zxid, header.time);
         observer.written(path, txn.data.as_deref().map_or(0, <[u8]>::len));
-        observer.changed(EventType::NodeDataChanged, path, zxid, self.acl(id));
+        self.report(observer, EventType::NodeDataChanged, path, zxid, Guarded::Znode(id));
         let stat = self.stat(id);
         match op {
             OpCode::RECONFIG => Applied::Reconfigured { text: txn.data.as_deref().unwrap_or_default(), stat },

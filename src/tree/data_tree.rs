@@ -14,6 +14,7 @@ use super::footprint::Pinned;
 use super::list_cache::ListCache;
 use super::path;
 use super::quota::{self, QuotaIndex, StatsTrack};
+use super::recent_events::{RecentEvents, ReplayLimits};
 use super::snapshot_walk::{self, Frozen};
 use super::stat::{OwnerKind, OwnerRules, StatFields};
 use super::store::{NewNode, NodeId, ROOT, Store};
@@ -56,6 +57,8 @@ pub struct DataTree {
     last_zxid: Zxid,
     /// The last txn before the newest epoch; unknown after a snapshot was loaded, until the next epoch begins.
     pub(super) epoch_began: Option<Zxid>,
+    /// `None` unless `paddock.watchReplayBytes` is set.
+    pub(super) recent_events: Option<Box<RecentEvents>>,
     rules: OwnerRules,
 }
 
@@ -135,6 +138,7 @@ impl DataTree {
             digest_enabled,
             digest_log: VecDeque::new(),
             is_fuzzy: false,
+            recent_events: None,
             last_zxid: Zxid::ZERO,
             epoch_began: None,
             rules,
@@ -430,6 +434,18 @@ impl DataTree {
     /// Sets the last zxid to that of a snapshot.
     pub fn set_last_zxid(&mut self, zxid: Zxid) {
         (self.last_zxid, self.epoch_began) = (zxid, None);
+        self.recent_events.iter_mut().for_each(|events| events.restart(zxid));
+    }
+
+    /// Keeps the events of the txns from now on, within these limits.
+    pub fn keep_events(&mut self, limits: Option<ReplayLimits>) {
+        self.recent_events = limits.map(|limits| Box::new(RecentEvents::new(limits, self.last_zxid)));
+    }
+
+    /// The events that are kept, if any are.
+    #[must_use]
+    pub fn recent_events(&self) -> Option<&RecentEvents> {
+        self.recent_events.as_deref()
     }
 
     /// The stored stat.

@@ -176,6 +176,17 @@ pub struct WatchTable {
     data_count: usize,
     child_count: usize,
     recursive_count: usize,
+    /// They are counted here, since the recent events go when the tree is replaced.
+    pub replays: ReplayCounts,
+}
+
+/// What persistent watches got after reconnects, since the start.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct ReplayCounts {
+    /// Events that were sent.
+    pub events: u64,
+    /// Replays after which the client may lack events.
+    pub incomplete: u64,
 }
 
 fn hash(state: &FixedState, path: &[u8]) -> u64 {
@@ -205,6 +216,7 @@ impl WatchTable {
             data_count: 0,
             child_count: 0,
             recursive_count: 0,
+            replays: ReplayCounts::default(),
         }
     }
 

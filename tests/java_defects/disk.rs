@@ -34,6 +34,7 @@ fn settings(digest_enabled: bool) -> DatabaseSettings {
         trust_empty: false,
         is_member: false,
         kept: HistoryLimits::default(),
+        watch_replay: None,
     }
 }
 

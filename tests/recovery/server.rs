@@ -75,6 +75,7 @@ impl Setup {
             trust_empty: false,
             is_member: false,
             kept: HistoryLimits::default(),
+            watch_replay: None,
         };
         Self { log_dir: DATA_DIR, is_member: false, database, store: None }
     }

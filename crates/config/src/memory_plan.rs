@@ -37,6 +37,8 @@ pub struct MemoryPlan {
     pub watches_max: u32,
     /// `paddock.maxWatchBytes`.
     pub watch_bytes_max: u64,
+    /// `paddock.watchReplayBytes`.
+    pub watch_replay_bytes: u64,
     /// `paddock.maxInputBytes`.
     pub input_bytes_max: u64,
     /// `paddock.maxRequestBytes`.
@@ -83,6 +85,7 @@ impl MemoryPlan {
             cache_bytes: if store.on_disk { store.cache_bytes_within(memory_bytes) } else { 0 },
             sessions_max: (usable / 64 / SESSION_BYTES).clamp(1000, DEFAULT_SESSIONS_MAX.into()) as u32,
             watches_max: (usable / 32 / WATCH_BYTES).min(20_000_000) as u32,
+            watch_replay_bytes: settings.limits.watch_replay_bytes,
             watch_bytes_max: part(32, 0, 1024 * MIB),
             input_bytes_max: part(32, 8, 256 * MIB),
             request_bytes_max: part(64, 2, 8 * MIB),
@@ -109,6 +112,7 @@ impl MemoryPlan {
             (self.watches_max.into(), WATCH_BYTES),
             // The paths of ended watches stay until they are half of all.
             (self.watch_bytes_max, 2),
+            (self.watch_replay_bytes, 1),
             // A buffer grows by doubling.
             (self.input_bytes_max, 2),
             // A write is a request, a txn, and a record of the log.
@@ -154,6 +158,12 @@ pub(super) fn memory_bytes(value: &str) -> Result<Option<u64>, Reason> {
 pub(super) fn tree_bytes_max(value: &str) -> Result<Option<u64>, Reason> {
     let bytes = super::store::size_bytes(value).ok().filter(|&bytes| bytes == 0 || bytes >= MIB);
     bytes.map(Some).ok_or(Reason::NotOneOf { expected: "a size of at least 1MiB, such as 512MiB or 4GiB, or 0 for no ceiling" })
+}
+
+/// The value of `paddock.watchReplayBytes`. A number without its unit would keep next to nothing.
+pub(super) fn watch_replay_bytes(value: &str) -> Result<u64, Reason> {
+    let bytes = super::store::size_bytes(value).ok().filter(|&bytes| bytes == 0 || (MIB..=1024 * MIB).contains(&bytes));
+    bytes.ok_or(Reason::NotOneOf { expected: "a size from 1MiB to 1GiB, such as 16MiB, or 0 for no replay" })
 }
 
 #[cfg(test)]

@@ -198,6 +198,8 @@ pub struct LimitSettings {
     pub configured_watches_max: Option<u32>,
     /// `paddock.maxWatchBytes`: bytes of watched paths in total.
     pub configured_watch_bytes_max: Option<u64>,
+    /// `paddock.watchReplayBytes`, default 0: memory for the events that persistent watches get again after a reconnect.
+    pub watch_replay_bytes: u64,
     /// `paddock.maxInputBytes`: bytes of half-received frames in total.
     pub configured_input_bytes_max: Option<u64>,
     /// `paddock.maxRequestBytes`: bytes of requests under way in total; more are not read.
@@ -545,6 +547,7 @@ impl Default for LimitSettings {
             configured_sessions_max: None,
             configured_watches_max: None,
             configured_watch_bytes_max: None,
+            watch_replay_bytes: 0,
             configured_input_bytes_max: None,
             configured_request_bytes_max: None,
             configured_output_bytes_max: None,

@@ -72,6 +72,9 @@ pub const LONG_NAMES_KIB_PER_QUICK_LIST_MAX: u32 = 4_096;
 /// Bytes of a setWatches from which the request may take long.
 pub const QUICK_SET_WATCHES_BYTES_MAX: usize = 32 << 10;
 
+/// Bytes of the events that persistent watches get for one setWatches; beyond it they get only the newest event of each path.
+pub const REPLAY_BYTES_MAX: usize = 4 << 20;
+
 /// Reads of one connection that were quick when they began to wait behind its writes, and have become many times larger than a quick one
 /// since. They are answered while no other write can be applied; one more closes the connection.
 pub const GROWN_READS_PER_CONNECTION_MAX: u8 = 4;

@@ -65,6 +65,8 @@ pub(super) const TABLE: &[Section] = sections! {
         "paddock.maxSessions": Unset("by the memory"), Reload, limits.configured_sessions_max = |v| decode_u32(v, 1).map(Some),
         "paddock.maxWatches": Unset("by the memory"), Reload, limits.configured_watches_max = |v| decode_u32(v, 1).map(Some),
         "paddock.maxWatchBytes": Unset("by the memory"), Reload, limits.configured_watch_bytes_max = |v| decode_u64(v).map(Some);
+        /// Memory for recent events, such as `16MiB` (0 is off). Persistent watches then miss none over a reconnect, but may get some twice.
+        "paddock.watchReplayBytes": Is("0"), Restart, limits.watch_replay_bytes = memory_plan::watch_replay_bytes;
         /// Bytes of half-received requests, of requests in flight, and of replies that clients have not read, each in total.
         "paddock.maxInputBytes": Unset("by the memory"), Reload, limits.configured_input_bytes_max = |v| decode_u64(v).map(Some),
         "paddock.maxRequestBytes": Unset("by the memory"), Reload, limits.configured_request_bytes_max = |v| decode_u64(v).map(Some),
