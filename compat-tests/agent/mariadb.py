@@ -37,8 +37,8 @@ class Database(Host):
     def __init__(self, network, number, lines=None, kind="mariadb"):
         super().__init__(network, f"db{number}", 10 + number)
         self.server, self.cnf, self.recipe = None, self.folder / "my.cnf", kind.split("-")[0]
-        home = programs.ROOT / "usr" if self.recipe == "mariadb" else programs.mysql(kind)
-        self.environment["PATH"] = f"{home}/bin:{self.environment['PATH']}"
+        home = programs.home(kind)
+        self.environment["PATH"] = f"{home}/bin:{home}/sbin:{self.environment['PATH']}"
         base = (f"[mysqld]\nuser=root\nbasedir={home}\ndatadir={self.disk}\ntmpdir=/run\nsocket=/run/mysqld/mysqld.sock\n"
                 f"pid-file=/run/mysqld/mysqld.pid\n{SMALL}{OWN[self.recipe]}")
         self.cnf.write_text(base)

@@ -13,7 +13,8 @@ PACKAGES = ("mariadb-server-core", "mariadb-client", "mariadb-client-core", "lib
             "libncurses6", "haproxy", "liblua5.3-0", "libopentracing-c-wrapper0", "libopentracing1", "libfaketime",
             "python3-pymysql", "mariadb-backup")
 MYSQL = {"mysql-8.0": "8.0.33", "mysql-8.4": "8.4.2", "mysql-9": "9.6.0"}
-KINDS = ("mariadb", *MYSQL)
+NEWER_MARIADB = "mariadb-11.8"
+KINDS = ("mariadb", NEWER_MARIADB, *MYSQL)
 POSTGRESQL = ("postgresql-15", "postgresql-client-15", "libpq5", "libxslt1.1")
 PATRONI = ("patroni[zookeeper]==4.1.5", "psycopg2-binary==2.9.13")
 ROOT = stage.DEPS / "debian-agent"
@@ -32,10 +33,39 @@ def mysql(kind: str) -> pathlib.Path:
     return folder
 
 
+def newer_mariadb() -> pathlib.Path:
+    """The folder of Debian 13's MariaDB. Its programs need that release's C library, so each is started by a loader that has its name."""
+    folder = stage.DEPS.resolve() / "debian-mariadb-11.8"
+    with deps.locked(folder.name):
+        if not (folder / "complete").exists():
+            stage.need("debootstrap")
+            shutil.rmtree(folder, ignore_errors=True)
+            packages = "--include=mariadb-server-core,mariadb-client,mariadb-backup"
+            debian.run(["debootstrap", "--download-only", "--variant=minbase", packages, "trixie", str(folder)], folder.parent)
+            for package in folder.glob("var/cache/apt/archives/*.deb"):
+                if package.name.startswith(("lib", "mariadb", "zlib")):
+                    debian.run(["dpkg-deb", "-x", str(package), "."], folder)
+            loader = next(folder.glob("usr/lib/*-linux-gnu/ld-linux-*"))
+            for name in ("mariadbd", "mariadb", "mariadb-dump", "mariadb-backup", "mbstream", "my_print_defaults", "resolveip"):
+                for program in folder.glob(f"usr/*bin/{name}"):
+                    real = program.rename(f"{program}.real")
+                    program.write_text(f'#!/bin/sh\nexec {shutil.copy(loader, folder / name)} --library-path {loader.parent} {real} "$@"\n')
+                    program.chmod(0o755)
+            (folder / "complete").touch()
+    return folder / "usr"
+
+
+def home(kind: str) -> pathlib.Path:
+    """The folder above a database's `bin`."""
+    if kind == NEWER_MARIADB:
+        return newer_mariadb()
+    return mysql(kind) if kind in MYSQL else ROOT / "usr"
+
+
 def install(*kinds):
-    """Sets the environment in which the cases find the programs. It installs MariaDB, and each MySQL that `kinds` names."""
-    for kind in set(kinds) & set(MYSQL):
-        mysql(kind)
+    """Sets the environment in which the cases find the programs. It installs MariaDB, and each database that `kinds` names."""
+    for kind in set(kinds) & set(KINDS):
+        home(kind)
     debian.unpacked("agent", *PACKAGES)
     os.environ.update(debian.environment(ROOT), PYTHONPATH=str(ROOT / "usr/lib/python3/dist-packages"))
     os.environ["PATH"] = f"{ROOT}/usr/sbin:{os.environ['PATH']}"

@@ -132,7 +132,8 @@ def dump(network: Network) -> None:
     # A dump that changes one digit, while the master takes writes.
     writer = Writer(lambda: [db1.ip], patience=30)
     faulty = db2.folder / "faulty-dump"
-    faulty.write_text('#!/bin/sh\nfor last; do :; done\nmariadb-dump "$@" && text=$(sed s/2147483647/2147483646/ "$last")\nprintf "%s\\n" "$text" > "$last"\n')
+    faulty.write_text('#!/bin/sh\nfor last; do :; done\nmariadb-dump "$@" || exit\n'
+                      'text=$(sed s/2147483647/2147483646/ "$last")\nprintf "%s\\n" "$text" > "$last"\n')
     faulty.chmod(0o755)
     edit(db2, "lossless", f'dump = "{faulty}"\nlossless')
     restart_agent(db2)
@@ -190,6 +191,23 @@ def interrupted(network: Network, kind: str) -> None:
     assert db2.rows() == {1} and db2.sql("SELECT SUM(LENGTH(stuff)) FROM shop.ballast") == "20000000"
 
 
+def locks_of_a_copy(network: Network) -> None:
+    """mariadb-backup blocks the master's lease. A slow link does not prolong that, and a backup that keeps its lock is ended."""
+    db1, db2 = servers(network, "mariadb")
+    db1.environment["PATH"] = f"{db1.folder}:{db1.environment['PATH']}"
+    db1.load(BALLAST.replace("LONGBLOB)", "LONGBLOB) ENGINE = MyISAM"))
+    set_up(db1, db2)
+    sh("tc qdisc add dev h12 root tbf rate 30mbit burst 64k latency 50ms")
+    db2.command("rebuild", "db")
+    assert "by a physical copy" in db2.log()
+    sh("tc qdisc del dev h12 root")
+    stuck = db1.folder / "mariadb-backup"
+    stuck.write_text("#!/bin/sh\n(echo 'BACKUP STAGE START; BACKUP STAGE BLOCK_COMMIT;'; sleep 60) | mariadb --no-defaults\n")
+    stuck.chmod(0o755)
+    assert "it blocked writes for too long" in db2.command("rebuild", "db") + db2.log()
+    assert db1.metric("demotions_total") == 0 and db1.insert(1)
+
+
 def adoption(network: Network, kind: str) -> None:
     """A pair that replicates already, with a writable master, is taken over without a copy."""
     db1, db2 = servers(network, kind)
@@ -242,17 +260,20 @@ def mistakes(network: Network, kind: str) -> None:
     assert "warning" not in db1.command("check") + db2.command("check")
     assert db1.command("setup", "db", "--replace-data").startswith("This database is set up.") and db1.insert(2)
 
-    db2.sql("STOP REPLICA; " + {"mariadb": "SET GLOBAL replicate_ignore_db = 'x'", "mysql": "CHANGE REPLICATION FILTER REPLICATE_IGNORE_DB = (x)"}[db1.recipe])
+    ignore = {"mariadb": "SET GLOBAL replicate_ignore_db = 'x'", "mysql": "CHANGE REPLICATION FILTER REPLICATE_IGNORE_DB = (x)"}
+    db2.sql(f"STOP REPLICA; {ignore[db1.recipe]}")
+    restart_agent(db2)
     db2.says("remove replicate-ignore-db")
     if db1.recipe == "mariadb":
         db1.sql("CREATE USER storefront; GRANT ALL ON *.* TO storefront; CREATE ROLE boss; GRANT READ_ONLY ADMIN ON *.* TO boss;"
                 "CREATE USER deputy; GRANT boss TO deputy")
         assert all(account in db1.command("setup", "db") for account in ("storefront@%", "deputy@%"))
-        db1.says("storefront@%")
+        db1.end_agent(signal.SIGUSR2)
+        db1.start_agent().says("storefront@%")
 
 
 def waiting_commits(network: Network, kind: str) -> None:
-    """While the master is cut off, no client is told of a row: not by a repeated write, nor when its commit is in a group that is killed."""
+    """While the master is cut off, no client is told of a row: not by a repeated write, nor in a group of commits that is killed."""
     master, standby = servers(network, kind, "binlog-format=ROW\n")
     set_up(master, standby)
     numbers, acknowledged, is_over = itertools.count(1), set(), threading.Event()

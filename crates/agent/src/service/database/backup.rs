@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -24,6 +24,10 @@ use crate::system::process::{self, Group, POLL, wait_readable};
 
 const PROGRAM: &str = "mariadb-backup";
 const FRAME_BYTES_MAX: usize = 256 << 10;
+/// How far the backup may be ahead of the network, and how far while its locks hold up the master.
+const QUEUE_BYTES: usize = 4 << 20;
+const URGENT_QUEUE_BYTES: usize = 256 << 20;
+const QUEUE_PAUSE: Duration = Duration::from_millis(2);
 const SECRET_BYTES: usize = 16;
 /// How long either side waits for the other. The source may wait for a lock on a table.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
@@ -41,6 +45,9 @@ struct Sending {
     backup: Option<Group>,
     /// Why it was ended early.
     abortion: Option<&'static str>,
+    queued_bytes: usize,
+    /// Until when the larger queue applies.
+    urgent_until: Moment,
 }
 
 impl Donation {
@@ -49,6 +56,36 @@ impl Donation {
         let mut state = self.state.lock();
         state.abortion.get_or_insert(why);
         state.backup.iter().for_each(|backup| backup.signal(Signal::KILL));
+    }
+
+    /// Lets the backup get rid of its locks without waiting for the network.
+    pub fn hurry(&self) {
+        self.state.lock().urgent_until = Moment::now() + POLL * 5;
+    }
+
+    fn has_room(&self) -> bool {
+        let state = self.state.lock();
+        state.queued_bytes < if Moment::now() < state.urgent_until { URGENT_QUEUE_BYTES } else { QUEUE_BYTES }
+    }
+
+    fn pump(&self, output: &mut impl Read, stream: &mut TcpStream) -> io::Result<()> {
+        std::thread::scope(|scope| {
+            let (queue, frames) = mpsc::channel::<Vec<u8>>();
+            let mut write = move |frame: Vec<u8>| stream.write_all(&frame).map(|()| self.state.lock().queued_bytes -= frame.len());
+            let writer = std::thread::Builder::new().spawn_scoped(scope, move || frames.into_iter().try_for_each(&mut write))?;
+            let mut buffer = vec![0; FRAME_BYTES_MAX];
+            while !writer.is_finished() {
+                if !self.has_room() {
+                    std::thread::sleep(QUEUE_PAUSE);
+                    continue;
+                }
+                let count @ 1.. = output.read(&mut buffer)? else { break };
+                self.state.lock().queued_bytes += 4 + count;
+                let _ = queue.send([&(count as u32).to_be_bytes(), &buffer[..count]].concat());
+            }
+            drop(queue);
+            writer.join().unwrap_or_else(|_| Err(ErrorKind::Other.into()))
+        })
     }
 
     fn send(&self, receiver: (&str, u16), secret: &str, backup: Command, log_file: &Path) -> io::Result<Result<(), String>> {
@@ -69,15 +106,11 @@ impl Donation {
         };
         let mut output = group.child().stdout.take().expect("piped");
         self.state.lock().backup = Some(group);
-        let mut frame = vec![0; 4 + FRAME_BYTES_MAX];
-        while let count @ 1.. = output.read(&mut frame[4..])? {
-            frame[..4].copy_from_slice(&(count as u32).to_be_bytes());
-            stream.write_all(&frame[..4 + count])?;
-        }
+        self.pump(&mut output, stream)?;
         while self.state.lock().backup.as_ref().is_some_and(|backup| !backup.has_ended()) {
             std::thread::sleep(POLL);
         }
-        let Sending { backup, abortion } = std::mem::take(&mut *self.state.lock());
+        let Sending { backup, abortion, .. } = std::mem::take(&mut *self.state.lock());
         Ok(match (backup.map(Group::finish).transpose()?.is_some_and(|status| status.success()), abortion) {
             (true, _) => Ok(()),
             (false, Some(why)) => Err(format!("{PROGRAM} was ended: {why}")),

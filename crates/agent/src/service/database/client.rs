@@ -132,7 +132,7 @@ impl Client {
 }
 
 /// Reads the client's standard error. That also has the statement, which is left out, since it may hold a password.
-fn classify(product: &str, text: &str) -> QueryError {
+pub(super) fn classify(product: &str, text: &str) -> QueryError {
     let error = text.lines().find(|line| line.starts_with("ERROR")).or(text.lines().next()).unwrap_or("the client ended");
     let remedy = match error.split(' ').nth(1) {
         Some("1045") if error.contains("paddock_replication") => "; password_file must be the same on all hosts",

@@ -60,7 +60,7 @@ impl<'a> Progress<'a> {
     pub fn tell(&self, bytes: &dyn Fn() -> u64) -> bool {
         if Moment::now() >= self.due.get() {
             let bytes = bytes();
-            let total = if self.total_bytes > bytes { format!(" of about {}", self.total_bytes >> 20) } else { String::new() };
+            let total = if self.total_bytes >> 20 > bytes >> 20 { format!(" of about {}", self.total_bytes >> 20) } else { String::new() };
             (self.call.progress)(&format!("{}: {}{total} MiB", self.what, bytes >> 20));
             self.due.set(Moment::now() + PROGRESS_INTERVAL);
         }
@@ -121,8 +121,10 @@ impl Database {
         let Order { own, peer, .. } = order;
         let process = self.server_process(own).filter(|process| process.shares(Path::new(own.text("data_dir"))));
         let process = process.ok_or("the agent does not see the server's process and data directory")?;
-        let systemctl = |verb: &str| Some(Program(vec!["systemctl".to_owned(), verb.to_owned(), process.unit()?]));
-        let control = self.settings.control.clone().or_else(|| systemctl("stop").zip(systemctl("start")));
+        let control = self.settings.control.clone().or_else(|| {
+            let units = process.units(self.role.hook_timeout)?;
+            Some(["stop", "start"].map(|verb| Program([&["systemctl".to_owned(), verb.to_owned()], &units[..]].concat())).into())
+        });
         let starts_scheduler = || process.options(self.dialect, call.cancelled).is_none_or(|options| options.is_on("event-scheduler"));
         let has_events = || {
             let row = self.connect_to(order.source).ok()?.query(&self.sql("events", &[]), self.role.hook_timeout, call.cancelled).ok()?;

@@ -7,12 +7,12 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::client::Row;
+use super::client::{Row, classify};
 use super::copy::{Order, Progress, need_room, used_bytes};
 use super::{Call, Database, REPLICATION_USER};
 use crate::records::position::Position;
 use crate::system::clock::Moment;
-use crate::system::process::POLL;
+use crate::system::process::{self, POLL};
 
 const OPTIONS: &[&str] = &[
     "--all-databases",
@@ -79,9 +79,18 @@ impl Database {
         let progress = Progress::new(call, "loading the dump".to_owned(), dump.metadata().map_or(0, |file| file.len()));
         let mut client = self.local(&self.settings.client);
         client.arg(format!("--init-command=SET {}, max_statement_time = 0", self.dialect.own_session));
-        client.args(["--max-allowed-packet=1G", "--binary-mode", "--skip-force", "--skip-reconnect"]);
+        client.args(["--max-allowed-packet=1G", "--binary-mode", "--skip-force", "--skip-reconnect", "--loose-skip-print-query-on-error"]);
         client.stdin(dump.try_clone().map_err(|error| error.to_string())?);
-        self.run_long(&mut client, &|| progress.tell(&|| (&mut &*dump).stream_position().unwrap_or(0)))?;
+        // As text, a row can be twice as long as the server has accepted it.
+        let raise = "SELECT @@global.max_allowed_packet AS packet;;\nSET GLOBAL max_allowed_packet = 1073741824;;";
+        let packet = self.query(raise, limit, call)?.number("packet")?;
+        let output = process::run(&mut client, limit, &|| progress.tell(&|| (&mut &*dump).stream_position().unwrap_or(0)));
+        self.query(&format!("SET GLOBAL max_allowed_packet = {packet};;"), self.role.hook_timeout, &Call::PLAIN)?;
+        let output = output.map_err(|why| format!("the load of the dump {why}"))?;
+        if !output.status.success() {
+            // Without the statement, which has the application's data.
+            return Err(format!("the dump cannot be loaded: {}", classify(self.dialect.product, &output.stderr)));
+        }
         while self.park_events(call)? {}
         let loaded = self.query("SELECT @@gtid_slave_pos AS position;;", limit, call)?;
         let position = Position::from_gtids(&format!("{history},{}", loaded.text("position")))?;

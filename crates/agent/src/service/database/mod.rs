@@ -152,7 +152,17 @@ impl Database {
 
     fn query(&mut self, statements: &str, limit: Duration, call: &Call<'_>) -> Result<Row, String> {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
-        let row = client.query(statements, limit, call.cancelled)?;
+        let abort_at = Moment::now() + self.role.timeout / 5;
+        let cancelled = || {
+            // The locks of a backup hold up probe and renewal. The lease is worth more than the copy.
+            match &self.donation {
+                Some(donation) if Moment::now() >= abort_at => donation.abort("it blocked writes for too long"),
+                Some(donation) => donation.hurry(),
+                None => {}
+            }
+            (call.cancelled)()
+        };
+        let row = client.query(statements, limit, &cancelled)?;
         self.client = Some(client);
         Ok(row)
     }
@@ -269,7 +279,9 @@ impl Database {
     /// An error of replication, without the statement: that may hold the application's data, and the report is public.
     fn remark(&self) -> String {
         let error = [self.status.text("Last_SQL_Error"), self.status.text("Last_IO_Error")].into_iter().find(|error| !error.is_empty());
-        error.and_then(|error| error.split("Query:").next()).map(|error| format!(" ({error})")).unwrap_or_default()
+        // MySQL counts its attempts, and each new text would be a line in the log.
+        let error = error.and_then(|error| error.split("Query:").next()?.split(" This was attempt ").next());
+        error.map(|error| format!(" ({error})")).unwrap_or_default()
     }
 
     fn check(&self) -> Result<(), String> {
@@ -419,16 +431,8 @@ impl Service for Database {
             ("instance", &instance),
             ("synchronous", &is_synchronous),
         ];
-        // The lock of a backup holds up the renewal. The lease is worth more than the copy.
-        let donation = self.donation.clone();
-        let abort_at = Moment::now() + self.role.timeout / 5;
-        let cancelled = || {
-            donation.iter().filter(|_| Moment::now() >= abort_at).for_each(|donation| donation.abort("it blocked writes for too long"));
-            (call.cancelled)()
-        };
         for sections in ["arm renew", "watchdog arm"] {
-            let call = Call { cancelled: &cancelled, ..*call };
-            if self.query(&self.sql(sections, &values), self.role.timeout / 2, &call)?.text("watched") == "1" {
+            if self.query(&self.sql(sections, &values), self.role.timeout / 2, call)?.text("watched") == "1" {
                 return Ok(());
             }
         }
@@ -447,7 +451,9 @@ impl Service for Database {
         let is_stuck = self.stuck_since.is_some_and(|since| Moment::now() >= since + self.role.hook_timeout);
         let is_late = is_stuck || orders.is_none_or(|orders| Moment::now() >= orders.lease.fence_at());
         let Some(process) = self.listening_process().or_else(|| ServerProcess::load(&self.process_file()).filter(|_| is_late)) else {
-            return Err(format!("{why}; and no {server} was found at its socket"));
+            // Agent or guard may just have killed it. If systemd has started another, that one is read-only.
+            let has_ended = ServerProcess::has_ended(&self.process_file());
+            return if has_ended { Ok(()) } else { Err(format!("{why}; and no {server} was found at its socket")) };
         };
         process.kill().map_err(|error| format!("{why}; and {server} cannot be killed: {error}"))?;
         self.stuck_since = None;

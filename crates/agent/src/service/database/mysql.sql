@@ -7,7 +7,7 @@
 -- Lets the agent write. read_only still stops the application, but not its events.
 -- The lock keeps a slow promote from overtaking the demote that follows it.
 DO GET_LOCK('paddock_agent', 60);;
-SET GLOBAL event_scheduler = NOT @@read_only;;
+SET GLOBAL event_scheduler = IF(@@read_only, 'OFF', @@event_scheduler);;
 SET GLOBAL super_read_only = OFF;;
 
 -- [lock]

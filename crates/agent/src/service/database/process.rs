@@ -40,6 +40,11 @@ impl ServerProcess {
         Self::find(pid).filter(|found| found.started == started)
     }
 
+    /// Whether a process was saved, and is gone.
+    pub fn has_ended(file: &Path) -> bool {
+        Slot::read::<(i32, u64)>(file).is_some() && Self::load(file).is_none()
+    }
+
     pub fn kill(self) -> rustix::io::Result<()> {
         kill_process(self.pid, Signal::KILL)
     }
@@ -49,10 +54,19 @@ impl ServerProcess {
     }
 
     /// Its systemd unit, if that is a database's own and not, say, the session from which it was started.
-    pub fn unit(self) -> Option<String> {
+    fn unit(self) -> Option<String> {
         let groups = fs::read_to_string(format!("/proc/{}/cgroup", self.pid.as_raw_pid())).ok()?;
         let is_own = |unit: &&str| unit.ends_with(".service") && (unit.starts_with("mariadb") || unit.starts_with("mysql"));
         groups.lines().filter_map(|line| line.rsplit('/').next()).find(is_own).map(String::from)
+    }
+
+    /// Its unit, after the active sockets that would start it again at the next connection. Debian enables one.
+    pub fn units(self, limit: Duration) -> Option<Vec<String>> {
+        let systemctl = |words: &[&str]| process::run(Command::new("systemctl").args(words).stdin(Stdio::null()), limit, &|| false).ok();
+        let unit = self.unit()?;
+        let triggers = systemctl(&["show", "--value", "--property=TriggeredBy", &unit])?.success().ok()?;
+        let is_active = |trigger: &&str| systemctl(&["is-active", trigger]).is_some_and(|output| output.status.success());
+        Some(triggers.split_whitespace().filter(is_active).chain([unit.as_str()]).map(String::from).collect())
     }
 
     /// Whether `path` names the same file for it as for the agent. In a container it may not.

@@ -93,7 +93,13 @@ pub(super) fn abandon(data_dir: &Path) {
 /// Whether a file in the data directory belongs to the host, not to the data: its UUID, options, keys, error log and the marks of packages.
 fn stays(name: &str) -> bool {
     let has_ending = [".cnf", ".pem", ".err", ".flag", "_upgrade_info", ".my"].iter().any(|ending| name.ends_with(ending));
-    has_ending || name.starts_with("keyring") || [WORK_DIR, "lost+found"].contains(&name)
+    has_ending || name.starts_with("keyring")
+}
+
+/// The entries of a data directory. A backup takes any directory for a schema, so a copy can have the two that are none.
+fn entries(dir: &Path) -> io::Result<Vec<fs::DirEntry>> {
+    let all = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
+    Ok(all.into_iter().filter(|entry| entry.file_name() != WORK_DIR && entry.file_name() != "lost+found").collect())
 }
 
 /// Moves a file into `dir`, and overwrites nothing there. A server that was started in the middle of a swap has made new files.
@@ -115,10 +121,9 @@ impl Swap {
         let [whole, moving, old] = ["whole", "moving", "old"].map(|name| self.part(name));
         fs::create_dir_all(&old)?;
         if whole.exists() {
-            for entry in fs::read_dir(&self.data_dir)?.collect::<io::Result<Vec<_>>>()? {
-                let name = entry.file_name().to_string_lossy().into_owned();
+            for entry in entries(&self.data_dir)? {
                 // A schema may be called anything.
-                if !stays(&name) || (name.starts_with("keyring") && entry.file_type()?.is_dir()) {
+                if entry.file_type()?.is_dir() || !stays(&entry.file_name().to_string_lossy()) {
                     set_aside(&entry.path(), &old)?;
                 }
             }
@@ -129,7 +134,7 @@ impl Swap {
             fs::rename(&whole, &moving)?;
             sync_dir(&self.part(""))?;
         }
-        for entry in fs::read_dir(&moving)?.collect::<io::Result<Vec<_>>>()? {
+        for entry in entries(&moving)? {
             let target = self.data_dir.join(entry.file_name());
             if target.symlink_metadata().is_ok() {
                 set_aside(&target, &old)?;
@@ -137,7 +142,7 @@ impl Swap {
             fs::rename(entry.path(), target)?;
         }
         sync_dir(&self.data_dir)?;
-        fs::remove_dir(moving)
+        fs::remove_dir_all(moving)
     }
 }
 
@@ -285,7 +290,10 @@ mod tests {
             let root = tempfile::tempdir().unwrap();
             let read = |path| fs::read_to_string(root.path().join(path)).unwrap();
             let copy = format!("data/.paddock/{stage}/ibdata1");
-            make(root.path(), &[("data/.paddock/old/ibdata1", "old"), ("data/ibdata1", "empty"), (&copy, "new")]).exchange().unwrap();
+            let stray = format!("data/.paddock/{stage}/.paddock/db.opt");
+            make(root.path(), &[("data/.paddock/old/ibdata1", "old"), ("data/ibdata1", "empty"), (&copy, "new"), (&stray, "")])
+                .exchange()
+                .unwrap();
             assert_eq!([read("data/ibdata1"), read("data/.paddock/old/ibdata1")], ["new", "old"]);
         }
     }
