@@ -39,6 +39,8 @@ STORES = {"memory": {}, "disk": {"paddock.store": "disk", "paddock.storeCache": 
 STORE_SETTINGS = STORES[os.environ.get("TEST_STORE") or "memory"]
 # The same as words before a command, for suites that write zoo.cfg themselves.
 STORE_PREFIX = ["env", "JVMFLAGS=" + " ".join(f"-Dzookeeper.{key}={value}" for key, value in STORE_SETTINGS.items())]
+# With autogroups the scheduler divides the cores among sessions first, and only then among threads.
+own_sessions = True
 _launched = []
 _given = set()
 
@@ -91,7 +93,7 @@ def launch(command, folder, log_path, **streams):
     """Starts a process that does not outlive this one; what it says goes to its log but for the given `streams`."""
     with open(log_path, "ab") as log:
         streams = {"stdin": subprocess.DEVNULL, "stdout": log, **streams}
-        process = subprocess.Popen(command, cwd=folder, stderr=log, start_new_session=True, **streams)
+        process = subprocess.Popen(command, cwd=folder, stderr=log, start_new_session=own_sessions, **streams)
     _launched.append(process)
     return process
 
