@@ -17,7 +17,7 @@ name = "{name}"
 site = "{site}"
 listen = "{listen}"
 dir = "state"
-session_timeout = "4s"
+session_timeout = "6s"
 [serve.shop]
 needs = ["db"]
 """
@@ -64,7 +64,9 @@ def kill(process):
         process.wait(SECONDS)
 
 
-def a_failover_is_shown_as_it_happens(folder):
+@contextlib.contextmanager
+def four_hosts(folder):
+    """The page, the agent of the master, and the function that starts another."""
     with standalone(folder, {"tickTime": "500"}) as (server, _), opened(folder, server, "roles") as page, contextlib.ExitStack() as agents:
         def start(*arguments):
             return agents.enter_context(agent(folder, server, *arguments))
@@ -75,9 +77,21 @@ def a_failover_is_shown_as_it_happens(folder):
         start("db2", "east", "120 0")
         start("db3", "west", "85 42")
         start("web1", "east")
-        for text in ("In step, may succeed", "42 s", "lags more than max_lag"):
+        page.sees("#hosts tr:last-child", "web1 east")
+        yield page, first, start
+
+
+def the_master_its_standbys_and_the_hosts_that_may_serve(folder):
+    with four_hosts(folder) as (page, _, _):
+        for text in ("db2 east", "42 s", "lags more than max_lag"):
             page.sees(".role table", text)
+        page.sees(".changes", "Term 1: db1, first term")
         page.sees("#hosts tr:last-child", "shop: may serve")
+
+
+def a_failover_is_shown_as_it_happens(folder):
+    with four_hosts(folder) as (page, first, start):
+        page.sees(".role table", "In step, may succeed")
         screenshots(page, "roles-before")
         # The successor's promotion waits, so that the state between two masters lasts.
         (folder / "db2/hold").touch()
@@ -133,4 +147,5 @@ def records_of_earlier_agents_are_read_with_the_permissions_of_the_visitor(folde
         call(server, "GET /page/roles?path=/full", status=413)
 
 
-CASES = [a_failover_is_shown_as_it_happens, records_of_earlier_agents_are_read_with_the_permissions_of_the_visitor]
+CASES = [the_master_its_standbys_and_the_hosts_that_may_serve, records_of_earlier_agents_are_read_with_the_permissions_of_the_visitor]
+LONG_CASES = [a_failover_is_shown_as_it_happens]
