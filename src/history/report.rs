@@ -65,7 +65,7 @@ impl Deletion {
         }
         self.has_root |= deleted == self.root;
         self.is_sequential &= deleted.bytes().rev().take_while(u8::is_ascii_digit).count() >= SEQUENCE_DIGITS;
-        (self.last, self.count) = (header.clone(), self.count + 1);
+        (self.last, self.count) = (*header, self.count + 1);
     }
 
     fn to_json(&self) -> Value {
@@ -129,14 +129,8 @@ impl Findings<'_> {
             self.close(ended);
         }
         let Action::Delete { cause: None } = change.action else { return };
-        let new = || Deletion {
-            first: header.clone(),
-            last: header.clone(),
-            count: 0,
-            root: change.path.to_owned(),
-            has_root: false,
-            is_sequential: true,
-        };
+        let new =
+            || Deletion { first: *header, last: *header, count: 0, root: change.path.to_owned(), has_root: false, is_sequential: true };
         self.open.entry(session).or_insert_with(new).add(header, change.path);
         if self.open.len() > self.open_max {
             let ended: Vec<_> = self.open.extract_if(.., |_, deletion| has_paused(deletion)).map(|(_, deletion)| deletion).collect();

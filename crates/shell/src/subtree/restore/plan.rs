@@ -254,7 +254,7 @@ mod tests {
             (path.to_owned(), PastZnode { data: Some(data.into()), acl: open_acl(), kind: ZnodeKind::Persistent, counter, created_ms: 0 })
         });
         let present = present.iter().map(|(path, data, stat)| {
-            let znode = Znode { path: (*path).to_owned(), stat: stat.clone(), data: Some((*data).into()), acl: open_acl(), is_last: false };
+            let znode = Znode { path: (*path).to_owned(), stat: *stat, data: Some((*data).into()), acl: open_acl(), is_last: false };
             (znode.path.clone(), znode)
         });
         Plan::between("/app", past.collect(), present.collect(), options).map(|plan| plan.writes)
