@@ -70,7 +70,7 @@ impl Ensemble {
     }
 
     /// Whether `sync` proves a quorum: all servers, with the leader among them, say that they are Paddock. It can take seconds, and holds
-    /// for a connection that was made before, since a change of leader closes it.
+    /// until the next change of leader.
     pub fn sync_is_proof(&self) -> bool {
         let mut has_leader = false;
         self.hosts.iter().all(|host| {

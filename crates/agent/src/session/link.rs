@@ -107,7 +107,7 @@ struct Link<'a> {
     due: Moment,
     /// Since when the proofs of this connection have had no gap.
     proven_since: Option<Moment>,
-    /// Found out beside the session, for each connection.
+    /// Found out beside the session, for each connection and epoch.
     sync_is_proof: Arc<OnceLock<bool>>,
     /// The address from which this host reaches the servers.
     ip: Option<IpAddr>,
@@ -147,12 +147,16 @@ impl Link<'_> {
             let _ = split(self.prove())?;
         }
         self.read(None)?;
-        if !self.agent.config.always_writes {
-            let ensemble = self.agent.config.ensemble.clone();
-            let answer = Arc::clone(&self.sync_is_proof);
-            let _ = std::thread::Builder::new().spawn(move || answer.set(ensemble.sync_is_proof()));
-        }
+        let mut asked_in_epoch = None;
         while !self.agent.is_stopping() {
+            // A connection can outlast an election, and the new leader may be another kind of server.
+            let epoch = self.session.ticket().last_zxid.0 >> 32;
+            if asked_in_epoch.replace(epoch) != Some(epoch) && !self.agent.config.always_writes {
+                self.sync_is_proof = Arc::default();
+                let ensemble = self.agent.config.ensemble.clone();
+                let answer = Arc::clone(&self.sync_is_proof);
+                let _ = std::thread::Builder::new().spawn(move || answer.set(ensemble.sync_is_proof()));
+            }
             while bell.recv(&mut [0]).is_ok() {}
             self.round()?;
             report(None);
