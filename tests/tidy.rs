@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 /// The modules of the library, and the crates that it exports as modules, from top to bottom: imports point down this list only.
 const MODULES: [&str; 21] = [
-    "main", "shell", "offline", "manage", "migrate", "backup", "bench", "client", "server", "history", "net", "admin", "database",
+    "main", "offline", "manage", "migrate", "backup", "shell", "bench", "client", "server", "history", "net", "admin", "database",
     "storage", "replica", "zab", "request", "session", "tree", "proto", "config",
 ];
 

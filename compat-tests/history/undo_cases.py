@@ -23,7 +23,7 @@ sys.path += [str(stage.TESTS / name) for name in ("clients", "migration", "web")
 import browser
 from programs import curator_jars
 
-PAGE = stage.ROOT / "docs" / "operating" / "deleted.md"
+PAGE = stage.ROOT / "docs/operating/deleted.md"
 AUTH = ("--auth", f"digest:{DEPLOY}")
 ZNODES = int(os.environ.get("ZNODES", "10000"))
 

@@ -45,7 +45,7 @@ pub struct ChangesArguments {
     #[arg(long, value_name = "URL,…", value_delimiter = ',', default_value = "localhost:8080")]
     admin_server: Vec<String>,
     /// Begins behind this transaction.
-    #[arg(long, value_name = "ZXID", value_parser = |text: &str| parse_zxid(text), conflicts_with = "since")]
+    #[arg(long, value_name = "ZXID", value_parser = parse_zxid, conflicts_with = "since")]
     after: Option<Zxid>,
     /// Begins at this time, such as 2026-12-21T09:30:00Z or "2 hours ago".
     #[arg(long, value_name = "TIME")]

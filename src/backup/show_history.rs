@@ -14,7 +14,7 @@ use super::{BackupError, BackupReport, Result, now_ms};
 use crate::client::tls_args::TlsArguments;
 use crate::console;
 use crate::history::parse_time;
-use crate::history::report::Query;
+use crate::history::report::ReportQuery;
 use crate::shell::subtree::value_diff;
 use crate::times::Times;
 
@@ -152,7 +152,7 @@ fn render(report: &Value, source: &str) -> String {
 pub(super) fn show(arguments: &HistoryArguments) -> Result<BackupReport> {
     let since = arguments.since.as_deref().map(|text| parse_time(text, now_ms()).map_err(|why| format!("--since {text}: {why}")));
     let since_ms = since.transpose().map_err(BackupError::Arguments)?.map(|(first_ms, _)| first_ms);
-    let query = Query { path: arguments.path.clone(), is_recursive: arguments.recursive, since_ms, limit: arguments.limit.into() };
+    let query = ReportQuery { path: arguments.path.clone(), is_recursive: arguments.recursive, since_ms, limit: arguments.limit.into() };
     let (mut past, source) = match (&arguments.config, &arguments.from) {
         (Some(file), _) => (Past::of_server(&DataPaths::of_config(file)?)?, format!("--config {}", quoted(&file.to_string_lossy()))),
         (None, Some(place)) => (Past::open(place, &arguments.tls)?, format!("{} --server HOSTS", quoted(&place.to_string_lossy()))),

@@ -12,8 +12,8 @@ use super::folder::list;
 use super::{BackupError, Result, manifest, restore};
 use crate::client::admin_server::{AUTHORIZATION, Address};
 use crate::client::tls_args::TlsArguments;
-use crate::history::report::{self, Query};
-use crate::history::{Files, Moment, Source, Subtree, writers};
+use crate::history::report::{self, ReportQuery};
+use crate::history::{Files, HistorySource, Moment, Subtree, writers};
 use crate::ids::Zxid;
 use crate::storage::directory::{VERSION_DIR, is_in_use};
 use crate::storage::snapshot_request::WRITERS;
@@ -30,7 +30,7 @@ const WRITERS_POLL: Duration = Duration::from_millis(50);
 /// A history.
 pub(super) enum Past {
     /// It is read here. A data directory also tells who wrote.
-    Local { source: Box<dyn Source>, data_dir: Option<PathBuf> },
+    Local { source: Box<dyn HistorySource>, data_dir: Option<PathBuf> },
     /// A member reads its own.
     Member(Address),
 }
@@ -42,7 +42,7 @@ fn files_of(backup: &Path) -> Files {
     Files::new(&backup.join(VERSION_DIR), &backup.join(VERSION_DIR))
 }
 
-impl Source for Backups {
+impl HistorySource for Backups {
     fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
         let (backup, _, zxid) = restore::choose(&self.0, moment).map_err(|error| error.to_string())?;
         files_of(&backup).rebuild(Moment::Zxid(zxid), target)
@@ -141,7 +141,7 @@ impl Past {
     }
 
     /// The history of a path, with who wrote as far as that is known.
-    pub(super) fn report(&mut self, query: &Query) -> Result<Value> {
+    pub(super) fn report(&mut self, query: &ReportQuery) -> Result<Value> {
         match self {
             Self::Member(member) => {
                 let since = query.since_ms.map_or_else(String::new, |since_ms| format!("&since={since_ms}"));

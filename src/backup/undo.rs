@@ -15,7 +15,7 @@ use crate::client::servers::{self, Host};
 use crate::client::session::{self, Session};
 use crate::console;
 use crate::history::{Moment, Subtree};
-use crate::shell::subtree::restore::{Counts, Options, PastZnode, Plan, ZnodeKind};
+use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts, ZnodeKind};
 use crate::times;
 use crate::tree::stat::OwnerKind;
 
@@ -143,7 +143,7 @@ fn write(plan: &Plan, own: &SubtreeArguments, servers: &(Vec<Host>, session::Opt
     Ok(saved)
 }
 
-fn notes(counts: Counts, ephemerals: usize, arguments: &RestoreArguments) -> Vec<String> {
+fn notes(counts: RestoreCounts, ephemerals: usize, arguments: &RestoreArguments) -> Vec<String> {
     let kept = match arguments.subtree.prune {
         true => format!("{} newer znodes stay, since ephemeral ones are below them", counts.kept),
         false => format!("{} newer znodes stay; --prune deletes them", counts.kept),
@@ -180,7 +180,7 @@ pub(super) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) 
     console::status("comparing");
     let options = Options { prunes: own.prune, raises_counters: !own.skip_counters };
     let plan = in_session(&servers, |session| Plan::new(session, target, znodes, options))?;
-    let Counts { created, changed, deleted, kept, unchanged, fillers } = plan.counts;
+    let RestoreCounts { created, changed, deleted, kept, unchanged, fillers } = plan.counts;
     console::status("");
     if !arguments.json && !plan.is_empty() {
         let lines = plan.describe(if own.dry_run { usize::MAX } else { LISTED_MAX }).join("\n");

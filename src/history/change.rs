@@ -12,7 +12,7 @@ use crate::proto::txn::{Body, Txn, TxnHeader};
 use crate::tree::stat::OwnerKind;
 
 /// What happens to one znode.
-pub(super) enum Action<'a> {
+pub(super) enum ZnodeAction<'a> {
     /// `parent_cversion` is the parent's count of creates afterwards, or -1 for one more than before.
     Create {
         data: Option<&'a [u8]>,
@@ -38,7 +38,7 @@ pub(super) enum Action<'a> {
 
 pub(super) struct Change<'a> {
     pub(super) path: &'a str,
-    pub(super) action: Action<'a>,
+    pub(super) action: ZnodeAction<'a>,
 }
 
 /// Whether a path is `root` or lies below it.
@@ -63,7 +63,7 @@ pub(super) fn changes<'a>(txn: &'a Txn<'a>) -> Vec<Change<'a>> {
 
 fn add<'a>(all: &mut Vec<Change<'a>>, header: &TxnHeader, op: OpCode, body: &'a Body<'a>) {
     let mut push = |path: &'a Option<Cow<'a, str>>, action| all.push(Change { path: path.as_deref().unwrap_or_default(), action });
-    let create = |data: &'a Option<Cow<'a, [u8]>>, acl: &'a Option<Vec<Acl<'a>>>, kind, parent_cversion| Action::Create {
+    let create = |data: &'a Option<Cow<'a, [u8]>>, acl: &'a Option<Vec<Acl<'a>>>, kind, parent_cversion| ZnodeAction::Create {
         data: data.as_deref(),
         acl: acl.as_deref().unwrap_or_default(),
         kind,
@@ -76,13 +76,13 @@ fn add<'a>(all: &mut Vec<Change<'a>>, header: &TxnHeader, op: OpCode, body: &'a 
         }
         Body::CreateContainer(txn) => push(&txn.path, create(&txn.data, &txn.acl, OwnerKind::Container, txn.parent_c_version)),
         Body::CreateTtl(txn) => push(&txn.path, create(&txn.data, &txn.acl, OwnerKind::Ttl(txn.ttl), txn.parent_c_version)),
-        Body::Delete(txn) => push(&txn.path, Action::Delete { cause: (op == OpCode::DELETE_CONTAINER).then_some("unused") }),
-        Body::SetData(txn) => push(&txn.path, Action::Set { data: txn.data.as_deref(), version: txn.version }),
-        Body::SetAcl(txn) => push(&txn.path, Action::SetAcl { acl: txn.acl.as_deref().unwrap_or_default(), version: txn.version }),
+        Body::Delete(txn) => push(&txn.path, ZnodeAction::Delete { cause: (op == OpCode::DELETE_CONTAINER).then_some("unused") }),
+        Body::SetData(txn) => push(&txn.path, ZnodeAction::Set { data: txn.data.as_deref(), version: txn.version }),
+        Body::SetAcl(txn) => push(&txn.path, ZnodeAction::SetAcl { acl: txn.acl.as_deref().unwrap_or_default(), version: txn.version }),
         Body::CloseSession(Some(txn)) => {
-            txn.paths2_delete.iter().flatten().for_each(|path| push(path, Action::Delete { cause: Some("sessionEnded") }));
+            txn.paths2_delete.iter().flatten().for_each(|path| push(path, ZnodeAction::Delete { cause: Some("sessionEnded") }));
         }
-        Body::CloseSession(None) => push(&None, Action::CloseSession),
+        Body::CloseSession(None) => push(&None, ZnodeAction::CloseSession),
         Body::CreateSession(_) | Body::Check(_) | Body::Error(_) | Body::Multi(_) => {}
     }
 }
@@ -98,7 +98,7 @@ pub(super) fn acl_json(acl: &[Acl<'_>]) -> Value {
 impl Change<'_> {
     pub(super) fn to_json(&self) -> Map<String, Value> {
         let (op, mut fields) = match self.action {
-            Action::Create { acl, kind, .. } => {
+            ZnodeAction::Create { acl, kind, .. } => {
                 let kind = match kind {
                     OwnerKind::None => None,
                     OwnerKind::Container => Some(("container", true.into())),
@@ -107,14 +107,14 @@ impl Change<'_> {
                 };
                 ("create", [("acl", acl_json(acl))].into_iter().chain(kind).collect())
             }
-            Action::Set { version, .. } => ("set", vec![("version", version.into())]),
-            Action::SetAcl { acl, version } => ("setAcl", vec![("acl", acl_json(acl)), ("aversion", version.into())]),
-            Action::Delete { cause } => ("delete", Vec::from_iter(cause.map(|cause| ("cause", cause.into())))),
-            Action::CloseSession => return Map::from_iter([("op".to_owned(), "closeSession".into())]),
+            ZnodeAction::Set { version, .. } => ("set", vec![("version", version.into())]),
+            ZnodeAction::SetAcl { acl, version } => ("setAcl", vec![("acl", acl_json(acl)), ("aversion", version.into())]),
+            ZnodeAction::Delete { cause } => ("delete", Vec::from_iter(cause.map(|cause| ("cause", cause.into())))),
+            ZnodeAction::CloseSession => return Map::from_iter([("op".to_owned(), "closeSession".into())]),
         };
         fields.extend([("op", op.into()), ("path", self.path.into())]);
         let mut object = fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
-        if let Action::Create { data, .. } | Action::Set { data, .. } = self.action {
+        if let ZnodeAction::Create { data, .. } | ZnodeAction::Set { data, .. } = self.action {
             notation::add_data(&mut object, data);
         }
         object

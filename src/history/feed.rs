@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::change::{Action, changes, decode, header_json, is_within};
+use super::change::{ZnodeAction, changes, decode, header_json, is_within};
 use crate::ids::Zxid;
 use crate::storage::{LogScanner, ScanEnd, StorageError, log_header, put_record, txn_time_ms};
 
@@ -23,7 +23,7 @@ pub struct Selection {
 }
 
 /// A page.
-pub struct Page {
+pub struct FeedPage {
     /// A log file, or JSON objects with commas between them.
     pub body: Vec<u8>,
     /// The number of new txns in it.
@@ -51,7 +51,7 @@ impl From<StorageError> for FeedError {
 ///
 /// # Errors
 /// When the first of them is missing. A page ends before a later one that is.
-pub fn page(log: &mut LogScanner, selection: &Selection, after: Zxid, applied: Zxid) -> Result<Page, FeedError> {
+pub fn page(log: &mut LogScanner, selection: &Selection, after: Zxid, applied: Zxid) -> Result<FeedPage, FeedError> {
     let mut body = if selection.is_raw { log_header().to_vec() } else { Vec::new() };
     let (mut count, mut scanned, mut failure) = (0, 0, None);
     let (next, end) = log.scan(after, &mut |zxid, payload| {
@@ -78,7 +78,7 @@ pub fn page(log: &mut LogScanner, selection: &Selection, after: Zxid, applied: Z
     match failure {
         Some(why) if next == after => Err(FeedError::Unreadable(why)),
         _ if next == after && after < applied && end == ScanEnd::Gap => Err(gone(log, after, applied)),
-        _ => Ok(Page { body, count, next }),
+        _ => Ok(FeedPage { body, count, next }),
     }
 }
 
@@ -90,7 +90,7 @@ fn gone(log: &LogScanner, after: Zxid, applied: Zxid) -> FeedError {
 fn to_json(payload: &[u8], root: &str) -> Result<Option<Value>, String> {
     let txn = decode(payload)?;
     let mut changes = changes(&txn);
-    changes.retain(|change| matches!(change.action, Action::CloseSession) || is_within(change.path, root));
+    changes.retain(|change| matches!(change.action, ZnodeAction::CloseSession) || is_within(change.path, root));
     Ok((!changes.is_empty()).then(|| {
         let mut object = header_json(&txn.header);
         object["changes"] = changes.iter().map(|change| Value::Object(change.to_json())).collect();

@@ -17,5 +17,5 @@ mod tests;
 pub mod writers;
 
 pub use moment::{Moment, parse_time, parse_zxid};
-pub use source::{Files, Source};
-pub use subtree::{Subtree, Znode};
+pub use source::{Files, HistorySource};
+pub use subtree::{Subtree, SubtreeZnode};

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::{Map, Value, json};
 
-use super::change::{Action, Change, acl_json, changes, decode, header_json, is_within};
-use super::{Moment, Source, Subtree};
+use super::change::{Change, ZnodeAction, acl_json, changes, decode, header_json, is_within};
+use super::{HistorySource, Moment, Subtree};
 use crate::ids::Zxid;
 use crate::notation;
 use crate::proto::path;
@@ -28,7 +28,7 @@ const SEQUENCE_DIGITS: usize = 10;
 
 /// What a report is about.
 #[derive(Clone, Debug)]
-pub struct Query {
+pub struct ReportQuery {
     /// The znode.
     pub path: String,
     /// Whether the changes below it are listed too.
@@ -39,7 +39,7 @@ pub struct Query {
     pub limit: usize,
 }
 
-impl Query {
+impl ReportQuery {
     fn lists(&self, change: &Change<'_>) -> bool {
         !change.path.is_empty() && if self.is_recursive { is_within(change.path, &self.path) } else { change.path == self.path }
     }
@@ -83,7 +83,7 @@ impl Deletion {
 
 /// What the pass over the log collects.
 struct Findings<'a> {
-    query: &'a Query,
+    query: &'a ReportQuery,
     first_ms: Option<i64>,
     /// The latest txns, each with its number of listed changes.
     txns: VecDeque<(Vec<u8>, usize)>,
@@ -124,11 +124,11 @@ impl Findings<'_> {
     fn follow_deletions(&mut self, header: &TxnHeader, change: &Change<'_>) {
         let has_paused = |deletion: &Deletion| header.time.saturating_sub(deletion.last.time) > PAUSE_MS_MAX;
         let session = header.client_id;
-        if matches!(change.action, Action::Create { .. }) || self.open.get(&session).is_some_and(has_paused) {
+        if matches!(change.action, ZnodeAction::Create { .. }) || self.open.get(&session).is_some_and(has_paused) {
             let ended = self.open.remove(&session);
             self.close(ended);
         }
-        let Action::Delete { cause: None } = change.action else { return };
+        let ZnodeAction::Delete { cause: None } = change.action else { return };
         let new =
             || Deletion { first: *header, last: *header, count: 0, root: change.path.to_owned(), has_root: false, is_sequential: true };
         self.open.entry(session).or_insert_with(new).add(header, change.path);
@@ -156,7 +156,7 @@ impl Findings<'_> {
 ///
 /// # Errors
 /// When the source cannot be read.
-pub fn make(source: &mut dyn Source, query: &Query) -> Result<Value, String> {
+pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value, String> {
     let (txns, open, deletions) = (VecDeque::new(), BTreeMap::new(), Vec::new());
     let mut found = Findings { query, first_ms: None, txns, kept_changes: 0, kept_bytes: 0, total: 0, open, open_max: OPEN_MIN, deletions };
     let mut failure = None;
@@ -178,7 +178,7 @@ pub fn make(source: &mut dyn Source, query: &Query) -> Result<Value, String> {
 }
 
 /// The changes of the txns but the first `skipped`.
-fn list(source: &mut dyn Source, query: &Query, txns: &[Txn<'_>], skipped: usize) -> Vec<Value> {
+fn list(source: &mut dyn HistorySource, query: &ReportQuery, txns: &[Txn<'_>], skipped: usize) -> Vec<Value> {
     let all: Vec<_> = txns
         .iter()
         .flat_map(|txn| changes(txn).into_iter().filter(|change| query.lists(change)).map(|change| (&txn.header, change)))
@@ -194,7 +194,7 @@ fn list(source: &mut dyn Source, query: &Query, txns: &[Txn<'_>], skipped: usize
             let mut object = header_json(header);
             object["xid"] = header.cxid.into();
             change.to_json().into_iter().for_each(|(key, value)| object[key] = value);
-            if let Some(znode) = state.get(change.path).filter(|_| !matches!(change.action, Action::Create { .. })) {
+            if let Some(znode) = state.get(change.path).filter(|_| !matches!(change.action, ZnodeAction::Create { .. })) {
                 let mut before = Map::from_iter((!znode.acl.is_empty()).then(|| ("acl".to_owned(), acl_json(&znode.acl))));
                 notation::add_data(&mut before, znode.data.as_deref());
                 object["before"] = before.into();

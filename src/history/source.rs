@@ -11,7 +11,7 @@ use crate::storage::{
 use crate::times::Times;
 
 /// Snapshots and the txns behind them. Errors are whole messages: what is there, and what to do.
-pub trait Source {
+pub trait HistorySource {
     /// Builds the state at a moment, and returns its last txn.
     ///
     /// # Errors
@@ -150,7 +150,7 @@ impl Files {
     }
 }
 
-impl Source for Files {
+impl HistorySource for Files {
     fn rebuild(&mut self, asked: Moment, target: &mut Subtree) -> Result<Zxid, String> {
         let moment = self.resolve(asked)?;
         for snapshot in list_snapshots(&RealFileSystem, &self.snap_dir).map_err(text)? {

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
-use super::change::{Action, Change, changes, decode, is_within};
+use super::change::{Change, ZnodeAction, changes, decode, is_within};
 use crate::ids::Zxid;
 use crate::notation;
 use crate::proto::records::data::{Acl, Id, StatPersisted};
@@ -26,7 +26,7 @@ type SharedAcl = Arc<[Acl<'static>]>;
 
 /// A znode.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Znode {
+pub struct SubtreeZnode {
     /// `None` is null.
     pub data: Option<Vec<u8>>,
     /// Its ACL.
@@ -48,7 +48,7 @@ enum Scope {
 /// The znodes.
 pub struct Subtree {
     scope: Scope,
-    znodes: BTreeMap<String, Znode>,
+    znodes: BTreeMap<String, SubtreeZnode>,
     /// The ACLs of the snapshot that is being read.
     acls: BTreeMap<i64, SharedAcl>,
     last_acl: SharedAcl,
@@ -83,11 +83,11 @@ impl Subtree {
 
     /// The znodes by their paths, parents first.
     #[must_use]
-    pub fn into_znodes(self) -> BTreeMap<String, Znode> {
+    pub fn into_znodes(self) -> BTreeMap<String, SubtreeZnode> {
         self.znodes
     }
 
-    pub(super) fn get(&self, path: &str) -> Option<&Znode> {
+    pub(super) fn get(&self, path: &str) -> Option<&SubtreeZnode> {
         self.znodes.get(path)
     }
 
@@ -124,8 +124,8 @@ impl Subtree {
     }
 
     /// Replaces a znode, and returns the one that was there.
-    fn put(&mut self, path: &str, znode: Option<Znode>) -> Option<Znode> {
-        let bytes = |znode: &Znode| {
+    fn put(&mut self, path: &str, znode: Option<SubtreeZnode>) -> Option<SubtreeZnode> {
+        let bytes = |znode: &SubtreeZnode| {
             let acl: usize = znode.acl.iter().map(|entry| entry.id.id.as_deref().map_or(0, str::len)).sum();
             ZNODE_BYTES + path.len() + znode.data.as_ref().map_or(0, Vec::len) + acl
         };
@@ -140,30 +140,30 @@ impl Subtree {
 
     pub(super) fn apply(&mut self, header: &TxnHeader, Change { path, action }: &Change<'_>) {
         match *action {
-            Action::CloseSession => {
+            ZnodeAction::CloseSession => {
                 let owned = self.znodes.iter().filter(|(_, znode)| znode.kind == OwnerKind::Ephemeral(header.client_id));
                 for path in owned.map(|(path, _)| path.clone()).collect::<Vec<_>>() {
                     self.put(&path, None);
                 }
             }
             _ if !self.holds(path) => {}
-            Action::Create { data, acl, kind, parent_cversion } => {
+            ZnodeAction::Create { data, acl, kind, parent_cversion } => {
                 self.is_whole |= matches!(&self.scope, Scope::Below(root) if root == path);
-                let znode = Znode { data: data.map(Vec::from), acl: self.share(acl), kind, counter: 0, created_ms: header.time };
+                let znode = SubtreeZnode { data: data.map(Vec::from), acl: self.share(acl), kind, counter: 0, created_ms: header.time };
                 self.put(path, Some(znode));
                 if let Some(parent) = path::last_slash(path).and_then(|slash| self.znodes.get_mut(&path[..slash.max(1)])) {
                     parent.counter = if parent_cversion == -1 { parent.counter.wrapping_add(1) } else { parent_cversion };
                 }
             }
-            Action::Delete { .. } => _ = self.put(path, None),
-            Action::Set { data, .. } => {
+            ZnodeAction::Delete { .. } => _ = self.put(path, None),
+            ZnodeAction::Set { data, .. } => {
                 // Without a snapshot, this is the first that is known of the znode.
-                let first = || Znode { data: None, acl: Arc::from([]), kind: OwnerKind::None, counter: 0, created_ms: 0 };
+                let first = || SubtreeZnode { data: None, acl: Arc::from([]), kind: OwnerKind::None, counter: 0, created_ms: 0 };
                 let znode = self.put(path, None).or_else(|| (!self.is_whole).then(first));
-                self.put(path, znode.map(|znode| Znode { data: data.map(Vec::from), ..znode }));
+                self.put(path, znode.map(|znode| SubtreeZnode { data: data.map(Vec::from), ..znode }));
             }
-            Action::SetAcl { acl, .. } => {
-                let znode = self.put(path, None).map(|znode| Znode { acl: self.share(acl), ..znode });
+            ZnodeAction::SetAcl { acl, .. } => {
+                let znode = self.put(path, None).map(|znode| SubtreeZnode { acl: self.share(acl), ..znode });
                 self.put(path, znode);
             }
         }
@@ -208,7 +208,7 @@ impl Subtree {
             };
             let (counter, created_ms) = (object["counter"].as_i64()?.try_into().ok()?, object["ctime"].as_i64()?);
             let path = object["path"].as_str().filter(|path| self.holds(path))?;
-            self.put(path, Some(Znode { data, acl, kind, counter, created_ms }));
+            self.put(path, Some(SubtreeZnode { data, acl, kind, counter, created_ms }));
         }
         Some(())
     }
@@ -232,7 +232,7 @@ impl SnapshotVisitor for Subtree {
         let acl = self.acls.get(&acl).cloned().unwrap_or_else(|| Arc::from([]));
         let owner = stat.ephemeral_owner;
         let kind = OwnerRules { extended_types: is_ttl_owner(owner), emulate_353: true }.kind(owner);
-        self.put(path, Some(Znode { data: data.map(Vec::from), acl, kind, counter: stat.cversion, created_ms: stat.ctime }));
+        self.put(path, Some(SubtreeZnode { data: data.map(Vec::from), acl, kind, counter: stat.cversion, created_ms: stat.ctime }));
         self.check_size()
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::feed::{self, FeedError, Selection};
-use super::report::{self, Query};
-use super::{Files, Moment, Source, Subtree};
+use super::report::{self, ReportQuery};
+use super::{Files, HistorySource, Moment, Subtree};
 use crate::ids::Zxid;
 use crate::proto::op_code::OpCode;
 use crate::proto::open_acl;
@@ -81,7 +81,7 @@ impl Log {
     }
 
     fn report(&self, is_recursive: bool, limit: usize) -> Value {
-        report::make(&mut self.files(), &Query { path: "/app".to_owned(), is_recursive, since_ms: None, limit }).expect("readable")
+        report::make(&mut self.files(), &ReportQuery { path: "/app".to_owned(), is_recursive, since_ms: None, limit }).expect("readable")
     }
 }
 

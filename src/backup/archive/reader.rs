@@ -9,7 +9,7 @@ use super::segment::{self, LoggedTxn};
 use super::store::ObjectStore;
 use crate::backup::state::LoadedState;
 use crate::backup::{BackupError, Result};
-use crate::history::{Moment, Source, Subtree};
+use crate::history::{HistorySource, Moment, Subtree};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::Restore;
 use crate::times::Times;
@@ -239,7 +239,7 @@ impl SegmentChain<'_> {
     }
 }
 
-impl Source for Archive {
+impl HistorySource for Archive {
     fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
         self.rebuild_into(moment, target).map(|(last, _)| last).map_err(|error| error.to_string())
     }

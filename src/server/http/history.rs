@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep};
 use super::{Services, authorization, writers};
 use crate::admin::ServerView;
 use crate::admin::view::Mode;
-use crate::history::feed::{self, FeedError, Page, Selection};
-use crate::history::{self, Files, Moment, Source, Subtree, report};
+use crate::history::feed::{self, FeedError, FeedPage, Selection};
+use crate::history::{self, Files, HistorySource, Moment, Subtree, report};
 use crate::ids::Zxid;
 use crate::proto::path;
 use crate::storage::LogScanner;
@@ -29,7 +29,7 @@ const REPLAY_BYTES: u64 = 256 << 20;
 /// Memory for the subtree of `/v1/past`. Its JSON may take six times as much.
 const SUBTREE_BYTES_MAX: usize = 16 << 20;
 
-pub(super) struct History {
+pub(super) struct HistoryRoutes {
     services: Arc<Services>,
     /// Requests of each of the two kinds run one at a time, so that they leave threads to other commands.
     feed: Arc<tokio::sync::Mutex<LogScanner>>,
@@ -57,12 +57,12 @@ impl Parameters<'_> {
         }
     }
 
-    fn parsed<T>(&self, name: &str, parse: impl Fn(&str) -> Result<T, &str>) -> Result<Option<T>, Error> {
+    fn parsed<T>(&self, name: &str, parse: impl Fn(&str) -> Result<T, &'static str>) -> Result<Option<T>, Error> {
         self.0.query(name).map(|text| parse(text).map_err(|why| bad(&format!("{name} is {why}")))).transpose()
     }
 
     fn zxid(&self, name: &str) -> Result<Option<Zxid>, Error> {
-        self.parsed(name, |text| history::parse_zxid(text))
+        self.parsed(name, history::parse_zxid)
     }
 
     /// Its first and its last ms.
@@ -100,7 +100,7 @@ fn refusal(error: FeedError) -> Response {
     }
 }
 
-fn page_response(Page { body, next, .. }: Page, is_raw: bool, applied: Zxid) -> Response {
+fn page_response(FeedPage { body, next, .. }: FeedPage, is_raw: bool, applied: Zxid) -> Response {
     let response = if is_raw {
         Response::new(200, "application/octet-stream", body)
     } else {
@@ -110,7 +110,7 @@ fn page_response(Page { body, next, .. }: Page, is_raw: bool, applied: Zxid) -> 
     response.with_header("Paddock-Next", next.to_string()).with_header("Paddock-Applied", applied.to_string())
 }
 
-impl History {
+impl HistoryRoutes {
     pub(super) fn new(services: &Arc<Services>) -> Self {
         let (fs, directories) = (Arc::clone(&services.snapshots.fs), &services.snapshots.directories);
         let log = LogScanner::new(fs, directories.snap_dir(), directories.log_dir());
@@ -228,7 +228,7 @@ impl History {
         parameters.only(&["path", "recursive", "since", "limit"])?;
         let is_recursive =
             parameters.parsed("recursive", |text| Ok(text.is_empty() || text.parse().map_err(|_| "neither true nor false")?))?;
-        let query = report::Query {
+        let query = report::ReportQuery {
             path,
             is_recursive: is_recursive == Some(true),
             since_ms: parameters.time("since")?.map(|(first_ms, _)| first_ms),

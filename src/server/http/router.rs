@@ -7,20 +7,20 @@ use paddock_http::{HttpThread, Request, Response};
 use super::Services;
 use super::commands::{Commands, name_in};
 use super::control::Control;
-use super::history::History;
+use super::history::HistoryRoutes;
 use super::web::{Web, top};
 
 pub(super) struct Router {
     services: Arc<Services>,
     commands: Commands,
-    history: History,
+    history: HistoryRoutes,
     web: Web,
 }
 
 impl Router {
     pub(super) fn new(services: Arc<Services>, thread: &HttpThread) -> Self {
         Self {
-            history: History::new(&services),
+            history: HistoryRoutes::new(&services),
             web: Web::new(&services, thread),
             commands: Commands::new(Arc::clone(&services)),
             services,
@@ -31,7 +31,7 @@ impl Router {
         match request.path.as_str() {
             "/metrics" => super::metrics::page(&self.services, request).await,
             "/health/live" | "/health/ready" | "/leader" => super::health::probe(&self.services, &request),
-            path if History::owns(path) => self.history.answer(request).await,
+            path if HistoryRoutes::owns(path) => self.history.answer(request).await,
             path if Web::owns(path) => self.web.answer(request).await,
             path if name_in(&self.services, path) == Some("top") => top::command(&self.services, request).await,
             path => match Control::at(&self.services, path) {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use paddock_proto::records::data::Acl;
 
 pub use super::record::ZnodeKind;
-pub use plan::{Counts, Options, Plan};
+pub use plan::{Options, Plan, RestoreCounts};
 
 /// A znode as it was.
 #[derive(Clone, Debug)]

@@ -41,7 +41,7 @@ pub(super) enum Write {
 
 /// Numbers of znodes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Counts {
+pub struct RestoreCounts {
     /// Missing ones.
     pub created: u64,
     /// Ones with other data or another ACL.
@@ -63,7 +63,7 @@ pub struct Plan {
     pub(super) present: BTreeMap<String, Znode>,
     pub(super) writes: Vec<(String, Write)>,
     /// What the writes do.
-    pub counts: Counts,
+    pub counts: RestoreCounts,
 }
 
 fn is_ephemeral(znode: &Znode) -> bool {
@@ -99,7 +99,7 @@ impl Plan {
     }
 
     fn between(base: &str, past: BTreeMap<String, PastZnode>, present: BTreeMap<String, Znode>, options: Options) -> Result<Self, String> {
-        let mut plan = Self { base: base.to_owned(), past, present, writes: Vec::new(), counts: Counts::default() };
+        let mut plan = Self { base: base.to_owned(), past, present, writes: Vec::new(), counts: RestoreCounts::default() };
         plan.add_deletes(options.prunes);
         plan.add_restores(options)?;
         if plan.counts.fillers > FILLERS_MAX {
