@@ -58,7 +58,7 @@ pub(super) fn of_txn<'a>(body: &'a Body<'_>, bytes: usize) -> Option<(&'a str, u
 
 /// The path of a request; the first one if it has several.
 pub(super) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
-    let mut fields = Fields(body);
+    let mut fields = BodyFields(body);
     match op {
         OpCode::MULTI | OpCode::MULTI_READ => drop(fields.part()?),
         OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => {
@@ -75,14 +75,14 @@ pub(super) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
 /// Parts of a multi or multiRead; one at least.
 #[inline(never)]
 fn part_count(body: &[u8]) -> u32 {
-    let mut fields = Fields(body);
+    let mut fields = BodyFields(body);
     std::iter::from_fn(|| fields.part().and_then(|op| fields.skip_request(op))).count().max(1) as u32
 }
 
 /// The rest of a body. Unlike a decoder, it allocates nothing and checks no text.
-struct Fields<'a>(&'a [u8]);
+struct BodyFields<'a>(&'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> BodyFields<'a> {
     fn skip(&mut self, bytes: usize) -> Option<&'a [u8]> {
         self.0.split_off(..bytes)
     }
@@ -109,7 +109,9 @@ impl<'a> Fields<'a> {
         }
         if op.is_create() {
             for _ in 0..self.int()? {
-                (self.int()?, self.buffer()?, self.buffer()?);
+                self.int()?;
+                self.buffer()?;
+                self.buffer()?;
             }
         }
         let rest = match op {

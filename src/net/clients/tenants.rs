@@ -124,7 +124,7 @@ fn component_of(path: &[u8]) -> &[u8] {
 }
 
 /// A tenant with what the reviews know of it.
-struct Entry {
+struct Reviewed {
     tenant: Arc<Tenant>,
     /// Its cost, its writes through this member, and those through others, at the last review.
     seen: [u64; 3],
@@ -133,7 +133,7 @@ struct Entry {
     active_ms: Option<i64>,
 }
 
-impl Entry {
+impl Reviewed {
     fn new(tenant: Arc<Tenant>) -> Self {
         Self { tenant, seen: [0; 3], recent: [0.0; 3], active_ms: None }
     }
@@ -176,7 +176,7 @@ struct Table {
     window_cost_max: f64,
     rules: Arc<TenantRules>,
     /// The first is [`Tenants::sessions`], the second [`Tenants::other`].
-    entries: Vec<Entry>,
+    entries: Vec<Reviewed>,
     automatic: HashMap<Box<[u8]>, Arc<Tenant>>,
     reviewed_ms: i64,
 }
@@ -184,7 +184,7 @@ struct Table {
 impl Table {
     /// Gives the heaviest tenants a lane each, and further heavy ones a lane together.
     fn assign_lanes(&self, may_be_heavy: impl Fn(usize) -> bool) {
-        let (mut heavy, has_own) = (Vec::new(), |entry: &Entry| OWN_LANES.contains(&entry.lane()));
+        let (mut heavy, has_own) = (Vec::new(), |entry: &Reviewed| OWN_LANES.contains(&entry.lane()));
         for (index, entry) in self.entries.iter().enumerate() {
             if may_be_heavy(index) && defended(entry.recent[0], entry.lane() != COMMON_LANE) >= HEAVY_COST {
                 heavy.push((defended(entry.recent[0], has_own(entry)), entry));
@@ -237,7 +237,7 @@ pub struct Tenants {
 impl Default for Tenants {
     fn default() -> Self {
         let (sessions, other) = (Tenant::new("(sessions)", false), Tenant::new("(other)", false));
-        let entries = [&sessions, &other].map(|tenant| Entry::new(Arc::clone(tenant))).into();
+        let entries = [&sessions, &other].map(|tenant| Reviewed::new(Arc::clone(tenant))).into();
         Self {
             table: Mutex::new(Table {
                 is_fair: true,
@@ -269,8 +269,8 @@ impl Tenants {
     pub(super) fn configure(&self, settings: &TenantSettings, outstanding_max: usize) {
         let mut table = self.table.lock();
         table.window_cost_max = outstanding_max as f64 * f64::from(cost::WRITE);
-        let is_removed = |entry: &mut Entry| entry.tenant.is_configured() && !settings.named.contains_key(&*entry.tenant.name);
-        for Entry { tenant, .. } in table.entries.extract_if(.., is_removed) {
+        let is_removed = |entry: &mut Reviewed| entry.tenant.is_configured() && !settings.named.contains_key(&*entry.tenant.name);
+        for Reviewed { tenant, .. } in table.entries.extract_if(.., is_removed) {
             tenant.rate.store(0, Relaxed);
             tenant.watches.iter().for_each(|watches| watches.set_max(None));
         }
@@ -279,7 +279,7 @@ impl Tenants {
             let known = table.entries.iter().find(|entry| *entry.tenant.name == **name).map(|entry| Arc::clone(&entry.tenant));
             let tenant = known.unwrap_or_else(|| {
                 let tenant = Tenant::new(name, true);
-                table.entries.push(Entry::new(Arc::clone(&tenant)));
+                table.entries.push(Reviewed::new(Arc::clone(&tenant)));
                 tenant
             });
             let rate = limits.rate.unwrap_or(0);
@@ -318,7 +318,7 @@ impl Tenants {
         let tenant = Tenant::automatic(component);
         table.automatic.insert(component.into(), Arc::clone(&tenant));
         let active_ms = Some(table.reviewed_ms);
-        table.entries.push(Entry { active_ms, ..Entry::new(Arc::clone(&tenant)) });
+        table.entries.push(Reviewed { active_ms, ..Reviewed::new(Arc::clone(&tenant)) });
         tenant
     }
 
@@ -364,7 +364,7 @@ impl Tenants {
     #[must_use]
     pub fn views(&self, now_ms: i64) -> Vec<TenantView> {
         self.keep_current(now_ms);
-        let view = |Entry { tenant, .. }: &Entry| TenantView {
+        let view = |Reviewed { tenant, .. }: &Reviewed| TenantView {
             name: tenant.name.to_string(),
             requests: tenant.requests.load(Relaxed),
             cost: tenant.cost.load(Relaxed),

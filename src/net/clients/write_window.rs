@@ -26,18 +26,18 @@ pub(super) struct Wanted {
     pub(super) all: u32,
 }
 
-struct Queue {
+struct TenantQueue {
     tenant: Arc<Tenant>,
     waiting: BTreeMap<WindowTicket, (Wanted, Arc<TaskWaker>)>,
 }
 
 #[derive(Default)]
-struct State {
+struct WindowState {
     size: u32,
     /// Cost of outstanding writes and of grants.
     used: u64,
     /// None is empty.
-    queues: Vec<Queue>,
+    queues: Vec<TenantQueue>,
     /// Grants that their connections have not taken yet.
     granted: BTreeMap<WindowTicket, u32>,
     tickets_issued: WindowTicket,
@@ -46,7 +46,7 @@ struct State {
     largest: u32,
 }
 
-impl State {
+impl WindowState {
     /// Returns the cost that is granted; `None` if there is no room.
     ///
     /// A tenant that is behind may overdraw the window, and so keeps the one that is ahead waiting. Otherwise all room that it cannot use at
@@ -67,7 +67,7 @@ impl State {
 
     fn serve_waiting(&mut self) {
         while let Some(next) = (0..self.queues.len()).min_by_key(|&index| self.queues[index].tenant.recent_writes()) {
-            let Queue { tenant, waiting } = &self.queues[next];
+            let TenantQueue { tenant, waiting } = &self.queues[next];
             let (tenant, &(wanted, _)) = (Arc::clone(tenant), waiting.values().next().expect("no queue is empty"));
             let Some(cost) = self.grant(&tenant, wanted) else { return };
             let (ticket, (_, waker)) = self.queues[next].waiting.pop_first().expect("no queue is empty");
@@ -82,7 +82,7 @@ impl State {
 
 /// The window, and the connections that wait for it. It may be used under the lock of a connection's state.
 #[derive(Default)]
-pub(super) struct WriteWindow(Mutex<State>);
+pub(super) struct WriteWindow(Mutex<WindowState>);
 
 impl WriteWindow {
     pub(super) fn set_size(&self, size: u32) {
@@ -110,7 +110,7 @@ impl WriteWindow {
         state.tickets_issued += 1;
         let own = *ticket.insert(state.tickets_issued);
         let index = state.queues.iter().position(|queue| Arc::ptr_eq(&queue.tenant, tenant)).unwrap_or_else(|| {
-            state.queues.push(Queue { tenant: Arc::clone(tenant), waiting: BTreeMap::new() });
+            state.queues.push(TenantQueue { tenant: Arc::clone(tenant), waiting: BTreeMap::new() });
             state.queues.len() - 1
         });
         state.queues[index].waiting.insert(own, (wanted, Arc::clone(waker)));
