@@ -197,7 +197,9 @@ def paths_stay_behind_their_permission_and_stay_text(folder):
         assert {"/secret/plan", "/gone/…"} <= set(heaviest(server, "path", login=ALICE))
         assert "/gone/token" in heaviest(server, "path", login="root:pw")
         same(top(server, "--path", "/secret/plan", code=1), top(server, "--path", "/secret/guess", code=1))
-        with opened(folder, server, "top/seconds=60") as page:
+        # The first start of the browser may outlast the samples.
+        reads = load.running(server, lambda: [get("/secret/plan"), get(hostile)], f"{hostile}:hunter2", pause=0.2)
+        with reads, opened(folder, server, "top") as page:
             page.sees("#top-path", "/secret/…")
             page.click("#top-identity [href*=img]")
             page.sees("#top-filters", "\\u202e<img")

@@ -19,7 +19,7 @@ const BRAKE_POLL: Duration = Duration::from_millis(10);
 
 /// State of the thread.
 #[derive(Debug, Default)]
-struct Work {
+struct SnapshotWork {
     is_running: bool,
     /// Whether the thread should give up.
     is_cancelled: bool,
@@ -43,12 +43,12 @@ pub(super) struct Snapshots {
     pub(super) room: Option<Arc<Room>>,
     /// Those of the scrub to the log thread.
     pub(super) questions: Arc<Questions>,
-    work: Arc<Mutex<Work>>,
+    work: Arc<Mutex<SnapshotWork>>,
     ended: Arc<Condvar>,
 }
 
 /// While this lives, no snapshot is in progress and none begins.
-pub(super) struct Paused(Arc<Mutex<Work>>);
+pub(super) struct Paused(Arc<Mutex<SnapshotWork>>);
 
 impl Drop for Paused {
     fn drop(&mut self) {
@@ -186,7 +186,7 @@ impl Snapshots {
         }
         let Some(store) = &self.store else { return job.finish().map(Some) };
         let is_unwritten = || node.shared.tree.read().disk_figures().is_some_and(|figures| figures.written_zxid < job.zxid());
-        while is_unwritten() && matches!(*self.work.lock(), Work { is_allowed: true, is_cancelled: false, .. }) {
+        while is_unwritten() && matches!(*self.work.lock(), SnapshotWork { is_allowed: true, is_cancelled: false, .. }) {
             thread::sleep(BRAKE_POLL);
         }
         // The next start would take it for another server's. Only the first snapshot of a database, which no thread runs, is needed anyway.

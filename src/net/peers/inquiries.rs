@@ -64,7 +64,7 @@ pub(super) enum Inquired {
 
 /// Why there is no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Silence {
+pub enum NoAnswer {
     /// There is no connection to the member.
     Unreachable,
     /// It has answered before, but not now.
@@ -74,14 +74,14 @@ pub enum Silence {
 }
 
 /// A question of another member.
-pub struct Question {
+pub struct MemberQuestion {
     from: Arc<Peer>,
     number: u64,
     /// What it asks.
     pub body: Bytes,
 }
 
-impl Question {
+impl MemberQuestion {
     /// Sends the answer, unless the connection is full or gone.
     pub fn answer(self, body: Bytes) {
         self.from.write(&|out| Inquiry { is_answer: true, number: self.number, body: body.clone() }.put(out));
@@ -92,8 +92,8 @@ impl Question {
 pub(super) struct Inquiries {
     last_number: AtomicU64,
     open: Mutex<BTreeMap<(ServerId, u64), oneshot::Sender<Bytes>>>,
-    received: mpsc::Sender<Question>,
-    pub(super) questions: tokio::sync::Mutex<mpsc::Receiver<Question>>,
+    received: mpsc::Sender<MemberQuestion>,
+    pub(super) questions: tokio::sync::Mutex<mpsc::Receiver<MemberQuestion>>,
 }
 
 impl Default for Inquiries {
@@ -106,8 +106,8 @@ impl Default for Inquiries {
 
 impl Inquiries {
     /// Sends a question, if the peer may answer it. The future waits for the answer.
-    pub(super) fn ask(&self, peer: Option<Arc<Peer>>, body: Bytes) -> impl Future<Output = Result<Bytes, Silence>> + use<> {
-        let sent = peer.ok_or(Silence::Unreachable).and_then(|peer| Ok((self.send(&peer, body)?, peer)));
+    pub(super) fn ask(&self, peer: Option<Arc<Peer>>, body: Bytes) -> impl Future<Output = Result<Bytes, NoAnswer>> + use<> {
+        let sent = peer.ok_or(NoAnswer::Unreachable).and_then(|peer| Ok((self.send(&peer, body)?, peer)));
         let deadline = Instant::now() + ANSWER_TIME;
         async move {
             let (answer, peer) = sent?;
@@ -115,19 +115,19 @@ impl Inquiries {
             answer.ok().and_then(Result::ok).ok_or_else(|| {
                 let state = peer.state.lock();
                 match state.inquired {
-                    _ if state.link.is_none() => Silence::Unreachable,
-                    Inquired::UnansweredSince(_) => Silence::Unsupported,
-                    Inquired::Never | Inquired::Answers => Silence::Late,
+                    _ if state.link.is_none() => NoAnswer::Unreachable,
+                    Inquired::UnansweredSince(_) => NoAnswer::Unsupported,
+                    Inquired::Never | Inquired::Answers => NoAnswer::Late,
                 }
             })
         }
     }
 
-    fn send(&self, peer: &Peer, body: Bytes) -> Result<oneshot::Receiver<Bytes>, Silence> {
+    fn send(&self, peer: &Peer, body: Bytes) -> Result<oneshot::Receiver<Bytes>, NoAnswer> {
         let mut state = peer.state.lock();
         match state.inquired {
-            _ if state.link.is_none() => return Err(Silence::Unreachable),
-            Inquired::UnansweredSince(asked) if asked.elapsed() >= ANSWER_TIME => return Err(Silence::Unsupported),
+            _ if state.link.is_none() => return Err(NoAnswer::Unreachable),
+            Inquired::UnansweredSince(asked) if asked.elapsed() >= ANSWER_TIME => return Err(NoAnswer::Unsupported),
             Inquired::Never => state.inquired = Inquired::UnansweredSince(Instant::now()),
             Inquired::UnansweredSince(_) | Inquired::Answers => {}
         }
@@ -142,7 +142,7 @@ impl Inquiries {
             if state.inquired != Inquired::Answers {
                 state.inquired = Inquired::Never;
             }
-            return Err(Silence::Late);
+            return Err(NoAnswer::Late);
         }
         Ok(answer)
     }
@@ -160,7 +160,7 @@ impl Inquiries {
             asker.map(|asker| asker.send(body));
             return;
         }
-        match (Question { from: Arc::clone(from), number, body }) {
+        match (MemberQuestion { from: Arc::clone(from), number, body }) {
             question if question.body.is_empty() => question.answer(Bytes::new()),
             question => _ = self.received.try_send(question),
         }

@@ -59,7 +59,7 @@ pub use driver::{PeerInbox, SnapshotFactory, SnapshotSink, SnapshotSource};
 pub use frame::{Notifications, notification_frame, take_notifications};
 pub use handshake::{ANONYMOUS, Greeting, GreetingError};
 pub(crate) use host_check::HostCheck;
-pub use inquiries::{Inquiry, Question, Silence};
+pub use inquiries::{Inquiry, MemberQuestion, NoAnswer};
 pub use names::{Resolver, SystemResolver};
 pub use outbox::Outbox;
 pub use sasl::{OnRefusal, PeerSasl};
@@ -180,7 +180,7 @@ impl Peers {
     }
 
     /// Sends a question to a member. The future waits a short time for its answer.
-    pub fn ask(&self, member: ServerId, question: Bytes) -> impl Future<Output = Result<Bytes, Silence>> + use<> {
+    pub fn ask(&self, member: ServerId, question: Bytes) -> impl Future<Output = Result<Bytes, NoAnswer>> + use<> {
         self.election.inquiries.ask(self.election.peer(member), question)
     }
 
@@ -190,7 +190,7 @@ impl Peers {
     }
 
     /// Waits for a question of another member.
-    pub async fn next_question(&self) -> Option<Question> {
+    pub async fn next_question(&self) -> Option<MemberQuestion> {
         self.election.inquiries.questions.lock().await.recv().await
     }
 

@@ -14,7 +14,7 @@ use super::Services;
 use crate::admin::ServerView;
 use crate::admin::top::{self, Query};
 use crate::config::HostPort;
-use crate::net::peers::Silence;
+use crate::net::peers::NoAnswer;
 use crate::server::ensemble::Ensemble;
 
 /// Time between two looks for new connections to members.
@@ -66,7 +66,7 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
 }
 
 /// Asks all other members at once, and returns the answers by their ids.
-pub(super) async fn ask_others(services: &Services, question: &Value) -> Vec<(i64, Result<Value, Silence>)> {
+pub(super) async fn ask_others(services: &Services, question: &Value) -> Vec<(i64, Result<Value, NoAnswer>)> {
     let Some((ensemble, peers)) = services.node.ensemble.as_ref().and_then(|ensemble| Some((ensemble, ensemble.peers.get()?))) else {
         return Vec::new();
     };
@@ -74,18 +74,18 @@ pub(super) async fn ask_others(services: &Services, question: &Value) -> Vec<(i6
     let others = ensemble.members.current().servers.into_keys().filter(|id| id.0 != services.settings.ensemble.server_id);
     let asked: Vec<_> = others.map(|id| (id.0, peers.ask(id, body.clone()))).collect();
     for (id, answer) in asked {
-        let read = |body: Bytes| serde_json::from_slice(&body).ok().filter(Value::is_object).ok_or(Silence::Unsupported);
+        let read = |body: Bytes| serde_json::from_slice(&body).ok().filter(Value::is_object).ok_or(NoAnswer::Unsupported);
         answers.push((id, answer.await.and_then(read)));
     }
     answers
 }
 
 /// The word for a silence in JSON.
-pub(super) fn word(silence: Silence) -> &'static str {
+pub(super) fn word(silence: NoAnswer) -> &'static str {
     match silence {
-        Silence::Unreachable => "unreachable",
-        Silence::Late => "late",
-        Silence::Unsupported => "unsupported",
+        NoAnswer::Unreachable => "unreachable",
+        NoAnswer::Late => "late",
+        NoAnswer::Unsupported => "unsupported",
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{Services, members};
 use crate::history::writers;
-use crate::net::peers::Silence;
+use crate::net::peers::NoAnswer;
 use crate::storage::snapshot_request::WRITERS;
 use crate::tree::acl::Identity;
 
@@ -47,8 +47,8 @@ pub(super) async fn of_ensemble(services: Arc<Services>, sessions: Vec<String>) 
     for (id, answer) in answers {
         let why = match &answer {
             Ok(answer) => answer["error"].as_str(),
-            Err(Silence::Unsupported) => Some("it is ZooKeeper or an earlier release, and keeps no such record"),
-            Err(Silence::Unreachable | Silence::Late) => Some("it does not answer; run the command again, or on its host"),
+            Err(NoAnswer::Unsupported) => Some("it is ZooKeeper or an earlier release, and keeps no such record"),
+            Err(NoAnswer::Unreachable | NoAnswer::Late) => Some("it does not answer; run the command again, or on its host"),
         };
         notes.extend(why.map(|why| format!("member {id} cannot name its clients: {why}")));
         for mut line in answer.iter().filter_map(|answer| answer["lines"].as_array()).flatten().filter(|line| line.is_object()).cloned() {

@@ -14,7 +14,8 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use paddock_client::event::Event;
-use paddock_client::session::{Session, SessionError};
+use paddock_client::session::Session;
+pub use paddock_client::session::SessionError;
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::records::data::Stat;
 use serde::Deserialize;

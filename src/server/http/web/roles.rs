@@ -1,13 +1,12 @@
 //! The roles and hosts of the agents for the web page: their reader, on this server's tree and with the visitor's permissions.
 
-use paddock_agent::reader::{Znodes, overview};
+use paddock_agent::reader::{SessionError, Znodes, overview};
 use paddock_web::Error;
 use serde_json::{Value, json};
 
 use super::caller::HttpCaller;
 use super::steps;
 use super::tree_reader::TreeReader;
-use crate::client::session::SessionError;
 use crate::proto::error_code::ErrorCode;
 use crate::proto::path;
 use crate::proto::records::data::Stat;

@@ -28,7 +28,7 @@ struct Size {
 }
 
 /// A count under way.
-struct Count {
+struct SizeCount {
     query: Query,
     subtrees: HashMap<String, Size>,
     total: Size,
@@ -41,7 +41,7 @@ struct Count {
     is_complete: bool,
 }
 
-impl Count {
+impl SizeCount {
     fn new(query: Query) -> Self {
         let (subtrees, total) = Default::default();
         Self { query, subtrees, total, has_dropped_trees: false, levels: 0, after: None, goes_deeper: false, is_complete: false }
@@ -116,7 +116,7 @@ impl Count {
 
 /// Counts for `time` at most.
 pub(super) async fn largest(caller: &HttpCaller, query: &Query, time: Duration) -> Result<Value, Error> {
-    let (caller, mut count, deadline) = (caller.clone(), Count::new(query.clone()), Instant::now() + time);
+    let (caller, mut count, deadline) = (caller.clone(), SizeCount::new(query.clone()), Instant::now() + time);
     let mut reader = None;
     let step = move |result: &mut Value, from| {
         let reader = reader.get_or_insert_with(|| TreeReader::new(&caller));
@@ -144,8 +144,8 @@ mod tests {
     use crate::tree::disk::{DiskOptions, Loader};
     use crate::tree::stat::StatFields;
 
-    fn count_below(path: &str) -> Count {
-        Count::new(Query::parse(&[("path".to_owned(), path.to_owned())]).expect("valid"))
+    fn count_below(path: &str) -> SizeCount {
+        SizeCount::new(Query::parse(&[("path".to_owned(), path.to_owned())]).expect("valid"))
     }
 
     #[test]
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn memory_is_bounded_and_a_count_says_when_it_may_be_too_low() {
         for has_children in [false, true] {
-            let mut count = Count { is_complete: true, ..count_below("/") };
+            let mut count = SizeCount { is_complete: true, ..count_below("/") };
             (0..3 * SUBTREES_MAX).for_each(|number| count.add(&format!("/{number}"), if number == 7 { 1000 } else { 0 }, has_children));
             assert!(count.subtrees.len() <= SUBTREES_MAX);
             let result = count.to_json(&|path| path);
