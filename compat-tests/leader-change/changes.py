@@ -28,7 +28,7 @@ def rounds(folder, way, members, count, clients):
         control.append(rig.epoch_fsyncs_ms(folder))
         if way != "transferred":
             rig.give_back(ensemble, SPARE)
-    kept, closed = (rig.metric_sum(ensemble, with_clients, f"connections_{name}_total") for name in ("kept", "closed"))
+    kept, closed = (rig.metric_sum(ensemble, with_clients, f"connections_{name}") for name in ("kept", "closed"))
     result = load.end()
     print(f"       {members} members, leader {way} {count} times, {clients} clients, {result['requests']} requests: 0 connections closed, "
           f"0 errors, 0 writes doubled or lost, 0 events missed or doubled\n"

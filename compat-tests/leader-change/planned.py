@@ -78,16 +78,12 @@ def the_admin_server_guards_the_command(folder):
     rig.expect_refusal(alone.start(), "standalone")
 
 
-def idle_clients(ensemble, sid, count):
-    return [ensemble.client(sid, 40000) for _ in range(count)]
-
-
 def a_leader_that_stops_drains(folder):
     ensemble = rig.new_ensemble(folder).start()
     leader, count = rig.settle(ensemble), 400
     server = ensemble.servers[leader]
     staying = Load(ensemble, ensemble.followers(), 10, name="staying")
-    leaving = Load(ensemble, [leader], count, name="leaving", pause="50ms")
+    leaving = Load(ensemble, [leader], count, name="leaving")
     assert http(server, "/health/ready") == (200, "ready\n")
     os.kill(server.pid, signal.SIGTERM)
     wait_for(lambda: "about to stop" in http(server, "/health/ready")[1], "a failed readiness probe")
@@ -118,11 +114,10 @@ def nothing_else_delays_a_stop(folder):
     ensemble.servers[2].settings["paddock.drainTimeMs"] = "0"
     ensemble.start()
     rig.transfer(ensemble, 5)
-    clients = idle_clients(ensemble, 1, 600) + idle_clients(ensemble, 2, 3)
+    Load(ensemble, [2], 3, name="few")
+    Load(ensemble, [1], 400, name="many", pause="300ms")
     assert stop(1, signals=2) == (True, False), "a second signal ends the drain"
     assert stop(2) == (False, False), "the time 0 means no drain"
     assert stop(3) == (False, False), "it has no clients"
     wait_for(lambda: not ensemble.modes(), "the end of the quorum")
     assert stop(4) == (False, False), "it has no quorum"
-    for client in clients:
-        client.abandon()

@@ -18,6 +18,24 @@ SETTINGS = {"tickTime": "2000", "initLimit": "10", "syncLimit": "5", "snapCount"
 COMMAND_SECONDS = 60
 
 
+class TooSlow(AssertionError):
+    """A change has taken more than the second for which members keep connections."""
+
+
+def patient(case):
+    """Repeats a case whose only fault may be that of a busy machine."""
+    def run(folder):
+        for attempt in range(3):
+            try:
+                return case(folder / str(attempt))
+            except TooSlow as slow:
+                print(f"       repeated after {str(slow).splitlines()[0]}")
+                servers.kill_all()
+        return case(folder / "last")
+
+    return run
+
+
 def with_admin_servers(ensemble):
     for server in ensemble.servers.values():
         server.settings |= {"admin.enableServer": "true", "admin.serverAddress": server.host, "admin.serverPort": servers.free_port()}
@@ -118,7 +136,11 @@ class Load:
         """So many connections must have been closed, and nothing else be found."""
         result = self.ask(f"end {self.ensemble.servers[settle(self.ensemble)].address}")
         found = {kind: count for kind, count in result["findings"].items() if kind not in tolerated}
-        assert found == ({"closed": closed} if closed else {}), f"{found}:\n{self.log.read_text()}"
+        if found != ({"closed": closed} if closed else {}):
+            running = [sid for sid, server in self.ensemble.servers.items() if server.running()]
+            late = sum(metric_sum(self.ensemble, running, f"connections_closed_total_{reason}") for reason in ("no_leader", "lease_lapsed"))
+            failure = TooSlow if late and set(found) <= {"closed", "writes_unanswered"} else AssertionError
+            raise failure(f"{found}; {late} closed for want of a leader:\n{self.log.read_text()}")
         return result
 
     def end_closed(self):

@@ -27,7 +27,7 @@ pub(super) struct Transferred {
 
 /// Why the leader is not the one that was asked for.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Failure {
+pub(super) enum TransferFailure {
     /// With the successor that was named.
     Refused(TransferRefusal, Option<ServerId>),
     /// This leader has neither handed over nor refused.
@@ -37,7 +37,7 @@ pub(super) enum Failure {
     Elected(ServerId),
 }
 
-impl Failure {
+impl TransferFailure {
     /// The status of an answer over HTTP.
     pub(super) fn status(self) -> u16 {
         match self {
@@ -48,7 +48,7 @@ impl Failure {
     }
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for TransferFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Refused(refusal, to) => f.write_str(&explain(refusal, to)),
@@ -91,19 +91,19 @@ fn explain(refusal: TransferRefusal, to: Option<ServerId>) -> String {
 }
 
 /// Returns the leader when this member's role under it has ended.
-pub(super) async fn begin(node: &Node, to: Option<ServerId>) -> Result<ServerId, Failure> {
-    let ensemble = node.ensemble.as_ref().ok_or(Failure::Refused(TransferRefusal::Standalone, to))?;
+pub(super) async fn begin(node: &Node, to: Option<ServerId>) -> Result<ServerId, TransferFailure> {
+    let ensemble = node.ensemble.as_ref().ok_or(TransferFailure::Refused(TransferRefusal::Standalone, to))?;
     let before = ensemble.status();
-    let leader = before.leader.ok_or(Failure::Refused(TransferRefusal::NoLeader, to))?;
+    let leader = before.leader.ok_or(TransferFailure::Refused(TransferRefusal::NoLeader, to))?;
     *ensemble.transfer_refusal.lock() = None;
     node.submit(vec![Input::Zab(zab::Input::TransferLeader(to))]);
     let began = Instant::now();
     while ensemble.status().epoch == before.epoch {
         if let Some(refusal) = *ensemble.transfer_refusal.lock() {
-            return Err(Failure::Refused(refusal, to));
+            return Err(TransferFailure::Refused(refusal, to));
         }
         if began.elapsed() > ANSWER_LIMIT {
-            return Err(Failure::NoAnswer(leader));
+            return Err(TransferFailure::NoAnswer(leader));
         }
         sleep(POLL).await;
     }
@@ -111,7 +111,7 @@ pub(super) async fn begin(node: &Node, to: Option<ServerId>) -> Result<ServerId,
 }
 
 /// Moves the leader to this server, or to any follower. Returns when this member serves again.
-pub(super) async fn transfer(node: &Node, to: Option<ServerId>) -> Result<Transferred, Failure> {
+pub(super) async fn transfer(node: &Node, to: Option<ServerId>) -> Result<Transferred, TransferFailure> {
     let began = Instant::now();
     let previous = begin(node, to).await?;
     while began.elapsed() < SERVING_LIMIT {
@@ -122,10 +122,10 @@ pub(super) async fn transfer(node: &Node, to: Option<ServerId>) -> Result<Transf
             return if is_wanted {
                 Ok(Transferred { previous, leader, epoch, took: began.elapsed() })
             } else {
-                Err(Failure::Elected(leader))
+                Err(TransferFailure::Elected(leader))
             };
         }
         sleep(POLL).await;
     }
-    Err(Failure::NotServing)
+    Err(TransferFailure::NotServing)
 }
