@@ -45,13 +45,13 @@ impl Reach {
 
 /// The growth of one request.
 #[derive(Clone, Debug)]
-pub(super) struct Claim {
+pub(super) struct Demand {
     pub(super) growth: Footprint,
     /// The lowest of its operations that grow.
     pub(super) reach: Reach,
 }
 
-impl Claim {
+impl Demand {
     /// Whether a tree of `size` may grow so. `session_bytes` tells the memory of the session's ephemerals, with this growth.
     pub(super) fn fits(&self, size: Footprint, ceiling: Footprint, session_bytes: impl Fn() -> i64) -> bool {
         [false, true].into_iter().all(|on_disk| {

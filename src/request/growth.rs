@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::ceiling::{Claim, Reach, SMALL_GROWTH_BYTES};
+use super::ceiling::{Demand, Reach, SMALL_GROWTH_BYTES};
 use super::overlay::Record;
 use super::prepare::Prepare;
 use crate::proto::error_code::ErrorCode;
@@ -38,7 +38,7 @@ impl Prepare<'_> {
             OwnerKind::None if is_bare => Reach::Parent,
             _ => Reach::Ceiling,
         };
-        self.admit(path, Claim { growth, reach })
+        self.admit(path, Demand { growth, reach })
     }
 
     /// Admits data that is longer by `more` bytes, or shorter, and returns the growth.
@@ -47,25 +47,25 @@ impl Prepare<'_> {
         let owner = znode.stat.ephemeral_owner;
         let is_pinned = self.tree.is_pinned(path, owner) || (znode.child_count > 0 && self.tree.is_above_ephemeral(path));
         let reach = if owner == self.session.0 && owner != 0 { Reach::Ephemeral } else { reach_of_change(more) };
-        self.admit(path, Claim { growth: Footprint { whole: more, pinned: if is_pinned { more } else { 0 } }, reach })
+        self.admit(path, Demand { growth: Footprint { whole: more, pinned: if is_pinned { more } else { 0 } }, reach })
     }
 
     /// Admits another ACL for a znode, and returns the growth.
     pub(super) fn admit_acl(&mut self, path: &str, acl: &Arc<AclList>) -> Result<Footprint, ErrorCode> {
         let growth = self.tree.acls().growth_by(acl);
-        self.admit(path, Claim { growth, reach: reach_of_change(growth.whole) })
+        self.admit(path, Demand { growth, reach: reach_of_change(growth.whole) })
     }
 
     /// Checks an operation that is not in the overlay yet. One of a multi is checked with the others, at the end.
-    fn admit(&mut self, path: &str, claim: Claim) -> Result<Footprint, ErrorCode> {
-        let growth = claim.growth;
+    fn admit(&mut self, path: &str, demand: Demand) -> Result<Footprint, ErrorCode> {
+        let growth = demand.growth;
         if growth.whole <= 0 && growth.pinned <= 0 {
             return Ok(growth);
         }
         if self.overlay.is_in_multi() {
             let lowest = &mut self.overlay.growth.multi_reach;
-            *lowest = Some(lowest.map_or(claim.reach, |lowest| lowest.min(claim.reach)));
-        } else if !self.fits(claim, self.overlay.growth.sum(), growth.whole + path.len() as i64) {
+            *lowest = Some(lowest.map_or(demand.reach, |lowest| lowest.min(demand.reach)));
+        } else if !self.fits(demand, self.overlay.growth.sum(), growth.whole + path.len() as i64) {
             return Err(self.refuse(path));
         }
         Ok(growth)
@@ -77,7 +77,7 @@ impl Prepare<'_> {
     /// The index of the operation that gets the refusal: the first one that can grow. The multi is undone then.
     pub(super) fn admit_multi<'b>(&mut self, before: Footprint, bodies: impl Iterator<Item = &'b Body<'b>>) -> Result<(), usize> {
         let Some(reach) = self.overlay.growth.multi_reach else { return Ok(()) };
-        if self.fits(Claim { growth: self.overlay.growth.sum() + -before, reach }, before, 0) {
+        if self.fits(Demand { growth: self.overlay.growth.sum() + -before, reach }, before, 0) {
             return Ok(());
         }
         let (index, path) = bodies.enumerate().find_map(|(index, body)| Some((index, written_path(body)?))).unwrap_or_default();
@@ -86,14 +86,14 @@ impl Prepare<'_> {
         Err(index)
     }
 
-    /// `unlisted_bytes` are the part of the claim that the overlay does not have among the session's ephemerals.
-    fn fits(&mut self, claim: Claim, pending: Footprint, unlisted_bytes: i64) -> bool {
+    /// `unlisted_bytes` are the part of the demand that the overlay does not have among the session's ephemerals.
+    fn fits(&mut self, demand: Demand, pending: Footprint, unlisted_bytes: i64) -> bool {
         let ceiling = self.readers.ceiling();
         let size = self.overlay.growth.without_excess(self.tree.footprint() + pending, ceiling);
         let session_bytes =
             || self.tree.ephemeral_footprint_of(self.session) + self.overlay.ephemeral_footprint_of(self.session.0) + unlisted_bytes;
         let is_super = || self.identities.iter().any(|identity| identity.scheme == "super");
-        claim.fits(size, ceiling, session_bytes) || (is_super() && Claim { reach: Reach::Super, ..claim }.fits(size, ceiling, || 0))
+        demand.fits(size, ceiling, session_bytes) || (is_super() && Demand { reach: Reach::Super, ..demand }.fits(size, ceiling, || 0))
     }
 
     #[cold]
