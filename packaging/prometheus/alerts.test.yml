@@ -255,6 +255,22 @@ tests:
               description: Damage may go unnoticed. Look for errors of the scrub in its log, and check its settings.
   - interval: 1m
     input_series:
+      - {series: 'paddock_tree_bytes{job="zk",instance="bad"}', values: '80x30'}
+      - {series: 'paddock_tree_bytes_max{job="zk",instance="bad"}', values: '100x30'}
+      - {series: 'paddock_tree_bytes{job="zk",instance="good"}', values: '79x30'}
+      - {series: 'paddock_tree_bytes_max{job="zk",instance="good"}', values: '100x30'}
+      - {series: 'paddock_tree_bytes{job="zk",instance="unlimited"}', values: '80x30'}
+      - {series: 'paddock_tree_bytes_max{job="zk",instance="unlimited"}', values: '0x30'}
+    alert_rule_test:
+      - alertname: PaddockTreeNearCeiling
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: The tree of bad takes 80% of its ceiling.
+              description: At the ceiling growth is refused. Delete znodes, or give more memory to the member in paddock_tree_ceiling_member.
+  - interval: 1m
+    input_series:
       - {series: 'snapshot_error_count{job="zk",instance="bad"}', values: '0x14 1x15'}
       - {series: 'snapshot_error_count{job="zk",instance="good"}', values: '1x30'}
     alert_rule_test:

@@ -124,6 +124,13 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has completed no scrub for two days.'
           description: Damage may go unnoticed. Look for errors of the scrub in its log, and check its settings.
+      - alert: PaddockTreeNearCeiling
+        expr: 'paddock_tree_bytes / (paddock_tree_bytes_max > 0) >= 0.8'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The tree of {{ $labels.instance }} takes {{ $value | humanizePercentage }} of its ceiling.'
+          description: At the ceiling growth is refused. Delete znodes, or give more memory to the member in paddock_tree_ceiling_member.
       - alert: PaddockSnapshotFailed
         expr: 'increase({__name__=~"(.+_)?snapshot_error_count"}[1h]) > 0'
         labels: {severity: warning}

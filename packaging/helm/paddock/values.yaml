@@ -105,6 +105,7 @@ networkPolicy:
   enabled: true
   allowExternal: true     # false: clients need the label NAME-client: "true"
 
+# With limits.memory the server keeps its tree and its buffers within it. Without, it counts on the memory of the node.
 resources:
   requests:
     cpu: 100m
