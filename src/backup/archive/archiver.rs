@@ -12,7 +12,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 
 use super::args::ArchiveArguments;
 use super::base::{LocalSnapshot, StoredSnapshot};
-use super::catalog::{self, ArchiveLine, Base, LineId, MARKER};
+use super::catalog::{self, Base, LineId, MARKER};
 use super::feed::{FeedCursor, FeedMembers};
 use super::metrics::{ArchiveMetrics, ArchiveTask, TASK_NAMES};
 use super::store::ObjectStore;
@@ -46,7 +46,8 @@ struct Archiver<'a> {
     upload: Option<JoinHandle<Result<StoredSnapshot>>>,
     next_base: Instant,
     base_pause: Duration,
-    retention: Option<JoinHandle<Result<Vec<ArchiveLine>>>>,
+    /// Its result is a line that can no longer be continued.
+    retention: Option<JoinHandle<Result<Option<LineId>>>>,
     next_retention: Instant,
     /// For each task, since when it fails, and when that was last logged.
     failing: [Option<(Instant, Instant)>; TASK_NAMES.len()],
@@ -282,11 +283,8 @@ impl Archiver<'_> {
 
     fn attend_to_retention(&mut self) {
         if let Some(finished) = self.retention.take_if(|thread| thread.is_finished()) {
-            let lines = self.note(ArchiveTask::Retention, finished.join().expect("a panic ends the process"));
-            // Somebody has removed the line or its bases, or another archiver has begun a later one.
-            if let (Some(lines), ArchiverPhase::Following(tail)) = (lines, &self.phase)
-                && !tail.is_in(lines.last())
-            {
+            let lost = self.note(ArchiveTask::Retention, finished.join().expect("a panic ends the process")).flatten();
+            if matches!(&self.phase, ArchiverPhase::Following(tail) if Some(tail.line) == lost) {
                 self.phase = ArchiverPhase::Joining;
             }
         }
@@ -295,12 +293,15 @@ impl Archiver<'_> {
         if is_own && self.retention.is_none() && Instant::now() >= self.next_retention {
             let (store, keep) = (Arc::clone(&self.store), self.arguments.keep);
             self.next_retention = Instant::now() + (keep / 4).min(self.arguments.base_interval).min(RETENTION_PERIOD_MAX);
+            let own = if let ArchiverPhase::Following(tail) = &self.phase { Some((tail.line, tail.base.is_some())) } else { None };
             self.retention = Some(thread::spawn(move || {
                 let removed = retention::prune(&store, now_ms() - keep.as_millis() as i64, now_ms())?;
                 if removed > 0 {
                     log(format_args!("removed {removed} old objects"));
                 }
-                catalog::lines(&store)
+                // Somebody may have removed the line or its bases, or another archiver may have begun a later one.
+                let newest = catalog::lines(&store)?.pop().unwrap_or_default();
+                Ok(own.filter(|&(line, has_base)| newest.id != line || (has_base && newest.bases.is_empty())).map(|(line, _)| line))
             }));
         }
     }

@@ -179,9 +179,4 @@ impl LineTail {
     pub(super) fn restorable_ms(&self) -> Option<i64> {
         self.base.map(|(base, _)| self.stored_ms.max(base.snapshot.taken_ms - IN_FLIGHT_MS))
     }
-
-    /// Whether the newest line of the archive is this one, and still has a base.
-    pub(super) fn is_in(&self, newest: Option<&ArchiveLine>) -> bool {
-        newest.is_some_and(|line| line.id == self.line && (self.base.is_none() || !line.bases.is_empty()))
-    }
 }
