@@ -1,0 +1,167 @@
+"""The cases of the archive that `make test` runs."""
+import itertools
+import pathlib
+import random
+import shutil
+import subprocess
+
+import stage
+import zkwire as zk
+from harness import PASSWORD, SECONDS, Archiver, Writer, assert_exact, ensemble, milliseconds, moment, now_ms, standalone
+from members import wait_for
+from seaweed import BUCKET, Seaweed
+
+QUICKLY = ("--interval", "200ms")
+
+
+def restores_from_s3_after_kills(folder, kills=2, restores=1):
+    """The third kill is that of the S3 server, whose start takes too long for `make test`."""
+    s3 = Seaweed(folder / "s3")
+    members = ensemble(folder / "members")
+    with members.client(1) as client:
+        # More than a TLS connection takes before its handshake has ended.
+        client.create("/large", random.randbytes(500_000))
+    writer = Writer(members.servers.values())
+    s3.make_bucket()
+    options = (*QUICKLY, "--base-interval", "8s")
+    archiver = Archiver(folder, members.servers.values(), f"s3://{BUCKET}/a b/zk", *options, variables=s3.variables)
+    archiver.start().wait_for_log("stored a base")
+
+    def kill_archiver():
+        archiver.kill()
+        writer.wait(5)
+        archiver.start()
+
+    def kill_leader():
+        members.servers[members.leader()].restart(kill=True)
+
+    for kill in itertools.islice(itertools.cycle([kill_archiver, kill_leader, s3.restart]), kills):
+        writer.wait(random.randint(10, 60))
+        kill()
+    live, ended_ms = writer.finish(), now_ms()
+    archiver.wait_restorable(ended_ms)
+    archiver.stop()
+    members.stop()
+    (line,) = archiver.lines()
+    assert "verified" in archiver.run("archive", "verify", archiver.target)
+    first_ms = milliseconds(line["from"]) + 999
+    for number in range(restores):
+        ms = random.randint(first_ms, ended_ms)
+        # A time that names a second includes all of it.
+        text, ms = (moment(ms), ms) if number % 2 else (moment(ms)[:-5] + "Z", ms // 1000 * 1000 + 999)
+        assert_exact(archiver.restore("--to-time", text, kind="java"), live, ms)
+    assert_exact(archiver.restore(), live, ended_ms)
+
+    wrong = archiver.run(*archiver.arguments, code=1, AWS_SECRET_ACCESS_KEY=s3.secret[1:])
+    assert "Check the access key" in wrong, wrong
+    assert "Create the bucket" in archiver.run("archive", "list", "s3://no-such-bucket", code=1)
+    assert "is no archive" in archiver.run("restore", f"s3://{BUCKET}/typo", "--data-dir", folder / "none", code=1)
+    assert not any(secret in archiver.log() + wrong for secret in (s3.secret[1:], PASSWORD, "X-Amz"))
+    return len(live) - 1, line
+
+
+def two_archivers_retention_and_damage(folder):
+    server, target = standalone(folder / "server"), folder / "archive"
+    writer = Writer([server])
+    options = (*QUICKLY, "--base-interval", "1s", "--keep", "3s")
+    first, second = (Archiver(folder / name, [server], target, *options).start() for name in ("first", "second"))
+    first.wait_for_log("stored a base")
+    began_ms = now_ms()
+    wait_for(lambda: milliseconds(first.lines()[0]["from"] or moment(0)) > began_ms, "the removal of the first base", SECONDS)
+    first.stop()
+    second.stop()
+    first = Archiver(folder / "third", [server], target, *QUICKLY, "--base-interval", "1s").start()
+    first.wait_for_log("stored a base", 2)
+    first.stop()
+    first.arguments[-2] = "1d"
+    first.start()
+    writer.wait(60)
+    live, ended_ms = writer.finish(), now_ms()
+    wait_for(lambda: now_ms() > ended_ms, "a later millisecond")
+    with zk.Client(server.host, server.port) as client:
+        client.delete(max(live))
+    first.wait_restorable(now_ms())
+    first.stop()
+    assert len(first.lines()) == 1 and "verified" in first.run("archive", "verify", target)
+    assert_exact(first.restore("--to-time", moment(ended_ms)), live, ended_ms)
+    assert all(file.stat().st_mode & 0o077 == 0 for file in target.rglob("*"))
+    for ms in (began_ms, now_ms() + 60_000):
+        assert "line-000001 has from" in first.refusal("--to-time", moment(ms))
+    assert "delete" in first.run("history", max(live), "--from", target)
+    first.run("restore", target, "--path", "/w", "--to-time", moment(ended_ms), "--server", server.address, "--save", folder / "saved")
+    with zk.Client(server.host, server.port) as client:
+        assert client.get_data(max(live))[0] == live[max(live)].data
+
+    *_, segment, _ = sorted(target.glob("*/log.*"))
+    sound = segment.read_bytes()
+    for content, finding in ((sound[:-1], "is damaged"), (None, "has a hole")):
+        segment.write_bytes(content) if content else segment.unlink()
+        said = first.refusal()
+        assert finding in said and finding in first.run("archive", "verify", target, code=1), said
+        last = said.split("--to-zxid ")[1].split(",")[0]
+        assert set(first.restore("--to-zxid", last)) == {path for path, entry in live.items() if entry.stat.czxid <= int(last, 16)}
+
+
+def an_ensemble_that_goes_back(folder):
+    """First to an older copy of its files, with which it gives out the same zxids again. Then it loses everything."""
+    server = standalone(folder / "server")
+    writer = Writer([server])
+    writer.wait(5)
+    writer.stop()
+    server.stop()
+    shutil.copytree(server.data_dir, folder / "copy")
+    archiver = Archiver(folder, [server.start()], folder / "archive", *QUICKLY).start()
+    states = []
+    for number, count in enumerate((20, 60)):
+        writer = Writer([server], pause=0.002)
+        writer.wait(count)
+        live = writer.finish()
+        if number:
+            archiver.start()
+        archiver.wait_for_log("stored a base", number + 1)
+        states.append((live, now_ms() + 100))
+        archiver.wait_restorable(states[-1][1])
+        assert bool(archiver.metric("last_gap_timestamp_seconds")) == bool(number)
+        archiver.stop()
+        server.stop()
+        shutil.rmtree(server.data_dir)
+        if not number:
+            shutil.copytree(folder / "copy", server.data_dir)
+        server.start()
+    assert "has another transaction" in archiver.log()
+    archiver.start().wait_for_log("stored a base", 3)
+    archiver.stop()
+    for live, ms in states:
+        assert_exact(archiver.restore("--to-time", moment(ms)), live, ms)
+    assert "lost its data" in archiver.refusal()
+    assert "verified" in archiver.run("archive", "verify", archiver.target)
+
+
+def wrong_settings_and_a_full_target(folder):
+    server = standalone(folder / "server")
+    archiver = Archiver(folder, [server], folder / "archive", *QUICKLY)
+    said = archiver.run(*archiver.arguments, code=1, PADDOCK_ADMIN_AUTHORIZATION="digest super:a-wrong-one")
+    assert "PADDOCK_ADMIN_AUTHORIZATION" in said and "a-wrong-one" not in said, said
+    assert "is no archive, and holds" in archiver.run(*archiver.arguments[:-1], server.data_dir, code=1)
+    assert "set AWS_ENDPOINT_URL" in archiver.run(*archiver.arguments[:-1], "s3://bucket", code=2)
+    assert "no base" in archiver.run("archive", "verify", archiver.target, code=1)
+
+    stage.need("unshare")
+    script = 'mount -t tmpfs -o size=1m none "$0" && exec "$@"'
+    archiver.prefix = ["unshare", "--map-root-user", "--mount", "sh", "-c", script, str(archiver.target)]
+    if subprocess.run([*archiver.prefix, "true"], check=False).returncode:
+        raise stage.Missing("the right to mount a file system")
+    writer = Writer([server])
+    archiver.start().wait_for_log("stored a base")
+    archiver.target = pathlib.Path(f"/proc/{archiver.process.pid}/root{archiver.target}")
+    while "Make room" not in archiver.log():
+        subprocess.run(["sh", "-c", 'cat /dev/zero >>"$0" 2>/dev/null', archiver.target / ".filler"], check=False)
+        writer.wait(5)
+    writer.wait(20)
+    assert archiver.metric('failures_total{task="write"}') > 0
+    assert "verified" in archiver.run("archive", "verify", archiver.target)
+    (archiver.target / ".filler").unlink()
+    live, ended_ms = writer.finish(), now_ms()
+    archiver.wait_restorable(ended_ms)
+    assert_exact(archiver.restore(), live, ended_ms)
+    assert not list(archiver.target.glob(".partial*"))[1:], "a failed write leaves nothing"

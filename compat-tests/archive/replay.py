@@ -1,0 +1,57 @@
+"""`paddock.watchReplayBytes` as Java's client and Curator see it. Reconnects.java has the clients; this file restarts the members."""
+import functools
+import json
+import os
+import pathlib
+import random
+import subprocess
+
+import deps
+import programs
+import servers
+from members import Ensemble
+
+HERE = pathlib.Path(__file__).resolve().parent
+RESTART_EVERY = 4
+
+
+@functools.cache
+def class_path():
+    return f"{programs.curator_jars()}/*{os.pathsep}{deps.java_server()}/*"
+
+
+def reconnect(folder, rounds, replay_bytes):
+    """What the clients report, and the number of incomplete replays."""
+    settings = {"paddock.watchReplayBytes": replay_bytes, "maxSessionTimeout": "60000", "preAllocSize": "1024"}
+    members = Ensemble("paddock", folder, settings=settings).start()
+    addresses = ",".join(server.address for server in members.servers.values())
+    log = f"-Dlogback.configurationFile={deps.HERE / 'logback.xml'}"
+    command = ["java", *deps.SMALL_JVM, log, "-Dcompat.log=OFF", "-cp", class_path(), HERE / "Reconnects.java", addresses]
+    clients = servers.launch(command, folder, folder / "clients.log", stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
+    for number in range(rounds + 1):
+        assert clients.stdout.readline() == "away\n", (folder / "clients.log").read_text()
+        server = members.servers[random.choice([members.leader(), random.randint(1, 3)])]
+        if number % RESTART_EVERY == 1:
+            # The member to which the clients return knows of their gap only by its log.
+            server.restart(kill=True)
+            members.wait_all_serving()
+        print(server.port if number < rounds else -server.port, file=clients.stdin)
+    report = json.loads(clients.stdout.readline() or (folder / "clients.log").read_text())
+    incomplete = sum(int(members.numbers(sid).get("zk_paddock_watch_replays_incomplete_total", 0)) for sid in members.servers)
+    members.stop()
+    return report, incomplete
+
+
+def watchers_miss_nothing(folder, rounds=4):
+    report, incomplete = reconnect(folder / "on", rounds, "16MiB")
+    assert report["expected"] > 5 * rounds and report["hidden"] > 0, report
+    assert (report["missed"], report["forbidden"], report["in_order"], report["stale_caches"], incomplete) == (0, 0, True, 0, 0), report
+    return report
+
+
+def many_reconnects(folder):
+    rounds = int(os.environ.get("RECONNECTS") or 200)
+    print(f"       with the replay, {rounds} reconnects: {watchers_miss_nothing(folder, rounds)}")
+    control, _ = reconnect(folder / "off", 4, "0")
+    print(f"       without it, 4 reconnects: {control}")
+    assert control["missed"] > 0 and control["stale_caches"] > 0 and control["duplicates"] == 0
