@@ -225,7 +225,7 @@ fn a_leader_without_its_lease_lets_its_clients_go() {
     ensemble.stop(2);
     ensemble.advance(1000);
     assert_eq!(ensemble.causes(0), [], "a pause of a second has no consequence");
-    ensemble.advance(200);
+    ensemble.advance(250);
     assert_eq!((ensemble.causes(0), ensemble.leader()), (&[CloseCause::LeaseLapsed][..], 0));
     ensemble.give(0, Input::OpenSession { connection: connection(1), timeout_ms: TIMEOUT_MS, takes_read_only: false });
     assert!(ensemble.nodes[0].outside.closed.contains(&connection(1)), "it admits no client either");

@@ -70,13 +70,6 @@ impl Timing {
         2 * self.leader_timeout_ms + self.heartbeat_interval_ms() / 4
     }
 
-    /// The time without its lease after which a leader lets its clients go, ms. With the lease and the wait for the next heartbeat, that is
-    /// longer than any pause of the followers after which it is sure to be the leader still.
-    #[must_use]
-    pub fn lapse_limit_ms(&self) -> i64 {
-        self.leader_pause_ms() - self.heartbeat_interval_ms()
-    }
-
     /// The time between two PINGs of a leader, ms.
     #[must_use]
     pub fn ping_interval_ms(&self) -> i64 {

@@ -195,10 +195,10 @@ impl Zab {
         self.core.keeps_connections = keeps_connections;
     }
 
-    /// See [`Timing::lapse_limit_ms`].
+    /// The time without its lease after which a leader lets its clients go, ms: as long a pause as followers allow their leader.
     #[must_use]
     pub fn lapse_limit_ms(&self) -> i64 {
-        self.core.timing.lapse_limit_ms()
+        self.core.timing.leader_pause_ms()
     }
 
     /// Sets the ceiling of this server's memory. The others are told after the next input.
