@@ -193,6 +193,10 @@ agent-tutorials: build ## the tutorials for MariaDB and MySQL, word for word, on
 soak: build ## 2,000 sessions for SOAK_SECONDS (1800): memory and open files stay flat
 	compat-tests/chaos/soak
 
+.PHONY: memory-long
+memory-long: build build-disk-store ## each flood and all at once against members in control groups of MEMORY_MIB (192), with both stores
+	compat-tests/memory/run --long
+
 hostile: build ## attacks by clients, larger than in make test; HOSTILE=--table compares with ZooKeeper
 	compat-tests/hostile/run $(HOSTILE)
 

@@ -9,10 +9,11 @@ MOUNT = pathlib.Path("/sys/fs/cgroup")
 
 
 @contextlib.contextmanager
-def memory_limit(size):
+def memory_limit(size, suffix=""):
     """Yields the words before a command that run it within `size` bytes; none where this user can make no group.
 
     The group lies below that of this process, whose limits therefore stay in force. Its processes must have ended when the block does.
+    Groups that exist at the same time need a `suffix` each.
     """
     groups = dict(line.split(":", 2)[1:] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())
     if "memory" in groups:
@@ -21,7 +22,7 @@ def memory_limit(size):
     else:
         parent = MOUNT / groups.get("", "").lstrip("/")
         limit, swap = "memory.max", "memory.swap.max"
-    group = parent / f"paddock-{os.getpid()}"
+    group = parent / f"paddock-{os.getpid()}{suffix}"
     with contextlib.ExitStack() as cleanup:
         try:
             group.mkdir()
