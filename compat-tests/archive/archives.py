@@ -1,8 +1,10 @@
-"""The cases of the archive that `make test` runs."""
+"""The archive as an operator meets it: kills, retention, damage, an ensemble that goes back, and wrong settings."""
 import itertools
+import json
 import pathlib
 import random
 import shutil
+import signal
 import subprocess
 
 import stage
@@ -86,7 +88,7 @@ def two_archivers_retention_and_damage(folder):
     assert_exact(first.restore("--to-time", moment(ended_ms)), live, ended_ms)
     assert all(file.stat().st_mode & 0o077 == 0 for file in target.rglob("*"))
     for ms in (began_ms, now_ms() + 60_000):
-        assert "line-000001 has from" in first.refusal("--to-time", moment(ms))
+        assert "line-000001 covers" in first.refusal("--to-time", moment(ms))
     assert "delete" in first.run("history", max(live), "--from", target)
     first.run("restore", target, "--path", "/w", "--to-time", moment(ended_ms), "--server", server.address, "--save", folder / "saved")
     with zk.Client(server.host, server.port) as client:
@@ -165,3 +167,37 @@ def wrong_settings_and_a_full_target(folder):
     archiver.wait_restorable(ended_ms)
     assert_exact(archiver.restore(), live, ended_ms)
     assert not list(archiver.target.glob(".partial*"))[1:], "a failed write leaves nothing"
+
+
+def a_lost_ensemble_is_restored(folder):
+    """By the steps of the manual. Before that a member freezes, and after it the archiver goes on and refuses another ensemble."""
+    members = ensemble(folder / "members")
+    everyone = list(members.servers.values())
+    archiver = Archiver(folder, everyone, folder / "archive", *QUICKLY).start()
+    archiver.wait_for_log("stored a base")
+    everyone[0].process.send_signal(signal.SIGSTOP)
+    members.leader()
+    writer = Writer(everyone[1:])
+    writer.wait(20)
+    live, ended_ms = writer.finish(), now_ms()
+    archiver.wait_restorable(ended_ms)
+    archiver.stop()
+    middle_ms = sorted(entry.stat.ctime for entry in live.values())[10]
+    limit = ["--to-time", moment(middle_ms)]
+    for server in everyone:
+        server.kill()
+        shutil.rmtree(server.data_dir / "version-2")
+        server.remove_store()
+        said = json.loads(archiver.run("restore", archiver.target, "--config", server.config_path, "--json", *limit))
+        limit = ["--to-zxid", said["last_zxid"]]
+    with members.start().client(1) as client:
+        assert_exact(zk.dump(client, "/w"), live, middle_ms)
+        assert client.set_data("/w", b"later").mzxid > live["/w"].stat.mzxid
+    archiver.start().wait_for_log("stored a base", 2)
+    archiver.wait_restorable(now_ms())
+    archiver.stop()
+    assert len(archiver.lines()) == 2 and archiver.restore()["/w"].data == b"later"
+    assert_exact(archiver.restore("--to-time", moment(ended_ms)), live, ended_ms)
+    stranger = Archiver(folder / "stranger", [standalone(folder / "other")], archiver.target)
+    assert "Give this ensemble another target" in stranger.run(*stranger.arguments, code=1)
+    assert len(archiver.lines()) == 2

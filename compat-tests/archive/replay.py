@@ -4,15 +4,18 @@ import json
 import os
 import pathlib
 import random
+import struct
 import subprocess
 
 import deps
 import programs
 import servers
+import zkwire as zk
 from members import Ensemble
 
 HERE = pathlib.Path(__file__).resolve().parent
 RESTART_EVERY = 4
+SET_WATCHES2 = 105
 
 
 @functools.cache
@@ -47,6 +50,23 @@ def watchers_miss_nothing(folder, rounds=4):
     assert report["expected"] > 5 * rounds and report["hidden"] > 0, report
     assert (report["missed"], report["forbidden"], report["in_order"], report["stale_caches"], incomplete) == (0, 0, True, 0, 0), report
     return report
+
+
+def a_long_replay_after_a_restart(folder):
+    """More events than a quick request may look at, rebuilt from the log. Without the key there are none."""
+    server = servers.Server("paddock", folder, {"preAllocSize": "1024"}).start()
+    with zk.Client(server.host, server.port) as client:
+        client.create("/w")
+        before = client.set_data("/w", b"").mzxid
+        for _ in range(12):
+            client.multi([(zk.SET_DATA, zk.set_data_body("/w", b""))] * 1000)
+    request = struct.pack(">q4i", before, 0, 0, 0, 0) + struct.pack(">i", 1) + zk.buffer("/")
+    for replay_bytes, expected in (("1MiB", 12_000), ("0", 0)):
+        server.settings["paddock.watchReplayBytes"] = replay_bytes
+        with zk.Client(server.restart(kill=True).host, server.port) as client:
+            client.call(SET_WATCHES2, request)
+            zxids = [event[0] for event in client.events]
+            assert zxids == [before + 1 + number // 1000 for number in range(expected)], len(zxids)
 
 
 def many_reconnects(folder):

@@ -182,10 +182,10 @@ impl Archive {
         let Some(first) = line.bases.first() else { return format!("{} has no base, and cannot be restored", line.id) };
         let times = Times::local();
         let period = match Self::period(line, end) {
-            Some((from_ms, to_ms)) => format!("from {} to {}", times.own(from_ms), times.own(to_ms)),
+            Some((from_ms, to_ms)) => format!("{} to {}", times.own(from_ms), times.own(to_ms)),
             None => format!("less than a second of {}", times.own(first.from_ms)),
         };
-        format!("{} has {period}, transactions {} to {}", line.id, first.snapshot.zxid, line.highest(end))
+        format!("{} covers {period}, transactions {} to {}", line.id, first.snapshot.zxid, line.highest(end))
     }
 
     fn contents(&self) -> String {

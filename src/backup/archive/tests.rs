@@ -137,7 +137,7 @@ fn every_moment_has_exactly_its_txns() {
     }
     assert_eq!((written.count(Moment::End), written.count(Moment::Zxid(Zxid(SECOND_EPOCH))), written.verify()), (Ok(12), Ok(9), Ok(())));
     for moment in [Moment::Time(999_999), Moment::Time(1_012_001), Moment::Zxid(Zxid(10)), Moment::Before(Zxid(SECOND_EPOCH + 4))] {
-        assert!(written.refusal(moment).contains("line-000001 has from"), "{moment}");
+        assert!(written.refusal(moment).contains("line-000001 covers"), "{moment}");
     }
 }
 
@@ -206,7 +206,7 @@ fn retention_keeps_every_moment_from_its_limit_on() {
 fn lines_are_told_apart_and_the_last_state_before_a_loss_stays() {
     let restored = Written::new().segment(1, 5).new_line(2, Zxid(2)).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1);
     assert_eq!([Moment::End, Moment::Zxid(Zxid(4)), time_of(5)].map(|moment| restored.count(moment)), [Ok(3), Ok(4), Ok(5)]);
-    assert!(restored.refusal(time_of(8)).contains("line-000002 has"), "it lies in the gap");
+    assert!(restored.refusal(time_of(8)).contains("line-000002 covers"), "it lies in the gap");
     retention::prune(&restored.store, i64::MAX, 0).expect("removable");
     assert!(!restored.dir.path().join("line-000001").exists() && restored.count(Moment::End) == Ok(3));
 
