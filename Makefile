@@ -213,6 +213,10 @@ tls-clients: build ## six clients through TLS against nine setups of ZooKeeper a
 differential-long: build ## a million random requests to Java and Paddock, compared; half an hour
 	compat-tests/differential/run --long
 
+.PHONY: archive-long
+archive-long: build ## 100 restores from S3 after kills, the loss in a disaster, the archiver under load, and 200 reconnects; 15 minutes
+	compat-tests/archive/run --long
+
 .PHONY: environments-long
 environments-long: build ## about 200 sets of JVM flags and environment files through ZooKeeper's zkServer.sh and Paddock's
 	compat-tests/environments/run --long
