@@ -26,7 +26,7 @@ INSTRUCTIONS ?=
 .NOTPARALLEL:
 .PHONY: packages packages-long run run-ensemble check test programs build build-disk-store engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
-	leader-changes self-repair-rounds agent-faults agent-tutorials hosts-long tenants-long side-by-side-tenants differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
+	leader-changes self-repair-rounds agent-faults agent-recipes agent-times agent-tutorials hosts-long tenants-long side-by-side-tenants differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
 
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
@@ -186,6 +186,13 @@ agent-faults: build ## 200 faults on MariaDB and on MySQL 8.4, 50 on MySQL 9, 10
 	compat-tests/agent/run --long $(AGENT)
 	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-8.4)
 	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-9 --faults 50 --setups 3 --java 0)
+
+agent-recipes: build ## exact and interrupted copies, events, adoption and mistakes in setup, on each tested MariaDB and MySQL; as root, 10 minutes
+	for database in mariadb mariadb-11.8 mysql-8.0 mysql-8.4 mysql-9; do compat-tests/agent/run \
+		exact interrupted adoption mistakes waiting_commits crashed_events tutorials --databases $$database || exit; done
+
+agent-times: build ## seconds without a write after a switch, a dead database and a dead host, MySQL beside MariaDB; as root, 3 minutes
+	compat-tests/agent/run faults --databases mariadb mysql-8.4 --kinds switch master_killed host_dies --setups 1 --java 0 --faults 12
 
 agent-tutorials: build ## the tutorials for MariaDB and MySQL, word for word, on eight hosts with systemd; as root
 	compat-tests/packages/run --long tutorial
