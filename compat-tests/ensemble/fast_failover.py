@@ -1,11 +1,11 @@
 """Servers that fall silent without closing a connection, with a syncLimit that no case lives to see."""
 import os
-import select
 import signal
 import time
 
 import zkwire as zk
 from members import Ensemble, wait_for
+from reconfig import quietly
 
 SETTINGS = {"syncLimit": 1000, "maxSessionTimeout": 10**6}
 
@@ -25,12 +25,12 @@ def count(ensemble, sids, name):
     return sum(int(ensemble.numbers(sid).get(f"zk_paddock_leader_{name}", 0)) for sid in sids)
 
 
-def read_waits(client):
-    client.submit(zk.GET_DATA, zk.buffer("/") + b"\0")
-    if not select.select([client.socket], [], [], 1)[0]:
+def is_let_go(client):
+    try:
+        client.get_data("/")
+        return False
+    except (ConnectionError, zk.Closed):
         return True
-    client.receive()
-    return False
 
 
 def replaces_a_silent_leader(work):
@@ -39,10 +39,11 @@ def replaces_a_silent_leader(work):
     client = ensemble.client(leader, 10**6)
     client.get_data("/")
     stop(ensemble, followers)
-    wait_for(lambda: read_waits(client), "a read that waits for the lease")
+    wait_for(lambda: is_let_go(client), "the end of a connection without the lease")
     wait_for(lambda: count(ensemble, [leader], "lease_lapses"), "the count of the lapse")
     resume(ensemble, followers)
-    assert client.receive().error == 0, "the read is answered when the lease is renewed"
+    client = wait_for(lambda: quietly(lambda: ensemble.client(leader, 10**6, client.session)), "the renewal of the lease")
+    client.get_data("/")
     stop(ensemble, [leader])
     wait_for(lambda: count(ensemble, followers, "suspicions_confirmed") == 2, "an election")
     for sid in followers:
@@ -52,9 +53,10 @@ def replaces_a_silent_leader(work):
     client.submit(zk.GET_DATA, zk.buffer("/") + b"\0")
     resume(ensemble, [leader])
     try:
-        raise AssertionError(f"the old leader answered: {client.receive()}")
+        assert client.receive().body.buffer() == b"new", "the old leader answered before it followed the new one"
     except (ConnectionError, zk.Closed):
-        ensemble.wait_all_serving()
+        pass
+    ensemble.wait_all_serving()
     ensemble.stop()
 
 
