@@ -107,6 +107,8 @@ def the_page(folder, count=300, has_curator=False):
     before = tree(client, "/app")
     with busy(first):
         delete_all(folder, second)
+        # This member need not be part of the quorum that has logged it.
+        wait_for(lambda: "delete /app\n" in paddock(folder, "history", "/app", "--from", first.data_dir), "the last delete", SECONDS)
         began = time.monotonic()
         shown = follow_the_page(folder, first)
         seconds = time.monotonic() - began
