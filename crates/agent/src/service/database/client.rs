@@ -54,7 +54,10 @@ pub(super) enum QueryError {
     /// The password is right, and the account is locked.
     #[error("{0}")]
     Locked(String),
-    /// The server cannot be reached, or a statement has failed.
+    /// No connection was made.
+    #[error("{0}")]
+    Unreachable(String),
+    /// A statement has failed, or the connection was lost.
     #[error("{0}")]
     Failed(String),
     #[error("the database did not answer in time")]
@@ -144,10 +147,13 @@ pub(super) fn classify(product: &str, text: &str) -> QueryError {
     let message = format!("{product}: {}{remedy}", error.split(" near '").next().unwrap_or(error));
     // The server's code may stand anywhere in the line, inside an error of the client.
     let has = |codes: &[&str]| codes.iter().any(|code| message.contains(code));
-    if has(&[" 1130 ", " 1045 ", " 1698 "]) {
+    // MySQL hides that a user is unknown behind a random plugin for logins, which server or client may lack.
+    if has(&[" 1130 ", " 1045 ", " 1698 ", "ERROR 1524 ", "ERROR 2059 ", "ERROR 2061 "]) {
         QueryError::LoginRefused(message)
     } else if has(&["ERROR 3118 ", "ERROR 4151 "]) {
         QueryError::Locked(message)
+    } else if has(&["ERROR 2002 ", "ERROR 2003 ", "ERROR 2005 "]) {
+        QueryError::Unreachable(message)
     } else {
         QueryError::Failed(message)
     }
@@ -162,6 +168,7 @@ mod tests {
         let is_refused = |text| matches!(classify("MariaDB", text), QueryError::LoginRefused(_));
         assert!(is_refused("ERROR 1045 (28000): Access denied for user 'paddock_replication'@'db2' (using password: YES)"));
         assert!(is_refused("ERROR 2002 (HY000): Received error packet: 1130 - Host 'db2' is not allowed to connect"));
+        assert!(is_refused("ERROR 1524 (HY000): Plugin 'mysql_native_password' is not loaded"));
         assert!(!is_refused("ERROR 2002 (HY000): Can't connect to server on 'db1' (115)"));
     }
 

@@ -88,7 +88,7 @@ impl Database {
         warnings.extend(uncopied.map(|names| format!("no copy can be made while these tables are not InnoDB: {names}")));
         let address = self.role.address.iter().filter(|_| lines.is_empty());
         let is_closed = |address: &&Address| {
-            self.connect_to(address).is_ok_and(|mut own| matches!(own.query("", limit, &|| false), Err(QueryError::Failed(_))))
+            self.connect_to(address).is_ok_and(|mut own| matches!(own.query("", limit, &|| false), Err(QueryError::Unreachable(_))))
         };
         warnings
             .extend(address.filter(is_closed).map(|address| format!("no database answers at address {address}, as seen from this host")));
