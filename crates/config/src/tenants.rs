@@ -160,6 +160,9 @@ pub(super) fn matches(value: &str) -> Result<Vec<TenantMatch>, Reason> {
             _ if quoted.is_none() && entry.contains(char::is_whitespace) => {
                 Err("has a space: put commas between entries, or double quotes around this one")
             }
+            _ if entry.split(',').skip(1).any(|part| trim(part).parse::<TenantMatch>().is_ok()) => {
+                Err("is several entries: put double quotes around one entry only")
+            }
             _ => entry.parse(),
         };
         all.push(parsed.map_err(|problem| Reason::Tenant(format!("{} {problem}", Visible(&as_typed(entry)))))?);
@@ -198,6 +201,7 @@ mod tests {
             ("~b.match=/b /c", "has a space"),
             ("~b.match=x509:CN=a,O=b", "O=b must be"),
             ("~b.match=\"/b", "double quote"),
+            ("~b.match=\"sasl:b, /b\"", "several entries"),
             ("~b.match=ip:host", "no address"),
             ("~b.match=ip:10.0.0.0/33", "no address"),
             ("~b.match=sasl:", "needs a name"),
