@@ -206,7 +206,7 @@ mod tests {
     fn files(snapshots: &[i64], logs: &[(i64, i64)]) -> tempfile::TempDir {
         let dir = tempfile::tempdir().expect("a directory");
         snapshots.iter().for_each(|zxid| _ = write_snapshot(dir.path(), *zxid, Compression::None));
-        logs.iter().for_each(|(first, last)| _ = write_log(dir.path(), *first, *last));
+        logs.iter().for_each(|(first, last)| write_log(dir.path(), *first, *last));
         dir
     }
 

@@ -302,16 +302,13 @@ impl Clients {
     fn written(&mut self, index: usize, (xid, parts): (i32, Vec<Part>), (zxid, since): (Zxid, Zxid), answer: Answer, local: LocalSessions) {
         let is_ephemeral = |part: &Part| matches!(part, Part::Create { flags, .. } if requests::is_ephemeral(*flags));
         let asked_by = (self.clients[index].session.expect("it has a session"), xid);
-        match &answer {
-            Ok(created) => {
-                assert!(!parts.iter().any(is_ephemeral) || local != LocalSessions::Kept, "a local session owns no ephemerals");
-                assert!(zxid > since, "linearizable writes: {parts:?} at {zxid}, begun after {since} was told");
-                self.newest = self.newest.max(zxid);
-                // No client deletes these.
-                let names = created.iter().filter_map(|path| path.strip_prefix('/'));
-                self.acknowledged.extend(names.filter(|name| name.starts_with(['p', 'm'])).map(Into::into));
-            }
-            Err(_) => {}
+        if let Ok(created) = &answer {
+            assert!(!parts.iter().any(is_ephemeral) || local != LocalSessions::Kept, "a local session owns no ephemerals");
+            assert!(zxid > since, "linearizable writes: {parts:?} at {zxid}, begun after {since} was told");
+            self.newest = self.newest.max(zxid);
+            // No client deletes these.
+            let names = created.iter().filter_map(|path| path.strip_prefix('/'));
+            self.acknowledged.extend(names.filter(|name| name.starts_with(['p', 'm'])).map(Into::into));
         }
         self.promises.writes.push(Written { zxid, asked_by, parts, outcome: answer });
     }
