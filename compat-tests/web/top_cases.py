@@ -158,9 +158,12 @@ def the_ten_heaviest_keys_of_a_zipf_load(folder, count=50, exponent=1.2, seconds
     paths = [f"/keys/{rank * 37 % count}" for rank in range(count)]
     with ensemble(folder) as members, contextlib.ExitStack() as clients:
         for server in members:
-            clients.enter_context(load.running(server, load.zipf(paths, exponent, 200), pause=0.01 if seconds else 0.05))
+            clients.enter_context(load.running(server, load.zipf(paths, exponent, 200 if seconds else 50), pause=0.01 if seconds else 0.05))
         with zk.Client(members[0].host, members[0].port) as client:
             client.create("/keys")
+            # Larger values cost more, so fewer reads give samples enough.
+            for path in () if seconds else paths:
+                client.create(path, bytes(10_000))
         if seconds is None:
             time.sleep(2)
             eventually(lambda: is_in_order(heaviest(members[1], "path")), "the order of the keys")

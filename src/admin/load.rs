@@ -19,6 +19,10 @@ pub const SECONDS_KEPT: u32 = 60;
 const SECOND_BYTES_MAX: usize = 96 << 10;
 /// What the period aims at, so that a steady load seldom reaches the limit.
 const SECOND_BYTES_WANTED: usize = SECOND_BYTES_MAX / 8 * 7;
+/// Cost in a second up to which all work is chosen.
+const LIGHT_COST_MAX: f32 = 400.0;
+/// The shortest period above that cost. A sample takes about 600 instructions, a third of a read.
+const BUSY_PERIOD_MIN: f32 = 32.0;
 /// Bytes that are kept of a path, and of an identity.
 pub const TEXT_BYTES_MAX: usize = 256;
 /// Units after which a connection learns the present period, also without a sample.
@@ -169,6 +173,8 @@ struct Seconds {
     second: i64,
     present: Vec<Sample>,
     present_bytes: usize,
+    /// The cost for which they stand.
+    present_cost: f32,
     /// Up to 1, all work is chosen.
     period: f32,
     /// Oldest first.
@@ -183,13 +189,20 @@ impl Seconds {
             return;
         }
         let used = std::mem::take(&mut self.present_bytes) as f32 / SECOND_BYTES_WANTED as f32;
-        self.period = if second == self.second + 1 { self.period.max(1.0) * used } else { 1.0 };
+        self.period = if second == self.second + 1 { (self.period.max(1.0) * used).max(self.period_min()) } else { 1.0 };
+        self.present_cost = 0.0;
         self.past.push_back((self.second, self.present.drain(..).collect()));
         self.past.retain(|(past, _)| second - past <= SECONDS_KEPT.into());
         self.second = second;
     }
 
+    fn period_min(&self) -> f32 {
+        if self.present_cost > LIGHT_COST_MAX { BUSY_PERIOD_MIN } else { 1.0 }
+    }
+
     fn push(&mut self, sample: Sample) {
+        self.present_cost += sample.cost as f32 * sample.weight;
+        self.period = self.period.max(self.period_min());
         self.present_bytes += sample.memory();
         self.present.push(sample);
         while self.present_bytes > SECOND_BYTES_MAX {

@@ -53,10 +53,10 @@ fn column<'a>(top: &'a Value, table: &str, measure: &str) -> Vec<(&'a str, f64)>
     rows.map(|row| (row["key"].as_str().expect("a key"), row[measure].as_f64().expect("a rate"))).collect()
 }
 
-/// Each server gets 5,000 requests a second for 10,000 keys, of which it keeps a fifth.
+/// Each server gets 15,000 requests a second for 1,000 keys.
 #[test]
 fn the_ten_heaviest_keys_of_a_zipf_load_come_in_their_order() {
-    let bounds: Vec<f64> = (1..=10_000)
+    let bounds: Vec<f64> = (1..=1000)
         .scan(0.0, |sum, rank| {
             *sum += f64::from(rank).powf(-0.99);
             Some(*sum)
@@ -66,9 +66,9 @@ fn the_ten_heaviest_keys_of_a_zipf_load_come_in_their_order() {
     let (query, mut random) = (query("by=path&seconds=60").expect("valid"), fastrand::Rng::with_seed(1));
     let parts = [1, 2, 3].map(|id| {
         let mut server = Server::new(id as u64);
-        for step in 0..300_000 {
+        for step in 0..900_000 {
             let point = random.f64() * bounds[bounds.len() - 1];
-            server.work(Work::Request(OpCode::GET_DATA, &bodies[bounds.partition_point(|bound| *bound < point)]), 1, step / 5);
+            server.work(Work::Request(OpCode::GET_DATA, &bodies[bounds.partition_point(|bound| *bound < point)]), 1, step / 15);
         }
         (id, server.part(&query, 60_000))
     });
@@ -76,7 +76,7 @@ fn the_ten_heaviest_keys_of_a_zipf_load_come_in_their_order() {
     let ranks: Vec<usize> =
         column(&top, "path", "requests").iter().map(|(key, _)| key["/keys/".len()..].parse().expect("a rank")).collect();
     assert!(ranks.len() == 10 && ranks.iter().enumerate().all(|(place, rank)| rank.abs_diff(place) <= 1), "{ranks:?}");
-    assert!((top["total"]["requests"].as_f64().expect("a rate") - 15_000.0).abs() < 150.0, "{}", top["total"]);
+    assert!((top["total"]["requests"].as_f64().expect("a rate") - 45_000.0).abs() < 900.0, "{}", top["total"]);
 }
 
 /// The cost of a round is a multiple of small periods, in which a fixed countdown would always meet the same request.
@@ -90,7 +90,7 @@ fn rates_are_right_for_any_mix_of_costs_and_after_a_sudden_flood() {
     }
     let rates = server.top("by=path", 40_000);
     assert_eq!(column(&rates, "path", "cost").iter().map(|row| row.0).collect::<Vec<_>>(), ["/large", "/middle", "/small"]);
-    assert!(column(&rates, "path", "requests").iter().all(|(_, rate)| (rate / 20_000.0 - 1.0).abs() < 0.12), "{rates}");
+    assert!(column(&rates, "path", "requests").iter().all(|(_, rate)| (rate / 20_000.0 - 1.0).abs() < 0.18), "{rates}");
     let kept = server.load.last_seconds(60, 40_000);
     assert!(kept.iter().all(|samples| samples.len() < 2000), "a second's memory is bounded");
     for second in 41..400 {
@@ -98,6 +98,14 @@ fn rates_are_right_for_any_mix_of_costs_and_after_a_sudden_flood() {
         assert!(server.top("by=path&seconds=1", second * 1000 + 1000)["total"]["requests"].as_f64() <= Some(4.0), "the flood is over");
     }
     assert_eq!(column(&server.top("by=path&seconds=60", 400_000), "path", "requests"), [("/quiet", 1.0)]);
+}
+
+#[test]
+fn a_busy_server_samples_few_of_its_reads_however_slow_it_is() {
+    let mut server = Server::new(1);
+    (0..20_000).for_each(|now_ms| server.get("/a", 1, now_ms));
+    let samples: usize = server.load.last_seconds(19, 20_000).iter().map(|samples| samples.len()).sum();
+    assert!((400..1200).contains(&samples), "{samples}");
 }
 
 #[test]
