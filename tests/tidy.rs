@@ -211,9 +211,9 @@ fn functions_are_short() {
             if !head.starts_with("fn ") && !head.starts_with("async fn ") {
                 continue;
             }
-            // A method of a trait without a body ends with its signature.
-            let signature = lines[start..].iter().find(|line| line.ends_with('{') || line.ends_with(';'));
-            if signature.is_none_or(|line| line.ends_with(';')) {
+            // A method without a body, or with an empty one, ends with its signature.
+            let signature = lines[start..].iter().find(|line| line.ends_with(['{', ';']) || line.ends_with("{}"));
+            if signature.is_none_or(|line| !line.ends_with('{')) {
                 continue;
             }
             let closing = format!("{}}}", " ".repeat(indent));
