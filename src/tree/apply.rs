@@ -19,6 +19,13 @@ use crate::proto::records::data::{Acl, Stat};
 use crate::proto::records::txn as records;
 use crate::proto::txn::{Body, Txn, TxnHeader};
 
+/// Where the ACL of an event is.
+#[derive(Clone, Copy)]
+enum Guarded<'a> {
+    Znode(NodeId),
+    List(&'a Arc<AclList>),
+}
+
 /// Receiver of every change that a watch can see, called after the change and in the order of docs/protocol/client.md §7.2.
 pub trait Observer {
     /// `acl` is the list that guards the event: the znode's own, or the parent's for a change of children.
@@ -32,13 +39,6 @@ pub trait Observer {
 
     /// A znode with a TTL was created, or deleted.
     fn ttl_znode_changed(&mut self, _is_created: bool) {}
-}
-
-/// Where the ACL of an event is.
-#[derive(Clone, Copy)]
-enum Guarded<'a> {
-    Znode(NodeId),
-    List(&'a Arc<AclList>),
 }
 
 /// No observer: replay at start.

@@ -45,7 +45,7 @@ pub(super) enum FeedFailure {
 }
 
 /// The txns behind a cursor.
-pub(super) struct FeedPage {
+pub(super) struct LogPage {
     /// The txn at the cursor, if the member has it.
     pub(super) anchor: Option<TxnHead>,
     pub(super) records: Vec<u8>,
@@ -82,7 +82,7 @@ impl FeedMembers {
     }
 
     /// Asks one member.
-    pub(super) fn read(&mut self, cursor: FeedCursor) -> Result<FeedPage, FeedFailure> {
+    pub(super) fn read(&mut self, cursor: FeedCursor) -> Result<LogPage, FeedFailure> {
         let started = Instant::now();
         let result = request(&self.addresses[self.current], cursor, self.silence_max);
         match &result {
@@ -135,7 +135,7 @@ impl FeedMembers {
     }
 }
 
-fn request(member: &Address, cursor: FeedCursor, silence_max: Duration) -> Result<FeedPage, FeedFailure> {
+fn request(member: &Address, cursor: FeedCursor, silence_max: Duration) -> Result<LogPage, FeedFailure> {
     let after = cursor.zxid;
     let unavailable = |why: &dyn std::fmt::Display| FeedFailure::Unavailable(format!("{member} sends no changes: {why}"));
     let answer = member.fetch(&format!("/v1/changes/?format=log&after={after}"), silence_max, OBJECT_BYTES_MAX / 2);
@@ -160,7 +160,7 @@ fn request(member: &Address, cursor: FeedCursor, silence_max: Duration) -> Resul
     let last = txns.last().map(|txn| txn.head);
     // Before the first txn of an epoch a member names a zxid that no log has.
     let is_all = last.map_or(after >= applied || applied.counter() == 0, |last| last.zxid() >= applied);
-    Ok(FeedPage {
+    Ok(LogPage {
         anchor,
         records: txns.iter().map(|txn| txn.record).collect::<Vec<_>>().concat(),
         last,

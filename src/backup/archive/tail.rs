@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::base::StoredSnapshot;
 use super::catalog::{self, ArchiveLine, Base, LineId, zxid_of};
-use super::feed::{FeedCursor, FeedPage};
+use super::feed::{FeedCursor, LogPage};
 use super::segment::{TxnHead, compress};
 use super::store::ObjectStore;
 use crate::backup::{BackupError, Result, now_ms};
@@ -96,7 +96,7 @@ impl LineTail {
     }
 
     /// Adds the answer to a request of the time `asked_ms`.
-    pub(super) fn add(&mut self, page: &FeedPage, asked_ms: i64) {
+    pub(super) fn add(&mut self, page: &LogPage, asked_ms: i64) {
         self.records.extend_from_slice(&page.records);
         if let Some(last) = page.last {
             self.cursor = last.into();

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::base::{LocalSnapshot, Scratch};
 use super::catalog::{self, LineId};
-use super::feed::{FeedCursor, FeedPage};
+use super::feed::{FeedCursor, LogPage};
 use super::segment::TxnHead;
 use super::store::ObjectStore;
 use super::tail::LineTail;
@@ -37,11 +37,11 @@ fn payload(zxid: Zxid, time: i64) -> Vec<u8> {
     txn::encode(&TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time, type_: OpCode::CREATE.0 }, &Body::Create(create), None)
 }
 
-fn page(payloads: &[Vec<u8>], applied: Zxid) -> FeedPage {
+fn page(payloads: &[Vec<u8>], applied: Zxid) -> LogPage {
     let mut records = Vec::new();
     payloads.iter().for_each(|payload| put_record(&mut records, payload));
     let last = payloads.last().map(|payload| TxnHead(*payload.first_chunk().expect("a header")));
-    FeedPage { anchor: None, records, last, exhausts: Some(applied) }
+    LogPage { anchor: None, records, last, exhausts: Some(applied) }
 }
 
 impl Written {
