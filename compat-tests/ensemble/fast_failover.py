@@ -1,4 +1,5 @@
 """Servers that fall silent without closing a connection, with a syncLimit that no case lives to see."""
+import contextlib
 import os
 import signal
 import time
@@ -52,10 +53,8 @@ def replaces_a_silent_leader(work):
         other.set_data("/", b"new")
     client.submit(zk.GET_DATA, zk.buffer("/") + b"\0")
     resume(ensemble, [leader])
-    try:
+    with contextlib.suppress(ConnectionError, zk.Closed):
         assert client.receive().body.buffer() == b"new", "the old leader answered before it followed the new one"
-    except (ConnectionError, zk.Closed):
-        pass
     ensemble.wait_all_serving()
     ensemble.stop()
 

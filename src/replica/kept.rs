@@ -49,7 +49,7 @@ struct KeptConnection {
 
 /// The kept connections, by session.
 #[derive(Default)]
-pub(super) struct Kept {
+pub(super) struct KeptConnections {
     pub(super) is_on: bool,
     connections: BTreeMap<SessionId, KeptConnection>,
     /// Their requests that a leader may have got.
@@ -64,7 +64,7 @@ pub(super) struct Kept {
     recorded_epoch: Option<Epoch>,
 }
 
-impl Kept {
+impl KeptConnections {
     pub(super) fn is_empty(&self) -> bool {
         self.connections.is_empty()
     }

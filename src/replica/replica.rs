@@ -9,7 +9,7 @@ use super::configuration;
 use super::digest_check::digest_of;
 use super::input::Now;
 use super::isolation::Isolation;
-use super::kept::Kept;
+use super::kept::KeptConnections;
 use super::leading::Leading;
 use super::local_sessions::LocalSessions;
 use super::role::Role;
@@ -72,7 +72,7 @@ pub struct Replica {
     pub(super) shared: Arc<Shared>,
     pub(super) common: Common,
     pub(super) role: Role,
-    pub(super) kept: Kept,
+    pub(super) kept: KeptConnections,
     pub(super) isolation: Isolation,
     /// Txns that are delivered and not applied yet.
     pub(super) delivered: Vec<Bytes>,
@@ -119,7 +119,15 @@ impl Replica {
     }
 
     fn new(common: Common, role: Role, shared: Arc<Shared>) -> Self {
-        Self { shared, common, role, kept: Kept::default(), isolation: Isolation::default(), delivered: Vec::new(), spare: Vec::new() }
+        Self {
+            shared,
+            common,
+            role,
+            kept: KeptConnections::default(),
+            isolation: Isolation::default(),
+            delivered: Vec::new(),
+            spare: Vec::new(),
+        }
     }
 
     /// Replaces the applied state by what the disk holds after a truncation or the installation of a snapshot, before the input that
