@@ -16,6 +16,8 @@ from members import Ensemble
 HERE = pathlib.Path(__file__).resolve().parent
 RESTART_EVERY = 4
 SET_WATCHES2 = 105
+# A start rebuilds only the events behind the last flush of a disk store, whose moment a test cannot choose.
+SETTINGS = {"preAllocSize": "1024", "paddock.store": "memory", "paddock.storeCache": None}
 
 
 @functools.cache
@@ -25,7 +27,7 @@ def class_path():
 
 def reconnect(folder, rounds, replay_bytes):
     """What the clients report, and the number of incomplete replays."""
-    settings = {"paddock.watchReplayBytes": replay_bytes, "maxSessionTimeout": "60000", "preAllocSize": "1024"}
+    settings = {"paddock.watchReplayBytes": replay_bytes, "maxSessionTimeout": "60000", **SETTINGS}
     members = Ensemble("paddock", folder, settings=settings).start()
     addresses = ",".join(server.address for server in members.servers.values())
     log = f"-Dlogback.configurationFile={deps.HERE / 'logback.xml'}"
@@ -54,7 +56,7 @@ def watchers_miss_nothing(folder, rounds=4):
 
 def a_long_replay_after_a_restart(folder):
     """More events than a quick request may look at, rebuilt from the log. Without the key there are none."""
-    server = servers.Server("paddock", folder, {"preAllocSize": "1024"}).start()
+    server = servers.Server("paddock", folder, SETTINGS).start()
     with zk.Client(server.host, server.port) as client:
         client.create("/w")
         before = client.set_data("/w", b"").mzxid
