@@ -101,7 +101,7 @@ pub fn file_magic(header: &[u8]) -> Option<u32> {
     bytes_at(header, 0).map(u32::from_be_bytes)
 }
 
-/// Appends a framed record to `out`. The payload has at most [`PAYLOAD_BYTES_MAX`] bytes.
+/// Appends a framed record to `out`. The payload has at most `PAYLOAD_BYTES_MAX` bytes.
 pub fn put_record(out: &mut Vec<u8>, payload: &[u8]) {
     assert!(payload.len() <= PAYLOAD_BYTES_MAX, "the caller checks the size of a payload");
     let len = u32::try_from(payload.len()).expect("PAYLOAD_BYTES_MAX fits 32 bits");
