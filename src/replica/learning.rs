@@ -160,6 +160,7 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
         for older in self.learning.validations.push_own(claim.session, claim.connection, claim.timeout_ms) {
             self.step.effects.close(older);
         }
+        self.route(claim.session, None);
         self.common.tell_leader(session_packets::revalidate(claim.session, claim.timeout_ms, None), self.step.now);
     }
 
@@ -260,10 +261,7 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
     /// An observer's client resumes a session. If it is alive, its connection here is an old one.
     fn revalidated_for(&mut self, link: LinkId, session: SessionId, is_valid: bool, record: Option<Zxid>) {
         if is_valid {
-            self.learning.routes.moved(session, Some(link));
-            if let Some(old) = self.common.sessions.bind(session, None) {
-                self.step.effects.close(old);
-            }
+            self.route(session, Some(link));
         }
         self.tell_observer(link, session_packets::validity(session, is_valid, record));
     }

@@ -117,6 +117,17 @@ fn a_session_speaks_through_one_server_behind_a_master() {
 }
 
 #[test]
+fn an_old_connection_ends_before_the_leader_gives_its_session_to_the_master_again() {
+    let mut ensemble = observed(1);
+    let master = ensemble.master_of(3);
+    let session = ensemble.open(master, 1, 3000).id();
+    ensemble.resume(ensemble.leader(), 2, session, 3000);
+    ensemble.held.insert(master);
+    ensemble.resume(3, 3, session, 3000);
+    assert!(ensemble.nodes[master].outside.closed.contains(&connection(1)), "the leader would take its requests already");
+}
+
+#[test]
 fn who_does_not_know_the_session_is_refused_as_at_a_leader() {
     let mut ensemble = observed(1);
     ensemble.resume(3, 1, SessionId(77), 4000);

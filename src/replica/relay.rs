@@ -102,11 +102,26 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
             SessionPacketKind::Ping => self.relay_touches(link, packet),
             SessionPacketKind::Revalidate => {
                 let Some((session, timeout_ms)) = session_packets::read_touches(packet).next() else { return };
+                if session_packets::read_zxid(packet).is_none_or(|seen| !self.common.sessions.has_moved_after(session, seen)) {
+                    self.route(session, Some(link));
+                }
                 self.learning.validations.push(session, ValidationFor::Observer(link));
                 self.common
                     .tell_leader(session_packets::revalidate(session, timeout_ms, session_packets::read_zxid(packet)), self.step.now);
             }
             SessionPacketKind::Sync => {}
+        }
+    }
+
+    /// A client resumes or keeps its session at an observer, or (`None`) here. Its older connections behind this server end before the leader is asked:
+    /// the leader gives the session to this server as a whole, and would take their requests before its answer is back.
+    pub(super) fn route(&mut self, session: SessionId, to: Option<LinkId>) {
+        if self.common.sessions.get(session).is_some() {
+            self.learning.routes.moved(session, to);
+        }
+        if let Some(old) = to.and_then(|_| self.common.sessions.bind(session, None)) {
+            self.common.syncs.forget(old);
+            self.step.effects.close(old);
         }
     }
 

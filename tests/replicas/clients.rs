@@ -132,6 +132,7 @@ impl Clients {
         self.of.insert(connection, index);
         self.clients[index].connection = Some((node, connection));
         world.connect_client(node, connection);
+        world.say(|| format!("{node} gets the connection {} of {:?}", connection.slot, self.clients[index].session));
         let input = match self.clients[index].session {
             None => Input::OpenSession { connection, timeout_ms: self.session_ms, takes_read_only: false },
             Some(session) => {

@@ -88,6 +88,7 @@ impl World {
         // A server drops the requests of a session whose end is proposed.
         if let Some(own) = self.nodes[node].connections.get_mut(&request.connection).filter(|_| !request.session.is_closing()) {
             own.writing = Some(request.xid);
+            self.say(|| format!("{node} gets the request {} on {}", request.xid, request.connection.slot));
             self.turn(node, vec![Input::Request(request)]);
         }
     }

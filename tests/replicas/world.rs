@@ -583,6 +583,7 @@ impl World {
                 self.connect((node, link), leader.0 as usize - 1, |leader| leader.port_is_open)
             }
             Output::Network(NetworkOp::ConnectMaster { link, master }) => {
+                self.say(|| format!("{node} tries the master {}", master.0 - 1));
                 self.connect((node, link), master.0 as usize - 1, |master| master.serves_observers);
             }
             Output::Network(NetworkOp::ToLearner(link, packet) | NetworkOp::ToLeader(link, packet)) => self.send((node, link), packet),
