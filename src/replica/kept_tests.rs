@@ -73,6 +73,21 @@ fn each_write_is_carried_out_once_and_in_order() {
 }
 
 #[test]
+fn a_write_that_the_same_leader_may_still_commit_is_waited_for() {
+    let mut ensemble = Ensemble::serving(3, 1).keeping(&[]);
+    ensemble.open(3, 1, TIMEOUT_MS);
+    let before = ensemble.nodes[0].shared.tree.read().last_zxid();
+    ensemble.held.extend([1, 2]);
+    ensemble.request(3, 1, 1, OpCode::CREATE, create("/a"));
+    ensemble.cut_off(3);
+    ensemble.advance(3 * TICK_MS);
+    assert!(ensemble.nodes[3].outside.serving.is_some() && ensemble.nodes[3].outside.suspended.contains(&connection(1)));
+    ensemble.release();
+    assert!(ensemble.goes_on(3, 1) && ensemble.told(3, 1) == [Told::Done(1)]);
+    assert_eq!(ensemble.nodes[0].shared.tree.read().last_zxid(), before.next(), "it has one txn");
+}
+
+#[test]
 fn a_leader_that_can_no_longer_propose_leaves_requests_to_the_next() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
     ensemble.open(0, 1, TIMEOUT_MS);

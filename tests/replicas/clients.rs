@@ -108,7 +108,8 @@ impl Clients {
                 self.check_alive(index, world);
             }
         }
-        if self.clients[index].cell.is_some() && world.random.chance(3) {
+        // Only early, or a lost request would never be noticed.
+        if client.cell.is_some() && world.now - client.asked_ms < 3 * TICK_MS && world.random.chance(3) {
             self.give_up(index);
         }
     }

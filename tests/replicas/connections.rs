@@ -42,6 +42,8 @@ pub struct Connection {
     /// While it is suspended: since when, and what it holds back.
     held: Option<(i64, Vec<Told>)>,
     is_closed: bool,
+    /// The end of its session is proposed.
+    drops_requests: bool,
 }
 
 /// Reads that wait for a write, by connection and by the xid of that write.
@@ -85,8 +87,9 @@ impl World {
     }
 
     fn submit(&mut self, node: usize, request: Request) {
-        // A server drops the requests of a session whose end is proposed.
-        if let Some(own) = self.nodes[node].connections.get_mut(&request.connection).filter(|_| !request.session.is_closing()) {
+        let Some(own) = self.nodes[node].connections.get_mut(&request.connection) else { return };
+        own.drops_requests |= request.session.is_closing();
+        if !own.drops_requests {
             own.writing = Some(request.xid);
             self.say(|| format!("{node} gets the request {} on {}", request.xid, request.connection.slot));
             self.turn(node, vec![Input::Request(request)]);
@@ -102,6 +105,7 @@ impl World {
             };
             match (own.unread.pop_front_if(|sent| has_lease || matches!(sent, Sent::Write(_))), own.writing) {
                 (None, _) => return,
+                _ if own.drops_requests => {}
                 (Some(Sent::Write(request)), _) => self.submit(node, request),
                 (Some(Sent::Read(reading)), Some(xid)) => drop(self.nodes[node].behind.insert((connection, xid), reading)),
                 (Some(Sent::Read(reading)), None) => {
