@@ -16,7 +16,10 @@ SESSION_MS = 10000
 
 
 def wakes(ensemble, role):
-    """The leader or a follower is stopped, the others go on. When it wakes, what it answers is not from before, and it writes nothing."""
+    """The leader or a follower is stopped, the others go on. When it wakes, what it answers is not from before.
+
+    It may keep the connections whose sessions are still alive. Their writes then go through the present leader.
+    """
     leader = ensemble.leader()
     ensemble.wait_all_serving()
     victim = leader if role == "leader" else ensemble.followers()[0]
@@ -34,13 +37,14 @@ def wakes(ensemble, role):
         for number, client in enumerate(patient):
             client.submit(zk.GET_DATA, zk.buffer(PATH) + b"\0")
             if number % 2:
-                client.submit(zk.SET_DATA, zk.set_data_body(PATH, b"from the past"))
+                client.submit(zk.SET_DATA, zk.set_data_body(PATH, b"later"))
     finally:
         os.kill(pid, signal.SIGCONT)
     old, written = answers(patient)
     ensemble.wait_all_serving()
     found = values(ensemble)
-    assert written == 0 and set(found.values()) == {b"new"}, f"the {role} that woke wrote: {written} acknowledged, {found}"
+    allowed = [{b"later"}] if written else [{b"later"}, {b"new"}]
+    assert set(found.values()) in allowed, f"the {role} that woke wrote by itself: {written} acknowledged, {found}"
     assert old == 0, f"the {role} that woke answered {old} of {CLIENTS} reads from {LATER_SECONDS} s and more before"
     cleaner = ensemble.client(other)
     cleaner.delete(PATH)
@@ -69,7 +73,7 @@ def answers(clients):
             if number % 2:
                 written += client.receive().error == 0
         except (OSError, zk.Closed):
-            # A closed connection is the answer that is expected.
+            # A closed connection is a right answer too.
             pass
         client.abandon()
     return old, written
