@@ -181,9 +181,9 @@ def operations_of_an_ensemble(folder):
             until(lambda sid=sid: metric(members[4], "observer_master_id") == sid, "the other master")
         command(members[4], f"set_learner_master?id={ensemble.leader()}", 404)
         for master, sid in ((members[one], 4), (leader, other)):
-            client = connect(members[sid], timeout_ms=10**6)
+            elections = metric(members[sid], "looking_count")
             command(master, f"terminate_learner?id={sid}")
-            assert refused(client.receive) == "closed"
+            until(lambda sid=sid, before=elections: (metric(members[sid], "looking_count") or 0) > before, "the end of its role")
             ensemble.wait_all_serving(SECONDS)
         until(lambda: metric(leader, "synced_followers") == 2, "both followers")
         os.kill(members[other].pid, signal.SIGSTOP)
