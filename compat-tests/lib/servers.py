@@ -112,9 +112,11 @@ class Server:
 
     def __init__(self, kind, folder, settings=None, properties=(), version=deps.DEFAULT_VERSION, clean=True,
                  jvm=deps.SMALL_JVM):
-        if kind not in ("java", "paddock"):
+        if kind not in ("java", "paddock", "released"):
             raise ValueError(f"unknown kind of server: {kind}")
-        self.kind, self.version = kind, version
+        if kind == "released" and not os.environ.get("RELEASED"):
+            raise stage.Missing("the kind `released` needs RELEASED=/path/to/an/earlier/paddock")
+        self.kind, self.version = "java" if kind == "java" else "paddock", version
         self.folder = pathlib.Path(folder).resolve()
         self.properties = list(properties)
         self.jvm = tuple(jvm)
@@ -128,7 +130,7 @@ class Server:
         # Words before the command, which must become the server without another process.
         self.prefix = []
         # A Paddock other than the one under test.
-        self.program = None
+        self.program = pathlib.Path(os.environ["RELEASED"]).resolve() if kind == "released" else None
         self.process = None
         self.settings = {"dataDir": str(self.folder / "data"), "clientPortAddress": HOST, **DEFAULTS}
         self.settings.update(settings or {})
