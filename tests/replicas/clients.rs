@@ -37,6 +37,8 @@ enum Asked {
 #[derive(Default)]
 struct Client {
     session: Option<SessionId>,
+    /// The session whose end it has asked for last, on any connection. That may take effect at any time.
+    closing: Option<SessionId>,
     cell: Option<Arc<SessionCell>>,
     connection: Option<(usize, ConnectionId)>,
     /// With the number of each request, in their order.
@@ -104,7 +106,7 @@ impl Clients {
         assert!(client.asked.is_empty() || world.now - client.asked_ms <= ANSWER_MS_MAX, "a request of {:?} is lost", client.session);
         if let Some(suspended_ms) = world.suspended_ms(node, connection) {
             assert!(suspended_ms <= i64::from(self.session_ms) / 4 + 1, "a connection waits for a leader for {suspended_ms} ms");
-            if !client.asked.iter().any(|(_, asked)| matches!(asked, Asked::Close)) {
+            if client.closing != client.session {
                 self.check_alive(index, world);
             }
         }
@@ -199,6 +201,9 @@ impl Clients {
 
     fn number(&mut self, index: usize, asked: Asked) -> i32 {
         let client = &mut self.clients[index];
+        if matches!(asked, Asked::Close) {
+            client.closing = client.session;
+        }
         client.xid += 1;
         client.asked.push_back((client.xid, asked));
         client.xid
