@@ -88,6 +88,20 @@ fn a_write_that_the_same_leader_may_still_commit_is_waited_for() {
 }
 
 #[test]
+fn a_follower_that_comes_late_confirms_its_leader_at_once() {
+    let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
+    ensemble.open(0, 1, TIMEOUT_MS);
+    ensemble.held.extend([1, 2]);
+    ensemble.cut_off(2);
+    ensemble.advance(TICK_MS);
+    ensemble.request(0, 1, 1, OpCode::SYNC, SyncRequest { path: None }.to_vec());
+    assert_eq!(ensemble.told(0, 1), []);
+    ensemble.held.remove(&2);
+    ensemble.let_through();
+    assert_eq!(ensemble.told(0, 1), [Told::Synced(1, None)]);
+}
+
+#[test]
 fn a_leader_that_can_no_longer_propose_leaves_requests_to_the_next() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
     ensemble.open(0, 1, TIMEOUT_MS);

@@ -237,6 +237,10 @@ impl Leader {
         if let Some(sid) = handler.sid.filter(|&sid| !is_observer && core.membership.is_participant(sid)) {
             self.count(sid, early, core, outputs);
         }
+        // The followers that the round began with may leave, and the next regular PING may be half a tick away.
+        if self.confirmations.is_running() && !is_observer {
+            self.ping(outputs);
+        }
     }
 
     // Inputs.
