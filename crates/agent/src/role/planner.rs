@@ -31,7 +31,8 @@ use crate::system::clock::Moment;
 
 /// After a failed `promote` a host stands back for 2 S, and twice as long after each further one, up to 2 to this power.
 const BACKOFF_DOUBLINGS_MAX: u32 = 6;
-const REBUILD_RETRY: Duration = Duration::from_secs(600);
+/// After a failed rebuild a host waits for 2 S, and twice as long after each further one, up to this time: a copy is work for the holder.
+const REBUILD_PAUSE_MAX: Duration = Duration::from_secs(600);
 /// The time between two probes of a standby that is expected to become ready at any moment.
 const HURRIED_INTERVAL: Duration = Duration::from_millis(60);
 /// The term numbers that are left out after a recovery if a host that was not heard may have used some.
@@ -144,6 +145,7 @@ pub(super) struct Planner<'a> {
     /// The id of the last request to rebuild, and when a rebuild may begin without one.
     rebuild_request: Option<u64>,
     rebuild_at: Moment,
+    rebuild_pause: Duration,
     /// Until when something is expected of the service at any moment.
     hurry_until: Moment,
     notices: Vec<Notice>,
@@ -164,6 +166,7 @@ impl<'a> Planner<'a> {
             divergence: None,
             rebuild_request: None,
             rebuild_at: Moment(0),
+            rebuild_pause: role.timeout,
             hurry_until: Moment(0),
             notices: Vec::new(),
         }
@@ -457,7 +460,8 @@ impl Planner<'_> {
             Repair::Rebuild => {
                 self.report.reason = None;
                 self.report.rebuilt = self.rebuild_request.unwrap_or_default();
-                self.rebuild_at = now + if has_succeeded { self.role.timeout } else { REBUILD_RETRY };
+                self.rebuild_pause = if has_succeeded { self.role.timeout } else { (2 * self.rebuild_pause).min(REBUILD_PAUSE_MAX) };
+                self.rebuild_at = now + self.rebuild_pause;
                 self.memory = TermMemory::default();
             }
             Repair::Follow if has_succeeded => self.memory.followed_at = Some(now),

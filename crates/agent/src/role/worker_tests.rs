@@ -216,11 +216,11 @@ fn an_automatic_rebuild_waits_while_the_role_is_paused_and_after_a_failure() {
     pair.world().view.is_paused = false;
     pair.run(S);
     assert_eq!(pair.agent(A).problems.lock()["rebuild of db"].as_deref(), Some("rebuild failed"));
+    pair.run(Duration::from_secs(1340));
     pair.world().databases[A].failing.clear();
-    pair.run(Duration::from_secs(590));
     pair.until(is_in_step(A));
-    let attempts = calls(&pair, A, "rebuild");
-    assert_eq!(attempts[1].since(attempts[0]), Duration::from_secs(600));
+    let pauses: Vec<u64> = calls(&pair, A, "rebuild").windows(2).map(|two| two[1].since(two[0]).as_secs()).collect();
+    assert_eq!(pauses, [12, 24, 48, 96, 192, 384, 600], "a passing fault must not leave the pair without a standby for long");
 }
 
 #[test]
