@@ -169,13 +169,7 @@ pub(super) fn watch_replay_bytes(value: &str) -> Result<u64, Reason> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn load(lines: &str) -> Result<crate::Loaded, String> {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("zoo.cfg");
-        std::fs::write(&file, format!("{lines}\ndataDir={}\nclientPort=2181\n", dir.path().display())).unwrap();
-        crate::load(&file, &[]).map_err(|error| error.to_string())
-    }
+    use crate::store::tests::load;
 
     fn plan(lines: &str) -> MemoryPlan {
         MemoryPlan::of(&load(lines).unwrap().settings)

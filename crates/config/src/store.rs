@@ -94,10 +94,10 @@ pub(super) fn interval_ms(value: &str) -> Result<u64, Reason> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn load(lines: &str) -> Result<crate::Loaded, String> {
+    pub(crate) fn load(lines: &str) -> Result<crate::Loaded, String> {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("zoo.cfg");
         std::fs::write(&file, format!("{lines}\ndataDir={}\nclientPort=2181\n", dir.path().display())).unwrap();
