@@ -7,6 +7,7 @@ use super::digest_check::digest_of;
 use super::effects::{CloseCause, Effects, View};
 use super::input::Now;
 use super::moves::{CLAIM_CXID, MOVE_CXID};
+use super::prefetch;
 use super::replica::Replica;
 use super::role::Role;
 use super::shared::Shared;
@@ -56,6 +57,7 @@ impl Replica {
         effects.batch_began(payloads, now.wall_ms);
         let mut tree = shared.tree.write();
         let mut watches = shared.watches.lock();
+        tree.prefetch(prefetch::of_txns(payloads));
         let mut slice_bytes = 0;
         for payload in payloads {
             if slice_bytes > SLICE_BYTES {

@@ -21,6 +21,7 @@ mod learner_requests;
 mod learning;
 mod local_sessions;
 mod moves;
+mod prefetch;
 mod propose;
 mod read_only;
 mod reconfig;

@@ -14,7 +14,7 @@ use crate::tree::acl::Identity;
 use crate::zab::{AuthInfo, SessionPacket, SessionPacketKind};
 
 /// Bytes of a request before its body: session, cxid, op code.
-const REQUEST_HEAD_BYTES: usize = 16;
+pub(super) const REQUEST_HEAD_BYTES: usize = 16;
 /// Bytes of one session in a PING, and of a REVALIDATE: session and timeout.
 const TOUCH_BYTES: usize = 12;
 

@@ -8,6 +8,7 @@ use super::effects::{CloseCause, Effects};
 use super::input::{Claim, Input, Now, Request};
 use super::leading::LeaderTurn;
 use super::learning::LearnerTurn;
+use super::prefetch;
 use super::replica::Replica;
 use super::role::Role;
 use super::shared::Shared;
@@ -25,6 +26,10 @@ impl Replica {
         }
         {
             let tree = shared.tree.read();
+            let inputs = Vec::from_iter(inputs);
+            if matches!(self.role, Role::Leading(_)) {
+                tree.prefetch(prefetch::of_inputs(&inputs));
+            }
             let mut step = Step::new(now, &tree, &shared, effects);
             for input in inputs {
                 self.handle_one(input, &mut step);
@@ -150,6 +155,9 @@ impl Replica {
     /// Carries out what the ordering core has put out so far. There may be more of it afterwards.
     fn settle(&mut self, shared: &Shared, now: Now, effects: &mut impl Effects) {
         let mut outputs = std::mem::replace(&mut self.common.outputs, std::mem::take(&mut self.spare));
+        if outputs.iter().any(|output| matches!(output, Output::FromLearner(..))) {
+            shared.tree.read().prefetch(prefetch::of_outputs(&outputs));
+        }
         for output in outputs.drain(..) {
             match output {
                 Output::Storage(op) => effects.storage(op),

@@ -82,6 +82,7 @@ pub(super) fn is_long_list(count: u32, names_bytes: u64) -> bool {
     count > CHILDREN_PER_QUICK_LIST_MAX || names_bytes >> 10 > LONG_NAMES_KIB_PER_QUICK_LIST_MAX.into()
 }
 
+#[inline]
 pub(super) fn data_len(store: &Store, disk: Option<&DiskState>, id: NodeId) -> usize {
     match disk {
         None => store.data(id).map_or(0, <[u8]>::len),
@@ -241,6 +242,12 @@ impl DataTree {
     /// The znode at a path, in order to change it: a disk store caches it first.
     pub(super) fn load(&mut self, path: &str) -> Option<NodeId> {
         self.store.find(path).or_else(|| if self.disk.is_some() { self.load_uncached(path) } else { None })
+    }
+
+    /// Makes the look-ups of these paths, which follow soon, faster. A path may be any bytes.
+    #[inline]
+    pub(crate) fn prefetch<'a>(&self, paths: impl Iterator<Item = &'a [u8]>) {
+        self.store.prefetch(paths);
     }
 
     /// Sets whether the tree may contain effects of txns that are still to be applied, as a snapshot does that a server took while it
@@ -456,16 +463,19 @@ impl DataTree {
 
     /// The stat as clients see it.
     #[must_use]
+    #[inline]
     pub fn stat(&self, id: NodeId) -> Stat {
         self.store.stat(id).visible(self.data_len(id), self.child_count(id), self.rules)
     }
 
+    #[inline]
     pub(super) fn data_len(&self, id: NodeId) -> usize {
         data_len(&self.store, self.disk.as_deref(), id)
     }
 
     /// Number of children.
     #[must_use]
+    #[inline]
     pub fn child_count(&self, id: NodeId) -> u32 {
         self.disk.as_ref().map_or_else(|| self.store.child_count(id), |disk| disk.slots[id].child_count)
     }

@@ -33,6 +33,13 @@ impl PathTable {
         self.tables[table_index(spread)].find(spread, |&id| is_it(id)).copied()
     }
 
+    /// The id that most likely has this hash. It reads no znode.
+    #[inline]
+    pub(super) fn candidate(&self, hash: u32) -> Option<u32> {
+        let spread = spread(hash);
+        self.tables[table_index(spread)].iter_hash(spread).next().copied()
+    }
+
     /// Adds an id that is not in the table yet. `hash_of` gives the hashes of the others.
     pub(super) fn insert(&mut self, hash: u32, id: u32, hash_of: impl Fn(u32) -> u32) {
         let at = spread(hash);

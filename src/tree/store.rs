@@ -5,6 +5,7 @@
 //! by path hash is verified by walking up the names.
 
 use std::hash::{BuildHasher, Hasher};
+use std::hint::black_box;
 
 use foldhash::fast::FixedState;
 
@@ -25,6 +26,12 @@ pub const ROOT: NodeId = NodeId(0);
 const NULL_DATA: u32 = 1 << 31;
 const IN_DIGEST: u32 = 1 << 30;
 const NAME_LENGTH: u32 = IN_DIGEST - 1;
+
+/// Fewer znodes take about 2 MiB, which the cache of one core holds.
+const PREFETCH_FROM_ZNODES: usize = 10_000;
+/// Paths whose znodes are prefetched together: about as many reads as a core can wait for at once.
+const PREFETCH_GROUP: usize = 32;
+const CACHE_LINE_BYTES: usize = 64;
 
 struct StoredZnode {
     parent: u32,
@@ -132,10 +139,46 @@ impl Store {
     }
 
     pub(super) fn hash_of(&self, path: &str) -> u32 {
+        self.hash_of_bytes(path.as_bytes())
+    }
+
+    #[inline]
+    fn hash_of_bytes(&self, path: &[u8]) -> u32 {
         let mut hasher = self.hash.build_hasher();
-        hasher.write(path.as_bytes());
+        hasher.write(path);
         let hash = hasher.finish();
         (hash ^ (hash >> 32)) as u32
+    }
+
+    /// Brings the znodes at these paths into the processor's cache, if the store is too large to be there anyway.
+    ///
+    /// A look-up waits for memory three times in a row: for the table, the znode and its name. Here each step is made for many paths before
+    /// the next one, so their waits overlap. The reads are plain ones, since an instruction that prefetches needs `unsafe`.
+    #[inline]
+    pub(super) fn prefetch<'a>(&self, paths: impl Iterator<Item = &'a [u8]>) {
+        if self.nodes.len() < PREFETCH_FROM_ZNODES {
+            return;
+        }
+        let mut hashes = paths.map(|path| self.hash_of_bytes(path));
+        loop {
+            let mut group = [0; PREFETCH_GROUP];
+            let count = group.iter_mut().zip(&mut hashes).map(|(place, hash)| *place = hash).count();
+            if count < 2 {
+                return;
+            }
+            self.prefetch_group(&mut group[..count]);
+        }
+    }
+
+    /// `group` has the hashes of paths at first, and then ids.
+    fn prefetch_group(&self, group: &mut [u32]) {
+        group.iter_mut().for_each(|entry| *entry = self.by_path.candidate(*entry).unwrap_or(NONE));
+        let nodes = || group.iter().filter_map(|&id| self.nodes.get(id));
+        black_box(nodes().fold(0, |sum, node| sum ^ node.parent ^ node.more));
+        black_box(nodes().fold(0, |sum, node| {
+            let byte = |at: usize| node.payload.get(at).map_or(0, |&byte| i32::from(byte));
+            sum ^ byte(0) ^ byte(CACHE_LINE_BYTES) ^ self.more.get(node.more).map_or(0, |more| more.version)
+        }));
     }
 
     /// The znode at `path`; "" and "/" name the root.

@@ -1,0 +1,54 @@
+//! The paths that a batch of requests or txns will look up, for [`DataTree::prefetch`](crate::tree::data_tree::DataTree::prefetch).
+//!
+//! Nothing is decoded or checked here. Most writes and their txns begin with a path; for the others a wrong guess costs only time.
+
+use bytes::Bytes;
+
+use super::input::Input;
+use super::session_packets::REQUEST_HEAD_BYTES;
+use crate::zab::Output;
+
+/// Bytes of the header of a txn (docs/protocol/files.md §3.4).
+const TXN_HEADER_BYTES: usize = 32;
+
+fn leading_path(record: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = record.split_first_chunk::<4>()?;
+    rest.get(..u32::from_be_bytes(*length) as usize)
+}
+
+/// Those of the writes of own clients.
+pub(super) fn of_inputs(inputs: &[Input]) -> impl Iterator<Item = &[u8]> {
+    inputs.iter().filter_map(|input| if let Input::Request(request) = input { leading_path(&request.body) } else { None })
+}
+
+/// Those of the writes that learners have forwarded.
+pub(super) fn of_outputs(outputs: &[Output]) -> impl Iterator<Item = &[u8]> {
+    outputs.iter().filter_map(|output| match output {
+        Output::FromLearner(_, packet) => leading_path(packet.data.as_ref()?.get(REQUEST_HEAD_BYTES..)?),
+        _ => None,
+    })
+}
+
+pub(super) fn of_txns(payloads: &[Bytes]) -> impl Iterator<Item = &[u8]> {
+    payloads.iter().filter_map(|payload| leading_path(payload.get(TXN_HEADER_BYTES..)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::session_packets::Forwarded;
+    use super::*;
+    use crate::ids::SessionId;
+    use crate::proto::records::txn::DeleteTxn;
+    use crate::proto::txn::{self, Body, TxnHeader};
+    use crate::zab::{AuthInfo, LinkId};
+
+    #[test]
+    fn paths_are_found_behind_the_headers_and_short_records_have_none() {
+        let (mut payload, header) = (Vec::new(), TxnHeader { client_id: 1, cxid: 2, zxid: 3, time: 4, type_: 2 });
+        txn::encode_into(&mut payload, &header, &Body::Delete(DeleteTxn { path: Some("/a/b".into()) }), None);
+        let cut_short = (0..=payload.len()).map(|end| Bytes::copy_from_slice(&payload[..end])).collect::<Vec<_>>();
+        assert_eq!(of_txns(&cut_short).collect::<Vec<_>>(), [b"/a/b"]);
+        let forwarded = [Output::FromLearner(LinkId(1), Forwarded::failing(SessionId(1), 2).packet(AuthInfo::none()))];
+        assert_eq!(of_outputs(&forwarded).collect::<Vec<_>>(), [b"/"]);
+    }
+}
