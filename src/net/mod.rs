@@ -14,7 +14,7 @@ mod uptime;
 
 pub use clients::{
     ClientTls, Connection, ConnectionTable, Context, Direction, Done, DropSettings, ForeignWrites, IdleConnections, Inbox, Limits,
-    Namespaces, NetSettings, ServerStats, Tenants, ThrottleSettings, namespace,
+    Namespaces, NetSettings, ServerStats, Tenants, ThrottleSettings, TurnWaker, namespace,
 };
 pub use fetcher::{BRAKED_LAYER_BYTES_MAX, FetchStats, Fetcher, Priority};
 pub use listener::{Listener, ReservedPort, reserve};

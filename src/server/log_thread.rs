@@ -156,9 +156,12 @@ impl LogThread {
             tracing::warn!(took_ms, "fsync-ing the write ahead log took long, which will adversely affect operation latency");
         }
         if let Some(written) = written {
-            self.tell(zab::Input::Persisted(written.last));
             if written.is_snapshot_due {
+                // With the whole of the ended log file in the snapshot, a start need not read that file.
+                self.tell(zab::Input::Persisted(written.last));
                 self.snapshots.start(&self.node);
+            } else {
+                self.node.submit_persisted(written.last);
             }
         }
         if self.care.unapplied.take_added(SPACE_STEP_BYTES) {

@@ -20,7 +20,7 @@ use super::restore_job::Prepared;
 use super::settings::SNAPSHOT_SLICE_BYTES;
 use crate::database::{State, TreeWalk};
 use crate::ids::{Epoch, ServerId, SessionId, Zxid};
-use crate::net::{Connection, ConnectionTable, Direction, Inbox, Namespaces, ServerStats};
+use crate::net::{Connection, ConnectionTable, Direction, Inbox, Namespaces, ServerStats, TurnWaker};
 use crate::replica::{Input, Replica, Shared};
 use crate::request::auth::AuthRules;
 use crate::session::SessionTable;
@@ -43,6 +43,8 @@ pub(super) struct LogQueue {
     received_bytes: usize,
     /// Time at which the first of them was queued, ms of the monotonic clock.
     pub(super) since_ms: i64,
+    /// Reaches the event loop whose turn queued the first of them.
+    queued_by: Option<TurnWaker>,
     pub(super) is_idle: bool,
     pub(super) is_stopping: bool,
     /// It is carried out between two batches.
@@ -52,7 +54,7 @@ pub(super) struct LogQueue {
 impl LogQueue {
     /// Empties the queue.
     pub(super) fn take(&mut self) -> Vec<Command> {
-        (self.bytes, self.received_bytes) = (0, 0);
+        (self.bytes, self.received_bytes, self.queued_by) = (0, 0, None);
         std::mem::take(&mut self.waiting)
     }
 
@@ -173,6 +175,20 @@ impl Node {
         }
     }
 
+    /// As [`Self::submit`], for the log thread. If clients have queued more txns, their thread runs the turn and this one writes them.
+    /// Then the disk works during the turn, and the znodes stay in the cache of one core.
+    pub(super) fn submit_persisted(&self, last: Zxid) {
+        let inputs = vec![Input::Zab(zab::Input::Persisted(last))];
+        let queued_by = self.log.lock().queued_by.take();
+        match queued_by {
+            Some(event_loop) => {
+                append(&mut self.inbox.lock(), inputs);
+                event_loop.wake();
+            }
+            None => self.submit(inputs),
+        }
+    }
+
     /// Whether the ordering core knows the time. If not, gives it a tick, which may end its role and close connections. The caller holds no
     /// lock.
     pub(super) fn is_current(&self, now_ms: i64) -> bool {
@@ -243,6 +259,7 @@ impl Node {
         let mut log = self.log.lock();
         if log.waiting.is_empty() {
             log.since_ms = now_ms;
+            log.queued_by = TurnWaker::of_this_thread();
         }
         append(&mut log.waiting, commands);
         log.bytes += bytes;

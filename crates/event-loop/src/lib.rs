@@ -133,6 +133,13 @@ impl EventLoop {
         Ok(())
     }
 
+    /// Adds a handler without a socket. It runs when it is woken.
+    pub fn add_without_socket(self: &Arc<Self>, handler: Box<dyn Handler>) -> Registration {
+        let index = self.state.lock().queue.reserve();
+        self.unlock(self.end_run(index, handler, Next::Wait(None)));
+        Registration { event_loop: Arc::clone(self), index }
+    }
+
     /// Works for the loop until it is stopped. Any number of threads may call it.
     ///
     /// `end_batch` finishes what handlers on this thread have deferred. It is called after a fraction of a millisecond of handlers, and

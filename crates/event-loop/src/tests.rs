@@ -134,6 +134,21 @@ fn no_wake_up_is_lost() {
 }
 
 #[test]
+fn a_handler_without_a_socket_runs_when_it_is_woken() {
+    let (running, (runs, ran)) = (Running::start(2), channel());
+    let handler =
+        Closure(UnixStream::pair().unwrap().0, move |_: &UnixStream, ready: Ready| runs.send(ready).map_or(Next::Done, |()| IDLE));
+    let registration = running.event_loop.add_without_socket(Box::new(handler));
+    for _ in 0..2 {
+        running.await_rest();
+        assert!(ran.try_recv().is_err());
+        registration.wake();
+        assert!(next(&ran).is_woken);
+    }
+    running.stop();
+}
+
+#[test]
 fn an_earlier_timer_interrupts_the_poll() {
     let (running, (runs, ran)) = (Running::start(2), channel());
     let _late = running.add(Next::Wait(Some(Instant::now() + 10 * PATIENCE)), |_, _| unreachable!("its time has not come"));

@@ -47,4 +47,5 @@ pub use namespaces::{Direction, Namespaces, namespace};
 pub use stats::{Done, ServerStats};
 pub use table::ConnectionTable;
 pub use tenants::{ForeignWrites, Tenants};
+pub use threads::TurnWaker;
 pub use tls::ClientTls;

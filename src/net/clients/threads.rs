@@ -1,10 +1,10 @@
 //! Threads that run the event loops of the client ports. They give the writes of many connections to one turn of the replica.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 use std::{io, thread};
 
-use paddock_event_loop::EventLoop;
+use paddock_event_loop::{EventLoop, Handler, Next, Ready, Registration};
 use tokio::runtime::Handle;
 
 use super::context::{Context, Inbox};
@@ -17,6 +17,39 @@ const DEFERRED_MAX: usize = 64;
 thread_local! {
     /// Inputs that this thread has put into the inbox without a turn. `None` on threads that do not run the loop.
     static DEFERRED: Cell<Option<usize>> = const { Cell::new(None) };
+    /// That of the loop which this thread runs.
+    static TURN_WAKER: OnceCell<TurnWaker> = const { OnceCell::new() };
+}
+
+/// Has a thread of one event loop run a turn for the inputs that wait in the inbox.
+#[derive(Clone)]
+pub struct TurnWaker(Arc<Registration>);
+
+impl TurnWaker {
+    /// That of the loop which this thread runs, if it runs one.
+    #[must_use]
+    pub fn of_this_thread() -> Option<Self> {
+        TURN_WAKER.with(|waker| waker.get().cloned())
+    }
+
+    /// The turn begins when the connections that are ready have had theirs, or earlier.
+    pub fn wake(&self) {
+        self.0.wake();
+    }
+}
+
+struct TurnTask(Arc<dyn Inbox>);
+
+impl Handler for TurnTask {
+    fn run(&mut self, _: Ready) -> Next {
+        submit_all(&*self.0, Vec::new());
+        Next::Wait(None)
+    }
+}
+
+fn submit_all(inbox: &dyn Inbox, inputs: Vec<Input>) {
+    DEFERRED.set(Some(0));
+    inbox.submit(inputs);
 }
 
 /// Puts inputs into the inbox at once, which keeps their order if the connection runs on another thread next. The turn may follow later.
@@ -26,12 +59,12 @@ pub(super) fn submit(inbox: &dyn Inbox, inputs: Vec<Input>) {
         DEFERRED.set(Some(count));
         inbox.enqueue(inputs);
     } else {
-        DEFERRED.set(Some(0));
-        inbox.submit(inputs);
+        submit_all(inbox, inputs);
     }
 }
 
-fn work(event_loop: &EventLoop, inbox: &dyn Inbox, runtime: &Handle) {
+fn work(event_loop: &EventLoop, inbox: &dyn Inbox, turns: TurnWaker, runtime: &Handle) {
+    TURN_WAKER.with(|waker| drop(waker.set(turns)));
     // TLS handshakes and turns of the replica start tasks.
     let _runtime = runtime.enter();
     DEFERRED.set(Some(0));
@@ -64,10 +97,11 @@ impl Context {
         }
         let (event_loop, runtime) = (EventLoop::new()?, Handle::current());
         let running = StopOnDrop(Arc::clone(&event_loop));
+        let turns = TurnWaker(Arc::new(event_loop.add_without_socket(Box::new(TurnTask(Arc::clone(&self.inbox))))));
         for _ in 0..runtime.metrics().num_workers() {
-            let (event_loop, inbox, runtime) = (Arc::clone(&event_loop), Arc::clone(&self.inbox), runtime.clone());
+            let (event_loop, inbox, turns, runtime) = (Arc::clone(&event_loop), Arc::clone(&self.inbox), turns.clone(), runtime.clone());
             let name = if lane == COMMON_LANE { "clients".to_owned() } else { format!("heavy clients {lane}") };
-            thread::Builder::new().name(name).spawn(move || work(&event_loop, &*inbox, &runtime))?;
+            thread::Builder::new().name(name).spawn(move || work(&event_loop, &*inbox, turns, &runtime))?;
         }
         runtime.spawn(async move {
             let _running = running;
