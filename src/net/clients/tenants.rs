@@ -36,8 +36,9 @@ const HEAVY_WRITER_PART: f64 = 0.25;
 const HYSTERESIS: f64 = 2.0;
 /// What the window grows by with each ms of a commit: about the writes that a server handles meanwhile.
 const WINDOW_COST_PER_MS: f64 = 1200.0;
-/// Size of the window in the whole ensemble, if a commit takes no time.
-const WINDOW_COST: f64 = 600.0;
+/// Size of the window in the whole ensemble, if a commit takes no time. By `benches/tenants` on one server, 600 costs a flood two fifths of
+/// its throughput, and with 2,800 a quiet write takes three times as long as on an idle server.
+const WINDOW_COST: f64 = 1100.0;
 /// The window is so much larger if only heavy writers are active: it has to order them, and nobody needs a short queue.
 const WIDE_WINDOW_FACTOR: f64 = 2.0;
 /// Least part of a tenant's window that a member gets, so that clients that come to it later can catch up.
