@@ -8,6 +8,9 @@ use bytes::{Buf, Bytes};
 /// Largest buffer that a client's connection keeps for its next replies, bytes: there are many connections.
 const KEPT_BYTES: usize = 2 << 10;
 
+/// Largest size with which a new buffer begins, bytes. An event may make one for each connection at once.
+const FIRST_BYTES_MAX: usize = 4 << 10;
+
 /// Size from which a buffer is full and the next one begins, bytes.
 const SEALED_BYTES: usize = 256 << 10;
 
@@ -22,6 +25,8 @@ pub(super) struct OutputQueue {
     left_over: VecDeque<Bytes>,
     left_over_bytes: usize,
     queued: Vec<u8>,
+    /// Size with which a new buffer begins. It follows the last one, so the replies to a pipeline are not copied while it grows.
+    first_bytes: usize,
     /// Bytes at the front of the current buffer that are written already.
     spent_bytes: usize,
     /// A thread is writing. It also writes frames that others queue meanwhile.
@@ -48,11 +53,25 @@ impl OutputQueue {
     /// An empty queue that keeps a buffer of up to `kept_bytes` for the next frames.
     pub(super) fn keeping(kept_bytes: usize) -> Self {
         let (left_over, queued) = (VecDeque::new(), Vec::new());
-        Self { kept_bytes, left_over, left_over_bytes: 0, queued, spent_bytes: 0, is_writing: false, is_blocked: false, holds: 0 }
+        Self {
+            kept_bytes,
+            left_over,
+            left_over_bytes: 0,
+            queued,
+            first_bytes: 0,
+            spent_bytes: 0,
+            is_writing: false,
+            is_blocked: false,
+            holds: 0,
+        }
     }
 
     /// The buffer to append frames to.
+    #[inline]
     pub(super) fn queue(&mut self) -> &mut Vec<u8> {
+        if self.queued.capacity() == 0 {
+            self.queued = Vec::with_capacity(self.first_bytes);
+        }
         &mut self.queued
     }
 
@@ -107,6 +126,7 @@ impl OutputQueue {
     /// Takes the last buffer, without much unused memory behind it.
     fn take_queued(&mut self) -> Bytes {
         let mut queued = std::mem::take(&mut self.queued);
+        self.first_bytes = queued.len().min(FIRST_BYTES_MAX);
         if queued.capacity() - queued.len() > SPARE_BYTES_MAX.max(self.kept_bytes) {
             queued.shrink_to_fit();
         }

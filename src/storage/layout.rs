@@ -17,6 +17,8 @@
 //! The payload of a record begins with a TxnHeader, which has the zxid at byte 12.
 //! Sources: `FileTxnLog`, `FileSnap`, `SerializeUtils` of ZooKeeper 3.9; the synced mark is our own.
 
+use std::sync::LazyLock;
+
 use super::fs::FileIdentity;
 use crate::ids::Zxid;
 
@@ -269,7 +271,9 @@ pub fn parse_marked_files(bytes: &[u8]) -> Option<MarkedFiles> {
 /// Adler-32 of a run of bytes, as `java.util.zip.Adler32`.
 #[must_use]
 pub fn adler32(bytes: &[u8]) -> u32 {
-    let mut adler = simd_adler32::Adler32::new();
+    // Making one queries the features of the processor, which takes a fifth of the time for a usual txn.
+    static NEW: LazyLock<simd_adler32::Adler32> = LazyLock::new(simd_adler32::Adler32::new);
+    let mut adler = NEW.clone();
     adler.write(bytes);
     adler.finish()
 }

@@ -13,6 +13,7 @@ pub const CONFIG: &str = "/zookeeper/config";
 /// The parent of a path and the last name: the text before and after the last `/`. The root's children have the parent "".
 /// `None` when there is no `/`.
 #[must_use]
+#[inline]
 pub fn split(path: &str) -> Option<(&str, &str)> {
     last_slash(path).map(|slash| (&path[..slash], &path[slash + 1..]))
 }
@@ -25,6 +26,7 @@ pub fn canonical(path: &str) -> &str {
 
 /// The parent as events name it: "/" for a child of the root.
 #[must_use]
+#[inline]
 pub fn event_parent(path: &str) -> &str {
     match split(path) {
         Some(("", _)) | None => "/",

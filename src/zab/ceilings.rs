@@ -42,6 +42,8 @@ impl Ceiling {
 pub(super) struct Ceilings {
     /// Servers without a ceiling are left out.
     known: BTreeMap<ServerId, Ceiling>,
+    /// The same in the order of their bytes, for the memory store and for the disk store.
+    rising: [Vec<(i64, ServerId)>; 2],
     /// The link on which a learner of this server has told its own last.
     told_on: BTreeMap<ServerId, LinkId>,
     /// Servers whose ceiling is still to be passed on.
@@ -64,20 +66,15 @@ impl Core {
         self.ceilings.known.get(&self.own).copied()
     }
 
-    /// The lowest ceiling of a member with this store, and that member.
+    /// The lowest ceiling of a member with this store, and that member. A leader asks for each create.
+    #[inline]
     pub(super) fn lowest_ceiling(&self, on_disk: bool) -> Option<(ServerId, i64)> {
-        let mut lowest = None;
-        for (&server, ceiling) in &self.ceilings.known {
-            let is_lower = ceiling.on_disk == on_disk && lowest.is_none_or(|(_, bytes)| ceiling.bytes < bytes);
-            if is_lower && (server == self.own || self.membership.is_member(server)) {
-                lowest = Some((server, ceiling.bytes));
-            }
-        }
-        lowest
+        let mut rising = self.ceilings.rising[usize::from(on_disk)].iter();
+        rising.find(|&&(_, server)| server == self.own || self.membership.is_member(server)).map(|&(bytes, server)| (server, bytes))
     }
 
     fn put_ceiling(&mut self, server: ServerId, ceiling: Option<Ceiling>) {
-        let Ceilings { known, told_on, .. } = &mut self.ceilings;
+        let Ceilings { known, rising, told_on, .. } = &mut self.ceilings;
         if known.len().max(told_on.len()) > SERVERS_MAX {
             known.retain(|&server, _| server == self.own || self.membership.is_member(server));
             told_on.retain(|&server, _| self.membership.is_member(server));
@@ -86,6 +83,9 @@ impl Core {
             Some(ceiling) => known.insert(server, ceiling),
             None => known.remove(&server),
         };
+        *rising = Default::default();
+        known.iter().for_each(|(&server, ceiling)| rising[usize::from(ceiling.on_disk)].push((ceiling.bytes, server)));
+        rising.iter_mut().for_each(|ceilings| ceilings.sort_unstable());
     }
 
     /// Takes a ceiling that others are to be told of.

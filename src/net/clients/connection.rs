@@ -320,6 +320,7 @@ impl Connection {
     }
 
     /// Updates the memory counters after the output queue or the pending requests changed.
+    #[inline]
     pub(super) fn count_memory(&self, state: &mut State) {
         let stats = &self.context.stats;
         let is_over = state.phase == Phase::Closed;
