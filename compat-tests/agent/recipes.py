@@ -153,6 +153,9 @@ def interrupted(network: Network, kind: str) -> None:
     db1, db2 = servers(network, kind)
     set_up(db1, db2)
     db1.sql(BALLAST + "; ANALYZE TABLE shop.ballast")
+    # A standby that is still writing it would crash on the full disk below.
+    assert db1.insert(0)
+    wait("the ballast on the standby", lambda: 0 in db2.rows())
     diverge(db2)
 
     def is_untouched():
@@ -188,7 +191,7 @@ def interrupted(network: Network, kind: str) -> None:
     db2.start_agent()
     assert db1.insert(1)
     lead(db2, db1)
-    assert db2.rows() == {1} and db2.sql("SELECT SUM(LENGTH(stuff)) FROM shop.ballast") == "20000000"
+    assert db2.rows() == {0, 1} and db2.sql("SELECT SUM(LENGTH(stuff)) FROM shop.ballast") == "20000000"
 
 
 def locks_of_a_copy(network: Network) -> None:
