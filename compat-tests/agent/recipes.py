@@ -305,7 +305,7 @@ def waiting_commits(network: Network, kind: str) -> None:
         with network.cut(master):
             if not has_agent:
                 send([pid for pid in master.processes() if pid != master.server.pid], signal.SIGKILL)
-            wait("read-only", lambda master=master: master.sql("SELECT @@read_only") == "1")
+            wait("read-only", lambda master=master: master.sql("SELECT @@read_only", code=None) == "1")
             is_over.set()
             active([standby])
         assert not acknowledged - standby.rows(), f"ACKNOWLEDGED ROWS ARE LOST: {acknowledged - standby.rows()}"
