@@ -70,6 +70,8 @@ def run(network, kind):
     with network.cut(db2):
         send(db2.processes(), signal.SIGKILL)
         all_use(db1)
+        # MySQL 8.0 does not take its socket while the process that had it is a zombie.
+        db2.server.wait()
         db2.start_server()
         db2.load("INSERT INTO shop.numbers VALUES (4)")
     db2.start_agent().says("only this host has: ")
