@@ -17,7 +17,7 @@ def execute(host, script):
     said = host.run("sh", "-ec", functions + script)
     if "systemctl restart m" in said:
         lacking = host.command("setup", "db", code=1)
-        assert "add these lines" in lacking and re.search("\n(gtid-strict-mode=1|gtid-mode=ON)\n", lacking), lacking
+        assert "add these lines" in lacking and re.search("\n(gtid-strict-mode=1|plugin-load-add=mysql_clone.so)\n", lacking), lacking
         host.kill_server()
         host.start_server()
     if "systemctl enable --now paddock-agent" in said:
