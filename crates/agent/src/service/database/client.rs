@@ -139,7 +139,9 @@ pub(super) fn classify(product: &str, text: &str) -> QueryError {
     let error = text.lines().find(|line| line.starts_with("ERROR")).or(text.lines().next()).unwrap_or("the client ended");
     let remedy = match error.split(' ').nth(1) {
         Some("1045") if error.contains("paddock_replication") => "; password_file must be the same on all hosts",
-        Some("1044" | "1045" | "1227" | "1698") => "; run as root, or put an administrator's user and password into defaults_file",
+        Some("1044" | "1045" | "1227" | "1698" | "1524" | "2059" | "2061") => {
+            "; run as root, or put an administrator's user and password into defaults_file"
+        }
         Some("1049" | "1146" | "1193" | "1305") => "; run `paddock agent setup`",
         Some("2002" | "2003") => "; start the database, or correct socket and peers",
         _ => "",
@@ -170,6 +172,13 @@ mod tests {
         assert!(is_refused("ERROR 2002 (HY000): Received error packet: 1130 - Host 'db2' is not allowed to connect"));
         assert!(is_refused("ERROR 1524 (HY000): Plugin 'mysql_native_password' is not loaded"));
         assert!(!is_refused("ERROR 2002 (HY000): Can't connect to server on 'db1' (115)"));
+    }
+
+    #[test]
+    fn an_unknown_user_of_mysql_gets_advice() {
+        for printed in ["ERROR 1524 (HY000): Plugin 'mysql_native_password' is not loaded", "ERROR 2061 (HY000): Authentication plugin"] {
+            assert!(classify("MySQL", printed).to_string().ends_with("into defaults_file"), "{printed}");
+        }
     }
 
     #[test]
