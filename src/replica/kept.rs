@@ -214,6 +214,8 @@ impl Replica {
             let is_recorded = recorded_since.is_some_and(|since| since <= last_epoch.next()) && !may_be_overtaken;
             let common = &mut self.common;
             match &mut self.role {
+                // The leader knows of no move after `seen`, and would take the session from its newer connection.
+                _ if common.sessions.has_moved_on(session) => self.give_up(session, CloseCause::SessionMoved, step.effects),
                 Role::Leading(leading) if is_recorded && common.settings.leader_serves => {
                     LeaderTurn { leading, common, step }.confirm_kept(session, seen);
                 }

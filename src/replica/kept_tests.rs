@@ -148,6 +148,19 @@ fn a_kept_connection_does_not_take_its_session_from_a_newer_one() {
 }
 
 #[test]
+fn a_server_that_learns_of_a_move_while_it_catches_up_does_not_claim_the_session() {
+    let mut ensemble = Ensemble::serving(3, 1).keeping(&[]);
+    let session = ensemble.open(3, 1, TIMEOUT_MS).id();
+    ensemble.lose(3);
+    ensemble.resume(1, 2, session, TIMEOUT_MS);
+    ensemble.isolated.clear();
+    ensemble.advance(4 * TICK_MS);
+    assert_eq!(ensemble.causes(3), [CloseCause::SessionMoved]);
+    ensemble.request(1, 2, 1, OpCode::CREATE, create("/a"));
+    assert_eq!(ensemble.told(1, 2), [Told::Done(1)]);
+}
+
+#[test]
 fn a_leader_that_records_no_moves_may_come_but_its_end_closes_connections() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[2]);
     ensemble.open(1, 1, TIMEOUT_MS);
