@@ -77,6 +77,8 @@ pub(super) struct LearnerHandler {
     pub(super) sent: Zxid,
     /// The newest commit it was told.
     pub(super) told: Zxid,
+    /// The digest that it got with its history was of an earlier txn.
+    pub(super) lacks_digest: bool,
     /// The newest proposal it acked.
     pub(super) acked: Zxid,
     /// With `keeps_order`: for each of its unanswered syncs, the newest proposal before it.
@@ -121,6 +123,7 @@ impl LearnerHandler {
             keeps_connections: false,
             sent: Zxid::ZERO,
             told: Zxid::ZERO,
+            lacks_digest: false,
             acked: Zxid::ZERO,
             syncs: VecDeque::new(),
             held: VecDeque::new(),

@@ -341,6 +341,15 @@ pub(super) fn inform(handler: &mut LearnerHandler, first: usize, last: Zxid, out
     }
 }
 
+/// Tells a learner the digest of the applied state. If txns were delivered in this turn, that is of an earlier txn and of no use. It is told
+/// again before UPTODATE then: no later txn may come that carries a digest.
+pub(super) fn tell_digest(handler: &mut LearnerHandler, epoch: Epoch, core: &Core, outputs: &mut Vec<Output>) {
+    if let Some(digest) = core.dispute.applied {
+        handler.signal(SignalKind::Tree(digest), epoch, outputs);
+        handler.lacks_digest = digest.zxid < core.history.delivered();
+    }
+}
+
 /// Sends a learner the delivered txns above `after`, NEWLEADER, then the undelivered proposals. From here on it gets every new proposal.
 ///
 /// Undelivered proposals follow NEWLEADER for the sake of Java learners: these take the last configuration that they are told for the
@@ -358,10 +367,7 @@ fn feed(handler: &mut LearnerHandler, after: Zxid, epoch: Epoch, now_ms: i64, co
     if handler.is_paddock && handler.sent > after {
         handler.send(Packet::Commit { zxid: handler.sent }, outputs);
     }
-    // It may be of an earlier txn, and of no use: then the txns that are being applied carry the digest.
-    if let Some(digest) = core.dispute.applied {
-        handler.signal(SignalKind::Tree(digest), epoch, outputs);
-    }
+    tell_digest(handler, epoch, core, outputs);
     if let Some(since) = core.move_records.since(epoch) {
         handler.signal(SignalKind::RecordsMoves(since), epoch, outputs);
     }

@@ -7,6 +7,7 @@ use paddock::proto::op_code::OpCode;
 use paddock::proto::records::txn::SetDataTxn;
 use paddock::proto::txn::{self, Body, Txn, TxnHeader};
 use paddock::tree::data_tree::DataTree;
+use paddock::zab::Doubt;
 
 use crate::world::{Node, World};
 
@@ -28,6 +29,15 @@ pub fn is_false(tree: &DataTree) -> bool {
 fn is_harmed(node: &Node) -> bool {
     let has_doubt = node.replica.as_ref().is_some_and(|replica| replica.waiting().is_some());
     node.disk.is_harmed() || has_doubt || (node.replica.is_some() && is_false(&node.shared.tree.read()))
+}
+
+/// Whether a wrong leader and a second fault have left the members waiting for a person (docs/operating/self-repair.md, "Limits").
+pub fn awaits_a_person(world: &World) -> bool {
+    let doubts = || world.nodes.iter().filter_map(|node| Some(node.replica.as_ref()?.waiting()?.doubt));
+    world.nodes.iter().all(|node| node.serving.is_none())
+        && world.has_false_tree
+        && doubts().any(|doubt| doubt == Doubt::Differs)
+        && doubts().any(|doubt| doubt != Doubt::Differs)
 }
 
 /// Harms a server, if the sound ones are a quorum without it. Returns whether it did.

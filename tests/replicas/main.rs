@@ -88,6 +88,9 @@ fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
         run_to(&mut world, &mut clients, until, (false, false));
         calm_seconds = if is_over(&world) { calm_seconds + 1 } else { 0 };
     }
+    if harm::awaits_a_person(&world) {
+        return [0; 5];
+    }
     assert!(world.is_at_rest(), "all servers serve the same state again, some time after the last fault");
     let acknowledged = std::mem::take(&mut clients.acknowledged);
     check(&world, &acknowledged);
@@ -141,6 +144,12 @@ fn clients_may_believe_it_when_disks_are_harmed() {
     for has_disk_stores in [false, true] {
         believe("harmed", Variant { changes: false, has_disk_stores, has_harm: true });
     }
+}
+
+/// In this run a server with a wrong tree joins in a turn in which its leader commits, and no txn with a digest follows.
+#[test]
+fn a_wrong_tree_is_noticed_although_the_first_digest_is_old() {
+    run(20_730, Variant { changes: false, has_disk_stores: false, has_harm: true }, false);
 }
 
 fn believe(test: &str, variant: Variant) {

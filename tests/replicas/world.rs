@@ -240,7 +240,7 @@ pub struct World {
     last_mail: BTreeMap<(usize, usize), Notification>,
     pub membership: Membership,
     pub has_harm: bool,
-    has_false_tree: bool,
+    pub has_false_tree: bool,
     pub changes: bool,
     limits: HistoryLimits,
     pub local_sessions: LocalSessions,
