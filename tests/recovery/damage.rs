@@ -159,7 +159,7 @@ fn every_file_missing_or_cut_short() {
             let mut image = rest.image.clone();
             let bytes = image.files.remove(&path).expect("listed");
             rest.judge(&SimFileSystem::from_image(&image), &format!("without {}", path.display()));
-            for len in (0..bytes.len()).filter(|&len| is_of_interest(&bytes, len)) {
+            for len in 0..bytes.len() {
                 image.files.insert(path.clone(), Arc::new(bytes[..len].to_vec()));
                 rest.judge(&SimFileSystem::from_image(&image), &format!("{} cut to {len}", path.display()));
             }

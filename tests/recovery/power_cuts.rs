@@ -8,10 +8,8 @@ use std::time::Instant;
 
 use super::workload::{Counts, Workload};
 
-/// Images of a test with fixed seeds, when nothing else is asked for. They must reach the deliberate mistakes.
+/// Images of the fixed and of the fresh seeds each, when nothing else is asked for.
 const IMAGES: u64 = 8_000;
-/// The same for fresh seeds, which add up over many runs.
-const FRESH_IMAGES: u64 = 3_000;
 /// Images at one moment of a long workload at most. Few, so that many workloads with many settings are seen.
 const IMAGES_PER_MOMENT: u64 = 8;
 /// Steps of a long workload.
@@ -51,8 +49,8 @@ fn report(what: &str, first_seed: u64, counts: Counts, started: Instant) {
     );
 }
 
-fn wanted(default: u64) -> u64 {
-    std::env::var("POWER_CUT_IMAGES").ok().and_then(|text| text.parse().ok()).unwrap_or(default)
+fn wanted() -> u64 {
+    std::env::var("POWER_CUT_IMAGES").ok().and_then(|text| text.parse().ok()).unwrap_or(IMAGES)
 }
 
 /// Workloads with seeds in a row until so many images are built.
@@ -77,13 +75,13 @@ fn fixed_seeds() {
         return;
     }
     TELLING_SEEDS.into_iter().for_each(|seed| _ = run(seed, STEPS, IMAGES_PER_MOMENT));
-    run_until("fixed seeds", 1, wanted(IMAGES), STEPS, IMAGES_PER_MOMENT);
+    run_until("fixed seeds", 1, wanted(), STEPS, IMAGES_PER_MOMENT);
 }
 
 #[test]
 fn with_a_disk_store() {
     let (started, mut counts) = (Instant::now(), Counts::default());
-    while counts.images < wanted(IMAGES) || (counts.installations == 0 && counts.workloads < 20) {
+    while counts.images < wanted() || (counts.installations == 0 && counts.workloads < 20) {
         counts = counts.plus(run_with(Workload::with_disk_store, 1 + counts.workloads, STEPS, IMAGES_PER_MOMENT_DISK_STORE));
     }
     let Counts { store_changes, without_snapshot, truncations, installations, .. } = counts;
@@ -94,10 +92,10 @@ fn with_a_disk_store() {
 #[test]
 fn fresh_seeds() {
     let first_seed = RandomState::new().hash_one(0) >> 16;
-    run_until("fresh seeds", first_seed, wanted(FRESH_IMAGES), STEPS, IMAGES_PER_MOMENT);
+    run_until("fresh seeds", first_seed, wanted(), STEPS, IMAGES_PER_MOMENT);
 }
 
 #[test]
 fn every_image_of_short_workloads() {
-    run_until("short workloads", 1_000_000, wanted(IMAGES), STEPS_EXHAUSTIVE, IMAGES_PER_MOMENT_EXHAUSTIVE);
+    run_until("short workloads", 1_000_000, wanted(), STEPS_EXHAUSTIVE, IMAGES_PER_MOMENT_EXHAUSTIVE);
 }
