@@ -17,7 +17,7 @@ use super::doubt::{Doubt, UNINITIALIZED};
 use super::input::{Input, LinkId};
 use super::learner::REFUSAL_LIMIT_MS;
 use super::learner_handler::{LearnerHandler, Stage};
-use super::learner_master::{LearnerMaster, tell_digest};
+use super::learner_master::{LearnerMaster, let_serve};
 use super::lease::Lease;
 use super::notification::{Notification, ServerState};
 use super::output::{CloseReason, NetworkOp, Output, Reason, RoleChange};
@@ -221,11 +221,7 @@ impl Leader {
     /// Sends UPTODATE, then the commits since NEWLEADER that were held back until here (ZOOKEEPER-4394).
     pub(super) fn up_to_date(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
         let Some(handler) = self.learners.get_mut(&link) else { return };
-        if handler.lacks_digest {
-            tell_digest(handler, self.epoch, core, outputs);
-        }
-        handler.serves(self.now_ms);
-        handler.send(Packet::UpToDate, outputs);
+        let_serve(handler, self.epoch, self.now_ms, core, outputs);
         if handler.heartbeats.is_some() {
             self.lease.hasten(self.now_ms);
         }

@@ -343,11 +343,20 @@ pub(super) fn inform(handler: &mut LearnerHandler, first: usize, last: Zxid, out
 
 /// Tells a learner the digest of the applied state. If txns were delivered in this turn, that is of an earlier txn and of no use. It is told
 /// again before UPTODATE then: no later txn may come that carries a digest.
-pub(super) fn tell_digest(handler: &mut LearnerHandler, epoch: Epoch, core: &Core, outputs: &mut Vec<Output>) {
+fn tell_digest(handler: &mut LearnerHandler, epoch: Epoch, core: &Core, outputs: &mut Vec<Output>) {
     if let Some(digest) = core.dispute.applied {
         handler.signal(SignalKind::Tree(digest), epoch, outputs);
         handler.lacks_digest = digest.zxid < core.history.delivered();
     }
+}
+
+/// Sends UPTODATE, with which a learner begins to serve.
+pub(super) fn let_serve(handler: &mut LearnerHandler, epoch: Epoch, now_ms: i64, core: &Core, outputs: &mut Vec<Output>) {
+    if handler.lacks_digest {
+        tell_digest(handler, epoch, core, outputs);
+    }
+    handler.serves(now_ms);
+    handler.send(Packet::UpToDate, outputs);
 }
 
 /// Sends a learner the delivered txns above `after`, NEWLEADER, then the undelivered proposals. From here on it gets every new proposal.

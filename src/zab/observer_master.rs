@@ -15,7 +15,7 @@ use super::core::Core;
 use super::input::{Input, LinkId};
 use super::leader::LearnerCounts;
 use super::learner_handler::{LearnerHandler, Stage};
-use super::learner_master::{LearnerMaster, inform};
+use super::learner_master::{LearnerMaster, inform, let_serve};
 use super::output::{CloseReason, NetworkOp, Output};
 use super::packet::{Introduction, PROTOCOL_VERSION, Packet, SessionPacketKind};
 use super::signal::Signal;
@@ -69,8 +69,7 @@ impl ObserverMaster {
             }
             (Packet::Ack { zxid }, Stage::Syncing) if zxid == self.epoch.zxid() => {
                 handler.adopted(self.now_ms);
-                handler.serves(self.now_ms);
-                handler.send(Packet::UpToDate, outputs);
+                let_serve(handler, self.epoch, self.now_ms, core, outputs);
             }
             // The answer to UPTODATE, or of the history that it was given. An observer acks nothing else (`ObserverMaster.processAck`).
             (Packet::Ack { zxid }, stage) if stage >= Stage::Waiting && zxid <= self.epoch.zxid() => {}

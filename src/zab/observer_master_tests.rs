@@ -3,6 +3,8 @@
 use bytes::Bytes;
 
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::dispute::TreeDigest;
+use crate::zab::signal::{Signal, SignalKind};
 use crate::zab::{
     CloseReason, Configuration, Input, Introduction, LearnerOp, LinkId, Membership, NetworkOp, Notification, Output, Packet, Recovered,
     ServerState, SessionPacket, SessionPacketKind, Settings, StorageOp, Vote, Zab, fixture,
@@ -117,6 +119,17 @@ impl Follower {
     fn synced_observers(&self) -> Option<usize> {
         self.zab.observer_counts().map(|counts| counts.synced_observers)
     }
+}
+
+#[test]
+fn an_observer_gets_the_digest_again_if_the_first_was_old() {
+    let digest = |counter| TreeDigest { zxid: zxid(counter), value: 7 };
+    let mut follower = Follower::serving();
+    follower.zab.applied(Some(digest(2)));
+    follower.introduced(true, zxid(3));
+    follower.zab.applied(Some(digest(3)));
+    follower.observer(Packet::Ack { zxid: zxid(0) });
+    assert_eq!(follower.told(), [Signal::new(SignalKind::Tree(digest(3)), Epoch(2)).packet(), Packet::UpToDate]);
 }
 
 #[test]
