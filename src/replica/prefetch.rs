@@ -1,34 +1,29 @@
-//! The paths that a batch of requests or txns will look up, for [`DataTree::prefetch`](crate::tree::data_tree::DataTree::prefetch).
+//! Paths that a batch of requests or txns will look up, so that the tree can prefetch their znodes.
 //!
-//! Nothing is decoded or checked here. Most writes and their txns begin with a path; for the others a wrong guess costs only time.
+//! Nothing is checked here. Most writes and their txns begin with a path; for the others a wrong guess costs only time.
 
 use bytes::Bytes;
+use jute::Reader;
 
 use super::input::Input;
 use super::session_packets::REQUEST_HEAD_BYTES;
-use crate::zab::Output;
-
-/// Bytes of the header of a txn (docs/protocol/files.md §3.4).
-const TXN_HEADER_BYTES: usize = 32;
+use crate::proto::txn::TXN_HEADER_BYTES;
+use crate::zab::{self, Packet};
 
 fn leading_path(record: &[u8]) -> Option<&[u8]> {
-    let (length, rest) = record.split_first_chunk::<4>()?;
-    rest.get(..u32::from_be_bytes(*length) as usize)
+    Reader::new(record).read_buffer().ok()?
 }
 
-/// Those of the writes of own clients.
+/// The paths of the writes of own clients, and of those that learners have forwarded.
 pub(super) fn of_inputs(inputs: &[Input]) -> impl Iterator<Item = &[u8]> {
-    inputs.iter().filter_map(|input| if let Input::Request(request) = input { leading_path(&request.body) } else { None })
-}
-
-/// Those of the writes that learners have forwarded.
-pub(super) fn of_outputs(outputs: &[Output]) -> impl Iterator<Item = &[u8]> {
-    outputs.iter().filter_map(|output| match output {
-        Output::FromLearner(_, packet) => leading_path(packet.data.as_ref()?.get(REQUEST_HEAD_BYTES..)?),
+    inputs.iter().filter_map(|input| match input {
+        Input::Request(request) => leading_path(&request.body),
+        Input::Zab(zab::Input::LearnerPacket(_, Packet::Session(packet))) => leading_path(packet.data.as_ref()?.get(REQUEST_HEAD_BYTES..)?),
         _ => None,
     })
 }
 
+/// The paths of encoded txns.
 pub(super) fn of_txns(payloads: &[Bytes]) -> impl Iterator<Item = &[u8]> {
     payloads.iter().filter_map(|payload| leading_path(payload.get(TXN_HEADER_BYTES..)?))
 }
@@ -48,7 +43,7 @@ mod tests {
         txn::encode_into(&mut payload, &header, &Body::Delete(DeleteTxn { path: Some("/a/b".into()) }), None);
         let cut_short = (0..=payload.len()).map(|end| Bytes::copy_from_slice(&payload[..end])).collect::<Vec<_>>();
         assert_eq!(of_txns(&cut_short).collect::<Vec<_>>(), [b"/a/b"]);
-        let forwarded = [Output::FromLearner(LinkId(1), Forwarded::failing(SessionId(1), 2).packet(AuthInfo::none()))];
-        assert_eq!(of_outputs(&forwarded).collect::<Vec<_>>(), [b"/"]);
+        let packet = Packet::Session(Forwarded::failing(SessionId(1), 2).packet(AuthInfo::none()));
+        assert_eq!(of_inputs(&[Input::Zab(zab::Input::LearnerPacket(LinkId(1), packet))]).collect::<Vec<_>>(), [b"/"]);
     }
 }

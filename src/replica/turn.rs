@@ -155,9 +155,6 @@ impl Replica {
     /// Carries out what the ordering core has put out so far. There may be more of it afterwards.
     fn settle(&mut self, shared: &Shared, now: Now, effects: &mut impl Effects) {
         let mut outputs = std::mem::replace(&mut self.common.outputs, std::mem::take(&mut self.spare));
-        if outputs.iter().any(|output| matches!(output, Output::FromLearner(..))) {
-            shared.tree.read().prefetch(prefetch::of_outputs(&outputs));
-        }
         for output in outputs.drain(..) {
             match output {
                 Output::Storage(op) => effects.storage(op),

@@ -21,6 +21,7 @@ use std::sync::LazyLock;
 
 use super::fs::FileIdentity;
 use crate::ids::Zxid;
+pub use crate::proto::txn::TXN_HEADER_BYTES;
 
 /// First four bytes of a log file: "ZKLG".
 pub const MAGIC_LOG: u32 = 0x5a4b_4c47;
@@ -38,8 +39,6 @@ pub const RECORD_OVERHEAD_BYTES: usize = RECORD_HEADER_BYTES + 1;
 pub const END_OF_RECORD: u8 = 0x42;
 /// The largest payload: the format counts in a signed 32-bit number, and Java needs some bytes below its maximum.
 pub const PAYLOAD_BYTES_MAX: usize = 0x7fff_ff00;
-/// Bytes of a TxnHeader (clientId 8, cxid 4, zxid 8, time 8, type 4): no payload is shorter.
-pub const TXN_HEADER_BYTES: usize = 32;
 /// Bytes of a stat (`StatPersisted`).
 pub const STAT_BYTES: usize = 60;
 /// Bytes of a seal.

@@ -9,6 +9,8 @@ use crate::records::txn as records;
 
 pub use records::{TxnDigest, TxnHeader};
 
+/// Bytes of a TxnHeader (clientId 8, cxid 4, zxid 8, time 8, type 4): no payload is shorter.
+pub const TXN_HEADER_BYTES: usize = 32;
 /// Bytes of a digest behind the body.
 const DIGEST_BYTES: usize = 12;
 
