@@ -89,6 +89,9 @@ fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
         calm_seconds = if is_over(&world) { calm_seconds + 1 } else { 0 };
     }
     if harm::awaits_a_person(&world) {
+        // Nobody serves, but what clients were told must still hold in the longest history.
+        let histories = world.nodes.iter().map(|node| node.disk.history());
+        clients.promises().check(histories.max_by_key(|history| history.last().map(|(zxid, _)| *zxid)).expect("there are servers"));
         return [0; 5];
     }
     assert!(world.is_at_rest(), "all servers serve the same state again, some time after the last fault");
