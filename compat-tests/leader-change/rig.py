@@ -77,7 +77,7 @@ def transfer(ensemble, to, asked=None):
     """A busy machine may keep the successor from catching up in time: then the leader stays, and is asked again."""
     def done():
         code, said = ask_transfer(ensemble.servers[asked or to], to)
-        assert code == 0 or "has not caught up" in said or "has won: try again" in said, said
+        assert code == 0 or "has not caught up" in said, said
         return code == 0
 
     wait_for(done, f"the transfer to {to}")

@@ -18,7 +18,7 @@ use super::node::Node;
 use super::{settings, timers};
 use crate::admin::{FourLetterWords, Word};
 use crate::config::Settings;
-use crate::ids::Zxid;
+use crate::ids::{Epoch, ServerId, Zxid};
 use crate::net::peers::{FetchingInbox, PeerInbox, QueueingInbox};
 use crate::net::{BRAKED_LAYER_BYTES_MAX, Connection, Context, Fetcher, IdleConnections, NetSettings};
 use crate::proto::op_code::OpCode;
@@ -30,7 +30,7 @@ use crate::tree::acl::AclId;
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{DiskFigures, DiskOptions, Loader};
 use crate::tree::stat::{CONTAINER_OWNER, StatFields};
-use crate::zab::{Input, LinkId, Packet, SessionPacket, SessionPacketKind};
+use crate::zab::{Input, LinkId, Packet, SessionPacket, SessionPacketKind, Signal, SignalKind, TreeDigest};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -484,6 +484,24 @@ fn a_proposal_is_logged_during_its_fetch_and_its_commit_waits() {
     drop(stalled);
     seen.expect(&inform, &[0]);
     assert!(["/cold/0", "/cold/1"].iter().all(|path| server.node.shared.tree.read().find(path).is_some()));
+}
+
+/// Otherwise a successor lacks the last proposals and is not followed, and a digest is of another txn and is not compared.
+#[test]
+fn a_handover_and_a_digest_wait_behind_a_commit_but_no_heartbeat_does() {
+    for kind in [SignalKind::HandOver(ServerId(2)), SignalKind::Tree(TreeDigest { zxid: Zxid(2), value: 7 })] {
+        let server = DiskNode::new(&numbered(1, 1));
+        let ((links, seen), stalled) = (server.links(), server.engine.disk.write());
+        let header = TxnHeader { client_id: 1, cxid: 1, zxid: 2, time: 1, type_: OpCode::SET_DATA.0 };
+        let proposal = Packet::Proposal { zxid: Zxid(2), payload: [header.to_vec(), set("/cold/0", b"").1].concat().into() };
+        let signal = |kind| Signal { kind, epoch: Epoch(1), stamp_ms: 0 }.packet();
+        let packets = [proposal, Packet::Commit { zxid: Zxid(2) }, signal(SignalKind::Heartbeat(500)), signal(kind)];
+        let inputs = packets.map(|packet| Input::LeaderPacket(LinkId(1), packet));
+        links.submit(inputs.to_vec());
+        seen.expect(&inputs, &[0, 2]);
+        drop(stalled);
+        seen.expect(&inputs, &[1, 3]);
+    }
 }
 
 #[test]

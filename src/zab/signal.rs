@@ -167,13 +167,22 @@ impl Signal {
     }
 
     /// The same as a packet of the quorum port.
-    pub(super) fn packet(&self) -> Packet {
+    pub(crate) fn packet(&self) -> Packet {
         Packet::Unknown { type_code: MARK, zxid: Zxid::ZERO, data: Some(Bytes::copy_from_slice(&self.encode())) }
     }
 
     /// Reads a packet of a type that ZooKeeper does not have.
     pub(super) fn of_packet(type_code: i32, data: Option<Bytes>) -> Option<Self> {
         Self::decode(&data.filter(|_| type_code == MARK)?)
+    }
+}
+
+impl Packet {
+    /// Whether it is a signal that means something else in front of the proposals or commits that were sent before it.
+    pub(crate) fn is_ordered_signal(&self) -> bool {
+        let Self::Unknown { type_code, data, .. } = self else { return false };
+        Signal::of_packet(*type_code, data.clone())
+            .is_some_and(|signal| matches!(signal.kind, SignalKind::HandOver(_) | SignalKind::Tree(_)))
     }
 }
 

@@ -82,7 +82,7 @@ impl LinkQueue {
         let overtakes = matches!(
             packet(&input),
             Some(Packet::Ack { .. } | Packet::Unknown { .. } | Packet::Session(SessionPacket { kind: SessionPacketKind::Ping, .. }))
-        );
+        ) && !packet(&input).is_some_and(Packet::is_ordered_signal);
         if (overtakes && self.barriers == 0) || (self.waiting.is_empty() && !self.must_wait(self.batch, &input, is_layer_full)) {
             return ready.push(input);
         }
