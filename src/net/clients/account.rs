@@ -262,11 +262,14 @@ impl Connection {
             self.return_grant(account);
             let all = all().filter(|&(op, _)| is_write(op)).map(|(op, body)| cost::of_write(op, body)).sum();
             let wanted = Wanted { first: cost::of_write(op, body), all };
-            let Some(granted) = self.context.stats.tenants.window.enter(&account.tenant, &self.wake, &mut account.ticket, wanted) else {
-                account.hold = Some(Hold { since_ms, until_ms: latest_ms, rate: 0 });
-                return Some(Wait::Held);
-            };
-            account.granted = granted;
+            match self.context.stats.tenants.window.enter(&account.tenant, &self.wake, &mut account.ticket, wanted) {
+                Ok(granted) => account.granted = granted,
+                Err(rest) => {
+                    let until_ms = rest.map_or(latest_ms, |rest| latest_ms.min(now_ms + rest.as_millis() as i64 + 1));
+                    account.hold = Some(Hold { since_ms, until_ms, rate: 0 });
+                    return Some(Wait::Held);
+                }
+            }
         }
         if account.hold.is_some() {
             account.end_hold(now_ms);

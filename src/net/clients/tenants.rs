@@ -28,6 +28,9 @@ pub(super) const REVIEW_MS: i64 = 100;
 const HALF_LIFE_MS: f64 = 250.0;
 /// Time for which a tenant counts as active after a request, ms. A client that asks every few seconds finds the way free.
 const ACTIVE_MS: i64 = 10_000;
+/// The same after a request with a recent cost of [`FLOOD_COST`]: a flood that has ended needs no free way.
+const ACTIVE_AFTER_FLOOD_MS: i64 = 500;
+const FLOOD_COST: f64 = 4.0 * HEAVY_COST;
 /// Recent cost from which a tenant is heavy: that of 2,000 units a second.
 const HEAVY_COST: f64 = 625.0;
 /// A heavy writer has at least this part of the writes of the heaviest.
@@ -131,12 +134,12 @@ struct Reviewed {
     seen: [u64; 3],
     /// The same, with less weight the older they are.
     recent: [f64; 3],
-    active_ms: Option<i64>,
+    active_until_ms: i64,
 }
 
 impl Reviewed {
     fn new(tenant: Arc<Tenant>) -> Self {
-        Self { tenant, seen: [0; 3], recent: [0.0; 3], active_ms: None }
+        Self { tenant, seen: [0; 3], recent: [0.0; 3], active_until_ms: i64::MIN }
     }
 
     fn counters(&self) -> [u64; 3] {
@@ -146,16 +149,17 @@ impl Reviewed {
     /// Takes what was counted since the review at `since_ms`. It came soon after that, or there would have been another review.
     fn update(&mut self, since_ms: i64, weight: f64) {
         let counters = self.counters();
+        let recent: [f64; 3] = std::array::from_fn(|at| self.recent[at] + (counters[at] - self.seen[at]) as f64);
         if counters != self.seen {
-            self.active_ms = Some(since_ms);
+            self.active_until_ms = since_ms + if recent[0] + recent[2] < FLOOD_COST { ACTIVE_MS } else { ACTIVE_AFTER_FLOOD_MS };
         }
-        self.recent = std::array::from_fn(|at| (self.recent[at] + (counters[at] - self.seen[at]) as f64) * weight);
+        self.recent = recent.map(|cost| cost * weight);
         self.seen = counters;
         self.tenant.forgotten_writes.store((counters[1] + counters[2]).saturating_sub(self.writes() as u64), Relaxed);
     }
 
     fn is_active(&self, now_ms: i64) -> bool {
-        self.active_ms.is_some_and(|active_ms| now_ms - active_ms < ACTIVE_MS)
+        now_ms < self.active_until_ms
     }
 
     fn writes(&self) -> f64 {
@@ -303,7 +307,9 @@ impl Tenants {
         Arc::clone(&self.table.lock().rules)
     }
 
-    pub(super) fn has_heavy_writers(&self) -> bool {
+    /// Whether some tenant must pass the window.
+    #[must_use]
+    pub fn has_heavy_writers(&self) -> bool {
         self.has_heavy_writers.load(Relaxed)
     }
 
@@ -318,8 +324,8 @@ impl Tenants {
         }
         let tenant = Tenant::automatic(component);
         table.automatic.insert(component.into(), Arc::clone(&tenant));
-        let active_ms = Some(table.reviewed_ms);
-        table.entries.push(Reviewed { active_ms, ..Reviewed::new(Arc::clone(&tenant)) });
+        let active_until_ms = table.reviewed_ms + ACTIVE_MS;
+        table.entries.push(Reviewed { active_until_ms, ..Reviewed::new(Arc::clone(&tenant)) });
         tenant
     }
 
@@ -348,7 +354,7 @@ impl Tenants {
         let window = part.map(|part| (whole * part).min(table.window_cost_max / writers.clamp(1, 2) as f64));
         table.entries.iter().for_each(|entry| entry.tenant.update_is_limited());
         self.has_heavy_writers.store(window.is_some(), Relaxed);
-        self.window.set_size(window.map_or(u32::MAX, |size| (size as u32).max(1)));
+        self.window.set_size(window.map_or(u32::MAX, |size| (size as u32).max(1)), part.unwrap_or(1.0));
         if table.automatic.len() >= AUTOMATIC_MAX {
             self.forget_inactive(&mut table, now_ms);
         }

@@ -33,6 +33,14 @@ fn a_tenant_is_heavy_only_while_another_is_active() {
 }
 
 #[test]
+fn a_flood_that_has_ended_holds_nobody_back() {
+    let (tenants, mut now_ms) = (Tenants::default(), 0);
+    run(&tenants, &mut now_ms, 2, &[("/first", [0, 100_000, 200_000])]);
+    run(&tenants, &mut now_ms, 1, &[("/second", [0, 300_000, 0])]);
+    assert!(heavy(&tenants, now_ms).is_empty());
+}
+
+#[test]
 fn a_storm_of_sessions_is_heavy() {
     let (tenants, mut now_ms) = (Tenants::default(), 0);
     run(&tenants, &mut now_ms, 1, &[("", [50_000, 0, 0]), ("/quiet", [10, 0, 0])]);
