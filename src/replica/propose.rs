@@ -94,9 +94,12 @@ impl Default for TxnEncoder {
 impl TxnEncoder {
     fn encode(&mut self, header: &TxnHeader, body: &Body<'_>, digest: Option<TxnDigest>) -> Bytes {
         txn::encode_into(&mut self.encoded, header, body, digest);
+        if self.encoded.len() > BLOCK_BYTES {
+            // It would have a block of its own anyway.
+            return std::mem::take(&mut self.encoded).into_boxed_slice().into();
+        }
         self.block.extend_from_slice(&self.encoded);
         self.encoded.clear();
-        self.encoded.shrink_to(BLOCK_BYTES);
         self.block.split().freeze()
     }
 }

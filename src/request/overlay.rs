@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, Hasher};
+use std::ops::Range;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
@@ -49,8 +50,8 @@ impl From<&Record> for Replaced {
 /// One pending change: the future state of a znode.
 struct PendingChange {
     zxid: Zxid,
-    /// Shared by the changes of one path.
-    path: Arc<str>,
+    /// Its place in [`PendingPaths`].
+    path: Range<u64>,
     hash: u64,
     /// The owner of the znode, before or after the change; 0 for none.
     owner: i64,
@@ -62,11 +63,53 @@ struct PendingChange {
     before: Option<u64>,
 }
 
+/// Bytes of applied paths that may stay in front of the pending ones, and the memory that is kept for later paths.
+const PATH_BYTES_KEPT: usize = 64 << 10;
+
+/// The paths of the pending changes, in their order and in one allocation. Places count all bytes that were ever added.
+#[derive(Default)]
+struct PendingPaths {
+    text: String,
+    first: u64,
+}
+
+impl PendingPaths {
+    fn end(&self) -> u64 {
+        self.first + self.text.len() as u64
+    }
+
+    fn push(&mut self, path: &str) -> Range<u64> {
+        let start = self.end();
+        self.text.push_str(path);
+        start..self.end()
+    }
+
+    #[inline]
+    fn get(&self, place: &Range<u64>) -> &str {
+        &self.text[(place.start - self.first) as usize..(place.end - self.first) as usize]
+    }
+
+    fn cut_from(&mut self, start: u64) {
+        self.text.truncate((start - self.first) as usize);
+    }
+
+    /// The paths before `start` are not needed any more. They go when they are the larger part, so that a byte is moved once on average.
+    fn forget_before(&mut self, start: u64) {
+        let bytes = (start - self.first) as usize;
+        if bytes >= self.text.len().min(PATH_BYTES_KEPT).max(self.text.len() / 2) {
+            self.text.drain(..bytes);
+            self.text.shrink_to(2 * self.text.len().max(PATH_BYTES_KEPT));
+            self.first = start;
+        }
+    }
+}
+
 /// The pending changes, and the digest that the tree will have after them.
 pub struct Overlay {
     /// In zxid order, numbered from `first` on.
     changes: VecDeque<PendingChange>,
     first: u64,
+    paths: PendingPaths,
     /// The number of the newest change of each path.
     newest: HashTable<u64>,
     /// Owner and number of each change of a znode with an owner, so that closing a session visits only its own.
@@ -95,6 +138,7 @@ impl Overlay {
         Self {
             changes: VecDeque::new(),
             first: 0,
+            paths: PendingPaths::default(),
             newest: HashTable::new(),
             owned: BTreeSet::new(),
             listed_bytes: BTreeMap::new(),
@@ -127,7 +171,7 @@ impl Overlay {
     pub fn record(&self, tree: &DataTree, path: &str) -> Option<Record> {
         let key = canonical(path);
         if !self.newest.is_empty()
-            && let Some(&number) = self.newest.find(self.hash_of(key), |&number| &*self.change(number).path == key)
+            && let Some(&number) = self.newest.find(self.hash_of(key), |&number| self.paths.get(&self.change(number).path) == key)
         {
             return self.change(number).record.clone();
         }
@@ -149,20 +193,18 @@ impl Overlay {
         let (old_digest, new_digest) = (old.and_then(|old| old.digest), new.as_ref().and_then(|new| new.digest));
         self.digest = self.digest.wrapping_sub(digest(old_digest)).wrapping_add(digest(new_digest));
         let (hash, number) = (self.hash_of(key), self.first + self.changes.len() as u64);
-        let (changes, first) = (&self.changes, self.first);
+        let (changes, first, paths) = (&self.changes, self.first, &self.paths);
         let at = |number: u64| &changes[(number - first) as usize];
-        let (path, before) = match self.newest.entry(hash, |&number| &*at(number).path == key, |&number| at(number).hash) {
-            Entry::Occupied(mut entry) => {
-                let before = std::mem::replace(entry.get_mut(), number);
-                (Arc::clone(&at(before).path), Some(before))
-            }
+        let before = match self.newest.entry(hash, |&number| paths.get(&at(number).path) == key, |&number| at(number).hash) {
+            Entry::Occupied(mut entry) => Some(std::mem::replace(entry.get_mut(), number)),
             Entry::Vacant(entry) => {
                 entry.insert(number);
-                (Arc::from(key), None)
+                None
             }
         };
+        let path = self.paths.push(key);
         let owner = new.as_ref().map(Replaced::from).or(old).map_or(0, |znode| znode.owner);
-        let listed_bytes = (i64::from(new.is_some()) - i64::from(old.is_some())) * listed_bytes(&path) as i64;
+        let listed_bytes = (i64::from(new.is_some()) - i64::from(old.is_some())) * listed_bytes(key) as i64;
         if owner != 0 {
             self.owned.insert((owner, number));
             self.count_listed(owner, listed_bytes);
@@ -186,14 +228,14 @@ impl Overlay {
     /// The memory of the znodes of an owner that pending changes create or change. A znode counts once for each change.
     pub(super) fn ephemeral_footprint_of(&self, owner: i64) -> i64 {
         let changes = self.owned.range((owner, 0)..=(owner, u64::MAX)).map(|&(_, number)| self.change(number));
-        changes.filter_map(|change| Some(pinned_bytes(change.path.len(), change.record.as_ref()?.data_len))).sum()
+        changes.filter_map(|change| Some(pinned_bytes(self.paths.get(&change.path).len(), change.record.as_ref()?.data_len))).sum()
     }
 
     pub(super) fn is_in_multi(&self) -> bool {
         self.undo.is_some()
     }
 
-    fn numbers(&self) -> std::ops::Range<u64> {
+    fn numbers(&self) -> Range<u64> {
         self.first..self.first + self.changes.len() as u64
     }
 
@@ -205,10 +247,11 @@ impl Overlay {
         }
     }
 
-    fn disown(&mut self, change: &PendingChange, number: u64) {
-        if change.owner != 0 {
-            self.owned.remove(&(change.owner, number));
-            self.count_listed(change.owner, -change.listed_bytes);
+    fn disown(&mut self, number: u64) {
+        let &PendingChange { owner, listed_bytes, .. } = self.change(number);
+        if owner != 0 {
+            self.owned.remove(&(owner, number));
+            self.count_listed(owner, -listed_bytes);
         }
     }
 
@@ -244,9 +287,10 @@ impl Overlay {
     /// Takes back all changes since `mark`.
     pub fn take_back(&mut self, mark: Mark) {
         while self.changes.len() > mark.change_count {
+            let number = self.numbers().end - 1;
+            self.disown(number);
             let change = self.changes.pop_back().expect("there are more than at the mark");
-            let number = self.first + self.changes.len() as u64;
-            self.disown(&change, number);
+            self.paths.cut_from(change.path.start);
             if let Ok(mut entry) = self.newest.find_entry(change.hash, |&newest| newest == number) {
                 match change.before {
                     Some(before) => *entry.get_mut() = before,
@@ -261,14 +305,16 @@ impl Overlay {
 
     /// Removes the changes that are applied. When nothing is pending the digest is the tree's.
     pub fn applied(&mut self, zxid: Zxid, tree_digest: u64) {
-        while let Some(change) = self.changes.pop_front_if(|change| change.zxid <= zxid) {
-            let number = self.first;
-            self.first += 1;
-            self.disown(&change, number);
-            if let Ok(entry) = self.newest.find_entry(change.hash, |&newest| newest == number) {
+        let count = self.changes.partition_point(|change| change.zxid <= zxid);
+        for number in self.first..self.first + count as u64 {
+            self.disown(number);
+            if let Ok(entry) = self.newest.find_entry(self.change(number).hash, |&newest| newest == number) {
                 entry.remove();
             }
         }
+        self.changes.drain(..count);
+        self.first += count as u64;
+        self.paths.forget_before(self.changes.front().map_or(self.paths.end(), |change| change.path.start));
         self.usage.keep_only(self.numbers());
         self.growth.keep_only(self.numbers());
         if self.changes.is_empty() {
@@ -287,7 +333,7 @@ impl Overlay {
     pub fn changes_of(&self, owner: i64) -> impl Iterator<Item = (&str, bool)> {
         self.owned.range((owner, 0)..=(owner, u64::MAX)).map(|&(_, number)| {
             let change = self.change(number);
-            (&*change.path, change.record.is_some())
+            (self.paths.get(&change.path), change.record.is_some())
         })
     }
 }
@@ -337,6 +383,23 @@ mod tests {
         assert_eq!((overlay.ephemeral_bytes_of(7), overlay.ephemeral_bytes_of(8)), (0, 6));
         overlay.applied(Zxid(3), tree.digest());
         assert_eq!((overlay.changes_of(7).count(), overlay.owned.len(), overlay.listed_bytes.len()), (0, 0, 0));
+    }
+
+    #[test]
+    fn pending_paths_stay_readable_and_applied_ones_go() {
+        let tree = DataTree::new(1, OwnerRules::default(), true);
+        let mut overlay = Overlay::new(1, tree.digest());
+        let root = overlay.record(&tree, "/").expect("the root exists");
+        let path = |zxid: i64| format!("/\u{e4}{zxid:0100}");
+        for zxid in 1..10_000 {
+            overlay.put(Zxid(zxid), &path(zxid), None, Some(root.clone()));
+            let mark = overlay.mark();
+            overlay.put(Zxid(zxid + 1), "/taken-back", None, Some(root.clone()));
+            overlay.take_back(mark);
+            overlay.applied(Zxid(zxid - 3), tree.digest());
+            assert_eq!([zxid - 3, zxid - 2].map(|zxid| overlay.record(&tree, &path(zxid)).is_some()), [false, zxid > 2]);
+            assert!(overlay.paths.text.len() < 2 * PATH_BYTES_KEPT);
+        }
     }
 
     #[test]
