@@ -1,11 +1,15 @@
 //! Index of znodes by the hash of their path, in many small hash tables: a full one is moved alone. A single table of a million would be
 //! moved at once, while all requests wait.
 
+use std::hint::black_box;
+
 use hashbrown::HashTable;
 
 const TABLE_COUNT: usize = 256;
 /// A table with at most this capacity is never shrunk.
 const CAPACITY_KEPT: usize = 64;
+/// Buckets in a row among which one is almost always occupied.
+const NEIGHBOURS: usize = 4;
 
 /// The ids of znodes. The caller provides their hashes.
 pub(super) struct PathTable {
@@ -18,8 +22,12 @@ pub(super) fn spread(hash: u32) -> u64 {
 }
 
 /// Index of the table, from bits that are neither tag nor bucket in it.
+///
+/// The last table gets twice as many ids as the first, so they double at different times. Otherwise all would be half empty together.
 fn table_index(spread: u64) -> usize {
-    (spread >> 32) as usize % TABLE_COUNT
+    const ONE: u64 = 1 << 16;
+    let part = (spread >> 32) % ONE;
+    (part * (4 * ONE - part) * TABLE_COUNT as u64 / (3 * ONE * ONE)) as usize % TABLE_COUNT
 }
 
 impl PathTable {
@@ -33,17 +41,28 @@ impl PathTable {
         self.tables[table_index(spread)].find(spread, |&id| is_it(id)).copied()
     }
 
-    /// The id that most likely has this hash. It reads no znode.
+    /// The id that most likely has this hash. It reads no znode. If there is none, it reads where an insert would probably write.
     #[inline]
     pub(super) fn candidate(&self, hash: u32) -> Option<u32> {
         let spread = spread(hash);
-        self.tables[table_index(spread)].iter_hash(spread).next().copied()
+        let table = &self.tables[table_index(spread)];
+        let found = table.iter_hash(spread).next().copied();
+        if found.is_none() {
+            let home = spread as usize & (table.num_buckets() - 1);
+            black_box((home..home + NEIGHBOURS).find_map(|index| table.get_bucket(index)).copied());
+        }
+        found
     }
 
     /// Adds an id that is not in the table yet. `hash_of` gives the hashes of the others.
     pub(super) fn insert(&mut self, hash: u32, id: u32, hash_of: impl Fn(u32) -> u32) {
         let at = spread(hash);
-        self.tables[table_index(at)].insert_unique(at, id, |&other| spread(hash_of(other)));
+        let table = &mut self.tables[table_index(at)];
+        if table.len() == table.capacity() {
+            // The hashes are spread over the memory. Read in a loop of their own, their waits overlap, and the move finds them in the cache.
+            black_box(table.iter().fold(0, |sum, &other| sum ^ hash_of(other)));
+        }
+        table.insert_unique(at, id, |&other| spread(hash_of(other)));
     }
 
     /// Removes an id, and shrinks a table that has become mostly empty.
@@ -62,6 +81,19 @@ impl PathTable {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_tables_are_never_half_empty_together() {
+        let hash_of = |id: u32| crc32fast::hash(&id.to_le_bytes());
+        let mut table = PathTable::new();
+        for id in 0..130_000 {
+            table.insert(hash_of(id), id, hash_of);
+            if id >= 60_000 && id % 1000 == 0 {
+                let room: usize = table.tables.iter().map(HashTable::capacity).sum();
+                assert!(room < id as usize * 16 / 10, "{room} places for {id} ids");
+            }
+        }
+    }
 
     #[test]
     fn tables_grow_one_by_one_and_give_back() {

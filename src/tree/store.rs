@@ -152,8 +152,8 @@ impl Store {
 
     /// Brings the znodes at these paths into the processor's cache, if the store is too large to be there anyway.
     ///
-    /// A look-up waits for memory three times in a row: for the table, the znode and its name. Here each step is made for many paths before
-    /// the next one, so their waits overlap. The reads are plain ones, since an instruction that prefetches needs `unsafe`.
+    /// A look-up waits for memory several times in a row: for the table, the znode, its name and its parent. Here each step is made for many
+    /// paths before the next one, so their waits overlap. The reads are plain ones, since an instruction that prefetches needs `unsafe`.
     #[inline]
     pub(super) fn prefetch<'a>(&self, paths: impl Iterator<Item = &'a [u8]>) {
         if self.nodes.len() < PREFETCH_FROM_ZNODES {
@@ -176,9 +176,10 @@ impl Store {
         let nodes = || group.iter().filter_map(|&id| self.nodes.get(id));
         black_box(nodes().fold(0, |sum, node| sum ^ node.parent ^ node.more));
         black_box(nodes().fold(0, |sum, node| {
-            let byte = |at: usize| node.payload.get(at).map_or(0, |&byte| i32::from(byte));
-            sum ^ byte(0) ^ byte(CACHE_LINE_BYTES) ^ self.more.get(node.more).map_or(0, |more| more.version)
+            let more = self.more.get(node.more).map_or(0, |more| more.mzxid as u32 ^ more.long_names_kib);
+            sum ^ node.first_bytes() ^ more ^ self.nodes.get(node.parent).map_or(0, |parent| parent.parent)
         }));
+        black_box(nodes().filter_map(|node| self.nodes.get(node.parent)).fold(0, |sum, parent| sum ^ parent.first_bytes()));
     }
 
     /// The znode at `path`; "" and "/" name the root.
@@ -540,6 +541,13 @@ fn hash_in(nodes: &Slab<StoredZnode>) -> impl Fn(u32) -> u32 {
 }
 
 impl StoredZnode {
+    /// Reads a byte in each of the first three cache lines of name and data. The processor fetches further ones ahead by itself.
+    fn first_bytes(&self) -> u32 {
+        let last = self.payload.len().saturating_sub(1);
+        let byte = |line: usize| self.payload.get(last.min(line * CACHE_LINE_BYTES)).map_or(0, |&byte| u32::from(byte));
+        byte(0) ^ byte(1) ^ byte(2)
+    }
+
     fn name(&self) -> &[u8] {
         &self.payload[..(self.name_and_flags & NAME_LENGTH) as usize]
     }
