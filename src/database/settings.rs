@@ -11,8 +11,8 @@ use crate::zab::HistoryLimits;
 pub struct DatabaseSettings {
     /// How the log is written.
     pub log: TxnLogOptions,
-    /// `snapCount`: a snapshot is due after a random number of txns between half of this and this. `None`: 100,000, and only once the log
-    /// behind the last snapshot is as large as the next one.
+    /// `snapCount`: a snapshot is due after a random number of txns between half of this and this. `None`: 100,000 or 256 MiB, and only once
+    /// the log behind the last snapshot is as large as the next one.
     pub snap_count: Option<u64>,
     /// `snapSizeLimitInKb`, in bytes: a snapshot is also due after a random number of log bytes between half of this and this.
     pub snap_bytes: Option<u64>,

@@ -2,12 +2,14 @@
 
 /// Txns between two snapshots without `snapCount`.
 const SNAP_COUNT_DEFAULT: u64 = 100_000;
+/// Bytes of log that count as so many txns without `snapCount`: a start replays them in about a second.
+const SNAP_BYTES_DEFAULT: u64 = 256 << 20;
 
 /// Counts towards the next snapshot (`SyncRequestProcessor.shouldSnapshot`). It is due after a random part, between half and all, of the
 /// configured number of txns or bytes, so that the members of an ensemble do not write snapshots at the same time.
 ///
-/// Without `snapCount` the log must also have grown by the size of the snapshot: then snapshots write no more than the log does, and a
-/// start reads at most twice the size of a fresh snapshot.
+/// Without `snapCount` the log must also have grown by the size of the snapshot, and by a random part of a quarter more. Then snapshots
+/// write no more than the log does, and a start reads little more than twice the size of a fresh snapshot.
 pub(super) struct SnapshotDue {
     snap_count: u64,
     is_count_given: bool,
@@ -31,8 +33,11 @@ impl SnapshotDue {
         self.txns += txns;
         self.bytes += bytes;
         let snapshot_bytes = std::cell::LazyCell::new(snapshot_bytes);
-        let half = self.snap_count / 2;
-        let by_count = self.txns > half + self.chance % half.max(1) && (self.is_count_given || self.bytes > *snapshot_bytes);
+        let (half, chance) = (self.snap_count / 2, self.chance);
+        let has_txns = self.txns > half + chance % half.max(1);
+        let is_beyond = |bytes: u64| self.bytes > bytes.saturating_add((bytes >> 10) * (chance >> 32 & 0xff));
+        let by_count =
+            if self.is_count_given { has_txns } else { (has_txns || is_beyond(SNAP_BYTES_DEFAULT)) && is_beyond(*snapshot_bytes) };
         let by_bytes = self.snap_bytes.is_some_and(|limit| self.bytes > limit / 2 + self.chance % (limit / 2).max(1));
         if by_count || by_bytes {
             if self.large_bytes.is_some_and(|large| *snapshot_bytes > large.max(self.bytes)) {
@@ -64,5 +69,15 @@ mod tests {
         assert!(!due.count(1_000_000, 1000, || 1000));
         assert!(due.count(1, 1, || 1000));
         assert!(!due.count(10, 1001, || 1000), "the count is needed too");
+    }
+
+    #[test]
+    fn few_large_txns_make_one_due_and_members_differ() {
+        let txns_until_due = |seed: u64, snapshot_mib: u64| {
+            let mut due = SnapshotDue::new(None, None, seed);
+            (1..2000).find(|_| due.count(1, 1 << 20, || snapshot_mib << 20))
+        };
+        assert_eq!([0, u64::MAX].map(|seed| txns_until_due(seed, 1)), [Some(257), Some(320)]);
+        assert_eq!([0, u64::MAX].map(|seed| txns_until_due(seed, 1000)), [Some(1001), Some(1250)]);
     }
 }
