@@ -211,6 +211,10 @@ impl Restore for WithRecent {
         self.keep(zxid, payload);
         Ok(())
     }
+
+    fn announce(&self, paths: &mut dyn Iterator<Item = &str>, txns: &mut dyn Iterator<Item = &[u8]>) {
+        self.state.prefetch(paths, txns);
+    }
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ impl Replica {
         effects.batch_began(payloads, now.wall_ms);
         let mut tree = shared.tree.write();
         let mut watches = shared.watches.lock();
-        tree.prefetch(prefetch::of_txns(payloads));
+        tree.prefetch(prefetch::of_txns(payloads.iter().map(Bytes::as_ref)));
         let mut slice_bytes = 0;
         for payload in payloads {
             if slice_bytes > SLICE_BYTES {

@@ -2,7 +2,6 @@
 //!
 //! Nothing is checked here. Most writes and their txns begin with a path; for the others a wrong guess costs only time.
 
-use bytes::Bytes;
 use jute::Reader;
 
 use super::input::Input;
@@ -24,8 +23,8 @@ pub(super) fn of_inputs(inputs: &[Input]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The paths of encoded txns.
-pub(super) fn of_txns(payloads: &[Bytes]) -> impl Iterator<Item = &[u8]> {
-    payloads.iter().filter_map(|payload| leading_path(payload.get(TXN_HEADER_BYTES..)?))
+pub(super) fn of_txns<'a>(payloads: impl Iterator<Item = &'a [u8]>) -> impl Iterator<Item = &'a [u8]> {
+    payloads.filter_map(|payload| leading_path(payload.get(TXN_HEADER_BYTES..)?))
 }
 
 #[cfg(test)]
@@ -41,8 +40,8 @@ mod tests {
     fn paths_are_found_behind_the_headers_and_short_records_have_none() {
         let (mut payload, header) = (Vec::new(), TxnHeader { client_id: 1, cxid: 2, zxid: 3, time: 4, type_: 2 });
         txn::encode_into(&mut payload, &header, &Body::Delete(DeleteTxn { path: Some("/a/b".into()) }), None);
-        let cut_short = (0..=payload.len()).map(|end| Bytes::copy_from_slice(&payload[..end])).collect::<Vec<_>>();
-        assert_eq!(of_txns(&cut_short).collect::<Vec<_>>(), [b"/a/b"]);
+        let cut_short = (0..=payload.len()).map(|end| &payload[..end]);
+        assert_eq!(of_txns(cut_short).collect::<Vec<_>>(), [b"/a/b"]);
         let packet = Packet::Session(Forwarded::failing(SessionId(1), 2).packet(AuthInfo::none()));
         assert_eq!(of_inputs(&[Input::Zab(zab::Input::LearnerPacket(LinkId(1), packet))]).collect::<Vec<_>>(), [b"/"]);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::configuration;
+use super::{configuration, prefetch};
 use crate::ids::{SessionId, Zxid};
 use crate::proto::op_code::OpCode;
 use crate::proto::txn::{Body, Txn};
@@ -144,6 +144,12 @@ impl Restored {
         }
         self.digest_mismatches += u64::from(!is_same);
         self.differs_at = (!is_same).then_some(zxid);
+    }
+
+    /// Prepares for these znodes of the snapshot and these txns.
+    pub(crate) fn prefetch<'a, 'b>(&self, paths: impl Iterator<Item = &'a str>, txns: impl Iterator<Item = &'b [u8]>) {
+        self.tree.prefetch(paths.map(str::as_bytes));
+        self.tree.prefetch(prefetch::of_txns(txns));
     }
 
     /// A txn of the log.

@@ -12,7 +12,7 @@ use super::purge::Room;
 use super::scrub::Questions;
 use crate::database::{DatabaseSettings, DiskStore, SnapshotJob};
 use crate::ids::Zxid;
-use crate::storage::{Directories, FileSystem, StorageError, list_snapshots};
+use crate::storage::{Directories, FileSystem, StorageError, list_snapshots, page_cache};
 
 /// Time between two looks whether the engine has taken the txns of a snapshot.
 const BRAKE_POLL: Duration = Duration::from_millis(10);
@@ -146,6 +146,7 @@ impl Snapshots {
 
     fn run(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
         let started = Instant::now();
+        page_cache::release_old_files(self.fs.as_ref(), self.directories.snap_dir(), self.directories.log_dir());
         let written = self.with_room(|| self.write(node));
         match &written {
             Ok(Some((zxid, path))) => {

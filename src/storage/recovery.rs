@@ -11,6 +11,7 @@ use super::log_reader::{LogEnd, LogEntry, LogReader};
 use super::names::{
     SnapshotName, TEMPORARY_LOG_PREFIX, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, install_name, list_logs, list_snapshots, remove_files,
 };
+use super::overlap::overlapped;
 use super::replacement::{self, Replacement};
 use super::replay::{CleanUp, replay, replay_to};
 use super::snapshot::{Sections, SnapshotVisitor, read_snapshot};
@@ -18,6 +19,7 @@ use crate::ids::Zxid;
 
 /// Number of snapshots tried at most.
 const CANDIDATES_MAX: usize = 100;
+const LARGE_FILE_BYTES: u64 = 1 << 20;
 
 /// Receives the content of snapshot and log during recovery.
 pub trait Restore: SnapshotVisitor {
@@ -30,6 +32,8 @@ pub trait Restore: SnapshotVisitor {
     /// # Errors
     /// The reason why it cannot be applied.
     fn txn(&mut self, zxid: Zxid, payload: &[u8]) -> Result<(), String>;
+    /// Tells the paths of znodes, and the txns, that come next. It may make them faster, and must change nothing.
+    fn announce(&self, _paths: &mut dyn Iterator<Item = &str>, _txns: &mut dyn Iterator<Item = &[u8]>) {}
 }
 
 /// Where and how to recover.
@@ -85,10 +89,18 @@ impl RecoveryReport {
 pub fn recover(fs: &Arc<dyn FileSystem>, options: &RecoveryOptions, target: &mut impl Restore) -> Result<RecoveryReport, StorageError> {
     let fs = fs.as_ref();
     prepare(fs, options)?;
-    let (mut recovered, clean_up) = read_back(fs, options, target)?;
+    let read = is_large(fs, options).then(|| overlapped(target, |batcher| read_back(fs, options, batcher))).flatten();
+    let (mut recovered, clean_up) = read.unwrap_or_else(|| read_back(fs, options, target))?;
     recovered.cut_bytes = clean_up.cut_bytes(fs)?;
     clean_up.run(fs, &options.log_dir)?;
     Ok(recovered)
+}
+
+/// Whether the newest snapshot or one of the last log files is worth a second thread.
+fn is_large(fs: &dyn FileSystem, options: &RecoveryOptions) -> bool {
+    let snapshots = list_snapshots(fs, &options.snap_dir).into_iter().flatten().map(|snapshot| options.snap_dir.join(snapshot.name));
+    let logs = list_logs(fs, &options.log_dir).into_iter().flatten().rev().map(|(_, name)| options.log_dir.join(name));
+    snapshots.take(1).chain(logs.take(2)).any(|path| fs.len(&path).is_ok_and(|bytes| bytes >= LARGE_FILE_BYTES))
 }
 
 /// The repairs before anything is read.

@@ -1,0 +1,192 @@
+//! Recovery on two threads: one reads, checks and cuts the files, while the caller's thread builds the state from batches.
+
+use std::hint::black_box;
+use std::ops::Range;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread;
+
+use super::recovery::Restore;
+use super::snapshot::{Sections, SnapshotAclEntry, SnapshotVisitor};
+use crate::ids::Zxid;
+use crate::proto::records::data::StatPersisted;
+
+/// A batch is handed over at this size, or with this many calls.
+const BATCH_BYTES: usize = 128 << 10;
+const BATCH_CALLS: usize = 512;
+/// Batches that may wait for the builder.
+const BATCHES_AHEAD: usize = 4;
+/// Calls that are announced together. The processor's cache must hold what they touch.
+const ANNOUNCED_CALLS: usize = 128;
+const CACHE_LINE_BYTES: usize = 64;
+
+/// A call of [`Restore`]. Ranges are places in the batch.
+enum Call {
+    Reset { for_snapshot: bool },
+    Session { id: i64, timeout_ms: i32 },
+    Acl { id: i64, entries: Vec<SnapshotAclEntry> },
+    Znode { path: Range<usize>, data: Option<Range<usize>>, acl: i64, stat: StatPersisted },
+    SnapshotLoaded(Zxid, Sections),
+    Txn(Zxid, Range<usize>),
+}
+
+#[derive(Default)]
+struct CallBatch {
+    calls: Vec<Call>,
+    paths: String,
+    bytes: Vec<u8>,
+}
+
+impl CallBatch {
+    fn keep(&mut self, bytes: &[u8]) -> Range<usize> {
+        self.bytes.extend_from_slice(bytes);
+        self.bytes.len() - bytes.len()..self.bytes.len()
+    }
+
+    /// Makes the calls, and is empty afterwards.
+    fn make_calls(&mut self, target: &mut impl Restore) -> Result<(), String> {
+        let Self { calls, paths, bytes } = self;
+        // The batch is in the cache of the reader's core. Reads in a row bring it here much faster than the calls would.
+        black_box([paths.as_bytes(), bytes].map(|part| part.iter().step_by(CACHE_LINE_BYTES).fold(0, |sum, byte| sum ^ byte)));
+        for group in calls.chunks_mut(ANNOUNCED_CALLS) {
+            let znodes = group.iter().filter_map(|call| if let Call::Znode { path, .. } = call { paths.get(path.clone()) } else { None });
+            let txns = group.iter().filter_map(|call| if let Call::Txn(_, payload) = call { bytes.get(payload.clone()) } else { None });
+            target.announce(&mut { znodes }, &mut { txns });
+            for call in group {
+                match call {
+                    Call::Reset { for_snapshot } => target.reset(*for_snapshot),
+                    Call::Session { id, timeout_ms } => target.session(*id, *timeout_ms),
+                    Call::Acl { id, entries } => target.acl(*id, std::mem::take(entries))?,
+                    Call::Znode { path, data, acl, stat } => {
+                        target.znode(&paths[path.clone()], data.clone().map(|data| &bytes[data]), *acl, stat.clone())?;
+                    }
+                    Call::SnapshotLoaded(zxid, sections) => target.snapshot_loaded(*zxid, *sections),
+                    Call::Txn(zxid, payload) => target.txn(*zxid, &bytes[payload.clone()])?,
+                }
+            }
+        }
+        calls.clear();
+        paths.clear();
+        bytes.clear();
+        Ok(())
+    }
+}
+
+/// What the reading thread restores into.
+pub(super) struct Batcher {
+    batch: CallBatch,
+    full: SyncSender<CallBatch>,
+    emptied: Receiver<CallBatch>,
+}
+
+impl Batcher {
+    fn push(&mut self, call: Call) {
+        self.batch.calls.push(call);
+        if self.batch.calls.len() >= BATCH_CALLS || self.batch.paths.len() + self.batch.bytes.len() >= BATCH_BYTES {
+            self.hand_over();
+        }
+    }
+
+    fn hand_over(&mut self) {
+        // If the builder has given up, the reader goes on: with an error from here it would report sound files as damaged.
+        let _ = self.full.send(std::mem::replace(&mut self.batch, self.emptied.try_recv().unwrap_or_default()));
+    }
+}
+
+impl SnapshotVisitor for Batcher {
+    fn session(&mut self, id: i64, timeout_ms: i32) {
+        self.push(Call::Session { id, timeout_ms });
+    }
+
+    fn acl(&mut self, id: i64, entries: Vec<SnapshotAclEntry>) -> Result<(), String> {
+        self.push(Call::Acl { id, entries });
+        Ok(())
+    }
+
+    fn znode(&mut self, path: &str, data: Option<&[u8]>, acl: i64, stat: StatPersisted) -> Result<(), String> {
+        let start = self.batch.paths.len();
+        self.batch.paths.push_str(path);
+        let data = data.map(|data| self.batch.keep(data));
+        self.push(Call::Znode { path: start..start + path.len(), data, acl, stat });
+        Ok(())
+    }
+}
+
+impl Restore for Batcher {
+    fn reset(&mut self, for_snapshot: bool) {
+        self.push(Call::Reset { for_snapshot });
+    }
+
+    fn snapshot_loaded(&mut self, zxid: Zxid, sections: Sections) {
+        self.push(Call::SnapshotLoaded(zxid, sections));
+    }
+
+    fn txn(&mut self, zxid: Zxid, payload: &[u8]) -> Result<(), String> {
+        let payload = self.batch.keep(payload);
+        self.push(Call::Txn(zxid, payload));
+        Ok(())
+    }
+}
+
+/// Runs `read` on another thread, and makes its calls on `target`. It must change no file.
+///
+/// Returns `None` if `target` has refused a call, or there is no thread. The reader is further by then, so only a read without this function
+/// tells where the fault is, and what follows from it.
+pub(super) fn overlapped<T: Send>(target: &mut impl Restore, read: impl FnOnce(&mut Batcher) -> T + Send) -> Option<T> {
+    let ((full, batches), (recycle, emptied)) = (sync_channel(BATCHES_AHEAD), sync_channel(BATCHES_AHEAD));
+    let reading = move || {
+        let mut batcher = Batcher { batch: CallBatch::default(), full, emptied };
+        let result = read(&mut batcher);
+        batcher.hand_over();
+        result
+    };
+    thread::scope(|scope| {
+        let reader = thread::Builder::new().name("recovery".to_owned()).spawn_scoped(scope, reading).ok()?;
+        for mut batch in batches {
+            batch.make_calls(target).ok()?;
+            let _ = recycle.try_send(batch);
+        }
+        Some(reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::super::tests::{Seen, fs, options, payload, recovered, write_snapshot};
+    use super::super::{Compression, StorageError, inspect, log_header, put_record, recover};
+    use super::*;
+
+    const TXNS: i64 = 30_000;
+
+    /// Files that are large enough for two threads, and for many batches.
+    fn large(dir: &Path) {
+        write_snapshot(dir, 0, Compression::None);
+        let mut log = log_header().to_vec();
+        (1..=TXNS).for_each(|zxid| put_record(&mut log, &payload(zxid)));
+        std::fs::write(dir.join("log.1"), log).expect("writable");
+    }
+
+    #[test]
+    fn two_threads_restore_what_one_does_also_past_a_damaged_snapshot() {
+        let dir = tempfile::tempdir().expect("a directory");
+        large(dir.path());
+        let damaged = write_snapshot(dir.path(), 7, Compression::None);
+        let bytes = std::fs::read(&damaged).expect("readable");
+        std::fs::write(&damaged, &bytes[..bytes.len() - 1]).expect("writable");
+        let mut by_one = Seen::default();
+        let report = inspect(fs().as_ref(), &options(dir.path()), &mut by_one).expect("the older snapshot is sound");
+        assert_eq!((report.txn_count, report.damaged_snapshots.len()), (TXNS as u64, 1));
+        assert!(recovered(dir.path()).expect("the same") == (report, by_one));
+    }
+
+    #[test]
+    fn a_refusal_is_reported_at_its_place() {
+        let dir = tempfile::tempdir().expect("a directory");
+        large(dir.path());
+        let refusing = || Seen { refuses: true, ..Seen::default() };
+        let error = recover(&fs(), &options(dir.path()), &mut refusing()).expect_err("it is refused");
+        assert!(matches!(error, StorageError::NoValidSnapshot { .. }), "{error}");
+        assert_eq!(error.to_string(), inspect(fs().as_ref(), &options(dir.path()), &mut refusing()).expect_err("the same").to_string());
+    }
+}
