@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use super::command::Command;
 use super::ensemble::ConfigFiles;
 use super::ensemble::received_snapshots::ReceivedSnapshots;
+use super::group_commit::Group;
 use super::mend::Care;
 use super::node::Node;
 use super::repair;
@@ -37,6 +38,8 @@ pub(super) struct LogThread {
     /// `None` if the configuration has no file, or never changes.
     pub(super) config_files: Option<ConfigFiles>,
     pub(super) care: Care,
+    /// The txns that the next batch waits for.
+    pub(super) group: Option<Group>,
     /// `fsync.warningthresholdms`.
     pub(super) warning_threshold_ms: u64,
 }
@@ -62,6 +65,9 @@ impl LogThread {
                 self.journal.sync_mark()?;
                 self.look_after_files()?;
                 mark_synced = Instant::now();
+            }
+            if let Some(group) = self.group.take() {
+                group.wait(&self.node);
             }
         }
         self.look_after_files()?;
@@ -161,7 +167,8 @@ impl LogThread {
                 self.tell(zab::Input::Persisted(written.last));
                 self.snapshots.start(&self.node);
             } else {
-                self.node.submit_persisted(written.last);
+                self.group = Group::after(&self.node, appends.len());
+                self.node.submit_persisted(written.last, self.group.is_some());
             }
         }
         if self.care.unapplied.take_added(SPACE_STEP_BYTES) {

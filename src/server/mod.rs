@@ -18,6 +18,7 @@ mod execute;
 mod fatal;
 #[cfg(test)]
 mod fetch_tests;
+mod group_commit;
 mod http;
 mod leader_transfer;
 mod limits;

@@ -43,9 +43,11 @@ pub(super) struct LogQueue {
     received_bytes: usize,
     /// Time at which the first of them was queued, ms of the monotonic clock.
     pub(super) since_ms: i64,
-    /// Reaches the event loop whose turn queued the first of them.
+    /// Reaches the event loop whose turn queued the latest txns.
     queued_by: Option<TurnWaker>,
     pub(super) is_idle: bool,
+    /// Number of commands for which the log thread waits although it has some; 0 if it does not.
+    pub(super) awaited: usize,
     pub(super) is_stopping: bool,
     /// It is carried out between two batches.
     pub(super) restore: Option<Box<Prepared>>,
@@ -54,7 +56,7 @@ pub(super) struct LogQueue {
 impl LogQueue {
     /// Empties the queue.
     pub(super) fn take(&mut self) -> Vec<Command> {
-        (self.bytes, self.received_bytes, self.queued_by) = (0, 0, None);
+        (self.bytes, self.received_bytes) = (0, 0);
         std::mem::take(&mut self.waiting)
     }
 
@@ -175,11 +177,13 @@ impl Node {
         }
     }
 
-    /// As [`Self::submit`], for the log thread. If clients have queued more txns, their thread runs the turn and this one writes them.
-    /// Then the disk works during the turn, and the znodes stay in the cache of one core.
-    pub(super) fn submit_persisted(&self, last: Zxid) {
+    /// As [`Self::submit`], for the log thread. The clients' thread runs the turn if the batch `is_large`, or if they have queued more
+    /// txns. Then the znodes stay in the cache of one core, and the disk can work during the turn.
+    pub(super) fn submit_persisted(&self, last: Zxid, is_large: bool) {
         let inputs = vec![Input::Zab(zab::Input::Persisted(last))];
-        let queued_by = self.log.lock().queued_by.take();
+        let log = self.log.lock();
+        let queued_by = log.queued_by.as_ref().filter(|_| is_large || !log.waiting.is_empty()).cloned();
+        drop(log);
         match queued_by {
             Some(event_loop) => {
                 append(&mut self.inbox.lock(), inputs);
@@ -263,7 +267,7 @@ impl Node {
         }
         append(&mut log.waiting, commands);
         log.bytes += bytes;
-        let wake = log.is_idle;
+        let wake = log.is_idle || (1..=log.waiting.len()).contains(&log.awaited);
         drop(log);
         if wake {
             self.log_wakes.notify_one();

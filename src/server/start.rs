@@ -48,6 +48,8 @@ use crate::zab;
 
 /// The server id in the session ids of a standalone server, as in ZooKeeper.
 const STANDALONE_SERVER_ID: u8 = 1;
+/// Size of a snapshot up to which a standalone server writes it before it serves, as ZooKeeper does. A larger one would double the start.
+const QUICK_SNAPSHOT_BYTES: u64 = 16 << 20;
 
 /// Runs a server until a signal stops it: a member of an ensemble if the configuration has one, else a standalone server.
 ///
@@ -163,6 +165,7 @@ fn assemble(
         received_snapshots: received_snapshots.clone(),
         config_files,
         care: Care::default(),
+        group: None,
         warning_threshold_ms: settings.storage.fsync_warning_threshold_ms,
     })?;
     scrub::start(&node, &snapshots, settings.storage.scrub_interval_hours)?;
@@ -210,7 +213,8 @@ fn take_first_snapshot(
     let (fs, is_member) = (data.fs.as_ref(), settings.ensemble.is_member);
     // A flush does for a disk store what a snapshot behind a replay does for the memory store.
     let on_disk = snapshots.store.is_some();
-    let needs_snapshot = report.needs_snapshot(is_member || on_disk) && !is_missing;
+    let is_later = is_member || node.shared.tree.read().snapshot_bytes() > QUICK_SNAPSHOT_BYTES;
+    let needs_snapshot = report.needs_snapshot(is_later || on_disk) && !is_missing;
     if needs_snapshot || report.txn_count > 0 {
         let write = || if needs_snapshot { snapshots.write(node).map(drop) } else { data.directories.check_room(fs) };
         write().or_else(|error| purge::make_room(error, fs, &data.directories, &settings.storage).and_then(|()| write()))?;
@@ -218,8 +222,9 @@ fn take_first_snapshot(
     if !is_member {
         // Every txn that a standalone server has applied is committed.
         snapshots.allow(node);
-    } else if report.txn_count > 0 && !on_disk {
-        // It is taken once this server serves: until then the replayed txns may be uncommitted.
+    }
+    if report.txn_count > 0 && !on_disk && (is_member || !needs_snapshot) {
+        // A member takes it once it serves: until then the replayed txns may be uncommitted.
         snapshots.start(node);
     }
     Ok(())
