@@ -104,8 +104,8 @@ pub(super) const TABLE: &[Section] = sections! {
         "autopurge.purgeInterval": Is("0"), Restart, _ = words::purge_interval,
         "autopurge.snapRetainCount": Is("3"), Restart,
             storage.autopurge_snap_retain_count = |v| strict(v, i32::MIN, i32::MAX).map(|count| count.max(3) as u32);
-        /// A snapshot is taken after half to all of so many transactions, or KiB of log. Without `snapCount`, it also waits until the
-        /// log has grown by the size of a snapshot.
+        /// A snapshot is taken after half to all of so many transactions, or KiB of log. Without `snapCount`, about 300 MiB count as
+        /// that many transactions, and it also waits until the log has grown by the size of a snapshot.
         "snapCount": Unset("100000"), Restart,
             storage.snap_count = |v| decode(v, i32::MIN.into(), i32::MAX.into()).map(|count| Some(count.max(2) as u32)),
         "snapSizeLimitInKb": Is("4194304"), Restart, storage.snap_size_limit_bytes = |v| decode_u64_or_off(v).map(|kb| kb.map(kilobytes));
