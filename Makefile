@@ -24,7 +24,7 @@ INSTRUCTIONS ?=
 .DEFAULT_GOAL := build
 # Cargo runs its jobs in parallel itself, and `build-disk-store` must not run beside `build`.
 .NOTPARALLEL:
-.PHONY: packages packages-long run run-ensemble check test programs build build-disk-store engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
+.PHONY: packages packages-long run run-ensemble check test programs build build-disk-store build-pgo engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
 	leader-changes self-repair-rounds agent-faults agent-recipes agent-times agent-tutorials hosts-long tenants-long side-by-side-tenants differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
 
@@ -49,6 +49,9 @@ build: ## the server, target/release/paddock
 
 build-disk-store: ## the server with paddock.store=disk, target/disk-store/paddock; needs Maven
 	tools/build-disk-store
+
+build-pgo: ## the server with profile-guided optimization, target/pgo/paddock; needs llvm-profdata
+	tools/build-pgo
 
 packages: ## image, Debian package, tarball and chart in target/packages; PACKAGES="tarball deb" for some
 ifeq ($(origin PADDOCK),command line)
@@ -104,13 +107,13 @@ compat: programs ## clients, test suites and servers of other projects: compat-t
 bench: ## criterion benches of single parts; BENCH="--bench tree look-up" runs some of them
 	$(CARGO) bench --locked $(BENCH)
 
-side-by-side: build ## one server beside ZooKeeper, into docs/performance.md; SIDE_BY_SIDE=--help
+side-by-side: build ## beside ZooKeeper and etcd, into docs/performance.md; 15 minutes; SIDE_BY_SIDE=--help
 	benches/side-by-side $(SIDE_BY_SIDE)
 
 side-by-side-tls: build ## one server beside ZooKeeper through mutual TLS; SIDE_BY_SIDE=--help
 	benches/tls $(SIDE_BY_SIDE)
 
-side-by-side-ensemble: build ## three servers beside ZooKeeper, an observer, a follower that catches up; SIDE_BY_SIDE=--help
+side-by-side-ensemble: build ## three servers with an observer, and with a follower that catches up; SIDE_BY_SIDE=--help
 	benches/ensemble $(SIDE_BY_SIDE)
 
 side-by-side-tenants: build ## a quiet client beside five floods, with a control and beside ZooKeeper; SIDE_BY_SIDE=--help

@@ -1,4 +1,4 @@
-"""Runs of `paddock bench`, their figures, and the tables in docs/performance.md: what both programs that measure beside Java share."""
+"""Runs of `paddock bench`, their figures, and the tables in docs/performance.md: what the programs in this folder share."""
 import json
 import os
 import pathlib
@@ -13,10 +13,13 @@ HERE = pathlib.Path(__file__).resolve().parent
 PAGE = HERE.parent / "docs" / "performance.md"
 sys.path.insert(0, str(HERE.parent / "compat-tests" / "lib"))
 
-import stage  # noqa: E402  (the path is set up one line above)
+import deps  # noqa: E402  (the path is set up one line above)
+import stage  # noqa: E402
 
 JAVA_FLAGS = ("-Xmx4g",)
-KINDS = ("java", "paddock")
+JAVA_VERSION = deps.DEFAULT_VERSION
+# What the program is built from. A change of anything else does not outdate the figures.
+SOURCES = [f":/{name}" for name in ("src", "crates", "jute", "Cargo.toml", "Cargo.lock")]
 WARM_LOADS = ("get", "set", "create", "mixed:50")
 MILLION = 1_000_000
 FILES = 65_000
@@ -138,8 +141,8 @@ def machine():
 
 
 def commit():
-    dirty = " with uncommitted changes" if output_of("git", "status", "--porcelain", "--untracked-files=no") else ""
-    return output_of("git", "rev-parse", "--short", "HEAD") + dirty
+    dirty = " with uncommitted changes" if output_of("git", "status", "--porcelain", "--untracked-files=no", "--", *SOURCES) else ""
+    return output_of("git", "log", "-1", "--format=%h", "--", *SOURCES) + dirty
 
 
 def write_part(options, program, part, lines):
@@ -148,11 +151,22 @@ def write_part(options, program, part, lines):
     write(options.output, f"{program} {part}", [how, "", *lines])
 
 
+def write_setup(path, peers):
+    """Names commit and machine for the whole page."""
+    write(path, "setup", [f"All figures are of commit {commit()}, beside {peers}, on one idle machine:", f"{machine()}."])
+
+
 def write(path, name, lines):
-    """Replaces the lines between the marks of this name in a file. The page keeps only the tables that it has marks for; any other file
-    without them gets both at its end."""
+    """Replaces the lines between the marks of this name in a file. Any file but the page gets missing marks at its end.
+
+    A table begins with a line on how it was measured, and an empty one. The page says that once, and takes no table of another commit."""
     begin, end = f"<!-- {name}: begin -->", f"<!-- {name}: end -->"
     text = path.read_text(encoding="utf-8") if path.exists() else "# Results\n"
+    if path == PAGE and name != "setup":
+        if f"commit {commit()}," not in text:
+            print("\n".join([*lines, f"not written: {path} is of another commit; run all of side-by-side first"]), flush=True)
+            return
+        lines = lines[2:]
     section = "\n".join([begin, *lines, end])
     if begin in text and end in text:
         before, rest = text.split(begin, 1)

@@ -138,7 +138,7 @@ class Move:
         self.notices, self.ids = 0, crowd.ids()
 
     def replace(self, operator, sid, target):
-        """One step; prints a row of the table in docs/performance.md."""
+        """One step; prints a row with its times."""
         role = self.ensemble.modes()[sid]
         began = time.monotonic()
         stop(operator, sid, target)

@@ -1,0 +1,3 @@
+module paddock/benches/etcd_load
+
+go 1.24
