@@ -141,12 +141,16 @@ impl WriteWindow {
         if let Some(own) = *ticket {
             return state.granted.remove(&own).inspect(|_| *ticket = None).ok_or(rest_left);
         }
-        if let Some(cost) = state.grant(tenant, wanted) {
+        // Small writes must not keep the room from a large one that waits.
+        let queue = state.queues.iter().position(|queue| Arc::ptr_eq(&queue.tenant, tenant));
+        if queue.is_none()
+            && let Some(cost) = state.grant(tenant, wanted)
+        {
             return Ok(cost);
         }
         state.tickets_issued += 1;
         let own = *ticket.insert(state.tickets_issued);
-        let index = state.queues.iter().position(|queue| Arc::ptr_eq(&queue.tenant, tenant)).unwrap_or_else(|| {
+        let index = queue.unwrap_or_else(|| {
             state.queues.push(TenantQueue { tenant: Arc::clone(tenant), waiting: BTreeMap::new() });
             state.queues.len() - 1
         });
@@ -219,10 +223,10 @@ mod tests {
     }
 
     #[test]
-    fn large_writes_pass_one_at_a_time() {
-        let (window, mut all) = (window(1100), clients(2, 1027));
-        all.iter_mut().for_each(|client| client.wanted.all = 1027);
-        assert_eq!([all[0].enter(&window), all[1].enter(&window)], [Some(1027), None]);
+    fn large_writes_pass_one_at_a_time_and_in_their_turn() {
+        let (window, mut all) = (window(1100), clients(3, 1027));
+        all.iter_mut().zip([1027, 1027, 3]).for_each(|(client, cost)| client.wanted = Wanted { first: cost, all: cost });
+        assert_eq!(all.iter_mut().map(|client| client.enter(&window)).collect::<Vec<_>>(), [Some(1027), None, None]);
         window.release(1027);
         assert_eq!(all[1].enter(&window), Some(1027), "one server never rests");
     }
