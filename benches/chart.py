@@ -22,7 +22,7 @@ def bars(title: str, panels: dict[str, dict[str, float]]) -> str:
     """The whole file. It has a background of its own, so that it is readable on a dark page."""
     width, height = 12 + PANEL_WIDTH * len(panels), TOP + ROW_HEIGHT * max(map(len, panels.values())) + 6
     lines = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="13" fill="#1f2328">',
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="13">',
         '<rect width="100%" height="100%" fill="#fff"/>',
         f'<text x="12" y="22" font-size="15">{escape(title)}</text>',
     ]
