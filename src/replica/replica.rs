@@ -90,7 +90,7 @@ impl Replica {
             (tree.last_zxid(), tree.digest())
         };
         let zab = standalone(&settings, last_zxid, now);
-        let role = Role::Leading(Leading::new(settings.seed, digest));
+        let role = Role::Leading(Box::new(Leading::new(settings.seed, digest)));
         let mut replica = Self::new(Common::new(settings, zab, Vec::new(), sessions, now), role, shared);
         replica.close_orphans(now);
         replica

@@ -25,7 +25,7 @@ pub(super) enum Role {
         looking_since_ms: Option<i64>,
     },
     /// Proposes their writes.
-    Leading(Leading),
+    Leading(Box<Leading>),
     /// Forwards their writes to the leader, and answers when the commits arrive.
     Learning(Learning),
     /// Answers their reads without a leader, in sessions that only this server knows.
@@ -56,7 +56,7 @@ impl Replica {
         self.shared.tree.write().set_committed(true);
         self.role = if state == ServerState::Leading {
             self.common.sessions.start_leading(now.monotonic_ms);
-            Role::Leading(Leading::new(self.common.settings.seed, self.shared.tree.read().digest()))
+            Role::Leading(Box::new(Leading::new(self.common.settings.seed, self.shared.tree.read().digest())))
         } else {
             Role::Learning(Learning::new(now.monotonic_ms))
         };

@@ -120,7 +120,7 @@ pub struct Overlay {
     digest: u64,
     undo: Option<Mark>,
     pub(super) usage: PendingUsage,
-    pub(super) growth: Box<PendingGrowth>,
+    pub(super) growth: PendingGrowth,
 }
 
 /// A point to which pending changes can be taken back, until some are applied.
@@ -146,7 +146,7 @@ impl Overlay {
             digest,
             undo: None,
             usage: PendingUsage::default(),
-            growth: Box::default(),
+            growth: PendingGrowth::default(),
         }
     }
 

@@ -57,7 +57,7 @@ impl CallBatch {
                     Call::Session { id, timeout_ms } => target.session(*id, *timeout_ms),
                     Call::Acl { id, entries } => target.acl(*id, std::mem::take(entries))?,
                     Call::Znode { path, data, acl, stat } => {
-                        target.znode(&paths[path.clone()], data.clone().map(|data| &bytes[data]), *acl, stat.clone())?;
+                        target.znode(&paths[path.clone()], data.clone().map(|data| &bytes[data]), *acl, *stat)?;
                     }
                     Call::SnapshotLoaded(zxid, sections) => target.snapshot_loaded(*zxid, *sections),
                     Call::Txn(zxid, payload) => target.txn(*zxid, &bytes[payload.clone()])?,
@@ -155,7 +155,6 @@ mod tests {
 
     use super::super::tests::{Seen, fs, options, payload, recovered, write_snapshot};
     use super::super::{Compression, StorageError, inspect, log_header, put_record, recover};
-    use super::*;
 
     const TXNS: i64 = 30_000;
 
