@@ -19,6 +19,8 @@ pub(super) const OBJECT_BYTES_MAX: usize = 256 << 20;
 const TEMPORARY: &str = ".partial";
 /// Age from which such a file is that of a killed process.
 const ABANDONED_AGE: Duration = Duration::from_secs(3600);
+/// How often a write makes its folder. Another archiver removes it if it finds it empty.
+const FOLDER_ATTEMPTS: u32 = 100;
 const READ_ATTEMPTS: u32 = 3;
 const READ_PAUSE: Duration = Duration::from_millis(500);
 
@@ -168,18 +170,29 @@ fn write(root: &Path, name: &str, content: &[u8], replaces: bool) -> Result<bool
     let path = root.join(name);
     let dir = path.parent().unwrap_or(root);
     let write = || {
-        if !dir.exists() {
-            fs::create_dir_all(dir)?;
-            RealFileSystem.sync_dir(&dir.join(".."))?;
+        if !root.exists() {
+            fs::create_dir_all(root)?;
+            RealFileSystem.sync_dir(&root.join(".."))?;
         }
         let mut file = tempfile::Builder::new().prefix(TEMPORARY).tempfile_in(root)?;
         file.as_file_mut().write_all(content)?;
         file.as_file().sync_all()?;
-        let is_written = match if replaces { file.persist(&path) } else { file.persist_noclobber(&path) } {
-            Ok(_) => true,
-            Err(failure) if failure.error.kind() == io::ErrorKind::AlreadyExists => false,
-            Err(failure) => return Err(failure.error),
+        let mut made_count = 0;
+        let is_written = loop {
+            let Err(failure) = (if replaces { file.persist(&path) } else { file.persist_noclobber(&path) }) else { break true };
+            match failure.error.kind() {
+                io::ErrorKind::AlreadyExists => break false,
+                io::ErrorKind::NotFound if made_count < FOLDER_ATTEMPTS => (file, made_count) = (failure.file, made_count + 1),
+                _ => return Err(failure.error),
+            }
+            match fs::create_dir(dir) {
+                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+                _ => {}
+            }
         };
+        if made_count > 0 {
+            RealFileSystem.sync_dir(root)?;
+        }
         // Also for the file of another writer, on which this one goes on.
         RealFileSystem.sync_dir(dir).map(|()| is_written)
     };
@@ -189,4 +202,24 @@ fn write(root: &Path, name: &str, content: &[u8], replaces: bool) -> Result<bool
         }
         _ => BackupError::io("write", &path, &error),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_line_is_written_while_another_archiver_tidies() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = ObjectStore::Folder(dir.path().join("archive"));
+        let name = |line: u32| format!("{}{line:06}/start.json", super::super::catalog::LINE_PREFIX);
+        thread::scope(|scope| {
+            let writer = scope.spawn(|| (0..50).map(|line| store.create(&name(line), b"{}").map_err(|error| error.to_string())).collect());
+            while !writer.is_finished() {
+                store.tidy().expect("it can be listed");
+            }
+            let written: Vec<_> = writer.join().expect("no panic");
+            assert_eq!(written, vec![Ok(true); 50]);
+        });
+    }
 }
