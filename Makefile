@@ -107,7 +107,7 @@ compat: programs ## clients, test suites and servers of other projects: compat-t
 bench: ## criterion benches of single parts; BENCH="--bench tree look-up" runs some of them
 	$(CARGO) bench --locked $(BENCH)
 
-side-by-side: build ## beside ZooKeeper and etcd, into docs/performance.md; 15 minutes; SIDE_BY_SIDE=--help
+side-by-side: build ## beside ZooKeeper and etcd, into docs/performance.md; 20 minutes; SIDE_BY_SIDE=--help
 	benches/side-by-side $(SIDE_BY_SIDE)
 
 side-by-side-tls: build ## one server beside ZooKeeper through mutual TLS; SIDE_BY_SIDE=--help
