@@ -40,7 +40,8 @@ class Pair:
                 (host.folder / "offset").write_text("+0")
                 host.environment.update(LD_PRELOAD=str(next(programs.ROOT.glob("usr/lib/*/faketime/libfaketimeMT.so.1"))),
                                         FAKETIME_TIMESTAMP_FILE=str(host.folder / "offset"), FAKETIME_CACHE_DURATION="1",
-                                        FAKETIME_DONT_FAKE_MONOTONIC="1", FAKETIME_FORCE_MONOTONIC_FIX="0", NO_FAKE_STAT="1")
+                                        FAKETIME_DONT_FAKE_MONOTONIC="1", FAKETIME_FORCE_MONOTONIC_FIX="0", FAKETIME_DISABLE_SHM="1",
+                                        NO_FAKE_STAT="1")
             host.start_server()
         self.master.load(SHOP)
         for host in self.both:

@@ -106,7 +106,7 @@ def memory_store_refuses_a_log_that_ends_before_the_disk_store(folder, options):
 
 def faked_clock(*variables):
     library = next(debian.unpacked("faketime", "libfaketime").glob("usr/lib/*/faketime/libfaketimeMT.so.1"))
-    return ["env", f"LD_PRELOAD={library}", "FAKETIME_FORCE_MONOTONIC_FIX=0", *variables]
+    return ["env", f"LD_PRELOAD={library}", "FAKETIME_FORCE_MONOTONIC_FIX=0", "FAKETIME_DISABLE_SHM=1", *variables]
 
 
 def flush_within_a_minute(folder, options):
