@@ -85,18 +85,17 @@ impl Node {
     }
 }
 
-/// Has the allocator return freed memory at once while little is left. It otherwise keeps it for seconds, which saves page faults, but under
-/// a flood of large requests is more than all buffers together.
+/// Has the allocator return freed memory, and at once while little is left. It otherwise keeps it for seconds, which saves page faults, but
+/// under a flood of large requests is more than all buffers together.
 pub(super) async fn pace_allocator() {
-    let Some(memory_bytes) = PLAN.get().and_then(|plan| plan.memory_bytes) else { return };
+    let memory_bytes = PLAN.get().and_then(|plan| plan.memory_bytes).unwrap_or(u64::MAX);
     let (usual_ms, mut was_tight) = (mimalloc::option_get(mi_option_purge_delay), false);
     let tight_mib = (memory_bytes / 3).max(memory_bytes.saturating_sub(SPARE_BYTES)) >> 20;
     loop {
         let is_tight = proc_mebibytes("/proc/self/status", "RssAnon") > tight_mib;
-        if is_tight && !was_tight {
-            // The new delay applies only to what is freed from now on.
-            mimalloc::collect(true);
-        }
+        // The allocator has no thread of its own: without this call an idle server keeps what is due until it frees more.
+        // When memory gets tight, all is due, since the new delay applies only to what is freed from now on.
+        mimalloc::collect(is_tight && !was_tight);
         mimalloc::option_set(mi_option_purge_delay, if is_tight { 0 } else { usual_ms });
         was_tight = is_tight;
         tokio::time::sleep(if memory_bytes < 2 * SPARE_BYTES { SHORT_LOOK_INTERVAL } else { LOOK_INTERVAL }).await;
