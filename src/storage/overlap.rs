@@ -9,6 +9,7 @@ use super::recovery::Restore;
 use super::snapshot::{Sections, SnapshotAclEntry, SnapshotVisitor};
 use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
+use crate::tree::store::CACHE_LINE_BYTES;
 
 /// A batch is handed over at this size, or with this many calls.
 const BATCH_BYTES: usize = 128 << 10;
@@ -17,7 +18,6 @@ const BATCH_CALLS: usize = 512;
 const BATCHES_AHEAD: usize = 4;
 /// Calls that are announced together. The processor's cache must hold what they touch.
 const ANNOUNCED_CALLS: usize = 128;
-const CACHE_LINE_BYTES: usize = 64;
 
 /// A call of [`Restore`]. Ranges are places in the batch.
 enum Call {

@@ -31,7 +31,7 @@ const NAME_LENGTH: u32 = IN_DIGEST - 1;
 const PREFETCH_FROM_ZNODES: usize = 10_000;
 /// Paths whose znodes are prefetched together: about as many reads as a core can wait for at once.
 const PREFETCH_GROUP: usize = 32;
-const CACHE_LINE_BYTES: usize = 64;
+pub(crate) const CACHE_LINE_BYTES: usize = 64;
 
 struct StoredZnode {
     parent: u32,
