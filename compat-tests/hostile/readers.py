@@ -55,8 +55,10 @@ def slow_listeners(server):
     for link in links:
         flood.reply_to(link, 1)
     with zkwire.Client(server.host, server.port, seconds=120) as client:
+        # The check afterwards lists the root, and these names together are too long for its client.
+        client.create("/long")
         for index in range(creates):
-            client.create(f"/{index:04}{'x' * 200_000}")
+            client.create(f"/long/{index:04}{'x' * 200_000}")
     still = flood.count_open(links)
     flood.close(links)
     return f"{still} of {count} open"

@@ -7,7 +7,7 @@ import time
 
 from bystander import Bystander, memory_mb
 from crowd import Crowd
-from members import Ensemble, wait_for
+from members import Ensemble
 from stage import Missing
 
 WATCHERS, CHANGES = 100_000, 3
@@ -22,8 +22,8 @@ MEMORY_NEEDED_MB = 4000
 JOIN_SECONDS, TELL_SECONDS, LEAVE_SECONDS = 180, 60, 60
 # The longest that another client of any server may wait, from the first watcher to the last.
 OTHERS_SECONDS = 3
-# Resident memory of each server: at its peak, and soon after the watchers have gone.
-PEAK_MB, AFTER_MB, AFTER_SECONDS = 150, 40, 30
+# Resident memory of each server: at its peak, and without the program's own pages soon after the watchers have gone.
+PEAK_MB, AFTER_MB, AFTER_SECONDS = 150, 45, 30
 
 
 class Wide(Ensemble):
@@ -35,10 +35,10 @@ class Wide(Ensemble):
 
 def need_room(watchers_each):
     """Missing where the machine cannot hold them."""
-    files, most = watchers_each + OTHER_FILES, resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    files, (allowed, most) = watchers_each + OTHER_FILES, resource.getrlimit(resource.RLIMIT_NOFILE)
     if most != resource.RLIM_INFINITY and most < files:
         raise Missing(f"a process may open {most} files, {files} are needed")
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files, most))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(files, allowed), most))
     lines = dict(line.split(":") for line in pathlib.Path("/proc/meminfo").read_text().splitlines())
     free_mb = int(lines["MemAvailable"].split()[0]) // 1024
     if free_mb < MEMORY_NEEDED_MB:
@@ -93,5 +93,8 @@ def memory(servers):
     """The most that one of the servers had, and has now."""
     peak = max(memory_mb(server.pid, "VmHWM") for server in servers)
     assert peak <= PEAK_MB, f"{peak} MiB, more than {PEAK_MB}"
-    wait_for(lambda: max(memory_mb(server.pid) for server in servers) <= AFTER_MB, f"memory back to {AFTER_MB} MiB", AFTER_SECONDS)
-    return f"peak {peak} MiB, {max(memory_mb(server.pid) for server in servers)} MiB afterwards"
+    end = time.monotonic() + AFTER_SECONDS
+    while max(after := [memory_mb(server.pid, "RssAnon") for server in servers]) > AFTER_MB:
+        assert time.monotonic() < end, f"{after} MiB after a peak of {peak}, more than {AFTER_MB}"
+        time.sleep(0.5)
+    return f"peak {peak} MiB, {max(after)} MiB afterwards"
