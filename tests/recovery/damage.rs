@@ -11,7 +11,7 @@ use paddock::storage::{Compression, FileSystem, StorageError, TxnLogOptions};
 use super::history::{History, State};
 use super::random::Random;
 use super::server::{Server, Setup, inspect_and_recover};
-use crate::sim_fs::{Faults, Image, SimFileSystem};
+use crate::sim_fs::{Disk, Faults, Image, SimFileSystem, images};
 
 /// A data directory of a stopped server, and its expected state.
 struct Rest {
@@ -132,6 +132,21 @@ fn every_flipped_bit() {
         println!("{compression:?}, member {is_member}, clean {is_clean}: {served} served, {refused} refused");
         assert!(served > 0 && refused > 0);
     }
+}
+
+/// Once the log goes on in a new file, a torn end in the one before would be damage.
+#[test]
+fn a_torn_end_that_was_cut_off_does_not_come_back() {
+    let mut rest = rest(Compression::None, false);
+    let path = rest.named("log.").into_iter().max_by_key(|path| (path.as_os_str().len(), path.clone())).expect("a log file");
+    let bytes = &rest.image.files[&path];
+    let whole = bytes[..=bytes.iter().rposition(|&byte| byte != 0).expect("a record")].to_vec();
+    rest.image.files.insert(path.clone(), Arc::new([&whole[..], b"the beginning of a record"].concat()));
+    let sim = SimFileSystem::from_image(&rest.image);
+    assert_eq!(rest.judge(&sim, "a torn end").0, Outcome::Served);
+    let mut disk = Disk::from_image(&rest.image);
+    sim.take_journal().iter().for_each(|op| disk.apply(op));
+    images(&disk, 100, &mut |_| 0, |image| assert_eq!(*image.files[&path], whole));
 }
 
 #[test]

@@ -14,8 +14,6 @@ const IMAGES: u64 = 8_000;
 const IMAGES_PER_MOMENT: u64 = 8;
 /// Steps of a long workload.
 const STEPS: u64 = 150;
-/// Seeds that found a mistake which the first ones pass over: a tail that was cut without a sync and came back (19).
-const TELLING_SEEDS: [u64; 1] = [19];
 /// Images at one moment of a short workload at most: nearly always all there are.
 const IMAGES_PER_MOMENT_EXHAUSTIVE: u64 = 3_000;
 /// Steps of a short workload.
@@ -74,7 +72,6 @@ fn fixed_seeds() {
         run_with(Workload::with_disk_store, seed, STEPS, IMAGES_PER_MOMENT_DISK_STORE);
         return;
     }
-    TELLING_SEEDS.into_iter().for_each(|seed| _ = run(seed, STEPS, IMAGES_PER_MOMENT));
     run_until("fixed seeds", 1, wanted(), STEPS, IMAGES_PER_MOMENT);
 }
 
