@@ -10,7 +10,6 @@ import shutil
 import socket
 import subprocess
 import sys
-import time
 import urllib.request
 from collections.abc import Iterator
 from typing import Any, NamedTuple
@@ -79,11 +78,7 @@ class Contender(abc.ABC):
         return sum(int(re.findall(r"VmRSS:\s*(\d+)", status)[0]) for status in statuses) * 1024
 
     def settle(self) -> None:
-        """Waits until snapshots and compactions have ended."""
-        used = -1.0
-        while (now := self.cpu_seconds()) - used > 0.025:
-            used = now
-            time.sleep(0.25)
+        measure.settle(self.cpu_seconds)
 
 
 class Store(Contender):

@@ -1,4 +1,5 @@
 """Runs of `paddock bench`, their figures, and the tables in docs/performance.md: what the programs in this folder share."""
+import functools
 import json
 import os
 import pathlib
@@ -8,6 +9,9 @@ import resource
 import statistics
 import subprocess
 import sys
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
 
 HERE = pathlib.Path(__file__).resolve().parent
 PAGE = HERE.parent / "docs" / "performance.md"
@@ -23,6 +27,8 @@ SOURCES = [f":/{name}" for name in ("src", "crates", "jute", "Cargo.toml", "Carg
 WARM_LOADS = ("get", "set", "create", "mixed:50")
 MILLION = 1_000_000
 FILES = 65_000
+# Part of the CPU time from which a busy host distorts the figures.
+STOLEN_MAX = 0.05
 
 
 class BenchFailed(Exception):
@@ -53,15 +59,45 @@ def figures(result, kind=None):
     return found
 
 
-def in_turns(servers, rounds, measure):
-    """Measures each server in turns; returns the median of every figure for each kind."""
-    runs = {server.kind: [] for server in servers}
+def stolen_seconds() -> float:
+    return int(pathlib.Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
+
+
+def medians(rounds: int, measurements: Mapping[Any, Callable[[], Sequence[float]]]) -> dict[Any, list[float]]:
+    """Makes the named measurements in turns. Each returns a list of figures; this returns the median of each, by name."""
+    runs = {name: [] for name in measurements}
+    began, stolen_before = time.monotonic(), stolen_seconds()
     for _ in range(rounds):
-        for server in servers:
-            # What one has left in the page cache is not the other's to wait for.
+        for name, measurement in measurements.items():
+            # What one server has left in the page cache is not the next one's to wait for.
             os.sync()
-            runs[server.kind].append(measure(server))
-    return {kind: {name: statistics.median(run[name] for run in found) for name in found[0]} for kind, found in runs.items()}
+            runs[name].append(measurement())
+    for name, found in runs.items():
+        say(f"  {name}: {' '.join(number(run[0]) for run in found)}")
+    stolen = (stolen_seconds() - stolen_before) / (time.monotonic() - began) / (os.cpu_count() or 1)
+    if stolen > STOLEN_MAX:
+        say(f"  the host has taken {stolen:.0%} of the CPU time from this virtual machine: measure again later")
+    return {name: [statistics.median(values) for values in zip(*found)] for name, found in runs.items()}
+
+
+def in_turns(servers, rounds, measure):
+    """Measures each server in turns; returns the median of every named figure for each kind."""
+    names = {}
+
+    def run(server):
+        names.update(found := measure(server))
+        return [found[name] for name in names]
+
+    found = medians(rounds, {server.kind: functools.partial(run, server) for server in servers})
+    return {kind: dict(zip(names, values)) for kind, values in found.items()}
+
+
+def settle(cpu_seconds: Callable[[], float]) -> None:
+    """Waits until snapshots and compactions have ended: the function gives the CPU time of the servers."""
+    used = -1.0
+    while (now := cpu_seconds()) - used > 0.025:
+        used = now
+        time.sleep(0.25)
 
 
 def warm_up(servers, seconds):
@@ -76,6 +112,10 @@ def number(value):
 
 def row(*cells):
     return "| " + " | ".join(str(cell) for cell in cells) + " |"
+
+
+def head(*cells: str) -> list[str]:
+    return [row(*cells), "|" + "---|" * len(cells)]
 
 
 def judged(text, target, is_met):
