@@ -60,6 +60,9 @@ struct LoopState {
     /// A sleeping thread was notified and has not woken yet.
     is_notified: bool,
     is_stopped: bool,
+    /// The last job of [`EventLoop::run_on_each_thread`], and the number of those calls.
+    job: fn(),
+    job_count: u64,
 }
 
 impl LoopState {
@@ -116,6 +119,8 @@ impl EventLoop {
             has_standby: false,
             is_notified: false,
             is_stopped: false,
+            job: || (),
+            job_count: 0,
         };
         Ok(Arc::new(Self { state: Mutex::new(state), sleepers: Condvar::new(), registry, waker }))
     }
@@ -145,7 +150,7 @@ impl EventLoop {
     /// `end_batch` finishes what handlers on this thread have deferred. It is called after a fraction of a millisecond of handlers, and
     /// before the thread polls or sleeps.
     pub fn run(&self, end_batch: &dyn Fn()) {
-        let mut batch_began = None;
+        let (mut batch_began, mut job_count) = (None, 0);
         let mut state = self.state.lock();
         while !state.is_stopped {
             let is_polled = state.poll.is_none();
@@ -163,9 +168,14 @@ impl EventLoop {
                     continue;
                 }
             } else if batch_began.is_none() {
-                match state.poll.take() {
-                    Some(poll) => Self::poll(&mut state, poll),
-                    None => self.sleep(&mut state),
+                if job_count != state.job_count {
+                    job_count = state.job_count;
+                    let job = state.job;
+                    MutexGuard::unlocked(&mut state, job);
+                } else if let Some(poll) = state.poll.take() {
+                    Self::poll(&mut state, poll);
+                } else {
+                    self.sleep(&mut state);
                 }
                 continue;
             }
@@ -176,15 +186,27 @@ impl EventLoop {
         }
     }
 
+    /// Has each thread call `job` once between two batches, also those that sleep. It replaces a job that a thread has not begun.
+    pub fn run_on_each_thread(&self, job: fn()) {
+        let mut state = self.state.lock();
+        (state.job, state.job_count) = (job, state.job_count + 1);
+        drop(state);
+        self.wake_all();
+    }
+
     /// Drops all handlers, and lets the threads return when their current one has.
     pub fn stop(&self) {
         let mut state = self.state.lock();
         state.is_stopped = true;
         let handlers = state.queue.take_all();
         drop(state);
+        self.wake_all();
+        drop(handlers);
+    }
+
+    fn wake_all(&self) {
         self.sleepers.notify_all();
         let _ = self.waker.wake();
-        drop(handlers);
     }
 
     fn end_run(&self, index: usize, handler: Box<dyn Handler>, next: Next) -> MutexGuard<'_, LoopState> {
@@ -247,6 +269,7 @@ impl EventLoop {
 
     /// Sleeps until this thread is needed. After an interval without a round the standby sleeps without a timeout too.
     fn sleep(&self, state: &mut MutexGuard<'_, LoopState>) {
+        let job_count = state.job_count;
         state.sleeper_count += 1;
         loop {
             let is_busy = state.poll.is_some() || state.round_began.elapsed() < STANDBY_INTERVAL;
@@ -258,7 +281,7 @@ impl EventLoop {
                 self.sleepers.wait(state);
             }
             state.is_notified = false;
-            if state.is_stopped || state.is_behind(Instant::now()) {
+            if state.is_stopped || state.job_count != job_count || state.is_behind(Instant::now()) {
                 break;
             }
         }

@@ -104,6 +104,22 @@ fn sockets_are_served_while_all_threads_but_one_are_stuck() {
 }
 
 #[test]
+fn each_idle_thread_runs_each_job_once() {
+    static THREADS: Mutex<Vec<thread::ThreadId>> = Mutex::new(Vec::new());
+    let running = Running::start(3);
+    for count in 1..=2 {
+        running.event_loop.run_on_each_thread(|| THREADS.lock().push(thread::current().id()));
+        until(|| THREADS.lock().len() >= 3 * count);
+        running.assert_serves();
+        running.await_rest();
+        for thread in &running.threads {
+            assert_eq!(THREADS.lock().iter().filter(|&&id| id == thread.thread().id()).count(), count);
+        }
+    }
+    running.stop();
+}
+
+#[test]
 fn a_handler_that_never_waits_starves_neither_sockets_nor_batches() {
     let running = Running::start(1);
     let _greedy = running.add(Next::Again, |_, _| Next::Again);

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
+use std::time::Duration;
 use std::{io, thread};
 
 use paddock_event_loop::{EventLoop, Handler, Next, Ready, Registration};
@@ -13,6 +14,8 @@ use crate::replica::Input;
 
 /// Inputs from which a turn begins at once: more would save nothing, and the log thread may be idle.
 const DEFERRED_MAX: usize = 64;
+/// Time between two calls of [`collect_freed_memory`] on each thread.
+const COLLECT_INTERVAL: Duration = Duration::from_secs(5);
 
 thread_local! {
     /// Inputs that this thread has put into the inbox without a turn. `None` on threads that do not run the loop.
@@ -75,6 +78,12 @@ fn work(event_loop: &EventLoop, inbox: &dyn Inbox, turns: TurnWaker, runtime: &H
     });
 }
 
+/// What one thread has allocated and another has freed, such as a connection, stays in the pages of the first until that one collects it.
+/// The allocator does so by itself only while the thread allocates.
+fn collect_freed_memory() {
+    mimalloc::collect(false);
+}
+
 struct StopOnDrop(Arc<EventLoop>);
 
 impl Drop for StopOnDrop {
@@ -104,8 +113,10 @@ impl Context {
             thread::Builder::new().name(name).spawn(move || work(&event_loop, &*inbox, turns, &runtime))?;
         }
         runtime.spawn(async move {
-            let _running = running;
-            std::future::pending::<()>().await;
+            loop {
+                tokio::time::sleep(COLLECT_INTERVAL).await;
+                running.0.run_on_each_thread(collect_freed_memory);
+            }
         });
         Ok(Arc::clone(started.insert(event_loop)))
     }
