@@ -28,7 +28,28 @@ pub fn is_false(tree: &DataTree) -> bool {
 
 fn is_harmed(node: &Node) -> bool {
     let has_doubt = node.replica.as_ref().is_some_and(|replica| replica.waiting().is_some());
-    node.disk.is_harmed() || has_doubt || (node.replica.is_some() && is_false(&node.shared.tree.read()))
+    node.disk.is_harmed() || has_doubt || runs_with_false_tree(node)
+}
+
+fn runs_with_false_tree(node: &Node) -> bool {
+    node.replica.is_some() && is_false(&node.shared.tree.read())
+}
+
+/// Whether two wrong trees at once have cost so many members their vote that none serves.
+pub fn is_stalled_by_wrong_trees(world: &World) -> bool {
+    world.nodes.iter().all(|node| node.serving.is_none()) && world.nodes.iter().filter(|node| runs_with_false_tree(node)).count() >= 2
+}
+
+/// What a person does then (docs/operating/self-repair.md, "What needs a person"). A wrong tree stays wrong.
+pub fn restart_members_that_differ(world: &mut World) {
+    for node in 0..world.nodes.len() {
+        let own = &mut world.nodes[node];
+        if own.replica.as_ref().and_then(|replica| replica.waiting()).is_some_and(|waiting| waiting.doubt == Doubt::Differs) {
+            own.disk.is_false = runs_with_false_tree(own);
+            world.crash(node);
+            world.start(node);
+        }
+    }
 }
 
 /// Whether a wrong leader and a second fault have left the members waiting for a person (docs/operating/self-repair.md, "Limits").

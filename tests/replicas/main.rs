@@ -32,6 +32,8 @@ const FIXED_SEEDS: u64 = 16;
 const FAULTS_MS: i64 = 12_000;
 /// Time in which all servers must serve again, and sessions without a client expire, ms.
 const REST_MS: i64 = 20_000;
+/// Times that a person restarts the members whose digests differ. The same wrong leader may be elected again.
+const RESTARTS_MAX: usize = 3;
 
 fn fault(world: &mut World) {
     let any = world.random.between(0, world.nodes.len() as i64 - 1) as usize;
@@ -70,6 +72,18 @@ fn run_to(world: &mut World, clients: &mut Clients, until: i64, (has_faults, has
     }
 }
 
+/// Runs without faults and requests until all servers are at rest, or for [`REST_MS`].
+fn rest(world: &mut World, clients: &mut Clients) {
+    let is_over = |world: &World| world.is_at_rest() && (0..world.nodes.len()).all(|node| world.sessions(node).0.is_empty());
+    // Two seconds in a row: every disk has caught up then.
+    let (mut calm_seconds, end) = (0, world.now + REST_MS);
+    while calm_seconds < 2 && world.now < end {
+        let until = world.now + 1000;
+        run_to(world, clients, until, (false, false));
+        calm_seconds = if is_over(world) { calm_seconds + 1 } else { 0 };
+    }
+}
+
 /// One run. Returns the number of acknowledged creates, of watches that fired, of committed reconfigurations, of engines' batches, and
 /// of connections that were kept.
 fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
@@ -80,13 +94,12 @@ fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
     run_to(&mut world, &mut clients, FAULTS_MS, (true, true));
     world.heal();
     (0..world.nodes.len()).for_each(|node| world.start(node));
-    let is_over = |world: &World| world.is_at_rest() && (0..world.nodes.len()).all(|node| world.sessions(node).0.is_empty());
-    // Two seconds in a row: every disk has caught up then.
-    let mut calm_seconds = 0;
-    while calm_seconds < 2 && world.now < FAULTS_MS + REST_MS {
-        let until = world.now + 1000;
-        run_to(&mut world, &mut clients, until, (false, false));
-        calm_seconds = if is_over(&world) { calm_seconds + 1 } else { 0 };
+    rest(&mut world, &mut clients);
+    for _ in 0..RESTARTS_MAX {
+        if harm::is_stalled_by_wrong_trees(&world) {
+            harm::restart_members_that_differ(&mut world);
+            rest(&mut world, &mut clients);
+        }
     }
     if harm::awaits_a_person(&world) {
         // Nobody serves, but what clients were told must still hold in the longest history.
@@ -153,6 +166,15 @@ fn clients_may_believe_it_when_disks_are_harmed() {
 #[test]
 fn a_wrong_tree_is_noticed_although_the_first_digest_is_old() {
     run(20_730, Variant { changes: false, has_disk_stores: false, has_harm: true }, false);
+}
+
+/// In these runs two of five trees are wrong, and members with the right tree lose their vote against a wrong leader.
+#[test]
+fn restarts_end_a_stall_by_two_wrong_trees() {
+    for seed in [519, 660] {
+        let [acknowledged, ..] = run(seed, Variant { changes: false, has_disk_stores: false, has_harm: true }, false);
+        assert!(acknowledged > 0, "seed {seed} ends with all servers at rest");
+    }
 }
 
 fn believe(test: &str, variant: Variant) {

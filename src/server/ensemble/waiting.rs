@@ -37,6 +37,11 @@ pub(crate) fn view(Waiting { doubt, awaited }: &Waiting) -> WaitingView {
             "It stays out and keeps its files. If theirs is the right data, run {GIVE_UP} here; if not, stop them and empty their data directories"
         ),
         _ if awaited.is_empty() => "It waits for the data of a leader that has a quorum without it".to_owned(),
+        // The member that still votes may be the wrong one, and would lead after the others have given up.
+        Doubt::Differs => format!(
+            "It waits for {members}. Start any that is down. If digests differ there too, restart each member that says so: they compare \
+             again. Before {GIVE_UP}, check that the members with a vote have the right data"
+        ),
         _ => format!("It waits for {members}, which may have acknowledged writes. If that can never end, run {GIVE_UP}"),
     };
     WaitingView { reason, text: format!("this member has no vote: {why}. {next}") }
