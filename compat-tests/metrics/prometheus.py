@@ -11,7 +11,7 @@ from members import wait_for
 from scraping import SECONDS, Page, request
 
 RULES = stage.ROOT / "packaging/prometheus/alerts.yml"
-RULE_TESTS = RULES.with_name("alerts.test.yml")
+RULE_TESTS = sorted(RULES.parent.glob("*.test.yml"))
 DASHBOARD = stage.ROOT / "packaging/grafana/paddock.json"
 VARIABLES = {"$job": "ensemble", "$instance": ".*", "${prefix}": "", "$__rate_interval": "1m"}
 
@@ -65,9 +65,10 @@ class Prometheus:
 
 
 def rules_pass_their_tests():
-    done = promtool("test", "rules", RULE_TESTS)
+    done = promtool("test", "rules", *RULE_TESTS)
     assert done.returncode == 0, done.stdout
-    assert re.findall(r"alert: (\w+)", RULES.read_text()) == re.findall(r"alertname: (\w+)", RULE_TESTS.read_text())
+    tested = [name for file in RULE_TESTS for name in re.findall(r"alertname: (\w+)", file.read_text())]
+    assert sorted(re.findall(r"alert: (\w+)", RULES.read_text())) == sorted(tested)
 
 
 def page_is_valid(server):
