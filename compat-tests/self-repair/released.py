@@ -6,7 +6,7 @@ import subprocess
 import languages
 import stage
 
-COMMIT = "ceb0a83"
+COMMIT = "511c716"
 
 
 def program():

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use flate2::read::GzDecoder;
@@ -14,7 +15,7 @@ use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
 use tempfile::TempDir;
 
-use super::program::{Server, free_port, run_in};
+use super::program::{Server, free_port, json_in, run_in};
 use super::{read_json, releases};
 
 /// Longer data is compared by its checksum.
@@ -31,6 +32,10 @@ pub fn unpack(recorded: &Path) -> TempDir {
                 unpack_all(&path, &to.join(name));
                 continue;
             }
+            if let Some(link) = name.strip_suffix(".link") {
+                symlink(fs::read_to_string(&path).expect("readable"), to.join(link)).expect("the folder can be written");
+                continue;
+            }
             let packed = BufReader::new(File::open(&path).expect("readable"));
             let mut file = File::create(to.join(name.strip_suffix(".gz.gz").expect("packed twice"))).expect("the folder can be written");
             io::copy(&mut GzDecoder::new(GzDecoder::new(packed)), &mut file).expect("gzip");
@@ -41,14 +46,15 @@ pub fn unpack(recorded: &Path) -> TempDir {
     folder
 }
 
-fn open(server: &Server) -> Session {
+/// A session that may read every recorded znode.
+pub fn open(server: &Server) -> Session {
     let host = Host { name: "127.0.0.1".to_owned(), port: server.port };
     let auth = vec![("digest".to_owned(), "reader:secret".to_owned())];
     Session::open(&[host], Options { auth, ..Options::default() }).expect("a session")
 }
 
 /// Compares every znode with the listing that clients of the release made.
-fn assert_znodes(session: &mut Session, listing: &Value) {
+pub fn assert_znodes(session: &mut Session, listing: &Value) {
     let recorded = listing["znodes"].as_object().expect("znodes");
     let (mut paths, mut count) = (vec!["/".to_owned()], 0);
     while let Some(path) = paths.pop() {
@@ -92,7 +98,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// The owners of the ephemerals can resume their sessions, with their passwords and timeouts.
-fn assert_sessions(server: &Server, listing: &Value) {
+pub fn assert_sessions(server: &Server, listing: &Value) {
     for recorded in listing["sessions"].as_array().expect("sessions") {
         let password = recorded["password"].as_str().expect("a password").as_bytes().chunks(2);
         let password = password.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("hexadecimal digits"));
@@ -132,6 +138,23 @@ fn backups_are_restored() {
         assert_znodes(&mut open(&server), &listing);
         assert_sessions(&server, &listing);
     }
+}
+
+#[test]
+fn history_names_the_recorded_writer() {
+    let mut count = 0;
+    for recorded in releases().into_iter().map(|release| release.join("standalone")) {
+        let listing = read_json(recorded.join("listing.json"));
+        let Some(writer) = listing.get("writer") else { continue };
+        let folder = unpack(&recorded);
+        let report = json_in(folder.path(), &["history", writer["path"].as_str().expect("a path"), "--from", "data"]);
+        let change = &report["changes"][0];
+        assert_eq!((&change["session"], &change["who"]["address"]), (&writer["session"], &writer["address"]), "{report}");
+        let login = Value::from(format!("digest:{}", writer["user"].as_str().expect("a user")));
+        assert!(change["who"]["identities"].as_array().is_some_and(|identities| identities.contains(&login)), "{report}");
+        count += 1;
+    }
+    assert!(count > 0, "at least one release has recorded a writer");
 }
 
 /// With the first snapshot alone the whole log is replayed, and leads to the digest that the released server had at the same zxid.

@@ -1,7 +1,10 @@
 //! What each release offered is still offered, and what it stored opens. `make` in this folder records a release.
 
+mod agent;
+mod archive;
 mod data;
 mod program;
+mod repaired;
 mod surface;
 
 use std::fs;
@@ -15,6 +18,28 @@ fn releases() -> Vec<PathBuf> {
     let releases: Vec<PathBuf> = entries.filter(|path| path.is_dir()).collect();
     assert!(!releases.is_empty(), "at least one release is recorded");
     releases
+}
+
+/// The folder with this name, of each release that has it.
+fn recorded(name: &str) -> Vec<PathBuf> {
+    let folders: Vec<PathBuf> = releases().into_iter().map(|release| release.join(name)).filter(|folder| folder.exists()).collect();
+    assert!(!folders.is_empty(), "at least one release has recorded {name}");
+    folders
+}
+
+/// Today's JSON has each recorded value. More keys may have been added.
+fn assert_includes(today: &Value, recorded: &Value, path: &str) {
+    match (today, recorded) {
+        (Value::Object(today), Value::Object(recorded)) => {
+            for (key, below) in recorded {
+                assert_includes(today.get(key).unwrap_or_else(|| panic!("{path} has no {key}")), below, &format!("{path}/{key}"));
+            }
+        }
+        (Value::Array(today), Value::Array(recorded)) if today.len() == recorded.len() => {
+            today.iter().zip(recorded).for_each(|(today, recorded)| assert_includes(today, recorded, &format!("{path}/[]")));
+        }
+        _ => assert_eq!(today, recorded, "{path}"),
+    }
 }
 
 fn read_json(file: PathBuf) -> Value {

@@ -8,6 +8,9 @@ use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
 const PADDOCK: &str = env!("CARGO_BIN_EXE_paddock");
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -19,6 +22,59 @@ pub fn run(arguments: &[&str]) -> Output {
 /// The same, in a folder.
 pub fn run_in(folder: &Path, arguments: &[&str]) -> Output {
     Command::new(PADDOCK).args(arguments).current_dir(folder).stdin(Stdio::null()).output().expect("the binary runs")
+}
+
+/// What a command that must succeed prints with `--json`.
+pub fn json_in(folder: &Path, arguments: &[&str]) -> Value {
+    let output = run_in(folder, &[arguments, &["--json"]].concat());
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {output:?}"))
+}
+
+/// A command that runs until it is dropped.
+pub struct Daemon {
+    process: Child,
+    log: PathBuf,
+}
+
+impl Daemon {
+    /// Starts it in a folder, with more environment variables.
+    pub fn start(folder: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
+        let log = folder.join("daemon.log");
+        let output = File::create(&log).expect("the folder can be written");
+        let mut command = Command::new(PADDOCK);
+        command.args(arguments).envs(variables.iter().copied()).current_dir(folder);
+        Self { process: command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output).spawn().expect("the binary runs"), log }
+    }
+
+    /// Looks again and again until the value is the wanted one, and returns that.
+    pub fn await_value(&mut self, look: impl Fn() -> Value, is_wanted: impl Fn(&Value) -> bool) -> Value {
+        let deadline = Instant::now() + 2 * START_TIMEOUT;
+        loop {
+            let value = look();
+            if is_wanted(&value) {
+                return value;
+            }
+            let is_running = matches!(self.process.try_wait(), Ok(None));
+            assert!(is_running && Instant::now() < deadline, "{value}\n{}", fs::read_to_string(&self.log).unwrap_or_default());
+            thread::sleep(Duration::from_millis(100));
+        }
+    }
+}
+
+impl Drop for Daemon {
+    /// After SIGKILL the guards of an agent would outlive the test.
+    fn drop(&mut self) {
+        let deadline = Instant::now() + START_TIMEOUT;
+        if matches!(self.process.try_wait(), Ok(None)) {
+            let _ = kill_process(Pid::from_child(&self.process), Signal::TERM);
+        }
+        while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
+            thread::sleep(Duration::from_millis(10));
+        }
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
 }
 
 /// Status and body of the answer to an HTTP request without a body, such as `GET /`.

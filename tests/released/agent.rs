@@ -1,0 +1,125 @@
+//! Znodes and local files of released agents: the agent of today reads them, and its terms and tokens go on from theirs.
+
+use std::fs;
+use std::path::Path;
+
+use paddock::client::session::ANY_VERSION;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::data::{open, unpack};
+use super::program::{Daemon, Server, free_port, json_in};
+use super::{assert_includes, read_json, recorded};
+
+/// The files of a recorded agent, configured for a server of today.
+struct Host(TempDir);
+
+impl Host {
+    fn unpack(agents: &Path, name: &str, server: &Server) -> Self {
+        let host = Self(unpack(&agents.join(name)));
+        host.configure(|text| format!("servers = \"{}\"\nlisten = \"127.0.0.1:{}\"\n{text}", server.address(), free_port()));
+        host
+    }
+
+    fn configure(&self, change: impl FnOnce(&str) -> String) {
+        let file = self.0.path().join("data/agent.toml");
+        let text = fs::read_to_string(&file).expect("the configuration was recorded");
+        fs::write(&file, change(&text)).expect("the folder can be written");
+    }
+
+    fn start(&self) -> Daemon {
+        Daemon::start(self.0.path(), &["agent", "--config", "data/agent.toml"], &[])
+    }
+
+    fn status(&self) -> Value {
+        json_in(self.0.path(), &["agent", "status", "--config", "data/agent.toml"])
+    }
+
+    /// The state of the local copy, its versions, and the value of one znode in the current one.
+    fn copy(&self) -> Value {
+        let copy = self.0.path().join("data/state/copy");
+        let names = fs::read_dir(&copy).expect("the copy was recorded").filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        let mut versions: Vec<String> = names.filter(|name| u64::from_str_radix(name, 16).is_ok()).collect();
+        versions.sort();
+        let limits = fs::read_to_string(copy.join("current/shop/limits/@data")).ok();
+        json!({ "state": read_json(copy.join("state.json")), "versions": versions, "limits": limits })
+    }
+}
+
+/// The role db while both agents ran, and the name of its holder.
+fn recorded_role(agents: &Path) -> (Value, String) {
+    let role = read_json(agents.join("running/status.json"))["roles"]["db"].take();
+    let holder = role["holder"].as_str().expect("a holder").to_owned();
+    (role, holder)
+}
+
+fn number(value: &Value) -> i64 {
+    value.as_i64().unwrap_or_else(|| panic!("{value} is no number"))
+}
+
+#[test]
+fn status_shows_the_recorded_znodes() {
+    for agents in recorded("agent") {
+        for name in ["running", "stopped"] {
+            let folder = unpack(&agents.join(name));
+            let server = Server::start(folder.path(), "");
+            assert_includes(&Host::unpack(&agents, "one", &server).status(), &read_json(agents.join(name).join("status.json")), name);
+        }
+    }
+}
+
+#[test]
+fn terms_and_the_local_copy_go_on() {
+    for agents in recorded("agent") {
+        let (folder, (before, holder)) = (unpack(&agents.join("stopped")), recorded_role(&agents));
+        let server = Server::start(folder.path(), "");
+        let host = Host::unpack(&agents, &holder, &server);
+        let copy = host.copy();
+        open(&server).set("/shop/limits", Some(b"rate=3"), ANY_VERSION).expect("the znode was recorded");
+        let mut agent = host.start();
+
+        let status = agent.await_value(|| host.status(), |status| status["roles"]["db"]["holder"] == holder);
+        let role = &status["roles"]["db"];
+        assert!(number(&role["token"]) > number(&before["token"]), "{status}");
+        let mut changes = before["term"]["changes"].as_array().expect("changes").clone();
+        changes.push(json!({ "term": number(&before["term"]["term"]) + 1, "host": holder, "cause": "return" }));
+        for (index, change) in changes.iter().enumerate() {
+            assert_includes(&role["term"]["changes"][index], change, "changes");
+        }
+        assert_eq!(status["roles"]["mailer"]["paused"], true);
+
+        // Two versions are kept, so the older of the recorded ones goes.
+        agent.await_value(
+            || host.copy(),
+            |now| now["limits"] == "rate=3" && now["versions"] == json!([copy["versions"][1], now["state"]["zxid"]]),
+        );
+    }
+}
+
+/// The ensemble is empty, so all that the agent knows comes from its files.
+#[test]
+fn each_host_remembers_its_term_and_its_copy() {
+    for agents in recorded("agent") {
+        let (before, holder) = recorded_role(&agents);
+        for (name, peer) in [("one", "127.0.0.1:2"), ("two", "127.0.0.1:1")] {
+            let folder = TempDir::new().expect("a temporary folder");
+            let server = Server::start(folder.path(), "");
+            let host = Host::unpack(&agents, name, &server);
+            // No new term begins while a peer is not heard.
+            host.configure(|text| text.replace("[role.db]\n", &format!("[role.db]\npeers = [\"{peer}\"]\n")));
+            let copy = host.copy();
+            let mut agent = host.start();
+
+            let status = agent.await_value(|| host.status(), |status| !status["roles"]["db"]["term"].is_null());
+            let mut expected = json!({ "recovery": { "token": before["token"] }, "host": holder });
+            for key in ["term", "site", "address", "since_ms", "timeout_ms", "start", "position", "changes"] {
+                expected[key] = before["term"][key].clone();
+            }
+            assert_includes(&status["roles"]["db"]["term"], &expected, name);
+
+            let now = agent.await_value(|| host.copy(), |now| now["state"]["stale"] == true && !now["state"]["problem"].is_null());
+            let state = json!({ "zxid": copy["state"]["zxid"], "fresh_until_ms": copy["state"]["fresh_until_ms"] });
+            assert_includes(&now, &json!({ "state": state, "versions": copy["versions"], "limits": "rate=2" }), name);
+        }
+    }
+}

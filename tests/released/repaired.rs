@@ -1,0 +1,82 @@
+//! Members that a release has repaired: `paddock.marked`, `paddock.repairs` and `version-2.damaged` mean today what they meant then.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs;
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use sha1::{Digest, Sha1};
+use tempfile::TempDir;
+
+use super::data::{assert_sessions, assert_znodes, open, unpack};
+use super::program::{Server, free_port};
+use super::{read_json, recorded};
+
+/// Unpacks a member, with its one repair moved into the last hour.
+fn unpack_member(member: &Path) -> TempDir {
+    let folder = unpack(member);
+    let file = folder.path().join("data/paddock.repairs");
+    let text = fs::read_to_string(&file).expect("the repair was noted");
+    let now = UNIX_EPOCH.elapsed().expect("a time after 1970").as_secs();
+    fs::write(&file, text.replace(text.trim(), &now.to_string())).expect("the folder can be written");
+    folder
+}
+
+/// Starts a member of an ensemble of three in each folder.
+fn start(folders: &[TempDir]) -> Vec<Server> {
+    let lines = (1..=3).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect::<String>();
+    let launch = |(id, folder): (u8, &TempDir)| {
+        fs::write(folder.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
+        Server::launch(folder.path(), &format!("initLimit=10\nsyncLimit=5\n{lines}"))
+    };
+    let servers: Vec<Server> = (1..).zip(folders).map(launch).collect();
+    servers.iter().for_each(Server::await_serving);
+    servers
+}
+
+/// Name and checksum of each file that the last repair has kept.
+fn kept(folder: &TempDir) -> BTreeMap<OsString, Vec<u8>> {
+    let entries = fs::read_dir(folder.path().join("data/version-2.damaged")).expect("the files were kept");
+    let files = entries.map(|entry| entry.expect("readable"));
+    files.map(|file| (file.file_name(), Sha1::digest(fs::read(file.path()).expect("readable")).to_vec())).collect()
+}
+
+fn assert_repairs(server: &Server, count: u8) {
+    let metrics = server.ask("mntr");
+    assert!(metrics.contains(&format!("paddock_repairs\t{count}\n")), "{metrics}");
+}
+
+/// Two of three are a quorum only if both trust their data.
+#[test]
+fn repaired_members_vote_and_leave_the_kept_files() {
+    for member in recorded("repaired") {
+        let (folders, listing) = ([unpack_member(&member), unpack_member(&member)], read_json(member.join("listing.json")));
+        let before = kept(&folders[0]);
+        for (server, folder) in start(&folders).iter().zip(&folders) {
+            assert_znodes(&mut open(server), &listing);
+            assert_sessions(server, &listing);
+            assert_repairs(server, 1);
+            assert_eq!(kept(folder), before);
+        }
+    }
+}
+
+/// Without `paddock.marked`, snapshots without a log and a mark would be sound.
+#[test]
+fn a_lost_log_is_noticed_and_repaired_again() {
+    for member in recorded("repaired") {
+        let (folders, listing) = ([(); 3].map(|()| unpack_member(&member)), read_json(member.join("listing.json")));
+        for entry in fs::read_dir(folders[2].path().join("data/version-2")).expect("the data directory") {
+            let entry = entry.expect("readable");
+            if entry.file_name().to_str().is_some_and(|name| name.starts_with("log.") || name == "paddock.synced") {
+                fs::remove_file(entry.path()).expect("the folder can be written");
+            }
+        }
+        let before = kept(&folders[2]);
+        let servers = start(&folders);
+        assert_znodes(&mut open(&servers[2]), &listing);
+        assert_repairs(&servers[2], 2);
+        assert_ne!(kept(&folders[2]), before, "the files of this repair replace those of the last");
+    }
+}
