@@ -9,6 +9,7 @@ KILLS ?= 300
 COMPOSITIONS ?= 200
 REPAIR_ROUNDS ?= 300
 MIXED_ROUNDS ?= 50
+SEQUENCES ?= 500
 SEEDS ?= 20000
 REPLICA_SEEDS ?= 1000
 POWER_CUT_IMAGES ?= 400000
@@ -178,6 +179,10 @@ self-repair-rounds: build build-disk-store ## wiped and damaged members under lo
 	compat-tests/self-repair/rounds --rounds $(REPAIR_ROUNDS)
 	compat-tests/self-repair/rounds --rounds $(MIXED_ROUNDS) --beside java
 	compat-tests/self-repair/rounds --rounds $(MIXED_ROUNDS) --beside released $(if $(RELEASED),--released $(RELEASED))
+
+.PHONY: procedures
+procedures: build build-disk-store ## SEQUENCES (500) of operators' procedures, with ZooKeeper as the control; PROCEDURES=--help
+	compat-tests/procedures/run --count $(SEQUENCES) $(if $(RELEASED),--released $(RELEASED)) $(PROCEDURES)
 
 tenants-long: build ## five real clients held at one request a second for ten session timeouts; shares of two floods
 	compat-tests/tenants/run --long
