@@ -67,8 +67,8 @@ pub(super) fn load(options: &RecoveryOptions) -> Result<LoadedState, StorageErro
 pub(super) fn load_with(options: &RecoveryOptions, compares_digest: bool) -> Result<LoadedState, StorageError> {
     let found = database::inspect_either(&RealFileSystem, options, &DatabaseSettings::for_tools(options.trust_empty), Extent::All)?;
     let found = found.compared_with_log(&RealFileSystem, options);
-    if compares_digest {
-        found.check_digest(&options.snap_dir)?;
+    if let Some(zxid) = found.differs_at.filter(|_| compares_digest) {
+        return Err(StorageError::DigestDiffers { dir: options.snap_dir.clone(), zxid });
     }
     let RestoredDatabase { tree, sessions, .. } = found;
     Ok(LoadedState { tree, sessions })

@@ -6,16 +6,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::flush_due::FlushDue;
+use super::landmarks::Landmarks;
 use super::restore::State;
 use super::settings::DatabaseSettings;
 use super::snapshot_due::SnapshotDue;
 use super::store::DiskStore;
 use super::store_dir::Generation;
 use crate::ids::{Epoch, Zxid};
-use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
+use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH, SOLE_EPOCH};
 use crate::storage::{
-    Directories, FileSystem, FilesLock, MakeRoom, ReceivedSnapshot, RecoveryOptions, StorageError, Truncation, TxnLog, kept_files, rebuild,
-    truncate, truncate_and_rebuild,
+    Directories, FileSystem, FilesLock, IoContext, MakeRoom, ReceivedSnapshot, RecoveryOptions, StorageError, Truncation, TxnLog,
+    kept_files, rebuild, truncate, truncate_and_rebuild,
 };
 
 /// Size of a snapshot up to which `snapCount` alone decides with a disk store.
@@ -54,8 +55,19 @@ pub struct Journal {
     /// Likewise of `acceptedEpoch`.
     pub(super) accepted_epoch: Option<i64>,
     pub(super) store: Option<(Arc<DiskStore>, FlushDue)>,
-    /// Whether the next installation keeps the old files.
-    keeps_files: bool,
+    /// Why the next installation keeps the old files.
+    keeps_files: Option<Keeping>,
+    /// Of the tree that the next installation replaces.
+    landmarks: Landmarks,
+}
+
+/// What files are worth that a snapshot replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Keeping {
+    /// The snapshot has every committed txn of them.
+    Superseded,
+    /// They may be the only copy of acknowledged writes.
+    OnlyCopy,
 }
 
 impl Journal {
@@ -79,7 +91,8 @@ impl Journal {
             current_epoch,
             accepted_epoch,
             store: None,
-            keeps_files: false,
+            keeps_files: None,
+            landmarks: Landmarks::default(),
         }
     }
 
@@ -216,7 +229,29 @@ impl Journal {
 
     /// Has the next installation keep the old files.
     pub fn keep_files(&mut self) {
-        self.keeps_files = true;
+        self.keep_files_as(Keeping::Superseded);
+    }
+
+    pub(crate) fn keep_files_as(&mut self, keeping: Keeping) {
+        self.keeps_files = Some(keeping);
+    }
+
+    /// Has the next installation keep the old files if its tree has none of these znodes.
+    pub(crate) fn expect_landmarks(&mut self, landmarks: Landmarks) {
+        self.landmarks = landmarks;
+    }
+
+    /// Notes the epoch in which this server is the only voter, or that it no longer is.
+    pub(crate) fn store_sole_epoch(&self, epoch: Option<Epoch>) -> Result<(), StorageError> {
+        let (fs, dir) = (self.fs.as_ref(), &self.options.snap_dir);
+        let path = dir.join(SOLE_EPOCH);
+        match epoch {
+            Some(epoch) => epoch_file::write(fs, dir, SOLE_EPOCH, epoch.0),
+            None if fs.exists(&path).context("look for", &path)? => {
+                fs.remove(&path).and_then(|()| fs.sync_dir(dir)).context("remove", &path)
+            }
+            None => Ok(()),
+        }
     }
 
     /// Replaces the whole durable history by a received snapshot, and returns its state. No snapshot may be in progress.
@@ -225,7 +260,7 @@ impl Journal {
     /// # Errors
     /// As [`Self::write`].
     pub fn install(&mut self, received: ReceivedSnapshot, applied: Zxid) -> Result<Result<State, State>, StorageError> {
-        let keeps_files = std::mem::take(&mut self.keeps_files);
+        let (asked, landmarks) = (self.keeps_files.take(), std::mem::take(&mut self.landmarks));
         let files = Arc::clone(&self.files);
         let _files = files.lock()?;
         let zxid = received.zxid();
@@ -236,9 +271,11 @@ impl Journal {
                 return self.read_back(applied).map(Err);
             }
         };
+        let keeping = if landmarks.are_missing_in(&state.0) { Some(Keeping::OnlyCopy) } else { asked };
+        let (keeps_files, is_superseded) = (keeping.is_some(), keeping == Some(Keeping::Superseded));
         if keeps_files {
-            let keep_store = || self.store.iter().zip(&generation).try_for_each(|((store, _), new)| store.keep_all_but(new));
-            kept_files::begin_repair(self.fs.as_ref(), &self.options, &keep_store)?;
+            let keep_store = || self.store.iter().zip(&generation).try_for_each(|((store, _), new)| store.keep_all_but(new, is_superseded));
+            kept_files::begin_repair(self.fs.as_ref(), &self.options, is_superseded, &keep_store)?;
         }
         self.log.settle()?;
         self.replace(received, generation)?;

@@ -8,14 +8,16 @@ use super::journal::Journal;
 use super::snapshot_job::SnapshotJob;
 use crate::ids::Zxid;
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
-use crate::storage::scrub::as_finding;
-use crate::storage::{Directories, FileSystem, MARK_NAME, StorageError, rewrite};
+use crate::storage::scrub::{as_finding, check_history};
+use crate::storage::{Directories, FileSystem, LOCK_NAME, MARK_NAME, StorageError, rewrite};
 
 /// What is wrong with the files.
 #[derive(Clone, Debug)]
 pub(crate) enum FilesFault {
     /// An epoch file, or the mark.
     Small(String),
+    /// A lock file, and perhaps more with it.
+    Lock(String),
     /// Snapshots, log or store do not hold the history.
     History(String),
 }
@@ -61,11 +63,20 @@ impl Journal {
 
     /// Looks whether directories, newest log file and store are in their places, and reads the small files through `fs`.
     pub(crate) fn look(&self, fs: &dyn FileSystem, directories: &Directories) -> Result<Option<FilesFault>, StorageError> {
-        let lost = directories.lost().or_else(|| self.log.lost().map(Into::into)).or_else(|| self.store.as_ref()?.0.lost());
-        if let Some(path) = lost {
-            return Ok(Some(FilesFault::History(format!("{} was removed, emptied or replaced", path.display()))));
+        let gone = |path: PathBuf| format!("{} was removed, emptied or replaced", path.display());
+        if let Some(path) = self.log.lost().map(Into::into).or_else(|| self.store.as_ref()?.0.lost()) {
+            return Ok(Some(FilesFault::History(gone(path))));
+        }
+        if let Some(dir) = directories.lost() {
+            return Ok(Some(FilesFault::Lock(gone(dir.join(LOCK_NAME)))));
         }
         Ok(as_finding(self.look_at_small_files(fs))?.map(FilesFault::Small))
+    }
+
+    /// Whether a start would still find every txn. It reads the newest snapshot and the log behind it.
+    pub(crate) fn has_history(&self) -> bool {
+        let (options, has_store) = (&self.options, self.store.is_some());
+        matches!(check_history(self.fs.as_ref(), &options.snap_dir, &options.log_dir, has_store, self.last_zxid()), Ok(None))
     }
 
     fn look_at_small_files(&self, fs: &dyn FileSystem) -> Result<Option<String>, StorageError> {

@@ -11,9 +11,11 @@ mod journal;
 mod journal_mend;
 #[cfg(test)]
 mod journal_mend_tests;
+mod landmarks;
 mod logged_digest;
 mod read_ahead;
 mod restore;
+mod salvage;
 mod settings;
 mod snapshot_due;
 mod snapshot_job;
@@ -26,11 +28,14 @@ mod upload;
 
 pub use engines::Engines;
 pub(crate) use engines::RealEngines;
+pub(crate) use journal::Keeping;
 pub use journal::{Journal, Truncated, Written};
 pub(crate) use journal_mend::{FilesFault, Promised};
+pub(crate) use landmarks::{Landmarks, origin};
 pub(crate) use logged_digest::logged_digest;
 pub(crate) use read_ahead::read_ahead;
 pub use restore::{RestoredDatabase, State, inspect, restore};
+pub(crate) use salvage::{Readable, Salvage};
 pub use settings::DatabaseSettings;
 pub use snapshot_job::SnapshotJob;
 pub(crate) use snapshot_job::{ON_WRONG_TREE, TreeWalk, write_tree};

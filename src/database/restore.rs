@@ -1,7 +1,6 @@
 //! Recovery of tree and sessions from snapshot and log.
 
 use std::collections::VecDeque;
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -51,9 +50,13 @@ impl RestoredDatabase {
         WithRecent::new(settings.empty_state(seed), settings.kept).finish(RecoveryReport::default())
     }
 
-    /// Fails if the tree is wrong by its digest.
-    pub(crate) fn check_digest(&self, snap_dir: &Path) -> Result<(), StorageError> {
-        self.differs_at.map_or(Ok(()), |zxid| Err(StorageError::DigestDiffers { dir: snap_dir.to_path_buf(), zxid }))
+    /// Fails if the tree contradicts a digest that this very server has computed. One in a log of ZooKeeper or of a member may be a leader's
+    /// wrong one, so it is only evidence.
+    pub(crate) fn check_digest(&self, fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
+        let Some(zxid) = self.differs_at.filter(|_| !options.is_member) else { return Ok(()) };
+        let was_member = options.log_dir.join(storage::WITNESS_NAME).exists();
+        let is_own = !was_member && storage::last_marked(fs, &options.log_dir)? >= Some(zxid);
+        if is_own { Err(StorageError::DigestDiffers { dir: options.snap_dir.clone(), zxid }) } else { Ok(()) }
     }
 }
 

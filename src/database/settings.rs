@@ -63,7 +63,7 @@ impl DatabaseSettings {
         }
     }
 
-    pub(super) fn recovery_options(&self, directories: &Directories) -> RecoveryOptions {
+    pub(crate) fn recovery_options(&self, directories: &Directories) -> RecoveryOptions {
         RecoveryOptions {
             snap_dir: directories.snap_dir().to_path_buf(),
             log_dir: directories.log_dir().to_path_buf(),

@@ -78,11 +78,11 @@ impl DiskStore {
         let (_files, options) = (directories.files().lock()?, database.recovery_options(directories));
         let dir = StoreDir { fs: Arc::clone(fs), options, database: database.clone(), settings, engines, seed, newest: AtomicU64::new(0) };
         let StartedStore { lock, mut link, mut generation, database, is_lost } = dir.start(how)?;
-        database.check_digest(&dir.options.snap_dir)?;
+        database.check_digest(fs.as_ref(), &dir.options)?;
         let logged =
             if is_lost && how != StoreStart::StandIn { end_of_files(fs.as_ref(), &dir.options)? } else { database.report.last_zxid };
         if how == StoreStart::Rebuild {
-            dir.keep_all_but(&[generation.number])?;
+            dir.keep_all_but(&[generation.number], true)?;
         }
         if !is_lost {
             if !generation.is_linked {
@@ -206,9 +206,9 @@ impl DiskStore {
     }
 
     /// Keeps the files of the store that `new` is about to replace.
-    pub(super) fn keep_all_but(&self, new: &Generation) -> Result<(), StorageError> {
+    pub(super) fn keep_all_but(&self, new: &Generation, is_superseded: bool) -> Result<(), StorageError> {
         let current = self.generation.lock();
-        self.dir.keep_all_but(&[new.number, if current.is_linked { new.number } else { current.number }])
+        self.dir.keep_all_but(&[new.number, if current.is_linked { new.number } else { current.number }], is_superseded)
     }
 
     /// Removes the generations that a repair has replaced. A damaged link may not have named them.

@@ -9,7 +9,9 @@ use paddock_engine::{Access, Batch, Engine, EngineError};
 use super::engines::Engines;
 use super::settings::DatabaseSettings;
 use crate::replica::Restored;
-use crate::storage::{FileSystem, IDENTITY_NAME, IoContext, RecoveryOptions, StorageError, kept_files, list_snapshots, whole_file};
+use crate::storage::{
+    FileSystem, IDENTITY_NAME, IoContext, RecoveryOptions, STORE_LINK_NAME, StorageError, directory, kept_files, list_snapshots, whole_file,
+};
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{DiskOptions, Head, HeadError};
 
@@ -142,14 +144,34 @@ impl StoreDir {
         Ok(())
     }
 
-    /// Links the other generations into the folder of kept files, in the place of what an earlier repair kept.
-    pub(super) fn keep_all_but(&self, new: &[u64]) -> Result<(), StorageError> {
+    /// Links the other generations into the folder of kept files.
+    pub(super) fn keep_all_but(&self, new: &[u64], is_superseded: bool) -> Result<(), StorageError> {
         let (fs, kept) = (self.fs.as_ref(), self.settings.dir.join(KEPT_FOLDER));
-        kept_files::remove_folder(&kept)?;
+        kept_files::vacate(&kept)?;
         for path in self.generations()?.into_iter().filter(|number| !new.contains(number)).map(|number| self.path(number)) {
             kept_files::link_all(fs, &path, &fs.list(&path).context("list", &path)?, &kept.join(path.file_name().unwrap_or_default()))?;
         }
-        kept_files::link_all(fs, &self.settings.dir, &[IDENTITY_NAME, DAMAGE_NOTE_NAME].map(str::to_owned), &kept)
+        kept_files::link_all(fs, &self.settings.dir, &[IDENTITY_NAME, DAMAGE_NOTE_NAME].map(str::to_owned), &kept)?;
+        if is_superseded { kept_files::mark_superseded(fs, &kept) } else { Ok(()) }
+    }
+
+    /// Keeps the whole store, and leaves its directory as a new one.
+    pub(super) fn set_aside(&self) -> Result<(), StorageError> {
+        let (fs, dir, snap_dir) = (self.fs.as_ref(), &self.settings.dir, &self.options.snap_dir);
+        let _lock = directory::open_one(fs, dir, true)?;
+        let generations = self.generations()?;
+        if !generations.is_empty() {
+            self.keep_all_but(&[], false)?;
+            tracing::warn!(folder = %dir.join(KEPT_FOLDER).display(), "the disk store does not continue these files, and is kept here");
+        }
+        generations.into_iter().for_each(|number| self.remove(number));
+        for (dir, name) in [(dir, DAMAGE_NOTE_NAME), (dir, IDENTITY_NAME), (snap_dir, STORE_LINK_NAME)] {
+            let path = dir.join(name);
+            if fs.exists(&path).context("look for", &path)? {
+                fs.remove(&path).and_then(|()| fs.sync_dir(dir)).context("remove", &path)?;
+            }
+        }
+        Ok(())
     }
 
     /// Fails if a running server has noted damage.

@@ -37,6 +37,8 @@ pub(crate) enum StoreStart {
     Usual,
     /// The store is damaged: it builds one from snapshot and log, and keeps the old one.
     Rebuild,
+    /// The store and the log behind it are the best copy: it uses them, whatever the link expects.
+    AsItIs,
     /// Store or files are damaged: it leaves them alone, and makes an empty stand-in.
     StandIn,
 }
@@ -73,6 +75,7 @@ impl StoreDir {
                 return Err(self.unusable("found no snapshot and log of its own to build it from"));
             }
             StoreStart::Rebuild => Standing::Stale { reason: "it is damaged".to_owned(), reached: link.durable },
+            StoreStart::AsItIs => Standing::Current(self.open(link.database, link.generation, Access::Read)?),
             _ => self.standing(&link)?,
         };
         self.newest.store(self.generations()?.into_iter().fold(link.generation, u64::max), Relaxed);
@@ -141,26 +144,17 @@ impl StoreDir {
     pub(super) fn check_identity(&self, link: Option<&StoreLink>) -> Result<Option<StoreIdentity>, StorageError> {
         let (dir, files) = (&self.settings.dir, self.options.snap_dir.display());
         let advice = format!("Correct paddock.storeDir or dataDir; or, if the data in {} is no longer wanted, remove it", dir.display());
-        let refuse = |problem: String| Err(StorageError::store(dir, &problem, &advice));
         let Some(identity) = StoreIdentity::read(self.fs.as_ref(), dir)? else {
             let problem = format!("found a half built or half copied store, expected the file {IDENTITY_NAME} in it");
             return if self.generations()?.is_empty() { Ok(None) } else { Err(self.unusable(&problem)) };
         };
         let StoreIdentity { database, server, generation } = identity;
-        if let Some((found, own)) = server.zip(self.settings.server).filter(|(found, own)| found != own) {
-            let advice = format!(
-                "Correct paddock.storeDir or myid; or, if all data of a stopped member was copied on purpose, write server={own} into {}",
-                dir.join(IDENTITY_NAME).display()
-            );
-            return Err(StorageError::store(dir, &format!("found the store of server {found}, expected that of server {own}"), &advice));
-        }
+        // Only a store in another place may be that of another server, by a wrong paddock.storeDir.
+        let is_inside = self.options.snap_dir.parent().is_some_and(|data_dir| dir.starts_with(data_dir));
+        let is_own = is_inside || (server.is_some() && server == self.settings.server);
+        let refuse = |problem: String| Err(if is_own { StorageError::store_damaged } else { StorageError::store }(dir, &problem, &advice));
         match link {
-            None => {
-                let problem = format!("found the store of another database ({database:x}), expected none: {files} has never had one");
-                // The volume of dataDir was replaced, if the store is this member's own.
-                let is_own = server.is_some() && server == self.settings.server;
-                if is_own { Err(StorageError::store_damaged(dir, &problem, &advice)) } else { refuse(problem) }
-            }
+            None => refuse(format!("found the store of another database ({database:x}), expected none: {files} has never had one")),
             Some(link) if link.database != database => {
                 refuse(format!("found the store of another database ({database:x}), expected that of {files} ({:x})", link.database))
             }

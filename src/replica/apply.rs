@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use parking_lot::{MutexGuard, RwLockWriteGuard};
 
-use super::digest_check::digest_of;
 use super::effects::{CloseCause, Effects, View};
 use super::input::Now;
 use super::moves::{CLAIM_CXID, MOVE_CXID};
@@ -73,7 +72,7 @@ impl Replica {
         if let Role::Leading(leading) = &mut self.role {
             leading.overlay.applied(tree.last_zxid(), tree.digest());
         }
-        self.common.zab.applied(digest_of(&tree));
+        self.common.note_applied(&tree);
         if !tree.is_braked() {
             tree.write_layer();
         }

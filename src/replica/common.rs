@@ -29,6 +29,8 @@ pub(super) struct Common {
     pub(super) over_quota: Vec<String>,
     /// The txn since which the tree's digest differs from that in the txns.
     pub(super) differs_since: Option<Zxid>,
+    /// Whether clients have ever changed the tree.
+    pub(super) has_data: bool,
 }
 
 impl Common {
@@ -45,6 +47,7 @@ impl Common {
             last_sync: SyncId(0),
             over_quota: Vec::new(),
             differs_since: None,
+            has_data: false,
             settings,
         }
     }

@@ -10,37 +10,58 @@ use crate::tree::digest::DIGEST_VERSION;
 use crate::zab::{self, Difference, TreeDigest};
 
 /// The digest of a tree; `None` if it has none.
-pub(super) fn digest_of(tree: &DataTree) -> Option<TreeDigest> {
+fn digest_of(tree: &DataTree) -> Option<TreeDigest> {
     tree.digest_enabled().then(|| TreeDigest { zxid: tree.last_zxid(), value: tree.digest() })
 }
 
 impl Common {
-    /// Compares with the digest that the leader added to the txn. One difference shows in all further txns of that leader: only the first is
-    /// reported.
+    /// Tells the ordering core of a tree that was loaded.
+    pub(super) fn note_loaded(&mut self, tree: &DataTree) {
+        self.has_data = false;
+        self.note_applied(tree);
+    }
+
+    /// Tells the ordering core of the tree after a batch of txns.
+    pub(super) fn note_applied(&mut self, tree: &DataTree) {
+        self.zab.applied(digest_of(tree));
+        if !self.has_data {
+            // The root shows the first znode for ever.
+            self.has_data = tree.get("/").is_none_or(|root| root.stat_fields().has_changed());
+            self.zab.note_data(self.has_data);
+        }
+    }
+
+    /// Compares with the digest that the leader added to the txn. One difference shows in all further txns of that leader: operators are told
+    /// of the first only.
     pub(super) fn check_digest(&mut self, tree: &mut DataTree, txn: &Txn<'_>, now: Now, effects: &mut impl Effects) {
         let Some(digest) = txn.digest.as_ref().filter(|digest| digest.version == DIGEST_VERSION) else { return };
         if !tree.digest_enabled() || OpCode(txn.header.type_) == OpCode::ERROR {
             return;
         }
         if tree.agrees_with(digest.tree_digest as u64) {
-            self.differs_since = None;
-        } else if self.differs_since.is_none_or(|since| since.epoch() < tree.last_zxid().epoch()) {
-            self.report_digest(tree, digest.tree_digest as u64, now, effects);
+            if self.differs_since.take().is_some() {
+                self.zab.digest_agrees();
+            }
+        } else {
+            let is_first = self.differs_since.is_none_or(|since| since.epoch() < tree.last_zxid().epoch());
+            self.report_digest(tree, digest.tree_digest as u64, is_first, now, effects);
         }
     }
 
     /// Compares with the leader's tree itself.
     pub(super) fn check_leader_digest(&mut self, tree: &DataTree, leader: TreeDigest, now: Now, effects: &mut impl Effects) {
         if digest_of(tree).is_some_and(|own| own.zxid == leader.zxid && own != leader) {
-            self.report_digest(tree, leader.value, now, effects);
+            self.report_digest(tree, leader.value, true, now, effects);
         }
     }
 
     #[cold]
-    fn report_digest(&mut self, tree: &DataTree, expected: u64, now: Now, effects: &mut impl Effects) {
+    fn report_digest(&mut self, tree: &DataTree, expected: u64, is_first: bool, now: Now, effects: &mut impl Effects) {
         let own = TreeDigest { zxid: tree.last_zxid(), value: tree.digest() };
         self.differs_since = Some(own.zxid);
-        effects.digest_mismatch(own.zxid, expected, own.value);
+        if is_first {
+            effects.digest_mismatch(own.zxid, expected, own.value);
+        }
         if effects.heeds_digests() {
             self.handle_zab(zab::Input::DigestDiffers(Difference { own, leader: expected }), now);
         }

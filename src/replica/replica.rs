@@ -6,7 +6,6 @@ use bytes::Bytes;
 
 use super::common::Common;
 use super::configuration;
-use super::digest_check::digest_of;
 use super::input::Now;
 use super::isolation::Isolation;
 use super::kept::KeptConnections;
@@ -20,8 +19,8 @@ use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
 use crate::zab::{
-    Configuration, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Output, Recovered, RestorePoint,
-    Settings, Timing, Waiting, Zab,
+    Configuration, Findings, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Output, Recovered,
+    RestorePoint, Settings, Timing, Waiting, Zab,
 };
 
 /// Settings of a replica.
@@ -113,7 +112,7 @@ impl Replica {
         let zab = Zab::start(ensemble, recovered, now.monotonic_ms, &mut outputs);
         let mut common = Common::new(settings, zab, outputs, sessions, now);
         common.sessions.stop_serving();
-        common.zab.applied(digest_of(&shared.tree.read()));
+        common.note_loaded(&shared.tree.read());
         common.put_config(&mut shared.tree.write(), now);
         Self::new(common, Role::Idle { looking_since_ms: None }, shared)
     }
@@ -141,7 +140,7 @@ impl Replica {
         }
         self.common.put_config(&mut tree, now);
         self.common.differs_since = None;
-        self.common.zab.applied(digest_of(&tree));
+        self.common.note_loaded(&tree);
         *self.shared.tree.write() = tree;
     }
 
@@ -203,7 +202,7 @@ impl Replica {
         self.common.sessions.clear();
         self.kept.is_state_replaced = true;
         let zxid = tree.last_zxid();
-        self.common.zab.applied(digest_of(&tree));
+        self.common.note_loaded(&tree);
         let old = std::mem::replace(&mut *self.shared.tree.write(), tree);
         match accepted {
             Some(accepted) => {
@@ -241,6 +240,17 @@ impl Replica {
     #[must_use]
     pub fn waiting(&self) -> Option<Waiting> {
         self.common.zab.waiting()
+    }
+
+    /// The ordering core, for what it tells of the trust in the data.
+    #[must_use]
+    pub fn ordering(&self) -> &Zab {
+        &self.common.zab
+    }
+
+    /// Tells the ordering core what the start has found in the files. Called on a member before its first input.
+    pub fn note_findings(&mut self, findings: &Findings, now: Now) {
+        self.common.zab.note_findings(findings, now.monotonic_ms, &mut self.common.outputs);
     }
 
     /// The sessions that the ensemble knows.

@@ -3,7 +3,6 @@
 //! Each role carries its own state, which ends with the role. Connections that cannot be kept (`kept.rs`) are closed at that moment, and
 //! their unanswered requests are forgotten here; they may be in the log all the same.
 
-use super::digest_check::digest_of;
 use super::effects::Effects;
 use super::input::Now;
 use super::leading::{LeaderTurn, Leading};
@@ -44,7 +43,7 @@ impl Replica {
             RoleChange::Stopped => self.stop_serving(None, shared, now, effects),
             RoleChange::Elected { .. } => {
                 self.role = Role::Idle { looking_since_ms: None };
-                self.common.zab.applied(digest_of(&self.shared.tree.read()));
+                self.common.note_applied(&self.shared.tree.read());
             }
             RoleChange::Discovered { .. } => {}
         }

@@ -15,7 +15,8 @@ use super::repair;
 use super::snapshots::Snapshots;
 use crate::config::{MemoryPlan, Settings};
 use crate::database::{
-    DatabaseSettings, DiskStore, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_damage,
+    DatabaseSettings, DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice,
+    note_damage,
 };
 use crate::replica::Replica;
 use crate::storage::scrub::is_gone;
@@ -45,11 +46,17 @@ pub(super) fn restore(
     settings: &Settings,
     seed: u64,
 ) -> Result<(Arc<DiskStore>, RestoredDatabase), StorageError> {
-    let (storage, ensemble) = (&settings.storage, &settings.ensemble);
     // Opening an engine writes.
     if how != StoreStart::StandIn {
-        directories.check_room(fs.as_ref()).or_else(|error| make_room(error, fs.as_ref(), directories, storage))?;
+        directories.check_room(fs.as_ref()).or_else(|error| make_room(error, fs.as_ref(), directories, &settings.storage))?;
     }
+    let (store, engines) = parts(directories, settings);
+    DiskStore::start(how, fs, directories, database, store, engines, seed)
+}
+
+/// The settings of the store, and its engines.
+pub(super) fn parts(directories: &Directories, settings: &Settings) -> (StoreSettings, Arc<dyn Engines>) {
+    let (storage, ensemble) = (&settings.storage, &settings.ensemble);
     let budget = Budget::split(MemoryPlan::of(settings).cache_bytes);
     let store = StoreSettings {
         dir: storage.store_dir(),
@@ -61,7 +68,7 @@ pub(super) fn restore(
     };
     let (failed, snap_dir) = (store.clone(), directories.snap_dir().to_path_buf());
     let on_failure = Arc::new(move |error: &EngineError| fail(error, &snap_dir, &failed));
-    DiskStore::start(how, fs, directories, database, store, Arc::new(RealEngines::new(budget, on_failure)), seed)
+    (store, Arc::new(RealEngines::new(budget, on_failure)))
 }
 
 /// The store cannot go on. Damage is noted for the next start, which a member makes at once.

@@ -13,12 +13,12 @@ use super::node::Node;
 use super::repair;
 use super::restore_job::Prepared;
 use super::snapshots::Snapshots;
-use crate::database::{Journal, REPLAY_THREADS, Truncated, Written, read_ahead};
+use crate::database::{Journal, Keeping, Landmarks, REPLAY_THREADS, Truncated, Written, read_ahead};
 use crate::ids::Zxid;
 use crate::replica::{Input, Replica};
 use crate::storage::StorageError;
 use crate::storage::scrub::is_gone;
-use crate::zab::{self, ConfigurationChange, StorageOp};
+use crate::zab::{self, ConfigurationChange, Doubt, StorageOp};
 
 /// Shortest time between two syncs of the synced mark, and longest time from the last batch to its sync.
 const MARK_INTERVAL: Duration = Duration::from_secs(1);
@@ -111,15 +111,21 @@ impl LogThread {
             }
             Command::Storage(StorageOp::StoreCurrentEpoch(epoch)) => {
                 self.write_epoch(|journal| journal.store_current_epoch(*epoch))?;
+                let sole_in = self.node.view_replica(|replica| replica.ordering().is_only_voter()).then_some(*epoch);
+                self.write_epoch(|journal| journal.store_sole_epoch(sole_in))?;
                 self.tell(zab::Input::CurrentEpochStored(*epoch));
             }
             Command::Storage(StorageOp::Truncate(to)) => self.replace_history(|this| this.truncate(*to))?,
             Command::Storage(StorageOp::InstallSnapshot(zxid)) => self.replace_history(|this| this.install(*zxid))?,
             Command::Storage(StorageOp::KeepFiles(doubt)) => {
                 doubt.iter().for_each(|doubt| repair::replace_data(*doubt));
-                self.journal.keep_files();
+                let is_superseded = matches!(doubt, None | Some(Doubt::Damaged));
+                self.journal.keep_files_as(if is_superseded { Keeping::Superseded } else { Keeping::OnlyCopy });
             }
-            Command::Configuration(ConfigurationChange::Proposed(next)) => self.config_files.iter().for_each(|files| files.propose(next)),
+            Command::Configuration(ConfigurationChange::Proposed(next)) => {
+                self.journal.store_sole_epoch(None)?;
+                self.config_files.iter().for_each(|files| files.propose(next));
+            }
             Command::Configuration(ConfigurationChange::Activated(next)) => self.config_files.iter().for_each(|files| files.activate(next)),
             Command::Wake => {}
         }
@@ -236,6 +242,7 @@ impl LogThread {
             return Ok(());
         };
         let applied = self.node.shared.tree.read().last_zxid();
+        self.journal.expect_landmarks(Landmarks::of(&self.node.shared.tree.read()));
         self.node.reload(self.journal.empty_state());
         let (answer, state) = match self.journal.install(received, applied)? {
             Ok(state) => (zab::Input::SnapshotInstalled(zxid), state),

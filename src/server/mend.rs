@@ -67,12 +67,13 @@ impl LogThread {
         };
         match (self.waits(), fault) {
             (false, FilesFault::History(text)) => self.mend(&text, true).map(|()| Some(text)),
+            (false, FilesFault::Lock(text)) => self.mend(&text, false).map(|()| Some(text)),
             (false, FilesFault::Small(text)) => match self.mend(&text, false) {
                 // The log is whole, and may have room for a while.
                 Err(error) if error.is_full() => Ok(None),
                 mended => mended.map(|()| Some(text)),
             },
-            (true, FilesFault::History(text)) => self.owe(text).map(|()| None),
+            (true, FilesFault::History(text) | FilesFault::Lock(text)) => self.owe(text).map(|()| None),
             (true, FilesFault::Small(_)) => Ok(None),
         }
     }
@@ -137,7 +138,9 @@ impl LogThread {
         let mut attempt = || {
             self.await_quiet();
             // A removal may have gone on since the look.
-            with_history |= snapshots.directories.lost().is_some() || self.journal.lost_log().is_some();
+            with_history = with_history
+                || self.journal.lost_log().is_some()
+                || (snapshots.directories.lost().is_some() && !self.journal.has_history());
             snapshots.with_room(|| self.write_again(with_history))
         };
         let last = (1..ATTEMPTS).map(|_| attempt()).find(|mended| !mended.as_ref().is_err_and(is_gone));

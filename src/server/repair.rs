@@ -17,6 +17,8 @@ use signal_hook::flag;
 
 use super::log_output::finish_log;
 use crate::config::Settings;
+use crate::ids::Zxid;
+use crate::storage::directory::note_accepted_copy;
 use crate::storage::{IoContext, RealFileSystem, StorageError, whole_file};
 use crate::zab::Doubt;
 
@@ -40,7 +42,7 @@ static IS_RESTARTING: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 struct Process {
     times: PathBuf,
     is_on: bool,
-    /// The file that the program would read again; `None` if the server may not start again by itself.
+    /// The file that the program would read again.
     config_file: Option<PathBuf>,
     /// The file `myid` of a member, and its content.
     myid: Option<(PathBuf, i64)>,
@@ -69,9 +71,17 @@ pub(super) fn configure(settings: &Settings, config_file: Option<&Path>) {
     *PROCESS.lock() = Some(Process {
         times: dir.join(TIMES_NAME),
         is_on: is_on(settings),
-        config_file: config_file.filter(|_| is_on(settings)).map(Path::to_path_buf),
+        config_file: config_file.map(|file| std::path::absolute(file).unwrap_or_else(|_| file.to_path_buf())),
         myid: ensemble.is_member.then(|| (dir.join("myid"), ensemble.server_id)),
     });
+}
+
+/// The command that repairs the data of this server, for a shell.
+pub(super) fn command() -> String {
+    let file = PROCESS.lock().as_ref().and_then(|process| process.config_file.clone()).filter(|file| file.is_file());
+    let file = file.map_or_else(|| "FILE".to_owned(), |file| file.display().to_string());
+    let is_plain = file.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-+".contains(letter));
+    format!("paddock repair --config {}", if is_plain { file } else { format!("'{}'", file.replace('\'', r"'\''")) })
 }
 
 /// Makes sure that no restart outlives a signal to stop.
@@ -149,6 +159,21 @@ pub(super) fn restart(damage: &dyn Display) -> ! {
 
 /// As [`restart`], without the count.
 pub(super) fn run_again(damage: &dyn Display) -> ! {
+    if !PROCESS.lock().as_ref().is_some_and(|process| process.is_on) {
+        end(damage);
+    }
+    tracing::error!(%damage, "damage was found: the server starts again, and repairs it");
+    exec(damage)
+}
+
+/// No voter has a better copy than the readable part of this member's files: the next start makes that its history.
+pub(super) fn start_with_copy(data_dir: &Path, last: Zxid) -> ! {
+    note_accepted_copy(&RealFileSystem, data_dir, last).unwrap_or_else(|error| end(&error));
+    tracing::warn!(%last, "no voter has a better copy than this member: it starts again with it");
+    exec(&"this member has the best copy, and goes on with it at its next start")
+}
+
+fn exec(damage: &dyn Display) -> ! {
     // A pipe can be read only once.
     if !PROCESS.lock().as_ref().and_then(|process| process.config_file.as_deref()).is_some_and(Path::is_file) {
         end(damage);
@@ -159,7 +184,6 @@ pub(super) fn run_again(damage: &dyn Display) -> ! {
         finish_log();
         std::process::exit(0);
     }
-    tracing::error!(%damage, "damage was found: the server starts again, and repairs it");
     finish_log();
     let mut arguments = std::env::args_os();
     // The link leads to this very program, also if a package has replaced its file. Its own name keeps the name of the process.

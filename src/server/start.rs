@@ -127,7 +127,7 @@ fn open(settings: &Settings) -> Result<(ClientPorts<ReservedPort>, Data), StartE
 
 fn assemble(
     data: Data,
-    RecoveredData { database, store, member, seed }: RecoveredData,
+    RecoveredData { database, store, member, findings, seed }: RecoveredData,
     settings: &Settings,
     runtime: &Handle,
     started: Instant,
@@ -141,7 +141,11 @@ fn assemble(
         let history = join::history_reader(&data.fs, &data.directories, settings);
         Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())
     });
-    let node = new_node(settings, seed, database, member, ensemble)?;
+    let is_tree_suspect = database.differs_at.is_some();
+    let node = new_node(settings, seed, database, member.map(|member| (member, findings)), ensemble)?;
+    if is_tree_suspect {
+        node.stats.count_digest_mismatch();
+    }
     node.stats.add_start(started.elapsed().as_millis() as u64, report.txn_count);
     take_first_snapshot(&node, &data, &snapshots, settings, &report, is_missing)?;
     let mut journal = Journal::new(Arc::clone(&data.fs), &data.directories, &data.settings, report.last_zxid, seed);
@@ -176,7 +180,7 @@ fn new_node(
     settings: &Settings,
     seed: u64,
     database: RestoredDatabase,
-    member: Option<zab::Recovered>,
+    member: Option<(zab::Recovered, zab::Findings)>,
     ensemble: Option<Ensemble>,
 ) -> Result<Arc<Node>, StartError> {
     let RestoredDatabase { tree, sessions, succeeded, .. } = database;
@@ -185,9 +189,11 @@ fn new_node(
     let server_id_byte = if member.is_some() { server_id(settings).0 as u8 } else { STANDALONE_SERVER_ID };
     let replica_settings = settings::replica(settings, server_id_byte, seed);
     let mut replica = match member {
-        Some(member) => {
+        Some((member, findings)) => {
             let ensemble = (join::zab_settings(settings, seed, succeeded), member);
-            Replica::member(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now())
+            let mut replica = Replica::member(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now());
+            replica.note_findings(&findings, clock.now());
+            replica
         }
         None => Replica::standalone(replica_settings, Arc::clone(&shared), &sessions, clock.now()),
     };

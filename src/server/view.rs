@@ -23,7 +23,6 @@ use crate::admin::{Metrics, ResettableStats, ServerView};
 use crate::config::Settings;
 use crate::ids::{SessionId, Zxid};
 use crate::net::{Connection, Inbox};
-use crate::replica::Replica;
 use crate::session::SessionTable;
 use crate::storage::directory::size_bytes;
 use crate::storage::{Directories, FileSystem};
@@ -179,7 +178,7 @@ impl ServerView for NodeView {
     }
 
     fn waiting(&self) -> Option<WaitingView> {
-        self.node.view_replica(Replica::waiting).as_ref().map(waiting::view)
+        self.node.view_replica(waiting::view)
     }
 
     fn repair_count(&self) -> u64 {

@@ -13,6 +13,7 @@ use super::log_reader::{LogReader, last_txn};
 use super::names::{LOCK_NAME, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, list_logs, list_snapshots};
 use super::store_link::StoreLink;
 use super::whole_file;
+use crate::ids::Zxid;
 
 /// Directory of the only format there is, below `dataDir` and `dataLogDir`.
 pub const VERSION_DIR: &str = "version-2";
@@ -237,13 +238,41 @@ pub(crate) fn open_one(fs: &dyn FileSystem, dir: &Path, create: bool) -> Result<
 /// The file with which an operator allows an empty database once.
 pub const MARKER_NAME: &str = "initialize";
 
-/// The file in `dataDir` with which an operator lets a member that waits give up its own data.
+/// The file in `dataDir` with which an operator ends the wait of a member.
 pub const ACCEPT_LOSS_NAME: &str = "paddock.accept-loss";
 
 /// The file in `dataDir` in which a member without a vote says why, and for whom it waits.
 pub const WAITING_NAME: &str = "paddock.waiting";
 
-/// The line in that file, if it is there.
+/// Words by which `paddock repair` reads that line: they name the state, and begin the sentence on what would be lost.
+pub(crate) const OTHER_HISTORY: &str = "another history";
+pub(crate) const GIVES_UP: &str = "That gives up ";
+/// The content of [`ACCEPT_LOSS_NAME`] if the member may not leave its history for another.
+pub(crate) const KEEPS_HISTORY: &str = "keep the history";
+
+/// The file in `dataDir` in which a member tells its next start that its copy up to this zxid is the best.
+const ACCEPTED_COPY_NAME: &str = "paddock.best-copy";
+
+pub(crate) fn note_accepted_copy(fs: &dyn FileSystem, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
+    whole_file::write(fs, &data_dir.join(ACCEPTED_COPY_NAME), format!("{:x}\n", last.0).as_bytes())
+}
+
+pub(crate) fn has_accepted_copy(data_dir: &Path) -> bool {
+    data_dir.join(ACCEPTED_COPY_NAME).exists()
+}
+
+/// Removes that file, and returns its zxid. It counts for one start only.
+pub(crate) fn take_accepted_copy(fs: &dyn FileSystem, data_dir: &Path) -> Result<Option<Zxid>, StorageError> {
+    if !has_accepted_copy(data_dir) {
+        return Ok(None);
+    }
+    let path = data_dir.join(ACCEPTED_COPY_NAME);
+    let bytes = whole_file::read(fs, &path, NOTE_BYTES_MAX)?;
+    fs.remove(&path).and_then(|()| fs.sync_dir(data_dir)).context("remove", &path)?;
+    Ok(i64::from_str_radix(String::from_utf8_lossy(&bytes).trim(), 16).ok().map(Zxid))
+}
+
+/// The line in [`WAITING_NAME`], if the file is there.
 pub(crate) fn waiting_line(data_dir: &Path) -> Option<String> {
     let bytes = whole_file::read(&super::RealFileSystem, &data_dir.join(WAITING_NAME), NOTE_BYTES_MAX).ok()?;
     Some(String::from_utf8_lossy(&bytes).trim().to_owned())

@@ -15,6 +15,8 @@ use crate::ids::{Epoch, Zxid};
 pub const ACCEPTED_EPOCH: &str = "acceptedEpoch";
 /// The leadership whose history was adopted.
 pub const CURRENT_EPOCH: &str = "currentEpoch";
+/// The epoch in which this server was the only voter. It has the format of the others, and is Paddock's own.
+pub(crate) const SOLE_EPOCH: &str = "paddock.sole";
 
 const NUMBER_BYTES_MAX: usize = 32;
 

@@ -20,6 +20,8 @@ use crate::ids::Zxid;
 
 /// The folder with the files that the last repair has replaced, in `dataDir` and in `dataLogDir`.
 pub(crate) const DAMAGED_FOLDER: &str = "version-2.damaged";
+/// The file in such a folder which says that the history went on with all that is in it.
+const SUPERSEDED_NAME: &str = "superseded";
 const MARKER_NAME: &str = "paddock.repairing";
 
 /// Links these files of a directory into another, as far as they exist. Copies them where there are no hard links.
@@ -39,12 +41,27 @@ pub(crate) fn link_all(fs: &dyn FileSystem, dir: &Path, names: &[String], kept: 
     kept.ancestors().take(3).filter(|dir| *dir != Path::new("")).try_for_each(|dir| fs.sync_dir(dir).context("sync", dir))
 }
 
-/// Removes a folder of kept files, if it is there.
-pub(crate) fn remove_folder(folder: &Path) -> Result<(), StorageError> {
-    match std::fs::remove_dir_all(folder) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.context("remove", folder),
+/// A name for files of this directory that no repair removes: `version-2.kept.1`, or the next that is free.
+pub(super) fn unused_name(dir: &Path) -> PathBuf {
+    (1..).map(|number| dir.with_extension(format!("kept.{number}"))).find(|path| !path.exists()).expect("there is a free number")
+}
+
+/// Makes room for the files of the next repair. Those of the last one are removed only if they are known to be superseded.
+pub(crate) fn vacate(folder: &Path) -> Result<(), StorageError> {
+    if folder.join(SUPERSEDED_NAME).exists() {
+        std::fs::remove_dir_all(folder).context("remove", folder)?;
+    } else if folder.exists() {
+        let name = unused_name(folder);
+        std::fs::rename(folder, &name).context("rename", folder)?;
+        tracing::warn!(folder = %name.display(), "the files of an earlier repair may be the only copy of some writes, and stay here");
     }
+    Ok(())
+}
+
+/// Lets the next repair remove a folder of kept files.
+pub(crate) fn mark_superseded(fs: &dyn FileSystem, folder: &Path) -> Result<(), StorageError> {
+    let path = folder.join(SUPERSEDED_NAME);
+    fs.create(&path).map(drop).context("create", &path)
 }
 
 /// Links snapshots and log, and the `other` files beside them, into a folder beside each `version-2`. Returns that in `dataDir`.
@@ -69,23 +86,31 @@ pub(crate) fn check_repair(fs: &dyn FileSystem, snap_dir: &Path) -> Result<(), S
     if fs.exists(&marker).context("look for", &marker)? { Err(StorageError::RepairUnfinished { marker }) } else { Ok(()) }
 }
 
-/// Keeps the files in the place of those that an earlier repair kept, and prepares the directories for an installation. `keep_more` keeps
+/// Keeps the files, and prepares the directories for an installation. `keep_more` keeps
 /// those of a disk store. What an interrupted repair has kept stays, since it is more complete.
 pub(crate) fn begin_repair(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,
+    is_superseded: bool,
     keep_more: &dyn Fn() -> Result<(), StorageError>,
 ) -> Result<(), StorageError> {
     let (snap_dir, log_dir) = (&options.snap_dir, &options.log_dir);
     let unfinished = replacement::marker(fs, snap_dir)?;
     fs.create_dir_all(log_dir).context("create", log_dir)?;
     if check_repair(fs, snap_dir).is_ok() {
-        [snap_dir, log_dir].iter().try_for_each(|dir| remove_folder(&dir.with_file_name(DAMAGED_FOLDER)))?;
+        let folders = [snap_dir, log_dir].map(|dir| dir.with_file_name(DAMAGED_FOLDER));
+        folders.iter().try_for_each(|folder| vacate(folder))?;
         let small = [MARK_NAME, STORE_LINK_NAME, ACCEPTED_EPOCH, CURRENT_EPOCH].map(str::to_owned);
         let folder = keep(fs, options, DAMAGED_FOLDER, &[&small, unfinished.as_slice()].concat())?;
+        folders.iter().filter(|_| is_superseded).try_for_each(|folder| mark_superseded(fs, folder))?;
         keep_more()?;
         whole_file::write(fs, &snap_dir.join(MARKER_NAME), &[])?;
-        tracing::warn!(folder = %folder.display(), "the leader's snapshot replaces the files; the old ones are kept until the next repair");
+        let fate = if is_superseded {
+            "are kept until the next repair"
+        } else {
+            "may be the only copy of some writes, and no repair removes them"
+        };
+        tracing::warn!(folder = %folder.display(), "the leader's snapshot replaces the files; the old ones {fate}");
     }
     if !fs.exists(&log_dir.join(LOCK_NAME)).context("look for", log_dir)? {
         open_one(fs, log_dir, true)?;

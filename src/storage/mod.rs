@@ -29,6 +29,7 @@ mod replacement_tests;
 mod replay;
 pub(crate) mod restored_epoch;
 pub(crate) mod rewrite;
+pub(crate) mod salvage;
 pub(crate) mod scrub;
 mod snapshot;
 mod snapshot_codec;

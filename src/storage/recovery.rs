@@ -237,7 +237,7 @@ fn remove_left_overs(fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError
 type Damaged = Option<(Zxid, PathBuf, String)>;
 
 /// Loads the newest undamaged snapshot. Returns the newest damaged one: the log must lead past it.
-fn load_snapshot(
+pub(super) fn load_snapshot(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,
     snapshots: &[SnapshotName],

@@ -502,7 +502,7 @@ fn open_own(fs: &dyn FileSystem, path: &Path) -> Result<Option<Box<dyn File>>, S
 }
 
 /// Puts a copy of the first `len` bytes in the place of a log file that cannot be cut.
-fn replace_by_copy(fs: &dyn FileSystem, path: &Path, len: u64) -> Result<(), StorageError> {
+pub(super) fn replace_by_copy(fs: &dyn FileSystem, path: &Path, len: u64) -> Result<(), StorageError> {
     let temporary = path.with_file_name(temporary_log_name(Zxid::ZERO));
     let from = fs.open(path).context("open", path)?;
     let mut to = fs.create(&temporary).context("create", &temporary)?;

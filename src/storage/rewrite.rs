@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
-use super::kept_files::{DAMAGED_FOLDER, link_all, remove_folder};
+use super::kept_files::{DAMAGED_FOLDER, link_all, mark_superseded, vacate};
 use super::layout::{log_header, put_record};
 use super::mark::ensure_witness;
 use super::names::{list_logs, list_snapshots, log_name, remove_files, temporary_log_name};
@@ -29,14 +29,15 @@ fn history<'a>(fs: &dyn FileSystem, options: &'a RecoveryOptions) -> Result<[(&'
     Ok([(&options.snap_dir, snapshots), (&options.log_dir, logs)])
 }
 
-/// Links what is left of the history into the folders of damaged files, in the place of what an earlier repair kept.
+/// Links what is left of the history into the folders of damaged files.
 pub(crate) fn keep_history(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
     let history = history(fs, options)?;
     if history.iter().all(|(_, names)| names.is_empty()) {
         return Ok(());
     }
-    history.iter().try_for_each(|(dir, _)| remove_folder(&dir.with_file_name(DAMAGED_FOLDER)))?;
-    history.iter().try_for_each(|(dir, names)| link_all(fs, dir, names, &dir.with_file_name(DAMAGED_FOLDER)))
+    history.iter().try_for_each(|(dir, _)| vacate(&dir.with_file_name(DAMAGED_FOLDER)))?;
+    history.iter().try_for_each(|(dir, names)| link_all(fs, dir, names, &dir.with_file_name(DAMAGED_FOLDER)))?;
+    history.iter().try_for_each(|(dir, _)| mark_superseded(fs, &dir.with_file_name(DAMAGED_FOLDER)))
 }
 
 /// Writes a log file that gets its name when it is whole and durable; `None` without txns.

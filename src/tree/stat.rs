@@ -95,6 +95,11 @@ pub fn is_ttl_owner(owner: i64) -> bool {
 }
 
 impl StatFields {
+    /// Whether a txn has changed this predefined znode or its children.
+    pub(crate) fn has_changed(&self) -> bool {
+        self.pzxid > 0 || self.mzxid > 0 || self.aversion > 0
+    }
+
     /// The stat of a znode that a txn just created.
     #[must_use]
     pub fn created(zxid: i64, time_ms: i64, ephemeral_owner: i64) -> Self {

@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn the_lowest_member_counts_until_it_comes_back_with_another_ceiling_or_none() {
-        let mut core = Core::new(fixture::settings(1), Recovered::default(), 0, &mut Vec::new());
+        let mut core = Core::new(fixture::settings(1), Recovered::default(), &mut Vec::new());
         let of = |bytes| Some(Ceiling { bytes, on_disk: false });
         core.announce_ceiling(ServerId(1), of(900));
         core.ceiling_from_learner(&learner(1, 2), ServerId(2), of(100));
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn strangers_lower_no_ceiling_and_take_bounded_memory() {
-        let mut core = Core::new(fixture::settings(1), Recovered::default(), 0, &mut Vec::new());
+        let mut core = Core::new(fixture::settings(1), Recovered::default(), &mut Vec::new());
         for sid in 100..2000 {
             for server in [sid, 1, 2] {
                 core.ceiling_from_learner(&learner(1, sid), ServerId(server), Ceiling::decode(i64::MIN));

@@ -8,8 +8,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::ceilings::Ceilings;
-use super::dispute::Dispute;
-use super::doubt::{Doubt, Trust, UNINITIALIZED};
 use super::election::ElectionContext;
 use super::history::History;
 use super::input::{Input, LinkId};
@@ -19,6 +17,7 @@ use super::move_records::MoveRecords;
 use super::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
 use super::output::{Output, StorageOp};
 use super::timing::Timing;
+use super::trust::{Dispute, Doubt, Trust, UNINITIALIZED};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Above this number only voting servers are remembered as unreachable.
@@ -95,6 +94,8 @@ pub(super) struct Core {
     pub(super) current_epoch: Epoch,
     pub(super) trust: Trust,
     pub(super) dispute: Dispute,
+    /// The first txn of the history, if that is known.
+    pub(super) origin: Option<Zxid>,
     pub(super) ceilings: Ceilings,
     pub(super) move_records: MoveRecords,
     /// Connections of clients wait for the next role.
@@ -127,8 +128,8 @@ pub(super) struct Core {
 impl Core {
     /// Repairs the epochs where a crash fell between two writes: a durable txn of an epoch proves that its whole beginning was received
     /// (docs/protocol/quorum.md §11.3; ZOOKEEPER-2354, U3).
-    pub(super) fn new(settings: Settings, recovered: Recovered, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
-        let trust = Trust::new(&recovered, &settings.timing, now_ms);
+    pub(super) fn new(settings: Settings, recovered: Recovered, outputs: &mut Vec<Output>) -> Self {
+        let trust = Trust::new(&recovered);
         let Recovered { accepted_epoch, current_epoch, last_zxid, recent, .. } = recovered;
         let mut core = Self {
             own: settings.server_id,
@@ -148,6 +149,7 @@ impl Core {
             current_epoch: current_epoch.unwrap_or_default(),
             trust,
             dispute: Dispute::default(),
+            origin: None,
             ceilings: Ceilings::default(),
             move_records: MoveRecords::default(),
             keeps_connections: false,
@@ -169,10 +171,9 @@ impl Core {
             chance: settings.seed,
             next_link: 0,
         };
-        core.dispute.replaced(last_zxid);
         core.recall_proposed(outputs);
         // Damaged epoch files must stay so: with new ones the next start would trust them.
-        if !core.is_standalone && core.trust.doubt != Some(Doubt::Damaged) {
+        if !core.is_standalone && core.trust.doubt() != Some(Doubt::Damaged) {
             let current = core.current_epoch.max(last_zxid.epoch());
             let accepted = core.accepted_epoch.max(current);
             if accepted_epoch != Some(accepted) {
@@ -226,6 +227,10 @@ impl Core {
     pub(super) fn append(&mut self, zxid: Zxid, payload: Bytes, outputs: &mut Vec<Output>) {
         assert!(!self.is_replacing(), "nothing is appended to a history that is being replaced");
         self.note_proposed(zxid, &payload, outputs);
+        if self.history.last() == Zxid::ZERO {
+            self.origin = Some(zxid);
+            self.trust.begins_history();
+        }
         self.history.append(zxid, payload.clone());
         outputs.push(Output::Storage(StorageOp::Append { zxid, payload }));
     }
@@ -292,13 +297,15 @@ impl Core {
             }
             Input::CurrentEpochStored(epoch) => {
                 self.current_epoch = self.current_epoch.max(epoch);
+                if epoch > Epoch(0) {
+                    self.trust.begins_history();
+                }
                 self.writing_current.take_if(|writing| *writing <= epoch);
             }
             Input::Truncated(to) => {
                 assert_eq!(self.truncating.take(), Some(to), "a truncation that was asked for");
                 self.history.truncate(to);
                 self.membership.truncate(to);
-                self.dispute.loaded = self.dispute.loaded.min(to);
                 self.persisted = to;
             }
             Input::TruncationRefused(to) => {
@@ -310,7 +317,8 @@ impl Core {
                 self.persisted = zxid;
                 self.untruncatable = None;
                 self.trust.restore();
-                self.dispute.replaced(zxid);
+                self.dispute.settle();
+                self.origin = None;
             }
             Input::InstallationRefused(zxid) => {
                 assert_eq!(self.installing.take(), Some(zxid), "an installation that was asked for");
@@ -323,7 +331,6 @@ impl Core {
                     self.unreachable.retain(|peer| self.membership.is_participant(*peer));
                 }
             }
-            Input::PeerStopped(peer) if self.membership.is_participant(peer) => drop(self.trust.restarted.insert(peer)),
             Input::Notification { from, .. } => drop(self.unreachable.remove(&from)),
             Input::Leaving => self.is_leaving = true,
             _ => {}
@@ -337,6 +344,7 @@ impl Core {
             timing: &self.timing,
             unreachable: &self.unreachable,
             trust: &self.trust,
+            accepted_epoch: self.accepted_epoch,
             is_patient: self.is_patient,
             is_changeable: self.reader.is_some(),
             is_behind_followers: self.is_behind_followers(),
@@ -350,13 +358,12 @@ impl Core {
         if !self.membership.is_participant(self.own) {
             return Vote::NONE;
         }
-        let sound = Vote { leader: self.own, zxid: self.history.last(), peer_epoch: self.current_epoch };
-        self.trust.doubt.map_or(sound, |doubt| self.doubting_vote(doubt))
+        self.trust.vote(Vote { leader: self.own, zxid: self.history.last(), peer_epoch: self.current_epoch })
     }
 
     /// The end of the history, as other servers are told.
     pub(super) fn last_zxid(&self) -> Zxid {
-        if self.trust.doubt.is_some() { UNINITIALIZED } else { self.history.last() }
+        if self.trust.doubt().is_some() { UNINITIALIZED } else { self.history.last() }
     }
 
     /// The final vote, for looking servers.
@@ -510,7 +517,7 @@ mod tests {
     /// A member of unknown kind may be a ZooKeeper server, and so may one that has come back.
     #[test]
     fn a_member_is_a_paddock_server_once_it_has_said_so() {
-        let mut core = Core::new(settings(), Recovered::default(), 0, &mut Vec::new());
+        let mut core = Core::new(settings(), Recovered::default(), &mut Vec::new());
         let mut after = |sid: i64, is_paddock: bool| {
             core.note_kind(ServerId(sid), is_paddock);
             core.knows_only_paddock()

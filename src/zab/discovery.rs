@@ -12,8 +12,8 @@
 
 use std::collections::BTreeSet;
 
-use super::doubt::UNINITIALIZED;
 use super::membership::Membership;
+use super::trust::UNINITIALIZED;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// The end of a history, by which histories are compared (`StateSummary`).
@@ -76,6 +76,11 @@ impl Discovery {
         self.epoch = self.epoch.max(accepted_epoch.next());
         self.informed.insert(sid);
         self.is_fixed = membership.contains_quorum(&self.informed);
+    }
+
+    /// Whether a learner with this history may help to establish the epoch.
+    pub(super) fn covers(&self, theirs: &HistorySummary) -> bool {
+        theirs.last_zxid != UNINITIALIZED && *theirs <= self.summary
     }
 
     /// A learner promises (ACKEPOCH). `theirs` is `None` when it had promised before: it goes on, but does not count.

@@ -13,17 +13,21 @@
 //!             │                                             or all reachable servers agree      ▲
 //!             └── a quorum follows a leader, and that leader says that it leads ────────────────┘
 //! ```
-//! A server that doubts its data (`doubt.rs`) takes the lower way only. The exception is an empty one whose vote is needed: when all other
-//! voters are looking, waiting can bring no better history, and it backs the best.
+//! A server that doubts its data takes the lower way, unless all other voters are looking: then waiting can bring no better history, and it
+//! backs the best (`trust/best_copy.rs`).
+
+#[path = "trust/weighing.rs"]
+mod weighing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::doubt::{EMPTY, GIVEN_UP, Trust, UNINITIALIZED};
 use super::membership::Membership;
 use super::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
-use super::output::{NetworkOp, Output};
+use super::output::{FailoverOp, NetworkOp, Output};
+use super::signal::Signal;
 use super::timing::Timing;
-use crate::ids::{ServerId, Zxid};
+use super::trust::{EMPTY, Holding, Trust, UNINITIALIZED, outranks};
+use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Longest interval between the notifications of a server without a vote, ms. It learns of a leader only by asking.
 const WAITING_INTERVAL_MAX_MS: i64 = 1000;
@@ -39,6 +43,7 @@ pub(super) struct ElectionContext<'a> {
     /// Peers known to be unreachable.
     pub(super) unreachable: &'a BTreeSet<ServerId>,
     pub(super) trust: &'a Trust,
+    pub(super) accepted_epoch: Epoch,
     /// The last election failed: all reachable servers had agreed, and then one of them received a better vote. So this one waits for
     /// `finalize_wait` in any case.
     pub(super) is_patient: bool,
@@ -129,8 +134,15 @@ pub(super) struct Election {
     settled: BTreeMap<ServerId, Ballot>,
     /// Of each voter: the round of its first notification, which may be an old one that a new connection has repeated, and its newest.
     heard: BTreeMap<ServerId, (i64, Ballot)>,
-    /// An empty server has the votes of all others in this round.
+    /// Of voters without a vote: what they have, and the round in which they said so.
+    holdings: BTreeMap<ServerId, (i64, Holding)>,
+    /// A voter whose history no other voter has ever had, and the round in which it said so.
+    sole: Option<(ServerId, i64)>,
+    /// A server without a vote has the votes of all others in this round.
     has_heard_all: bool,
+    /// Its own copy is the best of them.
+    is_best: bool,
+    round_began_ms: i64,
     started_ms: i64,
     interval_ms: i64,
     resend_at_ms: i64,
@@ -154,15 +166,18 @@ impl Election {
             received: BTreeMap::new(),
             settled: BTreeMap::new(),
             heard: BTreeMap::new(),
+            holdings: BTreeMap::new(),
+            sole: None,
             has_heard_all: false,
+            is_best: false,
+            round_began_ms: now_ms,
             started_ms: now_ms,
             interval_ms,
             resend_at_ms: now_ms + interval_ms,
             final_at_ms: None,
         };
         election.broadcast(context, outputs);
-        let elected =
-            if own_vote.zxid == EMPTY { election.back_the_best(now_ms, context, outputs) } else { election.conclude(now_ms, context) };
+        let elected = election.decide(now_ms, context, outputs);
         (election, elected)
     }
 
@@ -170,15 +185,16 @@ impl Election {
         self.started_ms
     }
 
-    /// Whether this server is empty, and has backed this vote as the best of all voters.
+    /// Whether this server has no vote, and has backed this vote as the best of all voters.
     pub(super) fn vouches_for(&self, vote: &Vote) -> bool {
         self.has_heard_all && self.proposal == *vote
     }
 
-    /// The other voters that are away, or have no history to offer.
-    pub(super) fn missing_voters(&self, own: ServerId, membership: &Membership, unreachable: &BTreeSet<ServerId>) -> Vec<ServerId> {
-        let is_there = |sid: &ServerId| !unreachable.contains(sid) && self.heard.get(sid).is_some_and(|(_, ballot)| ballot.has_history());
-        membership.participants().into_iter().filter(|sid| *sid != own && !is_there(sid)).collect()
+    /// Whether a quorum of the other voters has said that it follows this leader.
+    pub(super) fn has_quorum_without(&self, own: ServerId, leader: ServerId, membership: &Membership) -> bool {
+        let follows = |ballot: &Ballot| ballot.state != ServerState::Looking && ballot.vote.leader == leader;
+        membership
+            .contains_quorum(&self.heard.iter().filter(|(sid, (_, ballot))| **sid != own && follows(ballot)).map(|(&sid, _)| sid).collect())
     }
 
     /// When something is due.
@@ -197,6 +213,14 @@ impl Election {
         }
     }
 
+    /// Sends the current vote to a voter. Signals may be lost, so those that explain the vote precede it each time.
+    pub(super) fn notify(&self, to: ServerId, context: &ElectionContext<'_>, outputs: &mut Vec<Output>) {
+        for kind in context.trust.signals(context.accepted_epoch).filter(|_| self.initial != Vote::NONE) {
+            outputs.push(Output::Failover(FailoverOp::Signal { to, signal: Signal { kind, epoch: Epoch(0), stamp_ms: *context.round } }));
+        }
+        outputs.push(Output::Network(NetworkOp::Notify { to, notification: self.notification(context) }));
+    }
+
     fn broadcast(&mut self, context: &ElectionContext<'_>, outputs: &mut Vec<Output>) {
         let notification = self.notification(context);
         for to in context.membership.participants() {
@@ -204,26 +228,26 @@ impl Election {
                 // Java sends this to itself through its queue.
                 self.received.insert(to, Ballot::of(&notification));
             } else {
-                outputs.push(Output::Network(NetworkOp::Notify { to, notification: notification.clone() }));
+                self.notify(to, context, outputs);
             }
         }
     }
 
     /// Ends the waiting for a better vote, or sends the current one again when that is due.
-    pub(super) fn tick(&mut self, now_ms: i64, context: &ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
-        let elected = self.conclude(now_ms, context);
+    pub(super) fn tick(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
+        let elected = self.decide(now_ms, context, outputs);
         if elected.is_none() && now_ms >= self.resend_at_ms {
             self.broadcast(context, outputs);
-            let max_ms = if context.trust.doubt.is_some() { WAITING_INTERVAL_MAX_MS } else { i64::MAX };
+            let max_ms = if context.trust.doubt().is_some() { WAITING_INTERVAL_MAX_MS } else { i64::MAX };
             self.interval_ms = (2 * self.interval_ms).min(context.timing.notification_max_ms).min(max_ms);
             self.resend_at_ms = now_ms + self.interval_ms;
         }
         elected
     }
 
-    /// A peer became reachable or unreachable: perhaps all reachable servers agree now.
-    pub(super) fn reachability_changed(&mut self, now_ms: i64, context: &ElectionContext<'_>) -> Option<Elected> {
-        self.conclude(now_ms, context)
+    /// Looks whether the election is over, after anything that may have changed that.
+    pub(super) fn decide(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
+        if self.is_weighing() { self.weigh(now_ms, context, outputs) } else { self.conclude(now_ms, context) }
     }
 
     /// A notification of a participant.
@@ -246,10 +270,6 @@ impl Election {
         match notification.state {
             ServerState::Looking => self.looking(from, ballot, now_ms, context, outputs),
             ServerState::Observing => None,
-            ServerState::Following | ServerState::Leading if self.may_break_promise(ballot.vote.leader, now_ms, context) => {
-                self.settled.insert(from, ballot);
-                None
-            }
             // It may take the place of its sender's last vote, which was the only one missing.
             ServerState::Following | ServerState::Leading => {
                 self.out_of_election(from, ballot, context).or_else(|| self.conclude(now_ms, context))
@@ -257,51 +277,9 @@ impl Election {
         }
     }
 
-    /// Whether this server may have promised a later epoch than that leader's before it lost its disk, to a candidate that still counts on it.
-    fn may_break_promise(&self, leader: ServerId, now_ms: i64, context: &ElectionContext<'_>) -> bool {
-        let Trust { doubt, has_given_up, promised_until_ms, restarted, .. } = context.trust;
-        if doubt.is_none() || *has_given_up || now_ms > *promised_until_ms || self.initial == Vote::NONE {
-            return false;
-        }
-        let is_no_candidate =
-            |ballot: &Ballot| !ballot.has_history() || (ballot.state != ServerState::Looking && ballot.vote.leader == leader);
-        let mut others = context.membership.participants().into_iter().filter(|sid| *sid != context.own && !restarted.contains(sid));
-        others.any(|sid| !self.heard.get(&sid).is_some_and(|(_, ballot)| is_no_candidate(ballot)))
-    }
-
-    /// The election of an empty server. It backs a vote only if the others cannot elect without it, and all of them have voted in a round that
-    /// began after it heard of them: then it knows their histories as they are now.
-    fn back_the_best(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
-        let others = context.membership.participants().into_iter().filter(|sid| *sid != context.own);
-        let others: Vec<(ServerId, i64, Ballot)> =
-            others.map(|sid| self.heard.get(&sid).map(|&(first, ballot)| (sid, first, ballot))).collect::<Option<_>>()?;
-        let voting = others.iter().filter(|(.., ballot)| ballot.has_history()).map(|(sid, ..)| *sid).collect();
-        let is_looking = |ballot: &Ballot| ballot.state == ServerState::Looking && ballot.vote.zxid != UNINITIALIZED;
-        if !others.iter().all(|(.., ballot)| is_looking(ballot)) || context.membership.committed().verifier.contains_quorum(&voting) {
-            return None;
-        }
-        let is_current = |ballot: &Ballot| ballot.election_epoch == *context.round;
-        // A vote of this server from before it lost its disk would hide the best of the others.
-        let names_lost_history = |ballot: &Ballot| is_current(ballot) && ballot.vote.leader == context.own && ballot.has_history();
-        if others.iter().any(|(_, first, ballot)| *first >= *context.round || names_lost_history(ballot)) {
-            self.begin_round(*context.round + 1, self.initial, context, outputs);
-            return None;
-        }
-        if !others.iter().all(|(.., ballot)| is_current(ballot)) {
-            return None;
-        }
-        let best = others
-            .iter()
-            .fold(self.initial, |best, (.., ballot)| if beats(&ballot.vote, &best, context.membership) { ballot.vote } else { best });
-        self.received.extend(others.iter().map(|(sid, _, ballot)| (*sid, *ballot)));
-        self.has_heard_all = true;
-        self.proposal = best;
-        self.broadcast(context, outputs);
-        self.conclude(now_ms, context)
-    }
-
-    fn begin_round(&mut self, round: i64, proposal: Vote, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) {
+    fn begin_round(&mut self, round: i64, proposal: Vote, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) {
         *context.round = round;
+        self.round_began_ms = now_ms;
         self.received.clear();
         (self.proposal, self.final_at_ms, self.has_heard_all) = (proposal, None, false);
         self.broadcast(context, outputs);
@@ -318,31 +296,31 @@ impl Election {
         if ballot.election_epoch < *context.round {
             // It is in an older round: it is told of this one, unless it would ignore that, since this server does not vote.
             if context.membership.is_participant(context.own) {
-                outputs.push(Output::Network(NetworkOp::Notify { to: from, notification: self.notification(context) }));
+                self.notify(from, context, outputs);
             }
-            return None;
+            return if self.is_weighing() { self.weigh(now_ms, context, outputs) } else { None };
         }
-        if context.trust.doubt.is_some() && ballot.has_history() && self.interval_ms > context.timing.notification_min_ms {
+        if context.trust.doubt().is_some() && ballot.has_history() && self.interval_ms > context.timing.notification_min_ms {
             // There may be a leader soon.
             self.interval_ms = context.timing.notification_min_ms;
             self.resend_at_ms = self.resend_at_ms.min(now_ms + self.interval_ms);
         }
-        if self.initial.zxid == UNINITIALIZED || ballot.vote.zxid == UNINITIALIZED {
+        if self.initial != Vote::NONE && self.initial.zxid < Zxid::ZERO && ballot.election_epoch > *context.round {
+            self.begin_round(ballot.election_epoch, self.initial, now_ms, context, outputs);
+        }
+        if self.is_weighing() {
+            return self.weigh(now_ms, context, outputs);
+        }
+        if ballot.vote.zxid == UNINITIALIZED {
             return None;
         }
-        if self.initial.zxid == EMPTY && ballot.election_epoch > *context.round {
-            self.begin_round(ballot.election_epoch, self.initial, context, outputs);
-        }
-        if self.initial.zxid == EMPTY && !self.has_heard_all {
-            return self.back_the_best(now_ms, context, outputs);
-        }
         // Others may know a vote of this server from before it lost its database, and with that the reconfiguration that gave it one.
-        if (self.initial == Vote::NONE || self.initial.zxid == GIVEN_UP) && ballot.vote.leader == context.own {
+        if self.initial == Vote::NONE && ballot.vote.leader == context.own {
             return None;
         }
         if ballot.election_epoch > *context.round {
             let proposal = if beats(&ballot.vote, &self.initial, context.membership) { ballot.vote } else { self.initial };
-            self.begin_round(ballot.election_epoch, proposal, context, outputs);
+            self.begin_round(ballot.election_epoch, proposal, now_ms, context, outputs);
         } else if beats(&ballot.vote, &self.proposal, context.membership) {
             self.proposal = ballot.vote;
             self.final_at_ms = None;
@@ -353,7 +331,7 @@ impl Election {
         {
             // It does not know this vote, which may have arrived while it still followed the old leader, and would ask for it only after a
             // while. If it repeats its own vote it ignores this one, since it does not know that this server votes: then it gets no answer.
-            outputs.push(Output::Network(NetworkOp::Notify { to: from, notification: self.notification(context) }));
+            self.notify(from, context, outputs);
         }
         self.received.insert(from, ballot);
         self.conclude(now_ms, context)
@@ -364,15 +342,29 @@ impl Election {
     fn conclude(&mut self, now_ms: i64, context: &ElectionContext<'_>) -> Option<Elected> {
         let backs = |ballot: &Ballot| ballot.vote == self.proposal && ballot.election_epoch == *context.round;
         let backers: BTreeSet<ServerId> = self.received.iter().filter(|(_, ballot)| backs(ballot)).map(|(&sid, _)| sid).collect();
-        // No server leads on data that it has given up.
-        let abstains = context.is_behind_followers || self.proposal.zxid == GIVEN_UP || (self.initial.zxid == EMPTY && !self.has_heard_all);
+        let abstains = context.is_behind_followers || self.is_weighing() || self.proposal.zxid < EMPTY;
         if abstains || !context.membership.committed().verifier.contains_quorum(&backers) {
             self.final_at_ms = None;
             return None;
         }
         let final_at_ms = *self.final_at_ms.get_or_insert(now_ms + context.timing.finalize_wait_ms);
+        let precedence_ends_ms = self.started_ms + context.timing.precedence_ms();
+        if now_ms < precedence_ends_ms && self.is_outranked(context) {
+            self.final_at_ms = Some(final_at_ms.max(precedence_ends_ms));
+            return None;
+        }
         let all_agree = context.membership.participants().iter().all(|sid| backers.contains(sid) || context.unreachable.contains(sid));
         ((all_agree && !context.is_patient) || now_ms >= final_at_ms).then(|| elected(&self.proposal, *context.round, context))
+    }
+
+    /// Whether a voter has a better copy than the proposal, and will vote with it: for that it needs all others.
+    fn is_outranked(&self, context: &ElectionContext<'_>) -> bool {
+        let is_there = |sid: &ServerId| !context.unreachable.contains(sid);
+        self.holdings.iter().any(|(holder, (_, holding))| {
+            let has_voted = self.heard.get(holder).is_some_and(|(_, ballot)| ballot.has_history());
+            let are_all_there = || context.membership.participants().iter().all(|sid| sid == holder || is_there(sid));
+            !has_voted && outranks(holding, &self.proposal) && are_all_there()
+        })
     }
 
     /// A notification from a peer that has a leader.

@@ -22,7 +22,7 @@ impl Voter {
             membership: Membership::new(configuration),
             timing: Timing::new(2000, 10, 5),
             unreachable: BTreeSet::new(),
-            trust: Trust::new(&super::super::Recovered::default(), &Timing::new(2000, 10, 5), 0),
+            trust: Trust::new(&super::super::Recovered::default()),
             round: 0,
             outputs: Vec::new(),
         }
@@ -35,6 +35,7 @@ impl Voter {
             timing: &self.timing,
             unreachable: &self.unreachable,
             trust: &self.trust,
+            accepted_epoch: Epoch(2),
             is_patient: false,
             is_changeable: false,
             is_behind_followers: false,
@@ -155,9 +156,9 @@ fn a_quorum_waits_for_those_who_have_not_spoken() {
     assert_eq!(voter.hear(&mut election, 3, &looking(vote(3, 2, 5), 1), 10), None);
     let mut outputs = Vec::new();
     assert_eq!(election.wake_ms(), 200);
-    assert_eq!(election.tick(209, &voter.election_context(), &mut outputs), None);
+    assert_eq!(election.tick(209, &mut voter.election_context(), &mut outputs), None);
     let expected = Elected { vote: vote(3, 2, 5), election_epoch: 1, state: ServerState::Following };
-    assert_eq!(election.tick(210, &voter.election_context(), &mut outputs), Some(expected));
+    assert_eq!(election.tick(210, &mut voter.election_context(), &mut outputs), Some(expected));
 }
 
 #[test]
@@ -247,7 +248,7 @@ fn a_vote_is_said_again_less_and_less_often() {
     let mut said = Vec::new();
     for now_ms in 0..100_000 {
         let mut outputs = Vec::new();
-        assert_eq!(election.tick(now_ms, &voter.election_context(), &mut outputs), None);
+        assert_eq!(election.tick(now_ms, &mut voter.election_context(), &mut outputs), None);
         if !outputs.is_empty() {
             said.push(now_ms);
         }

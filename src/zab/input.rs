@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 
-use super::dispute::Difference;
 use super::notification::Notification;
 use super::packet::{Packet, SessionPacket};
 use super::signal::Signal;
+use super::trust::Difference;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// A connection on the quorum port. No id is reused while a process runs.
@@ -56,7 +56,7 @@ pub enum Input {
     PeerReachable(ServerId),
     /// The connection to this peer broke, or an attempt to connect was refused.
     PeerUnreachable(ServerId),
-    /// The host of this peer has refused a connection: its process does not run.
+    /// The host of this peer has refused a connection: its process does not run. It has no effect beyond `PeerUnreachable`.
     PeerStopped(ServerId),
 
     // The quorum port of a leader, or the observer master port of a follower.
@@ -116,7 +116,8 @@ pub enum Input {
     },
     /// The digest of the applied state is not the leader's.
     DigestDiffers(Difference),
-    /// An operator lets this server do without its data, if it has a doubt: it counts as a new server, and backs the best of the others.
+    /// An operator ends the wait of a server without a vote: the best copy of the present voters leads. A server of another history leaves
+    /// that history.
     GiveUp,
     /// An operator wants this server as the leader, or any other than the present one. Any member may get it. Either the role ends with
     /// `Reason::HandedOver`, or `FailoverEvent::TransferRefused` tells why not; a learner may also get no answer.

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::acks::Acks;
 use super::core::Core;
 use super::discovery::{Discovery, HistorySummary};
-use super::doubt::{Doubt, UNINITIALIZED};
 use super::input::{Input, LinkId};
 use super::learner::REFUSAL_LIMIT_MS;
 use super::learner_handler::{LearnerHandler, Stage};
@@ -25,6 +24,7 @@ use super::packet::{Packet, SessionPacketKind};
 use super::signal::Signal;
 use super::sync_confirmation::Confirmations;
 use super::transfer::Transfer;
+use super::trust::{Count, UNINITIALIZED};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +82,7 @@ pub(super) struct Leader {
     pub(super) transfer: Option<Box<Transfer>>,
     /// The leader before it has named it, and there was no election.
     pub(super) is_designated: bool,
+    pub(super) count: Count,
 }
 
 impl Leader {
@@ -118,6 +119,7 @@ impl Leader {
             dismissed: None,
             transfer: None,
             is_designated: false,
+            count: Count::NotNeeded,
         }
     }
 
@@ -195,7 +197,7 @@ impl Leader {
         if self.phase != LeaderPhase::Adopting || !self.has_adopted {
             return;
         }
-        let adopted = self.learners.values().filter(|handler| handler.has_adopted()).filter_map(|handler| handler.sid);
+        let adopted = self.learners.values().filter(|handler| handler.counts && handler.has_adopted()).filter_map(|handler| handler.sid);
         if !core.membership.contains_quorum(&adopted.chain([core.own]).collect()) {
             return;
         }
@@ -206,7 +208,7 @@ impl Leader {
         core.committed = core.history.delivered();
         core.vote.peer_epoch = self.epoch;
         core.trust.restore();
-        core.dispute.announces = false;
+        core.dispute.settle();
         let (state, leader, epoch) = (ServerState::Leading, core.own, self.epoch);
         outputs.push(Output::Role(RoleChange::Serving { state, leader, epoch, mode: None, took_ms }));
         let acked: Vec<LinkId> =
@@ -248,7 +250,10 @@ impl Leader {
     pub(super) fn handle(&mut self, input: Input, core: &mut Core, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         self.now_ms = now_ms;
         self.handle_any(input, core, outputs)?;
-        if core.trust.doubt == Some(Doubt::OtherHistory) {
+        if self.phase != LeaderPhase::Broadcasting {
+            self.count_digests(core, outputs)?;
+        }
+        if core.trust.is_stranger() || core.trust.has_yielded() {
             return Err(Reason::Doubt);
         }
         match self.dismissed {
@@ -387,7 +392,11 @@ impl Leader {
         // Later its acks are needed, and an observer sends none: the leader steps down, and the server joins the next epoch as a follower.
         // Nor does a learner count that waits for its data: it gets them only from a leader that has a quorum without it.
         let waits = |handler: &LearnerHandler| handler.last_zxid == UNINITIALIZED && handler.stage <= Stage::Confirming;
-        let counts = |handler: &&LearnerHandler| !(handler.is_observer || waits(handler)) || self.phase != LeaderPhase::Broadcasting;
+        let counts = |handler: &&LearnerHandler| match self.phase {
+            LeaderPhase::Broadcasting => !(handler.is_observer || waits(handler)),
+            LeaderPhase::Adopting => handler.counts || handler.stage < Stage::Promised,
+            _ => true,
+        };
         let connected = self.learners.values().filter(|handler| handler.stage != Stage::Connected).filter(counts);
         let connected = connected.filter_map(|handler| handler.sid);
         core.membership.contains_quorum(&connected.chain([core.own]).collect())

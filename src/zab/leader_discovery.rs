@@ -2,13 +2,13 @@
 
 use super::core::Core;
 use super::discovery::{Discovery, HistorySummary, Promise};
-use super::doubt::EMPTY;
 use super::input::LinkId;
 use super::leader::{Leader, LeaderPhase};
 use super::learner_handler::{LearnerHandler, Stage};
 use super::learner_master::LearnerMaster;
 use super::output::{CloseReason, Output, Reason, RoleChange};
 use super::packet::{Introduction, PROTOCOL_VERSION, Packet};
+use super::trust::EMPTY;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 impl Leader {
@@ -115,6 +115,7 @@ impl Leader {
         let counts = core.membership.counts(sid) && !(last_zxid == EMPTY && core.membership.pending().is_some());
         let discovery = self.discovery.as_mut().expect("an elected leader discovers");
         let summary = current_epoch.filter(|_| counts).map(|current_epoch| HistorySummary { current_epoch, last_zxid });
+        handler.counts = summary.is_some_and(|summary| discovery.covers(&summary));
         if discovery.promise(sid, summary, &core.membership) == Promise::Ahead {
             // The learner would be the better leader, and may be needed for a quorum.
             self.close(link, CloseReason::Ahead, outputs);

@@ -353,7 +353,7 @@ impl Leader {
 #[test]
 fn zookeeper_1277_the_last_counter_of_an_epoch_is_given_to_nobody() {
     let mut outputs = Vec::new();
-    let mut core = Core::new(settings(), recovered(), 0, &mut outputs);
+    let mut core = Core::new(settings(), recovered(), &mut outputs);
     let mut leader = Leader::elected(&mut core, 0, &mut outputs);
     let mut handle = |leader: &mut Leader, core: &mut Core, input: Input| {
         core.note(&input);

@@ -16,7 +16,6 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::core::Core;
-use super::doubt::Doubt;
 use super::input::{Input, LinkId};
 use super::leader::LearnerCounts;
 use super::notification::{Notification, ServerState};
@@ -26,6 +25,7 @@ use super::packet::{Packet, SessionPacket, SessionPacketKind};
 use super::ping_answers::PingAnswers;
 use super::signal::{Signal, SignalKind};
 use super::suspicion::LeaderMonitor;
+use super::trust::{Objection, TreeDigest};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// A leader that still refuses connections after this time, ms, is none. A Java leader opens its quorum port after its own finalize wait; a
@@ -41,6 +41,8 @@ pub(super) enum LearnerPhase {
     Registered,
     Promising,
     Promised,
+    /// It has answered NEWLEADER with an objection, and waits for the count.
+    Objecting,
     /// The bytes of a snapshot are coming, or the disk is at work.
     Replacing {
         snap: Option<Zxid>,
@@ -73,8 +75,16 @@ pub(super) struct Learner {
     pub(super) is_paddock: bool,
     /// It reported no history, since it doubts its own or cannot truncate it: only a snapshot may follow.
     pub(super) needs_snapshot: bool,
-    /// The leader compares histories and digests, and so takes part in disputes.
-    pub(super) compares: bool,
+    /// A quorum of the others followed the leader when this server joined it.
+    pub(super) is_spare: bool,
+    /// The leader counts digests.
+    pub(super) leader_counts: bool,
+    /// The digest that the leader has told of its tree.
+    pub(super) leader_tree: Option<TreeDigest>,
+    /// The answer to NEWLEADER, if the tree is not the leader's.
+    pub(super) objection: Option<Objection>,
+    /// The leader has told that it has this server's last txn.
+    pub(super) shares_end: bool,
     /// The leader has told that it lacks this server's last txn.
     pub(super) has_own_txns: bool,
     pub(super) epoch: Epoch,
@@ -105,7 +115,11 @@ impl Learner {
             offered: None,
             is_paddock: false,
             needs_snapshot: false,
-            compares: false,
+            is_spare: false,
+            leader_counts: false,
+            leader_tree: None,
+            objection: None,
+            shares_end: false,
             has_own_txns: false,
             epoch: Epoch(0),
             mode: SyncMode::Diff,
@@ -185,7 +199,7 @@ impl Learner {
     /// Whether the leader, if it closes the link now, refuses this server's history: it promised, received nothing, and the leader is
     /// reachable.
     pub(super) fn is_turned_away(&self, core: &Core) -> bool {
-        self.phase == LearnerPhase::Promised && !core.unreachable.contains(&self.leader)
+        matches!(self.phase, LearnerPhase::Promised | LearnerPhase::Objecting) && !core.unreachable.contains(&self.leader)
     }
 
     pub(super) fn is_serving(&self) -> bool {
@@ -321,12 +335,11 @@ impl Learner {
             (phase, Packet::Unknown { type_code, data, .. }) if phase != LearnerPhase::Serving => {
                 Signal::of_packet(type_code, data).map_or(Ok(()), |signal| self.compare(signal, core, outputs))
             }
-            (LearnerPhase::Promised, _) if core.trust.doubt == Some(Doubt::OtherHistory) && !core.trust.has_given_up => {
-                Err(Reason::OtherHistory)
-            }
+            (LearnerPhase::Promised, _) if core.trust.is_stranger() => Err(Reason::OtherHistory),
             // The votes that it heard were old. A part of this history, left by a crash, would vote.
-            (LearnerPhase::Promised, Packet::Diff { zxid }) if core.is_blank() && zxid.epoch() > Epoch(0) && zxid.counter() > 0 => {
-                core.trust.doubt = Some(Doubt::Empty);
+            (LearnerPhase::Promised, Packet::Diff { zxid })
+                if zxid.epoch() > Epoch(0) && zxid.counter() > 0 && core.trust.hears_of_history() =>
+            {
                 Err(Reason::Doubt)
             }
             (LearnerPhase::Promised, Packet::Diff { .. }) if !self.needs_snapshot => {
@@ -334,16 +347,23 @@ impl Learner {
                 self.collect(SyncMode::Diff, core, outputs)
             }
             (LearnerPhase::Promised, Packet::Trunc { zxid }) if !self.needs_snapshot => self.truncate(zxid, core, outputs),
-            (LearnerPhase::Promised, Packet::Snap { zxid }) if zxid >= core.committed && zxid.epoch() <= self.epoch => {
+            (LearnerPhase::Promised | LearnerPhase::Objecting, Packet::Snap { zxid }) if self.may_install(zxid, core) => {
                 self.phase = LearnerPhase::Replacing { snap: Some(zxid) };
                 Ok(())
             }
+            (LearnerPhase::Objecting, Packet::Session(_)) => Ok(()),
+            // The leader is established without this server.
+            (LearnerPhase::Objecting, _) => Err(Reason::Doubt),
             (LearnerPhase::Collecting | LearnerPhase::Persisting { .. } | LearnerPhase::Adopting | LearnerPhase::Adopted, packet) => {
                 self.synchronizing(packet, core, outputs)
             }
             (LearnerPhase::Serving, packet) => self.serving(packet, core, outputs),
             _ => Err(Reason::LeaderMisbehaved),
         }
+    }
+
+    fn may_install(&self, zxid: Zxid, core: &Core) -> bool {
+        (zxid >= core.committed || core.trust.has_yielded()) && zxid.epoch() <= self.epoch && core.is_quiet()
     }
 
     // Broadcast.

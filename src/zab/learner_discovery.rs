@@ -2,11 +2,11 @@
 //! leader's epoch. Attempts to connect are repeated for a limited time.
 
 use super::core::Core;
-use super::doubt::UNINITIALIZED;
 use super::learner::{Learner, LearnerPhase, REFUSAL_LIMIT_MS};
 use super::output::{NetworkOp, Output, Reason, RoleChange};
 use super::packet::{Introduction, Packet};
 use super::signal::{Signal, SignalKind};
+use super::trust::UNINITIALIZED;
 use crate::ids::{Epoch, Zxid};
 
 impl Learner {
@@ -104,15 +104,14 @@ impl Learner {
 
     pub(super) fn promise(&mut self, current_epoch: Option<Epoch>, core: &mut Core, outputs: &mut Vec<Output>) {
         // Only an answer that does not count may tell less than there is (docs/protocol/quorum.md §5.2): it asks for a snapshot.
-        let (last_zxid, current_epoch) =
-            match current_epoch.is_none() && core.untruncatable == Some(self.epoch) && core.trust.doubt.is_none() {
-                true => (if self.is_paddock { UNINITIALIZED } else { Zxid::ZERO }, None),
-                false => core.promised_history(current_epoch),
-            };
+        let is_refused = current_epoch.is_none() && core.untruncatable == Some(self.epoch);
+        let (last_zxid, current_epoch) = match core.trust.doubt() {
+            None if self.wants_tree(core) => (UNINITIALIZED, current_epoch),
+            None if is_refused => (if self.is_paddock { UNINITIALIZED } else { Zxid::ZERO }, None),
+            _ => core.trust.promise(core.history.last(), current_epoch),
+        };
         self.needs_snapshot = last_zxid != core.history.last();
-        if !self.needs_snapshot {
-            self.tell_end(core, outputs);
-        }
+        self.tell_end(core, outputs);
         self.tell_own_ceiling(core, outputs);
         self.say_hello(core, outputs);
         self.tell_willingness(core, outputs);

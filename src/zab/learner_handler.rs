@@ -24,6 +24,7 @@ use super::packet::{Introduction, Packet, SessionPacket, SessionPacketKind};
 use super::reconfiguration::inform_and_activate;
 use super::signal::{Signal, SignalKind};
 use super::traffic::PacketCounts;
+use super::trust::Objection;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// How far a learner has come.
@@ -71,6 +72,10 @@ pub(super) struct LearnerHandler {
     pub(super) last_zxid: Zxid,
     /// The floor of its history and the fingerprint of its last txn; `None` from a server that does not compare histories.
     pub(super) end: Option<(Zxid, Option<u32>)>,
+    /// It is a voter that has promised the epoch on this link, and is not ahead of the leader: it may help to establish the epoch.
+    pub(super) counts: bool,
+    /// Its answer to NEWLEADER, if its tree is another one.
+    pub(super) objection: Option<Objection>,
     /// It has connections of clients, which a snapshot would end.
     pub(super) keeps_connections: bool,
     /// The newest proposal it was given.
@@ -120,6 +125,8 @@ impl LearnerHandler {
             keeps_order: true,
             last_zxid: Zxid::ZERO,
             end: None,
+            counts: false,
+            objection: None,
             keeps_connections: false,
             sent: Zxid::ZERO,
             told: Zxid::ZERO,
@@ -166,10 +173,15 @@ impl LearnerHandler {
         }
     }
 
+    /// The last txn by which the histories are compared. A learner that asks for a snapshot tells that of its readable copy as its floor.
+    pub(super) fn compared_zxid(&self) -> Zxid {
+        self.end.filter(|_| self.last_zxid < Zxid::ZERO).map_or(self.last_zxid, |(floor, _)| floor)
+    }
+
     /// Whether this server has another txn under the learner's last zxid.
     pub(super) fn ends_otherwise(&self, history: &History) -> bool {
         let theirs = self.end.and_then(|(_, fingerprint)| fingerprint);
-        theirs.zip(history.fingerprint(self.last_zxid)).is_some_and(|(theirs, own)| theirs != own)
+        theirs.zip(history.fingerprint(self.compared_zxid())).is_some_and(|(theirs, own)| theirs != own)
     }
 
     /// It acked NEWLEADER. The acks of the proposals that it was sent before are due from now on.

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::core::Core;
-use super::doubt::UNINITIALIZED;
 use super::history::{fingerprint, follows};
 use super::input::{HistorySlice, LinkId};
 use super::leader::{Leader, LeaderPhase};
@@ -17,6 +16,7 @@ use super::packet::Packet;
 use super::reconfiguration::offered_configuration;
 use super::signal::SignalKind;
 use super::synchronization::{Offer, Plan, choose};
+use super::trust::{Count, UNINITIALIZED};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// A server that synchronizes learners (Java's class of this name).
@@ -56,13 +56,18 @@ pub(super) trait LearnerMaster {
         self.snapshot(link, core, outputs);
     }
 
+    /// Whether this learner has to wait until the epoch is established, or until the digests are counted.
+    fn holds_back(&self, _link: LinkId, _core: &Core) -> bool {
+        false
+    }
+
     /// Turns away a learner of another history.
     fn refuse(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
         let (epoch, is_established) = (self.epoch(), self.is_established());
         let Some(handler) = self.learners().get(&link) else { return };
         handler.signal(SignalKind::OtherHistory { is_established }, epoch, outputs);
         if let Some(sid) = handler.sid.filter(|_| !is_established) {
-            core.meets_other_history(sid, false);
+            core.trust.meets_other_history(sid, false, &core.membership);
         }
         self.close(link, CloseReason::OtherPast, outputs);
     }
@@ -74,6 +79,11 @@ pub(super) trait LearnerMaster {
             (SignalKind::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
             (SignalKind::Ceiling(server, ceiling), Some(handler)) => core.ceiling_from_learner(handler, server, ceiling),
             (SignalKind::OtherHistory { .. }, Some(_)) => self.refuse(link, core, outputs),
+            (SignalKind::Objects(objection), Some(handler)) if handler.stage == Stage::Syncing => {
+                handler.objection = Some(objection);
+                handler.stage = Stage::Waiting;
+                self.synchronize(link, core, outputs);
+            }
             _ => {}
         }
     }
@@ -88,7 +98,17 @@ pub(super) trait LearnerMaster {
 
     /// Chooses a plan for a learner and begins with it.
     fn synchronize(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
-        let Some(handler) = self.learners().get(&link) else { return };
+        let (is_held_back, is_established) = (self.holds_back(link, core), self.is_established());
+        let Some(handler) = self.learners().get_mut(&link) else { return };
+        if is_held_back {
+            handler.stage = Stage::Waiting;
+            return;
+        }
+        if handler.objection.take().is_some() {
+            // Proposals may be on their way to it, so it asks an established leader for the tree on a new link.
+            return if is_established { self.close(link, CloseReason::OtherPast, outputs) } else { self.snapshot(link, core, outputs) };
+        }
+        let compared = handler.compared_zxid();
         let (peer, is_paddock, floor) = (handler.last_zxid, handler.is_paddock, handler.end.map_or(Zxid::ZERO, |(floor, _)| floor));
         // Such a learner served a second ago at most, so it lacks little, however long the file is that the log is read from.
         let is_optional = !handler.keeps_connections;
@@ -96,8 +116,18 @@ pub(super) trait LearnerMaster {
             return self.refuse(link, core, outputs);
         }
         core.forget_untold_ceiling(handler);
-        if let Some(common) = core.history.at_or_below(peer) {
-            self.tell_common(link, common, core.history.fingerprint(common), outputs);
+        let is_before_origin = core.origin.is_some_and(|origin| compared < origin);
+        match core.history.at_or_below(compared).or(is_before_origin.then_some(Zxid::ZERO)) {
+            Some(Zxid::ZERO) => self.tell_common(link, Zxid::ZERO, Some(0), outputs),
+            Some(common) => self.tell_common(link, common, core.history.fingerprint(common), outputs),
+            None if peer < Zxid::ZERO && compared > Zxid::ZERO && core.reads_disk => {
+                self.stage(link, Stage::Reading { at: compared, has_begun: false });
+                return outputs.push(Output::Learner(LearnerOp::ReadHistory { link, after: compared, is_optional: true }));
+            }
+            None => {}
+        }
+        if peer < Zxid::ZERO && compared > core.history.last() && compared.epoch() == self.epoch() && self.offer(core).knows_all {
+            return self.refuse(link, core, outputs);
         }
         let is_throttled =
             self.is_throttled(link, core, core.diff_syncs_max, |stage| matches!(stage, Stage::Reading { .. } | Stage::Syncing));
@@ -186,9 +216,13 @@ pub(super) trait LearnerMaster {
             self.tell_common(link, common, slice.base.as_deref().map(fingerprint), outputs);
         }
         let Some(handler) = self.learners().get_mut(&link) else { return };
-        let Some(slice) = slice.filter(|slice| slice.begins_exactly) else {
+        // For a learner that asks for a snapshot the log was read only to compare.
+        let peer = handler.last_zxid;
+        let Some(slice) = slice.filter(|slice| slice.begins_exactly && peer >= Zxid::ZERO) else {
             if has_begun {
                 self.close(link, CloseReason::Silent, outputs);
+            } else if peer == UNINITIALIZED {
+                self.replenish(link, core, outputs);
             } else {
                 self.snapshot(link, core, outputs);
             }
@@ -299,6 +333,14 @@ impl LearnerMaster for Leader {
         self.phase == LeaderPhase::Broadcasting
     }
 
+    /// A voter that does not count may have a committed txn that a quorum of promises has missed: a server that has lost its disk since it
+    /// promised may have helped to commit it. So it keeps its history until a quorum that counts has adopted the epoch.
+    fn holds_back(&self, link: LinkId, core: &Core) -> bool {
+        let Some(handler) = self.learners.get(&link).filter(|_| !self.is_established()) else { return false };
+        let is_voter = handler.sid.is_some_and(|sid| core.membership.is_participant(sid));
+        (is_voter && !handler.counts) || (handler.objection.is_some() && !(handler.counts && self.count == Count::Won))
+    }
+
     /// The learner will vote with this snapshot, in the place of all that it has acked. So this server must still be the leader. A follower that
     /// confirms that has applied every commit before, too, and would have left if its digest differed.
     fn replenish(&mut self, link: LinkId, core: &Core, outputs: &mut Vec<Output>) {
@@ -323,7 +365,7 @@ impl LearnerMaster for Leader {
 
     /// While the epoch is not established, only if there is no quorum without this learner.
     fn may_stamp(&self, link: LinkId, core: &Core) -> bool {
-        let others = self.learners.values().filter(|other| other.link != link && other.stage >= Stage::Promised);
+        let others = self.learners.values().filter(|other| other.link != link && other.counts);
         let sids: BTreeSet<ServerId> = others.filter_map(|other| other.sid).chain([core.own]).collect();
         self.phase == LeaderPhase::Broadcasting || !core.membership.contains_quorum(&sids)
     }
@@ -375,6 +417,9 @@ fn feed(handler: &mut LearnerHandler, after: Zxid, epoch: Epoch, now_ms: i64, co
     }
     if handler.is_paddock && handler.sent > after {
         handler.send(Packet::Commit { zxid: handler.sent }, outputs);
+    }
+    if core.dispute.applied.is_some() {
+        handler.signal(SignalKind::Counts, epoch, outputs);
     }
     tell_digest(handler, epoch, core, outputs);
     if let Some(since) = core.move_records.since(epoch) {

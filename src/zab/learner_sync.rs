@@ -9,6 +9,7 @@ use super::learner::{Learner, LearnerPhase};
 use super::observer_master::ObserverMaster;
 use super::output::{Output, Reason, RoleChange, SyncMode};
 use super::packet::Packet;
+use super::signal::{Signal, SignalKind};
 use crate::ids::Zxid;
 
 /// Maximum bytes of the packets that wait for the disk: as many as may wait on a link (`LINK_QUEUE_BYTES_MAX`). A leader under load goes on
@@ -38,7 +39,10 @@ impl Learner {
         self.heard_ms = self.now_ms;
         self.mode = SyncMode::Snap;
         self.phase = LearnerPhase::Replacing { snap: None };
-        core.keep_files(self.has_own_txns, outputs);
+        self.objection = None;
+        self.leader_tree = None;
+        self.keep_files(core, outputs);
+        core.committed = core.committed.min(zxid);
         core.install_snapshot(zxid, outputs);
         Ok(())
     }
@@ -185,6 +189,10 @@ impl Learner {
     pub(super) fn adopted(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
         assert_eq!(core.current_epoch, self.epoch, "the epoch is durable before NEWLEADER is acked");
         core.trust.restore();
+        if let Some(objection) = self.objection {
+            self.phase = LearnerPhase::Objecting;
+            return self.send(Signal::new(SignalKind::Objects(objection), self.epoch).packet(), outputs);
+        }
         self.phase = LearnerPhase::Adopted;
         self.send(Packet::Ack { zxid: self.epoch.zxid() }, outputs);
         self.acked = self.acked.max(core.history.delivered());
@@ -208,7 +216,7 @@ impl Learner {
     pub(super) fn up_to_date(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
         self.send(Packet::Ack { zxid: self.epoch.zxid() }, outputs);
         self.phase = LearnerPhase::Serving;
-        core.dispute.announces = false;
+        self.close_dispute(core);
         core.committed = core.history.delivered();
         core.vote.peer_epoch = self.epoch;
         let took_ms = self.now_ms - self.began_ms;

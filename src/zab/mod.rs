@@ -15,16 +15,14 @@
 //! * A read is answered only if the clock is not past the last `FailoverOp::Lease`. Otherwise it waits.
 //! * Packets of one link arrive in order, each at most once. When a link breaks, packets in flight are lost. The driver closes a link whose
 //!   queue of unsent bytes exceeds its limit.
+//! * When [`Zab::accepted_copy`] names a txn, the driver cuts the files there and starts the server again.
 //! * On the election port only the newest notification to each peer counts. A peer that is connected has received the newest.
 
 mod acks;
 mod authinfo;
 mod ceilings;
-mod comparison;
 mod core;
 mod discovery;
-mod dispute;
-mod doubt;
 mod election;
 #[cfg(test)]
 mod fixture;
@@ -58,14 +56,13 @@ mod synchronization;
 mod timing;
 mod traffic;
 mod transfer;
+mod trust;
 #[allow(clippy::module_inception)]
 mod zab;
 
 pub use authinfo::AuthInfo;
 pub use ceilings::Ceiling;
 pub use core::{Recovered, Settings};
-pub use dispute::{Difference, TreeDigest};
-pub use doubt::{Doubt, Waiting};
 pub use history::{History, HistoryLimits, follows};
 pub use input::{HistorySlice, Input, LinkId, SyncId};
 pub use leader::LearnerCounts;
@@ -85,4 +82,5 @@ pub use synchronization::{Offer, Plan, choose};
 pub use timing::Timing;
 pub use traffic::{ObserverTraffic, PacketCounts};
 pub use transfer::{TRANSFER_LIMIT_MS, TransferRefusal};
+pub use trust::{Difference, Doubt, Findings, Holding, Objection, ReadableCopy, Stake, TreeDigest, Waiting};
 pub use zab::Zab;

@@ -6,14 +6,14 @@
 
 use bytes::Bytes;
 
-use super::dispute::TreeDigest;
-use super::doubt::Doubt;
 use super::input::{LinkId, SyncId};
 use super::membership::Configuration;
 use super::notification::{Notification, ServerState};
 use super::packet::{Packet, SessionPacket};
 use super::signal::Signal;
 use super::transfer::TransferRefusal;
+use super::trust::Doubt;
+use super::trust::TreeDigest;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// How a learner was brought up to date.
@@ -61,7 +61,7 @@ pub enum Reason {
     Restored,
     /// A quorum agrees that the leader is silent.
     LeaderSuspected,
-    /// It has lost its vote, or has got it back: see [`Doubt`].
+    /// It doubts its history or its tree: see [`Doubt`].
     Doubt,
     /// The leader has another history.
     OtherHistory,
@@ -158,8 +158,8 @@ pub enum StorageOp {
     /// operation, written first and removed last, makes it one step.) Load the snapshot before that: if this fails, change nothing and
     /// answer `Input::InstallationRefused`; else answer `Input::SnapshotInstalled`.
     InstallSnapshot(Zxid),
-    /// The files are damaged, or hold txns that the leader lacks: the next installation keeps them, in the place of those that an earlier
-    /// one kept. The doubt is the reason, unless an operator has asked for it. Not answered.
+    /// The next installation keeps the files. Without a doubt they hold txns that the leader lacks, and with `Doubt::Damaged` the leader has
+    /// their history: the next repair may remove those. With any other doubt they may be the only copy. Not answered.
     KeepFiles(Option<Doubt>),
 }
 

@@ -6,9 +6,9 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use super::ceilings::Ceiling;
-use super::dispute::{Difference, TreeDigest};
 use super::packet::Packet;
 use super::transfer::TransferRefusal;
+use super::trust::{Difference, Holding, Objection, TreeDigest};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Type of the packet on the quorum port. On the election port it takes the place of a server's state: servers that do not know a state
@@ -50,7 +50,8 @@ pub enum SignalKind {
     },
     /// The answer, before DIFF, TRUNC or SNAP.
     Common {
-        /// The leader's newest txn at or below the learner's last one; 0 if it knows only that it lacks that one.
+        /// The leader's newest txn at or below the learner's last one. 0 with a fingerprint says that there is none, and 0 without one
+        /// only that the leader lacks that txn.
         zxid: Zxid,
         /// That of this txn, if the leader knows it.
         fingerprint: Option<u32>,
@@ -66,7 +67,7 @@ pub enum SignalKind {
     Tree(TreeDigest),
     /// The sender's digest is not its leader's. The leader's takes the place of the stamp.
     Differs(Difference),
-    /// A quorum differs in this way.
+    /// A quorum differs in this way. Only members of a release that does not count send it.
     Upheld(Difference),
     /// The ceiling of a server's memory, or that it has none.
     Ceiling(ServerId, Option<Ceiling>),
@@ -82,6 +83,14 @@ pub enum SignalKind {
     KeepsConnections,
     /// The leader records moves of sessions, as all leaders have since this epoch.
     RecordsMoves(Epoch),
+    /// A voter without a vote tells what it has. The stamp is its round.
+    Holds(Holding),
+    /// A voter tells that no other voter has ever had its history. The stamp is its round.
+    SoleVoter,
+    /// The leader counts digests, so a learner may answer NEWLEADER with [`Self::Objects`].
+    Counts,
+    /// The learner has adopted the epoch, and its tree is not the leader's.
+    Objects(Objection),
 }
 
 /// Bit of a value that says that its low half is a fingerprint.
@@ -129,6 +138,10 @@ impl Signal {
             16 => SignalKind::KeepsConnections,
             17 => SignalKind::RecordsMoves(Epoch(value)),
             20 => SignalKind::Ceiling(ServerId(zxid.0), Ceiling::decode(value)),
+            21 | 22 => SignalKind::Holds(Holding { last: zxid, hidden: Zxid(value), has_given_up: code == 22 }),
+            23 => SignalKind::SoleVoter,
+            24 => SignalKind::Counts,
+            25 | 26 => SignalKind::Objects(Objection { digest, is_suspect: code == 26 }),
             _ => return None,
         };
         Some(Self { kind, epoch, stamp_ms })
@@ -157,6 +170,10 @@ impl Signal {
             SignalKind::KeepsConnections => (16, 0, Zxid::ZERO),
             SignalKind::RecordsMoves(since) => (17, since.0, Zxid::ZERO),
             SignalKind::Ceiling(server, ceiling) => (20, Ceiling::encode(ceiling), Zxid(server.0)),
+            SignalKind::Holds(Holding { last, hidden, has_given_up }) => (21 + i32::from(has_given_up), hidden.0, last),
+            SignalKind::SoleVoter => (23, 0, Zxid::ZERO),
+            SignalKind::Counts => (24, 0, Zxid::ZERO),
+            SignalKind::Objects(Objection { digest, is_suspect }) => (25 + i32::from(is_suspect), digest.value as i64, digest.zxid),
         };
         let mut bytes = [0; SIGNAL_BYTES];
         let mut out = bytes.as_mut_slice();
@@ -203,7 +220,10 @@ mod tests {
             OtherHistory { is_established: true },
         ];
         let difference = Difference { own: digest, leader: 1 << 40 };
-        let of_disputes = [Tree(digest), Differs(difference), Upheld(difference)];
+        let flagged = [false, true].into_iter().flat_map(|flag| {
+            [Holds(Holding { last: Zxid(-2), hidden: zxid, has_given_up: flag }), Objects(Objection { digest, is_suspect: flag })]
+        });
+        let of_disputes = flagged.chain([Tree(digest), Differs(difference), Upheld(difference), Counts, SoleVoter]);
         let of_transfers = [Willing(true), Willing(false), Transfer(None), Transfer(Some(ServerId(0))), HandOver(ServerId(2))];
         let refusals = (0..=TransferRefusal::Behind as i64).map(|number| Refused(TransferRefusal::of_number(number).expect("no gaps")));
         for kind in of_failover.into_iter().chain(of_histories).chain(of_disputes).chain(of_transfers).chain(refusals) {

@@ -60,6 +60,17 @@ impl Timing {
         self.tick_ms.saturating_mul(self.sync_limit_ticks)
     }
 
+    /// How long a leader waits for the digests of absent voters, ms.
+    #[must_use]
+    pub fn count_limit_ms(&self) -> i64 {
+        self.sync_limit_ms().min(self.init_limit_ms() / 2)
+    }
+
+    /// How long a member holds back its vote so that one with better data can lead, ms.
+    pub(super) fn precedence_ms(&self) -> i64 {
+        self.sync_limit_ms().min(4000)
+    }
+
     /// The time between two heartbeats of a leader, ms.
     pub(super) fn heartbeat_interval_ms(&self) -> i64 {
         (self.leader_timeout_ms / 4).max(1)

@@ -14,8 +14,6 @@ use bytes::Bytes;
 use super::LinkId;
 use super::ceilings::Ceiling;
 use super::core::{Core, Recovered, Settings};
-use super::dispute::{Difference, TreeDigest};
-use super::doubt::{Doubt, EMPTY, Waiting};
 use super::election::{Elected, Election};
 use super::input::Input;
 use super::leader::{Leader, LeaderPhase, LearnerCounts};
@@ -26,12 +24,13 @@ use super::learner_progress::LearnerProgress;
 use super::lease::UNLIMITED;
 use super::membership::{Configuration, Membership};
 use super::notification::{Notification, ServerState, Vote};
-use super::output::{FailoverEvent, FailoverOp, NetworkOp, Output, Reason, RoleChange, SyncMode};
+use super::output::{FailoverEvent, FailoverOp, NetworkOp, Output, Reason, RoleChange};
 use super::restore_point::RestorePoint;
 use super::signal::{Signal, SignalKind};
 use super::timing::Timing;
 use super::traffic::{ObserverTraffic, PacketCounts};
 use super::transfer::TransferRefusal;
+use super::trust::{Difference, Doubt, EMPTY, Findings, Mismatch, Stake, TreeDigest, Waiting};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Maximum age of a vote for a later round, ms, to count in the election that begins when this server loses its leader: its sender lost the
@@ -62,7 +61,7 @@ pub struct Zab {
     missed: BTreeMap<ServerId, (i64, Notification)>,
     /// The pause after the next role that a leader refuses, ms. It doubles with each.
     refusal_pause_ms: i64,
-    /// The end of such a pause, or of that for a dispute. An election of the others ends it early.
+    /// The end of such a pause. An election of the others ends it early.
     resting_until_ms: i64,
 }
 
@@ -70,7 +69,7 @@ impl Zab {
     /// Starts a server with the durable state that recovery found. A standalone one leads when this returns; any other looks for a leader.
     #[must_use]
     pub fn start(settings: Settings, recovered: Recovered, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
-        let core = Core::new(settings, recovered, now_ms, outputs);
+        let core = Core::new(settings, recovered, outputs);
         let role = ZabRole::Pausing { until_ms: now_ms, designated: None };
         let mut zab = Self { role, core, missed: BTreeMap::new(), refusal_pause_ms: 0, resting_until_ms: now_ms };
         if zab.core.is_standalone {
@@ -106,7 +105,7 @@ impl Zab {
                 Ok(())
             }
             Input::DigestDiffers(own) => self.digest_differs(own, now_ms, outputs),
-            Input::GiveUp => self.give_up(now_ms),
+            Input::GiveUp if self.core.trust.give_up() => self.vote_changed(now_ms),
             Input::TransferLeader(to) => self.transfer(to, now_ms, outputs),
             input => self.dispatch(input, now_ms, outputs),
         };
@@ -139,13 +138,8 @@ impl Zab {
             ZabRole::Learning(learner) => learner.handle(input, core, now_ms, outputs),
             ZabRole::Looking(election) => {
                 let elected = match input {
-                    Input::Tick => {
-                        if now_ms >= election.wake_ms() {
-                            core.tell_dispute(outputs);
-                        }
-                        election.tick(now_ms, &core.election_context(), outputs)
-                    }
-                    Input::PeerUnreachable(_) => election.reachability_changed(now_ms, &core.election_context()),
+                    Input::Tick => election.tick(now_ms, &mut core.election_context(), outputs),
+                    Input::PeerUnreachable(_) => election.decide(now_ms, &mut core.election_context(), outputs),
                     _ => None,
                 };
                 self.conclude_election(elected, now_ms, outputs);
@@ -160,12 +154,19 @@ impl Zab {
     pub fn wake_ms(&self) -> Option<i64> {
         match &self.role {
             // While the disk is at work its answer is what counts.
+            ZabRole::Pausing { .. } if self.accepted_copy().is_some() => None,
             ZabRole::Pausing { until_ms, .. } => self.core.is_quiet().then_some(self.resting_until_ms.max(*until_ms)),
             ZabRole::Looking(election) => Some(election.wake_ms()),
             ZabRole::Leading(leader) => leader.wake_ms(&self.core),
             ZabRole::Learning(learner) => Some(learner.wake_ms(&self.core)),
             ZabRole::Stopped => None,
         }
+    }
+
+    /// The time limits.
+    #[must_use]
+    pub fn timing(&self) -> &Timing {
+        &self.core.timing
     }
 
     /// Changes the time limits, from the next input on. They detect failures; no guarantee depends on them.
@@ -311,39 +312,102 @@ impl Zab {
         self.core.dispute.applied = digest;
     }
 
-    /// Why this server has no vote, and for whom it waits; `None` if it has no doubt about its data.
+    /// Notes whether clients have ever changed the tree of the applied state. A history without such a change gives way to any other.
+    pub fn note_data(&mut self, has_data: bool) {
+        self.core.trust.note_data(has_data);
+    }
+
+    /// Notes that the digest of a txn is that of the applied state again.
+    pub fn digest_agrees(&mut self) {
+        self.core.dispute.agrees();
+    }
+
+    /// Notes what the start has found in the files. Called before the first input, with the outputs of [`Self::start`].
+    ///
+    /// # Panics
+    /// If there is a copy, and the server was not started with damaged files.
+    pub fn note_findings(&mut self, findings: &Findings, now_ms: i64, outputs: &mut Vec<Output>) {
+        self.core.origin = findings.origin;
+        self.core.trust.note_findings(findings);
+        if findings.is_tree_suspect {
+            self.core.dispute.suspect();
+        }
+        if matches!(self.role, ZabRole::Looking(_)) && (findings.is_tree_suspect || findings.copy.is_some()) {
+            // The first vote was cast without this knowledge.
+            outputs.retain(|output| !matches!(output, Output::Network(NetworkOp::Notify { .. }) | Output::Failover(_)));
+            self.role = ZabRole::Pausing { until_ms: now_ms, designated: None };
+        }
+        if findings.is_tree_suspect && matches!(self.role, ZabRole::Pausing { .. }) {
+            self.step_back(now_ms);
+        }
+    }
+
+    /// Lets the others elect first: a ZooKeeper follower would not object to a wrong tree.
+    fn step_back(&mut self, now_ms: i64) {
+        self.role = ZabRole::Pausing { until_ms: now_ms + self.core.timing.precedence_ms(), designated: None };
+    }
+
+    /// The end of this server's readable copy, once that is known to be the best of all voters. The server does nothing more then.
+    #[must_use]
+    pub fn accepted_copy(&self) -> Option<Zxid> {
+        self.core.trust.accepted_copy()
+    }
+
+    /// Why this server doubts its data, and for whom it waits; `None` if it has no doubt.
     #[must_use]
     pub fn waiting(&self) -> Option<Waiting> {
-        let Core { own, membership, unreachable, trust, .. } = &self.core;
-        let awaited = || {
-            if let ZabRole::Looking(election) = &self.role { election.missing_voters(*own, membership, unreachable) } else { Vec::new() }
+        let Core { own, membership, unreachable, trust, dispute, .. } = &self.core;
+        let doubt = trust.doubt().or(dispute.is_open().then_some(Doubt::Differs))?;
+        let awaited =
+            if let ZabRole::Looking(election) = &self.role { election.missing_voters(*own, membership, unreachable) } else { Vec::new() };
+        Some(Waiting { doubt, awaited })
+    }
+
+    /// What would lead, and what would be given up, if an operator ended the wait now.
+    #[must_use]
+    pub fn stake(&self) -> Stake {
+        let Core { own, membership, unreachable, trust, history, .. } = &self.core;
+        let last = trust.copy().map_or(history.last(), |_| trust.holding().map_or(Zxid::ZERO, |holding| holding.last));
+        let stake = if let ZabRole::Looking(election) = &self.role {
+            election.stake(*own, trust, membership, unreachable)
+        } else {
+            Stake::default()
         };
-        trust.doubt.map(|doubt| Waiting { doubt, awaited: awaited() })
+        Stake { own: last.max(Zxid::ZERO), ..stake }
     }
 
-    fn digest_differs(&mut self, own: Difference, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        // An older leader cannot be told that it is wrong, and ZooKeeper's have known faults (docs/internals/java-defects.md).
-        // Leaving is of no use then if the tree is that leader's own snapshot, or a quorum has upheld it.
-        let is_settled = |learner: &Learner| !learner.compares && (learner.mode == SyncMode::Snap || self.core.dispute.shares(&own));
-        let stays = matches!(&self.role, ZabRole::Learning(learner) if is_settled(learner));
-        if self.core.is_standalone || self.core.trust.doubt.is_some() || stays {
-            return Ok(());
+    fn digest_differs(&mut self, difference: Difference, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        match &mut self.role {
+            ZabRole::Learning(learner) => {
+                learner.now_ms = now_ms;
+                if learner.differs(difference, &mut self.core, outputs) == Mismatch::Leaves { Err(Reason::Doubt) } else { Ok(()) }
+            }
+            // Its tree contradicts what it has proposed itself.
+            ZabRole::Leading(leader) if !self.core.is_standalone && difference.own.zxid.epoch() == leader.epoch => {
+                self.core.dispute.suspect();
+                Err(Reason::Doubt)
+            }
+            _ => Ok(()),
         }
-        self.core.differs(own, outputs);
-        let result = self.vote_changed(now_ms);
-        if self.core.trust.doubt.is_some() {
-            // The others may be about to find the same. An older leader would not ask them before it sends its tree.
-            self.resting_until_ms = now_ms + self.core.timing.tick_ms;
-        }
-        result
     }
 
-    fn give_up(&mut self, now_ms: i64) -> Result<(), Reason> {
-        if self.core.trust.doubt.is_none() || std::mem::replace(&mut self.core.trust.has_given_up, true) {
-            return Ok(());
+    /// A signal of the election port that concerns the trust in this server's data.
+    fn hears_of_data(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        let has_led = self.core.vote.leader == self.core.own && !self.is_serving();
+        match signal.kind {
+            SignalKind::OtherHistory { .. } if self.core.trust.gives_way() => return self.vote_changed(now_ms),
+            // Members of a release that does not count have outvoted this leader, and would elect it again.
+            SignalKind::Upheld(_) if has_led && self.core.dispute.suspect() => {
+                self.look(Reason::Doubt, now_ms, outputs);
+                self.step_back(now_ms);
+            }
+            SignalKind::Holds(holding) if holding.has_given_up => drop(self.core.trust.hears_of_giving_up()),
+            _ => {}
         }
-        self.core.committed = Zxid::ZERO;
-        self.vote_changed(now_ms)
+        if let ZabRole::Looking(election) = &mut self.role {
+            election.note_signal(from, signal);
+        }
+        Ok(())
     }
 
     /// This server has lost or regained its vote: its role ends, or its election begins anew.
@@ -369,10 +433,10 @@ impl Zab {
         let is_looking = notification.state == ServerState::Looking;
         // The servers with which a blank one is beginning the ensemble name their epoch too.
         let has_role = matches!(self.role, ZabRole::Leading(_) | ZabRole::Learning(_));
-        if (is_looking || !has_role) && self.core.hears_of_history(&notification.vote) {
+        if (is_looking || !has_role) && self.core.trust.hears_vote(&notification.vote, self.core.accepted_epoch) {
             self.vote_changed(now_ms)?;
         }
-        if is_looking && is_participant && notification.vote.zxid >= Zxid::ZERO && self.core.trust.doubt != Some(Doubt::Differs) {
+        if is_looking && is_participant && notification.vote.zxid >= Zxid::ZERO {
             self.resting_until_ms = self.resting_until_ms.min(now_ms);
         }
         let asks = is_looking && self.core.has_news_for(&notification);
@@ -428,8 +492,8 @@ impl Zab {
     /// A signal came over the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        if let SignalKind::Differs(_) | SignalKind::Upheld(_) = signal.kind {
-            return if self.core.hears_dispute(from, signal.kind, outputs) { self.vote_changed(now_ms) } else { Ok(()) };
+        if let SignalKind::Holds(_) | SignalKind::SoleVoter | SignalKind::OtherHistory { .. } | SignalKind::Upheld(_) = signal.kind {
+            return if self.core.membership.is_participant(from) { self.hears_of_data(from, signal, now_ms, outputs) } else { Ok(()) };
         }
         if let SignalKind::PreVote(leader) = signal.kind {
             if self.core.timing.leader_timeout_ms > 0 && self.has_lost(leader, signal.epoch) {
@@ -476,8 +540,7 @@ impl Zab {
         if let ZabRole::Looking(election) = &self.role
             && self.core.membership.is_participant(peer)
         {
-            let notification = election.notification(&self.core.election_context());
-            outputs.push(Output::Network(NetworkOp::Notify { to: peer, notification }));
+            election.notify(peer, &self.core.election_context(), outputs);
         }
     }
 
@@ -492,7 +555,7 @@ impl Zab {
             reason == Reason::LeaderLost && matches!(&self.role, ZabRole::Learning(learner) if learner.is_turned_away(&self.core));
         let is_refused = is_turned_away || matches!(reason, Reason::OtherHistory | Reason::EpochTooOld | Reason::LeaderMisbehaved);
         self.rest(is_refused, now_ms);
-        self.core.trust.vouches = false;
+        self.core.trust.elected(false);
         let granted_until_ms = self.end_monitoring(reason, outputs);
         self.leave(outputs);
         self.core.state = ServerState::Looking;
@@ -566,13 +629,12 @@ impl Zab {
     /// Begins an election as soon as nothing is being written.
     fn advance(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         let ZabRole::Pausing { until_ms, designated } = self.role else { return };
-        if !self.core.is_quiet() || now_ms < until_ms.max(self.resting_until_ms) {
+        if self.accepted_copy().is_some() || !self.core.is_quiet() || now_ms < until_ms.max(self.resting_until_ms) {
             return;
         }
         if self.core.adopts_logged_epoch(outputs) {
             return;
         }
-        self.core.tell_dispute(outputs);
         if let Some(leader) = designated {
             self.begin_designated_role(leader, now_ms, outputs);
         } else {
@@ -583,9 +645,9 @@ impl Zab {
         }
         for (from, (_, notification)) in std::mem::take(&mut self.missed) {
             // A notification from before ends a role that has just begun only if it takes this server's vote.
-            let has_doubt = self.core.trust.doubt.is_some();
+            let has_doubt = self.core.trust.doubt().is_some();
             if let Err(reason) = self.notification(from, notification, now_ms, outputs)
-                && self.core.trust.doubt.is_some() != has_doubt
+                && self.core.trust.doubt().is_some() != has_doubt
             {
                 self.look(reason, now_ms, outputs);
             }
@@ -593,15 +655,25 @@ impl Zab {
     }
 
     fn conclude_election(&mut self, elected: Option<Elected>, now_ms: i64, outputs: &mut Vec<Output>) {
-        let Some(elected) = elected else { return };
         let ZabRole::Looking(election) = &self.role else { unreachable!("only an election elects") };
+        if election.is_best() {
+            self.core.trust.accept_copy();
+            self.role = ZabRole::Pausing { until_ms: now_ms, designated: None };
+            return;
+        }
+        let Some(elected) = elected else { return };
         let took_ms = now_ms - election.started_ms();
-        self.core.trust.vouches = election.vouches_for(&elected.vote);
-        if self.core.trust.vouches && elected.state == ServerState::Leading && elected.vote.zxid == EMPTY {
+        let vouches = election.vouches_for(&elected.vote);
+        let is_spare = election.has_quorum_without(self.core.own, elected.vote.leader, &self.core.membership);
+        self.core.trust.elected(vouches);
+        if vouches && elected.state == ServerState::Leading && elected.vote.zxid == EMPTY {
             // All voters are empty.
-            self.core.trust.doubt = None;
+            self.core.trust.accept_copy();
         }
         self.begin_role(elected, took_ms, now_ms, outputs);
+        if let ZabRole::Learning(learner) = &mut self.role {
+            learner.is_spare = is_spare;
+        }
     }
 
     /// A reconfiguration or a transfer named the leader (`QuorumPeer.updateServerState`). If it does not lead, the role ends with an election.
@@ -733,7 +805,7 @@ impl Zab {
     /// Whether the applied state is one that the ensemble had: false while it is being replaced, and while this server doubts it.
     #[must_use]
     pub fn has_state(&self) -> bool {
-        !self.core.is_replacing() && self.core.trust.doubt.is_none()
+        !self.core.is_replacing() && self.core.trust.doubt().is_none() && !self.core.dispute.is_open()
     }
 
     /// The epoch that this server has promised to follow, durably.
@@ -827,6 +899,12 @@ impl Zab {
     pub fn unaware_of_secure_ports(&self, next: &Configuration, in_use: bool) -> Option<ServerId> {
         let ZabRole::Leading(leader) = &self.role else { return None };
         leader.unaware_of_secure_ports(next, in_use)
+    }
+
+    /// Whether no other server votes, nor is about to.
+    #[must_use]
+    pub fn is_only_voter(&self) -> bool {
+        !self.core.membership.is_changing() && self.core.membership.participants() == [self.core.own].into()
     }
 
     /// The members of the ensemble.

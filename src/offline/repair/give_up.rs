@@ -7,9 +7,9 @@ use super::{RepairReport, refusal};
 use crate::config::Settings;
 use crate::offline::args::RepairArguments;
 use crate::offline::failure::{DAMAGED, OK, ToolError};
-use crate::storage::directory::{ACCEPT_LOSS_NAME, waiting_line};
+use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, OTHER_HISTORY, waiting_line};
 use crate::storage::kept_files::DAMAGED_FOLDER;
-use crate::storage::{FileSystem, IoContext};
+use crate::storage::{FileSystem, whole_file};
 
 pub(super) fn run(
     fs: &dyn FileSystem,
@@ -26,10 +26,17 @@ pub(super) fn run(
         return Err(ToolError::Arguments(format!("there is no directory {}: check dataDir and its mount", data_dir.display())));
     }
     let path = data_dir.join(ACCEPT_LOSS_NAME);
+    let line = waiting_line(data_dir).unwrap_or_else(|| "this member has not said that it waits".to_owned());
+    let leaves_history = line.contains(OTHER_HISTORY);
+    let (problem, loss) = line.split_once(GIVES_UP).unwrap_or((&line, "acknowledged writes that no running member can read"));
+    let remedy = match leaves_history {
+        true => format!("it takes the data of the other members; its files are kept in {DAMAGED_FOLDER}"),
+        false => "the best copy among the running members leads, with all that can be read of it; the other files are kept".to_owned(),
+    };
     let step = RepairStep {
-        problem: waiting_line(data_dir).unwrap_or_else(|| "this member has not said that it waits".to_owned()),
-        remedy: format!("it gives up its own data, and takes that of the best member of a quorum; its files are kept in {DAMAGED_FOLDER}"),
-        loss: Some("acknowledged writes that only this member and the absent members had".to_owned()),
+        problem: problem.trim_end().to_owned(),
+        remedy,
+        loss: Some(loss.to_owned()),
         is_optional: false,
         action: FileAction::Create(path.clone()),
     };
@@ -38,10 +45,10 @@ pub(super) fn run(
         report.finish(false, refusal, None)?;
         return Ok(DAMAGED);
     }
-    fs.create(&path).context("create", &path)?;
-    fs.sync_dir(data_dir).context("sync", data_dir)?;
+    whole_file::write(fs, &path, if leaves_history { &[] } else { KEEPS_HISTORY.as_bytes() })?;
     report.done();
-    let text = format!("The member waits no longer: now if it runs, else at its next start. To take that back, remove {}.", path.display());
+    let text =
+        format!("The wait ends as soon as this member and a quorum run. Until it runs, you can take that back: remove {}.", path.display());
     report.finish(true, &text, None)?;
     Ok(OK)
 }

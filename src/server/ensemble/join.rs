@@ -59,10 +59,10 @@ pub(crate) fn timing(settings: &Settings) -> Timing {
     }
 }
 
-/// Whether the voters of the configuration file are a quorum without this server.
-pub(crate) fn others_are_quorum(settings: &Settings) -> bool {
+/// Whether the configuration file has no other voter than this server.
+pub(crate) fn is_only_voter(settings: &Settings) -> bool {
     let verifier = replica::configuration(&settings.ensemble.members, settings.ensemble.config_version).verifier;
-    verifier.contains_quorum(&verifier.participants().into_iter().filter(|&sid| sid != server_id(settings)).collect())
+    verifier.participants() == [server_id(settings)].into()
 }
 
 /// What it means if a member has no history.
@@ -70,6 +70,8 @@ pub(crate) fn others_are_quorum(settings: &Settings) -> bool {
 pub(crate) enum Emptiness {
     /// An operator has declared it new.
     New,
+    /// No voter has more.
+    Accepted,
     /// Only the other members can tell.
     NewOrLost,
     /// It may not begin a database (`db.autocreate=false`).
@@ -96,12 +98,11 @@ pub(crate) fn recovered(
     let last_zxid = database.report.last_zxid;
     let epochs = Epochs::read(fs, directories.snap_dir(), last_zxid)?;
     tracing::info!(accepted_epoch = ?epochs.accepted, current_epoch = ?epochs.current, %last_zxid, "epochs recovered");
-    let is_lost = database.is_empty() && epochs.has_history();
+    let is_lost = database.is_empty() && epochs.has_history() && emptiness != Emptiness::Accepted;
     if is_lost {
         tracing::error!(
             accepted_epoch = ?epochs.accepted,
-            "this server had a database, but there is none: it takes a leader's, and does not vote before it has it. Only if no member of \
-             the ensemble has its data any more, remove acceptedEpoch and currentEpoch"
+            "this server had a database, but there is none: it takes a leader's, and does not vote before it has it"
         );
     }
     Ok(Recovered {

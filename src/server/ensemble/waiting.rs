@@ -1,62 +1,92 @@
-//! A member without a vote, as operators see it: one sentence for the log, the probes and `paddock status`; and the file that ends the waiting.
+//! A member that doubts its data, as operators see it: one line for the log, the probes and `paddock status`; and the ends of its wait.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use crate::admin::view::WaitingView;
-use crate::ids::ServerId;
+use crate::ids::{ServerId, Zxid};
 use crate::replica::{Input, Replica};
 use crate::server::node::Node;
-use crate::storage::directory::{ACCEPT_LOSS_NAME, WAITING_NAME};
-use crate::zab::{self, Doubt, Waiting};
+use crate::server::repair;
+use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, OTHER_HISTORY, WAITING_NAME};
+use crate::zab::{self, Doubt, ReadableCopy, Stake, Waiting};
 
 /// Time between two looks while the member does not serve, and while it does.
 const POLL: Duration = Duration::from_millis(100);
 const SERVING_POLL: Duration = Duration::from_secs(1);
 
-const GIVE_UP: &str = "`paddock repair --config FILE --give-up`";
-
-/// What operators are told.
-pub(crate) fn view(Waiting { doubt, awaited }: &Waiting) -> WaitingView {
+/// What operators are told; `None` if the member has no doubt.
+pub(crate) fn view(replica: &Replica) -> Option<WaitingView> {
+    let (Waiting { doubt, awaited }, stake) = (replica.waiting()?, replica.ordering().stake());
+    let give_up = format!("`{} --give-up`", repair::command());
     let (reason, why) = match doubt {
-        Doubt::Empty => ("empty", "it has no data, though the ensemble has a history"),
-        Doubt::Lost => ("lost", "it has no database"),
-        Doubt::Damaged => ("damaged", "its data is damaged"),
-        Doubt::Differs => ("differs", "the digest of its tree differs from that of another member"),
+        Doubt::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
+        Doubt::Lost => ("lost", "it has no database".to_owned()),
+        Doubt::Damaged => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", stake.own)),
+        Doubt::Differs => {
+            let seconds = (replica.ordering().timing().count_limit_ms() as u64).div_ceil(1000);
+            let text = format!(
+                "this member does not serve: the digest of its tree differs. The members compare their trees as soon as a quorum runs, and \
+                 wait {seconds} s at most for the others. That needs no command"
+            );
+            return Some(WaitingView { reason: "differs", text });
+        }
         Doubt::OtherHistory => {
-            ("other_history", "the other members have another history, as after a restore or after most disks were lost")
+            let text = format!(
+                "this member has no vote: the other members have {OTHER_HISTORY}, as after a restore or after most disks were lost. It stays \
+                 out and keeps its files. If its own data is the right one, stop the others, empty their data directories and start them. If \
+                 theirs is, run {give_up} here. {GIVES_UP}all writes of this member, up to transaction {}; its files are kept",
+                stake.own
+            );
+            return Some(WaitingView { reason: "other_history", text });
         }
     };
-    let ids = awaited.iter().map(ServerId::to_string).collect::<Vec<_>>().join(", ");
-    let members = if awaited.len() == 1 { format!("member {ids}") } else { format!("members {ids}") };
-    let next = match doubt {
-        Doubt::OtherHistory => format!(
-            "It stays out and keeps its files. If theirs is the right data, run {GIVE_UP} here; if not, stop them and empty their data directories"
-        ),
-        _ if awaited.is_empty() => "It waits for the data of a leader that has a quorum without it".to_owned(),
-        // The member that still votes may be the wrong one, and would lead after the others have given up.
-        Doubt::Differs => format!(
-            "It waits for {members}. Start any that is down. If digests differ there too, restart each member that says so: they compare \
-             again. Before {GIVE_UP}, check that the members with a vote have the right data"
-        ),
-        _ => format!("It waits for {members}, which may have acknowledged writes. If that can never end, run {GIVE_UP}"),
-    };
-    WaitingView { reason, text: format!("this member has no vote: {why}. {next}") }
+    Some(WaitingView { reason, text: format!("this member has no vote: {why}. {}", way_out(&awaited, &stake, &give_up)) })
 }
 
-/// Keeps the file of the sentence current, logs its changes, and passes on an operator's decision.
+fn way_out(awaited: &[ServerId], stake: &Stake, give_up: &str) -> String {
+    let (best, last) = stake.best.map_or(("no member".to_owned(), Zxid::ZERO), |(sid, last)| (format!("member {sid}"), last));
+    let loss = format!("{GIVES_UP}any write after transaction {last}, where the best copy ends, that of {best}");
+    if !awaited.is_empty() {
+        let ids = awaited.iter().map(ServerId::to_string).collect::<Vec<_>>().join(", ");
+        let members = if awaited.len() == 1 { format!("member {ids}") } else { format!("members {ids}") };
+        return format!(
+            "It waits for {members}, which may have acknowledged writes. The wait ends when all voters run, or a quorum that has its data. \
+             If that can never be, run {give_up}. {loss}"
+        );
+    }
+    let Some((sid, hidden)) = stake.hidden else {
+        return "It gets the data of a leader, or leads with the best copy. That needs no command".to_owned();
+    };
+    let extent = if hidden == ReadableCopy::UNKNOWN { "later transactions".to_owned() } else { format!("transactions up to {hidden}") };
+    format!(
+        "The files of member {sid} are damaged or not mounted, and may hold {extent}, which no member can read. The wait ends when they are \
+         mounted or repaired. Otherwise run {give_up}. {loss}"
+    )
+}
+
+/// Whether an operator has ended a wait of this kind. A decision that was made before the member knew of another history does not cover that.
+fn is_given_up(accept_loss: &Path, reason: &str) -> bool {
+    std::fs::read_to_string(accept_loss).is_ok_and(|text| reason != "other_history" || text.trim() != KEEPS_HISTORY)
+}
+
+/// Keeps the file of the line current, logs its changes, passes on an operator's decision, and starts again with a copy that is the best.
 pub(crate) async fn watch(node: Arc<Node>, data_dir: PathBuf) {
     let (note, accept_loss) = (data_dir.join(WAITING_NAME), data_dir.join(ACCEPT_LOSS_NAME));
     let _ = std::fs::remove_file(&note);
     let (mut told, mut has_given_up) = (None, false);
     loop {
-        let (waiting, is_serving) = node.view_replica(|replica| (replica.waiting(), replica.is_serving()));
-        let text = waiting.map(|waiting| view(&waiting).text);
+        let (waiting, is_serving) = node.view_replica(|replica| (view(replica), replica.is_serving()));
+        if let Some(last) = node.view_replica(|replica| replica.ordering().accepted_copy()) {
+            let _ = std::fs::remove_file(&note);
+            repair::start_with_copy(&data_dir, last);
+        }
+        let text = waiting.as_ref().map(|waiting| waiting.text.clone());
         if text != told {
-            // A disk that takes no writes must not end the waiting; the log has the sentence too.
+            // A disk that takes no writes must not end the waiting; the log has the line too.
             let _ = match &text {
                 Some(text) => std::fs::write(&note, format!("{text}\n")),
                 None => std::fs::remove_file(&note),
@@ -68,9 +98,9 @@ pub(crate) async fn watch(node: Arc<Node>, data_dir: PathBuf) {
             // The decision was about this loss, not about a later one.
             has_given_up = false;
             let _ = std::fs::remove_file(&accept_loss);
-        } else if told.is_some() && accept_loss.exists() {
+        } else if waiting.is_some_and(|waiting| is_given_up(&accept_loss, waiting.reason)) {
             if !std::mem::replace(&mut has_given_up, true) {
-                tracing::warn!(file = %accept_loss.display(), "an operator lets this member give up its data: acknowledged writes may be lost");
+                tracing::warn!(file = %accept_loss.display(), "an operator ends the wait of this member: acknowledged writes may be lost");
             }
             node.submit(vec![Input::Zab(zab::Input::GiveUp)]);
         }

@@ -1,0 +1,197 @@
+//! The readable part of files on which a start has failed, and the cut that makes it the whole history.
+//!
+//! Txns that the files no longer have are lost whatever a server does. Txns behind damage are hidden: a repair may make them readable.
+
+use std::path::{Path, PathBuf};
+
+use super::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
+use super::error::{IoContext, StorageError};
+use super::fs::FileSystem;
+use super::kept_files::{check_repair, link_all, unused_name};
+use super::layout::FILE_HEADER_BYTES;
+use super::log_reader::{LogEnd, LogEntry, LogReader};
+use super::mark::{is_at_rest, is_of_other_files, read_mark};
+use super::names::{MARK_NAME, list_logs, list_snapshots, remove_files};
+use super::recovery::{RecoveryOptions, RecoveryReport, Restore, load_snapshot};
+use super::replacement::{self, mark_end};
+use super::replay::{replace_by_copy, replay};
+use crate::ids::Zxid;
+
+/// How far the files of a server can be read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Survey {
+    /// The end of the history that has no gap.
+    pub(crate) last: Zxid,
+    /// The last txn behind damage; 0 if there is none, or none that was durable when the files were copied.
+    pub(crate) hidden: Zxid,
+    /// The last txn of which the files tell.
+    pub(crate) expected: Zxid,
+}
+
+/// The files of a server on which a start has failed.
+pub(crate) struct DamagedFiles<'a> {
+    pub(crate) fs: &'a dyn FileSystem,
+    pub(crate) options: &'a RecoveryOptions,
+    /// `forceSync`.
+    pub(crate) is_synced: bool,
+}
+
+impl DamagedFiles<'_> {
+    /// Empty if the directory is missing.
+    fn logs(&self) -> Vec<(Zxid, PathBuf)> {
+        let logs = list_logs(self.fs, &self.options.log_dir).unwrap_or_default();
+        logs.into_iter().map(|(first, name)| (first, self.options.log_dir.join(name))).collect()
+    }
+
+    /// Whether the files were copied while their server was writing them.
+    pub(crate) fn is_live_copy(&self) -> Result<bool, StorageError> {
+        let (fs, dir) = (self.fs, &self.options.log_dir);
+        Ok(is_of_other_files(fs, dir)? && read_mark(fs, dir)?.map(|mark| is_at_rest(fs, dir, mark)).transpose()? == Some(false))
+    }
+
+    /// Reads the log behind `base`, or behind the newest sound snapshot, into `target`. Changes nothing.
+    pub(crate) fn survey(&self, base: Option<Zxid>, target: &mut impl Restore) -> Result<Survey, StorageError> {
+        let Self { fs, options, .. } = *self;
+        if check_repair(fs, &options.snap_dir).is_err() || replacement::marker(fs, &options.snap_dir)?.is_some() {
+            // A leader's history was taking their place.
+            return Ok(Survey::default());
+        }
+        let snapshots = list_snapshots(fs, &options.snap_dir)?;
+        let newest = snapshots.first().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
+        let marked = read_mark(fs, &options.log_dir).ok().flatten().map_or(Zxid::ZERO, |mark| mark.last);
+        let mut report = RecoveryReport { snapshot: base, ..RecoveryReport::default() };
+        if base.is_none() {
+            load_snapshot(fs, options, &snapshots, target, &mut report).map(drop).or_else(only_damage)?;
+        }
+        let has_base = report.snapshot.is_some() || (options.trust_empty && snapshots.is_empty());
+        report.last_zxid = report.snapshot.unwrap_or_default();
+        let logs = list_logs(fs, &options.log_dir).unwrap_or_default();
+        let has_log = has_base && !logs.is_empty();
+        let failure = if has_log { replay(fs, options, &logs, target, &mut report).err() } else { None };
+        let last = report.last_zxid;
+        let behind = self.last_record_after(last);
+        let in_log = match failure {
+            None if has_base => Zxid::ZERO,
+            None => behind,
+            Some(error) if !error.is_damage() => return Err(error),
+            Some(StorageError::LogMissing { .. }) => Zxid::ZERO,
+            Some(error) => match self.stops_at_unwritten_space(&error)? {
+                // What a copy or a power cut leaves behind such space was not durable before.
+                true if !self.is_synced || self.is_live_copy()? => Zxid::ZERO,
+                true => behind,
+                false if matches!(error, StorageError::LogHole { .. }) => behind,
+                false => behind.max(marked).max(last.next()),
+            },
+        };
+        let hidden = Some(in_log.max(newest)).filter(|hidden| *hidden > last).unwrap_or_default();
+        Ok(Survey { last, hidden, expected: last.max(hidden).max(behind).max(marked) })
+    }
+
+    /// Whether the log stops where nothing was written, or where its file ends. Otherwise written bytes have changed.
+    fn stops_at_unwritten_space(&self, error: &StorageError) -> Result<bool, StorageError> {
+        match error {
+            StorageError::LogDamaged { path, .. } if path.ends_with(MARK_NAME) => Ok(true),
+            StorageError::LogDamaged { path, offset, .. } => {
+                let mut log = LogReader::open(self.fs, path)?;
+                if !log.has_magic()? {
+                    return Ok(log.is_stub()? || log.is_unwritten(0)?);
+                }
+                log.seek((*offset).max(FILE_HEADER_BYTES as u64));
+                match end_of_records(&mut log, Zxid(i64::MAX))? {
+                    LogEnd::Clean { .. } => Ok(true),
+                    broken => log.ends_as_a_copy(&broken),
+                }
+            }
+            StorageError::LogHole { path, .. } => {
+                let Some((_, before)) = self.logs().into_iter().take_while(|(_, log)| log != path).last() else { return Ok(false) };
+                let mut log = LogReader::open(self.fs, &before)?;
+                let end = end_of_records(&mut log, Zxid(i64::MAX))?;
+                log.ends_as_a_copy(&end)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// The last txn after `known` of which a whole record is anywhere in the log; 0 if there is none.
+    fn last_record_after(&self, known: Zxid) -> Zxid {
+        let last_in = |path: &Path| -> Result<Zxid, StorageError> {
+            let (mut log, mut last, mut from) = (LogReader::open(self.fs, path)?, known, 0);
+            while let Some((offset, _)) = log.find_record(from, last)? {
+                log.seek(offset);
+                while let LogEntry::Record { zxid, .. } = log.read_next()? {
+                    last = last.max(zxid);
+                }
+                from = log.position().max(offset + 1);
+            }
+            Ok(last)
+        };
+        // A file that the disk cannot read has at least the txn of its name.
+        let mut lasts = self.logs().into_iter().rev().map(|(first, path)| last_in(&path).unwrap_or(first));
+        lasts.find(|last| *last > known).unwrap_or_default()
+    }
+
+    /// Makes the history end in `last`; with 0 nothing stays. What is cut off is kept in a folder that no repair removes. The mark goes last,
+    /// so a start after a crash finds the same readable part.
+    pub(crate) fn cut(&self, last: Zxid) -> Result<(), StorageError> {
+        let Self { fs, options, .. } = *self;
+        let is_cut_off = |first: Zxid| first > last || last == Zxid::ZERO;
+        let snapshots = list_snapshots(fs, &options.snap_dir)?.into_iter().filter(|snapshot| is_cut_off(snapshot.zxid));
+        let names: Vec<String> = snapshots.map(|snapshot| snapshot.name).chain(replacement::marker(fs, &options.snap_dir)?).collect();
+        let (later, earlier): (Vec<_>, Vec<_>) = list_logs(fs, &options.log_dir)?.into_iter().partition(|(first, _)| is_cut_off(*first));
+        let mut later: Vec<String> = later.into_iter().rev().map(|(_, name)| name).collect();
+        let mut shortened = None;
+        if let Some((_, name)) = earlier.last() {
+            let mut log = LogReader::open(fs, &options.log_dir.join(name))?;
+            match if log.has_magic()? { end_of_records(&mut log, last)? } else { LogEnd::Clean { offset: 0 } } {
+                LogEnd::Clean { offset } | LogEnd::Broken { offset, .. } if offset <= FILE_HEADER_BYTES as u64 => later.push(name.clone()),
+                LogEnd::Clean { offset } if !log.has_record_from(offset, last)? => {}
+                LogEnd::Clean { offset } | LogEnd::Broken { offset, .. } => shortened = Some((name.clone(), offset)),
+            }
+        }
+        let kept_logs: Vec<String> = later.iter().chain(shortened.as_ref().map(|(name, _)| name)).cloned().collect();
+        let folders = [&options.snap_dir, &options.log_dir].map(|dir| unused_name(dir));
+        for ((dir, kept), folder) in [(&options.snap_dir, &names), (&options.log_dir, &kept_logs)].into_iter().zip(folders) {
+            if !kept.is_empty() {
+                link_all(fs, dir, kept, &folder)?;
+                tracing::warn!(folder = %folder.display(), "files that the history no longer uses are kept here");
+            }
+        }
+        remove_files(fs, &options.log_dir, later.iter().map(|name| options.log_dir.join(name)))?;
+        remove_files(fs, &options.snap_dir, names.iter().map(|name| options.snap_dir.join(name)))?;
+        if let Some((name, offset)) = shortened {
+            // The kept file is a link to it.
+            replace_by_copy(fs, &options.log_dir.join(name), offset)?;
+        }
+        if options.is_member {
+            self.mend_epochs(last)?;
+        }
+        if check_repair(fs, &options.snap_dir).is_err() {
+            super::kept_files::end_repair(fs, &options.snap_dir)?;
+        }
+        mark_end(fs, options, last)
+    }
+
+    fn mend_epochs(&self, last: Zxid) -> Result<(), StorageError> {
+        let (fs, dir) = (self.fs, &self.options.snap_dir);
+        let read = |name| epoch_file::read(fs, dir, name).ok().flatten().unwrap_or_default();
+        let current = read(CURRENT_EPOCH).max(last.epoch().0);
+        epoch_file::write(fs, dir, ACCEPTED_EPOCH, read(ACCEPTED_EPOCH).max(current))?;
+        epoch_file::write(fs, dir, CURRENT_EPOCH, current)?;
+        fs.sync_dir(dir).context("sync", dir)
+    }
+}
+
+fn only_damage(error: StorageError) -> Result<(), StorageError> {
+    if error.is_damage() { Ok(()) } else { Err(error) }
+}
+
+/// Reads on to the end of the records up to `last`.
+fn end_of_records(log: &mut LogReader, last: Zxid) -> Result<LogEnd, StorageError> {
+    loop {
+        match log.read_next()? {
+            LogEntry::Record { zxid, offset, .. } if zxid > last => return Ok(LogEnd::Clean { offset }),
+            LogEntry::Record { .. } => {}
+            LogEntry::End(end) => return Ok(end),
+        }
+    }
+}

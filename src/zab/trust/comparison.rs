@@ -1,0 +1,81 @@
+//! The learner's side of the comparison of two histories, by the fingerprint of their newest common zxid (docs/protocol/quorum.md §17.2).
+//!
+//! One ensemble uses a zxid once. A restored ensemble, or one that empty members have begun, may use it again, and then the zxids alone would
+//! make one history of two.
+
+use super::super::core::Core;
+use super::super::learner::{Learner, LearnerPhase};
+use super::super::output::{Output, Reason, StorageOp};
+use super::super::signal::{Signal, SignalKind};
+use super::Doubt;
+use crate::ids::Zxid;
+
+impl Core {
+    /// The last txn of this server's history, or of its readable copy.
+    fn own_end(&self) -> Zxid {
+        self.trust.copy().map_or(self.history.last(), |copy| copy.last)
+    }
+
+    fn own_fingerprint(&self, zxid: Zxid) -> Option<u32> {
+        match self.trust.copy() {
+            Some(copy) => copy.fingerprint.filter(|_| zxid == copy.last),
+            None => self.history.fingerprint(zxid),
+        }
+    }
+}
+
+impl Learner {
+    /// Tells a Paddock leader how the history ends. A release that does not compare ignores the packet.
+    pub(in crate::zab) fn tell_end(&self, core: &Core, outputs: &mut Vec<Output>) {
+        let (last, has_copy) = (core.own_end(), core.trust.copy().is_some());
+        // A truncation that was refused would be refused again.
+        let floor = if core.untruncatable.is_some() || has_copy { last } else { core.history.floor() };
+        if self.is_paddock && last > Zxid::ZERO && (has_copy || !self.needs_snapshot) {
+            self.send(Signal::new(SignalKind::Ends { floor, fingerprint: core.own_fingerprint(last) }, self.epoch).packet(), outputs);
+        }
+    }
+
+    /// A signal of the leader, before this server serves.
+    pub(in crate::zab) fn compare(&mut self, signal: Signal, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        match signal.kind {
+            SignalKind::Common { zxid, fingerprint, is_established } if self.phase == LearnerPhase::Promised => {
+                let is_same = fingerprint.zip(core.own_fingerprint(zxid)).map(|(theirs, own)| theirs == own);
+                // Only a committed session changes a tree, so such a history shares its first txn with each later leader of its ensemble.
+                let shares_nothing = zxid == Zxid::ZERO && fingerprint.is_some() && core.trust.has_data() == Some(true);
+                if is_same == Some(false) || shares_nothing {
+                    self.send(Signal::new(SignalKind::OtherHistory { is_established: false }, self.epoch).packet(), outputs);
+                    core.trust.meets_other_history(self.leader, is_established, &core.membership);
+                    return Err(Reason::OtherHistory);
+                }
+                self.has_own_txns = zxid != core.own_end();
+                self.shares_end = is_same == Some(true) && !self.has_own_txns;
+                if self.shares_end {
+                    core.trust.meets_own_history();
+                }
+            }
+            SignalKind::OtherHistory { is_established } if self.phase <= LearnerPhase::Promised => {
+                core.trust.meets_other_history(self.leader, is_established, &core.membership);
+                return Err(Reason::OtherHistory);
+            }
+            SignalKind::Counts => self.leader_counts = true,
+            SignalKind::Tree(digest) => {
+                self.leader_tree = Some(digest);
+                if digest.zxid == core.history.delivered() {
+                    outputs.push(Output::LeaderDigest(digest));
+                }
+            }
+            SignalKind::HandOver(successor) => return Err(Reason::HandedOver { successor }),
+            SignalKind::RecordsMoves(since) => core.move_records.told(since, self.epoch),
+            kind => core.ceiling_from_leader(kind),
+        }
+        Ok(())
+    }
+
+    /// Has the next installation keep the files, if they may hold what no other server has.
+    pub(in crate::zab) fn keep_files(&self, core: &Core, outputs: &mut Vec<Output>) {
+        let doubt = core.trust.reason_to_keep(self.shares_end).or(core.dispute.is_open().then_some(Doubt::Differs));
+        if doubt.is_some() || self.has_own_txns {
+            outputs.push(Output::Storage(StorageOp::KeepFiles(doubt)));
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! Disputes about the digest of the tree: which tree all members get (docs/protocol/quorum.md §17.3).
+//!
+//! A server whose digest differs stops serving, and keeps its vote. A leader that has a quorum without it gives it the tree. Otherwise there
+//! is an election, after which all members have the same txns, and the new leader counts their digests. The largest group wins.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::super::core::Core;
+use super::super::leader::{Leader, LeaderPhase};
+use super::super::learner::{Learner, LearnerPhase};
+use super::super::learner_handler::{LearnerHandler, Stage};
+use super::super::learner_master::LearnerMaster;
+use super::super::output::{FailoverOp, Output, Reason, SyncMode};
+use super::super::signal::{Signal, SignalKind};
+use crate::ids::{Epoch, ServerId, Zxid};
+
+/// The digest of a tree after a txn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TreeDigest {
+    /// The txn.
+    pub zxid: Zxid,
+    /// The digest.
+    pub value: u64,
+}
+
+/// A digest that is not the leader's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The digest of the server that differs.
+    pub own: TreeDigest,
+    /// The leader's at the same txn.
+    pub leader: u64,
+}
+
+/// The answer of a learner to NEWLEADER if its tree is not the leader's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Objection {
+    /// Its digest.
+    pub digest: TreeDigest,
+    /// Its tree contradicts its own log too.
+    pub is_suspect: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum TreeState {
+    #[default]
+    Agreed,
+    /// It does not serve. The difference was found under the leader of this epoch, or in its own files.
+    Open(Option<Epoch>),
+    /// It serves under a leader that does not count, although the digests have differed since this time. It leaves that leader once.
+    Tolerated { since_ms: Option<i64>, has_left: bool },
+}
+
+/// What a server knows of its tree.
+#[derive(Debug, Default)]
+pub(in crate::zab) struct Dispute {
+    /// The digest of the applied state; `None` without digests.
+    pub(in crate::zab) applied: Option<TreeDigest>,
+    state: TreeState,
+    is_suspect: bool,
+}
+
+impl Dispute {
+    pub(in crate::zab) fn is_open(&self) -> bool {
+        matches!(self.state, TreeState::Open(_))
+    }
+
+    /// There is evidence against this tree, which loses a tie. True if that is news.
+    pub(in crate::zab) fn suspect(&mut self) -> bool {
+        self.state = TreeState::Open(None);
+        !std::mem::replace(&mut self.is_suspect, true)
+    }
+
+    /// The tree is the ensemble's: a quorum agrees with it, or a leader's snapshot has replaced it.
+    pub(in crate::zab) fn settle(&mut self) {
+        self.state = TreeState::Agreed;
+        self.is_suspect = false;
+    }
+
+    /// A txn has the digest of this tree again.
+    pub(in crate::zab) fn agrees(&mut self) {
+        if !self.is_open() {
+            self.settle();
+        }
+    }
+}
+
+/// What follows from a digest that differs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::zab) enum Mismatch {
+    /// The role goes on.
+    Stays,
+    /// The role ends.
+    Leaves,
+}
+
+impl Learner {
+    /// The digest of a txn, or of the leader's tree, is not this server's.
+    pub(in crate::zab) fn differs(&mut self, difference: Difference, core: &mut Core, outputs: &mut Vec<Output>) -> Mismatch {
+        // The txns of the history have the digests of earlier leaders.
+        let is_of_leader = self
+            .leader_tree
+            .is_some_and(|tree| difference.own.zxid > tree.zxid || (difference.own.zxid == tree.zxid && difference.leader == tree.value));
+        if self.is_paddock && !self.is_serving() && !is_of_leader {
+            return Mismatch::Stays;
+        }
+        if is_of_leader && !matches!(core.dispute.state, TreeState::Tolerated { .. }) {
+            self.tell_voters(difference, core, outputs);
+        }
+        if !self.leader_counts {
+            return self.tolerate(is_of_leader, core);
+        }
+        core.dispute.state = TreeState::Open(Some(self.epoch));
+        if self.phase >= LearnerPhase::Adopted {
+            return Mismatch::Leaves;
+        }
+        self.objection.get_or_insert(Objection { digest: difference.own, is_suspect: core.dispute.is_suspect });
+        Mismatch::Stays
+    }
+
+    /// Members of a release that does not count regain their vote by this signal.
+    fn tell_voters(&self, difference: Difference, core: &Core, outputs: &mut Vec<Output>) {
+        let signal = Signal::new(SignalKind::Differs(difference), self.epoch);
+        let voters = core.membership.participants().into_iter().filter(|&to| to != core.own);
+        outputs.extend(voters.map(|to| Output::Failover(FailoverOp::Signal { to, signal })));
+    }
+
+    /// ZooKeeper predicts a wrong digest at times (docs/internals/java-defects.md), so its tree is fetched only if the difference lasts. That is
+    /// tried once, and only if the quorum can spare this server.
+    fn tolerate(&self, is_certain: bool, core: &mut Core) -> Mismatch {
+        let (since_ms, has_left) = match core.dispute.state {
+            TreeState::Agreed => (self.now_ms, false),
+            TreeState::Open(epoch) => (self.now_ms, epoch.is_some()),
+            TreeState::Tolerated { since_ms, has_left } => (since_ms.unwrap_or(self.now_ms), has_left),
+        };
+        let lasts = is_certain || self.now_ms - since_ms > core.timing.sync_limit_ms();
+        let is_other = |sid: &ServerId| *sid != core.own && !core.unreachable.contains(sid);
+        let is_spare = || core.membership.contains_quorum(&core.membership.participants().into_iter().filter(is_other).collect());
+        if lasts && !has_left && self.mode != SyncMode::Snap && is_spare() {
+            core.dispute.state = TreeState::Open(Some(self.epoch));
+            return Mismatch::Leaves;
+        }
+        core.dispute.state = TreeState::Tolerated { since_ms: Some(since_ms), has_left };
+        Mismatch::Stays
+    }
+
+    /// Whether this server asks for the tree of a leader that has a quorum without it. A Paddock leader's tree is compared first.
+    pub(in crate::zab) fn wants_tree(&self, core: &Core) -> bool {
+        matches!(core.dispute.state, TreeState::Open(epoch) if self.is_spare && (!self.is_paddock || epoch == Some(self.epoch)))
+    }
+
+    /// This server begins to serve.
+    pub(in crate::zab) fn close_dispute(&self, core: &mut Core) {
+        match core.dispute.state {
+            _ if self.leader_counts => core.dispute.settle(),
+            TreeState::Open(epoch) => core.dispute.state = TreeState::Tolerated { since_ms: None, has_left: epoch.is_some() },
+            TreeState::Agreed | TreeState::Tolerated { .. } => {}
+        }
+    }
+}
+
+/// The count of the digests by a leader that is not established.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::zab) enum Count {
+    /// No voter has objected.
+    #[default]
+    NotNeeded,
+    /// It waits for the other voters until this time.
+    Running { ends_ms: i64 },
+    /// The learners that object get the leader's tree.
+    Won,
+}
+
+/// The voters with one digest.
+#[derive(Default)]
+struct TreeGroup {
+    members: BTreeSet<ServerId>,
+    /// The member that would lead, and whether its tree agrees with its log.
+    best: Option<(bool, ServerId)>,
+}
+
+impl Leader {
+    /// Counts the digests once all voters have answered NEWLEADER, or the time for that is over. An error ends the leadership.
+    pub(in crate::zab) fn count_digests(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        let voters = || self.learners.values().filter_map(|handler| Some((handler.sid.filter(|_| handler.counts)?, handler)));
+        if self.phase != LeaderPhase::Adopting || self.count == Count::Won {
+            return Ok(());
+        }
+        let mut groups: BTreeMap<u64, TreeGroup> = BTreeMap::new();
+        for (sid, objection) in voters().filter_map(|(sid, handler)| Some((sid, handler.objection?))) {
+            let group = groups.entry(objection.digest.value).or_default();
+            group.members.insert(sid);
+            let may_lead = core.membership.committed().verifier.weight(sid) != 0;
+            group.best = group.best.max(may_lead.then_some((!objection.is_suspect, sid)));
+        }
+        if groups.is_empty() {
+            self.count = Count::NotNeeded;
+            return Ok(());
+        }
+        let agreeing = 1 + voters().filter(|(_, handler)| handler.has_adopted()).count();
+        let is_pending = |handler: &LearnerHandler| handler.counts && !handler.has_adopted() && handler.objection.is_none();
+        let has_answered = |handler: &&LearnerHandler| handler.stage >= Stage::Promised && !is_pending(handler);
+        let answered: BTreeSet<ServerId> = self.learners.values().filter(has_answered).filter_map(|handler| handler.sid).collect();
+        let are_all_heard = core.membership.participants().iter().all(|sid| *sid == core.own || answered.contains(sid));
+        let is_decided = are_all_heard || groups.values().any(|group| core.membership.contains_quorum(&group.members));
+        if self.count == Count::NotNeeded {
+            self.count = Count::Running { ends_ms: self.now_ms + core.timing.count_limit_ms() };
+            self.enter(LeaderPhase::Adopting);
+        }
+        if !is_decided && matches!(self.count, Count::Running { ends_ms } if self.now_ms < ends_ms) {
+            return Ok(());
+        }
+        let rivals = groups.values().filter_map(|group| group.best.map(|(is_clean, sid)| ((group.members.len(), is_clean), sid)));
+        if let Some((_, successor)) = rivals.max().filter(|(strength, _)| *strength > (agreeing, !core.dispute.is_suspect)) {
+            for handler in self.learners.values().filter(|handler| handler.stage >= Stage::Promised) {
+                handler.signal(SignalKind::HandOver(successor), self.epoch, outputs);
+            }
+            return Err(Reason::HandedOver { successor });
+        }
+        self.count = Count::Won;
+        self.enter(LeaderPhase::Adopting);
+        self.resume_waiting(core, outputs);
+        Ok(())
+    }
+}

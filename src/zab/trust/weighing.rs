@@ -1,0 +1,142 @@
+//! The election of a voter without a vote: it collects what all voters have, and then backs the best or accepts its own copy.
+//!
+//! The verdict counts only if each voter has spoken in a round that began after this server heard of it: a new connection repeats an old
+//! notification, which may tell less than its sender has now.
+
+use std::collections::BTreeSet;
+
+use super::super::membership::Membership;
+use super::super::notification::{ServerState, Vote};
+use super::super::output::Output;
+use super::super::signal::{Signal, SignalKind};
+use super::super::trust::{Claim, EMPTY, GIVEN_UP, HOLDS_COPY, Holding, Stake, Trust, UNINITIALIZED, Verdict, judge};
+use super::{Ballot, Elected, Election, ElectionContext};
+use crate::ids::{Epoch, ServerId, Zxid};
+
+/// How long a round waits for voters that need not be awaited and may be reachable, ms. Each repeats its vote within a second.
+const STRAGGLERS_MS: i64 = 1500;
+
+/// A voter that is looking, and whose claim is known.
+struct Present {
+    sid: ServerId,
+    /// The round of its first notification.
+    first_round: i64,
+    ballot: Ballot,
+    claim: Claim,
+}
+
+fn own_claim(own: ServerId, holding: Holding) -> (ServerId, Claim) {
+    let empty = Vote { leader: own, zxid: EMPTY, peer_epoch: Epoch(0) };
+    (own, if holding.last == EMPTY { Claim::Vote(empty) } else { Claim::Copy(holding) })
+}
+
+impl Election {
+    /// Whether this server is a voter without a vote, and has no verdict in this round.
+    pub(super) fn is_weighing(&self) -> bool {
+        self.initial != Vote::NONE && self.initial.zxid < Zxid::ZERO && !self.has_heard_all
+    }
+
+    /// Whether this server's own copy is the best of all voters.
+    pub(in crate::zab) fn is_best(&self) -> bool {
+        self.is_best
+    }
+
+    /// Notes a signal that precedes a vote.
+    pub(in crate::zab) fn note_signal(&mut self, from: ServerId, signal: Signal) {
+        match signal.kind {
+            SignalKind::Holds(holding) => drop(self.holdings.insert(from, (signal.stamp_ms, holding))),
+            SignalKind::SoleVoter => self.sole = Some((from, signal.stamp_ms)),
+            _ => {}
+        }
+    }
+
+    fn present(&self, sid: ServerId) -> Option<Present> {
+        let (first_round, ballot) = *self.heard.get(&sid).filter(|(_, ballot)| ballot.state == ServerState::Looking)?;
+        let claim = match ballot.vote.zxid {
+            UNINITIALIZED | HOLDS_COPY => Claim::Copy(self.holdings.get(&sid).filter(|(round, _)| *round == ballot.election_epoch)?.1),
+            // A member of an earlier release has given up its data.
+            GIVEN_UP => Claim::Copy(Holding { last: GIVEN_UP, hidden: Zxid::ZERO, has_given_up: true }),
+            _ => Claim::Vote(ballot.vote),
+        };
+        Some(Present { sid, first_round, ballot, claim })
+    }
+
+    /// The other voters that are away, or do not tell what they have.
+    pub(in crate::zab) fn missing_voters(&self, own: ServerId, membership: &Membership, unreachable: &BTreeSet<ServerId>) -> Vec<ServerId> {
+        let has_leader = |sid: &ServerId| self.heard.get(sid).is_some_and(|(_, ballot)| ballot.state != ServerState::Looking);
+        let is_there = |sid: &ServerId| !unreachable.contains(sid) && (has_leader(sid) || self.present(*sid).is_some());
+        membership.participants().into_iter().filter(|sid| *sid != own && !is_there(sid)).collect()
+    }
+
+    /// The best copy that this server has heard of, and what lies behind damage.
+    pub(in crate::zab) fn stake(&self, own: ServerId, trust: &Trust, membership: &Membership, unreachable: &BTreeSet<ServerId>) -> Stake {
+        let others = membership.participants().into_iter().filter(|sid| !unreachable.contains(sid)).filter_map(|sid| self.present(sid));
+        let claims: Vec<_> =
+            others.map(|other| (other.sid, other.claim)).chain(trust.holding().map(|holding| own_claim(own, holding))).collect();
+        judge(&claims, membership).1
+    }
+
+    /// The other voters that the verdict rests on; `None` while one is missing that may have more.
+    fn witnesses(&self, has_given_up: bool, now_ms: i64, context: &ElectionContext<'_>) -> Option<Vec<Present>> {
+        let is_sole = |(sid, round): (ServerId, i64)| {
+            !context.unreachable.contains(&sid) && self.present(sid).is_some_and(|sole| sole.ballot.election_epoch == round)
+        };
+        let needs_all = !has_given_up && !self.sole.is_some_and(is_sole);
+        let is_late = now_ms - self.round_began_ms > STRAGGLERS_MS;
+        let mut witnesses = Vec::new();
+        for sid in context.membership.participants().into_iter().filter(|sid| *sid != context.own) {
+            match self.present(sid) {
+                present if needs_all => witnesses.push(present?),
+                _ if context.unreachable.contains(&sid) => {}
+                present if is_late => witnesses.extend(present.filter(|present| present.ballot.election_epoch == *context.round)),
+                present => witnesses.push(present?),
+            }
+        }
+        let sids = witnesses.iter().map(|witness| witness.sid).chain([context.own]).collect();
+        context.membership.committed().verifier.contains_quorum(&sids).then_some(witnesses)
+    }
+
+    pub(super) fn weigh(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
+        let holding = context.trust.holding()?;
+        let others = self.witnesses(holding.has_given_up, now_ms, context)?;
+        let claims: Vec<_> = others.iter().map(|other| (other.sid, other.claim)).chain([own_claim(context.own, holding)]).collect();
+        let (verdict, stake) = judge(&claims, context.membership);
+        let verdict = verdict.filter(|_| stake.hidden.is_none() || holding.has_given_up)?;
+        let voting = others.iter().filter(|other| other.ballot.has_history()).map(|other| other.sid).collect();
+        if matches!(verdict, Verdict::Back(_)) && context.membership.committed().verifier.contains_quorum(&voting) {
+            return None;
+        }
+        let round = *context.round;
+        let is_current = |other: &Present| other.ballot.election_epoch == round;
+        // A vote of this server from before it lost its data would hide the best of the others.
+        let names_lost_history =
+            |other: &Present| is_current(other) && other.ballot.vote.leader == context.own && other.ballot.has_history();
+        if self.initial.zxid == UNINITIALIZED || others.iter().any(|other| other.first_round >= round || names_lost_history(other)) {
+            if self.initial.zxid == UNINITIALIZED {
+                self.initial = Vote { leader: context.own, zxid: HOLDS_COPY, peer_epoch: Epoch(0) };
+            }
+            self.begin_round(round + 1, self.initial, now_ms, context, outputs);
+            return None;
+        }
+        if !others.iter().all(is_current) {
+            return None;
+        }
+        match verdict {
+            Verdict::Copy(sid) => {
+                // After its next start this server no longer passes on an operator's decision.
+                let is_told =
+                    |other: &Present| self.holdings.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.has_given_up);
+                self.is_best = sid == context.own && (!holding.has_given_up || others.iter().all(is_told));
+                None
+            }
+            Verdict::Back(_) if context.trust.is_stranger() => None,
+            Verdict::Back(best) => {
+                self.received.extend(others.iter().map(|other| (other.sid, other.ballot)));
+                self.has_heard_all = true;
+                self.proposal = best;
+                self.broadcast(context, outputs);
+                self.conclude(now_ms, context)
+            }
+        }
+    }
+}
