@@ -2,9 +2,11 @@
 import hashlib
 import http.client
 import re
+import shlex
 import subprocess
 import time
 
+import disks
 import servers
 import stage
 import zkwire as zk
@@ -17,6 +19,7 @@ IN_FLIGHT = 64
 SETTINGS = {"tickTime": "200", "initLimit": "15", "syncLimit": "10", "maxSessionTimeout": "60000", "preAllocSize": "256"}
 # What a waiting member may write.
 NOTES = ("paddock.lock", "paddock.waiting", "paddock.repairs")
+MAY_BE_MISSING = r"acknowledged writes after 0x\w+ may be missing"
 
 
 def program(store):
@@ -30,7 +33,7 @@ def use_store(server, store):
 
 
 class Cluster(Ensemble):
-    """Kills its servers at the end of a `with` block. The last `observers` of them have no vote."""
+    """Kills its servers at the end of a `with` block. The last `observers` of them have no vote. A single server is standalone."""
 
     def __init__(self, folder, store="memory", kinds=("paddock",) * 3, settings=None, observers=0):
         self.voters = len(kinds) - observers
@@ -42,7 +45,7 @@ class Cluster(Ensemble):
                 server.settings.update({"admin.enableServer": "true", "admin.serverPort": servers.free_port()})
 
     def lines(self, sid):
-        lines = super().lines(sid).items()
+        lines = super().lines(sid).items() if len(self.ports) > 1 else ()
         return {key: line + (":observer" if other > self.voters else "") for other, (key, line) in enumerate(lines, 1)}
 
     def __enter__(self):
@@ -143,6 +146,13 @@ def in_step(*members):
         read(server, [])
 
 
+def await_logged(written, *members):
+    """A member that was not of the quorum may serve a write before its log has it."""
+    *_, last = written.values()
+    for server in members:
+        wait_for(lambda server=server: any(last in log.read_bytes() for log in disks.files(server, "log")), "the last write in the log")
+
+
 def expect_vote(cluster, member):
     """The member is one of a bare quorum that elects a leader and writes. Afterwards only that quorum runs."""
     others = [server for server in cluster.all if server is not member][:cluster.voters // 2]
@@ -215,6 +225,18 @@ def expect_waiting(server, reason, *awaited):
     while what := missing():
         assert time.monotonic() < deadline, f"member {server.sid} lacks {what}\n{server.log_tail()}"
         time.sleep(0.2)
+
+
+def give_up(server):
+    """Runs the command that a waiting member prints. Without the consent to a loss it only names the loss that the line names."""
+    line = waiting_line(server)
+    name, *arguments = shlex.split(re.search(r"`(.*? --give-up)`", line)[1])
+    assert name == "paddock", line
+    for consent in ([], ["--yes"]):
+        shown = command(server, *arguments, *consent)
+        assert shown.returncode != 0 and not (server.data_dir / "paddock.accept-loss").exists(), shown
+        assert line.split("That gives up ")[1] in " ".join(shown.stdout.split()), (line, shown.stdout)
+    succeed(server, *arguments, "--yes", "--accept-loss")
 
 
 def expect_ready(server):

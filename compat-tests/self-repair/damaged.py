@@ -1,5 +1,6 @@
 """Members with a damaged file get well by themselves, or wait with their files as they are."""
 import json
+import re
 
 import cluster as c
 import disks
@@ -99,47 +100,61 @@ def store_records(server):
     return None
 
 
-def two_damaged_members_wait_until_one_gives_up(folder, store):
+def damage_items(members, written):
+    """Kills them, and damages each log at a later txn than the one before. Returns their files, and what the last can read."""
+    c.await_logged(written, *members)
+    # After a kill the disk store needs its log too.
+    c.kill(*members)
+    for number, server in enumerate(members, 1):
+        log = disks.newest_log(server)
+        disks.flip(log, log.read_bytes().index(written[f"/item-{20 * number}"]))
+    return [c.contents(server.data_dir / "version-2") for server in members], c.values("item", 20 * len(members))
+
+
+def two_damaged_members_wait_for_the_third(folder, store):
     with Cluster(folder, store) as cluster:
         healthy, *damaged = cluster.started()
         written = c.create(healthy, c.values("item", 100))
-        c.in_step(*damaged)
-        # After a kill the disk store needs its log too.
-        c.kill(*damaged)
-        logs = [damage_log(server) for server in damaged]
+        logs, _ = damage_items(damaged, written)
+        healthy.kill()
         stores = [store_records(server) for server in damaged]
         c.launch(*damaged)
         c.expect_no_service(*damaged)
-        for server, other in zip(damaged, reversed(damaged), strict=True):
-            c.expect_waiting(server, "damaged", other)
         for server, files in zip(damaged, logs, strict=True):
+            c.expect_waiting(server, "damaged", healthy)
             c.expect_contents(server.data_dir / "version-2", files)
         c.kill(*damaged)
         assert [store_records(server) for server in damaged] == stores
-        c.launch(*damaged)
-        c.expect_waiting(damaged[0], "damaged", damaged[1])
-        give_up = ("repair", "--config", damaged[0].config_path, "--give-up", "--yes")
-        assert c.command(damaged[0], *give_up).returncode != 0, "it gives up without --accept-loss"
-        c.expect_no_service(*damaged, seconds=1)
-        c.succeed(damaged[0], *give_up, "--accept-loss")
+        c.launch(*cluster.all)
         c.expect_values(written, *cluster.all)
         for server, files in zip(damaged, logs, strict=True):
             c.expect_ready(server)
             c.expect_kept(old_files(server), files)
-        c.wait_for(lambda: not (damaged[0].data_dir / "paddock.accept-loss").exists(), "the removal of paddock.accept-loss")
 
 
-def three_damaged_members_wait(folder):
-    with Cluster(folder) as cluster:
-        c.create(cluster.started()[0], c.values("item", 100))
-        c.in_step(*cluster.all)
-        c.stop(*cluster.all)
-        before = [damage_log(server) for server in cluster.all]
+def three_damaged_members_wait_until_one_gives_up(folder, store):
+    """Acknowledged writes lie behind the damage. The command runs on the worst copy, and the best one leads."""
+    with Cluster(folder, store) as cluster:
+        written = c.create(cluster.started()[0], c.values("item", 100))
+        best, *others = cluster.all
+        logs, readable = damage_items([*others, best], written)
         c.launch(*cluster.all)
         c.expect_no_service(*cluster.all)
-        for server, files in zip(cluster.all, before, strict=True):
+        for server, files in zip([*others, best], logs, strict=True):
+            c.wait_for(lambda server=server: "which no member can read" in c.waiting_line(server), "a line on the hidden writes")
             c.expect_waiting(server, "damaged")
+            assert c.waiting_line(server).endswith(f"that of member {best.sid}"), c.waiting_line(server)
             c.expect_contents(server.data_dir / "version-2", files)
+        c.give_up(others[0])
+        for server in cluster.all:
+            assert c.read(server, list(written)) == readable, f"member {server.sid} does not serve what the best copy has"
+            c.expect_ready(server)
+        accepted = [server.sid for server in cluster.all if re.search(c.MAY_BE_MISSING, server.log_text())]
+        assert accepted == [best.sid], f"members {accepted} have taken their copy for the best"
+        for server, files in zip(others, logs, strict=False):
+            c.expect_kept(old_files(server), files)
+        c.expect_kept(best.data_dir / "version-2.kept.1", {name: checksum for name, checksum in logs[-1].items() if "log." in name})
+        c.wait_for(lambda: not (others[0].data_dir / "paddock.accept-loss").exists(), "the removal of paddock.accept-loss")
 
 
 def expect_refusal(server, files):
@@ -159,13 +174,13 @@ def without_self_repair_damage_ends_the_start(folder):
 def damage_ends_the_start_of_a_standalone_server(folder):
     with Cluster(folder, kinds=["paddock"]) as cluster:
         server, = cluster.all
-        server.settings["server.1"] = None
         c.create(server.start(), c.values("item", 100))
         expect_refusal(server, damage_log(server))
+        assert f"`paddock repair --config {server.config_path}`" in server.log_text(), server.log_tail()
 
 
 def damage_again_and_again_ends_the_process(folder):
-    """Only the files of the last repair are kept."""
+    """Only the files of the last repair are kept, since the leader had the last readable txn of each."""
     with Cluster(folder) as cluster:
         damaged, written = cluster.started()[-1], {}
         for number in range(REPAIRS_AN_HOUR):
@@ -174,6 +189,7 @@ def damage_again_and_again_ends_the_process(folder):
             c.expect_values(written, damaged.start())
             c.expect_kept(old_files(damaged), before)
             kept = [path.name for path in damaged.data_dir.glob("version-2.damaged*/**/log.*")]
+            assert not list(damaged.data_dir.glob("version-2.kept.*"))
             assert sorted(kept) == sorted(name for name in before if name.startswith("log.")), kept
         assert f"paddock_repairs {REPAIRS_AN_HOUR}" in c.get(damaged, "/metrics")[1]
         written |= c.create(damaged, c.values("last", 50))
@@ -187,8 +203,8 @@ CASES = [
     (damaged_store_is_built_again_without_a_leader,),
     (rotten_leader,),
     (stop_that_meets_damage_ends_the_process,),
-    *((two_damaged_members_wait_until_one_gives_up, store) for store in ("memory", "disk")),
-    (three_damaged_members_wait,),
+    *((two_damaged_members_wait_for_the_third, store) for store in ("memory", "disk")),
+    *((three_damaged_members_wait_until_one_gives_up, store) for store in ("memory", "disk")),
     (without_self_repair_damage_ends_the_start,),
     (damage_ends_the_start_of_a_standalone_server,),
     (damage_again_and_again_ends_the_process,),

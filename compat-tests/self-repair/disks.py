@@ -1,6 +1,10 @@
 """What disks do to the files of a member."""
 import shutil
+import struct
 import subprocess
+import zlib
+
+import zkwire as zk
 
 LOG_HEADER_BYTES = 16
 
@@ -8,6 +12,10 @@ LOG_HEADER_BYTES = 16
 def files(server, kind):
     """The logs or the snapshots, oldest first."""
     return sorted(server.data_dir.glob(f"version-2/{kind}.*"), key=lambda path: int(path.name.split(".")[1], 16))
+
+
+def history(server):
+    return files(server, "log") + files(server, "snapshot")
 
 
 def used(path):
@@ -60,3 +68,24 @@ def move(server):
     old = server.data_dir.rename(server.folder / "old-disk")
     subprocess.run(["cp", "-a", old, server.data_dir], check=True)
     shutil.rmtree(old)
+
+
+def put_back(copy, server):
+    """Replaces the directory of a stopped server by a copy that was made earlier."""
+    shutil.rmtree(server.data_dir)
+    shutil.copytree(copy, server.data_dir)
+
+
+def sealed(content):
+    """A snapshot up to the end of a section."""
+    return content + struct.pack(">q", zlib.adler32(content)) + zk.buffer("/")
+
+
+def snapshot_without_digest(znodes):
+    """As ZooKeeper 3.5 writes it, with empty znodes. `znodes` has the czxid and the pzxid of each path."""
+    content = b"ZKSN" + struct.pack(">iqii", 2, -1, 0, 0)
+    root = max((czxid for czxid, _ in znodes.values()), default=0)
+    builtin = {"": (0, root), **dict.fromkeys(("/zookeeper", "/zookeeper/quota", "/zookeeper/config"), (0, 0))}
+    for path, (czxid, pzxid) in (builtin | znodes).items():
+        content += zk.buffer(path) + zk.buffer(b"") + struct.pack(">qqqqqiiiqq", -1, czxid, czxid, 0, 0, 0, 0, 0, 0, pzxid)
+    return sealed(content + zk.buffer("/"))

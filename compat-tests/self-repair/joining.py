@@ -3,6 +3,7 @@ import gzip
 import json
 
 import cluster as c
+import disks
 import reconfig
 import stage
 import zkwire as zk
@@ -88,6 +89,27 @@ def standalone_server_grows_into_an_ensemble(folder, store):
         c.expect_vote(cluster, third)
 
 
+def members_start_one_at_a_time(folder, store):
+    """As tools do that wait for the probe of each: an ensemble of one grows to three, and then each member gets a new volume."""
+    with Cluster(folder, store, settings={"standaloneEnabled": "false"}) as cluster:
+        old, *new = cluster.all
+        lines = leave_out([old], new[0]) | leave_out([old], new[1])
+        written = c.create(old.start(), c.values("early", 20))
+        old.stop()
+        old.settings.update(lines)
+        old.launch()
+        for server in new:
+            server.launch()
+            c.expect_ready(server)
+            written |= c.create(server, c.values(f"grown-{server.sid}", 5))
+        for server in cluster.all:
+            server.stop()
+            disks.wipe(server)
+            server.launch()
+            c.expect_ready(server)
+        c.expect_values(written, *cluster.all)
+
+
 def released_members_with_the_disk_store_go_on(folder):
     """Two members start on what one left, and the third is new. The test `released` does that for the memory store."""
     recorded = sorted((stage.ROOT / "tests" / "released").glob("*/disk-member"))
@@ -95,7 +117,6 @@ def released_members_with_the_disk_store_go_on(folder):
     for release in recorded:
         settings = {"extendedTypesEnabled": "true", "znode.container.checkIntervalMs": "3600000"}
         with Cluster(folder, "disk", settings=settings) as cluster:
-            # A store belongs to the member that made it.
             owner = cluster.servers[int(unpacked(release / "data" / "myid.gz.gz"))]
             other, new = (server for server in cluster.all if server is not owner)
             for packed in (release / "data").glob("*/**/*.gz.gz"):
@@ -130,5 +151,6 @@ CASES = [
     *((member_is_added_by_reconfig, voters) for voters in (1, 3)),
     *((member_is_added_by_rolling_restarts, when) for when in ("first", "last")),
     *((standalone_server_grows_into_an_ensemble, store) for store in ("memory", "disk")),
+    *((members_start_one_at_a_time, store) for store in ("memory", "disk")),
     (released_members_with_the_disk_store_go_on,),
 ]

@@ -1,8 +1,11 @@
 """Members that have lost acknowledged writes have no vote until they have them again."""
+import contextlib
 import os
+import socket
 
 import cluster as c
 import disks
+import servers
 from cluster import Cluster
 
 
@@ -51,6 +54,32 @@ def two_of_three_are_wiped_beside_the_third(folder):
         c.expect_values(written, *cluster.all)
 
 
+@contextlib.contextmanager
+def silent_host(port):
+    """A listener with a full backlog answers no SYN."""
+    with socket.create_server((servers.HOST, port), backlog=0) as listener, contextlib.ExitStack() as stack:
+        for _ in range(3):
+            filler = stack.enter_context(socket.socket())
+            filler.setblocking(False)
+            filler.connect_ex(listener.getsockname())
+        yield
+
+
+def long_init_limit_does_not_delay_a_wiped_member(folder):
+    """The host of another member is off. The limit is that of many installations of ClickHouse: 100 minutes with these ticks."""
+    with Cluster(folder, kinds=["paddock"] * 5, settings={"initLimit": "30000"}) as cluster:
+        leader, other, spare, wiped, off = cluster.started()
+        written = c.create(leader, c.values("acknowledged", 20))
+        c.kill(wiped, off)
+        disks.wipe(wiped)
+        with silent_host(cluster.ports[off.sid][1]):
+            c.expect_values(written, wiped.start())
+            c.expect_ready(wiped)
+            # It is one of a bare quorum now.
+            spare.kill()
+            c.expect_values(c.create(wiped, c.values("with-its-vote", 1)), leader, other)
+
+
 SHORTFALLS = {
     "without its newest log": lambda log: log.unlink(),
     "with half a log": lambda log: os.truncate(log, disks.used(log) // 2),
@@ -92,6 +121,7 @@ CASES = [
     *((wiped_member, store, voters) for store in ("memory", "disk") for voters in (3, 5)),
     (one_of_two_voters_is_wiped,),
     (two_of_three_are_wiped_beside_the_third,),
+    (long_init_limit_does_not_delay_a_wiped_member,),
     *((moved_member, shortfall) for shortfall in SHORTFALLS),
     *((whole_copy_keeps_its_vote, store) for store in ("memory", "disk")),
 ]

@@ -1,0 +1,110 @@
+"""The only copy of some writes outlasts empty members, repairs and cleaning jobs."""
+import cluster as c
+import disks
+import servers
+from cluster import Cluster
+
+
+def standalone_with(cluster, wanted):
+    """Member 1 gets these znodes as a standalone server. Returns it, stopped and with the lines of the ensemble."""
+    old, lines = cluster.servers[1], cluster.lines(1)
+    old.settings.update(dict.fromkeys(lines))
+    c.create(old.start(), wanted)
+    old.stop()
+    old.settings.update(lines)
+    return old
+
+
+def new_members_start_before_the_standalone_server(folder, store):
+    """They have begun a history, but with a session only."""
+    with Cluster(folder, store) as cluster:
+        written, new = c.values("old", 100), cluster.all[1:]
+        old = standalone_with(cluster, written)
+        c.start(*new)
+        c.in_step(*new)
+        old.start()
+        c.expect_values(written, *cluster.all)
+
+
+def wiped_members_elect_twice_before_the_survivor_starts(folder):
+    """So their history has no zxid in common with its own."""
+    with Cluster(folder) as cluster:
+        survivor, *wiped = cluster.started()
+        written = c.create(survivor, c.values("old", 100))
+        c.kill(*cluster.all)
+        for server in wiped:
+            disks.wipe(server)
+        c.start(*wiped)
+        c.stop(*wiped)
+        c.start(*wiped)
+        c.in_step(*wiped)
+        survivor.start()
+        c.expect_values(written, *cluster.all)
+
+
+def join_by_command(cluster, old):
+    """The others begin a history with data. The old server stays out until the printed command. Returns its old files."""
+    before, new = c.contents(old.data_dir / "version-2"), cluster.all[1:]
+    c.start(*new)
+    written = c.create(new[0], c.values("new", 10))
+    old.launch()
+    c.expect_waiting(old, "other_history")
+    c.expect_kept(old.data_dir / "version-2", before)
+    c.expect_values(written, *new)
+    c.give_up(old)
+    c.expect_values(written, old)
+    assert not c.read(old, list(c.values("old", 50))), "it serves writes of the history that it has left"
+    c.expect_kept(old.data_dir / "version-2.damaged", before)
+    return before
+
+
+def standalone_server_with_the_same_epoch_joins_by_command(folder):
+    """As in ZooKeeper's TruncateTest, its zxids are those of the ensemble and go further. ZooKeeper cuts its log and mixes both trees."""
+    with Cluster(folder) as cluster:
+        old = standalone_with(cluster, {})
+        for path in (old.data_dir / "version-2").iterdir():
+            path.unlink()
+        (old.data_dir / "version-2" / "snapshot.100000000").write_bytes(disks.snapshot_without_digest({}))
+        standalone_with(cluster, c.values("old", 50))
+        assert disks.newest_log(old).name == "log.100000001"
+        join_by_command(cluster, old)
+
+
+def second_repair_keeps_the_only_copy(folder):
+    with Cluster(folder) as cluster:
+        old = standalone_with(cluster, c.values("old", 50))
+        before = join_by_command(cluster, old)
+        for number in range(2):
+            written = c.create(old, c.values(f"item-{number}", 50))
+            old.stop()
+            disks.flip(disks.newest_log(old))
+            c.expect_values(written, old.start())
+            c.expect_kept(old.data_dir / "version-2.kept.1", before)
+
+
+def missing_lock_file_costs_no_history(folder, store):
+    """A job that deletes old files takes it from all members at once."""
+    with Cluster(folder, store, settings={"snapCount": "100"}) as cluster:
+        written = c.create(cluster.started()[0], c.values("item", 300))
+        c.in_step(*cluster.all)
+        history = [path for server in cluster.all for path in disks.history(server)]
+        locks = [server.data_dir / "version-2" / "paddock.lock" for server in cluster.all]
+        for lock in [*locks, *folder.glob("*/data/paddock-store/paddock.lock")]:
+            lock.unlink()
+        c.wait_for(lambda: all(lock.exists() for lock in locks), "new lock files", c.SECONDS)
+        written |= c.create(cluster.all[0], c.values("later", 5))
+        c.expect_values(written, *cluster.all)
+        assert not (gone := [path for path in history if not path.exists()]), gone
+        assert not (aside := list(folder.glob("*/data/version-2.*"))), aside
+        twin = servers.Server("paddock", folder / "twin", {"dataDir": cluster.all[0].data_dir})
+        twin.launch()
+        assert twin.wait_end(c.SECONDS) and "in use" in twin.log_text(), twin.log_tail()
+
+
+CASES = [
+    *((new_members_start_before_the_standalone_server, store) for store in ("memory", "disk")),
+    (wiped_members_elect_twice_before_the_survivor_starts,),
+    (standalone_server_with_the_same_epoch_joins_by_command,),
+    (second_repair_keeps_the_only_copy,),
+    *((missing_lock_file_costs_no_history, store) for store in ("memory", "disk")),
+]
