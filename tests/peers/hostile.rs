@@ -251,7 +251,7 @@ async fn invalid_packets_of_a_leader_end_the_link() {
         raw.write(&bytes).await;
         raw.closed().await;
         learner.inbox.expect(Input::LeaderDisconnected(LINK)).await;
-        let of_link = |input: &Input| !matches!(input, Input::PeerReachable(_) | Input::PeerUnreachable(_) | Input::PeerStopped(_));
+        let of_link = |input: &Input| !matches!(input, Input::PeerReachable(_) | Input::PeerUnreachable(_));
         let inputs: Vec<Input> = learner.inbox.all().into_iter().filter(of_link).collect();
         let expected = [Input::LeaderConnected(LINK), Input::LeaderPacket(LINK, proposal(1)), Input::LeaderDisconnected(LINK)];
         assert_eq!(inputs, expected, "what came before the nonsense counts");

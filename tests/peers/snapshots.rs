@@ -56,7 +56,7 @@ async fn a_snapshot_stands_between_the_packets_before_and_behind_it() {
         let packet = |packet| Input::LeaderPacket(LINK, packet);
         let mut expected = vec![packet(proposal(1)), packet(snap(length)), Input::SnapshotReceived(LINK)];
         expected.extend((2..=100).map(|counter| packet(proposal(counter))));
-        let of_link = |input: &Input| !matches!(input, Input::PeerReachable(_) | Input::PeerUnreachable(_) | Input::PeerStopped(_));
+        let of_link = |input: &Input| !matches!(input, Input::PeerReachable(_) | Input::PeerUnreachable(_));
         assert!(learner.inbox.all().into_iter().filter(of_link).eq(expected), "{length} bytes");
         assert_eq!(learner.shelf.complete.lock().pop(), Some(content(length)));
     }

@@ -124,9 +124,6 @@ async fn attempt(election: &Arc<ElectionLinks>, peer: &Arc<Peer>) -> Outcome {
         Ok(outcome) => outcome,
         Err(error) => {
             tracing::debug!(sid = %peer.sid, %error, "cannot connect to the election port");
-            if error.kind() == io::ErrorKind::ConnectionRefused {
-                election.report_stopped(peer);
-            }
             let mut state = peer.state.lock();
             state.has_failed = state.link.is_none();
             if state.has_failed { Outcome::Failed } else { Outcome::Linked }

@@ -274,13 +274,6 @@ impl ElectionLinks {
         self.inbox.submit(vec![input]);
     }
 
-    /// Informs the replica, once, that the process of this peer does not run.
-    pub(super) fn report_stopped(&self, peer: &Peer) {
-        if !std::mem::replace(&mut peer.state.lock().has_refused, true) {
-            self.inbox.submit(vec![Input::PeerStopped(peer.sid)]);
-        }
-    }
-
     /// Passes inputs to the replica, unless their connection was replaced.
     pub(super) fn deliver(&self, peer: &Peer, link: &ElectionLink, inputs: Vec<Input>) {
         let _order = peer.reporting.lock();

@@ -72,8 +72,6 @@ pub(super) struct PeerState {
     pub(super) inquired: Inquired,
     /// The last attempt to connect failed.
     pub(super) has_failed: bool,
-    /// Its host has ever refused a connection.
-    pub(super) has_refused: bool,
     /// A connection is needed now: there is a vote to send, or the peer has asked for it.
     pub(super) is_urgent: bool,
     /// A task connects to this peer.
@@ -95,7 +93,6 @@ impl Peer {
             reported: Reported::Nothing,
             inquired: Inquired::Never,
             has_failed: false,
-            has_refused: false,
             is_urgent: false,
             has_dialer: false,
             is_removed: false,
