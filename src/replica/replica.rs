@@ -19,8 +19,8 @@ use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
 use crate::zab::{
-    Configuration, Findings, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Output, Recovered,
-    RestorePoint, Settings, Timing, Waiting, Zab,
+    Configuration, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Output, Recovered, RestorePoint,
+    Settings, StartFindings, Timing, Waiting, Zab,
 };
 
 /// Settings of a replica.
@@ -249,7 +249,7 @@ impl Replica {
     }
 
     /// Tells the ordering core what the start has found in the files. Called on a member before its first input.
-    pub fn note_findings(&mut self, findings: &Findings, now: Now) {
+    pub fn note_findings(&mut self, findings: &StartFindings, now: Now) {
         self.common.zab.note_findings(findings, now.monotonic_ms, &mut self.common.outputs);
     }
 

@@ -14,8 +14,8 @@ use crate::config::Settings;
 use crate::database::{self, DatabaseSettings, DiskStore, Readable, RestoredDatabase, Salvage, StoreStart};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::salvage::Survey;
-use crate::storage::{Directories, FileSystem, RealFileSystem, StorageError, directory, epoch_file};
-use crate::zab::{self, Findings, ReadableCopy};
+use crate::storage::{Directories, FileSystem, RealFileSystem, StorageError, directory, epoch_file, kept_files};
+use crate::zab::{self, ReadableCopy, StartFindings};
 
 /// The data directories, and the settings of what is in them.
 pub(super) struct Data {
@@ -40,6 +40,7 @@ impl Data {
                 (open()?, None)
             }
             Err(error) if error.is_damage() && may_wait(settings) => (Directories::open_without_log(&fs, data_dir, log_dir)?, Some(error)),
+            Err(error) if error.is_damage() => return Err(refusal(error)),
             opened => (opened?, None),
         };
         let accepted = directory::take_accepted_copy(fs.as_ref(), data_dir)?;
@@ -53,7 +54,7 @@ pub(super) struct RecoveredData {
     pub(super) store: Option<Arc<DiskStore>>,
     /// Epochs and history of a member of an ensemble.
     pub(super) member: Option<zab::Recovered>,
-    pub(super) findings: Findings,
+    pub(super) findings: StartFindings,
     /// Keys the hashes, so that clients cannot collide keys on purpose.
     pub(super) seed: u64,
 }
@@ -73,8 +74,15 @@ pub(super) fn recover(data: &Data, settings: &Settings, started: Instant) -> Res
     match data.damage.clone().map_or_else(|| recovery.read(StoreStart::Usual), Err) {
         Ok(lost) if lost.member.as_ref().is_some_and(|member| member.is_uninitialized && member.may_be_wiped) => recovery.after_loss(lost),
         Err(damage) if damage.is_damage() && (settings.storage.self_repair || may_wait(settings)) => recovery.after_damage(damage),
+        Err(damage) if damage.is_damage() => Err(refusal(damage)),
         sound => sound,
     }
+}
+
+/// Names the command that ends a refusal to start.
+fn refusal(damage: StorageError) -> StorageError {
+    tracing::error!("acknowledged writes may lie behind the damage: `{}` shows what can be saved", repair::command());
+    damage
 }
 
 /// Whether a member may wait for the data of others.
@@ -120,8 +128,16 @@ impl Recovery<'_> {
             // The disk of the log may only be unmounted.
             readable.survey.hidden = ReadableCopy::UNKNOWN;
         }
+        let Survey { last, hidden, .. } = readable.survey;
+        if self.is_declared_new && last.max(hidden) == Zxid::ZERO {
+            tracing::warn!(%damage, "this server was declared new, and has nothing that can be read");
+            return self.go_on_with(&readable);
+        }
+        if matches!(damage, StorageError::DigestDiffers { .. }) && self.drop_wrong_snapshots(last)? {
+            return self.read(StoreStart::Usual);
+        }
         if may_wait(self.settings) {
-            tracing::error!(%damage, readable = %readable.survey.last, "the data is damaged, or ends too early: this member has no vote");
+            tracing::error!(%damage, readable = %last, "the data is damaged, or ends too early: this member has no vote");
             return self.as_member(readable);
         }
         let needs_person = matches!(
@@ -131,12 +147,21 @@ impl Recovery<'_> {
                 | StorageError::RepairUnfinished { .. }
                 | StorageError::InstallDamaged { .. }
         );
-        if needs_person || readable.survey.hidden > Zxid::ZERO {
-            tracing::error!("acknowledged writes may lie behind the damage: `{}` shows what can be saved", repair::command());
-            return Err(damage);
+        if needs_person || hidden > Zxid::ZERO {
+            return Err(refusal(damage));
         }
         tracing::warn!(%damage, "the files end too early, and no other server can have more");
         self.go_on_with(&readable)
+    }
+
+    /// False if no older snapshot gives the right tree. This loses nothing.
+    fn drop_wrong_snapshots(&self, last: Zxid) -> Result<bool, StorageError> {
+        let Data { fs, directories, settings, .. } = self.data;
+        let (_files, options) = (directories.files().lock()?, settings.recovery_options(directories));
+        let Some((right, newer)) = database::older_right_snapshot(fs.as_ref(), &options, settings, last)? else { return Ok(false) };
+        let folder = kept_files::move_aside(fs.as_ref(), &options.snap_dir, &newer)?;
+        tracing::error!(folder = %folder.display(), "digest mismatch: {right} and the log give the right tree; the newer snapshots are kept here");
+        Ok(true)
     }
 
     /// Goes on with the copy if the last run has found it to be the best, and stands in for it otherwise.
@@ -196,10 +221,10 @@ impl Recovery<'_> {
         }
         report_recovery(&database, directories, self.started);
         if !settings.ensemble.is_member {
-            return Ok(RecoveredData { database, store, member: None, findings: Findings::default(), seed });
+            return Ok(RecoveredData { database, store, member: None, findings: StartFindings::default(), seed });
         }
         let member = Some(join::recovered(fs.as_ref(), directories, &mut database, emptiness)?);
-        let findings = Findings {
+        let findings = StartFindings {
             copy: None,
             is_tree_suspect: database.differs_at.is_some(),
             origin: database::origin(fs.as_ref(), directories.log_dir(), database_settings),
@@ -216,7 +241,7 @@ impl Recovery<'_> {
         } else {
             (None, RestoredDatabase::stand_in(database_settings, seed))
         };
-        let findings = Findings { copy: Some(copy), ..Findings::default() };
+        let findings = StartFindings { copy: Some(copy), ..StartFindings::default() };
         Ok(RecoveredData { database, store, member: Some(join::damaged(fs.as_ref(), directories)), findings, seed })
     }
 }

@@ -142,7 +142,7 @@ fn assemble(
         Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())
     });
     let is_tree_suspect = database.differs_at.is_some();
-    let node = new_node(settings, seed, database, member.map(|member| (member, findings)), ensemble)?;
+    let node = new_node(settings, &data, seed, database, member.map(|member| (member, findings)), ensemble)?;
     if is_tree_suspect {
         node.stats.count_digest_mismatch();
     }
@@ -178,9 +178,10 @@ fn assemble(
 
 fn new_node(
     settings: &Settings,
+    data: &Data,
     seed: u64,
     database: RestoredDatabase,
-    member: Option<(zab::Recovered, zab::Findings)>,
+    member: Option<(zab::Recovered, zab::StartFindings)>,
     ensemble: Option<Ensemble>,
 ) -> Result<Arc<Node>, StartError> {
     let RestoredDatabase { tree, sessions, succeeded, .. } = database;
@@ -190,7 +191,8 @@ fn new_node(
     let replica_settings = settings::replica(settings, server_id_byte, seed);
     let mut replica = match member {
         Some((member, findings)) => {
-            let ensemble = (join::zab_settings(settings, seed, succeeded), member);
+            let overridden = join::overridden(data.fs.as_ref(), &data.directories, settings, &member);
+            let ensemble = (join::zab_settings(settings, seed, succeeded, overridden), member);
             let mut replica = Replica::member(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now());
             replica.note_findings(&findings, clock.now());
             replica

@@ -24,7 +24,7 @@ use super::packet::{Packet, SessionPacketKind};
 use super::signal::Signal;
 use super::sync_confirmation::Confirmations;
 use super::transfer::Transfer;
-use super::trust::{Count, UNINITIALIZED};
+use super::trust::{DigestCount, UNINITIALIZED};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +82,7 @@ pub(super) struct Leader {
     pub(super) transfer: Option<Box<Transfer>>,
     /// The leader before it has named it, and there was no election.
     pub(super) is_designated: bool,
-    pub(super) count: Count,
+    pub(super) count: DigestCount,
 }
 
 impl Leader {
@@ -119,7 +119,7 @@ impl Leader {
             dismissed: None,
             transfer: None,
             is_designated: false,
-            count: Count::NotNeeded,
+            count: DigestCount::NotNeeded,
         }
     }
 

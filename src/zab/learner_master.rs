@@ -16,7 +16,7 @@ use super::packet::Packet;
 use super::reconfiguration::offered_configuration;
 use super::signal::SignalKind;
 use super::synchronization::{Offer, Plan, choose};
-use super::trust::{Count, UNINITIALIZED};
+use super::trust::{DigestCount, UNINITIALIZED};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// A server that synchronizes learners (Java's class of this name).
@@ -338,7 +338,7 @@ impl LearnerMaster for Leader {
     fn holds_back(&self, link: LinkId, core: &Core) -> bool {
         let Some(handler) = self.learners.get(&link).filter(|_| !self.is_established()) else { return false };
         let is_voter = handler.sid.is_some_and(|sid| core.membership.is_participant(sid));
-        (is_voter && !handler.counts) || (handler.objection.is_some() && !(handler.counts && self.count == Count::Won))
+        (is_voter && !handler.counts) || (handler.objection.is_some() && !(handler.counts && self.count == DigestCount::Won))
     }
 
     /// The learner will vote with this snapshot, in the place of all that it has acked. So this server must still be the leader. A follower that

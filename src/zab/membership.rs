@@ -79,18 +79,26 @@ pub struct Membership {
     committed: Configuration,
     /// Proposed, by their versions, all newer than the committed one.
     proposed: BTreeMap<i64, Configuration>,
+    /// A person wrote the committed one when the history ended here. It counts until a leader has given it a version.
+    written_at: Zxid,
 }
 
 impl Membership {
     /// A membership without a proposed configuration.
     #[must_use]
     pub fn new(committed: Configuration) -> Self {
-        Self { committed, proposed: BTreeMap::new() }
+        Self { committed, proposed: BTreeMap::new(), written_at: Zxid::ZERO }
+    }
+
+    /// The same with server lines that override the configurations of the history up to this txn.
+    #[must_use]
+    pub fn written(committed: Configuration, written_at: Zxid) -> Self {
+        Self { written_at, ..Self::new(committed) }
     }
 
     /// A reconfiguration is proposed: from here on quorums are those of both. One older than what is committed changes nothing.
     pub fn propose(&mut self, next: Configuration) {
-        if next.version > self.committed.version {
+        if next.version > self.committed.version && (self.committed.version > 0 || next.version > self.written_at.0) {
             self.proposed.insert(next.version, next);
         }
         if self.proposed.len() > PROPOSED_MAX {

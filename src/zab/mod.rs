@@ -82,5 +82,5 @@ pub use synchronization::{Offer, Plan, choose};
 pub use timing::Timing;
 pub use traffic::{ObserverTraffic, PacketCounts};
 pub use transfer::{TRANSFER_LIMIT_MS, TransferRefusal};
-pub use trust::{Difference, Doubt, Findings, Holding, Objection, ReadableCopy, Stake, TreeDigest, Waiting};
+pub use trust::{Difference, Doubt, Holding, Objection, ReadableCopy, Stake, StartFindings, TreeDigest, Waiting};
 pub use zab::Zab;

@@ -30,7 +30,7 @@ use super::signal::{Signal, SignalKind};
 use super::timing::Timing;
 use super::traffic::{ObserverTraffic, PacketCounts};
 use super::transfer::TransferRefusal;
-use super::trust::{Difference, Doubt, EMPTY, Findings, Mismatch, Stake, TreeDigest, Waiting};
+use super::trust::{Difference, Doubt, EMPTY, Mismatch, Stake, StartFindings, TreeDigest, Waiting};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Maximum age of a vote for a later round, ms, to count in the election that begins when this server loses its leader: its sender lost the
@@ -326,7 +326,7 @@ impl Zab {
     ///
     /// # Panics
     /// If there is a copy, and the server was not started with damaged files.
-    pub fn note_findings(&mut self, findings: &Findings, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub fn note_findings(&mut self, findings: &StartFindings, now_ms: i64, outputs: &mut Vec<Output>) {
         self.core.origin = findings.origin;
         self.core.trust.note_findings(findings);
         if findings.is_tree_suspect {
@@ -358,8 +358,10 @@ impl Zab {
     pub fn waiting(&self) -> Option<Waiting> {
         let Core { own, membership, unreachable, trust, dispute, .. } = &self.core;
         let doubt = trust.doubt().or(dispute.is_open().then_some(Doubt::Differs))?;
-        let awaited =
-            if let ZabRole::Looking(election) = &self.role { election.missing_voters(*own, membership, unreachable) } else { Vec::new() };
+        let awaited = match &self.role {
+            ZabRole::Looking(election) if membership.is_participant(*own) => election.missing_voters(*own, membership, unreachable),
+            _ => Vec::new(),
+        };
         Some(Waiting { doubt, awaited })
     }
 
@@ -401,13 +403,20 @@ impl Zab {
                 self.look(Reason::Doubt, now_ms, outputs);
                 self.step_back(now_ms);
             }
-            SignalKind::Holds(holding) if holding.has_given_up => drop(self.core.trust.hears_of_giving_up()),
+            // The decision waives the voters that a new election does not hear.
+            SignalKind::Holds(holding) if holding.has_given_up && self.core.trust.hears_of_giving_up() && self.is_looking() => {
+                return self.vote_changed(now_ms);
+            }
             _ => {}
         }
         if let ZabRole::Looking(election) = &mut self.role {
             election.note_signal(from, signal);
         }
         Ok(())
+    }
+
+    fn is_looking(&self) -> bool {
+        matches!(self.role, ZabRole::Looking(_))
     }
 
     /// This server has lost or regained its vote: its role ends, or its election begins anew.

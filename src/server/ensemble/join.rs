@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::Ensemble;
 use super::buffered_inbox::BufferedInbox;
 use super::received_snapshots::ReceivedSnapshots;
+use super::{Ensemble, server_lines};
 use crate::config::Settings;
 use crate::database::RestoredDatabase;
 use crate::ids::{ServerId, Zxid};
@@ -26,10 +26,10 @@ pub(crate) fn server_id(settings: &Settings) -> ServerId {
 }
 
 /// Settings of the ordering core. The configuration files may be older than the configuration that the last reconfiguration of the log
-/// `succeeded`.
-pub(crate) fn zab_settings(settings: &Settings, seed: u64, succeeded: Option<Configuration>) -> zab::Settings {
+/// `succeeded`, or newer than the history up to `overridden`.
+pub(crate) fn zab_settings(settings: &Settings, seed: u64, succeeded: Option<Configuration>, overridden: Zxid) -> zab::Settings {
     let ensemble = &settings.ensemble;
-    let mut membership = Membership::new(replica::configuration(&ensemble.members, ensemble.config_version));
+    let mut membership = Membership::written(replica::configuration(&ensemble.members, ensemble.config_version), overridden);
     succeeded.filter(|_| ensemble.reconfig_enabled).into_iter().for_each(|succeeded| membership.propose(succeeded));
     zab::Settings {
         server_id: server_id(settings),
@@ -43,6 +43,18 @@ pub(crate) fn zab_settings(settings: &Settings, seed: u64, succeeded: Option<Con
         has_observer_masters: settings.peers.observer_master_port.is_some(),
         seed,
     }
+}
+
+/// The last txn whose configuration the server lines override.
+pub(crate) fn overridden(fs: &dyn FileSystem, directories: &Directories, settings: &Settings, recovered: &Recovered) -> Zxid {
+    let ensemble = &settings.ensemble;
+    if !ensemble.reconfig_enabled {
+        return Zxid::ZERO;
+    }
+    // The first configuration has the version of an epoch, which need not have a txn. A damaged member shows no txn of its epoch yet.
+    let epoch = recovered.current_epoch.unwrap_or_default().zxid();
+    let end = if recovered.is_damaged { Zxid(epoch.0 | i64::from(u32::MAX)) } else { recovered.last_zxid.max(epoch) };
+    server_lines::overridden(fs, directories.snap_dir(), &replica::configuration(&ensemble.members, ensemble.config_version), end)
 }
 
 pub(crate) fn timing(settings: &Settings) -> Timing {
@@ -177,7 +189,7 @@ mod tests {
         for is_enabled in [true, false] {
             settings.ensemble.reconfig_enabled = is_enabled;
             let succeeded = Members::of_lines(&[("server.1", "a:1:2"), ("server.4", "a:1:2"), ("server.5", "a:1:2")]);
-            let told = zab_settings(&settings, 1, Some(replica::configuration(&succeeded, 0x1_0000_0005)));
+            let told = zab_settings(&settings, 1, Some(replica::configuration(&succeeded, 0x1_0000_0005)), Zxid::ZERO);
             assert_eq!(told.membership.contains_quorum(&[ServerId(1), ServerId(2)].into()), !is_enabled);
         }
     }

@@ -9,6 +9,7 @@ mod learner_snapshot;
 mod members;
 mod metrics;
 pub(crate) mod received_snapshots;
+mod server_lines;
 mod status;
 pub(crate) mod waiting;
 mod wake;

@@ -24,6 +24,11 @@ pub(crate) fn view(replica: &Replica) -> Option<WaitingView> {
     let give_up = format!("`{} --give-up`", repair::command());
     let (reason, why) = match doubt {
         Doubt::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
+        Doubt::Lost if awaited.is_empty() && stake.best.or(stake.hidden).is_none() => {
+            let text = "this member has no vote: it has no database. It gets the data of a leader. If no member has any and \
+                        db.autocreate=false, create the empty file `initialize` in the dataDir of each, and start them again";
+            return Some(WaitingView { reason: "lost", text: text.to_owned() });
+        }
         Doubt::Lost => ("lost", "it has no database".to_owned()),
         Doubt::Damaged => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", stake.own)),
         Doubt::Differs => {
@@ -64,7 +69,7 @@ fn way_out(awaited: &[ServerId], stake: &Stake, give_up: &str) -> String {
     let extent = if hidden == ReadableCopy::UNKNOWN { "later transactions".to_owned() } else { format!("transactions up to {hidden}") };
     format!(
         "The files of member {sid} are damaged or not mounted, and may hold {extent}, which no member can read. The wait ends when they are \
-         mounted or repaired. Otherwise run {give_up}. {loss}"
+         mounted or repaired, and that member is started again. Otherwise run {give_up}. {loss}"
     )
 }
 
@@ -77,7 +82,7 @@ fn is_given_up(accept_loss: &Path, reason: &str) -> bool {
 pub(crate) async fn watch(node: Arc<Node>, data_dir: PathBuf) {
     let (note, accept_loss) = (data_dir.join(WAITING_NAME), data_dir.join(ACCEPT_LOSS_NAME));
     let _ = std::fs::remove_file(&note);
-    let (mut told, mut has_given_up) = (None, false);
+    let (mut told, mut decided) = (None, None);
     loop {
         let (waiting, is_serving) = node.view_replica(|replica| (view(replica), replica.is_serving()));
         if let Some(last) = node.view_replica(|replica| replica.ordering().accepted_copy()) {
@@ -96,13 +101,15 @@ pub(crate) async fn watch(node: Arc<Node>, data_dir: PathBuf) {
         }
         if is_serving {
             // The decision was about this loss, not about a later one.
-            has_given_up = false;
+            decided = None;
             let _ = std::fs::remove_file(&accept_loss);
-        } else if waiting.is_some_and(|waiting| is_given_up(&accept_loss, waiting.reason)) {
-            if !std::mem::replace(&mut has_given_up, true) {
+        } else if let Some(waiting) = waiting.filter(|waiting| is_given_up(&accept_loss, waiting.reason)) {
+            // Each decision waives the members that are absent at its time.
+            let decision = Some((waiting.reason, accept_loss.metadata().and_then(|file| file.modified()).ok()));
+            if std::mem::replace(&mut decided, decision) != decision {
                 tracing::warn!(file = %accept_loss.display(), "an operator ends the wait of this member: acknowledged writes may be lost");
+                node.submit(vec![Input::Zab(zab::Input::GiveUp)]);
             }
-            node.submit(vec![Input::Zab(zab::Input::GiveUp)]);
         }
         sleep(if is_serving { SERVING_POLL } else { POLL }).await;
     }

@@ -43,7 +43,7 @@ pub struct Holding {
 
 /// What a voter brings to an election.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::zab) enum Claim {
+pub(in crate::zab) enum Candidacy {
     /// A vote that others can back.
     Vote(Vote),
     /// A copy, which gets a vote once its holder has accepted it.
@@ -52,7 +52,7 @@ pub(in crate::zab) enum Claim {
 
 /// The outcome of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::zab) enum Verdict {
+pub(in crate::zab) enum Winner {
     /// This vote is the best.
     Back(Vote),
     /// The copy of this server is the best.
@@ -72,21 +72,21 @@ pub(in crate::zab) fn outranks(holding: &Holding, vote: &Vote) -> bool {
 }
 
 /// Compares the claims of the voters. There is no verdict if none of them may lead. `Stake::own` is left to the caller.
-pub(in crate::zab) fn judge(claims: &[(ServerId, Claim)], membership: &Membership) -> (Option<Verdict>, Stake) {
-    let candidate = |(sid, claim): &(ServerId, Claim)| match *claim {
-        Claim::Vote(vote) => Some((rank(vote.peer_epoch, vote.zxid), true, vote.leader)),
-        Claim::Copy(holding) => (holding.last >= Zxid::ZERO).then(|| (rank(holding.last.epoch(), holding.last), false, *sid)),
+pub(in crate::zab) fn judge(claims: &[(ServerId, Candidacy)], membership: &Membership) -> (Option<Winner>, Stake) {
+    let candidate = |(sid, claim): &(ServerId, Candidacy)| match *claim {
+        Candidacy::Vote(vote) => Some((rank(vote.peer_epoch, vote.zxid), true, vote.leader)),
+        Candidacy::Copy(holding) => (holding.last >= Zxid::ZERO).then(|| (rank(holding.last.epoch(), holding.last), false, *sid)),
     };
     let best = claims.iter().filter_map(candidate).filter(|(.., sid)| membership.committed().verifier.weight(*sid) != 0).max();
     let hidden = claims.iter().filter_map(|(sid, claim)| match claim {
-        Claim::Copy(Holding { hidden, .. }) if *hidden > Zxid::ZERO => Some((*hidden, *sid)),
+        Candidacy::Copy(Holding { hidden, .. }) if *hidden > Zxid::ZERO => Some((*hidden, *sid)),
         _ => None,
     });
     let hidden = hidden.max().filter(|(hidden, _)| best.is_none_or(|(best, ..)| rank(hidden.epoch(), *hidden) > best));
-    let votes = claims.iter().filter_map(|(_, claim)| if let Claim::Vote(vote) = claim { Some(*vote) } else { None });
+    let votes = claims.iter().filter_map(|(_, claim)| if let Candidacy::Vote(vote) = claim { Some(*vote) } else { None });
     let votes = votes.filter(|vote| membership.committed().verifier.weight(vote.leader) != 0);
     let best_vote = votes.reduce(|best, vote| if beats(&vote, &best, membership) { vote } else { best });
-    let verdict = best.and_then(|(_, is_vote, sid)| if is_vote { best_vote.map(Verdict::Back) } else { Some(Verdict::Copy(sid)) });
+    let verdict = best.and_then(|(_, is_vote, sid)| if is_vote { best_vote.map(Winner::Back) } else { Some(Winner::Copy(sid)) });
     let best = best.map(|((_, last), _, sid)| (sid, last.max(Zxid::ZERO)));
     (verdict, Stake { own: Zxid::ZERO, best, hidden: hidden.map(|(last, sid)| (sid, last)) })
 }

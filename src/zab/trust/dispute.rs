@@ -161,7 +161,7 @@ impl Learner {
 
 /// The count of the digests by a leader that is not established.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::zab) enum Count {
+pub(in crate::zab) enum DigestCount {
     /// No voter has objected.
     #[default]
     NotNeeded,
@@ -183,7 +183,7 @@ impl Leader {
     /// Counts the digests once all voters have answered NEWLEADER, or the time for that is over. An error ends the leadership.
     pub(in crate::zab) fn count_digests(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         let voters = || self.learners.values().filter_map(|handler| Some((handler.sid.filter(|_| handler.counts)?, handler)));
-        if self.phase != LeaderPhase::Adopting || self.count == Count::Won {
+        if self.phase != LeaderPhase::Adopting || self.count == DigestCount::Won {
             return Ok(());
         }
         let mut groups: BTreeMap<u64, TreeGroup> = BTreeMap::new();
@@ -194,7 +194,7 @@ impl Leader {
             group.best = group.best.max(may_lead.then_some((!objection.is_suspect, sid)));
         }
         if groups.is_empty() {
-            self.count = Count::NotNeeded;
+            self.count = DigestCount::NotNeeded;
             return Ok(());
         }
         let agreeing = 1 + voters().filter(|(_, handler)| handler.has_adopted()).count();
@@ -203,11 +203,11 @@ impl Leader {
         let answered: BTreeSet<ServerId> = self.learners.values().filter(has_answered).filter_map(|handler| handler.sid).collect();
         let are_all_heard = core.membership.participants().iter().all(|sid| *sid == core.own || answered.contains(sid));
         let is_decided = are_all_heard || groups.values().any(|group| core.membership.contains_quorum(&group.members));
-        if self.count == Count::NotNeeded {
-            self.count = Count::Running { ends_ms: self.now_ms + core.timing.count_limit_ms() };
+        if self.count == DigestCount::NotNeeded {
+            self.count = DigestCount::Running { ends_ms: self.now_ms + core.timing.count_limit_ms() };
             self.enter(LeaderPhase::Adopting);
         }
-        if !is_decided && matches!(self.count, Count::Running { ends_ms } if self.now_ms < ends_ms) {
+        if !is_decided && matches!(self.count, DigestCount::Running { ends_ms } if self.now_ms < ends_ms) {
             return Ok(());
         }
         let rivals = groups.values().filter_map(|group| group.best.map(|(is_clean, sid)| ((group.members.len(), is_clean), sid)));
@@ -217,7 +217,7 @@ impl Leader {
             }
             return Err(Reason::HandedOver { successor });
         }
-        self.count = Count::Won;
+        self.count = DigestCount::Won;
         self.enter(LeaderPhase::Adopting);
         self.resume_waiting(core, outputs);
         Ok(())

@@ -9,7 +9,7 @@ use super::super::membership::Membership;
 use super::super::notification::{ServerState, Vote};
 use super::super::output::Output;
 use super::super::signal::{Signal, SignalKind};
-use super::super::trust::{Claim, EMPTY, GIVEN_UP, HOLDS_COPY, Holding, Stake, Trust, UNINITIALIZED, Verdict, judge};
+use super::super::trust::{Candidacy, EMPTY, GIVEN_UP, HOLDS_COPY, Holding, Stake, Trust, UNINITIALIZED, Winner, judge};
 use super::{Ballot, Elected, Election, ElectionContext};
 use crate::ids::{Epoch, ServerId, Zxid};
 
@@ -22,12 +22,12 @@ struct Present {
     /// The round of its first notification.
     first_round: i64,
     ballot: Ballot,
-    claim: Claim,
+    claim: Candidacy,
 }
 
-fn own_claim(own: ServerId, holding: Holding) -> (ServerId, Claim) {
+fn own_claim(own: ServerId, holding: Holding) -> (ServerId, Candidacy) {
     let empty = Vote { leader: own, zxid: EMPTY, peer_epoch: Epoch(0) };
-    (own, if holding.last == EMPTY { Claim::Vote(empty) } else { Claim::Copy(holding) })
+    (own, if holding.last == EMPTY { Candidacy::Vote(empty) } else { Candidacy::Copy(holding) })
 }
 
 impl Election {
@@ -53,10 +53,10 @@ impl Election {
     fn present(&self, sid: ServerId) -> Option<Present> {
         let (first_round, ballot) = *self.heard.get(&sid).filter(|(_, ballot)| ballot.state == ServerState::Looking)?;
         let claim = match ballot.vote.zxid {
-            UNINITIALIZED | HOLDS_COPY => Claim::Copy(self.holdings.get(&sid).filter(|(round, _)| *round == ballot.election_epoch)?.1),
+            UNINITIALIZED | HOLDS_COPY => Candidacy::Copy(self.holdings.get(&sid).filter(|(round, _)| *round == ballot.election_epoch)?.1),
             // A member of an earlier release has given up its data.
-            GIVEN_UP => Claim::Copy(Holding { last: GIVEN_UP, hidden: Zxid::ZERO, has_given_up: true }),
-            _ => Claim::Vote(ballot.vote),
+            GIVEN_UP => Candidacy::Copy(Holding { last: GIVEN_UP, hidden: Zxid::ZERO, has_given_up: true }),
+            _ => Candidacy::Vote(ballot.vote),
         };
         Some(Present { sid, first_round, ballot, claim })
     }
@@ -86,7 +86,8 @@ impl Election {
         let mut witnesses = Vec::new();
         for sid in context.membership.participants().into_iter().filter(|sid| *sid != context.own) {
             match self.present(sid) {
-                present if needs_all => witnesses.push(present?),
+                // It has spoken since the operator's decision, and may only be starting again with the best copy.
+                present if needs_all || (has_given_up && self.heard.contains_key(&sid)) => witnesses.push(present?),
                 _ if context.unreachable.contains(&sid) => {}
                 present if is_late => witnesses.extend(present.filter(|present| present.ballot.election_epoch == *context.round)),
                 present => witnesses.push(present?),
@@ -103,7 +104,7 @@ impl Election {
         let (verdict, stake) = judge(&claims, context.membership);
         let verdict = verdict.filter(|_| stake.hidden.is_none() || holding.has_given_up)?;
         let voting = others.iter().filter(|other| other.ballot.has_history()).map(|other| other.sid).collect();
-        if matches!(verdict, Verdict::Back(_)) && context.membership.committed().verifier.contains_quorum(&voting) {
+        if matches!(verdict, Winner::Back(_)) && context.membership.committed().verifier.contains_quorum(&voting) {
             return None;
         }
         let round = *context.round;
@@ -122,15 +123,15 @@ impl Election {
             return None;
         }
         match verdict {
-            Verdict::Copy(sid) => {
+            Winner::Copy(sid) => {
                 // After its next start this server no longer passes on an operator's decision.
                 let is_told =
                     |other: &Present| self.holdings.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.has_given_up);
                 self.is_best = sid == context.own && (!holding.has_given_up || others.iter().all(is_told));
                 None
             }
-            Verdict::Back(_) if context.trust.is_stranger() => None,
-            Verdict::Back(best) => {
+            Winner::Back(_) if context.trust.is_stranger() => None,
+            Winner::Back(best) => {
                 self.received.extend(others.iter().map(|other| (other.sid, other.ballot)));
                 self.has_heard_all = true;
                 self.proposal = best;

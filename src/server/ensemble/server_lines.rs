@@ -1,0 +1,53 @@
+//! Whether the server lines of the configuration file are newer than the configurations in the history.
+//!
+//! With `reconfigEnabled` the server rewrites its file with a version. Lines without one are either a person's edit, which counts, or those
+//! of a file that is read-only or generated at each start, which must not undo a reconfiguration. So the lines are noted at each start.
+
+use std::path::Path;
+
+use crate::ids::Zxid;
+use crate::storage::{FileSystem, whole_file};
+use crate::zab::Configuration;
+
+/// The file beside the snapshots: the CRC-32 of the lines and the end of the history when they were first seen, both hexadecimal.
+const NAME: &str = "paddock.lines";
+const BYTES_MAX: usize = 64;
+
+/// The last txn whose configuration the lines override. `end` is the end of the history.
+pub(crate) fn overridden(fs: &dyn FileSystem, snap_dir: &Path, lines: &Configuration, end: Zxid) -> Zxid {
+    let path = snap_dir.join(NAME);
+    if lines.version > 0 {
+        let _ = fs.remove(&path);
+        return Zxid::ZERO;
+    }
+    let prefix = format!("{:08x} ", crc32fast::hash(&lines.text));
+    let noted = whole_file::read(fs, &path, BYTES_MAX).unwrap_or_default();
+    let since = String::from_utf8_lossy(&noted).strip_prefix(&prefix).and_then(|since| i64::from_str_radix(since.trim(), 16).ok());
+    let since = since.map_or(end, Zxid).min(end);
+    let text = format!("{prefix}{:x}\n", since.0);
+    if noted != text.as_bytes()
+        && let Err(error) = whole_file::write(fs, &path, text.as_bytes())
+    {
+        tracing::warn!(%error, "cannot note the server lines: the next start takes them for new ones");
+    }
+    since
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Members;
+    use crate::storage::RealFileSystem;
+
+    #[test]
+    fn only_changed_lines_override_the_history() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let start = |address: &str, version: i64, end: i64| {
+            let lines = crate::replica::configuration(&Members::of_lines(&[("server.1", address), ("server.2", "b:1:2")]), version);
+            overridden(&RealFileSystem, dir.path(), &lines, Zxid(end)).0
+        };
+        assert_eq!([start("a:1:2", 0, 0), start("a:1:2", 0, 10)], [0, 0]);
+        assert_eq!([start("c:1:2", 0, 20), start("c:1:2", 0, 30)], [20, 20]);
+        assert_eq!([start("c:1:2", 35, 40), start("c:1:2", 0, 50)], [0, 50]);
+    }
+}
