@@ -2,7 +2,7 @@
 //!
 //! Delivered means applied by a server that serves. Txns that a server applies before it serves may be truncated, and no client sees them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use paddock::ids::{Epoch, Zxid};
 
@@ -20,6 +20,8 @@ pub struct Checkers {
     acknowledged: usize,
     /// When the newest epoch was established.
     newest: Option<(Epoch, i64)>,
+    /// The first txn of each history that there has been.
+    origins: BTreeSet<(Zxid, u64)>,
 }
 
 impl Checkers {
@@ -32,11 +34,14 @@ impl Checkers {
         self.acknowledged
     }
 
-    /// What is not in this history is lost, outside of the promise.
-    pub fn forget_all_but(&mut self, history: &State) {
-        let kept = self.committed.iter().zip(history).take_while(|(committed, txn)| committed == txn).count();
+    /// What none of these histories has is lost, outside of the promise. So is the memory of epochs.
+    pub fn forget_all_but(&mut self, histories: &[State]) {
+        let shared = |history: &State| self.committed.iter().zip(history).take_while(|(committed, txn)| committed == txn).count();
+        let kept = histories.iter().map(shared).max().unwrap_or(0);
         self.committed.truncate(kept);
         self.acknowledged = self.acknowledged.min(kept);
+        self.leaders.clear();
+        self.newest = None;
     }
 
     /// A leader is established.
@@ -100,7 +105,15 @@ impl Checkers {
             assert!(same_epoch || zxid.epoch() > last.epoch(), "GlobalPrimaryOrder: {zxid} behind {last}");
             assert!(same_epoch || zxid.counter() == 1, "LocalPrimaryOrder: {zxid} opens its epoch");
         }
+        if index == 0 {
+            self.origins.insert((zxid, id));
+        }
         self.committed.push((zxid, id));
+    }
+
+    /// A client changes the tree only after its session, the first txn, was committed.
+    pub fn has_data(&self, state: &State) -> bool {
+        state.len() > 1 && self.origins.contains(&state[0])
     }
 
     /// A client is told that its txn is done.

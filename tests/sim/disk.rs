@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use paddock::ids::{Epoch, Zxid};
-use paddock::zab::{Configuration, HistorySlice, Input, Recovered, follows};
+use paddock::zab::{Configuration, Doubt, HistorySlice, Input, ReadableCopy, Recovered, follows};
 
 use crate::random::Random;
 
@@ -75,15 +75,29 @@ pub struct Disk {
     pub was_lost: bool,
     /// A start cannot use snapshots and log.
     pub is_damaged: bool,
-    /// They are whole, but their digest differs.
-    pub has_only_wrong_digest: bool,
+    /// The last txn behind damage, or 0.
+    pub hidden: Zxid,
+    /// The last run has found that the readable part up to this txn is the best copy.
+    pub accepted: Option<Zxid>,
+    /// By how much the tree of these files is wrong, and that of the snapshot that is installed next.
+    pub wrong_by: u64,
+    pub incoming_wrong_by: u64,
     /// The next installation keeps them.
-    pub keeps_files: bool,
+    keeps_files: bool,
+    /// Why files were kept, each time.
+    pub kept: Vec<Option<Doubt>>,
+    /// The epoch in which its server was the only voter.
+    pub sole_in: Option<Epoch>,
 }
 
 impl Disk {
     pub fn push(&mut self, write: Write) {
         self.queue.push_back(write);
+    }
+
+    pub fn keep_files(&mut self, doubt: Option<Doubt>) {
+        self.keeps_files = true;
+        self.kept.push(doubt);
     }
 
     /// The first epochs are long over.
@@ -96,7 +110,7 @@ impl Disk {
     pub fn lose(&mut self) {
         (self.snapshots, self.log, self.installing) = (BTreeMap::new(), Vec::new(), None);
         self.is_lost = self.accepted_epoch.max(self.current_epoch) > Some(Epoch(0));
-        (self.was_lost, self.is_damaged) = (true, false);
+        (self.was_lost, self.is_damaged, self.hidden) = (true, false, Zxid::ZERO);
     }
 
     /// Nothing is left: the volume is a new one.
@@ -106,18 +120,65 @@ impl Disk {
 
     /// Some txns at the end of the log are gone, as in a copy that is not whole. The synced mark shows it.
     pub fn lose_end(&mut self, random: &mut Random) {
+        self.finish_install();
         self.log.truncate(random.between(0, self.log.len() as i64) as usize);
-        (self.is_damaged, self.has_only_wrong_digest, self.was_lost, self.installing) = (true, false, true, None);
+        (self.is_damaged, self.was_lost) = (true, true);
+    }
+
+    /// The last txns lie behind damage.
+    pub fn hide(&mut self, count: usize) {
+        self.hidden = self.last_zxid();
+        self.log.truncate(self.log.len() - count);
+        (self.is_damaged, self.was_lost) = (true, true);
     }
 
     /// A record or an epoch file has rotted.
     pub fn rot(&mut self, random: &mut Random) {
+        self.finish_install();
         if self.log.is_empty() || random.chance(40) {
             (self.accepted_epoch, self.current_epoch) = (Some(Epoch(0)), Some(Epoch(0)));
         } else {
-            self.log.remove(random.between(0, self.log.len() as i64 - 1) as usize);
+            let last = self.last_zxid();
+            self.log.truncate(random.between(0, self.log.len() as i64 - 1) as usize);
+            self.hidden = self.hidden.max(if last > self.last_zxid() { last } else { Zxid::ZERO });
         }
-        (self.is_damaged, self.has_only_wrong_digest, self.was_lost, self.installing) = (true, false, true, None);
+        (self.is_damaged, self.was_lost) = (true, true);
+    }
+
+    /// What can be read.
+    pub fn readable(&self) -> State {
+        self.rebuild(self.last_zxid()).expect("what is durable can be read back")
+    }
+
+    /// What a start tells of damaged files.
+    pub fn copy(&self, has_data: bool) -> Option<ReadableCopy> {
+        let last = self.last_zxid();
+        let payload = self.log.last().filter(|(zxid, _)| *zxid == last).map(|(_, payload)| &payload[..]);
+        self.is_damaged.then(|| ReadableCopy::new(last, payload, self.hidden, has_data))
+    }
+
+    /// The first txn of the history, if the log has it.
+    pub fn origin(&self) -> Option<Zxid> {
+        self.log.first().map(|(zxid, _)| *zxid).filter(|first| self.readable().first().is_some_and(|(zxid, _)| zxid == first))
+    }
+
+    /// Makes the readable part the history, if the last run has found it to be the best. Returns whether it did.
+    pub fn accept(&mut self) -> bool {
+        let last = self.last_zxid();
+        if self.accepted.take() != Some(last) {
+            return false;
+        }
+        self.current_epoch = self.current_epoch.max(Some(last.epoch()));
+        self.accepted_epoch = self.accepted_epoch.max(self.current_epoch);
+        (self.is_damaged, self.is_lost, self.hidden) = (false, false, Zxid::ZERO);
+        true
+    }
+
+    pub fn finish_install(&mut self) {
+        if self.installing.is_some() {
+            self.step(Step::RemoveEverythingElse);
+            self.step(Step::FinishInstall);
+        }
     }
 
     /// Whether it is as a new one, by a loss or since its server has never had a leader.
@@ -223,6 +284,7 @@ impl Disk {
                 let (zxid, state) = self.installing.take().expect("it was begun");
                 self.snapshots.insert(zxid, state);
                 (self.is_lost, self.is_damaged, self.keeps_files) = (false, false, false);
+                (self.hidden, self.wrong_by) = (Zxid::ZERO, self.incoming_wrong_by);
             }
             Step::Purge => {
                 while self.snapshots.len() > SNAPSHOTS_KEPT {
@@ -279,27 +341,18 @@ impl Disk {
 
     /// A start: what is there, and the state. What was half installed is finished. A log that ends below the newest snapshot is of no use.
     pub fn recover(&mut self, recent_count: usize) -> (Recovered, State) {
-        if self.installing.is_some() {
-            self.step(Step::RemoveEverythingElse);
-            self.step(Step::FinishInstall);
-        }
-        let (accepted_epoch, current_epoch) = (self.accepted_epoch, self.current_epoch);
+        self.finish_install();
+        let found = Recovered { accepted_epoch: self.accepted_epoch, current_epoch: self.current_epoch, ..Recovered::default() };
         self.keeps_files = false;
         if self.is_damaged {
-            return (
-                Recovered { accepted_epoch, current_epoch, is_uninitialized: true, is_damaged: true, ..Recovered::default() },
-                State::new(),
-            );
+            return (Recovered { is_uninitialized: true, is_damaged: true, ..found }, State::new());
         }
         let logged = self.log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         if self.newest_snapshot().is_some_and(|newest| newest > logged) {
             self.log.clear();
         }
-        let last_zxid = self.last_zxid();
-        let state = self.rebuild(last_zxid).expect("what is durable can be read back");
         let recent = self.log[self.log.len().saturating_sub(recent_count)..].to_vec();
-        let is_uninitialized = self.is_lost;
-        (Recovered { accepted_epoch, current_epoch, last_zxid, recent, is_uninitialized, ..Recovered::default() }, state)
+        (Recovered { last_zxid: self.last_zxid(), recent, is_uninitialized: self.is_lost, ..found }, self.readable())
     }
 
     /// Some of the log behind `after`.

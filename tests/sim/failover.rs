@@ -34,9 +34,9 @@ impl World {
     }
 
     pub(super) fn failover(&mut self, node: usize, op: FailoverOp) {
-        use SignalKind::{Differs, Refused, Transfer, Upheld};
+        use SignalKind::{Agree, PreVote};
         let is_other_work = matches!(op, FailoverOp::Event(FailoverEvent::TransferRefused(_)))
-            || matches!(op, FailoverOp::Signal { signal, .. } if matches!(signal.kind, Differs(_) | Upheld(_) | Transfer(_) | Refused(_)));
+            || matches!(op, FailoverOp::Signal { signal, .. } if !matches!(signal.kind, PreVote(_) | Agree));
         assert!(is_other_work || self.timing_of(node).leader_timeout_ms > 0, "fast failover is off: {op:?}");
         match op {
             FailoverOp::Signal { to, signal } => {

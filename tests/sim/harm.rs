@@ -1,13 +1,13 @@
-//! Harm to disks and trees: a server loses everything, its database or the end of its log, a file rots, or a value in its tree is wrong.
-//!
-//! A wrong value is a number that is added to the digest of the tree. Each txn carries that of its leader.
+//! Harm to disks: a server loses everything, its database or the end of its log, or a file rots. It strikes one server, or all alike.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use paddock::ids::{ServerId, Zxid};
-use paddock::zab::{Difference, Doubt, Input, ServerState, TreeDigest, Zab};
+use paddock::zab::{Doubt, Input, Packet, StartFindings, Zab};
 
 use super::{Event, Node, World};
+use crate::members;
+use crate::network::Network;
 use crate::random::Random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,37 +22,36 @@ enum Harm {
 const ALL: [Harm; 7] =
     [Harm::LoseEverything, Harm::LoseEverything, Harm::LoseEverything, Harm::LoseDatabase, Harm::LoseEnd, Harm::Rot, Harm::WrongValue];
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CommonHarm {
+    /// Each member gets back a copy that was made while it ran, or the power fails without `forceSync`.
+    OwnCopies,
+    /// All get such a copy of one member.
+    SameCopy,
+    /// Each has some damage.
+    Mixed,
+    /// One has such a copy, and the others have new volumes.
+    OneCopy,
+}
+
 #[derive(Default)]
 pub(super) struct Harms {
     /// Without this, servers lose their databases only, and rarely.
     is_on: bool,
-    /// The txns of leaders with a wrong tree, and by how much that was wrong.
-    wrong_txns: BTreeMap<u64, u64>,
-    has_wrong_value: bool,
-    /// A wrong tree has led. Together with other faults that may leave too few votes: a start cannot tell its txns from damage, and a dispute
-    /// needs a quorum that has applied them.
-    has_wrong_leader: bool,
-}
-
-/// The tree of one server, beside its txns.
-#[derive(Default)]
-pub(super) struct Tree {
-    wrong_by: u64,
-    differs_since: Option<Zxid>,
-    to_report: Option<Difference>,
+    strikes_all: bool,
+    /// A txn that no voter can read lies behind damage, and no operator has given it up.
+    must_wait: bool,
+    /// For each stream, whether its learner has promised anew, and has told a history or vouched for the leader.
+    has_promised: BTreeMap<usize, bool>,
 }
 
 impl Node {
-    fn digest(&self, zxid: Zxid) -> TreeDigest {
-        TreeDigest { zxid, value: ((self.state.len() as u64) << 32) + self.tree.wrong_by }
-    }
-
-    fn doubt(&self) -> Option<Doubt> {
+    pub(super) fn doubt(&self) -> Option<Doubt> {
         Some(self.zab.as_ref()?.waiting()?.doubt)
     }
 
     pub(super) fn is_harmed(&self) -> bool {
-        self.disk.is_blank() || self.disk.is_lost || self.disk.is_damaged || self.tree.wrong_by != 0 || self.doubt().is_some()
+        self.disk.is_blank() || self.disk.is_lost || self.disk.is_damaged || self.doubt().is_some_and(|doubt| doubt != Doubt::Differs)
     }
 }
 
@@ -61,10 +60,35 @@ impl World {
         (self.harms.is_on, self.losses) = (true, Some(Random::new(seed.rotate_left(16))));
     }
 
+    /// Makes this an ensemble of three or five Paddock voters of equal weight, perhaps with an observer.
+    pub fn turn_on_common_harm(&mut self, seed: u64) {
+        let (voters, observers) = (if self.random.chance(60) { 3 } else { 5 }, usize::from(self.random.chance(20)));
+        let count = voters + observers;
+        self.nodes = (1..=count as i64).map(|id| Node::new(ServerId(id), false, self.random.between(950, 1050))).collect();
+        self.first = members::first(voters, observers);
+        self.network = Network::new(count, self.network.latency_max_ms, self.network.late_percent);
+        self.events.retain(|_, event| !matches!(event, Event::Restart { .. }));
+        self.restart_all_within(300);
+        self.turn_on_harm(seed);
+        self.harms.strikes_all = true;
+    }
+
+    fn restart_all_within(&mut self, ms: i64) {
+        for node in 0..self.nodes.len() {
+            let pause = self.random.between(0, ms);
+            self.after(pause, Event::Restart { node });
+        }
+    }
+
     /// Now and then one of these is harmed, if the promise covers that.
     pub fn harm_one_of(&mut self, nodes: &[usize]) {
         let is_on = self.harms.is_on;
         let Some(random) = self.losses.as_mut() else { return };
+        if self.harms.strikes_all && random.chance(30) && !self.nodes.iter().any(Node::is_harmed) {
+            let harm = random.pick(&[CommonHarm::OwnCopies, CommonHarm::SameCopy, CommonHarm::Mixed]).expect("there are some");
+            self.harm_all(harm);
+            return self.restart_all_within(600);
+        }
         let (node, clean, pause) = (random.pick(nodes).expect("there is a server"), random.chance(50), random.between(1, 300));
         let harm = random.pick(&ALL).filter(|_| is_on).unwrap_or(Harm::LoseDatabase);
         if !random.chance(if is_on { 50 } else { 20 }) || !self.is_covered(node, harm) {
@@ -72,16 +96,66 @@ impl World {
         }
         self.say(|| format!("{node} is harmed: {harm:?}"));
         if harm == Harm::WrongValue {
-            (self.nodes[node].tree.wrong_by, self.harms.has_wrong_value) = (self.now as u64, true);
-            return self.report_digest(node);
+            return self.falsify(node, self.now as u64);
         }
         self.harm_disk(node, harm, clean);
         self.after(pause, Event::Restart { node });
     }
 
+    /// Harms a healthy ensemble that meets no further fault. Returns whether it has to end with the right tree.
+    pub fn harm_in_calm(&mut self) -> bool {
+        let voters: Vec<usize> = (0..self.first.verifier.participants().len()).collect();
+        let has_java = self.nodes.iter().any(|node| node.is_java);
+        match self.random.between(0, if has_java { 1 } else { 3 }) {
+            0 => {
+                let holder = self.harm_all(CommonHarm::OneCopy);
+                // New members that have not heard of the copy would begin another history, as ZooKeeper's do.
+                self.restart(holder);
+                self.run_until(self.now + 300);
+            }
+            1 => drop(self.harm_all(CommonHarm::OwnCopies)),
+            2 => voters.iter().for_each(|&node| self.falsify(node, 1 + node as u64)),
+            _ => {
+                // Trees are counted at one txn, which a member has to reach without a snapshot.
+                let is_due = self.has_only_right_trees() && !self.forces_snapshot && self.limits.delivered_count_max >= 500;
+                for _ in 0..voters.len() / 2 {
+                    let (node, wrong_by) = (self.random.pick(&voters).expect("there are some"), self.random.between(1, 2));
+                    self.falsify(node, wrong_by as u64);
+                }
+                return is_due;
+            }
+        }
+        false
+    }
+
+    /// What a voter can still read must survive. Returns the member whose copy others get.
+    fn harm_all(&mut self, harm: CommonHarm) -> usize {
+        self.say(|| format!("all are harmed: {harm:?}"));
+        let voters = self.first.verifier.participants().len();
+        let holder = self.random.between(0, voters as i64 - 1) as usize;
+        (0..self.nodes.len()).for_each(|node| self.crash(node, true));
+        self.harm_disk(holder, Harm::LoseEnd, true);
+        for node in (0..self.nodes.len()).filter(|&node| node != holder) {
+            let own = match harm {
+                _ if node >= voters => Harm::LoseEverything,
+                CommonHarm::OneCopy => Harm::LoseEverything,
+                CommonHarm::Mixed => self.random.pick(&[Harm::LoseEnd, Harm::Rot, Harm::Rot, Harm::LoseDatabase]).expect("there are some"),
+                CommonHarm::OwnCopies | CommonHarm::SameCopy => Harm::LoseEnd,
+            };
+            self.harm_disk(node, own, true);
+            if harm == CommonHarm::SameCopy && node < voters {
+                self.nodes[node].disk = self.nodes[holder].disk.clone();
+            }
+        }
+        let disks = || self.nodes.iter().map(|node| &node.disk);
+        self.harms.must_wait = disks().map(|disk| disk.hidden).max() > disks().map(|disk| disk.last_zxid()).max();
+        self.checkers.forget_all_but(&disks().map(|disk| disk.readable()).collect::<Vec<_>>());
+        holder
+    }
+
     fn harm_disk(&mut self, node: usize, harm: Harm, clean: bool) {
         self.crash(node, clean);
-        self.nodes[node].tree = Tree::default();
+        self.nodes[node].tree = super::trees::Tree::of(&self.nodes[node].disk);
         let disk = &mut self.nodes[node].disk;
         match harm {
             Harm::LoseEverything => disk.wipe(),
@@ -100,10 +174,8 @@ impl World {
             self.nodes.iter().partition(|other| other.id == self.nodes[node].id || other.is_harmed());
         let ids = |nodes: &[&Node]| nodes.iter().map(|node| node.id).collect::<BTreeSet<ServerId>>();
         if harm == Harm::WrongValue {
-            let is_plain = |node: &Node| !node.is_java && node.tree.wrong_by == 0;
-            if !self.nodes.iter().all(is_plain) || self.changes.is_some() || self.nodes[node].serving.is_none() {
-                return false;
-            }
+            // ZooKeeper tolerates trees that differ. The log is whole, so any number of them may be wrong.
+            return !self.nodes.iter().any(|node| node.is_java) && self.changes.is_none() && self.nodes[node].serving.is_some();
         }
         if self.changes.is_some() {
             // A server that does not run may know of other members.
@@ -114,97 +186,68 @@ impl World {
         self.first.verifier.contains_quorum(&ids(&sound)) || (are_blank && !self.first.verifier.contains_quorum(&ids(&harmed)))
     }
 
-    pub(super) fn stamp_digest(&mut self, leader: usize, txn: u64) {
-        if self.nodes[leader].tree.wrong_by != 0 {
-            self.harms.wrong_txns.insert(txn, self.nodes[leader].tree.wrong_by);
+    /// What a start finds beside the history.
+    pub(super) fn findings(&self, node: usize) -> StartFindings {
+        let disk = &self.nodes[node].disk;
+        if disk.is_damaged {
+            return StartFindings { copy: disk.copy(self.checkers.has_data(&disk.readable())), ..StartFindings::default() };
+        }
+        StartFindings {
+            is_tree_suspect: self.contradicts_log(disk),
+            origin: disk.origin(),
+            sole_in: disk.sole_in,
+            ..StartFindings::default()
         }
     }
 
-    /// As the replica does it.
-    pub(super) fn compare_with_txn(&mut self, node: usize, zxid: Zxid, txn: u64) {
-        let (own, tree) = (self.nodes[node].digest(zxid), &mut self.nodes[node].tree);
-        let leader = own.value - tree.wrong_by + self.harms.wrong_txns.get(&txn).unwrap_or(&0);
-        if leader == own.value {
-            tree.differs_since = None;
-        } else if tree.differs_since.is_none_or(|since| since.epoch() < zxid.epoch()) {
-            (tree.differs_since, tree.to_report) = (Some(zxid), tree.to_report.or(Some(Difference { own, leader })));
+    /// As the server does it, after its next look.
+    pub(super) fn restart_if_best(&mut self, node: usize) {
+        let Node { zab, disk, run, .. } = &mut self.nodes[node];
+        if let Some(last) = zab.as_ref().and_then(Zab::accepted_copy).filter(|_| disk.accepted.is_none()) {
+            assert!(!self.harms.must_wait, "server index {node} gives up txns behind damage without an operator");
+            disk.accepted = Some(last);
+            let (run, pause) = (*run, self.random.between(1, 100));
+            self.after(pause, Event::RunAgain { node, run });
         }
     }
 
-    pub(super) fn compare_with_leader(&mut self, node: usize, leader: TreeDigest) {
-        let (own, tree) = (self.nodes[node].digest(leader.zxid), &mut self.nodes[node].tree);
-        if own != leader {
-            (tree.differs_since, tree.to_report) = (Some(own.zxid), tree.to_report.or(Some(Difference { own, leader: leader.value })));
+    /// A quorum of promises may include one that a lost disk has forgotten. So before a leader is established, it replaces the history of a
+    /// voter only if it has just compared that.
+    pub(super) fn check_synchronization(&mut self, node: usize, stream: usize, packet: &Packet) {
+        let learner = self.nodes[self.network.streams[stream].ends[0].node].id;
+        match packet {
+            Packet::AckEpoch { last_zxid, current_epoch } => {
+                self.harms.has_promised.insert(stream, current_epoch.is_some() && *last_zxid != Zxid(-1));
+            }
+            Packet::Diff { .. } | Packet::Trunc { .. } | Packet::Snap { .. } if self.nodes[node].serving.is_none() => {
+                let is_voter = self.changes.is_none() && self.first.verifier.is_participant(learner);
+                assert!(
+                    !is_voter || self.harms.has_promised[&stream],
+                    "server {learner} gets a history that was not compared with its own"
+                );
+            }
+            _ => {}
         }
     }
 
-    /// Tells the core the digest after its outputs were carried out.
-    pub(super) fn report_digest(&mut self, node: usize) {
-        let Some(applied) = self.nodes[node].zab.as_ref().map(|zab| self.nodes[node].digest(zab.last_delivered())) else { return };
-        self.nodes[node].zab.iter_mut().for_each(|zab| zab.applied(Some(applied)));
-        if let Some(own) = self.nodes[node].tree.to_report.take() {
-            self.harms.has_wrong_leader |= self.nodes[node].tree.wrong_by == 0 || self.is_leading(node);
-            self.input(node, Input::DigestDiffers(own));
-            assert!(self.nodes[node].serving.is_none(), "a server whose digest differs stops serving");
-        }
+    pub(super) fn check_no_wait(&self, node: usize) {
+        assert!(!self.harms.must_wait, "server index {node} serves without the txns behind damage");
+        assert!(self.nodes[node].doubt().is_none(), "a server with a doubt does not serve");
     }
 
-    /// A wrong value may have reached the disk, with a digest of its own. A start compares the last txn that it replays.
-    pub(super) fn check_tree_at_start(&mut self, node: usize) {
-        self.harms.has_wrong_leader |= !self.harms.wrong_txns.is_empty();
-        let Node { tree, disk, .. } = &mut self.nodes[node];
-        *tree = Tree { wrong_by: if tree.wrong_by != 0 && self.random.chance(50) { tree.wrong_by } else { 0 }, ..Tree::default() };
-        if !disk.is_damaged && disk.last_replayed().is_some_and(|txn| self.harms.wrong_txns.get(&txn).unwrap_or(&0) != &tree.wrong_by) {
-            (disk.is_damaged, disk.has_only_wrong_digest, disk.was_lost, tree.wrong_by) = (true, true, true, 0);
-        }
-    }
-
-    /// A wrong tree is not served again once its server has lost its role.
-    pub(super) fn check_served_tree(&self, node: usize) {
-        let Node { tree, serving, zab, .. } = &self.nodes[node];
-        // Nothing can tell a leader that needs no follower, or an observer whose master is the wrong one.
-        let is_compared = serving.is_some_and(|(state, _)| state != ServerState::Leading) || self.needs_followers(node);
-        assert!(tree.wrong_by == 0 || !is_compared, "server index {node} begins to serve a wrong tree");
-        assert!(zab.as_ref().and_then(Zab::waiting).is_none(), "a server with a doubt does not serve");
-    }
-
-    fn needs_followers(&self, node: usize) -> bool {
-        !self.first.verifier.contains_quorum(&[self.nodes[node].id].into())
-    }
-
-    /// A server checks each znode that it puts into a snapshot, and starts again if one is wrong. That is not modelled where a follower has
-    /// found the difference in a txn or at a new leader: there the rules of the dispute alone must keep a wrong leader from replacing a right
-    /// tree. No quorum can know of a value that went wrong after the last txn.
-    pub(super) fn may_send_tree(&mut self, node: usize, to: usize) -> bool {
-        if self.nodes[node].tree.wrong_by == 0 {
-            return true;
-        }
-        let is_disputed =
-            self.nodes[to].doubt() == Some(Doubt::Differs) && self.nodes[node].leader_link.is_none() && self.nodes[to].tree.wrong_by == 0;
-        let is_wrong = |txn: &u64| self.harms.wrong_txns.get(txn) == Some(&self.nodes[node].tree.wrong_by);
-        let can_be_known = self.nodes[node].serving.is_none() || self.nodes[to].state.iter().any(|(_, txn)| is_wrong(txn));
-        assert!(!(is_disputed && can_be_known), "the wrong tree of server index {node} replaces the right one of {to}");
-        self.nodes[node].tree.wrong_by = 0;
-        self.after(0, Event::Crash { node });
-        false
-    }
-
-    /// Where a wrong leader has left too few votes, an operator starts all servers again, and accepts the trees that the files give.
-    pub fn help_if_in_need(&mut self) {
-        let until = self.now + if self.harms.has_wrong_value { 4 * self.init_limit_ms() } else { 0 };
-        while self.run_until(until).is_some() {}
-        if !self.harms.has_wrong_leader || self.is_serving() {
+    /// The one wait that needs an operator when all members run. Each names the txn, and one command on any voter ends the wait.
+    pub fn give_up_what_is_hidden(&mut self) {
+        if !self.harms.must_wait {
             return;
         }
-        self.say(|| "an operator helps".to_owned());
-        self.harms.wrong_txns.clear();
-        for node in 0..self.nodes.len() {
-            self.crash(node, true);
-            let Node { disk, tree, .. } = &mut self.nodes[node];
-            disk.is_damaged &= !std::mem::take(&mut disk.has_only_wrong_digest);
-            *tree = Tree::default();
-        }
-        (0..self.nodes.len()).for_each(|node| self.restart(node));
+        let until = self.now + 3 * self.init_limit_ms();
+        while self.run_until(until).is_some() {}
+        let node = self.random.between(0, self.first.verifier.participants().len() as i64 - 1) as usize;
+        let hidden = self.nodes[node].zab.as_ref().and_then(|zab| zab.stake().hidden).map_or(Zxid::ZERO, |(_, hidden)| hidden);
+        assert_eq!(Some(hidden), self.nodes.iter().map(|node| node.disk.hidden).max(), "a member says what it waits for");
+        self.say(|| format!("an operator gives up on {node}"));
+        self.harms.must_wait = false;
+        self.input(node, Input::GiveUp);
     }
 }
 

@@ -1,12 +1,9 @@
 //! Histories with harm that chance meets too rarely, or that lie outside of the promise.
 
 use paddock::ids::Epoch;
-use paddock::zab::{HistoryLimits, Notification, Timing, Vote, Waiting};
+use paddock::zab::{HistoryLimits, Notification, ServerState, Timing, Vote, Waiting};
 
 use super::*;
-use crate::checkers::Checkers;
-use crate::members;
-use crate::network::Network;
 
 /// Runs a history from several seeds, each with voters that are down and have never run.
 fn play(voters: usize, history: impl Fn(&mut World)) {
@@ -60,8 +57,16 @@ impl World {
         self.pass(3000);
         self.stop_workload();
         self.pass(500);
-        assert!(self.is_at_rest() && !self.nodes.iter().any(Node::is_harmed), "{}", self.describe());
+        assert!(self.is_at_rest() && self.has_only_right_trees() && !self.nodes.iter().any(Node::is_harmed), "{}", self.describe());
         (0..self.nodes.len()).for_each(|node| self.checkers.at_rest(node, &self.nodes[node].state));
+    }
+
+    /// All serve for this time, and lose power.
+    fn stop_all_after(&mut self, ms: i64) {
+        self.serve(&(0..self.nodes.len()).collect::<Vec<_>>());
+        self.pass(ms);
+        (0..self.nodes.len()).for_each(|node| self.crash(node, true));
+        self.pass(200);
     }
 
     /// Servers 1 and 2 commit txns that server 0 lacks. Then 1 is harmed and 2 goes down.
@@ -88,16 +93,32 @@ fn a_harmed_server_waits_for_the_last_copy() {
     }
 }
 
+/// Old notifications of the absent server elect one that lacks txns, and make the harmed one follow it.
+#[test]
+fn a_harmed_server_does_not_establish_a_leader() {
+    play(3, |world| {
+        world.leave_one_copy(Harm::LoseEverything);
+        world.pass(300);
+        let own = world.network.mailboxes[0][1].last.clone().expect("it votes");
+        world.repeat_old_vote((2, 0), own.vote, own.election_epoch);
+        world.pass(250);
+        for (from, state) in [(1, ServerState::Leading), (3, ServerState::Following)] {
+            world.input(1, Input::Notification { from: ServerId(from), notification: Notification { state, ..own.clone() } });
+        }
+        world.expect_no_leader();
+        assert!(world.nodes[1].disk.accepted_epoch > Some(own.vote.peer_epoch), "it has promised");
+    });
+}
+
 #[test]
 fn an_operator_ends_the_waiting() {
     for harm in [Harm::LoseEverything, Harm::LoseDatabase, Harm::Rot] {
         play(3, |world| {
             world.leave_one_copy(harm);
             world.expect_no_leader();
-            world.checkers.forget_all_but(&world.nodes[0].state);
+            world.checkers.forget_all_but(&[0, 1].map(|node| world.nodes[node].disk.readable()));
             world.input(1, Input::GiveUp);
             world.serve(&[0, 1]);
-            assert_eq!(world.leader(), 0);
         });
     }
 }
@@ -109,7 +130,7 @@ fn two_empty_servers_of_three_back_the_third() {
         world.pass(500);
         world.crash(0, true);
         [1, 2].into_iter().for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
-        world.checkers.forget_all_but(&world.nodes[0].disk.clone().recover(0).1);
+        world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
         [0, 1].into_iter().for_each(|node| world.restart(node));
         world.expect_no_leader();
         world.expect_equal_trees();
@@ -162,21 +183,110 @@ fn a_wiped_server_that_hears_only_the_first_election_gets_a_snapshot() {
 }
 
 #[test]
-fn an_empty_server_does_not_overrule_a_damaged_one() {
+fn an_empty_server_does_not_overrule_txns_behind_damage() {
     play(3, |world| {
         world.leave_one_copy(Harm::LoseEverything);
-        world.harm_disk(2, Harm::Rot, true);
+        world.nodes[2].disk.hide(3);
+        world.restart(2);
+        world.expect_no_leader();
+        world.checkers.forget_all_but(&[world.nodes[2].disk.readable()]);
+        world.input(1, Input::GiveUp);
+        world.expect_equal_trees();
+    });
+}
+
+/// The holder of the best copy is away while it starts again with that copy.
+#[test]
+fn giving_up_does_not_waive_a_member_that_runs() {
+    for told in 0..3 {
+        play(3, |world| {
+            world.stop_all_after(1000);
+            [(0, 2), (1, 12), (2, 7)].into_iter().for_each(|(node, count)| world.nodes[node].disk.hide(count));
+            world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
+            (0..3).for_each(|node| world.restart(node));
+            world.expect_no_leader();
+            world.input(told, Input::GiveUp);
+            while world.nodes[0].disk.accepted.is_none() {
+                world.pass(1);
+            }
+            world.pass(1);
+            world.crash(0, true);
+            world.events.retain(|_, event| !matches!(event, Event::Restart { .. }));
+            world.expect_no_leader();
+            world.expect_equal_trees();
+        });
+    }
+}
+
+/// Two members get older files back, which are whole. The third has a later copy of a running server.
+#[test]
+fn a_later_copy_leads_before_older_files_that_are_whole() {
+    play(3, |world| {
+        world.stop_all_after(300);
+        let older = [0, 1].map(|node| world.nodes[node].disk.clone());
+        world.stop_all_after(1000);
+        [world.nodes[0].disk, world.nodes[1].disk] = older;
+        world.nodes[2].disk.is_damaged = true;
+        world.checkers.forget_all_but(&[world.nodes[2].disk.readable()]);
         world.restart(2);
         world.pass(100);
-        for round in 1..20 {
-            // In whichever round the others are, the damaged server is in it too.
-            let damaged = Vote { leader: ServerId(3), zxid: Zxid(-1), peer_epoch: Epoch(1) };
-            let behind = world.network.mailboxes[0][1].last.clone().expect("it votes");
-            world.repeat_old_vote((2, 1), damaged, round.max(behind.election_epoch));
-            world.repeat_old_vote((0, 1), behind.vote, round.max(behind.election_epoch));
-            world.pass(20);
-        }
-        world.expect_no_leader();
+        world.expect_equal_trees();
+    });
+}
+
+#[test]
+fn the_only_voter_serves_with_one_of_two_new_ones() {
+    play(3, |world| {
+        world.stop_all_after(500);
+        [1, 2].into_iter().for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
+        world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
+        world.nodes[0].disk.sole_in = world.nodes[0].disk.accepted_epoch;
+        world.restart(0);
+        world.pass(100);
+        world.serve(&[0, 1]);
+    });
+}
+
+/// Two new members begin a history before the one with the data starts. No client has written to it.
+#[test]
+fn a_history_without_data_gives_way() {
+    for first_epoch in [0, 5] {
+        play(3, |world| {
+            (0..=first_epoch).for_each(|_| world.stop_all_after(200));
+            world.stop_workload();
+            [1, 2].into_iter().for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
+            world.checkers.forget_all_but(&[]);
+            world.pass(200);
+            world.serve(&[1, 2]);
+            let (leader, data) = (world.leader(), world.nodes[0].disk.readable());
+            world.propose(leader);
+            world.pass(100);
+            world.checkers.forget_all_but(&[]);
+            world.checkers.served(0, &data, 0);
+            world.restart(0);
+            world.pass(5000);
+            world.expect_equal_trees();
+        });
+    }
+}
+
+#[test]
+fn files_that_may_be_the_only_copy_are_marked_so() {
+    play(3, |world| {
+        world.stop_all_after(500);
+        world.serve(&[0, 2]);
+        world.nodes[1].disk.hide(2);
+        world.serve(&[1]);
+        assert_eq!(world.nodes[1].disk.kept, [Some(Doubt::Damaged)], "the leader has its last txn");
+        let older = [0, 2].map(|node| world.nodes[node].disk.clone());
+        world.stop_all_after(500);
+        [world.nodes[0].disk, world.nodes[2].disk] = older;
+        [0, 2].into_iter().for_each(|node| world.nodes[node].disk.crash(&mut world.random));
+        world.checkers.forget_all_but(&[0, 2].map(|node| world.nodes[node].disk.readable()));
+        world.serve(&[0, 2]);
+        world.nodes[1].disk.is_damaged = true;
+        world.serve(&[1]);
+        assert_eq!(world.nodes[1].disk.kept[1..], [Some(Doubt::Lost)], "the leader lacks it");
     });
 }
 
@@ -191,20 +301,18 @@ fn a_first_start_needs_a_quorum_only() {
     });
 }
 
-/// The fifth server may be a candidate that has a promise from before the loss.
+/// The fifth server may be a candidate that has a promise from before the loss. That candidate has to compare again.
 #[test]
-fn a_server_without_its_promises_outwaits_a_candidate() {
+fn a_server_without_its_promises_does_not_wait() {
     play(5, |world| {
         world.serve(&[0, 1, 2, 3, 4]);
         let followers: Vec<usize> = (0..5).filter(|&node| node != world.leader()).collect();
-        let (wiped, unheard) = (followers[0], followers[1]);
+        let (wiped, unheard, began) = (followers[0], followers[1], world.now);
         world.harm_disk(wiped, Harm::LoseEverything, true);
         world.network.cut_paths(&[wiped], &[unheard]);
         world.network.cut_paths(&[unheard], &[wiped]);
-        world.restart(wiped);
-        world.pass(world.init_limit_ms());
-        assert!(world.nodes[wiped].serving.is_none());
         world.serve(&[wiped]);
+        assert!(world.now - began < world.init_limit_ms());
     });
 }
 
@@ -213,7 +321,7 @@ fn a_server_without_its_promises_outwaits_a_candidate() {
 #[test]
 fn a_server_of_another_history_stays_out_with_its_files() {
     let cases =
-        [(100, 500, false, false), (3000, 500, false, false), (3000, 5, false, false), (300, 500, true, false), (300, 500, false, true)];
+        [(200, 500, false, false), (3000, 500, false, false), (3000, 5, false, false), (300, 500, true, false), (300, 500, false, true)];
     for (writing_ms, kept, elects, returns_with_them) in cases {
         play(3, |world| {
             (world.limits.delivered_count_max, world.recent) = (kept, Some(kept));
@@ -222,8 +330,8 @@ fn a_server_of_another_history_stays_out_with_its_files() {
             world.crash(0, true);
             [1, 2].into_iter().for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
             world.pass(200);
-            let old = world.nodes[0].disk.clone().recover(0).1;
-            world.checkers = Checkers::default();
+            let old = world.nodes[0].disk.readable();
+            world.checkers.forget_all_but(&[]);
             world.serve(&[1, 2]);
             world.pass(writing_ms);
             if elects || returns_with_them {
@@ -235,7 +343,7 @@ fn a_server_of_another_history_stays_out_with_its_files() {
             let connections = world.network.streams.len();
             world.pass(10_000);
             assert_eq!(world.waiting(0).map(|waiting| waiting.doubt), Some(Doubt::OtherHistory));
-            assert_eq!(world.nodes[0].disk.clone().recover(0).1, old);
+            assert_eq!(world.nodes[0].disk.readable(), old);
             assert!(world.network.streams.len() - connections < 40, "it retries slowly");
             world.input(0, Input::GiveUp);
             world.expect_equal_trees();
@@ -255,8 +363,7 @@ fn a_wrong_tree_is_replaced_on_a_follower_and_on_a_leader() {
                 world.stop_workload();
                 world.pass(100);
             }
-            world.nodes[wrong].tree.wrong_by = 7;
-            world.report_digest(wrong);
+            world.falsify(wrong, 7);
             while restarts && world.nodes[wrong].serving.is_some() {
                 world.break_stream();
                 world.pass(5);
@@ -267,25 +374,27 @@ fn a_wrong_tree_is_replaced_on_a_follower_and_on_a_leader() {
     }
 }
 
-/// One follower has seen the difference while the other one was down. That one elects the wrong leader again, which must not use the time
-/// until it has seen the difference too.
+/// One follower has seen the difference while the other one was down. The count waits for that one, though not for ever.
 #[test]
-fn a_wrong_leader_gives_no_snapshot_before_it_is_established() {
-    play(3, |world| {
-        world.serve(&[0, 1, 2]);
-        world.pass(300);
-        let leader = world.leader();
-        let away = (leader + 1) % 3;
-        world.crash(away, true);
-        world.nodes[leader].tree.wrong_by = 7;
-        world.expect_no_leader();
-        // It is slow to get its epochs written, so the other follower is there first.
-        world.restart(away);
-        world.nodes[away].disk_max_ms = 400;
-        world.pass(2000);
-        world.nodes[away].disk_max_ms = 3;
-        world.expect_equal_trees();
-    });
+fn a_tie_of_two_trees_waits_for_the_third_member() {
+    for (away_ms, wrong_by) in [(500, 0), (3000, 7)] {
+        play(3, |world| {
+            world.timing = Timing::new(100, 30, 20);
+            world.serve(&[0, 1, 2]);
+            world.pass(300);
+            let leader = world.leader();
+            let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
+            world.crash(away, true);
+            world.falsify(leader, 7);
+            world.pass(away_ms);
+            assert_eq!(world.nodes[other].serving.is_some(), wrong_by != 0);
+            world.restart(away);
+            world.pass(3000);
+            assert!(world.is_serving() && world.has_one_tree(), "{}", world.describe());
+            assert_eq!(world.nodes[0].tree.wrong_by, wrong_by);
+            assert_eq!(world.nodes[if wrong_by == 0 { leader } else { other }].disk.kept, [Some(Doubt::Differs)]);
+        });
+    }
 }
 
 /// One follower has seen the difference, and the other one is cut off before it could.
@@ -297,7 +406,7 @@ fn a_wrong_leader_gives_no_snapshot_before_a_quorum_has_seen_its_txns() {
         world.pass(300);
         let leader = world.leader();
         world.network.cut_paths(&[leader], &[(leader + 1) % 3]);
-        world.nodes[leader].tree.wrong_by = 7;
+        world.falsify(leader, 7);
         world.pass(1000);
         crate::faults::heal(world);
         world.expect_equal_trees();

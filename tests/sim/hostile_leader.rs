@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, HistoryLimits, Input, LinkId, Membership, NetworkOp, Notification, Output, Packet, QuorumVerifier, RoleChange,
-    ServerState, SessionPacketKind, Settings, StorageOp, Timing, Vote, Zab, answer_ping,
+    Configuration, FailoverOp, HistoryLimits, Input, LinkId, Membership, NetworkOp, Notification, Output, Packet, QuorumVerifier,
+    RoleChange, ServerState, SessionPacketKind, Settings, StorageOp, Timing, Vote, Zab, answer_ping,
 };
 
 use crate::disk::{Disk, State, Write, id_of};
@@ -158,6 +158,7 @@ impl Follower {
                     self.pending.push_back(Input::ToLeader(answer_ping(&ping, Some(Bytes::new()))));
                 }
                 Output::FromLeader(_) | Output::Role(_) | Output::Storage(StorageOp::KeepFiles(_)) => {}
+                Output::Failover(FailoverOp::Signal { .. }) => {}
                 other => panic!("a learner does not ask for this: {other:?}"),
             }
         }

@@ -49,15 +49,35 @@ fn run_with_harm(seed: u64, trace: bool) -> (u64, usize, usize) {
     strike_and_recover(world)
 }
 
+/// The same with three or five voters, and with harm that strikes all of them at once: among the faults, and in the calm after them.
+fn run_with_common_harm(seed: u64, trace: bool) -> (u64, usize, usize) {
+    let mut world = World::new(seed, false, trace);
+    world.turn_on_common_harm(seed);
+    if seed % 17 < 5 {
+        world.turn_on_failover(100);
+    }
+    strike(&mut world);
+    recover(&mut world);
+    world.after(0, Event::Workload);
+    let is_right_tree_due = world.harm_in_calm();
+    recover(&mut world);
+    assert!(!is_right_tree_due || world.has_only_right_trees(), "the tree of the largest group wins");
+    (world.event_count, world.checkers.committed().len(), world.change_count)
+}
+
 fn strike_and_recover(mut world: World) -> (u64, usize, usize) {
+    strike(&mut world);
+    recover(&mut world);
+    (world.event_count, world.checkers.committed().len(), world.change_count)
+}
+
+fn strike(world: &mut World) {
     let faults = Faults::new(&mut world.random);
     world.after(400, Event::Fault);
     while let Some(event) = world.run_until(FAULTS_MS) {
         assert!(matches!(event, Event::Fault), "only faults come out");
-        faults.strike(&mut world);
+        faults.strike(world);
     }
-    recover(&mut world);
-    (world.event_count, world.checkers.committed().len(), world.change_count)
 }
 
 /// Liveness, after the last fault: within a time limit all servers serve the same epoch, go on committing, and have the same history.
@@ -69,14 +89,14 @@ fn recover(world: &mut World) {
         world.nodes[node].disk_max_ms = 3;
         world.restart(node);
     }
-    world.help_if_in_need();
+    world.give_up_what_is_hidden();
     // A leader that waits for a quorum, its election, discovery and synchronization, twice over.
     let mut deadline = world.now + 8 * world.init_limit_ms();
     let committed = world.checkers.committed().len();
     while world.now < deadline {
         let until = world.now + 50;
         while world.run_until(until).is_some() {}
-        if world.checkers.committed().len() > committed && world.is_serving() {
+        if world.checkers.committed().len() > committed && world.is_serving() && world.has_one_tree() {
             world.stop_workload();
             break;
         }
@@ -128,6 +148,11 @@ fn invariants_hold_with_fast_failover() {
 #[test]
 fn invariants_hold_when_disks_and_trees_are_harmed() {
     hold(run_with_harm);
+}
+
+#[test]
+fn invariants_hold_when_harm_strikes_all_members() {
+    hold(run_with_common_harm);
 }
 
 #[test]

@@ -4,6 +4,8 @@
 mod failover;
 #[path = "harm.rs"]
 mod harm;
+#[path = "trees.rs"]
+mod trees;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -30,15 +32,47 @@ const EVENTS_MAX: u64 = 500_000;
 
 #[derive(Clone, Debug)]
 pub enum Event {
-    Wake { node: usize, run: u64 },
-    Disk { node: usize, run: u64 },
-    Stream { stream: usize, end: usize },
-    Mail { from: usize, to: usize },
-    Answer { node: usize, run: u64, input: Input },
-    Connect { learner: usize, run: u64, link: LinkId, leader: usize, is_master: bool },
-    Unreachable { node: usize, run: u64, peer: usize },
-    Restart { node: usize },
-    Crash { node: usize },
+    Wake {
+        node: usize,
+        run: u64,
+    },
+    Disk {
+        node: usize,
+        run: u64,
+    },
+    Stream {
+        stream: usize,
+        end: usize,
+    },
+    Mail {
+        from: usize,
+        to: usize,
+    },
+    Answer {
+        node: usize,
+        run: u64,
+        input: Input,
+    },
+    Connect {
+        learner: usize,
+        run: u64,
+        link: LinkId,
+        leader: usize,
+        is_master: bool,
+    },
+    Unreachable {
+        node: usize,
+        run: u64,
+        peer: usize,
+    },
+    Restart {
+        node: usize,
+    },
+    /// The process runs its program again.
+    RunAgain {
+        node: usize,
+        run: u64,
+    },
     Fault,
     Workload,
 }
@@ -78,7 +112,7 @@ pub struct Node {
     /// Its process stands still until then.
     stopped_until: Option<i64>,
     failover: failover::Failover,
-    tree: harm::Tree,
+    tree: trees::Tree,
 }
 
 pub struct World {
@@ -107,6 +141,7 @@ pub struct World {
     /// Databases are lost, and snapshots of leaders cannot be loaded, and this decides when.
     pub losses: Option<Random>,
     harms: harm::Harms,
+    trees: trees::Trees,
     next_id: u64,
     next_sync: u64,
     trace: bool,
@@ -147,6 +182,7 @@ impl World {
             losses: seed.is_multiple_of(3).then(|| Random::new(seed.rotate_left(16))),
             changes,
             harms: harm::Harms::default(),
+            trees: trees::Trees::default(),
             next_id: 0,
             next_sync: 0,
             random,
@@ -243,13 +279,15 @@ impl World {
                 if self.is_run(node, run) && self.nodes[peer].zab.is_none() {
                     let peer = self.nodes[peer].id;
                     self.input(node, Input::PeerUnreachable(peer));
-                    self.input(node, Input::PeerStopped(peer));
                 }
             }
             Event::Restart { node } => self.restart(node),
-            Event::Crash { node } => {
-                self.crash(node, true);
-                self.restart(node);
+            Event::RunAgain { node, run } => {
+                if self.is_run(node, run) {
+                    self.crash(node, true);
+                    let pause = self.random.between(0, 400);
+                    self.after(pause, Event::Restart { node });
+                }
             }
             Event::Workload => self.workload(),
             Event::Fault => unreachable!("faults are handled outside"),
@@ -268,7 +306,7 @@ impl World {
                 let both = [*learner, *leader];
                 both.into_iter().find(|&node| self.nodes[node].stopped_until.is_some())
             }
-            Event::Restart { .. } | Event::Crash { .. } | Event::Fault | Event::Workload => None,
+            Event::Restart { .. } | Event::RunAgain { .. } | Event::Fault | Event::Workload => None,
         }
     }
 
@@ -299,9 +337,11 @@ impl World {
         }
         let recent = self.recent.unwrap_or(self.random.between(0, 5) as usize);
         let run = self.nodes[node].run + 1;
-        self.check_tree_at_start(node);
+        self.store_tree(node);
+        let is_accepted = self.nodes[node].disk.accept();
         let (mut recovered, state) = self.nodes[node].disk.recover(recent);
-        recovered.may_be_wiped = true;
+        recovered.may_be_wiped = !is_accepted;
+        let findings = self.findings(node);
         let mut membership = Membership::new(self.nodes[node].file.clone().unwrap_or_else(|| self.first.clone()));
         members::recalled(&state, self.nodes[node].disk.newest_snapshot()).for_each(|known| membership.propose(known));
         let settings = Settings {
@@ -318,19 +358,13 @@ impl World {
         };
         self.say(|| format!("{node} starts with {:?}, {} txns", recovered, state.len()));
         let mut outputs = Vec::new();
-        let zab = Zab::start(settings, recovered, self.nodes[node].local(self.now), &mut outputs);
+        let now_ms = self.nodes[node].local(self.now);
+        let mut zab = Zab::start(settings, recovered, now_ms, &mut outputs);
+        zab.note_findings(&findings, now_ms, &mut outputs);
         let old = &mut self.nodes[node];
         let (disk, file, keeps_file) = (std::mem::take(&mut old.disk), old.file.take(), old.keeps_file);
-        *old = Node {
-            zab: Some(zab),
-            run,
-            state,
-            disk,
-            file,
-            keeps_file,
-            tree: std::mem::take(&mut old.tree),
-            ..Node::new(old.id, old.is_java, old.rate)
-        };
+        let tree = trees::Tree::of(&disk);
+        *old = Node { zab: Some(zab), run, state, disk, file, keeps_file, tree, ..Node::new(old.id, old.is_java, old.rate) };
         self.execute(node, outputs);
         // Every running server connects, and sends its last vote again.
         for peer in (0..self.nodes.len()).filter(|&peer| peer != node) {
@@ -413,7 +447,8 @@ impl World {
         }
         self.start_disk(node);
         self.schedule_wake(node);
-        self.report_digest(node);
+        self.report_tree(node);
+        self.restart_if_best(node);
     }
 
     fn schedule_wake(&mut self, node: usize) {
@@ -435,10 +470,11 @@ impl World {
             Output::Storage(StorageOp::Truncate(to)) => self.nodes[node].disk.push(Write::Truncate(to)),
             Output::Storage(StorageOp::InstallSnapshot(zxid)) => {
                 let state = self.nodes[node].received.take().expect("a received snapshot is installed");
+                self.nodes[node].disk.incoming_wrong_by = self.nodes[node].tree.received;
                 let is_refused = self.losses.as_mut().is_some_and(|random| random.chance(10));
                 self.nodes[node].disk.push(if is_refused { Write::RefuseInstall(zxid) } else { Write::Install(zxid, state) });
             }
-            Output::Storage(StorageOp::KeepFiles(_)) => self.nodes[node].disk.keeps_files = true,
+            Output::Storage(StorageOp::KeepFiles(doubt)) => self.nodes[node].disk.keep_files(doubt),
             Output::Deliver { zxid, payload } => self.apply(node, zxid, id_of(&payload)),
             Output::LeaderDigest(digest) => self.compare_with_leader(node, digest),
             Output::Network(NetworkOp::Notify { to, notification }) => self.notify(node, to, notification),
@@ -523,7 +559,8 @@ impl World {
                     self.check_leases();
                 }
                 self.checkers.served(node, &self.nodes[node].state, 0);
-                self.check_served_tree(node);
+                self.check_served_tree(node, epoch);
+                self.check_no_wait(node);
             }
             RoleChange::Looking { .. } | RoleChange::Stopped => {
                 self.nodes[node].serving = None;
@@ -569,7 +606,7 @@ impl World {
                 Input::Truncated(to) | Input::SnapshotInstalled(to) => {
                     let state = self.nodes[node].disk.rebuild(*to).expect("the disk leads to where it was cut");
                     if matches!(input, Input::SnapshotInstalled(_)) {
-                        self.nodes[node].tree = harm::Tree::default();
+                        self.nodes[node].tree = trees::Tree::of(&self.nodes[node].disk);
                     }
                     let applied = &mut self.nodes[node].state;
                     // What was logged but not applied stays to be delivered.
@@ -649,7 +686,6 @@ impl World {
         } else if self.nodes[from].zab.is_some() {
             let peer = self.nodes[to].id;
             self.input(from, Input::PeerUnreachable(peer));
-            self.input(from, Input::PeerStopped(peer));
         }
     }
 
@@ -689,6 +725,7 @@ impl World {
     fn send(&mut self, node: usize, link: LinkId, packet: Packet) {
         let Some(&(stream, end)) = self.nodes[node].links.get(&link) else { return };
         self.check_promise(node, &packet);
+        self.check_synchronization(node, stream, &packet);
         let is_java = self.network.streams[stream].ends.iter().any(|end| self.nodes[end.node].is_java);
         let packet = if is_java { as_java(packet) } else { packet };
         self.transmit(stream, 1 - end, Message::Packet(packet));
@@ -722,9 +759,7 @@ impl World {
     fn stream_snapshot(&mut self, node: usize, link: LinkId) {
         let Some(state) = self.nodes[node].frozen.remove(&link) else { return };
         let Some(&(stream, end)) = self.nodes[node].links.get(&link) else { return };
-        if !self.may_send_tree(node, self.network.streams[stream].ends[1 - end].node) {
-            return;
-        }
+        self.trees.sent.insert(stream, self.nodes[node].tree.wrong_by);
         self.transmit(stream, 1 - end, Message::Snapshot(state));
         self.answer_later(node, Input::SnapshotSent(link));
     }
@@ -752,6 +787,7 @@ impl World {
             (Message::Packet(packet), _) => self.input(node, Input::LearnerPacket(link, packet)),
             (Message::Snapshot(state), _) => {
                 self.nodes[node].received = Some(state);
+                self.nodes[node].tree.received = self.trees.sent[&stream];
                 self.input(node, Input::SnapshotReceived(link));
             }
             (Message::Closed, end) => {
@@ -863,7 +899,7 @@ impl World {
                 && goes_by(node) == Some(current)
                 && node.state.len() == self.checkers.committed().len()
         };
-        self.nodes.iter().all(|node| agrees(node) || self.is_outside(node))
+        self.nodes.iter().all(|node| agrees(node) || self.is_outside(node)) && self.has_one_tree()
     }
 
     /// Whether a server has promised a later epoch than the leader's: as with Java's, it joins when an election goes beyond that.
@@ -878,7 +914,9 @@ impl World {
             let (logged, delivered) = node.zab.as_ref().map(|zab| (zab.last_logged(), zab.last_delivered())).unwrap_or_default();
             let version = node.zab.as_ref().map(|zab| (zab.membership().committed().version, zab.membership().is_changing()));
             let (id, serving, count) = (node.id, node.serving, node.state.len());
-            format!("server {id} serves {serving:?}, {count} txns, logged {logged}, delivered {delivered}, configuration {version:x?}")
+            let (waiting, wrong_by) = (node.zab.as_ref().and_then(Zab::waiting), node.tree.wrong_by);
+            let history = format!("{count} txns, logged {logged}, delivered {delivered}, wrong by {wrong_by}");
+            format!("server {id} serves {serving:?}, {history}, configuration {version:x?}, {waiting:?}")
         };
         let nodes: Vec<String> = self.nodes.iter().map(node).collect();
         format!("{} committed\n{}", self.checkers.committed().len(), nodes.join("\n"))
@@ -925,7 +963,7 @@ impl Node {
             keeps_file: true,
             stopped_until: None,
             failover: failover::Failover::default(),
-            tree: harm::Tree::default(),
+            tree: trees::Tree::default(),
         }
     }
 

@@ -1,0 +1,128 @@
+//! Trees that differ although their txns are the same.
+//!
+//! A wrong value is a number that is added to the digest of the tree. Each txn carries that of its leader, and each snapshot that of its sender.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use paddock::ids::{Epoch, Zxid};
+use paddock::zab::{Difference, Input, ServerState, TreeDigest};
+
+use super::{Node, World};
+use crate::disk::Disk;
+
+#[derive(Default)]
+pub(super) struct Trees {
+    /// The txns of leaders with a wrong tree, and by how much that was wrong.
+    wrong_txns: BTreeMap<u64, u64>,
+    /// The same of the snapshot on each stream.
+    pub(super) sent: BTreeMap<usize, u64>,
+    /// The trees with which a member may begin to serve in an epoch: the leader's, as it was at some time.
+    offered: BTreeSet<(Epoch, u64)>,
+    /// The same of followers, for their observers.
+    relayed: BTreeSet<(Epoch, u64)>,
+}
+
+/// The tree of one server, beside its txns.
+#[derive(Default)]
+pub(super) struct Tree {
+    pub(super) wrong_by: u64,
+    /// That of the snapshot that it has received last.
+    pub(super) received: u64,
+    /// The result of each comparison since the last report; `None` if the digests were equal.
+    compared: Vec<Option<Difference>>,
+}
+
+impl Tree {
+    pub(super) fn of(disk: &Disk) -> Self {
+        Self { wrong_by: disk.wrong_by, ..Self::default() }
+    }
+}
+
+impl Node {
+    fn digest(&self, zxid: Zxid) -> TreeDigest {
+        TreeDigest { zxid, value: ((self.state.len() as u64) << 32) + self.tree.wrong_by }
+    }
+}
+
+impl World {
+    /// A value in the memory of this server changes.
+    pub(super) fn falsify(&mut self, node: usize, wrong_by: u64) {
+        self.nodes[node].tree.wrong_by = wrong_by;
+        if let Some((state, epoch)) = self.nodes[node].serving {
+            let trees = if state == ServerState::Leading { &mut self.trees.offered } else { &mut self.trees.relayed };
+            trees.insert((epoch, wrong_by));
+        }
+        self.report_tree(node);
+    }
+
+    pub fn has_one_tree(&self) -> bool {
+        self.nodes.windows(2).all(|pair| pair[0].tree.wrong_by == pair[1].tree.wrong_by)
+    }
+
+    pub fn has_only_right_trees(&self) -> bool {
+        self.nodes.iter().all(|node| node.tree.wrong_by == 0)
+    }
+
+    pub(super) fn stamp_digest(&mut self, leader: usize, txn: u64) {
+        if self.nodes[leader].tree.wrong_by != 0 {
+            self.trees.wrong_txns.insert(txn, self.nodes[leader].tree.wrong_by);
+        }
+    }
+
+    fn stamp_of(&self, txn: u64) -> u64 {
+        self.trees.wrong_txns.get(&txn).copied().unwrap_or(0)
+    }
+
+    /// As the replica does it.
+    pub(super) fn compare_with_txn(&mut self, node: usize, zxid: Zxid, txn: u64) {
+        let own = self.nodes[node].digest(zxid);
+        let leader = own.value - self.nodes[node].tree.wrong_by + self.stamp_of(txn);
+        self.nodes[node].tree.compared.push((leader != own.value).then_some(Difference { own, leader }));
+    }
+
+    pub(super) fn compare_with_leader(&mut self, node: usize, leader: TreeDigest) {
+        let own = self.nodes[node].digest(leader.zxid);
+        if own != leader {
+            self.nodes[node].tree.compared.push(Some(Difference { own, leader: leader.value }));
+        }
+    }
+
+    /// Tells the core of the tree after its outputs were carried out.
+    pub(super) fn report_tree(&mut self, node: usize) {
+        let Some(applied) = self.nodes[node].zab.as_ref().map(|zab| self.nodes[node].digest(zab.last_delivered())) else { return };
+        let has_data = self.checkers.has_data(&self.nodes[node].state);
+        if let Some(zab) = &mut self.nodes[node].zab {
+            zab.applied(Some(applied));
+            zab.note_data(has_data);
+        }
+        for compared in std::mem::take(&mut self.nodes[node].tree.compared) {
+            match compared {
+                Some(difference) => self.input(node, Input::DigestDiffers(difference)),
+                None => self.nodes[node].zab.iter_mut().for_each(|zab| zab.digest_agrees()),
+            }
+        }
+    }
+
+    /// A wrong value may have reached the disk, with a digest of its own.
+    pub(super) fn store_tree(&mut self, node: usize) {
+        let Node { tree, disk, .. } = &mut self.nodes[node];
+        if tree.wrong_by != disk.wrong_by && self.random.chance(50) {
+            disk.wrong_by = tree.wrong_by;
+        }
+    }
+
+    /// A start compares the last txn that it replays.
+    pub(super) fn contradicts_log(&self, disk: &Disk) -> bool {
+        disk.last_replayed().is_some_and(|txn| self.stamp_of(txn) != disk.wrong_by)
+    }
+
+    /// A member begins to serve only with the tree of its leader.
+    pub(super) fn check_served_tree(&mut self, node: usize, epoch: Epoch) {
+        let tree = (epoch, self.nodes[node].tree.wrong_by);
+        if self.is_leading(node) {
+            self.trees.offered.insert(tree);
+        }
+        let is_relayed = self.nodes[node].serving == Some((ServerState::Observing, epoch)) && self.trees.relayed.contains(&tree);
+        assert!(self.trees.offered.contains(&tree) || is_relayed, "server index {node} begins to serve another tree than its leader");
+    }
+}
