@@ -1,4 +1,5 @@
 """Wrong settings, wrong directories, and extreme znodes."""
+import copy
 import pathlib
 import random
 import re
@@ -41,31 +42,58 @@ def filled(folder, seed):
     return server, ledger
 
 
+def expect_refusal_without_repair(server, *texts):
+    server.settings["paddock.selfRepair"] = "false"
+    stores.expect_refusal(server, server.store_dir, *texts)
+    del server.settings["paddock.selfRepair"]
+
+
+def expect_set_aside(server, ledger):
+    """It serves the writes of the ledger, or an empty tree without one, and keeps the tables of the store that it has found."""
+    tables = {checksum for path, checksum in stores.contents(server.store_dir).items() if path.suffix == ".sst"}
+    assert stores.comes_up(server) and "may be missing" in server.log_text(), server.log_tail()
+    if ledger:
+        ledger.check(server)
+    else:
+        assert stores.figure(server, "znode_count") == 5
+    server.stop()
+    assert tables <= set(stores.contents(server.store_dir / "damaged-store").values()), "the old store is not kept"
+
+
 def wrong_directories(folder, options):
-    (server, ledger), (other, _) = filled(folder / "own", options.seed), filled(folder / "other", options.seed + 1)
-    identity, log = server.store_dir / "identity", "version-2/log.1"
+    """Without self-repair each is refused. With it the server serves what its snapshot and log have, as ZooKeeper would."""
+    (server, ledger), (other, others) = filled(folder / "own", options.seed), filled(folder / "other", options.seed + 1)
+    identity, files = server.store_dir / "identity", server.data_dir / "version-2"
     stores.copy(server.data_dir, folder / "older")
+    first_log = copy.deepcopy(ledger)
     ledger.write(server.start(), 50)
     server.stop()
     stores.copy(server.data_dir, folder / "saved")
     (generation,) = stores.generations(server)
-    for change, *texts in (
-        (lambda: stores.copy(other.store_dir, server.store_dir), "another database", "expected", "Correct paddock.storeDir"),
-        (lambda: stores.copy(stores.generations(other)[0], generation), "another store", "expected", "Move"),
-        (lambda: [path.unlink() for path in server.data_dir.glob("version-2/*")], "another database", "expected", "remove it"),
-        (lambda: stores.copy(other.data_dir / "version-2", server.data_dir / "version-2"), "another database", "expected"),
-        (lambda: stores.copy(folder / "older" / "version-2", server.data_dir / "version-2"), "older copy", "expected"),
-        (lambda: identity.write_text(re.sub(r"format=\d+", "format=99", identity.read_text())), "format 99", "expected", "Start that"),
-        (identity.unlink, "half built", "expected", "Move"),
-        ((generation / "CURRENT").unlink, "CURRENT is missing", "Move"),
-        (max(generation.glob("*.sst")).unlink, ".sst", "Move"),
+    for change, served, *texts in (
+        (lambda: stores.copy(other.store_dir, server.store_dir), ledger, "another database", "expected", "Correct paddock.storeDir"),
+        (lambda: stores.copy(stores.generations(other)[0], generation), ledger, "another store", "expected", "Move"),
+        (lambda: [path.unlink() for path in files.iterdir()], None, "another database", "expected", "remove it"),
+        (lambda: stores.copy(other.data_dir / "version-2", files), others, "another database", "expected"),
+        (identity.unlink, ledger, "half built", "expected", "Move"),
+        ((generation / "CURRENT").unlink, ledger, "CURRENT is missing", "Move"),
+        (max(generation.glob("*.sst")).unlink, ledger, ".sst", "Move"),
     ):
         change()
-        stores.expect_refusal(server, server.store_dir, *texts)
+        expect_refusal_without_repair(server, *texts)
+        expect_set_aside(server, served)
         stores.copy(folder / "saved", server.data_dir)
+    identity.write_text(re.sub(r"format=\d+", "format=99", identity.read_text()))
+    stores.expect_refusal(server, server.store_dir, "format 99", "expected", "Start that")
+    stores.copy(folder / "saved", server.data_dir)
+    (other.data_dir / "version-2/log.1").write_bytes((files / "log.1").read_bytes())
+    expect_refusal_without_repair(other, "log of another database", "expected")
+    expect_set_aside(other, first_log)
+    # The store has more than these files, and goes on.
+    stores.copy(folder / "older" / "version-2", files)
+    expect_refusal_without_repair(server, "older copy", "expected")
     ledger.check(server.start())
-    (other.data_dir / log).write_bytes((server.data_dir / log).read_bytes())
-    stores.expect_refusal(other, other.store_dir, "log of another database", "expected")
+    ledger.check(server.restart(kill=True))
 
 
 def store_of_another_server(folder, _):
@@ -73,7 +101,7 @@ def store_of_another_server(folder, _):
     members.stop()
     server = members.servers[1]
     server.settings["paddock.storeDir"] = members.servers[2].store_dir
-    stores.expect_refusal(server, server.store_dir, "store of server 2", "expected that of server 1", "Correct paddock.storeDir")
+    stores.expect_refusal(server, server.store_dir, "store of another database", "expected that of", "Correct paddock.storeDir")
 
 
 def store_in_use(folder, options):

@@ -129,11 +129,19 @@ def expect_repair(server, ledger):
 
 
 def damaged_store_is_built_from_a_snapshot(folder, options):
-    server = stores.standalone(folder).start()
+    """By hand without self-repair, and otherwise by the next start. Without a snapshot only the store has the writes, so it stays down."""
+    server = stores.standalone(folder, {"paddock.selfRepair": "false"}).start()
     ledger = Ledger(server, options.seed)
     ledger.write(server, 200)
     expect_advice(server, ledger, f"Move {server.store_dir} away", "from the snapshot")
+    del server.settings["paddock.selfRepair"]
     ledger.check(server.start())
+    damage_tables(server)
+    # The first start may find the damage only when a client reads it.
+    if not serves_all(server, ledger):
+        stores.expect_end(server, server.store_dir, "checksum", codes=[stores.REFUSED])
+        assert serves_all(server, ledger), server.log_tail()
+    assert "checksum" in server.log_text() and list(server.store_dir.glob("damaged-store/*/*.sst")), server.log_tail()
     stores.purge_all_snapshots(server, ledger)
     expect_advice(server, ledger, "neither a snapshot nor a leader", "restore a backup")
     stores.expect_refusal(server, server.store_dir, "found no store", "restore a backup")

@@ -207,7 +207,7 @@ def a_member_that_waits_and_is_repaired(folder):
         with opened(folder, follower, "overview") as page:
             page.sees("#mode.bad", "waiting")
             page.sees("#members .own", "waiting")
-            page.sees("#banner", "This member has no vote: its data is damaged.")
+            page.sees("#banner", "This member has no vote: its files are incomplete, and can be read up to transaction 0x")
             browser.retry(lambda: same(page.text("#banner").lower(), f"{note.read_text().strip()}.".lower()))
             same(page.script("return document.querySelector('#banner').children.length"), 0)
             screenshots(page, "waiting")
