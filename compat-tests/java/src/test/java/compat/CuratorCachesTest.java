@@ -169,7 +169,11 @@ class CuratorCachesTest {
             assertNotNull(resets.poll(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
             write("/top/a", "1");
             assertEquals("NodeCreated /top/a", told.poll(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
-            behindItsBack(() -> write("/top/unseen", "x"));
+            behindItsBack(() -> {
+                // The start may reset twice. Only a reset after the reconnect shows that the server has the watch again.
+                resets.clear();
+                write("/top/unseen", "x");
+            });
             assertNotNull(resets.poll(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
             write("/top/a", "2");
             assertEquals("NodeDataChanged /top/a", told.poll(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
