@@ -257,10 +257,12 @@ fn assert_ends(dir: &TempDir, arguments: &str, code: i32, part: &str) {
 /// Writes a `zoo.cfg` whose data directory is `dir`: that of a standalone server, or of a member whose two peers never come.
 fn configure(dir: &TempDir, is_member: bool) {
     let mut text = "dataDir=.\nclientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\ninitLimit=5\nsyncLimit=5\n".to_owned();
-    let listeners = [(); 6].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    // An address of this process alone: on 127.0.0.1 any connection may take a port before the member binds it.
+    let host = std::net::Ipv4Addr::from_bits(0x7f80_0000 | std::process::id());
+    let listeners = [(); 6].map(|()| std::net::TcpListener::bind((host, 0)).expect("a free port"));
     let port = |index: usize| listeners[index].local_addr().expect("bound").port();
     for id in (1..=3).filter(|_| is_member) {
-        text += &format!("server.{id}=127.0.0.1:{}:{}\n", port(id - 1), port(id + 2));
+        text += &format!("server.{id}={host}:{}:{}\n", port(id - 1), port(id + 2));
         fs::write(dir.path().join("myid"), "1").expect("writable");
     }
     fs::write(dir.path().join("zoo.cfg"), text).expect("writable");
@@ -339,6 +341,32 @@ fn a_wrong_snapshot_gives_way_to_an_older_one_and_the_log() {
 }
 
 #[test]
+fn a_start_passes_over_a_wrong_snapshot_too() {
+    let dir = with_limit(true);
+    let server = Running::start(&dir);
+    assert_ends(&dir, &format!("cli --server {} create /later", server.address), 0, "");
+    server.stop();
+    garble(&newest(&dir, "snapshot."));
+    assert_serves(&dir, "=5550");
+    assert!(dir.path().join("version-2.kept.1").is_dir());
+}
+
+#[test]
+fn a_new_disk_for_the_log_needs_the_command_that_the_server_names() {
+    let dir = with_limit(false);
+    edit(&dir.path().join("zoo.cfg"), |text| text.extend(b"dataLogDir=log\n"));
+    fs::create_dir_all(dir.path().join("log/version-2")).expect("writable");
+    for path in files(&dir, "log.").into_iter().chain(files(&dir, "paddock.synced")) {
+        fs::rename(&path, dir.path().join("log/version-2").join(path.file_name().expect("a name"))).expect("writable");
+    }
+    Running::start(&dir).stop();
+    fs::remove_dir_all(dir.path().join("log/version-2")).expect("there");
+    assert_ends(&dir, "server zoo.cfg", 3, "`paddock repair --config");
+    assert_ends(&dir, "repair --config zoo.cfg --yes --accept-loss", 0, "A server can start");
+    assert_serves(&dir, "=5550");
+}
+
+#[test]
 fn a_wrong_log_is_accepted_only_with_its_loss() {
     let dir = with_limit(false);
     garble(&newest(&dir, "log."));
@@ -390,17 +418,15 @@ fn a_running_member_without_a_leader_has_no_backup_and_can_give_up() {
     assert_ends(&dir, "repair --config zoo.cfg --give-up --yes --accept-loss", 2, "standalone");
     configure(&dir, true);
     let (member, file) = (Running::start(&dir), dir.path().join("paddock.accept-loss"));
-    while !dir.path().join("version-2/paddock.election.lock").exists() {
-        assert_ends(&dir, "repair .", 1, "in use");
-    }
+    assert_ends(&dir, "repair .", 1, "in use");
     assert_ends(&dir, "backup --data-dir . backups", 1, "without a leader");
-    assert_ends(&dir, "repair --config zoo.cfg --give-up --yes", 1, "only this member and the absent members had");
+    assert_ends(&dir, "repair --config zoo.cfg --give-up --yes", 1, "that no running member can read");
     assert!(!file.exists());
     member.stop();
     assert_ends(&dir, "backup --data-dir . backups", 0, "is not known");
     fs::write(dir.path().join("paddock.waiting"), "it waits for server 2\n").expect("writable");
     assert_ends(&dir, "repair --config zoo.cfg --give-up --yes --accept-loss", 0, "Problem: it waits for server 2");
-    assert_eq!(fs::read(file).expect("written"), b"");
+    assert_eq!(fs::read(file).expect("written"), b"keep the history");
 }
 
 #[test]

@@ -5,10 +5,13 @@
 use std::path::Path;
 
 use super::restore::RestoredDatabase;
+use super::settings::DatabaseSettings;
 use crate::ids::Zxid;
 use crate::proto::op_code::OpCode;
 use crate::proto::txn::Txn;
-use crate::storage::{FileSystem, RecoveryOptions, read_txn};
+use crate::replica::Restored;
+use crate::storage::behind_store::LogTail;
+use crate::storage::{FileSystem, RecoveryOptions, Restore, SnapshotName, StorageError, list_snapshots, read_snapshot, read_txn};
 use crate::tree::digest::DIGEST_VERSION;
 
 /// The digest that the log has with this txn.
@@ -16,6 +19,29 @@ pub(crate) fn logged_digest(fs: &dyn FileSystem, log_dir: &Path, zxid: Zxid) -> 
     let payload = read_txn(fs, log_dir, zxid)?;
     let txn = Txn::decode(&payload).ok().filter(|txn| OpCode(txn.header.type_) != OpCode::ERROR)?;
     txn.digest.filter(|digest| digest.version == DIGEST_VERSION).map(|digest| digest.tree_digest as u64)
+}
+
+/// The name of an older snapshot from which the log leads to the right tree at `last`, and those of the newer ones.
+pub(crate) fn older_right_snapshot(
+    fs: &dyn FileSystem,
+    options: &RecoveryOptions,
+    settings: &DatabaseSettings,
+    last: Zxid,
+) -> Result<Option<(String, Vec<String>)>, StorageError> {
+    let is_right = |snapshot: &SnapshotName| {
+        let mut state = Restored::new(fastrand::u64(..), settings.owner_rules, true);
+        Restore::reset(&mut state, true);
+        let Ok(sections) = read_snapshot(fs, &options.snap_dir.join(&snapshot.name), snapshot.compression, &mut state) else {
+            return false;
+        };
+        Restore::snapshot_loaded(&mut state, snapshot.zxid, sections);
+        LogTail { fs, options, base: snapshot.zxid }.replay(&mut state).is_ok_and(|(report, _)| report.last_zxid == last)
+            && state.differs_at().is_none()
+            && logged_digest(fs, &options.log_dir, last).is_none_or(|digest| state.finish().0.digest() == digest)
+    };
+    let snapshots = list_snapshots(fs, &options.snap_dir)?;
+    let right = (1..snapshots.len()).find(|index| is_right(&snapshots[*index]));
+    Ok(right.map(|index| (snapshots[index].name.clone(), snapshots[..index].iter().map(|newer| newer.name.clone()).collect())))
 }
 
 impl RestoredDatabase {

@@ -32,7 +32,7 @@ pub(crate) use journal::Keeping;
 pub use journal::{Journal, Truncated, Written};
 pub(crate) use journal_mend::{FilesFault, Promised};
 pub(crate) use landmarks::{Landmarks, origin};
-pub(crate) use logged_digest::logged_digest;
+pub(crate) use logged_digest::{logged_digest, older_right_snapshot};
 pub(crate) use read_ahead::read_ahead;
 pub use restore::{RestoredDatabase, State, inspect, restore};
 pub(crate) use salvage::{Readable, Salvage};

@@ -262,7 +262,7 @@ pub struct RepairArguments {
     /// Move snapshots and logs away, so that this member of an ensemble gets everything from the leader.
     #[arg(long)]
     pub refetch: bool,
-    /// Let this member of an ensemble, running or not, wait no longer: it gives up its data, and goes on with the members that are there.
+    /// Let this member of an ensemble, running or not, wait no longer: the best copy of the members that are there leads.
     #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir"])]
     pub give_up: bool,
     /// Print the report as JSON.

@@ -17,16 +17,16 @@ use crate::storage::{FileSystem, RealFileSystem};
 const NAME: &str = "paddock.election.lock";
 const POLL: Duration = Duration::from_millis(500);
 
-/// Holds the lock whenever this member has no leader. One that cannot be taken is tried again.
-pub(super) async fn follow_role(node: Arc<Node>, snap_dir: PathBuf) {
-    let Some(ensemble) = &node.ensemble else { return };
-    let mut held = None;
-    loop {
-        held = match ensemble.status().serving {
-            Some(_) => None,
-            None => held.or_else(|| RealFileSystem.lock(&snap_dir.join(NAME)).ok().flatten()),
-        };
-        tokio::time::sleep(POLL).await;
+/// Holds the lock whenever this member has no leader, from this call on. One that cannot be taken is tried again.
+pub(super) fn follow_role(node: Arc<Node>, snap_dir: PathBuf) -> impl Future<Output = ()> {
+    let take = move || RealFileSystem.lock(&snap_dir.join(NAME)).ok().flatten();
+    let mut held = node.ensemble.as_ref().and_then(|_| take());
+    async move {
+        let Some(ensemble) = &node.ensemble else { return };
+        loop {
+            held = if ensemble.status().serving.is_some() { None } else { held.or_else(&take) };
+            tokio::time::sleep(POLL).await;
+        }
     }
 }
 

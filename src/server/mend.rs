@@ -147,6 +147,7 @@ impl LogThread {
         last.unwrap_or_else(attempt)?;
         if let Some((store, folder)) = snapshots.store.as_ref().and_then(|store| Some((store, store.lost()?))) {
             // The start builds a store from the snapshot.
+            repair::allow_restart();
             store.engine().fail(&format!("{} was removed", folder.display()));
         }
         tracing::warn!("the files are whole again, and nothing was lost");

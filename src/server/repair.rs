@@ -42,6 +42,8 @@ static IS_RESTARTING: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 struct Process {
     times: PathBuf,
     is_on: bool,
+    /// `paddock.selfRepair`, also on a standalone server.
+    is_wanted: bool,
     /// The file that the program would read again.
     config_file: Option<PathBuf>,
     /// The file `myid` of a member, and its content.
@@ -71,9 +73,15 @@ pub(super) fn configure(settings: &Settings, config_file: Option<&Path>) {
     *PROCESS.lock() = Some(Process {
         times: dir.join(TIMES_NAME),
         is_on: is_on(settings),
+        is_wanted: settings.storage.self_repair,
         config_file: config_file.map(|file| std::path::absolute(file).unwrap_or_else(|_| file.to_path_buf())),
         myid: ensemble.is_member.then(|| (dir.join("myid"), ensemble.server_id)),
     });
+}
+
+/// A snapshot has all data, so a standalone server may run its program again like a member.
+pub(super) fn allow_restart() {
+    PROCESS.lock().iter_mut().for_each(|process| process.is_on = process.is_wanted);
 }
 
 /// The command that repairs the data of this server, for a shell.

@@ -46,6 +46,13 @@ pub(super) fn unused_name(dir: &Path) -> PathBuf {
     (1..).map(|number| dir.with_extension(format!("kept.{number}"))).find(|path| !path.exists()).expect("there is a free number")
 }
 
+/// Moves these files of a directory into a folder that no repair removes, and returns that.
+pub(crate) fn move_aside(fs: &dyn FileSystem, dir: &Path, names: &[String]) -> Result<PathBuf, StorageError> {
+    let folder = unused_name(dir);
+    link_all(fs, dir, names, &folder)?;
+    remove_files(fs, dir, names.iter().map(|name| dir.join(name))).map(|()| folder)
+}
+
 /// Makes room for the files of the next repair. Those of the last one are removed only if they are known to be superseded.
 pub(crate) fn vacate(folder: &Path) -> Result<(), StorageError> {
     if folder.join(SUPERSEDED_NAME).exists() {

@@ -57,7 +57,9 @@ impl DataFolders {
         };
         let store_dir = configured.map(|settings| settings.storage.store_dir());
         let options = RecoveryOptions { is_member, ..RecoveryOptions::new(&data_dir, &data_log_dir, false) };
-        for dir in [&options.snap_dir, &options.log_dir] {
+        // A new disk for the log has no such folder, and the diagnosis tells what to do about that.
+        let is_log_needed = configured.is_none() || arguments.refetch;
+        for dir in [&options.snap_dir, if is_log_needed { &options.log_dir } else { &data_log_dir }] {
             if !dir.is_dir() {
                 return Err(ToolError::Arguments(format!("there is no directory {}: give dataDir, which holds version-2", dir.display())));
             }
@@ -295,7 +297,7 @@ impl FileEditor<'_> {
         let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         // The directories cannot be opened before that.
         if let FileAction::Create(path) = action {
-            fs.create(path).context("create", path)?;
+            path.parent().map_or(Ok(()), |dir| fs.create_dir_all(dir)).and_then(|()| fs.create(path)).context("create", path)?;
         }
         if self.locks.is_none() {
             self.locks = Some(Directories::open(&real, &self.place.data_dir, &self.place.data_log_dir, false)?);

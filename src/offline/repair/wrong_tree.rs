@@ -4,11 +4,9 @@ use std::path::PathBuf;
 
 use super::DataFolders;
 use super::diagnosis::{FileAction, RepairStep};
-use crate::database::{self, RestoredDatabase, logged_digest};
+use crate::database::{self, RestoredDatabase, older_right_snapshot};
 use crate::ids::Zxid;
-use crate::replica::Restored;
-use crate::storage::behind_store::LogTail;
-use crate::storage::{FileSystem, Restore, SnapshotName, StorageError, StoreLink, list_snapshots, read_snapshot};
+use crate::storage::{FileSystem, StorageError, StoreLink};
 
 /// What to do about a tree that ends in `last` and is wrong.
 pub(super) fn remedy(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, problem: String) -> Result<RepairStep, StorageError> {
@@ -16,10 +14,9 @@ pub(super) fn remedy(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, probl
     if let Some(step) = without_store(fs, place, last, &problem) {
         return Ok(step);
     }
-    let snapshots = list_snapshots(fs, &place.options.snap_dir)?;
-    if let Some(index) = (1..snapshots.len()).find(|index| leads_to_right_tree(fs, place, &snapshots[*index], last)) {
-        let newer: Vec<PathBuf> = snapshots[..index].iter().map(|snapshot| place.options.snap_dir.join(&snapshot.name)).collect();
-        let remedy = format!("{} and the log give the right tree; the newer snapshots are moved away", snapshots[index].name);
+    if let Some((right, newer)) = older_right_snapshot(fs, &place.options, &place.settings, last)? {
+        let newer: Vec<PathBuf> = newer.iter().map(|name| place.options.snap_dir.join(name)).collect();
+        let remedy = format!("{right} and the log give the right tree; the newer snapshots are moved away");
         return Ok(step(remedy, None, FileAction::SetAside(newer)));
     }
     let remedy = format!("the tree is accepted as it is: a snapshot of it at {last} takes the place of all snapshots and logs");
@@ -42,15 +39,4 @@ pub(super) fn without_store(fs: &dyn FileSystem, place: &DataFolders, last: Zxid
         is_optional: false,
         action: FileAction::SetStoreAside(store),
     })
-}
-
-fn leads_to_right_tree(fs: &dyn FileSystem, place: &DataFolders, snapshot: &SnapshotName, last: Zxid) -> bool {
-    let (options, mut state) = (&place.options, Restored::new(fastrand::u64(..), place.settings.owner_rules, true));
-    Restore::reset(&mut state, true);
-    let Ok(sections) = read_snapshot(fs, &options.snap_dir.join(&snapshot.name), snapshot.compression, &mut state) else { return false };
-    Restore::snapshot_loaded(&mut state, snapshot.zxid, sections);
-    let is_reached = LogTail { fs, options, base: snapshot.zxid }.replay(&mut state).is_ok_and(|(report, _)| report.last_zxid == last);
-    is_reached
-        && state.differs_at().is_none()
-        && logged_digest(fs, &options.log_dir, last).is_none_or(|digest| state.finish().0.digest() == digest)
 }
