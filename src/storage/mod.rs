@@ -30,6 +30,8 @@ mod replay;
 pub(crate) mod restored_epoch;
 pub(crate) mod rewrite;
 pub(crate) mod salvage;
+#[cfg(test)]
+mod salvage_tests;
 pub(crate) mod scrub;
 mod snapshot;
 mod snapshot_codec;
