@@ -32,6 +32,9 @@ use crate::ids::{Epoch, ServerId, Zxid};
 /// Longest interval between the notifications of a server without a vote, ms. It learns of a leader only by asking.
 const WAITING_INTERVAL_MAX_MS: i64 = 1000;
 
+/// After this time without a leader a voter counts itself among the followers of one, ms.
+const JOIN_AFTER_MS: i64 = 1000;
+
 /// Votes of a round further ahead than this are ignored: no ensemble has held that many elections, and the counter must not overflow.
 const ROUNDS_AHEAD_MAX: i64 = 1 << 32;
 
@@ -272,7 +275,7 @@ impl Election {
             ServerState::Observing => None,
             // It may take the place of its sender's last vote, which was the only one missing.
             ServerState::Following | ServerState::Leading => {
-                self.out_of_election(from, ballot, context).or_else(|| self.conclude(now_ms, context))
+                self.out_of_election(from, ballot, now_ms, context).or_else(|| self.conclude(now_ms, context))
             }
         }
     }
@@ -368,7 +371,7 @@ impl Election {
     }
 
     /// A notification from a peer that has a leader.
-    fn out_of_election(&mut self, from: ServerId, ballot: Ballot, context: &mut ElectionContext<'_>) -> Option<Elected> {
+    fn out_of_election(&mut self, from: ServerId, ballot: Ballot, now_ms: i64, context: &mut ElectionContext<'_>) -> Option<Elected> {
         if ballot.election_epoch == *context.round {
             self.received.insert(from, ballot);
             if has_quorum(&self.received, &ballot, context) {
@@ -376,7 +379,14 @@ impl Election {
             }
         }
         self.settled.insert(from, ballot);
-        if has_quorum(&self.settled, &ballot, context) {
+        // While files with different members are rolled out, a leader's quorum may be none by this server's own file. It completes one then.
+        let has_follower = self.settled.values().any(|other| other.state == ServerState::Following && other.agrees(&ballot));
+        let mut ballots = self.settled.clone();
+        let is_late = now_ms - self.started_ms >= JOIN_AFTER_MS;
+        if is_late && has_follower && self.initial.zxid >= Zxid::ZERO && ballot.vote.leader != context.own {
+            ballots.insert(context.own, ballot);
+        }
+        if has_quorum(&ballots, &ballot, context) {
             *context.round = ballot.election_epoch;
             return Some(elected(&ballot.vote, *context.round, context));
         }

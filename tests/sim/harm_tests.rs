@@ -413,6 +413,19 @@ fn a_wrong_leader_gives_no_snapshot_before_a_quorum_has_seen_its_txns() {
     });
 }
 
+/// The last step of shrinking from five members to three by restarts.
+#[test]
+fn a_member_with_an_older_file_joins_a_leader_of_fewer_members() {
+    play(5, |world| {
+        [1, 2].into_iter().for_each(|node| world.nodes[node].file = Some(members::first(3, 0)));
+        world.serve(&[0, 1, 2]);
+        world.pass(200);
+        world.crash(0, true);
+        world.pass(200);
+        world.serve(&[0, 1, 2]);
+    });
+}
+
 /// A restore raises the accepted epoch by thousands.
 #[test]
 fn a_far_later_accepted_epoch_costs_one_election() {
