@@ -11,9 +11,13 @@ use paddock::tree::data_tree::DataTree;
 use paddock::tree::stat::OwnerRules;
 use paddock::zab::{HistorySlice, Input, Recovered};
 
+use crate::harm;
 use crate::store::Store;
 
 pub type History = Vec<(Zxid, Bytes)>;
+
+/// A history up to some txn, and the txn after which its tree was falsified.
+pub type Snapshot = (History, Option<Zxid>);
 
 /// A write in the queue.
 pub enum Write {
@@ -22,7 +26,7 @@ pub enum Write {
     CurrentEpoch(Epoch),
     Truncate(Zxid),
     /// The end of the history that a snapshot stands for, and that history.
-    Install(Zxid, History),
+    Install(Zxid, Snapshot),
 }
 
 #[derive(Default)]
@@ -36,8 +40,8 @@ pub struct Disk {
     install_count: u32,
     /// A start cannot use the files.
     is_damaged: bool,
-    /// The next start finds a wrong value, which no checksum or digest on this disk shows.
-    pub is_false: bool,
+    /// The tree has a wrong value after this txn, which no checksum on this disk shows.
+    pub false_after: Option<Zxid>,
     /// `None` with the memory store.
     pub store: Option<Store>,
 }
@@ -65,7 +69,7 @@ impl Disk {
     }
 
     pub fn is_harmed(&self) -> bool {
-        self.is_damaged || self.is_false || (self.current_epoch <= Some(Epoch(0)) && self.end == Zxid::ZERO)
+        self.is_damaged || (self.current_epoch <= Some(Epoch(0)) && self.end == Zxid::ZERO)
     }
 
     pub fn wipe(&mut self, seed: u64) {
@@ -91,6 +95,14 @@ impl Disk {
         }
         assert_eq!(restored.differs_at(), Some(self.history[last].0), "a start finds a wrong value");
         self.give_up_files(seed);
+    }
+
+    /// Returns whether there is a tree to falsify.
+    pub fn falsify(&mut self) -> bool {
+        if self.store.is_none() && self.false_after.is_none() {
+            self.false_after = self.history.last().map(|(zxid, _)| *zxid);
+        }
+        self.false_after.is_some()
     }
 
     pub fn crash(&mut self) {
@@ -126,11 +138,12 @@ impl Disk {
             Write::Truncate(to) => {
                 self.history.retain(|(zxid, _)| *zxid <= to);
                 self.end = to;
+                self.false_after.take_if(|after| *after > to);
                 (Input::Truncated(to), (applied > to).then(|| self.state()))
             }
             Write::Install(zxid, _) if self.is_bad_snapshot() => (Input::InstallationRefused(zxid), Some(self.state_to(applied))),
-            Write::Install(zxid, history) => {
-                (self.history, self.end, self.is_damaged) = (history, zxid, false);
+            Write::Install(zxid, (history, false_after)) => {
+                (self.history, self.end, self.is_damaged, self.false_after) = (history, zxid, false, false_after);
                 if let Some(mut store) = self.store.take() {
                     store.install(&self.state());
                     self.store = Some(store);
@@ -159,16 +172,25 @@ impl Disk {
     /// The same up to a txn: what was in memory before something was refused.
     fn state_to(&self, to: Zxid) -> (DataTree, Vec<(SessionId, i32)>) {
         let mut restored = Restored::new(1, OwnerRules::default(), true);
-        for (_, payload) in self.history.iter().filter(|(zxid, _)| *zxid <= to) {
+        for (zxid, payload) in self.history.iter().filter(|(zxid, _)| *zxid <= to) {
             restored.txn(payload).expect("a txn");
+            if self.false_after == Some(*zxid) {
+                restored.txn(&harm::falsification(*zxid)).expect("a txn");
+            }
         }
-        assert_eq!(restored.digest_mismatches(), 0, "replay gives the digests of the leader");
         let replayed = restored.finish();
         let Some(store) = &self.store else { return replayed };
         let stored = store.state(&self.history, to);
         let summary = |(tree, sessions): &(DataTree, Vec<_>)| (tree.last_zxid(), tree.digest(), sessions.clone());
         assert_eq!(summary(&stored), summary(&replayed), "the store and the log behind it give what the whole log gives");
         stored
+    }
+
+    /// Whether a replay without a falsification gives the digests of the leaders.
+    pub fn has_right_digests(&self) -> bool {
+        let mut restored = Restored::new(1, OwnerRules::default(), true);
+        self.history.iter().for_each(|(_, payload)| restored.txn(payload).expect("a txn"));
+        restored.digest_mismatches() == 0
     }
 
     /// Everything that is durable.

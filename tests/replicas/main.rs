@@ -32,8 +32,6 @@ const FIXED_SEEDS: u64 = 16;
 const FAULTS_MS: i64 = 12_000;
 /// Time in which all servers must serve again, and sessions without a client expire, ms.
 const REST_MS: i64 = 20_000;
-/// Times that a person restarts the members whose digests differ. The same wrong leader may be elected again.
-const RESTARTS_MAX: usize = 3;
 
 fn fault(world: &mut World) {
     let any = world.random.between(0, world.nodes.len() as i64 - 1) as usize;
@@ -95,18 +93,6 @@ fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
     world.heal();
     (0..world.nodes.len()).for_each(|node| world.start(node));
     rest(&mut world, &mut clients);
-    for _ in 0..RESTARTS_MAX {
-        if harm::is_stalled_by_wrong_trees(&world) {
-            harm::restart_members_that_differ(&mut world);
-            rest(&mut world, &mut clients);
-        }
-    }
-    if harm::awaits_a_person(&world) {
-        // Nobody serves, but what clients were told must still hold in the longest history.
-        let histories = world.nodes.iter().map(|node| node.disk.history());
-        clients.promises().check(histories.max_by_key(|history| history.last().map(|(zxid, _)| *zxid)).expect("there are servers"));
-        return [0; 5];
-    }
     assert!(world.is_at_rest(), "all servers serve the same state again, some time after the last fault");
     let acknowledged = std::mem::take(&mut clients.acknowledged);
     check(&world, &acknowledged);
@@ -125,6 +111,7 @@ fn check(world: &World, acknowledged: &BTreeSet<String>) {
         assert_eq!(digest(node), digest(0), "equal digests at equal zxids: server index {node}");
         let (replayed, _) = world.nodes[node].disk.state();
         assert_eq!(replayed.digest(), digest(0), "what is durable gives what is applied: server index {node}");
+        assert!(world.has_false_tree || world.nodes[node].disk.has_right_digests(), "replay gives the digests of the leader");
         let here: BTreeSet<String> = names(&world.nodes[node].shared.tree.read()).into_iter().collect();
         let missing: Vec<_> = acknowledged.difference(&here).collect();
         assert!(missing.is_empty(), "acknowledged writes are present on server index {node}: {missing:?} are not");
@@ -166,15 +153,6 @@ fn clients_may_believe_it_when_disks_are_harmed() {
 #[test]
 fn a_wrong_tree_is_noticed_although_the_first_digest_is_old() {
     run(20_730, Variant { changes: false, has_disk_stores: false, has_harm: true }, false);
-}
-
-/// In these runs two of five trees are wrong, and members with the right tree lose their vote against a wrong leader.
-#[test]
-fn restarts_end_a_stall_by_two_wrong_trees() {
-    for seed in [519, 660] {
-        let [acknowledged, ..] = run(seed, Variant { changes: false, has_disk_stores: false, has_harm: true }, false);
-        assert!(acknowledged > 0, "seed {seed} ends with all servers at rest");
-    }
 }
 
 fn believe(test: &str, variant: Variant) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use paddock::ids::{ConnectionId, ServerId, SessionId, Zxid};
+use paddock::ids::{ConnectionId, Epoch, ServerId, SessionId, Zxid};
 use paddock::proto::error_code::ErrorCode;
 use paddock::replica::{CloseCause, Effects, Input, LocalSessions, Now, READER, Replica, ReplicaSettings, Shared, View};
 use paddock::request::prepare::WriteRules;
@@ -18,7 +18,7 @@ use paddock::zab::{
 };
 
 use crate::connections::{Act, Behind, Connection, Sent, look};
-use crate::disk::{Disk, History, Write};
+use crate::disk::{Disk, Snapshot, Write};
 use crate::random::Random;
 use crate::store::Store;
 use crate::{harm, members};
@@ -199,8 +199,8 @@ pub struct Node {
     port_is_open: bool,
     serves_observers: bool,
     wake_at: Option<i64>,
-    received: Option<(Zxid, History)>,
-    frozen: BTreeMap<LinkId, (Zxid, History)>,
+    received: Option<(Zxid, Snapshot)>,
+    frozen: BTreeMap<LinkId, (Zxid, Snapshot)>,
 }
 
 type End = (usize, LinkId);
@@ -241,6 +241,8 @@ pub struct World {
     pub membership: Membership,
     pub has_harm: bool,
     pub has_false_tree: bool,
+    /// Where the tree of each epoch was falsified.
+    trees: BTreeMap<Epoch, i64>,
     pub changes: bool,
     limits: HistoryLimits,
     pub local_sessions: LocalSessions,
@@ -285,6 +287,7 @@ impl World {
             membership,
             has_harm,
             has_false_tree: false,
+            trees: BTreeMap::new(),
             changes,
             limits,
             local_sessions: [LocalSessions::Off, LocalSessions::Kept, LocalSessions::Upgraded][(seed % 3) as usize],
@@ -360,12 +363,8 @@ impl World {
             return;
         }
         let id = ServerId(node as i64 + 1);
-        let mut disk = std::mem::take(&mut self.nodes[node].disk);
-        let (mut tree, sessions) = disk.state();
-        if std::mem::take(&mut disk.is_false) {
-            harm::falsify(&mut tree);
-            self.has_false_tree = true;
-        }
+        let disk = std::mem::take(&mut self.nodes[node].disk);
+        let (tree, sessions) = disk.state();
         let recovered = disk.recovered(self.random.between(0, 9) as usize);
         let run = self.nodes[node].run + 1;
         let shared = Arc::new(Shared::new(tree, 1));
@@ -549,8 +548,8 @@ impl World {
             Output::Storage(StorageOp::StoreCurrentEpoch(epoch)) => self.write(node, Write::CurrentEpoch(epoch)),
             Output::Storage(StorageOp::Truncate(to)) => self.write(node, Write::Truncate(to)),
             Output::Storage(StorageOp::InstallSnapshot(zxid)) => {
-                let (_, history) = self.nodes[node].received.take().expect("a received snapshot is installed");
-                self.write(node, Write::Install(zxid, history));
+                let (_, snapshot) = self.nodes[node].received.take().expect("a received snapshot is installed");
+                self.write(node, Write::Install(zxid, snapshot));
             }
             Output::Storage(StorageOp::KeepFiles(doubt)) => assert!(self.has_harm || doubt.is_none(), "no server doubts its data"),
             Output::Failover(FailoverOp::Signal { to, signal }) => {
@@ -598,8 +597,8 @@ impl World {
             }
             Output::Learner(LearnerOp::TakeSnapshot(link)) => {
                 let zxid = self.nodes[node].shared.tree.read().last_zxid();
-                let history = self.nodes[node].disk.history_to(zxid);
-                self.nodes[node].frozen.insert(link, (zxid, history));
+                let snapshot = (self.nodes[node].disk.history_to(zxid), self.nodes[node].disk.false_after);
+                self.nodes[node].frozen.insert(link, (zxid, snapshot));
                 self.zab_later(node, zab::Input::SnapshotTaken(link, zxid));
             }
             Output::Learner(LearnerOp::StreamSnapshot(link)) => self.stream(node, link),
@@ -614,8 +613,9 @@ impl World {
     fn role(&mut self, node: usize, change: RoleChange) {
         self.say(|| format!("{node} {change:?}"));
         match change {
-            RoleChange::Serving { state, .. } => {
-                assert!(!harm::is_false(&self.nodes[node].shared.tree.read()), "server index {node} serves a wrong tree");
+            RoleChange::Serving { state, epoch, .. } => {
+                let own = harm::falsified_at(&self.nodes[node].shared.tree.read());
+                assert_eq!(*self.trees.entry(epoch).or_insert(own), own, "server index {node} serves another tree than its leader");
                 self.nodes[node].serving = Some(state);
             }
             RoleChange::Looking { .. } | RoleChange::Stopped => self.nodes[node].serving = None,
