@@ -17,7 +17,7 @@ use crate::storage::behind_store::{LogTail, complete_replacement, end_of_files, 
 use crate::storage::epoch_file::Epochs;
 use crate::storage::{
     Anchor, File, IDENTITY_NAME, RecoveryReport, Restore, StorageError, StoreIdentity, StoreLink, directory, is_of_other_files, kept_files,
-    list_logs, list_snapshots, log_name, recover,
+    list_logs, list_snapshots, log_name, read_txn, recover,
 };
 
 /// How the store stands to the files.
@@ -92,6 +92,9 @@ impl StoreDir {
             Standing::Current(checked) => {
                 drop(checked);
                 let generation = self.open(link.database, link.generation, Access::Write)?;
+                if how == StoreStart::AsItIs {
+                    self.bridge_hole(&generation)?;
+                }
                 self.resume(&generation).map(|database| (generation, database))?
             }
             Standing::Stale { reason, reached } => self.build(&link, &reason, reached)?,
@@ -226,6 +229,17 @@ impl StoreDir {
         Ok(LogTail { fs: self.fs.as_ref(), options: &self.options, base: self.head(generation)?.zxid })
     }
 
+    /// Writes a snapshot of the store if the files lack its last txn. Nothing else shows learners and later builds the hole in the log.
+    fn bridge_hole(&self, generation: &Generation) -> Result<(), StorageError> {
+        let (fs, snap_dir, zxid) = (self.fs.as_ref(), &self.options.snap_dir, self.head(generation)?.zxid);
+        let has_snapshot = list_snapshots(fs, snap_dir)?.first().is_some_and(|newest| newest.zxid >= zxid);
+        if !has_snapshot && read_txn(fs, &self.options.log_dir, zxid).is_none() {
+            let (mut tree, sessions) = self.state(generation)?.finish();
+            write_tree(&self.fs, snap_dir, &self.database, &mut tree, &sessions)?;
+        }
+        Ok(())
+    }
+
     fn resume(&self, generation: &Generation) -> Result<RestoredDatabase, StorageError> {
         let (tail, mut load) = (self.tail(generation)?, StoreLoad::over(self, self.state(generation)?));
         let (report, repairs) = tail.replay(&mut load)?;
@@ -244,12 +258,17 @@ impl StoreDir {
 
     fn build(&self, link: &StoreLink, reason: &str, reached: Zxid) -> Result<(Generation, RestoredDatabase), StorageError> {
         tracing::info!(dir = %self.settings.dir.display(), reason, "building the disk store from snapshot and log; this can be interrupted");
+        let is_replacing = link.anchor.is_some() && self.generations()?.contains(&link.generation);
         let mut load = StoreLoad::new(self);
         // Every txn in the log of a standalone server is committed. A member may store again what its former store had.
         load.committed = if self.settings.server.is_none() { Zxid(i64::MAX) } else { link.anchor.map_or(Zxid::ZERO, |_| link.durable) };
         let read = recover(&self.fs, &self.options, &mut load);
         let (generation, database) = load.finish_build(read)?;
         self.check_reached(reason, database.report.last_zxid, reached)?;
+        // Zxids do not show that the end of an epoch is missing, and the store may be the only copy of it.
+        if let Some(zxid) = database.differs_at.filter(|_| is_replacing) {
+            return Err(self.mismatch(&format!("{reason}; snapshots and log give a tree that differs from the digest of {zxid}")));
+        }
         Ok((generation, database))
     }
 

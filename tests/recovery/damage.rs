@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use paddock::database::StoreSettings;
 use paddock::ids::Zxid;
 use paddock::replica::Now;
 use paddock::storage::{Compression, FileSystem, StorageError, TxnLogOptions};
@@ -270,4 +271,28 @@ fn a_directory_in_use() {
     assert!(text.contains("in use") && text.contains("paddock.lock"), "{text}");
     drop(held);
     assert_eq!(rest.judge(&sim, "free again").0, Outcome::Served);
+}
+
+/// Zxids do not show that a whole epoch is missing, and the store still has it.
+#[test]
+fn a_store_is_not_replaced_by_a_tree_that_lacks_an_epoch() {
+    let log = TxnLogOptions { prealloc_size_bytes: 600, size_limit_bytes: None, force_sync: true };
+    let (sim, mut history, mut random) = (SimFileSystem::new(), History::new(), Random(7));
+    let mut setup = Setup { is_member: true, ..Setup::new(log, Compression::None, 1000) };
+    (setup.database.is_member, setup.store) = (true, Some(StoreSettings { flush_bytes: 1 << 30, ..setup.random_store(&mut random) }));
+    let fs: Arc<dyn FileSystem> = Arc::new(sim.clone());
+    for run in 1..=3 {
+        let (mut server, _) = Server::start(Arc::clone(&fs), &setup, Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 }).expect("sound");
+        server.lead(&mut history).expect("a sound disk");
+        for _ in 0..20 {
+            server.client(&mut random, &mut history);
+            server.log(&mut history).expect("a sound disk");
+        }
+        if run < 3 {
+            server.tend_store().and_then(|()| server.flush()).expect("a sound disk");
+        }
+    }
+    fs.remove(Path::new("/data/version-2/log.200000001")).expect("there");
+    let refusal = setup.recover(&fs).map(drop).expect_err("the files give another tree");
+    assert!(matches!(refusal, StorageError::StoreDamaged { .. }) && refusal.to_string().contains("digest"), "{refusal}");
 }
