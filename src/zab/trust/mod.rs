@@ -79,7 +79,7 @@ pub struct Stake {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum TrustState {
     /// It has all that it has acknowledged, and votes.
     Sound,
     /// It has no history and has heard of none, and votes.
@@ -95,7 +95,7 @@ enum Standing {
 /// How far a server trusts its history.
 #[derive(Debug)]
 pub(super) struct Trust {
-    state: Standing,
+    state: TrustState,
     /// What can be read of damaged or lost files; `None` while the files are whole.
     copy: Option<ReadableCopy>,
     /// Whether clients have changed the tree of this history; `None` if the driver does not tell.
@@ -118,27 +118,27 @@ impl Trust {
         let is_blank = recovered.may_be_wiped && recovered.current_epoch <= Some(Epoch(0)) && recovered.last_zxid == Zxid::ZERO;
         let unusable = ReadableCopy { last: GIVEN_UP, ..ReadableCopy::default() };
         let (state, copy) = match (recovered.is_uninitialized, recovered.is_damaged) {
-            (true, true) => (Standing::Unsure(Doubt::Damaged), Some(ReadableCopy { hidden: ReadableCopy::UNKNOWN, ..unusable })),
-            (true, false) if recovered.may_be_wiped => (Standing::Unsure(Doubt::Lost), Some(ReadableCopy::default())),
-            (true, false) => (Standing::Unsure(Doubt::Lost), Some(unusable)),
+            (true, true) => (TrustState::Unsure(Doubt::Damaged), Some(ReadableCopy { hidden: ReadableCopy::UNKNOWN, ..unusable })),
+            (true, false) if recovered.may_be_wiped => (TrustState::Unsure(Doubt::Lost), Some(ReadableCopy::default())),
+            (true, false) => (TrustState::Unsure(Doubt::Lost), Some(unusable)),
             // It may have promised without a vote.
-            _ if is_blank && has_promised => (Standing::Unsure(Doubt::Empty), None),
-            _ if is_blank => (Standing::New, None),
-            _ => (Standing::Sound, None),
+            _ if is_blank && has_promised => (TrustState::Unsure(Doubt::Empty), None),
+            _ if is_blank => (TrustState::New, None),
+            _ => (TrustState::Sound, None),
         };
         let strangers = BTreeSet::new();
         Self { state, copy, has_data: None, has_yielded: false, has_given_up: false, vouches: false, sole_in: None, strangers }
     }
 
     /// The only place where the state changes.
-    fn enter(&mut self, next: Standing) {
+    fn enter(&mut self, next: TrustState) {
         let is_allowed = match (self.state, next) {
-            (Standing::Accepted, _) | (_, Standing::New) => false,
-            (_, Standing::Sound) => self.copy.is_none(),
-            (_, Standing::Unsure(Doubt::Empty)) => self.state == Standing::New || self.has_yielded,
-            (from, Standing::Unsure(doubt)) => from == Standing::Stranger && doubt == Doubt::Damaged && self.copy.is_some(),
-            (from, Standing::Stranger) => matches!(from, Standing::Sound | Standing::Unsure(Doubt::Damaged)),
-            (_, Standing::Accepted) => self.copy.is_some_and(|copy| copy.last >= Zxid::ZERO),
+            (TrustState::Accepted, _) | (_, TrustState::New) => false,
+            (_, TrustState::Sound) => self.copy.is_none(),
+            (_, TrustState::Unsure(Doubt::Empty)) => self.state == TrustState::New || self.has_yielded,
+            (from, TrustState::Unsure(doubt)) => from == TrustState::Stranger && doubt == Doubt::Damaged && self.copy.is_some(),
+            (from, TrustState::Stranger) => matches!(from, TrustState::Sound | TrustState::Unsure(Doubt::Damaged)),
+            (_, TrustState::Accepted) => self.copy.is_some_and(|copy| copy.last >= Zxid::ZERO),
         };
         assert!(is_allowed, "no transition leads from {:?} to {next:?}: {self:?}", self.state);
         self.state = next;
@@ -147,7 +147,7 @@ impl Trust {
     // What the driver knows.
 
     pub(super) fn note_findings(&mut self, findings: &StartFindings) {
-        assert!(findings.copy.is_none() || self.state == Standing::Unsure(Doubt::Damaged), "only damaged files have a readable part");
+        assert!(findings.copy.is_none() || self.state == TrustState::Unsure(Doubt::Damaged), "only damaged files have a readable part");
         self.copy = findings.copy.or(self.copy);
         self.sole_in = findings.sole_in;
     }
@@ -168,17 +168,17 @@ impl Trust {
 
     /// The ensemble has a history. True if this server loses its vote by that.
     pub(super) fn hears_of_history(&mut self) -> bool {
-        let is_new = self.state == Standing::New;
+        let is_new = self.state == TrustState::New;
         if is_new {
-            self.enter(Standing::Unsure(Doubt::Empty));
+            self.enter(TrustState::Unsure(Doubt::Empty));
         }
         is_new
     }
 
     /// A first leader's history or epoch is being written, so this server is no longer new.
     pub(super) fn begins_history(&mut self) {
-        if self.state == Standing::New {
-            self.enter(Standing::Sound);
+        if self.state == TrustState::New {
+            self.enter(TrustState::Sound);
         }
     }
 
@@ -189,13 +189,13 @@ impl Trust {
         self.has_given_up = false;
         self.vouches = false;
         self.strangers.clear();
-        self.enter(Standing::Sound);
+        self.enter(TrustState::Sound);
     }
 
     /// No voter has a better copy than this server.
     pub(super) fn accept_copy(&mut self) {
         assert!(self.doubt().is_some(), "a server with a vote needs no verdict");
-        if self.copy.is_some() { self.enter(Standing::Accepted) } else { self.restore() }
+        if self.copy.is_some() { self.enter(TrustState::Accepted) } else { self.restore() }
     }
 
     /// An election has ended. `vouches` says that this server has backed the winner as the best of all voters.
@@ -214,21 +214,21 @@ impl Trust {
         }
         let kin = membership.participants().difference(&self.strangers).copied().collect();
         let is_alone = is_established || !membership.contains_quorum(&kin);
-        if is_alone && matches!(self.state, Standing::Sound | Standing::Unsure(Doubt::Damaged)) {
-            self.enter(Standing::Stranger);
+        if is_alone && matches!(self.state, TrustState::Sound | TrustState::Unsure(Doubt::Damaged)) {
+            self.enter(TrustState::Stranger);
         }
     }
 
     /// The leader has the last txn of this server after all.
     pub(super) fn meets_own_history(&mut self) {
-        if self.state == Standing::Stranger {
-            self.enter(if self.copy.is_some() { Standing::Unsure(Doubt::Damaged) } else { Standing::Sound });
+        if self.state == TrustState::Stranger {
+            self.enter(if self.copy.is_some() { TrustState::Unsure(Doubt::Damaged) } else { TrustState::Sound });
         }
     }
 
     /// Another history has met this one. True if this one gives way, since no client has changed its tree.
     pub(super) fn gives_way(&mut self) -> bool {
-        let gives_way = self.has_data() == Some(false) && matches!(self.state, Standing::Sound | Standing::Unsure(Doubt::Damaged));
+        let gives_way = self.has_data() == Some(false) && matches!(self.state, TrustState::Sound | TrustState::Unsure(Doubt::Damaged));
         if gives_way {
             self.leave_history();
         }
@@ -237,12 +237,12 @@ impl Trust {
 
     fn leave_history(&mut self) {
         self.has_yielded = true;
-        self.enter(Standing::Unsure(Doubt::Empty));
+        self.enter(TrustState::Unsure(Doubt::Empty));
     }
 
     /// An operator ends the wait of this server. A stranger leaves its history. True if it waits.
     pub(super) fn give_up(&mut self) -> bool {
-        if self.state == Standing::Stranger {
+        if self.state == TrustState::Stranger {
             self.leave_history();
         } else {
             self.hears_of_giving_up();
@@ -260,15 +260,15 @@ impl Trust {
     /// Why this server has no vote; `None` if it has one.
     pub(super) fn doubt(&self) -> Option<Doubt> {
         match self.state {
-            Standing::Sound | Standing::New => None,
-            Standing::Unsure(doubt) => Some(doubt),
-            Standing::Stranger => Some(Doubt::OtherHistory),
-            Standing::Accepted => Some(Doubt::Damaged),
+            TrustState::Sound | TrustState::New => None,
+            TrustState::Unsure(doubt) => Some(doubt),
+            TrustState::Stranger => Some(Doubt::OtherHistory),
+            TrustState::Accepted => Some(Doubt::Damaged),
         }
     }
 
     pub(super) fn is_stranger(&self) -> bool {
-        self.state == Standing::Stranger
+        self.state == TrustState::Stranger
     }
 
     pub(super) fn has_yielded(&self) -> bool {
@@ -286,7 +286,7 @@ impl Trust {
 
     /// The end of the copy with which the driver is to start this server again.
     pub(super) fn accepted_copy(&self) -> Option<Zxid> {
-        (self.state == Standing::Accepted).then(|| self.copy().map_or(Zxid::ZERO, |copy| copy.last))
+        (self.state == TrustState::Accepted).then(|| self.copy().map_or(Zxid::ZERO, |copy| copy.last))
     }
 
     /// What a server without a vote has to offer.
@@ -302,7 +302,7 @@ impl Trust {
 
     /// The signals that precede each vote.
     pub(super) fn signals(&self, accepted_epoch: Epoch) -> impl Iterator<Item = SignalKind> {
-        let is_sole = self.state == Standing::Sound && self.sole_in == Some(accepted_epoch);
+        let is_sole = self.state == TrustState::Sound && self.sole_in == Some(accepted_epoch);
         let other_history = self.is_stranger().then_some(SignalKind::OtherHistory { is_established: false });
         [self.holding().map(SignalKind::Holds), other_history, is_sole.then_some(SignalKind::SoleVoter)].into_iter().flatten()
     }
@@ -335,8 +335,8 @@ impl Trust {
     pub(super) fn reason_to_keep(&self, is_shared: bool) -> Option<Doubt> {
         match self.state {
             _ if self.has_yielded => Some(Doubt::OtherHistory),
-            Standing::Unsure(Doubt::Damaged) if is_shared && !self.vouches => Some(Doubt::Damaged),
-            Standing::Unsure(Doubt::Damaged) => Some(Doubt::Lost),
+            TrustState::Unsure(Doubt::Damaged) if is_shared && !self.vouches => Some(Doubt::Damaged),
+            TrustState::Unsure(Doubt::Damaged) => Some(Doubt::Lost),
             _ => None,
         }
     }
