@@ -42,6 +42,6 @@ pub(crate) use snapshot_job::{ON_WRONG_TREE, TreeWalk, write_tree};
 pub use store::DiskStore;
 pub use store_dir::StoreSettings;
 pub(crate) use store_dir::{Generation, failure_advice, generation_number, note_damage};
-pub(crate) use store_inspect::{Extent, REPLAY_THREADS, inspect_either};
+pub(crate) use store_inspect::{Extent, REPLAY_THREADS, end_of_best_copy, inspect_either};
 pub(crate) use store_start::StoreStart;
 pub(crate) use upload::Upload;

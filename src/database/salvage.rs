@@ -59,6 +59,11 @@ impl Salvage {
         Self { fs: Arc::clone(fs), options, is_synced: database.log.force_sync, store }
     }
 
+    /// For a tool, which does not know `forceSync`.
+    pub(super) fn of_store(store: StoreDir) -> Self {
+        Self { fs: Arc::clone(&store.fs), options: store.options.clone(), is_synced: true, store: Some(store) }
+    }
+
     fn files(&self) -> DamagedFiles<'_> {
         DamagedFiles { fs: self.fs.as_ref(), options: &self.options, is_synced: self.is_synced }
     }

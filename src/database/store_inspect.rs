@@ -8,11 +8,13 @@ use paddock_engine::{Budget, EngineError};
 
 use super::engines::RealEngines;
 use super::restore::{RestoredDatabase, inspect};
+use super::salvage::Salvage;
 use super::settings::DatabaseSettings;
 use super::store_dir::{StoreDir, StoreSettings, rebuild_advice};
 use super::store_load::StoreLoad;
 use super::store_start::Standing;
 use crate::console;
+use crate::ids::Zxid;
 use crate::storage::{FileSystem, RealFileSystem, RecoveryOptions, RecoveryReport, StorageError, StoreIdentity, StoreLink, list_snapshots};
 
 /// Memory of a tool for the caches of a store.
@@ -59,12 +61,20 @@ pub(crate) fn inspect_either(
             Ok(load.finish(report))
         }
         Standing::Stale { reason, reached } => {
-            of_files().and_then(|found| dir.check_reached(&reason, found.report.last_zxid, reached).map(|()| found))
+            of_files().and_then(|found| dir.check_files(&link, &reason, &found, reached).map(|()| found))
         }
         Standing::Lost => {
             Err(StorageError::store(&dir.settings.dir, "it or its log is missing", "Start the member: it gets its leader's data"))
         }
     }
+}
+
+/// The last txn of the copy with which a start goes on after the store and the files were found not to fit; `None` if that needs a person.
+pub(crate) fn end_of_best_copy(options: &RecoveryOptions, settings: &DatabaseSettings) -> Option<Zxid> {
+    let link = StoreLink::in_use(&RealFileSystem, &options.snap_dir).ok()??;
+    let store = for_reading(options, settings, link.store_dir(&options.snap_dir)).ok()?;
+    let survey = Salvage::of_store(store).survey().ok()?.survey;
+    Some(survey.last).filter(|last| *last > Zxid::ZERO && survey.hidden == Zxid::ZERO)
 }
 
 fn for_reading(options: &RecoveryOptions, database: &DatabaseSettings, dir: PathBuf) -> Result<StoreDir, StorageError> {

@@ -258,23 +258,29 @@ impl StoreDir {
 
     fn build(&self, link: &StoreLink, reason: &str, reached: Zxid) -> Result<(Generation, RestoredDatabase), StorageError> {
         tracing::info!(dir = %self.settings.dir.display(), reason, "building the disk store from snapshot and log; this can be interrupted");
-        let is_replacing = link.anchor.is_some() && self.generations()?.contains(&link.generation);
         let mut load = StoreLoad::new(self);
         // Every txn in the log of a standalone server is committed. A member may store again what its former store had.
         load.committed = if self.settings.server.is_none() { Zxid(i64::MAX) } else { link.anchor.map_or(Zxid::ZERO, |_| link.durable) };
         let read = recover(&self.fs, &self.options, &mut load);
         let (generation, database) = load.finish_build(read)?;
-        self.check_reached(reason, database.report.last_zxid, reached)?;
-        // Zxids do not show that the end of an epoch is missing, and the store may be the only copy of it.
-        if let Some(zxid) = database.differs_at.filter(|_| is_replacing) {
-            return Err(self.mismatch(&format!("{reason}; snapshots and log give a tree that differs from the digest of {zxid}")));
-        }
+        self.check_files(link, reason, &database, reached)?;
         Ok((generation, database))
     }
 
-    pub(super) fn check_reached(&self, reason: &str, last: Zxid, reached: Zxid) -> Result<(), StorageError> {
-        let problem = format!("{reason}; snapshots and log lead only to transaction {last}, expected {reached} or later");
-        let advice = "Put the missing files back. Only if the older state is wanted, remove the store and version-2/paddock.store";
-        if last < reached { Err(StorageError::store_damaged(&self.settings.dir, &problem, advice)) } else { Ok(()) }
+    /// Fails if what snapshots and log give must not take the place of the store.
+    pub(super) fn check_files(&self, link: &StoreLink, reason: &str, found: &RestoredDatabase, reached: Zxid) -> Result<(), StorageError> {
+        let last = found.report.last_zxid;
+        if last < reached {
+            let problem = format!("{reason}; snapshots and log lead only to transaction {last}, expected {reached} or later");
+            let advice = "Put the missing files back. Only if the older state is wanted, remove the store and version-2/paddock.store";
+            return Err(StorageError::store_damaged(&self.settings.dir, &problem, advice));
+        }
+        match found.differs_at {
+            // Zxids do not show that the end of an epoch is missing, and the store may be the only copy of it.
+            Some(zxid) if link.anchor.is_some() && self.generations()?.contains(&link.generation) => {
+                Err(self.mismatch(&format!("{reason}; snapshots and log give a tree that differs from the digest of {zxid}")))
+            }
+            _ => Ok(()),
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::bits::{self, FlippedBit};
 use super::{DataFolders, wrong_tree};
-use crate::database::RestoredDatabase;
+use crate::database::{RestoredDatabase, end_of_best_copy};
 use crate::ids::Zxid;
 use crate::offline::failure::ToolError;
 use crate::offline::verify;
@@ -20,6 +20,8 @@ pub(super) enum Diagnosis {
     Sound(Box<RestoredDatabase>),
     /// There is something to repair.
     Repairable(RepairStep),
+    /// The files have this problem, and a start goes on with what they have up to that txn.
+    Salvageable(String, Zxid),
     /// No repair helps; the text says what does.
     Hopeless(String),
 }
@@ -190,7 +192,12 @@ fn explain(fs: &dyn FileSystem, place: &DataFolders, error: StorageError) -> Res
             let loss = format!("transactions after {reached} up to {needed}, and all that need them");
             aside(path, format!("it is moved away; the server goes on from {reached}"), Some(loss))
         }
-        StorageError::StoreDamaged { .. } => Ok(damaged_store(fs, place, Zxid::ZERO, problem.clone())),
+        StorageError::StoreDamaged { .. } => Ok(match damaged_store(fs, place, Zxid::ZERO, problem.clone()) {
+            hopeless @ Diagnosis::Hopeless(_) => {
+                end_of_best_copy(&place.options, &place.settings).map_or(hopeless, |last| Diagnosis::Salvageable(problem.clone(), last))
+            }
+            diagnosis => diagnosis,
+        }),
         StorageError::InstallDamaged { path } => {
             aside(path, "it is moved away; the server goes on with the snapshots and logs from before".to_owned(), None)
         }

@@ -171,6 +171,13 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
                 report.finish(true, &text, change.copies.as_deref())?;
                 return Ok(OK);
             }
+            Diagnosis::Salvageable(problem, last) => {
+                report.say(&format!("Problem: {problem}"))?;
+                let text =
+                    format!("A server with paddock.selfRepair can start on these files: it goes on with what they have, up to {last}.");
+                report.finish(true, &text, change.copies.as_deref())?;
+                return Ok(OK);
+            }
             Diagnosis::Hopeless(text) => {
                 report.finish(false, &format!("No server can start on these files: {text}"), change.copies.as_deref())?;
                 return Ok(DAMAGED);
