@@ -107,6 +107,8 @@ class Watcher:
         for wait in view.waits:
             if wait.kind == waits.ABSENT and not view.serving and all(machine.is_intact for machine in wait.awaited):
                 self.promised |= set.intersection(*(machine.holds for machine in wait.awaited))
+            elif wait.kind == waits.UNMOUNTED:
+                self.promised |= wait.machine.holds
 
     def end_waits(self, record):
         commanded = []
@@ -120,6 +122,8 @@ class Watcher:
             record["waits"].append(f"{wait.kind}, ended by the command")
             if wait.kind == waits.DAMAGE:
                 record["given_up_from"] = wait.machine.damaged_batch
+            elif wait.kind == waits.UNMOUNTED and all(voter.is_unmounted for voter in self.fleet.voting):
+                record["given_up_from"] = 1
             self.promised.clear()
             commanded.append(wait.machine)
             for text in waits.end(self.fleet, wait):
@@ -148,7 +152,7 @@ class Watcher:
         if view.out or differing:
             self.rescue(step, view, [*view.out, *differing])
         for machine in self.fleet.up:
-            machine.is_intact, machine.damaged_batch = True, None
+            machine.is_intact, machine.damaged_batch, machine.is_unmounted = True, None, False
 
     def compare(self, record, trees):
         """Returns the members whose tree is not the leader's."""

@@ -50,9 +50,10 @@ class Machine(servers.Server):
         self.log_offset = 0
         # The acknowledged writes that its files may have.
         self.holds = set()
-        # Since the last check: no step has changed its files; the first batch behind real damage.
+        # Since the last check: no step has changed its files; the first batch behind real damage; its dataLogDir is a bare mount point.
         self.is_intact = True
         self.damaged_batch = None
+        self.is_unmounted = False
 
     def __str__(self):
         return f"member {self.sid} ({self.folder.name})"

@@ -34,8 +34,8 @@ class Player:
     def procedure(self, name):
         self.procedure_name = name
 
-    def erased(self, first, last):
-        """Only tells the verdict that the procedure takes these batches from all members."""
+    def erased(self, first, last, spared=0):
+        """Only tells the verdict that the procedure takes these batches from all members, but for so many writes of each."""
 
     def call_the_leader(self, name):
         """The leader and this member swap their names."""
@@ -124,6 +124,18 @@ class Player:
     def split_or_join(self, name):
         directories.split_or_join(self.fleet[name])
         self.fleet.has_log_dir = "log" in self.fleet[name].directories
+
+    def unmount_log(self, name):
+        machine = self.harmed(name)
+        machine.log_dir.rename(machine.folder / "unmounted")
+        machine.log_dir.mkdir()
+        machine.is_unmounted = True
+
+    def mount_log(self, name):
+        machine = self.fleet[name]
+        machine.log_dir.rename(machine.folder / "below-the-mount")
+        (machine.folder / "unmounted").rename(machine.log_dir)
+        machine.is_unmounted = False
 
     def delete_epochs(self, name, files):
         for file in files:

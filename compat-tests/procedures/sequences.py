@@ -34,6 +34,7 @@ class Draft:
             "autocreate": self.chance(0.9),
             "program": "this",
         }
+        self.has_log_dir = self.layout["log_dir"]
         self.up = set()
         self.steps = []
         self.batches = self.copies = 0
@@ -221,14 +222,17 @@ def wipe_while_one_is_away(d):
     """The last batch is on a bare quorum. One of it loses its disk, and the rest of it comes back late or never."""
     order = d.shuffled(d.voters)
     wiped, away, behind = order[0], order[1:d.quorum], order[d.quorum:]
-    if d.chance(0.7):
+    is_bare = d.chance(0.7)
+    if is_bare:
         d.stop(behind)
         d.add("ready")
-    d.write()
+    batch = d.write()
     d.stop(sorted(d.up))
     d.wipe(wiped)
     d.start([wiped, *behind, *d.observers], "in order")
     if d.chance(0.4) and d.has_quorum():
+        if is_bare and not d.observers:
+            d.add("erased", batch, batch)
         d.add("check")
         for name in away:
             d.add("wipe", name, "everything")
@@ -256,6 +260,7 @@ def move_directories(d):
 
 
 def split_or_join_directories(d):
+    d.has_log_dir = not d.has_log_dir
     d.either_way(d.members, lambda name: d.add("split_or_join", name))
 
 
@@ -344,8 +349,10 @@ def standalone_and_back(d):
 
 
 def delete_last_log(d):
-    d.batch_in_new_log()
-    d.while_stopped(d.some(), lambda name: d.add("delete_last_log", name))
+    batch, names = d.batch_in_new_log(), d.some()
+    if len(names) == len(d.members):
+        d.add("erased", batch, batch)
+    d.while_stopped(names, lambda name: d.add("delete_last_log", name))
 
 
 def delete_epoch_files(d):
@@ -386,7 +393,22 @@ def power_cut(d):
     d.stop(d.members, "kill")
     for name in d.members:
         d.add("unwrite", name, batch, shape)
+    d.add("erased", batch, batch, 1)
     d.start(d.members)
+
+
+def boot_without_the_log_disk(d):
+    """Somebody notices it and mounts the disk, or it is gone."""
+    names = d.pick(d.some(), d.members)
+    d.stop(d.members)
+    for name in names:
+        d.add("unmount_log", name)
+    d.start(d.members, "in order")
+    if d.chance(0.5):
+        d.stop(names)
+        for name in names:
+            d.add("mount_log", name)
+        d.start(names, "in order")
 
 
 def use_program(d, names, program):
@@ -452,6 +474,9 @@ def draw(seed):
     for _ in range(d.random.randint(3, 6)):
         choices = weights(d)
         perform(d, d.random.choices(list(choices), list(choices.values()))[0])
+    # It comes last, since what it leaves depends on the time of a snapshot.
+    if d.has_log_dir and d.chance(0.3):
+        perform(d, boot_without_the_log_disk)
     d.add("check", "whole trees")
     return {"seed": seed, "layout": d.layout, "steps": d.steps}
 

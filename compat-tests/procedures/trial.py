@@ -12,6 +12,7 @@ sys.path += [str(HERE.parent / name) for name in ("lib", "clients", "ensemble", 
 
 import play  # noqa: E402  (the path is set up above)
 import sequences  # noqa: E402
+import servers  # noqa: E402
 import stage  # noqa: E402
 import verdict  # noqa: E402
 
@@ -46,4 +47,7 @@ def trial(seed, folder, programs, has_control, is_frugal, keep):
 if __name__ == "__main__":
     # The exit handlers end the servers.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    # The trial has a session, and so one share of the cores. With one for each server the rig would starve all other work.
+    os.setsid()
+    servers.own_sessions = False
     print(json.dumps(trial(**json.loads(sys.argv[1]))))

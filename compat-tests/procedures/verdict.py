@@ -9,9 +9,11 @@ def uncompared(sequence):
     return during_copies | {str(step[1]) for step in steps if step[0] == "write" and not step[3]}
 
 
-def erased(sequence, last_step):
-    ranges = (range(step[1], step[2] + 1) for step in sequence["steps"][:last_step] if step[0] == "erased")
-    return {str(batch) for batches in ranges for batch in batches}
+def erased(sequence, record):
+    """The batches of which the steps have left no more writes anywhere than this record has."""
+    notes = (step[1:] for step in sequence["steps"][:record["step"]] if step[0] == "erased")
+    left = ((str(batch), sum(spared)) for first, last, *spared in notes for batch in range(first, last + 1))
+    return {batch for batch, count in left if (record["has"] or {}).get(batch, 0) >= count}
 
 
 def losses(sequence, run):
@@ -27,7 +29,7 @@ def last_step_in_doubt(sequence, run, is_frugal):
     """The step up to which the control must be played, or None. A frugal run leaves out what the control cannot turn into a failure."""
     last, known = None, set()
     for record, lost in losses(sequence, run):
-        new = lost - known - (erased(sequence, record["step"]) if is_frugal else set())
+        new = lost - known - (erased(sequence, record) if is_frugal else set())
         if new or record["stuck"] or (record["waits"] and not is_frugal):
             last = record["step"]
         known |= lost
@@ -45,7 +47,7 @@ def judge(sequence, run, control):
         counts.update(f"exception: {wait}" for wait in record["waits"])
         new, seen = lost - seen, seen | lost
         if other is None:
-            if record["stuck"] or new - erased(sequence, record["step"]):
+            if record["stuck"] or new - erased(sequence, record):
                 faults.append({"kind": "no control", "text": f"{where}: ZooKeeper did not get so far: {control['faults']}"})
             elif new:
                 counts["the steps erase writes everywhere; no control"] += 1

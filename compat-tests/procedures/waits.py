@@ -8,7 +8,7 @@ import directories
 
 REFUSED = 3
 BEGINNING = "this member has no vote:"
-ABSENT, DAMAGE, OTHER_HISTORY = "absent", "damage", "other_history"
+ABSENT, DAMAGE, OTHER_HISTORY, UNMOUNTED = "absent", "damage", "other_history", "unmounted"
 
 Wait = collections.namedtuple("Wait", "machine kind awaited line")
 
@@ -28,7 +28,7 @@ def claims(line):
     ids = {int(sid) for sid in named[1].split(", ")} if named else set()
     # The path in the command may have any word.
     words = re.sub("`[^`]*`", "", line)
-    kinds = {OTHER_HISTORY: "another history" in words, ABSENT: ids, DAMAGE: "damaged" in words}
+    kinds = {OTHER_HISTORY: "another history" in words, ABSENT: ids, DAMAGE: "damaged" in words, UNMOUNTED: "not mounted" in words}
     return [kind for kind, is_claimed in kinds.items() if is_claimed and line.startswith(BEGINNING)], ids
 
 
@@ -38,8 +38,8 @@ def allowed(fleet, machine, line, served):
         return None
     if not machine.running():
         # A single voter has nobody to get the data from, like a standalone server.
-        is_allowed = machine.process.returncode == REFUSED and len(fleet.voters) == 1 and machine.damaged_batch
-        return Wait(machine, DAMAGE, [], line) if is_allowed else None
+        kind = UNMOUNTED if machine.is_unmounted else machine.damaged_batch and DAMAGE
+        return Wait(machine, kind, [], line) if kind and machine.process.returncode == REFUSED and len(fleet.voters) == 1 else None
     kinds, ids = claims(line)
     awaited = [voter for voter in fleet.voting if voter.sid in ids and not voter.is_up]
     for kind in kinds:
@@ -47,6 +47,9 @@ def allowed(fleet, machine, line, served):
             is_true = served is not None and directories.has_any(machine, machine.holds - served)
         elif kind == ABSENT:
             is_true = len(awaited) == len(ids)
+        elif kind == UNMOUNTED:
+            # The voters that have their log must be too few to have each acknowledged write.
+            is_true = served is None and machine.is_unmounted and 2 * sum(voter.is_unmounted for voter in fleet.voting) > len(fleet.voters)
         else:
             is_true = served is None and machine.damaged_batch
         if is_true:
