@@ -160,7 +160,7 @@ impl Recovery<'_> {
         let (_files, options) = (directories.files().lock()?, settings.recovery_options(directories));
         let Some((right, newer)) = database::older_right_snapshot(fs.as_ref(), &options, settings, last)? else { return Ok(false) };
         let folder = kept_files::move_aside(fs.as_ref(), &options.snap_dir, &newer)?;
-        tracing::error!(folder = %folder.display(), "digest mismatch: {right} and the log give the right tree; the newer snapshots are kept here");
+        tracing::error!(folder = %folder.display(), "digest mismatch: {right} and the log are used; newer snapshots are kept here");
         Ok(true)
     }
 
