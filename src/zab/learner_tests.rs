@@ -151,7 +151,7 @@ fn a_leader_that_has_spoken_or_moved_on_or_cannot_be_reached_is_not_dialed_again
 #[test]
 fn a_leader_that_backs_another_by_now_is_not_waited_for() {
     let vote = |leader: i64, round: i64| {
-        let vote = Vote { leader: ServerId(leader), zxid: Zxid(0), peer_epoch: Epoch(0) };
+        let vote = Vote { leader: ServerId(leader), zxid: Zxid(0), peer_epoch: Epoch(1) };
         let notification = Notification { state: ServerState::Looking, vote, election_epoch: round, version: 2, config: None };
         Input::Notification { from: ServerId(2), notification }
     };
@@ -171,7 +171,7 @@ fn a_leader_that_backs_another_by_now_is_not_waited_for() {
 fn a_vote_for_the_next_round_that_came_a_little_early_counts() {
     for (later_ms, is_elected) in [(10, true), (1001, false)] {
         let mut zab = promised();
-        let vote = Vote { leader: ServerId(2), zxid: Zxid(0), peer_epoch: Epoch(0) };
+        let vote = Vote { leader: ServerId(2), zxid: Zxid(0), peer_epoch: Epoch(1) };
         let notification = Notification { state: ServerState::Looking, vote, election_epoch: 2, version: 2, config: None };
         zab.handle(Input::Notification { from: ServerId(2), notification }, 5, &mut Vec::new());
         let mut outputs = Vec::new();
