@@ -351,8 +351,12 @@ impl Election {
             return None;
         }
         let final_at_ms = *self.final_at_ms.get_or_insert(now_ms + context.timing.finalize_wait_ms);
-        let precedence_ends_ms = self.started_ms + context.timing.precedence_ms();
-        if now_ms < precedence_ends_ms && self.is_outranked(context) {
+        // A voter that starts with the others and has data needs longer than they, since it reads that first.
+        let is_first = (self.proposal.peer_epoch, self.proposal.zxid) == (Epoch(0), Zxid::ZERO);
+        let misses_voter =
+            is_first && !context.membership.participants().iter().all(|sid| self.heard.contains_key(sid) || *sid == context.own);
+        let precedence_ends_ms = self.started_ms + context.timing.precedence_ms() / if misses_voter { 2 } else { 1 };
+        if now_ms < precedence_ends_ms && (misses_voter || self.is_outranked(context)) {
             self.final_at_ms = Some(final_at_ms.max(precedence_ends_ms));
             return None;
         }

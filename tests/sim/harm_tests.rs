@@ -234,6 +234,19 @@ fn a_later_copy_leads_before_older_files_that_are_whole() {
     });
 }
 
+/// Clients would write to the empty tree at once.
+#[test]
+fn new_members_wait_for_one_that_starts_with_them() {
+    play(3, |world| {
+        world.stop_all_after(500);
+        [1, 2].into_iter().for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
+        world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
+        [1, 2].into_iter().for_each(|node| world.restart(node));
+        world.pass(200);
+        world.expect_equal_trees();
+    });
+}
+
 #[test]
 fn the_only_voter_serves_with_one_of_two_new_ones() {
     play(3, |world| {
@@ -417,6 +430,7 @@ fn a_wrong_leader_gives_no_snapshot_before_a_quorum_has_seen_its_txns() {
 #[test]
 fn a_member_with_an_older_file_joins_a_leader_of_fewer_members() {
     play(5, |world| {
+        world.stop_all_after(200);
         [1, 2].into_iter().for_each(|node| world.nodes[node].file = Some(members::first(3, 0)));
         world.serve(&[0, 1, 2]);
         world.pass(200);
