@@ -63,7 +63,7 @@ pub struct Term {
     /// The host to which the role is handed.
     #[serde(deserialize_with = "json::optional_name")]
     pub successor: Option<String>,
-    /// The last terms, oldest first, ending with this one. An agent of version 0.1.0 drops the list.
+    /// The last terms, oldest first, ending with this one. An agent of version 0.2.0 drops the list.
     #[serde(default, deserialize_with = "json::or_default", skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<Change>,
     /// What the fencing token is above the zxid that began the term. It keeps tokens growing when zxids begin again.
@@ -199,7 +199,7 @@ pub struct Candidate {
     /// The last term that it has held, if it remembers one and later terms have taken that one into account.
     #[serde(default, deserialize_with = "json::number_or_none", skip_serializing_if = "Option::is_none")]
     pub last_held: Option<u64>,
-    /// Its key `lossless`. An agent of version 0.1.0 does not tell.
+    /// Its key `lossless`. An agent of version 0.2.0 does not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lossless: Option<bool>,
     /// Whether commits wait for a standby now. Only an active holder with `lossless` tells.

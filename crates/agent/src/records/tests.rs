@@ -1,4 +1,4 @@
-//! Tests of the records against the bytes that version 0.1.0 writes. Equal bytes mean that each version reads the other's.
+//! Tests of the records against the bytes that version 0.2.0 writes. Equal bytes mean that each version reads the other's.
 
 use std::fmt::Debug;
 use std::time::Duration;

@@ -46,7 +46,7 @@ fn follows_from(new: &Term, old: Option<&Term>) -> bool {
         return false;
     }
     let Some(old) = old else { return true };
-    // An agent of version 0.1.0 drops the list, and does not compare the hosts after a recovery.
+    // An agent of version 0.2.0 drops the list, and does not compare the hosts after a recovery.
     let was_dropped = new.changes.len() < CHANGES_MAX && new.changes.first().is_none_or(|first| first.term > number);
     new.as_change(None).begins(old)
         || new.changes.iter().any(|change| change.begins(old))
@@ -82,7 +82,7 @@ impl KnownTerm {
         self.term.as_ref().zip(view.term.as_ref()).is_some_and(|(known, term)| known.as_change(None).begins(term))
     }
 
-    /// The record to write back. It lists no standby as in step, so an agent of version 0.1.0 succeeds only itself.
+    /// The record to write back. It lists no standby as in step, so an agent of version 0.2.0 succeeds only itself.
     pub fn recovered(&self) -> Option<Term> {
         let mut term = Term { is_active: false, is_released: false, is_final: false, successor: None, ..self.term.clone()? };
         let recovery = term.recovery.get_or_insert(Recovery { version: self.version, ..Recovery::default() });
