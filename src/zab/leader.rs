@@ -208,7 +208,7 @@ impl Leader {
         core.committed = core.history.delivered();
         core.vote.peer_epoch = self.epoch;
         core.trust.restore();
-        core.dispute.settle();
+        core.dispute.close();
         let (state, leader, epoch) = (ServerState::Leading, core.own, self.epoch);
         outputs.push(Output::Role(RoleChange::Serving { state, leader, epoch, mode: None, took_ms }));
         let acked: Vec<LinkId> =

@@ -110,8 +110,10 @@ pub(super) trait LearnerMaster {
         }
         let compared = handler.compared_zxid();
         let (peer, is_paddock, floor) = (handler.last_zxid, handler.is_paddock, handler.end.map_or(Zxid::ZERO, |(floor, _)| floor));
-        // Such a learner served a second ago at most, so it lacks little, however long the file is that the log is read from.
-        let is_optional = !handler.keeps_connections;
+        // A snapshot would replace a tree that has yet to be counted.
+        let is_counted = !is_established && is_paddock && core.dispute.is_known();
+        // A learner that keeps connections served a second ago at most, so it lacks little, however long the log file is.
+        let is_optional = !handler.keeps_connections && !is_counted;
         if handler.ends_otherwise(&core.history) {
             return self.refuse(link, core, outputs);
         }
@@ -131,7 +133,10 @@ pub(super) trait LearnerMaster {
         }
         let is_throttled =
             self.is_throttled(link, core, core.diff_syncs_max, |stage| matches!(stage, Stage::Reading { .. } | Stage::Syncing));
-        match choose(peer, is_paddock, &self.offer(core)) {
+        let mut offer = self.offer(core);
+        offer.reads_disk |= is_counted;
+        offer.forces_snapshot &= !is_counted;
+        match choose(peer, is_paddock, &offer) {
             Plan::Diff { .. } | Plan::Trunc { .. } | Plan::DiffFromDisk { .. } if is_throttled => {
                 self.close(link, CloseReason::Throttled, outputs)
             }

@@ -398,6 +398,7 @@ impl Zab {
         let has_led = self.core.vote.leader == self.core.own && !self.is_serving();
         match signal.kind {
             SignalKind::OtherHistory { .. } if self.core.trust.gives_way() => return self.vote_changed(now_ms),
+            SignalKind::Differs(_) => self.core.dispute.note_report(),
             // Members of a release that does not count have outvoted this leader, and would elect it again.
             SignalKind::Upheld(_) if has_led && self.core.dispute.suspect() => {
                 self.look(Reason::Doubt, now_ms, outputs);
@@ -501,7 +502,8 @@ impl Zab {
     /// A signal came over the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        if let SignalKind::Holds(_) | SignalKind::SoleVoter | SignalKind::OtherHistory { .. } | SignalKind::Upheld(_) = signal.kind {
+        use SignalKind::{Differs, Holds, OtherHistory, SoleVoter, Upheld};
+        if let Holds(_) | SoleVoter | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
             return if self.core.membership.is_participant(from) { self.hears_of_data(from, signal, now_ms, outputs) } else { Ok(()) };
         }
         if let SignalKind::PreVote(leader) = signal.kind {

@@ -116,8 +116,7 @@ impl World {
             1 => drop(self.harm_all(CommonHarm::OwnCopies)),
             2 => voters.iter().for_each(|&node| self.falsify(node, 1 + node as u64)),
             _ => {
-                // Trees are counted at one txn, which a member has to reach without a snapshot.
-                let is_due = self.has_only_right_trees() && !self.forces_snapshot && self.limits.delivered_count_max >= 500;
+                let is_due = self.has_only_right_trees();
                 for _ in 0..voters.len() / 2 {
                     let (node, wrong_by) = (self.random.pick(&voters).expect("there are some"), self.random.between(1, 2));
                     self.falsify(node, wrong_by as u64);

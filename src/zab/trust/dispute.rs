@@ -58,11 +58,29 @@ pub(in crate::zab) struct Dispute {
     pub(in crate::zab) applied: Option<TreeDigest>,
     state: TreeState,
     is_suspect: bool,
+    /// A voter has reported a difference since this server last began to serve.
+    is_reported: bool,
 }
 
 impl Dispute {
     pub(in crate::zab) fn is_open(&self) -> bool {
         matches!(self.state, TreeState::Open(_))
+    }
+
+    /// Whether this server knows of two trees.
+    pub(in crate::zab) fn is_known(&self) -> bool {
+        self.is_open() || self.is_reported
+    }
+
+    /// A voter reports that its digest is not its leader's.
+    pub(in crate::zab) fn note_report(&mut self) {
+        self.is_reported = true;
+    }
+
+    /// An epoch is established, so its trees were counted.
+    pub(in crate::zab) fn close(&mut self) {
+        self.settle();
+        self.is_reported = false;
     }
 
     /// There is evidence against this tree, which loses a tie. True if that is news.
@@ -118,7 +136,7 @@ impl Learner {
         Mismatch::Stays
     }
 
-    /// Members of a release that does not count regain their vote by this signal.
+    /// The next leader learns by this signal that it has to count. Members of a release that does not count regain their vote by it.
     fn tell_voters(&self, difference: Difference, core: &Core, outputs: &mut Vec<Output>) {
         let signal = Signal::new(SignalKind::Differs(difference), self.epoch);
         let voters = core.membership.participants().into_iter().filter(|&to| to != core.own);
@@ -152,7 +170,7 @@ impl Learner {
     /// This server begins to serve.
     pub(in crate::zab) fn close_dispute(&self, core: &mut Core) {
         match core.dispute.state {
-            _ if self.leader_counts => core.dispute.settle(),
+            _ if self.leader_counts => core.dispute.close(),
             TreeState::Open(epoch) => core.dispute.state = TreeState::Tolerated { since_ms: None, has_left: epoch.is_some() },
             TreeState::Agreed | TreeState::Tolerated { .. } => {}
         }
