@@ -185,6 +185,10 @@ def commit():
     return output_of("git", "log", "-1", "--format=%h", "--", *SOURCES) + dirty
 
 
+def version():
+    return re.search(r'^version = "(.*)"', (HERE.parent / "Cargo.toml").read_text(), re.MULTILINE).group(1)
+
+
 def write_part(options, program, part, lines):
     """Puts the table of one part into the page, with what is needed to repeat it."""
     how = f"`benches/{program} --parts {part}`, {options.secs} s each, median of {options.rounds}, commit {commit()}. Machine: {machine()}."
@@ -192,8 +196,8 @@ def write_part(options, program, part, lines):
 
 
 def write_setup(path, peers):
-    """Names commit and machine for the whole page."""
-    write(path, "setup", [f"All figures are of commit {commit()}, beside {peers}, on one idle machine:", f"{machine()}."])
+    """Names version, commit and machine for the whole page."""
+    write(path, "setup", [f"All figures are of version {version()} at commit {commit()}, beside {peers}, on one machine:", f"{machine()}."])
 
 
 def write(path, name, lines):
