@@ -27,20 +27,15 @@ struct Section {
     title: &'static str,
     /// The pages that explain the subject.
     pages: &'static [&'static str],
-    rows: &'static [Row],
-}
-
-/// A key, or a few that one text describes.
-#[cfg_attr(not(test), expect(dead_code, reason = "only the generator of the page reads the texts"))]
-struct Row {
-    about: &'static str,
     keys: &'static [Key],
 }
 
-#[cfg_attr(not(test), expect(dead_code, reason = "only the generator of the page and the tests read the default"))]
+#[cfg_attr(not(test), expect(dead_code, reason = "only the generator of the page and the tests read the text and the default"))]
 struct Key {
     /// The name, then its aliases. A name such as `server.N` stands for all keys with that word before their first dot.
     names: &'static [&'static str],
+    /// The text for the reference page.
+    about: &'static str,
     default: DefaultValue,
     /// Takes the key and its value. Returns `None` if the value alone changes no setting.
     set: fn(&mut Settings, &str, &str) -> Option<Outcome>,
@@ -71,7 +66,7 @@ impl Key {
 }
 
 fn all() -> impl Iterator<Item = &'static Key> {
-    TABLE.iter().flat_map(|section| section.rows).flat_map(|row| row.keys)
+    TABLE.iter().flat_map(|section| section.keys)
 }
 
 fn find(key: &str) -> Option<&'static Key> {
@@ -119,20 +114,16 @@ const fn list_reloadable(names: &mut [&'static str]) -> usize {
     let mut sections = TABLE;
     while let [section, rest @ ..] = sections {
         sections = rest;
-        let mut rows = section.rows;
-        while let [row, rest @ ..] = rows {
-            rows = rest;
-            let mut keys = row.keys;
-            while let [key, rest @ ..] = keys {
-                keys = rest;
-                let mut aliases = if key.reload.is_some() { key.names } else { &[] };
-                while let [name, rest @ ..] = aliases {
-                    aliases = rest;
-                    if count < names.len() {
-                        names[count] = name;
-                    }
-                    count += 1;
+        let mut keys = section.keys;
+        while let [key, rest @ ..] = keys {
+            keys = rest;
+            let mut aliases = if key.reload.is_some() { key.names } else { &[] };
+            while let [name, rest @ ..] = aliases {
+                aliases = rest;
+                if count < names.len() {
+                    names[count] = name;
                 }
+                count += 1;
             }
         }
     }
@@ -143,18 +134,16 @@ const fn list_reloadable(names: &mut [&'static str]) -> usize {
 macro_rules! sections {
     ($($title:literal $pages:tt {$(
         $(#[doc = $about:literal])+
-        $($($name:literal)|+: $default:expr, $change:ident, $($field:tt).+ = $parser:expr),+;
+        $($name:literal)|+: $default:expr, $change:ident, $($field:tt).+ = $parser:expr;
     )+})+) => {
-        &[$(Section { title: $title, pages: &$pages, rows: &[$(Row {
+        &[$(Section { title: $title, pages: &$pages, keys: &[$(Key {
+            names: &[$($name),+],
             about: concat!($($about),+),
-            keys: &[$(Key {
-                names: &[$($name),+],
-                default: $default,
-                set: sections!(@set $($field).+ = $parser),
-                reload: sections!(@reload $change $($field).+),
-                #[cfg(test)]
-                field: sections!(@field $($field).+),
-            }),+],
+            default: $default,
+            set: sections!(@set $($field).+ = $parser),
+            reload: sections!(@reload $change $($field).+),
+            #[cfg(test)]
+            field: sections!(@field $($field).+),
         }),+]}),+]
     };
     (@place $settings:ident $key:ident ssl $(.$field:ident)+) => { $settings.tls.ssl_of($key)$(.$field)+ };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{DefaultValue, Key, Row, Section, TABLE, inert};
+use super::{DefaultValue, Key, Section, TABLE, inert};
 
 const HEAD: &str = "\
 # Configuration keys
@@ -10,6 +10,7 @@ const HEAD: &str = "\
 <!-- Generated from crates/config/src/keys/table.rs by: UPDATE_KEYS_PAGE=1 cargo test -p paddock-config -->
 Every key of `zoo.cfg`. A key marked `yes` changes with a [reload](docs/operating/reload.md); the others need a restart. Names in
 parentheses are aliases. `ssl.[quorum.]` stands for two keys: `ssl.` for client ports, and `ssl.quorum.` for members and the AdminServer.
+The defaults are those of a file that lacks the key; a server without a file has [a few others](docs/operating/running.md).
 ";
 
 /// The text of the page, with links relative to its folder.
@@ -24,15 +25,13 @@ fn section_text(section: &Section) -> String {
         format!("[{}]({page})", name.replace('-', " "))
     };
     let links: Vec<String> = section.pages.iter().map(link).collect();
-    let rows: String = section.rows.iter().map(row_text).collect();
+    let rows: String = section.keys.iter().map(row_text).collect();
     format!("\n## {}\n\n| key | default | reload | meaning (see {}) |\n|---|---|---|---|\n{rows}", section.title, links.join(", "))
 }
 
-fn row_text(row: &Row) -> String {
-    let column = |cell: fn(&Key) -> String| row.keys.iter().map(cell).collect::<Vec<_>>().join("<br>");
-    let reloads = row.keys[0].reload.is_some();
-    assert!(row.keys.iter().all(|key| key.reload.is_some() == reloads), "the keys of one row reload alike: {}", row.about);
-    format!("| {} | {} | {} | {} |\n", column(names), column(default), if reloads { "yes" } else { "no" }, row.about.trim())
+fn row_text(key: &Key) -> String {
+    let reloads = if key.reload.is_some() { "yes" } else { "no" };
+    format!("| {} | {} | {reloads} | {} |\n", names(key), default(key), key.about.trim())
 }
 
 fn names(key: &Key) -> String {
