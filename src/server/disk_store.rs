@@ -8,11 +8,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use paddock_engine::{Budget, EngineError};
 use parking_lot::Mutex;
 
-use super::fatal::fatal;
+use super::disk::purge::make_room;
+use super::disk::snapshots::Snapshots;
 use super::node::Node;
-use super::purge::make_room;
+use super::process::fatal::fatal;
 use super::repair;
-use super::snapshots::Snapshots;
 use crate::config::{MemoryPlan, Settings};
 use crate::database::{
     DatabaseSettings, DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 
-use super::command::Command;
+use super::disk::command::Command;
 use super::ensemble::Ensemble;
 use super::node::Node;
 use crate::admin::Metrics;

@@ -12,7 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Runtime;
 
 use super::clock::Clock;
-use super::command::Command;
+use super::disk::command::Command;
 use super::event_writer::EventWriter;
 use super::node::Node;
 use super::{settings, timers};

@@ -9,14 +9,14 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
 use super::audit::Audit;
-use super::catch_up::leader_bytes;
 use super::clock::Clock;
-use super::command::Command;
+use super::disk::command::Command;
+use super::disk::restore_job::Prepared;
+use super::ensemble::catch_up::leader_bytes;
 use super::ensemble::{Ensemble, LearnerSnapshot};
 use super::event_writer::EventWriter;
 use super::execute::{Execute, Touched};
-use super::port_changes::PortChanges;
-use super::restore_job::Prepared;
+use super::ports::port_changes::PortChanges;
 use super::settings::SNAPSHOT_SLICE_BYTES;
 use crate::database::{State, TreeWalk};
 use crate::ids::{Epoch, ServerId, SessionId, Zxid};

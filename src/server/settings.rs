@@ -1,6 +1,6 @@
 //! Settings of each module, made from the configuration.
 
-use super::open_files;
+use super::process::open_files;
 use crate::admin::Whitelist;
 use crate::config::{MemoryPlan, Settings, SnapshotCompression};
 use crate::database::DatabaseSettings;

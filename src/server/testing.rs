@@ -6,11 +6,11 @@ use tempfile::TempDir;
 use tokio::runtime::Handle;
 
 use super::clock::Clock;
+use super::disk::snapshots::Snapshots;
 use super::ensemble::{Ensemble, join};
 use super::event_writer::EventWriter;
 use super::node::Node;
 use super::settings;
-use super::snapshots::Snapshots;
 use crate::config::Settings;
 use crate::database::DatabaseSettings;
 use crate::net::Connection;

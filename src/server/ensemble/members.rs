@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use crate::config::{EnsembleSettings, MemberAddress, Members, Role};
 use crate::ids::ServerId;
 use crate::net::peers::{Addresses, Peers};
-use crate::server::port_changes::PortChanges;
+use crate::server::ports::port_changes::PortChanges;
 use crate::zab::Configuration;
 
 /// The members of the committed configuration.

@@ -2,9 +2,13 @@
 //! role. Carries out what the ordering core asks of the network.
 
 mod buffered_inbox;
+pub(super) mod catch_up;
 mod config_files;
+pub(super) mod drain;
+pub(super) mod election_lock;
 mod failover;
 pub(crate) mod join;
+pub(super) mod leader_transfer;
 mod learner_snapshot;
 mod members;
 mod metrics;
@@ -27,8 +31,8 @@ pub(crate) use self::learner_snapshot::LearnerSnapshot;
 use self::members::CurrentMembers;
 use self::status::MemberStatus;
 use self::wake::Wake;
+use super::disk::snapshots::Snapshots;
 use super::node::Node;
-use super::snapshots::Snapshots;
 use crate::admin::stats::SizeStats;
 use crate::admin::view::ProposalSizes;
 use crate::config::EnsembleSettings;

@@ -16,11 +16,11 @@ use super::json::{Json, fields};
 use crate::config::Change;
 use crate::ids::ServerId;
 use crate::server::audit::Operator;
-use crate::server::leader_transfer::{self, Transferred};
+use crate::server::ensemble::leader_transfer::{self, Transferred};
 use crate::server::node::Node;
-use crate::server::operations::{self, Refused};
-use crate::server::reload::Report;
-use crate::server::scrub;
+use crate::server::operator::operations::{self, Refused};
+use crate::server::operator::reload::Report;
+use crate::server::repair::scrub;
 
 /// One at a time: reloads that wait for a disk must not take all threads for blocking work.
 static TURN: Semaphore = Semaphore::const_new(1);

@@ -25,12 +25,12 @@ use paddock_http::{HttpThread, Reply};
 use tokio::runtime::Handle;
 
 use self::router::Router;
-use super::certificates::Certificates;
+use super::disk::snapshots::Snapshots;
 use super::error::StartError;
 use super::node::Node;
-use super::reload::Reloader;
-use super::snapshots::Snapshots;
-use super::view::NodeView;
+use super::operator::reload::Reloader;
+use super::operator::view::NodeView;
+use super::ports::certificates::Certificates;
 use crate::config::Settings;
 use crate::net::Context;
 

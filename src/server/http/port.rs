@@ -11,8 +11,8 @@ use paddock_tls::{Tls, rustls};
 use super::Services;
 use crate::config::{HttpSettings, Settings};
 use crate::net;
-use crate::server::client_port::resolve;
 use crate::server::error::StartError;
+use crate::server::ports::client_port::resolve;
 
 /// Listens on a port. `0.0.0.0` includes IPv6, as in a JVM.
 pub(super) fn bind(host: &str, port: u16) -> io::Result<TcpListener> {

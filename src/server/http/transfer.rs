@@ -15,8 +15,8 @@ use super::commands::{NOT_SERVING, answer, failure, name_in, respond};
 use super::ensemble_reports::current_leader;
 use super::json::{Fields, fields};
 use crate::admin::summary::Counter;
-use crate::server::restore;
-use crate::server::restore_job::RestoreError;
+use crate::server::disk::restore;
+use crate::server::disk::restore_job::RestoreError;
 use crate::tree::acl::Identity;
 
 /// An upload may take this part of the free disk space: it is written twice more, and the log must not run out of room.

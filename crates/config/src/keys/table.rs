@@ -6,7 +6,7 @@
 //! ```
 //!
 //! * `DEFAULT` is `Is("value")`, or `Unset("words")` where no value means the same as a missing key.
-//! * `Reload` makes a reload copy the field. The server must then read it anew: see `src/server/reload.rs`.
+//! * `Reload` makes a reload copy the field. The server must then read it anew: see `src/server/operator/reload.rs`.
 //! * `FIELD` is a path in [`Settings`]. `ssl` stands for `tls.client` or `tls.quorum`, as the key says, and `tenant` for the
 //!   tenant that the key names.
 //! * `PARSER` makes the field's value from the text, and decides whether a bad one stops the start: see `values.rs`.

@@ -1,0 +1,284 @@
+//! The log thread: carries out the queued disk operations in their order. Consecutive appends share one write and one fdatasync.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use super::command::Command;
+use super::group_commit::Group;
+use super::restore_job::Prepared;
+use super::snapshots::Snapshots;
+use crate::database::{Journal, Keeping, Landmarks, REPLAY_THREADS, Truncated, Written, read_ahead};
+use crate::ids::Zxid;
+use crate::replica::{Input, Replica};
+use crate::server::ensemble::ConfigFiles;
+use crate::server::ensemble::received_snapshots::ReceivedSnapshots;
+use crate::server::node::Node;
+use crate::server::repair;
+use crate::server::repair::rewrite::Care;
+use crate::storage::StorageError;
+use crate::storage::scrub::is_gone;
+use crate::zab::{self, ConfigurationChange, Doubt, StorageOp};
+
+/// Shortest time between two syncs of the synced mark, and longest time from the last batch to its sync.
+const MARK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Bytes of txns between two looks at the free space, and the smallest log file that is ended for lack of it.
+const SPACE_STEP_BYTES: usize = 256 << 10;
+/// With a disk store a log file takes at most this part of the free space: a purge keeps two files.
+const FREE_SPACE_DIVISOR: u64 = 8;
+
+/// State of the log thread.
+pub(in crate::server) struct LogThread {
+    pub(in crate::server) node: Arc<Node>,
+    pub(in crate::server) journal: Journal,
+    pub(in crate::server) snapshots: Snapshots,
+    /// Snapshots received from a leader; `None` on a standalone server.
+    pub(in crate::server) received_snapshots: Option<Arc<ReceivedSnapshots>>,
+    /// `None` if the configuration has no file, or never changes.
+    pub(in crate::server) config_files: Option<ConfigFiles>,
+    pub(in crate::server) care: Care,
+    /// The txns that the next batch waits for.
+    pub(in crate::server) group: Option<Group>,
+    /// `fsync.warningthresholdms`.
+    pub(in crate::server) warning_threshold_ms: u64,
+}
+
+impl LogThread {
+    /// Runs until the node stops.
+    ///
+    /// # Errors
+    /// Any error of the disk. It is final.
+    pub(in crate::server) fn run(&mut self) -> Result<(), StorageError> {
+        let mut mark_synced = Instant::now();
+        if let Some(room) = self.snapshots.room.clone() {
+            self.journal.on_full_disk(Arc::new(move |error| room.make(error)));
+        }
+        self.journal.note_files();
+        while let Some((commands, since_ms, restore)) = next_commands(&self.node) {
+            self.carry_out_all(&commands, since_ms)?;
+            if let Some(prepared) = restore {
+                self.restore(prepared)?;
+            }
+            self.answer_scrub()?;
+            if commands.is_empty() || mark_synced.elapsed() >= MARK_INTERVAL {
+                self.journal.sync_mark()?;
+                self.look_after_files()?;
+                mark_synced = Instant::now();
+            }
+            if let Some(group) = self.group.take() {
+                group.wait(&self.node);
+            }
+        }
+        self.look_after_files()?;
+        self.journal.close()
+    }
+
+    fn carry_out_all(&mut self, commands: &[Command], since_ms: i64) -> Result<(), StorageError> {
+        commands.chunk_by(|one, next| one.is_append() && next.is_append()).try_for_each(|run| self.carry_out(run, since_ms))
+    }
+
+    /// Replaces history and state by an operator's snapshot, between two turns of the replica.
+    fn restore(&mut self, prepared: Box<Prepared>) -> Result<(), StorageError> {
+        self.look_after_files()?;
+        let (paused, node) = (self.snapshots.pause(), Arc::clone(&self.node));
+        self.care.holds_replica = true;
+        node.with_replica(|replica| {
+            // Followers may have committed what is queued here, so it belongs to the data that is kept. Only a learner queues commands
+            // that need the replica.
+            if replica.restore_point().is_ok() {
+                let commands = node.log.lock().take();
+                self.carry_out_all(&commands, node.clock.now().monotonic_ms)?;
+            }
+            let before = self.journal.last_zxid();
+            prepared.replace(&node, replica, &mut self.journal);
+            self.history_replaced((self.journal.last_zxid() == before).then_some(before));
+            Ok::<(), StorageError>(())
+        })?;
+        self.care.holds_replica = false;
+        drop(paused);
+        Ok(())
+    }
+
+    /// Carries out consecutive appends, or one other command. `since_ms` is when the first command of the queue came.
+    fn carry_out(&mut self, run: &[Command], since_ms: i64) -> Result<(), StorageError> {
+        let Some(first) = run.first() else { return Ok(()) };
+        match first {
+            Command::Storage(StorageOp::Append { .. }) => self.append(run, since_ms)?,
+            Command::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => {
+                self.write_epoch(|journal| journal.store_accepted_epoch(*epoch))?;
+                self.tell(zab::Input::AcceptedEpochStored(*epoch));
+            }
+            Command::Storage(StorageOp::StoreCurrentEpoch(epoch)) => {
+                self.write_epoch(|journal| journal.store_current_epoch(*epoch))?;
+                let sole_in = self.node.view_replica(|replica| replica.ordering().is_only_voter()).then_some(*epoch);
+                self.write_epoch(|journal| journal.store_sole_epoch(sole_in))?;
+                self.tell(zab::Input::CurrentEpochStored(*epoch));
+            }
+            Command::Storage(StorageOp::Truncate(to)) => self.replace_history(|this| this.truncate(*to))?,
+            Command::Storage(StorageOp::InstallSnapshot(zxid)) => self.replace_history(|this| this.install(*zxid))?,
+            Command::Storage(StorageOp::KeepFiles(doubt)) => {
+                doubt.iter().for_each(|doubt| repair::replace_data(*doubt));
+                let is_superseded = matches!(doubt, None | Some(Doubt::Damaged));
+                self.journal.keep_files_as(if is_superseded { Keeping::Superseded } else { Keeping::OnlyCopy });
+            }
+            Command::Configuration(ConfigurationChange::Proposed(next)) => {
+                self.journal.store_sole_epoch(None)?;
+                self.config_files.iter().for_each(|files| files.propose(next));
+            }
+            Command::Configuration(ConfigurationChange::Activated(next)) => self.config_files.iter().for_each(|files| files.activate(next)),
+            Command::Wake => {}
+        }
+        Ok(())
+    }
+
+    fn write_epoch(&mut self, write: impl Fn(&mut Journal) -> Result<(), StorageError>) -> Result<(), StorageError> {
+        self.look_after_files()?;
+        match self.snapshots.with_room(|| write(&mut self.journal)) {
+            Err(error) if is_gone(&error) => self.mend_after(error).and_then(|()| write(&mut self.journal)),
+            written => written,
+        }
+    }
+
+    /// The tree may be dropped by the time that files turn out to be damaged or gone. Only a start can repair them then.
+    fn replace_history(&mut self, replace: impl FnOnce(&mut Self) -> Result<(), StorageError>) -> Result<(), StorageError> {
+        self.look_after_files()?;
+        match replace(self) {
+            Err(error) if error.is_damage() || is_gone(&error) => self.mark_and_restart(&error),
+            replaced => replaced,
+        }
+    }
+
+    fn tell(&self, input: zab::Input) {
+        self.node.submit(vec![Input::Zab(input)]);
+    }
+
+    fn append(&mut self, appends: &[Command], since_ms: i64) -> Result<(), StorageError> {
+        let (started, started_ms) = (Instant::now(), self.node.clock.monotonic().now_ms());
+        let written = self.write_batch(appends)?;
+        let (node, took) = (&self.node, started.elapsed());
+        let took_ms = took.as_millis() as u64;
+        if node.stats.metrics.is_exported() {
+            node.stats.metrics.histograms.fsync.record(took);
+        }
+        node.stats.tenants.commit_time.record_sync(took);
+        node.stats.add_flush(appends.len(), started_ms - since_ms, took_ms as i64);
+        if took_ms > self.warning_threshold_ms {
+            node.slow_fsync_count.fetch_add(1, Relaxed);
+            tracing::warn!(took_ms, "fsync-ing the write ahead log took long, which will adversely affect operation latency");
+        }
+        if let Some(written) = written {
+            if written.is_snapshot_due {
+                // With the whole of the ended log file in the snapshot, a start need not read that file.
+                self.tell(zab::Input::Persisted(written.last));
+                self.snapshots.start(&self.node);
+            } else {
+                self.group = Group::after(&self.node, appends.len());
+                self.node.submit_persisted(written.last, self.group.is_some());
+            }
+        }
+        if self.care.unapplied.take_added(SPACE_STEP_BYTES) {
+            self.node.bound_snapshots();
+            self.care.unapplied.forget_before(self.node.shared.tree.read().last_zxid());
+            if let Some(room) = self.snapshots.room.as_ref().filter(|_| self.snapshots.store.is_some()) {
+                self.journal.flush_beyond((room.free_bytes() / FREE_SPACE_DIVISOR).max(SPACE_STEP_BYTES as u64))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns when the batch is durable in files that a start would find.
+    fn write_batch(&mut self, appends: &[Command]) -> Result<Option<Written>, StorageError> {
+        if !self.journal.has_open_log() {
+            self.look_after_files()?;
+        }
+        let batch = || appends.iter().filter_map(Command::appended);
+        let Some((last, _)) = batch().next_back() else { return Ok(None) };
+        self.care.unapplied.extend(batch());
+        let (written, fault) = match self.journal.write(batch(), || self.node.shared.tree.read().snapshot_bytes()) {
+            Err(error) if is_gone(&error) => (Some(Written { last, is_snapshot_due: false }), Some(error)),
+            written => (written?, self.journal.lost_log()),
+        };
+        fault.map_or(Ok(()), |fault| self.mend_batch(last, fault)).map(|()| written)
+    }
+
+    /// No snapshot may be in progress: it could end up above the target, or be of a history that no longer exists.
+    fn truncate(&mut self, to: Zxid) -> Result<(), StorageError> {
+        let paused = self.snapshots.pause();
+        let applied = self.node.shared.tree.read().last_zxid();
+        if applied > to {
+            // Two trees at once may not fit into memory.
+            self.node.reload(self.journal.empty_state());
+        }
+        let (answer, state) = match self.journal.truncate(to, applied)? {
+            Truncated::Kept => (zab::Input::Truncated(to), None),
+            Truncated::Reloaded(state) => (zab::Input::Truncated(to), Some(state)),
+            Truncated::Refused(state) => (zab::Input::TruncationRefused(to), state),
+        };
+        self.history_replaced(Some(self.journal.last_zxid()));
+        tracing::info!(%to, %applied, is_refused = matches!(answer, zab::Input::TruncationRefused(_)), "history truncated");
+        if let Some(state) = state {
+            self.node.reload(state);
+        }
+        drop(paused);
+        self.fetch_for_held_txns();
+        self.tell(answer);
+        Ok(())
+    }
+
+    /// Txns that came while the tree was replaced have had no fetch from the new one.
+    fn fetch_for_held_txns(&self) {
+        if self.snapshots.store.is_some() {
+            read_ahead(&self.node.shared, &self.node.view_replica(Replica::held_txns), REPLAY_THREADS);
+        }
+    }
+
+    /// Replaces history and state by a snapshot from the leader. As for a truncation, no snapshot may be in progress.
+    fn install(&mut self, zxid: Zxid) -> Result<(), StorageError> {
+        let paused = self.snapshots.pause();
+        let Some(received) = self.received_snapshots.as_ref().and_then(|received| received.take(zxid)) else {
+            tracing::error!(%zxid, "the snapshot to be installed was not received");
+            self.tell(zab::Input::InstallationRefused(zxid));
+            return Ok(());
+        };
+        let applied = self.node.shared.tree.read().last_zxid();
+        self.journal.expect_landmarks(Landmarks::of(&self.node.shared.tree.read()));
+        self.node.reload(self.journal.empty_state());
+        let (answer, state) = match self.journal.install(received, applied)? {
+            Ok(state) => (zab::Input::SnapshotInstalled(zxid), state),
+            Err(state) => (zab::Input::InstallationRefused(zxid), state),
+        };
+        let is_refused = matches!(answer, zab::Input::InstallationRefused(_));
+        tracing::info!(%zxid, is_refused, "snapshot of the leader installed");
+        self.history_replaced(is_refused.then(|| self.journal.last_zxid()));
+        self.node.reload(state);
+        // The received snapshot has no digest, and a Java leader's is not of a single zxid: one of our own replaces it once this server
+        // serves. A disk store has both.
+        drop(paused);
+        if self.snapshots.store.is_none() {
+            self.snapshots.start(&self.node);
+        }
+        self.fetch_for_held_txns();
+        self.tell(answer);
+        Ok(())
+    }
+}
+
+/// Takes all queued commands, the time at which the first one came, and a restore. Returns no command after [`MARK_INTERVAL`] without
+/// one, and `None` when the node stops.
+fn next_commands(node: &Node) -> Option<(Vec<Command>, i64, Option<Box<Prepared>>)> {
+    let mut queue = node.log.lock();
+    while queue.is_empty() {
+        if queue.is_stopping {
+            return None;
+        }
+        queue.is_idle = true;
+        let waited = node.log_wakes.wait_for(&mut queue, MARK_INTERVAL);
+        queue.is_idle = false;
+        if waited.timed_out() {
+            break;
+        }
+    }
+    let since_ms = queue.since_ms;
+    Some((queue.take(), since_ms, queue.restore.take()))
+}

@@ -1,0 +1,10 @@
+//! The threads that write the files of a running server: log, snapshots, purges and restores.
+
+pub(super) mod command;
+mod group_commit;
+pub(super) mod log_thread;
+pub(super) mod purge;
+pub(super) mod restore;
+pub(super) mod restore_job;
+pub(super) mod snapshots;
+pub(super) mod unapplied;

@@ -1,0 +1,114 @@
+//! Restore of a snapshot into a running standalone server, or through its leader into an ensemble.
+//!
+//! ```text
+//! prepare   while clients are served: check and load the file, write it again under a zxid above the whole history
+//! replace   on the log thread, with the replica locked: keep the old files, install the new one, disconnect all clients
+//! confirm   a leader waits until a quorum has taken the snapshot from it
+//! ```
+//! To the ensemble a restore is the last proposal of the leader's epoch, logged by the leader alone. The next election commits it, as the
+//! longest history, or drops it. So a crash at any moment leaves all members with the old state or all with the new one. The leader first
+//! accepts the epoch of the snapshot: any leader that serves the restored znodes does so with zxids above theirs. That epoch is raised far,
+//! since these servers may be new, and those of the snapshot may have gone on after it.
+//!
+//! All sessions end. A client that kept its session would not learn that the data went back, and would rely on its watches and locks.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::mpsc::channel;
+use std::time::{Duration, Instant};
+
+use super::restore_job::{Prepared, ReplacedData, RestoreError};
+use super::snapshots::Snapshots;
+use crate::config::Settings;
+use crate::database::{Journal, Upload};
+use crate::ids::Zxid;
+use crate::net::peers;
+use crate::replica::{Input, Replica};
+use crate::server::node::Node;
+use crate::server::process::fatal::fatal;
+use crate::storage::restored_epoch::{RAISED_MAX, beyond_lost_history};
+use crate::zab::RestorePoint;
+
+const CONFIRM_POLL: Duration = Duration::from_millis(20);
+
+/// Whether this server can restore now.
+pub(in crate::server) fn check(node: &Node) -> Result<RestorePoint, RestoreError> {
+    node.with_replica(|replica| replica.restore_point()).map_err(RestoreError::Refused)
+}
+
+/// Restores a file, and blocks until that is durable on a quorum. Returns the last zxid in it, and the folder of the old data.
+pub(in crate::server) fn run(
+    node: &Node,
+    snapshots: &Snapshots,
+    settings: &Settings,
+    path: &Path,
+) -> Result<(Zxid, PathBuf), RestoreError> {
+    let mut upload = Upload::load(&snapshots.fs, path, &snapshots.settings, snapshots.store.as_deref(), fastrand::u64(..))
+        .map_err(RestoreError::Failed)?;
+    let (point, last) = (check(node)?, upload.last_zxid);
+    if last.epoch() > RAISED_MAX {
+        return Err(RestoreError::Failed(format!("the snapshot ends in {last}, and too few zxids would be left after it")));
+    }
+    // The snapshot may be of another ensemble, whose members must not become ours.
+    upload.tree.put_config(&point.configuration.text, Zxid(point.configuration.version), node.clock.now().wall_ms);
+    let epoch = beyond_lost_history(last.epoch(), node.clock.now().wall_ms);
+    let zxid = point.zxid(epoch);
+    upload.tree.set_last_zxid(zxid);
+    let field_bytes_max = u32::try_from(peers::data_bytes_max(&settings.limits)).unwrap_or(u32::MAX);
+    let file = upload.write(&snapshots.fs, &snapshots.directories, &snapshots.settings, field_bytes_max).map_err(RestoreError::Failed)?;
+    if snapshots.store.is_some() {
+        // The old data is kept as snapshots and log.
+        let taken = snapshots.take(node).map_err(|error| RestoreError::Failed(format!("the old data cannot be kept: {error}")))?;
+        taken.ok_or(RestoreError::Refused("the leader changed meanwhile; try again"))?;
+    }
+    let (done, result) = channel();
+    node.log.lock().restore = Some(Box::new(Prepared { point, epoch, file, tree: upload.tree, generation: upload.generation, done }));
+    node.log_wakes.notify_one();
+    let ReplacedData { kept, reload_count, .. } =
+        result.recv().map_err(|_| RestoreError::Failed("the server is stopping".to_owned()))??;
+    if node.ensemble.is_some() && !is_confirmed(node, settings, zxid, reload_count) {
+        return Err(RestoreError::Unconfirmed { kept });
+    }
+    Ok((last, kept))
+}
+
+/// Whether this server comes to serve the state that it has now, and not one from another leader.
+fn is_confirmed(node: &Node, settings: &Settings, zxid: Zxid, reload_count: u64) -> bool {
+    let ticks = settings.ensemble.init_limit_ticks.saturating_add(settings.ensemble.sync_limit_ticks);
+    let (started, limit) = (Instant::now(), Duration::from_millis(settings.session.tick_time_ms.unsigned_abs().into()) * ticks);
+    let wait_until = |is_reached: &dyn Fn() -> bool| {
+        while !is_reached() && started.elapsed() < limit {
+            std::thread::sleep(CONFIRM_POLL);
+        }
+        is_reached()
+    };
+    if !wait_until(&|| node.with_replica(|replica| replica.is_serving())) {
+        return false;
+    }
+    // Until the first txn of the new epoch, a backup would end in a zxid below those of its znodes.
+    node.with_replica(|replica| replica.write_empty_txn(node.clock.now()));
+    node.submit(vec![Input::Tick]);
+    wait_until(&|| node.shared.tree.read().last_zxid() != zxid) && node.reload_count.load(SeqCst) == reload_count
+}
+
+impl Prepared {
+    /// Replaces history and state. Everything that the replica has ordered is on disk. Its followers hear nothing meanwhile, so they begin no
+    /// election before this server can vote.
+    ///
+    /// A disk that fails during the installation ends the process here, before the replica can acknowledge more of the old history.
+    pub(in crate::server) fn replace(self: Box<Self>, node: &Node, replica: &mut Replica, journal: &mut Journal) {
+        let Self { point, epoch, file, tree, generation, done } = *self;
+        let zxid = file.zxid();
+        if replica.restore_point().as_ref() != Ok(&point) {
+            let _ = done.send(Err(RestoreError::Refused("the leader or the members changed meanwhile; try again")));
+            return;
+        }
+        let installed = journal.restore(file, generation, epoch).unwrap_or_else(|error| fatal(&error));
+        let replaced = installed.map(|kept| {
+            tracing::warn!(%zxid, kept = %kept.display(), "a snapshot has replaced all data, and all sessions have ended");
+            let old_tree = node.restore(replica, tree, epoch);
+            ReplacedData { kept, _old_tree: old_tree, reload_count: node.reload_count.load(SeqCst) }
+        });
+        let _ = done.send(replaced.map_err(|error| RestoreError::Failed(format!("the old data cannot be kept: {error}"))));
+    }
+}

@@ -1,0 +1,43 @@
+//! A restore on its way to the log thread, and its result. `restore.rs` has the steps.
+
+use std::path::PathBuf;
+use std::sync::mpsc::Sender;
+
+use thiserror::Error;
+
+use crate::database::Generation;
+use crate::ids::Epoch;
+use crate::storage::ReceivedSnapshot;
+use crate::tree::data_tree::DataTree;
+use crate::zab::RestorePoint;
+
+#[derive(Debug, Error)]
+pub(in crate::server) enum RestoreError {
+    #[error("nothing was changed: {0}")]
+    Refused(&'static str),
+    #[error("nothing was changed: {0}")]
+    Failed(String),
+    #[error(
+        "no quorum has confirmed the restore: the ensemble has either the old data or the restored. Repeat it when there is a leader. \
+         The old data is kept in {}", kept.display()
+    )]
+    Unconfirmed { kept: PathBuf },
+}
+
+/// A prepared restore, queued for the log thread.
+pub(in crate::server) struct Prepared {
+    pub(super) point: RestorePoint,
+    /// The epoch above which the servers go on.
+    pub(in crate::server) epoch: Epoch,
+    pub(in crate::server) file: ReceivedSnapshot,
+    pub(in crate::server) tree: DataTree,
+    pub(super) generation: Option<Generation>,
+    pub(in crate::server) done: Sender<Result<ReplacedData, RestoreError>>,
+}
+
+pub(in crate::server) struct ReplacedData {
+    pub(in crate::server) kept: PathBuf,
+    /// Freed by the caller: the log thread is needed for the election.
+    pub(super) _old_tree: DataTree,
+    pub(in crate::server) reload_count: u64,
+}

@@ -1,0 +1,314 @@
+//! Thread that writes a snapshot while requests go on.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use parking_lot::{Condvar, Mutex};
+
+use super::purge::Room;
+use crate::database::{DatabaseSettings, DiskStore, SnapshotJob};
+use crate::ids::Zxid;
+use crate::server::node::Node;
+use crate::server::repair::scrub::Questions;
+use crate::storage::{Directories, FileSystem, StorageError, list_snapshots, page_cache};
+
+/// Time between two looks whether the engine has taken the txns of a snapshot.
+const BRAKE_POLL: Duration = Duration::from_millis(10);
+
+/// State of the thread.
+#[derive(Debug, Default)]
+struct SnapshotWork {
+    is_running: bool,
+    /// Whether the thread should give up.
+    is_cancelled: bool,
+    /// Whether every applied txn is committed. Only then a snapshot may be taken.
+    is_allowed: bool,
+    /// Whether to take a snapshot as soon as it is allowed.
+    is_wanted: bool,
+    /// Whether the history is being replaced.
+    is_paused: bool,
+}
+
+/// Starts and stops the thread.
+#[derive(Clone)]
+pub(in crate::server) struct Snapshots {
+    pub(in crate::server) fs: Arc<dyn FileSystem>,
+    pub(in crate::server) directories: Arc<Directories>,
+    pub(in crate::server) settings: Arc<DatabaseSettings>,
+    /// `None` with the memory store.
+    pub(in crate::server) store: Option<Arc<DiskStore>>,
+    /// `None` without autopurge.
+    pub(in crate::server) room: Option<Arc<Room>>,
+    /// Those of the scrub to the log thread.
+    pub(in crate::server) questions: Arc<Questions>,
+    work: Arc<Mutex<SnapshotWork>>,
+    ended: Arc<Condvar>,
+}
+
+/// While this lives, no snapshot is in progress and none begins.
+pub(in crate::server) struct Paused(Arc<Mutex<SnapshotWork>>);
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        self.0.lock().is_paused = false;
+    }
+}
+
+impl Snapshots {
+    /// Snapshots are not allowed yet.
+    pub(in crate::server) fn new(fs: Arc<dyn FileSystem>, directories: Arc<Directories>, settings: Arc<DatabaseSettings>) -> Self {
+        Self { fs, directories, settings, store: None, room: None, questions: Arc::default(), work: Arc::default(), ended: Arc::default() }
+    }
+
+    /// Allows snapshots: every applied txn is committed from now on. Takes the snapshot that was requested before.
+    pub(in crate::server) fn allow(&self, node: &Arc<Node>) {
+        let is_wanted = {
+            let mut work = self.work.lock();
+            work.is_allowed = true;
+            std::mem::take(&mut work.is_wanted)
+        };
+        if is_wanted {
+            self.start(node);
+        }
+    }
+
+    /// Forbids new snapshots: applied txns may be taken back from now on. One in progress goes on: it contains what was committed when it
+    /// began.
+    pub(in crate::server) fn forbid(&self) {
+        self.work.lock().is_allowed = false;
+    }
+
+    /// Cancels a snapshot in progress and waits for the end of its thread. No other begins until the returned guard is dropped.
+    pub(in crate::server) fn pause(&self) -> Paused {
+        let mut work = self.work.lock();
+        (work.is_paused, work.is_cancelled) = (true, true);
+        while work.is_running {
+            self.ended.wait(&mut work);
+        }
+        work.is_cancelled = false;
+        Paused(Arc::clone(&self.work))
+    }
+
+    /// Starts the thread, unless it is still running. A failed snapshot is counted and logged; the server goes on with a longer log.
+    pub(in crate::server) fn start(&self, node: &Arc<Node>) {
+        {
+            let mut work = self.work.lock();
+            if !work.is_allowed || work.is_paused {
+                work.is_wanted = true;
+                return;
+            }
+            if work.is_running {
+                tracing::warn!("Too busy to snap, skipping");
+                return;
+            }
+            work.is_running = true;
+        }
+        let (node, snapshots) = (Arc::clone(node), self.clone());
+        let work = move || {
+            let _logged = snapshots.run(&node);
+            snapshots.end();
+        };
+        if let Err(error) = thread::Builder::new().name("snapshot".to_owned()).spawn(work) {
+            tracing::error!(%error, "snapshot thread could not start");
+            self.end();
+        }
+    }
+
+    /// Takes a snapshot on this thread, after one that is in progress; `None` if none is allowed, or it was cancelled.
+    pub(in crate::server) fn take(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
+        {
+            let mut work = self.work.lock();
+            self.ended.wait_while(&mut work, |work| work.is_running);
+            if !work.is_allowed || work.is_paused {
+                return Ok(None);
+            }
+            work.is_running = true;
+        }
+        let written = self.run(node);
+        self.end();
+        written
+    }
+
+    /// The zxid of the newest snapshot on disk, and its time in seconds since 1970.
+    pub(in crate::server) fn newest(&self) -> Option<(Zxid, i64)> {
+        let dir = self.directories.snap_dir();
+        let newest = list_snapshots(self.fs.as_ref(), dir).ok()?.into_iter().max_by_key(|snapshot| snapshot.zxid)?;
+        let modified = dir.join(newest.name).metadata().and_then(|file| file.modified()).ok()?;
+        Some((newest.zxid, modified.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64))
+    }
+
+    fn end(&self) {
+        self.work.lock().is_running = false;
+        self.ended.notify_all();
+    }
+
+    fn run(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
+        let started = Instant::now();
+        page_cache::release_old_files(self.fs.as_ref(), self.directories.snap_dir(), self.directories.log_dir());
+        let written = self.with_room(|| self.write(node));
+        match &written {
+            Ok(Some((zxid, path))) => {
+                let took_ms = started.elapsed().as_millis() as u64;
+                node.stats.add_snapshot(took_ms);
+                tracing::info!(%zxid, path = %path.display(), took_ms, "snapshot written");
+            }
+            Ok(None) => tracing::info!("snapshot cancelled: the history is being replaced"),
+            Err(error) => {
+                node.stats.count_snapshot_error();
+                tracing::error!(%error, "snapshot failed: the server goes on, but its next start replays a longer log");
+            }
+        }
+        self.room.iter().for_each(|room| room.make_if_short());
+        written
+    }
+
+    /// Repeats, after a purge, work that found the disk full. The work must begin with new files, and the caller must not hold their lock.
+    pub(in crate::server) fn with_room<T>(&self, mut work: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
+        match (work(), &self.room) {
+            (Err(error), Some(room)) if error.is_full() => {
+                room.make(&error);
+                work()
+            }
+            (result, _) => result,
+        }
+    }
+
+    /// Writes a snapshot of the applied state; `None` if it was cancelled.
+    pub(in crate::server) fn write(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
+        let mut head = Vec::new();
+        let start = node.begin_snapshot(&mut head);
+        let mut job = SnapshotJob::new(&self.fs, &self.directories, &self.settings, Arc::clone(&node.shared), start, head)?;
+        while job.step()? {
+            if self.work.lock().is_cancelled {
+                return Ok(None);
+            }
+        }
+        let Some(store) = &self.store else { return job.finish().map(Some) };
+        let is_unwritten = || node.shared.tree.read().disk_figures().is_some_and(|figures| figures.written_zxid < job.zxid());
+        while is_unwritten() && matches!(*self.work.lock(), SnapshotWork { is_allowed: true, is_cancelled: false, .. }) {
+            thread::sleep(BRAKE_POLL);
+        }
+        // The next start would take it for another server's. Only the first snapshot of a database, which no thread runs, is needed anyway.
+        if is_unwritten() && self.work.lock().is_running {
+            return Ok(None);
+        }
+        store.finish_snapshot(job).map(Some)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use paddock_engine::{Engine, EngineError, Model};
+
+    use super::*;
+    use crate::database::{Engines, StoreSettings};
+    use crate::server::testing::TestNode;
+    use crate::storage::RealFileSystem;
+
+    impl TestNode {
+        pub(in crate::server) fn use_disk_store(&mut self) {
+            let dir = self.dir.path().join("store");
+            let store = StoreSettings { dir, server: Some(1), cache_bytes: 0, flush_bytes: 1, fetch_threads: 1, has_schedule: false };
+            let Snapshots { fs, directories, settings, .. } = &self.snapshots;
+            let (store, found) =
+                DiskStore::restore(fs, directories, settings, store, Arc::new(OneModel(Model::default())), 1).expect("new");
+            *self.node.shared.tree.write() = found.tree;
+            self.snapshots.store = Some(store);
+        }
+
+        fn names(&self) -> Vec<String> {
+            let names = RealFileSystem.list(&self.dir.path().join("version-2")).expect("there");
+            names.into_iter().filter(|name| name.contains("snapshot")).collect()
+        }
+
+        fn await_end(&self) {
+            let mut work = self.snapshots.work.lock();
+            while work.is_running {
+                self.snapshots.ended.wait(&mut work);
+            }
+        }
+    }
+
+    #[test]
+    fn a_snapshot_waits_until_what_is_applied_is_committed() {
+        let test = TestNode::standalone();
+        test.snapshots.start(&test.node);
+        test.await_end();
+        assert_eq!(test.names(), [""; 0]);
+        test.snapshots.allow(&test.node);
+        test.await_end();
+        assert_eq!(test.names(), ["snapshot.0"], "the one that was wanted");
+        std::fs::remove_file(test.dir.path().join("version-2/snapshot.0")).expect("removable");
+        test.snapshots.forbid();
+        test.snapshots.allow(&test.node);
+        test.await_end();
+        assert_eq!(test.names(), [""; 0], "nothing was wanted meanwhile");
+    }
+
+    struct OneModel(Model);
+
+    impl Engines for OneModel {
+        fn create(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
+            self.open(dir).map_err(|error| error.to_string())
+        }
+
+        fn open(&self, _: &Path) -> Result<Arc<dyn Engine>, EngineError> {
+            Ok(Arc::new(self.0.clone()))
+        }
+
+        fn list(&self, _: &Path) -> Result<Vec<PathBuf>, String> {
+            Ok(Vec::new())
+        }
+
+        fn remove(&self, _: &Path) -> Result<(), String> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_snapshot_ahead_of_the_disk_store_is_cancelled_when_the_leader_is_lost() {
+        let mut test = TestNode::standalone();
+        test.use_disk_store();
+        test.node.shared.tree.write().set_last_zxid(Zxid(1));
+        test.snapshots.allow(&test.node);
+        test.snapshots.start(&test.node);
+        test.snapshots.forbid();
+        test.await_end();
+        assert_eq!(test.names(), [""; 0]);
+        test.node.shared.tree.write().set_committed(true);
+        test.snapshots.allow(&test.node);
+        test.snapshots.start(&test.node);
+        test.await_end();
+        assert_eq!(test.names(), ["snapshot.1"]);
+    }
+
+    /// A replacement of the history waits for a snapshot in progress, which is cancelled and leaves nothing behind.
+    #[test]
+    fn a_snapshot_in_progress_is_cancelled() {
+        let test = TestNode::standalone();
+        test.snapshots.allow(&test.node);
+        let reading = test.node.shared.tree.read();
+        // It cannot begin while the tree is locked for reading.
+        test.snapshots.start(&test.node);
+        let snapshots = test.snapshots.clone();
+        let pausing = thread::spawn(move || snapshots.pause());
+        while !test.snapshots.work.lock().is_cancelled {
+            thread::sleep(Duration::from_millis(1));
+        }
+        assert!(!pausing.is_finished());
+        drop(reading);
+        let paused = pausing.join().expect("no panic");
+        assert_eq!(test.names(), [""; 0], "neither whole nor in part");
+        test.snapshots.start(&test.node);
+        test.await_end();
+        assert_eq!(test.names(), [""; 0], "none begins while it is paused");
+        drop(paused);
+        test.snapshots.start(&test.node);
+        test.await_end();
+        assert_eq!(test.names(), ["snapshot.0"]);
+    }
+}

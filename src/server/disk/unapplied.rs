@@ -1,0 +1,46 @@
+//! The end of the log in memory. With the tree it is the whole history, whatever happens to the files.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::ids::Zxid;
+
+/// The logged txns that the tree may lack, and the one before them. They share their bytes with the ordering core.
+#[derive(Default)]
+pub(in crate::server) struct Unapplied {
+    txns: VecDeque<(Zxid, Bytes)>,
+    added_bytes: usize,
+}
+
+impl Unapplied {
+    pub(in crate::server) fn extend<'a>(&mut self, batch: impl Iterator<Item = (Zxid, &'a Bytes)>) {
+        for (zxid, payload) in batch {
+            self.added_bytes += payload.len();
+            self.txns.push_back((zxid, payload.clone()));
+        }
+    }
+
+    /// Whether so many bytes were added since this was last true.
+    pub(super) fn take_added(&mut self, bytes: usize) -> bool {
+        let is_so = self.added_bytes >= bytes;
+        if is_so {
+            self.added_bytes = 0;
+        }
+        is_so
+    }
+
+    /// The last applied txn stays: the log behind a disk store begins with one that the store has.
+    pub(in crate::server) fn forget_before(&mut self, applied: Zxid) {
+        self.txns.drain(..self.txns.partition_point(|(zxid, _)| *zxid <= applied).saturating_sub(1));
+    }
+
+    /// Keeps the txns up to `kept`; `None`: the history is another one.
+    pub(in crate::server) fn cut(&mut self, kept: Option<Zxid>) {
+        self.txns.retain(|(zxid, _)| Some(*zxid) <= kept);
+    }
+
+    pub(in crate::server) fn txns(&mut self) -> &[(Zxid, Bytes)] {
+        self.txns.make_contiguous()
+    }
+}

@@ -1,0 +1,109 @@
+//! Back pressure on the link to the leader, so that a member with the disk store needs no more memory the more it has missed.
+//!
+//! Missed txns pile up in the queues before the log, and in the layer, which is not committed until the member is in step. The link is not
+//! read while either is over its bound. A large layer is written once the log has all its txns: a store must not get ahead of the file
+//! `currentEpoch`, which is written with the log.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::replica::Input;
+use crate::server::node::Node;
+use crate::zab;
+
+/// Queued bytes that a member in step may always have: what one client may have in flight.
+const IN_STEP_BYTES_MIN: usize = 4 << 20;
+
+/// The memory of the leader's packets among these inputs.
+pub(in crate::server) fn leader_bytes(inputs: &[Input]) -> usize {
+    let bytes = |input: &Input| match input {
+        Input::Zab(zab::Input::LeaderPacket(_, packet)) => size_of::<Input>() + packet.content_bytes(),
+        _ => 0,
+    };
+    inputs.iter().map(bytes).sum()
+}
+
+impl Node {
+    /// Whether the link to the leader may be read, while `waiting_bytes` of it wait for fetches. If not, the caller asks again.
+    pub(in crate::server) fn make_room_for_leader(&self, waiting_bytes: usize) -> bool {
+        let tree = self.shared.tree.read();
+        tree.catch_up_bytes_max().inspect(|bytes_max| self.catch_up_bytes_max.store(*bytes_max, Relaxed));
+        let bytes_max = self.catch_up_bytes_max.load(Relaxed);
+        let bytes_max = if tree.is_committed() { bytes_max.max(IN_STEP_BYTES_MIN) } else { bytes_max };
+        let must_write = tree.has_large_uncommitted_layer();
+        drop(tree);
+        if must_write && !self.write_logged_layer() {
+            return false;
+        }
+        let unlogged_bytes = self.log.lock().unlogged_bytes();
+        waiting_bytes + self.inbox_leader_bytes() + unlogged_bytes <= bytes_max
+    }
+
+    fn write_logged_layer(&self) -> bool {
+        let is_logged = || self.log.lock().is_drained();
+        // Between two turns every applied txn has been queued for the log.
+        is_logged() && self.with_replica(|_| is_logged() && self.shared.tree.write().write_uncommitted_layer())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use paddock_engine::Model;
+    use tokio::runtime::Handle;
+
+    use super::*;
+    use crate::ids::Zxid;
+    use crate::net::Inbox;
+    use crate::proto::op_code::OpCode;
+    use crate::proto::records::txn::SetDataTxn;
+    use crate::proto::txn::{Body, Txn, TxnHeader};
+    use crate::server::testing::TestNode;
+    use crate::tree::data_tree::DataTree;
+    use crate::tree::disk::{DiskOptions, Head, Loader};
+    use crate::tree::stat::OwnerRules;
+    use crate::zab::{LinkId, Packet};
+
+    /// More than the bound for an empty cache.
+    const LARGE: usize = 2 << 20;
+
+    /// A server that does not serve, and whose log thread is busy.
+    fn out_of_step(engine: &Model) -> TestNode {
+        let (test, mut loader) = (TestNode::member(&Handle::current()), Loader::new(Arc::new(engine.clone())));
+        loader.predefined();
+        loader.finish(Zxid::ZERO, false).expect("a tree");
+        test.node.submit(vec![Input::Zab(zab::Input::Shutdown)]);
+        *test.node.shared.tree.write() = DataTree::open(Arc::new(engine.clone()), DiskOptions::default()).expect("a store").0;
+        test
+    }
+
+    #[tokio::test]
+    async fn a_large_layer_is_written_behind_the_log_and_the_link_waits_for_both() {
+        let engine = Model::default();
+        let TestNode { node, dir: _dir, .. } = out_of_step(&engine);
+        let header = TxnHeader { client_id: 1, cxid: 1, zxid: 1, time: 1, type_: OpCode::SET_DATA.0 };
+        let body = Body::SetData(SetDataTxn { path: Some("/".into()), data: Some(vec![0; LARGE].into()), version: 1 });
+        node.shared.tree.write().apply(&Txn { header, body, digest: None }, &mut ());
+        let ask = || (node.make_room_for_leader(0), Head::read(&engine).expect("a store").zxid.0);
+        assert_eq!(ask(), (false, 0), "the log may lack the txn");
+        node.log.lock().is_idle = true;
+        engine.set_refusing(true);
+        assert_eq!(ask(), (false, 0));
+        engine.set_refusing(false);
+        assert_eq!(ask(), (true, 1));
+    }
+
+    #[tokio::test]
+    async fn the_link_waits_wherever_its_packets_pile_up() {
+        let TestNode { node, dir: _dir, .. } = out_of_step(&Model::default());
+        assert!(node.make_room_for_leader(0) && !node.make_room_for_leader(LARGE));
+        let proposal = Packet::Proposal { zxid: Zxid(1), payload: vec![0; LARGE].into() };
+        node.enqueue(vec![Input::Zab(zab::Input::LeaderPacket(LinkId(1), proposal))]);
+        assert!(!node.make_room_for_leader(0), "it is in the inbox");
+        node.submit(Vec::new());
+        *node.shared.tree.write() = DataTree::new(1, OwnerRules::default(), true);
+        assert!(!node.make_room_for_leader(0), "the core may hold it while an empty tree stands in for the store");
+        node.log.lock().take();
+        assert!(node.make_room_for_leader(0));
+    }
+}

@@ -1,0 +1,82 @@
+//! What a member does between the signal to stop and its end: it takes no new clients, hands over if it leads, and sends its clients away a
+//! few at a time, so that they do not all reconnect at once.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::Ensemble;
+use super::leader_transfer;
+use crate::replica::Input;
+use crate::server::node::Node;
+use crate::zab::{self, ServerState};
+
+/// Longest time between the ends of two connections. A few clients need not be spread over seconds.
+const SPACING_MAX: Duration = Duration::from_millis(5);
+/// Time for the last replies, behind the time over which connections are closed.
+const LAST_REPLIES: Duration = Duration::from_secs(1);
+/// Time for the last client to read its reply. The end of the process resets a connection with unread input.
+const LAST_READ: Duration = Duration::from_millis(20);
+const POLL: Duration = Duration::from_millis(2);
+
+/// Returns when the server may stop. `time` is `paddock.drainTimeMs`.
+pub(in crate::server) async fn drain(node: &Node, time: Duration) {
+    let Some(ensemble) = node.ensemble.as_ref().filter(|ensemble| ensemble.peers.get().is_some() && !time.is_zero()) else { return };
+    node.table.begin_draining();
+    node.submit(vec![Input::Zab(zab::Input::Leaving)]);
+    hand_over(node, ensemble).await;
+    if close_connections(node, ensemble, time).await {
+        // It may have been elected meanwhile, or a busy follower may be ready now.
+        hand_over(node, ensemble).await;
+    }
+}
+
+/// Whether this member serves, or should soon serve again. Otherwise its clients gain nothing by staying.
+fn has_leader(node: &Node, ensemble: &Ensemble) -> bool {
+    let status = ensemble.status();
+    status.serving.is_some() || status.awaits_leader(node.clock.now().monotonic_ms)
+}
+
+async fn hand_over(node: &Node, ensemble: &Ensemble) {
+    if ensemble.status().serving != Some(ServerState::Leading) || !node.is_current(node.clock.now().monotonic_ms) {
+        return;
+    }
+    if let Err(failure) = leader_transfer::begin(node, None).await {
+        return tracing::info!(reason = %failure, "cannot hand over before the stop: the others will elect a leader");
+    }
+    // The successor may need this server for its quorum.
+    while ensemble.status().serving.is_none() && has_leader(node, ensemble) {
+        sleep(POLL).await;
+    }
+}
+
+/// False if there were none.
+async fn close_connections(node: &Node, ensemble: &Ensemble, time: Duration) -> bool {
+    let mut open = node.table.all();
+    open.retain(|connection| connection.has_client());
+    if open.is_empty() || !has_leader(node, ensemble) {
+        return false;
+    }
+    let count = open.len() as u32;
+    let (began, spacing) = (Instant::now(), SPACING_MAX.min(time / count));
+    tracing::info!(count, within_ms = (spacing * count).as_millis() as u64, "closing client connections before the stop");
+    // Neighbours in the table are often the clients of one application.
+    fastrand::shuffle(&mut open);
+    let mut due = Vec::new();
+    let mut closing = Vec::new();
+    while !(open.is_empty() && due.is_empty() && closing.is_empty()) {
+        if !has_leader(node, ensemble) || began.elapsed() > spacing * count + LAST_REPLIES {
+            tracing::info!(count = open.len() + due.len() + closing.len(), "closing the remaining client connections at once");
+            break;
+        }
+        while !open.is_empty() && began.elapsed() >= spacing * (count - open.len() as u32) {
+            due.extend(open.pop());
+        }
+        closing.extend(due.extract_if(.., |connection| connection.close_between_requests()));
+        closing.retain(|connection| connection.has_client());
+        sleep(POLL).await;
+    }
+    sleep(LAST_READ).await;
+    tracing::info!("client connections are closed");
+    true
+}

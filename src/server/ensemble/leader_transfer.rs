@@ -1,0 +1,131 @@
+//! Asks the ordering core to move the leader, waits for the outcome, and words it for an operator.
+
+use std::fmt;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::ids::{Epoch, ServerId};
+use crate::replica::Input;
+use crate::server::node::Node;
+use crate::zab::{self, TRANSFER_LIMIT_MS, TransferRefusal};
+
+/// Time for the leader to hand over or to refuse.
+const ANSWER_LIMIT: Duration = Duration::from_millis(TRANSFER_LIMIT_MS as u64 + 1000);
+/// Time for this member to serve again after that.
+const SERVING_LIMIT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(1);
+
+/// A transfer that is done.
+pub(in crate::server) struct Transferred {
+    pub(in crate::server) previous: ServerId,
+    pub(in crate::server) leader: ServerId,
+    pub(in crate::server) epoch: Epoch,
+    /// From the request until this member served again.
+    pub(in crate::server) took: Duration,
+}
+
+/// Why the leader is not the one that was asked for.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::server) enum TransferFailure {
+    /// With the successor that was named.
+    Refused(TransferRefusal, Option<ServerId>),
+    /// This leader has neither handed over nor refused.
+    NoAnswer(ServerId),
+    NotServing,
+    /// An election has made this server the leader.
+    Elected(ServerId),
+}
+
+impl TransferFailure {
+    /// The status of an answer over HTTP.
+    pub(in crate::server) fn status(self) -> u16 {
+        match self {
+            Self::Refused(TransferRefusal::Unknown, _) => 404,
+            Self::Refused(TransferRefusal::NoLeader, _) | Self::NoAnswer(_) | Self::NotServing => 503,
+            Self::Refused(..) | Self::Elected(_) => 409,
+        }
+    }
+}
+
+impl fmt::Display for TransferFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Refused(refusal, to) => f.write_str(&explain(refusal, to)),
+            Self::NoAnswer(leader) => write!(
+                f,
+                "the leader, server {leader}, has not answered: it is ZooKeeper or an earlier release of Paddock, or its election port cannot be reached"
+            ),
+            Self::NotServing => {
+                write!(f, "the leader has stepped down, and this server has found no other in {SERVING_LIMIT:?}: see its log")
+            }
+            Self::Elected(leader) => write!(f, "the transfer has ended in an election, which server {leader} has won: try again"),
+        }
+    }
+}
+
+fn explain(refusal: TransferRefusal, to: Option<ServerId>) -> String {
+    let server = to.map_or_else(|| "a follower".to_owned(), |id| format!("server {id}"));
+    match refusal {
+        TransferRefusal::NoLeader => "this server has no leader: ask another, or wait for the election".to_owned(),
+        TransferRefusal::Standalone => "this server is standalone: there is no other that could lead".to_owned(),
+        TransferRefusal::ForeignLeader => "the leader is a ZooKeeper server, which cannot hand over: restart it for an election".to_owned(),
+        TransferRefusal::Busy => "another transfer or a reconfiguration is in progress: try again".to_owned(),
+        TransferRefusal::Unknown => format!("{server} is no member of this ensemble"),
+        TransferRefusal::Observer => format!("{server} is an observer, and cannot lead"),
+        TransferRefusal::NoWeight => format!("{server} has the weight 0, and cannot lead"),
+        TransferRefusal::Absent => format!("{server} does not follow the leader: it is down, cut off, or still synchronizing"),
+        TransferRefusal::Unaware => format!("{server} is ZooKeeper or an earlier release of Paddock, and cannot take over"),
+        TransferRefusal::Leaving => format!("{server} is about to stop"),
+        TransferRefusal::NoCandidate => {
+            "no follower can take over: each is down, is about to stop, has the weight 0, or is ZooKeeper or an earlier release of Paddock"
+                .to_owned()
+        }
+        TransferRefusal::NoQuorum => {
+            "too many voters are down, or are ZooKeeper or an earlier release of Paddock: a transfer needs a quorum without them".to_owned()
+        }
+        TransferRefusal::Behind => {
+            format!("{server} has not caught up within {TRANSFER_LIMIT_MS} ms, or no quorum has answered: see paddock_learner_lag_seconds")
+        }
+    }
+}
+
+/// Returns the leader when this member's role under it has ended.
+pub(in crate::server) async fn begin(node: &Node, to: Option<ServerId>) -> Result<ServerId, TransferFailure> {
+    let ensemble = node.ensemble.as_ref().ok_or(TransferFailure::Refused(TransferRefusal::Standalone, to))?;
+    let before = ensemble.status();
+    let leader = before.leader.ok_or(TransferFailure::Refused(TransferRefusal::NoLeader, to))?;
+    *ensemble.transfer_refusal.lock() = None;
+    node.submit(vec![Input::Zab(zab::Input::TransferLeader(to))]);
+    let began = Instant::now();
+    while ensemble.status().epoch == before.epoch {
+        if let Some(refusal) = *ensemble.transfer_refusal.lock() {
+            return Err(TransferFailure::Refused(refusal, to));
+        }
+        if began.elapsed() > ANSWER_LIMIT {
+            return Err(TransferFailure::NoAnswer(leader));
+        }
+        sleep(POLL).await;
+    }
+    Ok(leader)
+}
+
+/// Moves the leader to this server, or to any follower. Returns when this member serves again.
+pub(in crate::server) async fn transfer(node: &Node, to: Option<ServerId>) -> Result<Transferred, TransferFailure> {
+    let began = Instant::now();
+    let previous = begin(node, to).await?;
+    while began.elapsed() < SERVING_LIMIT {
+        if let Some((leader, epoch)) =
+            node.ensemble.as_ref().map(|ensemble| ensemble.status()).and_then(|now| Some((now.leader?, now.epoch)))
+        {
+            let is_wanted = to.map_or(leader != previous, |to| leader == to);
+            return if is_wanted {
+                Ok(Transferred { previous, leader, epoch, took: began.elapsed() })
+            } else {
+                Err(TransferFailure::Elected(leader))
+            };
+        }
+        sleep(POLL).await;
+    }
+    Err(TransferFailure::NotServing)
+}

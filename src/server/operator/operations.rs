@@ -1,0 +1,124 @@
+//! Operations on a running server for which ZooKeeper has JMX beans. Each takes one argument as text, and may wait for locks.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+
+use crate::ids::{ServerId, SessionId};
+use crate::net::Connection;
+use crate::proto::op_code::OpCode;
+use crate::replica::{Input, Request};
+use crate::server::node::Node;
+use crate::session::SessionCell;
+use crate::zab;
+
+/// Why an operation was not done.
+pub(in crate::server) enum Refused {
+    /// The argument does not have this form.
+    Malformed(&'static str),
+    /// This server does not have what the argument names.
+    NotFound(&'static str),
+}
+
+fn connection(node: &Node, session: &str) -> Result<(Arc<Connection>, Arc<SessionCell>), Refused> {
+    let id = session.strip_prefix("0x").map_or_else(|| session.parse(), |digits| u64::from_str_radix(digits, 16).map(u64::cast_signed));
+    let id = SessionId(id.map_err(|_| Refused::Malformed("a session id, decimal or with 0x"))?);
+    let with_session = |connection: Arc<Connection>| connection.session().filter(|cell| cell.id() == id).map(|cell| (connection, cell));
+    node.table.all().into_iter().find_map(with_session).ok_or(Refused::NotFound("no client of this server has that session"))
+}
+
+fn server_id(id: &str) -> Result<ServerId, Refused> {
+    id.parse().map(ServerId).map_err(|_| Refused::Malformed("the number of a server"))
+}
+
+/// Closes a session as if its client had asked for it.
+pub(in crate::server) fn terminate_session(node: &Node, session: &str) -> Result<(), Refused> {
+    let (connection, session) = connection(node, session)?;
+    let request =
+        Request { connection: connection.id(), session, xid: 0, op: OpCode::CLOSE_SESSION, body: Bytes::new(), identities: Arc::new([]) };
+    // No turn may run in between: the client expects no reply, and a request behind the end of its connection would be dropped.
+    node.with_replica(|_| {
+        node.submit(vec![Input::Request(request)]);
+        connection.close();
+    });
+    Ok(())
+}
+
+/// Closes the connection of a session, which lives on.
+pub(in crate::server) fn terminate_connection(node: &Node, session: &str) -> Result<(), Refused> {
+    connection(node, session).map(|(connection, _)| connection.close())
+}
+
+/// Closes this share of the client connections, chosen at random, and returns their number. Their sessions live on.
+pub(in crate::server) fn shed_connections(node: &Node, percentage: u8) -> usize {
+    let mut connections = node.table.all();
+    connections.retain(|connection| connection.session().is_some());
+    fastrand::shuffle(&mut connections);
+    connections.truncate((connections.len() * usize::from(percentage) + 50) / 100);
+    connections.iter().for_each(|connection| connection.close());
+    connections.len()
+}
+
+pub(in crate::server) fn reset_connection(node: &Node, session: &str) -> Result<(), Refused> {
+    connection(node, session).map(|(connection, _)| connection.reset_stats())
+}
+
+/// Breaks the link to a follower or an observer.
+pub(in crate::server) fn terminate_learner(node: &Node, id: &str) -> Result<(), Refused> {
+    let id = server_id(id)?;
+    let (link, peers) =
+        (node.with_replica(|replica| replica.learner_link(id)), node.ensemble.as_ref().and_then(|ensemble| ensemble.peers.get()));
+    let (link, peers) = link.zip(peers).ok_or(Refused::NotFound("that server is no learner of this one"))?;
+    peers.disconnect_learner(link);
+    Ok(())
+}
+
+/// Moves this observer to another follower.
+pub(in crate::server) fn set_learner_master(node: &Node, id: &str) -> Result<(), Refused> {
+    let id = server_id(id)?;
+    node.with_replica(|replica| {
+        if replica.learner_master() != Some(id) {
+            let refused = Refused::NotFound("this server must be an observer with observerMasterPort, and that one a follower");
+            node.submit(vec![Input::Zab(zab::Input::LeaderDisconnected(replica.prefer_master(id).ok_or(refused)?))]);
+        }
+        Ok(())
+    })
+}
+
+pub(in crate::server) fn reset_statistic(node: &Node, name: &str) -> Result<(), Refused> {
+    let gauges = &node.stats.metrics.gauges;
+    match name {
+        "latency" => node.stats.server.request_latency.reset(),
+        "proposals" => node.ensemble.iter().for_each(|ensemble| ensemble.proposals.reset()),
+        "slow_fsyncs" => node.slow_fsync_count.store(0, Relaxed),
+        "auth_failed" => gauges.auth_failed_count.set(0),
+        "non_mtls" => [&gauges.non_mtls_local_conn_count, &gauges.non_mtls_remote_conn_count].iter().for_each(|count| count.set(0)),
+        _ => return Err(Refused::Malformed("latency, proposals, slow_fsyncs, auth_failed or non_mtls")),
+    }
+    Ok(())
+}
+
+/// Lets digest mismatches pass until a restart. The digest is still computed: snapshots and other servers rely on it.
+pub(in crate::server) fn disable_digest(node: &Node, _: &str) -> Result<(), Refused> {
+    node.ignores_digests.store(true, Relaxed);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::Zxid;
+    use crate::replica::Effects;
+    use crate::server::execute::Execute;
+    use crate::server::testing::TestNode;
+
+    #[tokio::test]
+    async fn mismatches_count_until_the_digest_is_disabled() {
+        let TestNode { node, dir: _dir, .. } = TestNode::member(&tokio::runtime::Handle::current());
+        Execute::new(&node, 0).digest_mismatch(Zxid(1), 1, 2);
+        assert!(disable_digest(&node, "").is_ok());
+        Execute::new(&node, 0).digest_mismatch(Zxid(2), 1, 2);
+        assert_eq!(node.stats.metrics.counters.digest_mismatches_count.value(), 1);
+    }
+}

@@ -1,0 +1,124 @@
+//! Reload of a running server: `zoo.cfg`, certificates and the file of the audit log. A configuration is taken whole or not at all.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use paddock_tls::Refresh;
+use parking_lot::Mutex;
+
+use super::view::NodeView;
+use crate::admin::CommandResponder;
+use crate::config::{self, Change, Changes, Level, Loaded, MemoryPlan, Settings};
+use crate::net::Context;
+use crate::net::peers::PeerSettings;
+use crate::server::audit::Operator;
+use crate::server::ensemble::join;
+use crate::server::node::Node;
+use crate::server::ports::certificates::Certificates;
+use crate::server::process::log_filter::{configured_filter, set_filter};
+use crate::server::settings;
+
+/// The configuration in force, and where a newer one is read.
+pub(in crate::server) struct Source {
+    pub(in crate::server) running: Loaded,
+    pub(in crate::server) file: Option<PathBuf>,
+}
+
+/// Result of a reload.
+#[derive(Default)]
+pub(in crate::server) struct Report {
+    pub(in crate::server) changes: Changes,
+    /// What a start would warn of.
+    pub(in crate::server) warnings: Vec<String>,
+    /// By the use of the certificates: `client`, `quorum` or `admin`.
+    pub(in crate::server) certificates: Vec<(&'static str, Refresh)>,
+    pub(in crate::server) errors: Vec<String>,
+}
+
+/// The parts of a server that a reload changes.
+pub(in crate::server) struct Reloader {
+    /// Locked during a reload.
+    pub(in crate::server) source: Mutex<Source>,
+    pub(in crate::server) node: Arc<Node>,
+    pub(in crate::server) view: Arc<NodeView>,
+    pub(in crate::server) context: Arc<Context>,
+    pub(in crate::server) words: Arc<CommandResponder<NodeView>>,
+    pub(in crate::server) certificates: Arc<Certificates>,
+}
+
+impl Reloader {
+    /// Reloads, and logs the result. It waits for the disk and for locks.
+    pub(in crate::server) fn reload(&self, operator: Operator<'_>) -> Report {
+        let (mut source, node) = (self.source.lock(), &self.node);
+        let report = self.take(&mut source).unwrap_or_else(|errors| {
+            tracing::error!(?errors, "reload refused: nothing has changed");
+            Report { errors, ..Report::default() }
+        });
+        if !report.errors.is_empty() {
+            node.stats.metrics.own.paddock_reload_failures.inc();
+        }
+        let keys: Vec<&str> = report.changes.changed.iter().map(|change| change.key.as_str()).collect();
+        node.audit.operation("reload", operator, &keys.join(","), report.errors.is_empty());
+        // Only now, so that its last line tells who has turned it off.
+        if !source.running.settings.logs.audit_enabled {
+            node.with_replica(|_| node.audit.close());
+        }
+        report
+    }
+
+    fn take(&self, source: &mut Source) -> Result<Report, Vec<String>> {
+        let read = source.file.as_ref().map(|file| config::load(file, &config::environment())).transpose();
+        let new = read.map_err(|error| error.to_string().lines().map(str::to_owned).collect::<Vec<_>>())?;
+        let (next, changes) = source.running.reloaded(new.as_ref().unwrap_or(&source.running))?;
+        let filter = configured_filter(next.settings.logs.level.as_deref()).map_err(|error| vec![error])?;
+        // The last step that can fail is the first that changes something.
+        self.node.audit.open(&next.settings).map_err(|error| vec![error.to_string()])?;
+        set_filter(filter);
+        self.apply(&next.settings);
+        let warnings = next.notices.iter().filter(|notice| notice.level == Level::Warn).map(ToString::to_string).collect();
+        source.running = next;
+        let certificates = self.certificates.refresh(&self.node.stats.metrics);
+        let errors = certificates.iter().filter_map(|(name, refresh)| match refresh {
+            Refresh::Failed(error) => Some(format!("the old {name} certificates stay in use: {error}")),
+            Refresh::Renewed | Refresh::Unchanged => None,
+        });
+        let report = Report { changes, warnings, errors: errors.collect(), certificates };
+        log(&report);
+        Ok(report)
+    }
+
+    fn apply(&self, settings: &Settings) {
+        let node = &self.node;
+        self.context.limits.set(&settings::net(settings));
+        self.context.set_tenants(&settings.tenants);
+        self.words.set_whitelist(settings::whitelist(settings));
+        node.with_replica(|replica| {
+            replica.set_limits(MemoryPlan::of(settings).sessions_max as usize, settings.tree.enforce_quota);
+            replica.set_ceiling(crate::server::memory::ceiling(settings));
+            if settings.ensemble.is_member {
+                replica.set_timing(join::timing(settings));
+                replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
+            }
+            let _tree = node.shared.tree.read();
+            node.shared.watches.lock().set_limits(settings::watch_limits(settings));
+        });
+        if let Some(peers) = node.ensemble.as_ref().and_then(|ensemble| ensemble.peers.get()) {
+            peers.set_limits(&PeerSettings::new(settings, join::server_id(settings)));
+        }
+        self.view.set_settings(settings);
+    }
+}
+
+fn log(Report { changes, warnings, errors, .. }: &Report) {
+    for warning in warnings.iter().chain(errors) {
+        tracing::warn!(warning, "reload");
+    }
+    for Change { key, old, new } in &changes.changed {
+        tracing::info!(key, old, new, "reload: changed");
+    }
+    for Change { key, old, new } in &changes.needs_restart {
+        tracing::warn!(key, old, new, "reload: needs a restart");
+    }
+    let (changed, unchanged, needs_restart) = (changes.changed.len(), changes.unchanged.len(), changes.needs_restart.len());
+    tracing::info!(changed, unchanged, needs_restart, "configuration reloaded");
+}

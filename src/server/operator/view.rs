@@ -1,0 +1,379 @@
+//! View of the running server for its operators: the data behind four-letter words and metrics.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::backlog;
+use super::limits;
+use super::store_metrics;
+use crate::admin::view::{
+    ConfView, ConnectionExpiryView, ConnectionView, DirectorySizes, EnsembleView, ExpiryBucket, GlobalSessionsView, LeadershipView,
+    LearnerView, Mode, ProposalSizes, QueueView, QuotaView, SessionCounts, SessionsView, StoreView, TenantView, TreeStats, WaitingView,
+    WatchSummary,
+};
+use crate::admin::{Metrics, ResettableStats, ServerView};
+use crate::config::Settings;
+use crate::ids::{SessionId, Zxid};
+use crate::net::{Connection, Inbox};
+use crate::server::clock::wall_ms;
+use crate::server::ensemble::waiting;
+use crate::server::node::Node;
+use crate::server::repair;
+use crate::server::repair::scrub;
+use crate::session::SessionTable;
+use crate::storage::directory::size_bytes;
+use crate::storage::{Directories, FileSystem};
+use crate::tree::watch::ReplayCounts;
+use crate::zab::ServerState;
+
+/// A node as its operators see it.
+pub(in crate::server) struct NodeView {
+    node: Arc<Node>,
+    settings: Mutex<Arc<Settings>>,
+    fs: Arc<dyn FileSystem>,
+    snap_dir: PathBuf,
+    log_dir: PathBuf,
+    tick_time_ms: i64,
+    started_ms: i64,
+}
+
+impl NodeView {
+    pub(in crate::server) fn new(node: Arc<Node>, settings: &Settings, directories: &Directories, fs: &Arc<dyn FileSystem>) -> Self {
+        let started_ms = node.clock.now().monotonic_ms;
+        Self {
+            node,
+            settings: Mutex::new(Arc::new(settings.clone())),
+            fs: Arc::clone(fs),
+            snap_dir: directories.snap_dir().to_path_buf(),
+            log_dir: directories.log_dir().to_path_buf(),
+            tick_time_ms: i64::from(settings.session.tick_time_ms),
+            started_ms,
+        }
+    }
+
+    /// The settings in force.
+    pub(in crate::server) fn settings(&self) -> Arc<Settings> {
+        Arc::clone(&self.settings.lock())
+    }
+
+    pub(super) fn set_settings(&self, settings: &Settings) {
+        *self.settings.lock() = Arc::new(settings.clone());
+    }
+
+    /// Logs role, position in the history, numbers of clients and lengths of queues.
+    pub(in crate::server) fn log_state(&self) {
+        let (tree, sessions, ensemble) = (self.tree_stats(), self.session_counts(), self.ensemble());
+        let (log_count, log_bytes) = self.node.log.lock().size();
+        tracing::info!(
+            role = self.mode().name(),
+            peer_state = ensemble.map(|ensemble| ensemble.peer_state),
+            is_serving = self.is_serving(),
+            zxid = %tree.last_zxid,
+            znodes = tree.node_count,
+            watches = tree.watch_count,
+            sessions = sessions.global,
+            local_sessions = sessions.local,
+            connections = self.connection_count(),
+            outstanding_requests = self.outstanding_requests(),
+            replica_queue = self.node.inbox_count(),
+            log_queue = log_count,
+            log_queue_bytes = log_bytes,
+            uptime_ms = self.uptime_ms(),
+            "SIGQUIT: state of the server"
+        );
+    }
+
+    /// From the monotonic clock to ms since 1970.
+    fn epoch_ms(&self, monotonic_ms: i64) -> i64 {
+        wall_ms() + monotonic_ms - self.node.clock.now().monotonic_ms
+    }
+
+    fn bucket_ms(&self, deadline_ms: i64) -> i64 {
+        (deadline_ms.div_euclid(self.tick_time_ms) + 1) * self.tick_time_ms
+    }
+
+    fn buckets<T>(&self, members: impl Iterator<Item = (i64, T)>) -> Vec<ExpiryBucket<T>> {
+        let mut buckets: BTreeMap<i64, Vec<T>> = BTreeMap::new();
+        for (deadline_ms, member) in members {
+            buckets.entry(self.bucket_ms(deadline_ms)).or_default().push(member);
+        }
+        buckets.into_iter().map(|(at, members)| ExpiryBucket { expires_epoch_ms: self.epoch_ms(at), members }).collect()
+    }
+}
+
+fn conf(settings: &Settings, snap_dir: &Path, log_dir: &Path) -> ConfView {
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf()).display().to_string();
+    ConfView {
+        client_port: if settings.network.has_client_port { settings.network.client_port.into() } else { -1 },
+        secure_client_port: settings.tls.secure_client_port.map_or(-1, i32::from),
+        data_dir: absolute(snap_dir),
+        data_log_dir: absolute(log_dir),
+        tick_time_ms: settings.session.tick_time_ms,
+        max_client_cnxns: settings.network.max_client_cnxns.map_or(0, |max| max as i32),
+        min_session_timeout_ms: settings.session.min_session_timeout_ms(),
+        max_session_timeout_ms: settings.session.max_session_timeout_ms(),
+        client_port_listen_backlog: settings.network.client_port_listen_backlog.map_or(-1, |backlog| backlog as i32),
+        server_id: settings.ensemble.server_id,
+        ensemble_lines: String::new(),
+    }
+}
+
+impl ServerView for NodeView {
+    fn is_serving(&self) -> bool {
+        let Some(ensemble) = self.node.ensemble.as_ref() else { return true };
+        let status = ensemble.status();
+        status.serves() && (self.settings().ensemble.leader_serves || status.serving != Some(ServerState::Leading))
+    }
+
+    fn mode(&self) -> Mode {
+        let Some(ensemble) = self.node.ensemble.as_ref() else { return Mode::Standalone };
+        let status = ensemble.status();
+        match status.serving {
+            _ if status.is_read_only => Mode::ReadOnly,
+            Some(ServerState::Leading) => Mode::Leader,
+            Some(ServerState::Observing) => Mode::Observer,
+            _ => Mode::Follower,
+        }
+    }
+
+    fn ensemble(&self) -> Option<EnsembleView> {
+        let ensemble = self.node.ensemble.as_ref()?;
+        let status = ensemble.status();
+        let leadership = (status.serving == Some(ServerState::Leading)).then(|| {
+            let (counts, pending_syncs) = self.node.leadership();
+            LeadershipView {
+                learners: counts.learners as u64,
+                synced_followers: counts.synced_followers as u64,
+                synced_non_voting_followers: counts.synced_non_voting_followers as u64,
+                synced_observers: counts.synced_observers as u64,
+                pending_syncs: pending_syncs as u64,
+                uptime_ms: self.node.clock.now().monotonic_ms - status.since_ms,
+            }
+        });
+        let election_ms = status.election_ms.unwrap_or(-1);
+        let (master, observers) = self.node.observers();
+        Some(EnsembleView {
+            peer_state: status.name(),
+            quorum_size: ensemble.members.quorum_size(),
+            election_ms,
+            leadership,
+            observer_master: master.map(|master| master.0),
+            synced_observers: observers.map(|counts| counts.synced_observers as u64),
+        })
+    }
+
+    fn learners(&self) -> Vec<LearnerView> {
+        backlog::learners(&self.node)
+    }
+
+    fn tenants(&self) -> Vec<TenantView> {
+        self.node.stats.tenants.views(self.node.clock.monotonic().now_ms())
+    }
+
+    fn queues(&self) -> Vec<QueueView> {
+        backlog::queues(&self.node)
+    }
+
+    fn waiting(&self) -> Option<WaitingView> {
+        self.node.view_replica(waiting::view)
+    }
+
+    fn repair_count(&self) -> u64 {
+        repair::recent_count() as u64
+    }
+
+    fn scrub_completed_seconds(&self) -> u64 {
+        scrub::completed_seconds()
+    }
+
+    fn scrub_findings(&self) -> u64 {
+        scrub::finding_count()
+    }
+
+    fn store(&self) -> Option<StoreView<'_>> {
+        store_metrics::view(&self.node)
+    }
+
+    fn proposal_sizes(&self) -> Option<ProposalSizes> {
+        self.node.ensemble.as_ref()?.proposal_sizes()
+    }
+
+    fn stats(&self) -> &ResettableStats {
+        &self.node.stats.server
+    }
+
+    fn metrics(&self) -> &Metrics {
+        &self.node.stats.metrics
+    }
+
+    fn tree_stats(&self) -> TreeStats {
+        let tree = self.node.shared.tree.read();
+        let watch_count = self.node.shared.watches.lock().total() as u64;
+        TreeStats {
+            node_count: tree.node_count() as u64,
+            approximate_data_size: tree.data_size(),
+            ephemerals_count: tree.ephemeral_count() as u64,
+            watch_count,
+            last_zxid: tree.last_zxid(),
+        }
+    }
+
+    fn session_counts(&self) -> SessionCounts {
+        let (global, local) = self.node.session_counts();
+        SessionCounts { global: global as u64, local: local as u64 }
+    }
+
+    fn connection_count(&self) -> u64 {
+        self.node.table.len() as u64
+    }
+
+    fn outstanding_requests(&self) -> u64 {
+        self.node.stats.outstanding() as u64
+    }
+
+    fn uptime_ms(&self) -> i64 {
+        self.node.clock.now().monotonic_ms - self.started_ms
+    }
+
+    fn connections(&self) -> Vec<ConnectionView> {
+        self.node.table.all().iter().map(|connection| connection.view()).collect()
+    }
+
+    fn watch_summary(&self) -> WatchSummary {
+        let _tree = self.node.shared.tree.read();
+        let watches = self.node.shared.watches.lock();
+        WatchSummary {
+            connection_count: watches.data_watches().count() as u64,
+            path_count: watches.data_path_count() as u64,
+            watch_count: watches.data_total() as u64,
+        }
+    }
+
+    fn watches_by_session(&self) -> Vec<(SessionId, Vec<String>)> {
+        let by_slot: Vec<(u32, Vec<String>)> = {
+            let _tree = self.node.shared.tree.read();
+            let watches = self.node.shared.watches.lock();
+            watches.data_watches().map(|(slot, paths)| (slot, paths.into_iter().map(str::to_owned).collect())).collect()
+        };
+        let session_of = |slot| self.node.table.in_slot(slot).and_then(|connection| connection.session());
+        by_slot.into_iter().filter_map(|(slot, paths)| Some((session_of(slot)?.id(), paths))).collect()
+    }
+
+    fn watches_by_path(&self) -> Vec<(String, Vec<SessionId>)> {
+        let mut by_path: BTreeMap<String, Vec<SessionId>> = BTreeMap::new();
+        for (session, paths) in self.watches_by_session() {
+            for path in paths {
+                by_path.entry(path).or_default().push(session);
+            }
+        }
+        by_path.into_iter().collect()
+    }
+
+    fn sessions(&self) -> SessionsView {
+        let expires = matches!(self.mode(), Mode::Standalone | Mode::Leader);
+        self.node.view_sessions(|global, local| {
+            let buckets = |table: &SessionTable| self.buckets(table.cells().map(|cell| (cell.deadline_ms(), cell.id())));
+            let global =
+                if expires { GlobalSessionsView::ByExpiry(buckets(global)) } else { GlobalSessionsView::ById(global.iter().collect()) };
+            SessionsView { local: local.map(buckets), global }
+        })
+    }
+
+    fn connections_by_expiry(&self) -> Vec<ExpiryBucket<ConnectionExpiryView>> {
+        let now_ms = self.node.clock.now().monotonic_ms;
+        let view = |connection: &Arc<Connection>| {
+            let session = connection.session();
+            let deadline_ms = session.as_ref().map_or(now_ms, |session| session.deadline_ms());
+            let session_id = session.map_or(SessionId::NONE, |session| session.id());
+            (deadline_ms, ConnectionExpiryView { address: connection.address(), session_id })
+        };
+        self.buckets(self.node.table.all().iter().map(view))
+    }
+
+    fn ephemerals(&self) -> Vec<(SessionId, Vec<String>)> {
+        let tree = self.node.shared.tree.read();
+        tree.ephemeral_owners().map(|session| (session, tree.ephemerals_of(session).into_iter().collect())).collect()
+    }
+
+    fn digests(&self) -> Vec<(Zxid, u64)> {
+        self.node.shared.tree.read().digest_log().collect()
+    }
+
+    fn config(&self) -> ConfView {
+        let settings = self.settings();
+        let settings = self.node.client_ports.borrow().applied_to(&settings);
+        let conf = conf(&settings, &self.snap_dir, &self.log_dir);
+        let lines = self
+            .node
+            .ensemble
+            .as_ref()
+            .map(|ensemble| ensemble.members.conf_lines(&settings.ensemble, settings.peers.observer_master_port));
+        ConfView { ensemble_lines: lines.unwrap_or_default(), ..conf }
+    }
+
+    fn directory_sizes(&self) -> DirectorySizes {
+        let size = |dir| size_bytes(self.fs.as_ref(), dir).unwrap_or(0);
+        let engine = self.node.shared.tree.read().engine().cloned();
+        let store_bytes = engine.map_or(0, |engine| engine.figures().disk_bytes);
+        DirectorySizes { data_dir_bytes: size(&self.snap_dir) + store_bytes, log_dir_bytes: size(&self.log_dir) }
+    }
+
+    fn quotas(&self) -> Vec<QuotaView> {
+        let tree = self.node.shared.tree.read();
+        let mut by_namespace: BTreeMap<String, QuotaView> = BTreeMap::new();
+        let limit = |hard: i64, soft: i64| if hard > -1 { hard } else { soft };
+        for path in tree.quota_paths() {
+            let Some((_, limits, usage)) = tree.quota_of(path) else { continue };
+            let namespace = path.split('/').nth(1).unwrap_or_default().to_owned();
+            let view = by_namespace.entry(namespace.clone()).or_insert(QuotaView {
+                namespace,
+                count_limit: 0,
+                bytes_limit: 0,
+                count_usage: 0,
+                bytes_usage: 0,
+            });
+            view.count_limit += limit(limits.count_hard_limit(), limits.count());
+            view.bytes_limit += limit(limits.byte_hard_limit(), limits.bytes());
+            view.count_usage += usage.count();
+            view.bytes_usage += usage.bytes();
+        }
+        by_namespace.into_values().collect()
+    }
+
+    fn zxids_left(&self) -> u64 {
+        let last = self.node.shared.tree.read().last_zxid().max(Inbox::epoch_began(&*self.node));
+        // The last counter of an epoch is never used.
+        (u32::MAX - 1).saturating_sub(last.counter()).into()
+    }
+
+    fn holdings(&self) -> Vec<(&'static str, u64)> {
+        let stats = &self.node.stats;
+        let watch_bytes = {
+            let _tree = self.node.shared.tree.read();
+            self.node.shared.watches.lock().path_bytes()
+        };
+        let held = [
+            ("input_bytes", stats.input.bytes()),
+            ("output_bytes", stats.output.bytes()),
+            ("request_bytes", stats.requests.bytes()),
+            ("watch_bytes", watch_bytes),
+        ];
+        held.into_iter()
+            .map(|(name, bytes)| (name, bytes as u64))
+            .chain(self.node.tree_use().metrics())
+            .chain(limits::view(&self.settings()))
+            .collect()
+    }
+
+    fn watch_replay(&self) -> Option<(u64, ReplayCounts)> {
+        let tree = self.node.shared.tree.read();
+        Some((tree.recent_events()?.bytes() as u64, self.node.shared.watches.lock().replays))
+    }
+
+    fn reset_connection_stats(&self) {
+        self.node.table.all().iter().for_each(|connection| connection.reset_stats());
+    }
+}

@@ -1,0 +1,209 @@
+//! Key stores and trust stores of a running server: loaded before any port opens, and again when their files change.
+//!
+//! Files are polled. Notifications would miss a store on a network file system, or behind a link that Kubernetes swaps.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use paddock_tls::{Expiry, Options, Refresh, Store, Tls, Verdict};
+
+use crate::admin::Metrics;
+use crate::config::{ClientAuth, Settings, SslSettings, StoreSettings};
+use crate::server::node::Node;
+
+/// The stores of all ports with TLS.
+#[derive(Debug, Default)]
+pub(crate) struct Certificates {
+    all: Vec<PortStores>,
+    /// Why the AdminServer cannot have the HTTPS that is asked for. The server runs without that port then, as ZooKeeper does.
+    pub(crate) admin_warning: Option<String>,
+}
+
+/// The stores of one kind of port.
+#[derive(Debug)]
+struct PortStores {
+    /// "client", "quorum", "admin" or "metrics", in the log and in metrics.
+    ports: &'static str,
+    tls: Arc<Tls>,
+    /// Whether changed files are loaded without a request.
+    is_polled: bool,
+}
+
+impl Certificates {
+    /// Loads the stores of those ports that use TLS.
+    ///
+    /// # Errors
+    /// The first store for clients or servers that cannot be used.
+    pub(crate) fn load(settings: &Settings) -> Result<Self, paddock_tls::Error> {
+        let (tls, http) = (&settings.tls, &settings.http);
+        // The AdminServer has the stores of the quorum ports, as in ZooKeeper. It needs a trust store only to check clients.
+        let admin =
+            SslSettings { client_auth: if http.need_client_auth { ClientAuth::Need } else { ClientAuth::None }, ..tls.quorum.clone() };
+        let kinds = [
+            ("client", &tls.client, tls.serves_clients() || tls.may_serve_clients_later),
+            ("quorum", &tls.quorum, tls.serves_peers() && settings.ensemble.is_member),
+            ("admin", &admin, http.enabled && (http.force_https || http.port_unification)),
+            ("metrics", &settings.metrics.ssl, settings.metrics.https_port.is_some()),
+        ];
+        let (mut all, mut admin_warning) = (Vec::new(), None);
+        for (ports, ssl, _) in kinds.into_iter().filter(|(_, _, is_used)| *is_used) {
+            let loaded = match ports {
+                "quorum" if tls.ssl_quorum => Tls::load_for_member(tls_options(ssl), settings.ensemble.own_hosts()),
+                _ => Tls::load(tls_options(ssl)),
+            };
+            let tls = match loaded {
+                Err(error) if ports == "admin" => {
+                    admin_warning = Some(format!("running without the AdminServer, whose stores for HTTPS cannot be used: {error}"));
+                    continue;
+                }
+                Err(error) if ports == "client" && tls.may_serve_clients_later => {
+                    tracing::warn!(%error, "a reconfiguration cannot open a secure client port, whose stores cannot be used");
+                    continue;
+                }
+                loaded => Arc::new(loaded?),
+            };
+            all.push(PortStores { ports, tls, is_polled: ssl.reloads });
+        }
+        Ok(Self { all, admin_warning })
+    }
+
+    /// For each kind of port, the warnings about its stores and what peers will make of its certificates. Blocks for downloads.
+    pub(crate) fn examine(&self) -> impl Iterator<Item = (Vec<String>, Verdict)> {
+        let of_zookeeper_protocols = self.all.iter().filter(|stores| matches!(stores.ports, "client" | "quorum"));
+        of_zookeeper_protocols.map(|stores| (stores.tls.warnings(), stores.tls.verdict()))
+    }
+
+    /// The stores of the client ports.
+    pub(crate) fn client(&self) -> Option<Arc<Tls>> {
+        self.find("client")
+    }
+
+    /// The stores of the ports for other servers.
+    pub(crate) fn quorum(&self) -> Option<Arc<Tls>> {
+        self.find("quorum")
+    }
+
+    /// The stores of the AdminServer.
+    pub(crate) fn admin(&self) -> Option<Arc<Tls>> {
+        self.find("admin")
+    }
+
+    /// The stores of the port for Prometheus.
+    pub(crate) fn metrics(&self) -> Option<Arc<Tls>> {
+        self.find("metrics")
+    }
+
+    fn find(&self, ports: &str) -> Option<Arc<Tls>> {
+        self.all.iter().find(|stores| stores.ports == ports).map(|stores| Arc::clone(&stores.tls))
+    }
+
+    /// Loads changed files now, also where that does not happen by itself. Blocks. A store has failed for as long as its files are broken.
+    pub(crate) fn refresh(&self, metrics: &Metrics) -> Vec<(&'static str, Refresh)> {
+        self.all.iter().map(|stores| (stores.ports, stores.refresh(metrics))).collect()
+    }
+
+    /// Logs what is in use and has expired, unless it is `known`. Returns all of that.
+    fn warn_of_expired(&self, known: &[Expiry]) -> Vec<Expiry> {
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed();
+        let expired: Vec<_> = self.all.iter().flat_map(|stores| stores.tls.expiries()).filter(|expiry| expiry.not_after < now).collect();
+        for Expiry { file, subject, serial, .. } in expired.iter().filter(|expiry| !known.contains(expiry)) {
+            tracing::warn!(?file, subject, serial, "a certificate or revocation list in use has expired: renew it");
+        }
+        expired
+    }
+
+    /// Logs what is in use, and starts the thread that looks for changed files and publishes when the certificates expire.
+    pub(in crate::server) fn watch(self: &Arc<Self>, node: &Arc<Node>, interval: Duration) -> io::Result<()> {
+        if self.all.is_empty() {
+            return Ok(());
+        }
+        for stores in &self.all {
+            stores.log("certificates loaded");
+            stores.publish(&node.stats.metrics, None);
+        }
+        let certificates = Arc::downgrade(self);
+        let stats = Arc::clone(&node.stats);
+        let poll = move || {
+            let mut expired = Vec::new();
+            while let Some(certificates) = certificates.upgrade() {
+                std::thread::sleep(interval);
+                for stores in &certificates.all {
+                    if stores.is_polled {
+                        stores.refresh(&stats.metrics);
+                    }
+                    // Which entries count changes with time, and with the peers that come.
+                    stores.publish(&stats.metrics, None);
+                }
+                expired = certificates.warn_of_expired(&expired);
+            }
+        };
+        std::thread::Builder::new().name("certificates".to_owned()).spawn(poll).map(drop)
+    }
+}
+
+impl PortStores {
+    fn refresh(&self, metrics: &Metrics) -> Refresh {
+        match self.tls.refresh() {
+            Refresh::Failed(error) => {
+                tracing::error!(ports = self.ports, %error, "changed certificates cannot be used: the old ones stay in use");
+                self.publish(metrics, Some(false));
+                Refresh::Failed(error)
+            }
+            Refresh::Unchanged => self.tls.failure().map_or(Refresh::Unchanged, Refresh::Failed),
+            Refresh::Renewed => {
+                self.log("certificates renewed");
+                self.publish(metrics, Some(true));
+                Refresh::Renewed
+            }
+        }
+    }
+
+    fn log(&self, event: &str) {
+        if let Some(own) = self.tls.expiries().iter().find(|expiry| expiry.store == "key") {
+            tracing::info!(ports = self.ports, file = ?own.file, subject = own.subject, serial = own.serial, "{event}");
+        }
+        for warning in self.tls.warnings() {
+            tracing::warn!(ports = self.ports, "{warning}");
+        }
+        for finding in self.tls.verdict_at_once().all() {
+            tracing::warn!(ports = self.ports, "{finding}");
+        }
+    }
+
+    /// For each store the first expiry of anything in it, and the outcome of a reload: the stores are taken or refused together.
+    fn publish(&self, metrics: &Metrics, is_reloaded: Option<bool>) {
+        let mut expiries = self.tls.expiries();
+        expiries.sort_by_key(|expiry| (expiry.store, expiry.not_after));
+        expiries.dedup_by_key(|expiry| expiry.store);
+        for expiry in expiries {
+            let label = format!("{}_{}", self.ports, expiry.store);
+            metrics.set_certificate_expiry(&label, expiry.not_after);
+            if let Some(is_success) = is_reloaded {
+                metrics.record_certificate_reload(&label, is_success);
+            }
+        }
+    }
+}
+
+/// The keys behind one prefix as the crate `paddock_tls` takes them.
+pub(crate) fn tls_options(ssl: &SslSettings) -> Options {
+    let mut options = Options::new(ssl.prefix);
+    (options.key_store, options.trust_store) = (store(&ssl.key_store), store(&ssl.trust_store));
+    options.key_file = ssl.key_location.clone();
+    (options.crl_file, options.require_crl) = (ssl.crl_location.clone(), ssl.crl);
+    (options.protocol, options.protocols) = (ssl.protocol.clone(), ssl.enabled_protocols.clone());
+    options.cipher_suites = ssl.cipher_suites.clone();
+    options.verify_server_name = ssl.hostname_verification;
+    options.client_auth = match ssl.client_auth {
+        ClientAuth::Need => paddock_tls::ClientAuth::Need,
+        ClientAuth::Want => paddock_tls::ClientAuth::Want,
+        ClientAuth::None => paddock_tls::ClientAuth::None,
+    };
+    options
+}
+
+fn store(settings: &StoreSettings) -> Option<Store> {
+    let StoreSettings { location, password, password_path, kind } = settings.clone();
+    Some(Store { path: location?, password: password.map(|secret| secret.0), password_file: password_path, kind })
+}

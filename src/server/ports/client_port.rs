@@ -1,0 +1,307 @@
+//! The client ports, plain and secure. A reconfiguration may open, move or close each; open connections stay open.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Instant;
+
+use paddock_tls::Tls;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use super::port_changes::PortChanges;
+use crate::config::{NetworkSettings, Settings};
+use crate::net::{self, ClientTls, Context, Incoming, Listener, ReservedPort};
+use crate::server::error::StartError;
+
+/// `clientPort` and `secureClientPort`, as far as they are configured: reserved first, then listening.
+pub(in crate::server) struct ClientPorts<P> {
+    plain: Option<P>,
+    secure: Option<P>,
+}
+
+impl ClientPorts<ReservedPort> {
+    /// Reserves the ports.
+    pub(in crate::server) fn reserve(settings: &Settings) -> Result<Self, StartError> {
+        let reserved = |network: &NetworkSettings| network.has_client_port.then(|| reserve(network)).transpose();
+        Ok(Self { plain: reserved(&settings.network)?, secure: reserved(&secure_network(settings))? })
+    }
+
+    /// Listens on them.
+    pub(in crate::server) fn listen(self, settings: &Settings) -> Result<ClientPorts<Listener>, StartError> {
+        let plain = self.plain.map(|port| listen(port, &settings.network)).transpose()?;
+        Ok(ClientPorts { plain, secure: self.secure.map(|port| listen(port, &secure_network(settings))).transpose()? })
+    }
+}
+
+impl ClientPorts<Listener> {
+    /// Starts the tasks that accept clients. `stores` are those of `ssl.`; `changes` tells what reconfigurations do.
+    pub(in crate::server) fn accept(
+        self,
+        settings: &Settings,
+        context: Arc<Context>,
+        stores: Option<Arc<Tls>>,
+        changes: watch::Receiver<PortChanges>,
+        started: Instant,
+    ) -> std::io::Result<()> {
+        // A server whose threads cannot be started does not start.
+        context.event_loop()?;
+        let took_ms = started.elapsed().as_millis() as u64;
+        let tls = stores.map(|stores| Arc::new(ClientTls::new(stores, &settings.tls)));
+        if let Some(listener) = &self.plain {
+            tracing::info!(address = %listener.address()?, took_ms, "binding to port: serving clients");
+        }
+        if let Some(listener) = &self.secure {
+            tracing::info!(address = %listener.address()?, took_ms, "binding to port: serving clients with TLS");
+        }
+        let acceptor = |tls: Option<(Arc<ClientTls>, Incoming)>| -> Acceptor {
+            let context = Arc::clone(&context);
+            Box::new(move |listener| tokio::spawn(listener.accept_with(Arc::clone(&context), tls.clone())))
+        };
+        let incoming = if settings.tls.client_port_unification { Incoming::Unified } else { Incoming::Plain };
+        let of_plain = acceptor(tls.clone().filter(|_| settings.tls.serves_clients()).map(|tls| (tls, incoming)));
+        let of_secure = tls.map(|tls| acceptor(Some((tls, Incoming::Tls))));
+        let plain = ServedPort::new(self.plain, settings.network.clone(), Some(of_plain));
+        let secure = ServedPort::new(self.secure, secure_network(settings), of_secure);
+        tokio::spawn(follow_changes([plain, secure], settings.clone(), changes));
+        Ok(())
+    }
+}
+
+/// The settings of the secure port: those of the plain one, at another address.
+fn secure_network(settings: &Settings) -> NetworkSettings {
+    NetworkSettings {
+        client_port: settings.tls.secure_client_port.unwrap_or_default(),
+        has_client_port: settings.tls.secure_client_port.is_some(),
+        client_port_address: settings.tls.secure_client_port_address.clone(),
+        ..settings.network.clone()
+    }
+}
+
+fn client_address(network: &NetworkSettings) -> Result<SocketAddr, std::io::Error> {
+    let port = network.client_port;
+    match &network.client_port_address {
+        None => Ok(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))),
+        Some(host) => resolve(host, port),
+    }
+}
+
+/// The address that a JVM would bind for this name.
+pub(in crate::server) fn resolve(host: &str, port: u16) -> Result<SocketAddr, std::io::Error> {
+    let found = (without_needless_zone(host), port).to_socket_addrs()?;
+    preferred(found).ok_or_else(|| std::io::Error::new(std::io::ErrorKind::NotFound, "the name has no address"))
+}
+
+/// Of the addresses of a name the JVM takes the first of IPv4; the system's resolver begins with those of IPv6, on many machines with `::1`
+/// for `localhost`.
+fn preferred(found: impl Iterator<Item = SocketAddr>) -> Option<SocketAddr> {
+    found.min_by_key(SocketAddr::is_ipv6)
+}
+
+/// `::1%lo` as `::1`: a zone means something for link-local addresses only, and the system's resolver refuses it for others. The JVM,
+/// which prints addresses so, takes them back.
+fn without_needless_zone(host: &str) -> &str {
+    match host.split_once('%') {
+        Some((address, _)) if address.parse::<Ipv6Addr>().is_ok_and(|parsed| !parsed.is_unicast_link_local()) => address,
+        _ => host,
+    }
+}
+
+/// Reserves the client port.
+///
+/// # Errors
+/// When it cannot be bound.
+fn reserve(network: &NetworkSettings) -> Result<ReservedPort, StartError> {
+    client_address(network).and_then(net::reserve).map_err(|source| failed(network, source))
+}
+
+/// Listens on the reserved port.
+///
+/// # Errors
+/// As the system reports them.
+fn listen(port: ReservedPort, network: &NetworkSettings) -> Result<Listener, StartError> {
+    let backlog = network.client_port_listen_backlog.map_or(-1, |backlog| backlog as i32);
+    port.listen(backlog).map_err(|source| failed(network, source))
+}
+
+fn failed(network: &NetworkSettings, source: std::io::Error) -> StartError {
+    let host = network.client_port_address.as_deref().unwrap_or("*");
+    StartError::Listen { address: format!("{host}:{}", network.client_port), source }
+}
+
+/// The address of a port that is opened while clients are served. Its host name is looked up on another thread: that can take half a minute.
+async fn look_up(network: &NetworkSettings) -> Result<SocketAddr, StartError> {
+    let wanted = network.clone();
+    let found = tokio::task::spawn_blocking(move || client_address(&wanted)).await;
+    found.unwrap_or_else(|ended| Err(ended.into())).map_err(|source| failed(network, source))
+}
+
+fn open(address: SocketAddr, network: &NetworkSettings) -> Result<Listener, StartError> {
+    listen(net::reserve(address).map_err(|source| failed(network, source))?, network)
+}
+
+/// Opens the port. If it is that of `former`, and cannot be bound while that is open, clients are not accepted any more when this fails.
+async fn replace(former: Option<&mut JoinHandle<()>>, network: &NetworkSettings) -> Result<Listener, StartError> {
+    let address = look_up(network).await?;
+    match (open(address, network), former) {
+        (Err(_), Some(accepting)) => {
+            // A port cannot be bound on all addresses while it is bound on one.
+            accepting.abort();
+            let _ = accepting.await;
+            open(address, network)
+        }
+        (bound, _) => bound,
+    }
+}
+
+/// Starts the task that accepts clients from a listener.
+type Acceptor = Box<dyn Fn(Listener) -> JoinHandle<()> + Send + Sync>;
+
+/// One client port of a running server, open or closed.
+struct ServedPort {
+    /// Where it listens, or has listened last.
+    network: NetworkSettings,
+    /// `None` for the secure port of a server without stores.
+    acceptor: Option<Acceptor>,
+    accepting: Option<JoinHandle<()>>,
+}
+
+impl ServedPort {
+    fn new(listener: Option<Listener>, network: NetworkSettings, acceptor: Option<Acceptor>) -> Self {
+        let accepting = listener.zip(acceptor.as_ref()).map(|(listener, accept)| accept(listener));
+        Self { network, acceptor, accepting }
+    }
+
+    /// Accepts clients at the address of `next`. If that cannot be bound, they are still accepted at the previous one.
+    async fn move_to(&mut self, next: NetworkSettings) {
+        let is_same_port = next.client_port == self.network.client_port;
+        if self.accepting.is_some() && is_same_port && next.client_port_address == self.network.client_port_address {
+            return;
+        }
+        let Some(accept) = &self.acceptor else {
+            return tracing::error!(port = next.client_port, "the secure client port cannot be opened: set up ssl.keyStore and restart");
+        };
+        match replace(self.accepting.as_mut().filter(|_| is_same_port), &next).await {
+            Ok(listener) => {
+                if let Some(former) = self.accepting.replace(accept(listener)) {
+                    former.abort();
+                }
+                tracing::info!(port = next.client_port, "the client port moved");
+                self.network = next;
+            }
+            Err(error) => {
+                tracing::error!(%error, "the client port cannot be moved: the old one stays open");
+                if self.accepting.take_if(|task| task.is_finished()).is_some() {
+                    self.reopen().await;
+                }
+            }
+        }
+    }
+
+    async fn reopen(&mut self) {
+        match replace(None, &self.network).await {
+            Ok(listener) => self.accepting = self.acceptor.as_ref().map(|accept| accept(listener)),
+            Err(error) => tracing::error!(%error, "the client port cannot be opened again: no client is accepted until the next start"),
+        }
+    }
+
+    /// Returns whether it was open.
+    async fn close(&mut self) -> bool {
+        let Some(task) = self.accepting.take() else { return false };
+        task.abort();
+        let _ = task.await;
+        tracing::info!(port = self.network.client_port, "the client port is closed");
+        true
+    }
+}
+
+/// Opens, moves and closes the plain and the secure port as reconfigurations say. `settings` are those of the start.
+async fn follow_changes(mut ports: [ServedPort; 2], settings: Settings, mut changes: watch::Receiver<PortChanges>) {
+    while changes.changed().await.is_ok() {
+        let now = changes.borrow_and_update().applied_to(&settings);
+        let wanted = [now.network.clone(), secure_network(&now)];
+        // Closing comes first, since one port may take over the number of the other.
+        let mut closed = None;
+        for (index, network) in wanted.iter().enumerate() {
+            if !network.has_client_port && ports[index].close().await {
+                closed = Some(index);
+            }
+        }
+        for (port, network) in ports.iter_mut().zip(wanted).filter(|(_, network)| network.has_client_port) {
+            port.move_to(network).await;
+        }
+        // Otherwise one request could lock all clients out, also the one that would undo it.
+        if let Some(index) = closed.filter(|_| ports.iter().all(|port| port.accepting.is_none())) {
+            tracing::error!("the closed client port is opened again, since this server has no other");
+            ports[index].reopen().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_stands_for_its_first_address_of_ipv4() {
+        let choice = |found: &[&str]| preferred(found.iter().map(|text| text.parse().expect("an address"))).map(|found| found.to_string());
+        assert_eq!(choice(&["[::1]:1", "127.0.0.1:1", "127.0.0.2:1"]).as_deref(), Some("127.0.0.1:1"));
+        assert_eq!(choice(&["[::1]:1", "[::2]:1"]).as_deref(), Some("[::1]:1"));
+        assert_eq!(choice(&[]), None);
+    }
+
+    #[test]
+    fn an_address_with_a_zone_can_be_bound() {
+        for (host, bare) in [
+            ("::1%lo", "::1"),
+            ("0:0:0:0:0:0:0:1%1", "0:0:0:0:0:0:0:1"),
+            ("fe80::1%eth0", "fe80::1%eth0"),
+            ("127.0.0.1", "127.0.0.1"),
+            ("name%with-percent", "name%with-percent"),
+        ] {
+            assert_eq!(without_needless_zone(host), bare);
+        }
+        let mut network = Settings::embedded_default(std::path::Path::new("data")).network;
+        network.client_port_address = Some("0:0:0:0:0:0:0:1%lo".to_owned());
+        assert_eq!(client_address(&network).map(|address| address.ip()).ok(), Some(Ipv6Addr::LOCALHOST.into()));
+    }
+
+    /// A plain port whose listeners tell their addresses.
+    fn served(listener: Option<Listener>, network: NetworkSettings) -> (ServedPort, std::sync::mpsc::Receiver<SocketAddr>) {
+        let (told, places) = std::sync::mpsc::channel();
+        let accept = move |listener: Listener| {
+            told.send(listener.address().expect("bound")).expect("the test receives");
+            tokio::spawn(async move {
+                let _listener = listener;
+                std::future::pending::<()>().await;
+            })
+        };
+        (ServedPort::new(listener, network, Some(Box::new(accept))), places)
+    }
+
+    fn at(host: Option<&str>, client_port: u16) -> NetworkSettings {
+        let network = Settings::new(std::path::Path::new("data"), client_port).network;
+        NetworkSettings { client_port_address: host.map(str::to_owned), ..network }
+    }
+
+    /// A port cannot be bound on one address and on all addresses at the same time.
+    #[tokio::test]
+    async fn a_port_moves_between_one_address_and_all() {
+        let loopback = Some("127.0.0.1");
+        let listener = replace(None, &at(loopback, 0)).await.expect("a free port");
+        let number = listener.address().expect("bound").port();
+        let (mut port, places) = served(Some(listener), at(loopback, number));
+        let next = || places.try_recv().ok().map(|place| (place.ip().to_canonical().is_unspecified(), place.port()));
+        assert_eq!(next(), Some((false, number)));
+        port.move_to(at(None, number)).await;
+        assert_eq!(next(), Some((true, number)));
+        port.move_to(at(loopback, number)).await;
+        assert_eq!(next(), Some((false, number)));
+    }
+
+    #[tokio::test]
+    async fn a_server_without_a_client_port_gets_one_by_a_move() {
+        let (mut port, places) = served(None, NetworkSettings { has_client_port: false, ..at(None, 0) });
+        port.move_to(at(Some("127.0.0.1"), 0)).await;
+        assert!(places.try_recv().is_ok_and(|place| place.ip().is_loopback()));
+    }
+}

@@ -1,0 +1,44 @@
+//! Key stores and SASL logins of a server, loaded before any port opens.
+
+use std::sync::Arc;
+
+use paddock_sasl::Logins;
+
+use super::certificates::Certificates;
+use crate::config::Settings;
+use crate::net::peers::{OnRefusal, PeerSasl};
+use crate::server::error::StartError;
+use crate::server::node::Node;
+
+/// What a server proves itself with, and checks others against.
+pub(crate) struct Credentials {
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) logins: Logins,
+}
+
+impl Credentials {
+    /// Reads the files that the settings name.
+    ///
+    /// # Errors
+    /// The first that cannot be used.
+    pub(crate) fn load(settings: &Settings) -> Result<Self, StartError> {
+        let certificates = Arc::new(Certificates::load(settings)?);
+        let logins = Logins::load(&settings.sasl, settings.ensemble.is_member)?;
+        logins.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        if let Some(login) = &logins.clients {
+            tracing::info!(mechanism = login.server.mechanism(), required = settings.sasl.is_required, "SASL for clients");
+        }
+        if let Some(login) = &logins.quorum {
+            tracing::info!(mechanism = login.server.mechanism(), required = login.is_required, "SASL between servers");
+        }
+        Ok(Self { certificates, logins })
+    }
+
+    /// SASL between servers, with refused logins in the audit log.
+    pub(in crate::server) fn peer_sasl(&self, node: &Arc<Node>) -> Option<Arc<PeerSasl>> {
+        let (login, node) = (self.logins.quorum.clone()?, Arc::clone(node));
+        let audit: OnRefusal =
+            Box::new(move |ip, error| node.audit.login_failed(ip, None, "quorum-sasl", error.user(), &error.to_string()));
+        Some(Arc::new(PeerSasl::new(login, audit)))
+    }
+}

@@ -1,0 +1,89 @@
+//! Log output to standard error, written by its own thread: if the reader of standard error stalls, the server does not.
+
+use std::io::{self, Write};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Maximum number of queued lines. Further ones are dropped and counted.
+const LINES_MAX: usize = 4096;
+/// How long an ending process waits for its last lines.
+const LAST_LINES: Duration = Duration::from_secs(1);
+/// Pause before another attempt to queue the last mark.
+const RETRY: Duration = Duration::from_millis(10);
+
+static LINES: OnceLock<SyncSender<Line>> = OnceLock::new();
+static LOST: AtomicU64 = AtomicU64::new(0);
+static QUEUED: AtomicUsize = AtomicUsize::new(0);
+
+enum Line {
+    Text(Vec<u8>),
+    /// Answered when everything before it is written.
+    Mark(SyncSender<()>),
+}
+
+/// Queues lines without blocking.
+#[derive(Clone, Copy, Debug)]
+pub struct LogOutput;
+
+impl Write for LogOutput {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        QUEUED.fetch_add(1, Relaxed);
+        if LINES.get_or_init(start).try_send(Line::Text(line.to_vec())).is_err() {
+            QUEUED.fetch_sub(1, Relaxed);
+            LOST.fetch_add(1, Relaxed);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Length and limit of the queue, in lines.
+pub(in crate::server) fn queue() -> (usize, usize) {
+    (QUEUED.load(Relaxed), LINES_MAX)
+}
+
+fn start() -> SyncSender<Line> {
+    let (sender, lines) = sync_channel(LINES_MAX);
+    // Without the thread every line is dropped. A machine that cannot start it cannot run a server either.
+    let _ = thread::Builder::new().name("log output".to_owned()).spawn(move || write_all(&lines));
+    sender
+}
+
+/// Writes lines until the process ends. A line that cannot be written is dropped.
+fn write_all(lines: &Receiver<Line>) {
+    let mut output = io::stderr();
+    while let Ok(line) = lines.recv() {
+        let _ = match line {
+            Line::Text(text) => {
+                QUEUED.fetch_sub(1, Relaxed);
+                output.write_all(&text)
+            }
+            Line::Mark(waits) => waits.send(()).map_err(io::Error::other),
+        };
+        let lost = LOST.swap(0, Relaxed);
+        if lost > 0 {
+            let _ = writeln!(output, "{lost} lines of the log are missing here: standard error was not read in time");
+        }
+    }
+}
+
+/// Waits until all queued lines are written, but no longer than a second. Returns whether they are. Call it before the process ends.
+pub fn finish_log() -> bool {
+    let Some(lines) = LINES.get() else { return true };
+    let (deadline, (written, waits)) = (Instant::now() + LAST_LINES, sync_channel(1));
+    let mut mark = Line::Mark(written);
+    while let Err(TrySendError::Full(again)) = lines.try_send(mark) {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        mark = again;
+        thread::sleep(RETRY);
+    }
+    waits.recv_timeout(deadline.saturating_duration_since(Instant::now())).is_ok()
+}

@@ -1,0 +1,51 @@
+//! Limit on open files. Clients may not use the last ones.
+
+use paddock_engine::descriptor_share;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::config::Settings;
+
+/// Descriptors reserved for the log, snapshots and connections of other servers: a server that cannot open its next log file ends.
+const OWN_FILES: u64 = 1024;
+
+/// Raises the soft limit of this process to the hard limit, as a JVM does: services and shells start with 1,024.
+pub(in crate::server) fn raise_limit() {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    if current == maximum {
+        return;
+    }
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        tracing::warn!(%error, limit = current, "cannot raise the limit on open files");
+    }
+}
+
+/// The lowest reserved descriptor. The system always assigns the lowest free one.
+pub(in crate::server) fn own_descriptors_from(settings: &Settings) -> i32 {
+    getrlimit(Resource::Nofile).current.map_or(i32::MAX, |limit| first_of_own(limit, settings.storage.store.on_disk))
+}
+
+/// With a low limit an eighth of the descriptors is reserved. The share of a disk store comes on top.
+fn first_of_own(limit: u64, on_disk: bool) -> i32 {
+    let of_store = if on_disk { descriptor_share(limit) } else { 0 };
+    i32::try_from(limit - OWN_FILES.min(limit / 8) - of_store).unwrap_or(i32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::peers::limits::{LEARNERS_MAX, OUTSIDERS_MAX, PENDING_HANDSHAKES_MAX};
+
+    #[test]
+    fn clients_leave_some_descriptors_free() {
+        assert_eq!([0, 100, 1024, 65_536, u64::MAX].map(|limit| first_of_own(limit, false)), [0, 88, 896, 64_512, i32::MAX]);
+        assert_eq!([0, 100, 1024, 65_536, u64::MAX].map(|limit| first_of_own(limit, true)), [0, 55, 736, 56_288, i32::MAX]);
+    }
+
+    /// Connections to the ports for other servers must not use up the descriptors.
+    #[test]
+    fn there_are_enough_for_all_that_other_servers_may_take() {
+        let (ports, members, files) = (3, 255, 64);
+        let taken: usize = [ports * PENDING_HANDSHAKES_MAX, LEARNERS_MAX, OUTSIDERS_MAX, members, files].iter().sum();
+        assert!(taken as u64 <= OWN_FILES, "{taken}");
+    }
+}

@@ -1,0 +1,76 @@
+//! Signals of the process: SIGTERM and SIGINT stop the server, SIGHUP reloads it, SIGQUIT logs its state, others are ignored.
+
+use std::io;
+use std::sync::{Arc, OnceLock};
+
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
+
+use super::log_output::finish_log;
+use crate::server::audit::Operator;
+use crate::server::operator::reload::Reloader;
+use crate::server::operator::view::NodeView;
+
+/// Counts the signals from now on. While nothing subscribes to the returned sender, a signal ends the process at once: a start that still
+/// reads the data may be interrupted anywhere. The signals must be handled even then, since the first process of a container gets no default
+/// handlers.
+pub(in crate::server) fn stop_signals(runtime: &Runtime) -> io::Result<watch::Sender<u64>> {
+    let _context = runtime.enter();
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let stop = watch::Sender::new(0);
+    let sender = stop.clone();
+    runtime.spawn(async move {
+        for count in 1.. {
+            tokio::select! {
+                _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
+                _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
+            }
+            if sender.send(count).is_err() {
+                finish_log();
+                std::process::exit(0);
+            }
+        }
+    });
+    Ok(stop)
+}
+
+/// Listens for SIGHUP from now on. One that comes during the start waits for [`reload_on`].
+pub(in crate::server) fn reload_signal(runtime: &Runtime) -> io::Result<Signal> {
+    let _context = runtime.enter();
+    signal(SignalKind::hangup())
+}
+
+/// Reloads at each signal. Those that come during a reload cause one more.
+pub(in crate::server) async fn reload_on(mut hangup: Signal, reloader: Arc<Reloader>) {
+    while hangup.recv().await.is_some() {
+        tracing::info!("SIGHUP: reloading");
+        let reloader = Arc::clone(&reloader);
+        let _ = tokio::task::spawn_blocking(move || reloader.reload(Operator::Signal)).await;
+    }
+}
+
+/// Handles the signals that would end the process by default. `kill -3`, `jstack` and `jcmd` send SIGQUIT, after which a JVM goes on.
+/// `view` is set once the server opens its ports.
+pub(in crate::server) fn handle_other_signals(runtime: &Runtime, view: Arc<OnceLock<Arc<NodeView>>>) -> io::Result<()> {
+    let _context = runtime.enter();
+    let mut quit = signal(SignalKind::quit())?;
+    runtime.spawn(async move {
+        while quit.recv().await.is_some() {
+            match view.get().cloned() {
+                // It waits for locks.
+                Some(view) => drop(tokio::task::spawn_blocking(move || view.log_state())),
+                None => tracing::info!("SIGQUIT: the server is starting, and has no port open yet"),
+            }
+        }
+    });
+    for (kind, name) in [(SignalKind::user_defined1(), "SIGUSR1"), (SignalKind::user_defined2(), "SIGUSR2")] {
+        let mut ignored = signal(kind)?;
+        runtime.spawn(async move {
+            while ignored.recv().await.is_some() {
+                tracing::info!("{name}: ignored");
+            }
+        });
+    }
+    Ok(())
+}

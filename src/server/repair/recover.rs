@@ -1,0 +1,279 @@
+//! Recovery at the start of a server: its data directories, the state in them, and the remedy if that is damaged.
+//!
+//! A server tries what loses nothing first: an older snapshot with its log, then a new disk store from these. Otherwise it finds out how far
+//! its files can be read. A server that is alone goes on with that, unless txns lie behind the damage. Any other starts with an empty tree
+//! and without a vote, and leaves its files as they are until a leader's snapshot replaces them or its copy turns out to be the best.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Instant;
+
+use crate::config::Settings;
+use crate::database::{self, DatabaseSettings, DiskStore, Readable, RestoredDatabase, Salvage, StoreStart};
+use crate::ids::{Epoch, Zxid};
+use crate::server::ensemble::join::{self, Emptiness};
+use crate::server::{disk_store, repair, settings};
+use crate::storage::salvage::Survey;
+use crate::storage::{Directories, FileSystem, RealFileSystem, StorageError, directory, epoch_file, kept_files};
+use crate::zab::{self, ReadableCopy, StartFindings};
+
+/// The data directories, and the settings of what is in them.
+pub(in crate::server) struct Data {
+    pub(in crate::server) fs: Arc<dyn FileSystem>,
+    pub(in crate::server) directories: Arc<Directories>,
+    pub(in crate::server) settings: Arc<DatabaseSettings>,
+    /// Damage that was found before anything was read.
+    damage: Option<StorageError>,
+    /// The last run has found that the readable part up to this txn is the best copy of the ensemble.
+    accepted: Option<Zxid>,
+}
+
+impl Data {
+    /// Opens and locks the directories.
+    pub(in crate::server) fn open(settings: &Settings) -> Result<Self, StorageError> {
+        let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
+        let (data_dir, log_dir) = (&settings.storage.data_dir, &settings.storage.data_log_dir);
+        let open = || Directories::open(&fs, data_dir, log_dir, settings.storage.datadir_autocreate);
+        let (directories, damage) = match open() {
+            Err(StorageError::LogDirectoryEmpty { path, .. }) if directory::has_accepted_copy(data_dir) => {
+                drop(directory::open_one(fs.as_ref(), &path, true)?);
+                (open()?, None)
+            }
+            Err(error) if error.is_damage() && may_wait(settings) => (Directories::open_without_log(&fs, data_dir, log_dir)?, Some(error)),
+            Err(error) if error.is_damage() => return Err(refusal(error)),
+            opened => (opened?, None),
+        };
+        let accepted = directory::take_accepted_copy(fs.as_ref(), data_dir)?;
+        Ok(Self { fs, directories: Arc::new(directories), settings: Arc::new(settings::database(settings)), damage, accepted })
+    }
+}
+
+/// State read back from disk.
+pub(in crate::server) struct RecoveredData {
+    pub(in crate::server) database: RestoredDatabase,
+    pub(in crate::server) store: Option<Arc<DiskStore>>,
+    /// Epochs and history of a member of an ensemble.
+    pub(in crate::server) member: Option<zab::Recovered>,
+    pub(in crate::server) findings: StartFindings,
+    /// Keys the hashes, so that clients cannot collide keys on purpose.
+    pub(in crate::server) seed: u64,
+}
+
+/// One start.
+struct Recovery<'a> {
+    data: &'a Data,
+    settings: &'a Settings,
+    is_declared_new: bool,
+    started: Instant,
+}
+
+/// Reads the state, and repairs it or stands in for it if it is damaged.
+pub(in crate::server) fn recover(data: &Data, settings: &Settings, started: Instant) -> Result<RecoveredData, StorageError> {
+    let is_declared_new = directory::take_marker(data.fs.as_ref(), &settings.storage.data_dir)?;
+    let recovery = Recovery { data, settings, is_declared_new, started };
+    match data.damage.clone().map_or_else(|| recovery.read(StoreStart::Usual), Err) {
+        Ok(lost) if lost.member.as_ref().is_some_and(|member| member.is_uninitialized && member.may_be_wiped) => recovery.after_loss(lost),
+        Err(damage) if damage.is_damage() && (settings.storage.self_repair || may_wait(settings)) => recovery.after_damage(damage),
+        Err(damage) if damage.is_damage() => Err(refusal(damage)),
+        sound => sound,
+    }
+}
+
+/// Names the command that ends a refusal to start.
+fn refusal(damage: StorageError) -> StorageError {
+    tracing::error!("acknowledged writes may lie behind the damage: `{}` shows what can be saved", repair::command());
+    damage
+}
+
+/// Whether a member may wait for the data of others.
+fn may_wait(settings: &Settings) -> bool {
+    let has_given_up = settings.ensemble.is_member && settings.storage.data_dir.join(directory::ACCEPT_LOSS_NAME).exists();
+    has_given_up || (repair::is_on(settings) && !join::is_only_voter(settings))
+}
+
+impl Recovery<'_> {
+    fn salvage(&self) -> Salvage {
+        let Data { fs, directories, settings: database, .. } = self.data;
+        let store = self.settings.storage.store.on_disk.then(|| disk_store::parts(directories, self.settings));
+        Salvage::new(fs, directories, database, store)
+    }
+
+    /// A member has had a database, and a start finds none. A disk store or a log may be left of it.
+    fn after_loss(&self, lost: RecoveredData) -> Result<RecoveredData, StorageError> {
+        let readable = self.salvage().survey()?;
+        if readable.survey.last.max(readable.survey.hidden) == Zxid::ZERO && self.data.accepted.is_none() {
+            return Ok(lost);
+        }
+        drop(lost);
+        self.as_member(readable)
+    }
+
+    fn after_damage(&self, damage: StorageError) -> Result<RecoveredData, StorageError> {
+        if repair::is_on(self.settings) {
+            repair::end_if_too_often(&damage);
+        }
+        if repair::is_on(self.settings) && matches!(damage, StorageError::StoreDamaged { .. }) && self.data.damage.is_none() {
+            tracing::error!(%damage, "the disk store is damaged: building it again from snapshot and log");
+            match self.read(StoreStart::Rebuild) {
+                Ok(rebuilt) => {
+                    repair::count();
+                    return Ok(rebuilt);
+                }
+                Err(error) if error.is_damage() => tracing::warn!(%error, "the disk store cannot be built from this server's files"),
+                Err(error) => return Err(error),
+            }
+        }
+        let mut readable = self.salvage().survey()?;
+        if matches!(self.data.damage, Some(StorageError::LogDirectoryEmpty { .. })) {
+            // The disk of the log may only be unmounted.
+            readable.survey.hidden = ReadableCopy::UNKNOWN;
+        }
+        let Survey { last, hidden, .. } = readable.survey;
+        if self.is_declared_new && last.max(hidden) == Zxid::ZERO {
+            tracing::warn!(%damage, "this server was declared new, and has nothing that can be read");
+            return self.go_on_with(&readable);
+        }
+        if matches!(damage, StorageError::DigestDiffers { .. }) && self.drop_wrong_snapshots(last)? {
+            return self.read(StoreStart::Usual);
+        }
+        if may_wait(self.settings) {
+            tracing::error!(%damage, readable = %last, "the data is damaged, or ends too early: this member has no vote");
+            return self.as_member(readable);
+        }
+        let needs_person = matches!(
+            damage,
+            StorageError::DigestDiffers { .. }
+                | StorageError::SnapshotNoTree { .. }
+                | StorageError::RepairUnfinished { .. }
+                | StorageError::InstallDamaged { .. }
+        );
+        if needs_person || hidden > Zxid::ZERO {
+            return Err(refusal(damage));
+        }
+        tracing::warn!(%damage, "the files end too early, and no other server can have more");
+        self.go_on_with(&readable)
+    }
+
+    /// False if no older snapshot gives the right tree. This loses nothing.
+    fn drop_wrong_snapshots(&self, last: Zxid) -> Result<bool, StorageError> {
+        let Data { fs, directories, settings, .. } = self.data;
+        let (_files, options) = (directories.files().lock()?, settings.recovery_options(directories));
+        let Some((right, newer)) = database::older_right_snapshot(fs.as_ref(), &options, settings, last)? else { return Ok(false) };
+        let folder = kept_files::move_aside(fs.as_ref(), &options.snap_dir, &newer)?;
+        tracing::error!(folder = %folder.display(), "digest mismatch: {right} and the log are used; newer snapshots are kept here");
+        Ok(true)
+    }
+
+    /// Goes on with the copy if the last run has found it to be the best, and stands in for it otherwise.
+    fn as_member(&self, mut readable: Readable) -> Result<RecoveredData, StorageError> {
+        if self.data.accepted == Some(Zxid::ZERO) {
+            readable = Readable::nothing(readable.survey.expected);
+        }
+        if self.data.accepted == Some(readable.survey.last) {
+            match self.go_on_with(&readable) {
+                Err(error) if error.is_damage() => tracing::error!(%error, "the readable part of the files gives no tree"),
+                done => return done,
+            }
+            return self.stand_in(ReadableCopy::new(Zxid::ZERO, None, ReadableCopy::UNKNOWN, true));
+        }
+        self.stand_in(self.salvage().copy(&readable))
+    }
+
+    fn go_on_with(&self, readable: &Readable) -> Result<RecoveredData, StorageError> {
+        let how = {
+            let _files = self.data.directories.files().lock()?;
+            self.salvage().accept(readable)?
+        };
+        let Survey { last, expected, .. } = readable.survey;
+        let known = if expected > last { format!("; its files tell of some up to {expected}") } else { String::new() };
+        tracing::warn!("this server goes on with the best copy that there is: acknowledged writes after {last} may be missing{known}");
+        self.read_as(how, true)
+    }
+
+    fn read(&self, how: StoreStart) -> Result<RecoveredData, StorageError> {
+        self.read_as(how, false)
+    }
+
+    fn read_as(&self, how: StoreStart, is_accepted: bool) -> Result<RecoveredData, StorageError> {
+        let (Data { fs, directories, settings: database_settings, .. }, settings) = (self.data, self.settings);
+        let (seed, storage, snap_dir) = (random_seed(), &settings.storage, directories.snap_dir());
+        let (store, mut database) = if storage.store.on_disk {
+            let (store, database) = disk_store::restore(how, fs, directories, database_settings, settings, seed)?;
+            (Some(store), database)
+        } else {
+            (None, database::restore(fs, directories, database_settings, seed)?)
+        };
+        database.check_digest(fs.as_ref(), &database_settings.recovery_options(directories))?;
+        let emptiness = match (self.is_declared_new, storage.db_autocreate) {
+            (true, _) => Emptiness::New,
+            (false, false) if database.is_empty() => Emptiness::Lost,
+            _ if is_accepted => Emptiness::Accepted,
+            (false, true) => Emptiness::NewOrLost,
+            // Only a server that was declared new has written a first snapshot.
+            (false, false) => Emptiness::New,
+        };
+        if emptiness == Emptiness::Lost {
+            let error = directory::no_database(snap_dir, &storage.data_dir);
+            if !settings.ensemble.is_member {
+                return Err(error);
+            }
+            tracing::warn!(%error, "no database here: waiting for one from a leader, without a vote");
+        }
+        report_recovery(&database, directories, self.started);
+        if !settings.ensemble.is_member {
+            return Ok(RecoveredData { database, store, member: None, findings: StartFindings::default(), seed });
+        }
+        let member = Some(join::recovered(fs.as_ref(), directories, &mut database, emptiness)?);
+        let findings = StartFindings {
+            copy: None,
+            is_tree_suspect: database.differs_at.is_some(),
+            origin: database::origin(fs.as_ref(), directories.log_dir(), database_settings),
+            sole_in: sole_in(fs.as_ref(), snap_dir),
+        };
+        Ok(RecoveredData { database, store, member, findings, seed })
+    }
+
+    fn stand_in(&self, copy: ReadableCopy) -> Result<RecoveredData, StorageError> {
+        let (Data { fs, directories, settings: database_settings, .. }, seed) = (self.data, random_seed());
+        let (store, database) = if self.settings.storage.store.on_disk {
+            let (store, database) = disk_store::restore(StoreStart::StandIn, fs, directories, database_settings, self.settings, seed)?;
+            (Some(store), database)
+        } else {
+            (None, RestoredDatabase::stand_in(database_settings, seed))
+        };
+        let findings = StartFindings { copy: Some(copy), ..StartFindings::default() };
+        Ok(RecoveredData { database, store, member: Some(join::damaged(fs.as_ref(), directories)), findings, seed })
+    }
+}
+
+/// The file is only a reason not to wait, so one that cannot be read counts as missing.
+fn sole_in(fs: &dyn FileSystem, snap_dir: &Path) -> Option<Epoch> {
+    epoch_file::read(fs, snap_dir, epoch_file::SOLE_EPOCH).ok().flatten().map(Epoch)
+}
+
+fn report_recovery(database: &RestoredDatabase, directories: &Directories, started: Instant) {
+    let report = &database.report;
+    if let Some(zxid) = database.differs_at {
+        tracing::error!(%zxid, "digest mismatch: the tree differs from the digest in the log, which may be the wrong one");
+    } else if database.digest_mismatches > 0 {
+        let count = database.digest_mismatches;
+        tracing::warn!(count, "earlier digests on disk do not match the tree; the last one does");
+    }
+    let snapshot = report.snapshot.map_or_else(|| "none".to_owned(), |zxid| zxid.to_string());
+    tracing::info!(
+        snapshots = %directories.snap_dir().display(),
+        log = %directories.log_dir().display(),
+        snapshot,
+        txns_replayed = report.txn_count,
+        last_zxid = %report.last_zxid,
+        znodes = database.tree.node_count(),
+        bytes_cut = report.cut_bytes,
+        took_ms = started.elapsed().as_millis() as u64,
+        "data recovered"
+    );
+}
+
+fn random_seed() -> u64 {
+    use std::hash::{BuildHasher, RandomState};
+    RandomState::new().hash_one(std::process::id())
+}

@@ -1,0 +1,198 @@
+//! The log thread's care of its files: it notices that they are gone, hears of damage from the scrub, and writes them again from memory.
+//!
+//! That needs no peer. Nothing is logged meanwhile, so this server acknowledges nothing for as long as one snapshot takes.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use super::scrub::{self, FilesState, Question};
+use crate::database::{FilesFault, SnapshotJob};
+use crate::ids::Zxid;
+use crate::replica::Replica;
+use crate::server::disk::log_thread::LogThread;
+use crate::server::disk::unapplied::Unapplied;
+use crate::server::repair;
+use crate::storage::scrub::is_gone;
+use crate::storage::{FileSystem, StorageError, UncachedFileSystem};
+
+/// Time for which no file may vanish before a repair begins. A program that removes a directory fails if new files appear in it.
+const QUIET: Duration = Duration::from_millis(100);
+const QUIET_WAITS_MAX: usize = 20;
+/// Attempts of one repair, if its files are removed too.
+const ATTEMPTS: usize = 5;
+
+/// What the log thread keeps for repairs.
+#[derive(Default)]
+pub(in crate::server) struct Care {
+    pub(in crate::server) unapplied: Unapplied,
+    /// A repair needs the replica.
+    pub(in crate::server) holds_replica: bool,
+    /// Counts the replacements of the history. A finding from before one is void.
+    history: u64,
+    /// A loss while the member waited. It is repaired when the tree can be trusted.
+    owed: Option<String>,
+}
+
+impl LogThread {
+    /// The history was truncated to `kept`, or is another one.
+    pub(in crate::server) fn history_replaced(&mut self, kept: Option<Zxid>) {
+        self.care.unapplied.cut(kept);
+        self.care.history += 1;
+        self.care.owed = self.care.owed.take().filter(|_| kept.is_some());
+        self.journal.note_files();
+    }
+
+    /// The tree of a member that waits is not to be written, and its files stay as they are.
+    fn waits(&self) -> bool {
+        self.node.view_replica(Replica::waiting).is_some()
+    }
+
+    /// Repairs what a quick look finds.
+    pub(in crate::server) fn look_after_files(&mut self) -> Result<(), StorageError> {
+        let fs = Arc::clone(&self.snapshots.fs);
+        self.look_through(fs.as_ref()).map(drop)
+    }
+
+    fn look_through(&mut self, fs: &dyn FileSystem) -> Result<Option<String>, StorageError> {
+        if self.care.holds_replica {
+            return Ok(None);
+        }
+        self.care.unapplied.forget_before(self.node.shared.tree.read().last_zxid());
+        // What cannot be read for other reasons, such as a lack of descriptors, is looked at again in a second.
+        let found = self.journal.look(fs, &self.snapshots.directories).unwrap_or(None);
+        let Some(fault) = self.care.owed.clone().map(FilesFault::History).or(found) else {
+            repair::restore_myid().unwrap_or_else(|error| tracing::debug!(%error, "myid is not written again"));
+            return Ok(None);
+        };
+        match (self.waits(), fault) {
+            (false, FilesFault::History(text)) => self.mend(&text, true).map(|()| Some(text)),
+            (false, FilesFault::Lock(text)) => self.mend(&text, false).map(|()| Some(text)),
+            (false, FilesFault::Small(text)) => match self.mend(&text, false) {
+                // The log is whole, and may have room for a while.
+                Err(error) if error.is_full() => Ok(None),
+                mended => mended.map(|()| Some(text)),
+            },
+            (true, FilesFault::History(text) | FilesFault::Lock(text)) => self.owe(text).map(|()| None),
+            (true, FilesFault::Small(_)) => Ok(None),
+        }
+    }
+
+    /// Makes a place for the leader's data.
+    fn owe(&mut self, fault: String) -> Result<(), StorageError> {
+        self.care.owed = Some(fault);
+        if self.snapshots.directories.lost().is_none() && self.journal.lost_log().is_none() {
+            return Ok(());
+        }
+        self.await_quiet();
+        match self.mend_small_files(self.journal.last_zxid() == Zxid::ZERO) {
+            Err(error) if is_gone(&error) => Ok(()),
+            mended => mended,
+        }
+    }
+
+    fn mend_small_files(&mut self, stands_in: bool) -> Result<(), StorageError> {
+        self.journal.mend_small_files(&self.snapshots.directories, stands_in).and_then(|()| repair::restore_myid())
+    }
+
+    /// Repairs after a write that did not find its directory.
+    pub(in crate::server) fn mend_after(&mut self, error: StorageError) -> Result<(), StorageError> {
+        self.care.owed = Some(error.to_string());
+        self.look_after_files()
+    }
+
+    /// Makes a batch durable that ends in `last` and has reached no file that a start would find.
+    pub(in crate::server) fn mend_batch(&mut self, last: Zxid, fault: StorageError) -> Result<(), StorageError> {
+        self.journal.pass_over(last);
+        if self.care.holds_replica || self.waits() {
+            self.mark_and_restart(&fault);
+        }
+        self.mend(&fault.to_string(), true)
+    }
+
+    /// Leaves the repair to a start, which must not take what is left for the whole history.
+    pub(in crate::server) fn mark_and_restart(&mut self, fault: &StorageError) -> ! {
+        if self.snapshots.directories.lost().is_some() || is_gone(fault) {
+            let marked = self.mend_small_files(self.journal.last_zxid() == Zxid::ZERO);
+            marked.unwrap_or_else(|error| repair::end(&format_args!("{fault}. Then: {error}")));
+        }
+        repair::restart(fault)
+    }
+
+    fn await_quiet(&self) {
+        let (fs, directories) = (&self.snapshots.fs, &self.snapshots.directories);
+        let names = || [directories.snap_dir(), directories.log_dir()].map(|dir| fs.list(dir).ok());
+        for _ in 0..QUIET_WAITS_MAX {
+            let before = names();
+            thread::sleep(QUIET);
+            if names() == before {
+                return;
+            }
+        }
+    }
+
+    fn mend(&mut self, fault: &str, mut with_history: bool) -> Result<(), StorageError> {
+        tracing::error!(fault, "files are damaged or gone: writing them again from memory");
+        scrub::count_finding();
+        let snapshots = self.snapshots.clone();
+        let mut attempt = || {
+            self.await_quiet();
+            // A removal may have gone on since the look.
+            with_history = with_history
+                || self.journal.lost_log().is_some()
+                || (snapshots.directories.lost().is_some() && !self.journal.has_history());
+            snapshots.with_room(|| self.write_again(with_history))
+        };
+        let last = (1..ATTEMPTS).map(|_| attempt()).find(|mended| !mended.as_ref().is_err_and(is_gone));
+        last.unwrap_or_else(attempt)?;
+        if let Some((store, folder)) = snapshots.store.as_ref().and_then(|store| Some((store, store.lost()?))) {
+            // The start builds a store from the snapshot.
+            repair::allow_restart();
+            store.engine().fail(&format!("{} was removed", folder.display()));
+        }
+        tracing::warn!("the files are whole again, and nothing was lost");
+        repair::end_if_too_often(&fault);
+        repair::count();
+        Ok(())
+    }
+
+    fn write_again(&mut self, with_history: bool) -> Result<(), StorageError> {
+        let _paused = with_history.then(|| self.snapshots.pause());
+        self.care.history += u64::from(with_history);
+        self.mend_small_files(false)?;
+        if !with_history {
+            return Ok(());
+        }
+        let (node, snapshots) = (&self.node, &self.snapshots);
+        let begin = || {
+            let mut head = Vec::new();
+            let start = node.begin_snapshot(&mut head);
+            SnapshotJob::new(&snapshots.fs, &snapshots.directories, &snapshots.settings, Arc::clone(&node.shared), start, head)
+        };
+        self.journal.mend_history(self.care.unapplied.txns(), &begin)?;
+        self.journal.lost_log().map_or(Ok(()), Err)?;
+        self.care.owed = None;
+        Ok(())
+    }
+
+    /// Answers the scrub, between two batches. It may have stopped waiting.
+    pub(in crate::server) fn answer_scrub(&mut self) -> Result<(), StorageError> {
+        for question in self.snapshots.questions.take() {
+            match question {
+                Question::FilesState(answer) => {
+                    let fs = UncachedFileSystem { fs: Arc::clone(&self.snapshots.fs), pace: Arc::new(drop), growing: None };
+                    let repaired = self.look_through(&fs)?;
+                    let state = FilesState { repaired, history: self.care.history, promised: self.journal.promised() };
+                    let _ = answer.send((!self.waits()).then_some(state));
+                }
+                Question::Repair { history, fault, answer } => {
+                    let is_current = history == self.care.history && !self.waits();
+                    let mended = if is_current { self.mend(&fault, true) } else { Ok(()) };
+                    // After a failure the log goes on in a new file, and the next pass tries again.
+                    let _ = answer.send(mended.map(|()| is_current));
+                }
+            }
+        }
+        Ok(())
+    }
+}

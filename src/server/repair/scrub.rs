@@ -1,0 +1,265 @@
+//! The scrub: reads all that the next start needs, and the tree in memory, so that rot is found while there is still a sound copy.
+//!
+//! Damaged files are written again by the log thread (`rewrite.rs`). A wrong tree or store is not used again: the server starts anew, or
+//! ends.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::{Sender, channel};
+use std::thread;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use parking_lot::Mutex;
+use serde_json::json;
+
+use crate::database::{ON_WRONG_TREE, Promised, TreeWalk};
+use crate::server::disk::command::Command;
+use crate::server::disk::snapshots::Snapshots;
+use crate::server::node::Node;
+use crate::server::repair;
+use crate::storage::directory::size_bytes;
+use crate::storage::scrub::check_history;
+use crate::storage::snapshot_request::SCRUBS;
+use crate::storage::{Pace, StorageError, UncachedFileSystem};
+use crate::tree::snapshot_walk::Walked;
+
+/// Pace of a pass, unless it would take more than half of the interval then.
+const BYTES_PER_SECOND: u64 = 4 << 20;
+/// A second of rest follows for so many bytes of a pass: about a thousand times as long as the work takes.
+const BYTES_PER_SECOND_OF_REST: u64 = 100 << 10;
+const REST_MIN: Duration = Duration::from_secs(10);
+/// Bytes of znodes that are checked under one hold of the tree's read lock, and bytes between two pauses.
+const STEP_BYTES: usize = 16 << 10;
+/// Time between two looks for a request of `paddock scrub`.
+const REQUEST_POLL: Duration = Duration::from_secs(1);
+
+static COMPLETED_SECONDS: AtomicU64 = AtomicU64::new(0);
+static FINDING_COUNT: AtomicU64 = AtomicU64::new(0);
+
+/// When the last pass ended, in seconds since 1970; 0 before the first one.
+pub(in crate::server) fn completed_seconds() -> u64 {
+    COMPLETED_SECONDS.load(Relaxed)
+}
+
+pub(in crate::server) fn finding_count() -> u64 {
+    FINDING_COUNT.load(Relaxed)
+}
+
+pub(super) fn count_finding() {
+    FINDING_COUNT.fetch_add(1, Relaxed);
+}
+
+/// What the log thread knows of the files.
+pub(in crate::server) struct FilesState {
+    /// What it has found and repaired among those that only it can check.
+    pub(super) repaired: Option<String>,
+    /// Changes when the history is replaced.
+    pub(in crate::server) history: u64,
+    pub(super) promised: Promised,
+}
+
+/// What a pass asks the log thread.
+pub(in crate::server) enum Question {
+    /// The answer is `None` while the member waits.
+    FilesState(Sender<Option<FilesState>>),
+    /// The answer is false if that history was replaced meanwhile.
+    Repair { history: u64, fault: String, answer: Sender<Result<bool, StorageError>> },
+}
+
+/// Questions that the log thread has not taken yet.
+#[derive(Default)]
+pub(in crate::server) struct Questions(Mutex<Vec<Question>>);
+
+impl Questions {
+    pub(in crate::server) fn take(&self) -> Vec<Question> {
+        std::mem::take(&mut self.0.lock())
+    }
+
+    fn ask<T>(&self, node: &Node, question: impl FnOnce(Sender<T>) -> Question) -> Result<T, String> {
+        let (answer, answered) = channel();
+        self.0.lock().push(question(answer));
+        node.order(vec![Command::Wake], node.clock.monotonic().now_ms());
+        answered.recv().map_err(|_| "the server is stopping".to_owned())
+    }
+}
+
+/// Starts the threads for requests and for the schedule, which run until the process ends.
+pub(in crate::server) fn start(node: &Arc<Node>, snapshots: &Snapshots, interval_hours: u32) -> std::io::Result<()> {
+    ON_WRONG_TREE.get_or_init(|| wrong_tree);
+    let (asked, its_snapshots) = (Arc::clone(node), snapshots.clone());
+    thread::Builder::new().name("scrub requests".to_owned()).spawn(move || answer_requests(&asked, &its_snapshots))?;
+    if interval_hours == 0 {
+        return Ok(());
+    }
+    let (node, snapshots, interval) = (Arc::clone(node), snapshots.clone(), Duration::from_secs(u64::from(interval_hours) * 3600));
+    let mut rest = REST_MIN;
+    let run = move || loop {
+        thread::sleep(rest);
+        let (read, started) = (Arc::new(AtomicU64::new(0)), Instant::now());
+        let pace = paced(Arc::clone(&read), bytes_per_second(bytes_at_most(&node, &snapshots), interval));
+        if let Err(reason) = pass(&node, &snapshots, &pace) {
+            tracing::info!(reason, "the scrub is put off");
+        }
+        rest = rest_after(read.load(Relaxed), started.elapsed(), interval);
+    };
+    thread::Builder::new().name("scrub".to_owned()).spawn(run).map(drop)
+}
+
+/// A pass without pauses, on this thread. Returns what it has found and repaired, or why it did not come to its end.
+pub(in crate::server) fn at_once(node: &Node, snapshots: &Snapshots) -> Result<Vec<String>, String> {
+    pass(node, snapshots, &(Arc::new(drop) as Pace))
+}
+
+fn answer_requests(node: &Node, snapshots: &Snapshots) {
+    let (fs, dir) = (snapshots.fs.as_ref(), snapshots.directories.snap_dir());
+    let work =
+        || at_once(node, snapshots).map_or_else(|reason| json!({ "error": reason }), |found| json!({ "findings": found })).to_string();
+    let mut done = SCRUBS.forget_answers(fs, dir);
+    loop {
+        if let Err(error) = done {
+            tracing::warn!(%error, "cannot answer a request for a scrub");
+        }
+        thread::sleep(REQUEST_POLL);
+        done = SCRUBS.answer(fs, dir, &work);
+    }
+}
+
+fn wrong_tree(fault: &str) -> ! {
+    repair::restart(&format_args!("the tree has changed in memory: {fault}. The files are not affected; check the memory of this machine"))
+}
+
+fn bytes_at_most(node: &Node, snapshots: &Snapshots) -> u64 {
+    let size = |dir| size_bytes(snapshots.fs.as_ref(), dir).unwrap_or(0);
+    let (snap_dir, log_dir) = (snapshots.directories.snap_dir(), snapshots.directories.log_dir());
+    let tree = node.shared.tree.read().snapshot_bytes();
+    2 * tree + size(snap_dir) + if log_dir == snap_dir { 0 } else { size(log_dir) }
+}
+
+fn bytes_per_second(bytes: u64, interval: Duration) -> u64 {
+    (2 * bytes / interval.as_secs()).max(BYTES_PER_SECOND)
+}
+
+/// The next pass may take half of the interval, and ends within it.
+fn rest_after(bytes: u64, took: Duration, interval: Duration) -> Duration {
+    let left = (interval / 2).min(interval.saturating_sub(took));
+    Duration::from_secs(bytes / BYTES_PER_SECOND_OF_REST).min(left).max(REST_MIN)
+}
+
+/// Counts bytes in `read`, and sleeps for the time that they may take.
+fn paced(read: Arc<AtomicU64>, bytes_per_second: u64) -> Pace {
+    Arc::new(move |bytes| {
+        let (before, step) = (read.fetch_add(bytes as u64, Relaxed), STEP_BYTES as u64);
+        let steps = (before + bytes as u64) / step - before / step;
+        if steps > 0 {
+            thread::sleep(Duration::from_secs_f64((steps * step) as f64 / bytes_per_second as f64));
+        }
+    })
+}
+
+fn pass(node: &Node, snapshots: &Snapshots, pace: &Pace) -> Result<Vec<String>, String> {
+    let state = snapshots.questions.ask(node, Question::FilesState)?;
+    let FilesState { repaired, history, promised } = state.ok_or("this member waits for the data of a leader")?;
+    let failed = |error: StorageError| {
+        tracing::warn!(%error, "the scrub has failed");
+        error.to_string()
+    };
+    let mut findings = Vec::from_iter(repaired);
+    let fs = UncachedFileSystem { fs: Arc::clone(&snapshots.fs), pace: Arc::clone(pace), growing: promised.growing };
+    if let Some(store) = &snapshots.store {
+        store.check_tables(pace);
+        if let Some(fault) = store.mend_link(&fs).map_err(failed)? {
+            tracing::error!(fault, "a file was damaged or gone, and is written again");
+            count_finding();
+            repair::end_if_too_often(&fault);
+            repair::count();
+            findings.push(fault);
+        }
+    }
+    if let Some(fault) =
+        check_history(&fs, snapshots.directories.snap_dir(), snapshots.directories.log_dir(), snapshots.store.is_some(), promised.last)
+            .map_err(failed)?
+    {
+        let repaired = snapshots.questions.ask(node, |answer| Question::Repair { history, fault: fault.clone(), answer })?;
+        if !repaired.map_err(|error| format!("{fault}. It is not repaired: {}", failed(error)))? {
+            return Err("the history was replaced meanwhile".to_owned());
+        }
+        findings.push(fault);
+    }
+    if !check_tree(node, pace).unwrap_or_else(|fault| wrong_tree(&fault)) {
+        return Err("the tree was replaced meanwhile".to_owned());
+    }
+    COMPLETED_SECONDS.store(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(), Relaxed);
+    Ok(findings)
+}
+
+/// Compares the znodes in memory with their digests. Returns false if the tree was replaced.
+fn check_tree(node: &Node, pace: &Pace) -> Result<bool, String> {
+    let tree = &node.shared.tree;
+    if tree.read().engine().is_some() {
+        let mut from = Some(0);
+        while let Some(slot) = from {
+            from = tree.read().check_cached(slot, STEP_BYTES)?;
+            pace(STEP_BYTES);
+        }
+        return Ok(true);
+    }
+    let id = tree.write().begin_check();
+    let (walk, mut slice) = (TreeWalk { shared: Arc::clone(&node.shared), id }, Vec::new());
+    loop {
+        let walked = walk.advance(STEP_BYTES, &mut slice);
+        if walked != Walked::More {
+            return walk.id.fault().map_or(Ok(walked == Walked::Whole), |fault| Err(fault.to_owned()));
+        }
+        pace(slice.len());
+        slice.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::peers::SnapshotSource;
+    use crate::server::ensemble::LearnerSnapshot;
+    use crate::server::testing::TestNode;
+    use crate::storage::list_snapshots;
+
+    fn unpaced() -> Pace {
+        Arc::new(drop)
+    }
+
+    #[test]
+    fn a_tree_that_changed_in_memory_is_found_and_neither_written_nor_sent() {
+        let TestNode { node, snapshots, dir: _dir } = TestNode::standalone();
+        assert_eq!(check_tree(&node, &unpaced()), Ok(true));
+        node.shared.tree.write().rot("/zookeeper");
+        assert_eq!(check_tree(&node, &unpaced()), Err("the znode \"/zookeeper\" does not match its digest".to_owned()));
+        assert!(snapshots.write(&node).is_err());
+        assert_eq!(list_snapshots(snapshots.fs.as_ref(), snapshots.directories.snap_dir()).expect("there"), []);
+        let start = node.begin_snapshot(&mut Vec::new());
+        let walk = TreeWalk { shared: Arc::clone(&node.shared), id: start.walk };
+        let mut for_learner = LearnerSnapshot { walk, zxid: start.zxid, head: Vec::new(), slice_bytes: 1 << 20, view_opened: None };
+        let mut sent = Vec::new();
+        assert!(for_learner.next_slice(&mut sent).is_err() && sent.is_empty());
+    }
+
+    #[test]
+    fn a_cached_znode_of_a_disk_store_that_changed_in_memory_is_found() {
+        let mut test = TestNode::standalone();
+        test.use_disk_store();
+        assert_eq!(check_tree(&test.node, &unpaced()), Ok(true));
+        test.node.shared.tree.write().rot("/zookeeper");
+        assert!(check_tree(&test.node, &unpaced()).is_err());
+    }
+
+    #[test]
+    fn any_size_is_checked_within_the_interval_and_a_small_one_often() {
+        let day = Duration::from_secs(24 * 3600);
+        let cycle = |bytes: u64| {
+            let took = Duration::from_secs(bytes / bytes_per_second(bytes, day));
+            took + rest_after(bytes, took, day)
+        };
+        assert_eq!(cycle(500 << 10), REST_MIN);
+        assert!(cycle(100 << 20) > 100 * REST_MIN);
+        (10..50).for_each(|power| assert!(cycle(1 << power) <= day, "{} bytes", 1_u64 << power));
+    }
+}
