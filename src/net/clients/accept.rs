@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 use rustix::fs::OFlags;
 use socket2::{SockRef, Socket};
 
-use super::client_socket::ClientSocket;
 use super::connection::Connection;
-use super::connection_task;
+use super::connection::socket::ClientSocket;
+use super::connection::task;
+use super::connection::wake::TaskWaker;
 use super::context::Context;
-use super::lanes::{Lane, Task};
+use super::tenants::lanes::{Lane, Task};
 use super::tls::ClientTls;
-use super::wake::TaskWaker;
 use crate::net::listener::Listener;
 use crate::net::tls::Incoming;
 
@@ -149,7 +149,7 @@ pub(super) fn admit(
         Some(connection) => {
             context.accepted(connection.id());
             match tls {
-                None => connection_task::start(connection, Ok(stream), None),
+                None => task::start(connection, Ok(stream), None),
                 Some((tls, incoming)) => tls.begin(*incoming, connection, stream),
             }
         }

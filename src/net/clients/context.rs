@@ -8,15 +8,15 @@ use std::sync::Arc;
 use paddock_event_loop::EventLoop;
 use parking_lot::RwLockReadGuard;
 
+use super::connection::sasl::ClientSasl;
+use super::connection::state_lock::assert_not_locked;
 use super::connection_throttle::{ConnectionThrottle, ThrottleSettings};
-use super::lanes::LANE_COUNT;
 use super::limits::Limits;
 use super::memory_use::LargeRequests;
-use super::sasl::ClientSasl;
 use super::slow_requests::SlowRequests;
-use super::state_lock::assert_not_locked;
 use super::stats::ServerStats;
 use super::table::ConnectionTable;
+use super::tenants::lanes::LANE_COUNT;
 use super::threads;
 use crate::admin::FourLetterWords;
 use crate::ids::{ConnectionId, SessionId, Zxid};

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::connection::Connection;
-use super::state_lock::assert_not_locked;
+use super::connection::state_lock::assert_not_locked;
 use crate::ids::ConnectionId;
 
 #[derive(Default)]

@@ -9,7 +9,7 @@ use paddock_event_loop::{EventLoop, Handler, Next, Ready, Registration};
 use tokio::runtime::Handle;
 
 use super::context::{Context, Inbox};
-use super::lanes::{COMMON_LANE, Lane};
+use super::tenants::lanes::{COMMON_LANE, Lane};
 use crate::replica::Input;
 
 /// Inputs from which a turn begins at once: more would save nothing, and the log thread may be idle.

@@ -8,10 +8,10 @@ use paddock_tls::{Tls, rustls};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
+use super::connection::requests::with_identities;
+use super::connection::task;
 use super::connection::{Connection, Phase};
-use super::connection_task;
 use super::handshake_slots::HandshakeSlots;
-use super::requests::with_identities;
 use crate::config::TlsSettings;
 use crate::net::peers::HostCheck;
 use crate::net::tls::{Decrypter, Incoming, TlsEndpoint};
@@ -36,11 +36,11 @@ impl ClientTls {
     pub(super) fn begin(self: &Arc<Self>, incoming: Incoming, connection: &Arc<Connection>, stream: std::net::TcpStream) {
         if incoming == Incoming::Plain {
             count_plain(connection);
-            return connection_task::start(connection, Ok(stream), None);
+            return task::start(connection, Ok(stream), None);
         }
         match TcpStream::from_std(stream) {
             Ok(stream) => drop(tokio::spawn(Arc::clone(self).negotiate(incoming, Arc::clone(connection), stream))),
-            Err(error) => connection_task::start(connection, Err(error), None),
+            Err(error) => task::start(connection, Err(error), None),
         }
     }
 
@@ -57,7 +57,7 @@ impl ClientTls {
             self.report(&connection, &error);
             connection.state.lock().begin_closing();
         }
-        connection_task::start(&connection, stream.into_std(), tls);
+        task::start(&connection, stream.into_std(), tls);
     }
 
     async fn handshake(

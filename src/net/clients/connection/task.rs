@@ -12,14 +12,14 @@ use std::time::{Duration, Instant};
 
 use paddock_event_loop::{Handler, Next, Ready};
 
-use super::connection::{Connection, Phase};
-use super::context::Context;
-use super::held_input::HELD_INPUT_BYTES_MAX;
-use super::lanes::{Lane, Task};
-use super::memory_use::{FREE_BYTES, Share};
 use super::pause::Pause;
 use super::requests::{Handled, Wait};
 use super::wake::TaskWaker;
+use super::{Connection, Phase};
+use crate::net::clients::context::Context;
+use crate::net::clients::memory_use::{FREE_BYTES, Share};
+use crate::net::clients::tenants::held_input::HELD_INPUT_BYTES_MAX;
+use crate::net::clients::tenants::lanes::{Lane, Task};
 use crate::net::tls::Decrypter;
 use crate::proto::limits::READ_BUFFER_BYTES;
 use crate::replica::Input;
@@ -37,7 +37,7 @@ thread_local! {
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Serves a connection until its end. `tls` is the result of its TLS handshake.
-pub(super) fn start(connection: &Arc<Connection>, stream: io::Result<TcpStream>, tls: Option<Box<Decrypter>>) {
+pub(in crate::net::clients) fn start(connection: &Arc<Connection>, stream: io::Result<TcpStream>, tls: Option<Box<Decrypter>>) {
     let added = stream.and_then(|stream| {
         connection.socket.attach(stream, tls.as_deref());
         connection.context.add_task(connection.socket.descriptor()?, &connection.wake, || {

@@ -10,18 +10,18 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
-use super::client_socket::ClientSocket;
-use super::connection::{Connection, Phase};
-use super::connection_task;
-use super::context::{Context, Inbox, NetSettings};
-use super::idle_connections::IdleConnections;
-use super::memory_use::FREE_BYTES;
 use super::pause::Pause;
 use super::requests::{Handled, Wait};
-use super::stats::{Done, ServerStats};
-use super::table::ConnectionTable;
+use super::socket::ClientSocket;
+use super::task;
+use super::{Connection, Phase};
 use crate::admin::{FourLetterWords, Word};
 use crate::ids::{Epoch, SessionId, Zxid};
+use crate::net::clients::context::{Context, Inbox, NetSettings};
+use crate::net::clients::idle_connections::IdleConnections;
+use crate::net::clients::memory_use::FREE_BYTES;
+use crate::net::clients::stats::{Done, ServerStats};
+use crate::net::clients::table::ConnectionTable;
 use crate::net::uptime::Uptime;
 use crate::proto::limits::{
     GROWN_READS_PER_CONNECTION_MAX, HANDSHAKE_BYTES_MAX, OUTPUT_BYTES_MAX, OUTPUT_BYTES_PAUSE, OUTSTANDING_BYTES_PER_CONNECTION_MAX,
@@ -595,7 +595,7 @@ fn a_client_that_reads_slowly_keeps_its_session() {
         let (stream, address) = listener.accept().await.expect("it is there");
         let make = |id| Arc::new(Connection::new(id, address, ClientSocket::default(), Arc::clone(&bench.context), 0));
         let connection = bench.context.table.add(address.ip(), 0, 0, make).expect("there is room");
-        connection_task::start(&connection, stream.into_std(), None);
+        task::start(&connection, stream.into_std(), None);
         peer.write_all(&handshake(44)).await.expect("it is read");
         while connection.session().is_none() {
             tokio::time::sleep(Duration::from_millis(1)).await;

@@ -1,8 +1,17 @@
 //! Tenants: the applications of this server, what each costs, and which of them are heavy (docs/operating/tenants.md).
 //!
-//! Connections count their work once in a time slice ([`super::account`]). Every [`REVIEW_MS`] one of them reviews all tenants. While
-//! several are active, a heavy one is served by an event loop of its own ([`super::lanes`]), and a heavy writer must pass the
+//! Connections count their work once in a time slice ([`account`]). Every [`REVIEW_MS`] one of them reviews all tenants. While
+//! several are active, a heavy one is served by an event loop of its own ([`lanes`]), and a heavy writer must pass the
 //! [`WriteWindow`]. Writes through other members count as they are applied, so all members shrink their windows without a message.
+
+pub(super) mod account;
+mod commit_time;
+pub(super) mod cost;
+pub(super) mod held_input;
+pub(super) mod lanes;
+mod rules;
+mod token_bucket;
+mod write_window;
 
 use std::fmt::{self, Write};
 use std::sync::Arc;
@@ -11,16 +20,15 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, O
 use foldhash::HashMap;
 use parking_lot::Mutex;
 
-use super::commit_time::CommitTime;
-use super::cost;
-use super::lanes::{COMMON_LANE, Lane, OWN_LANES, SHARED_LANE};
-use super::tenant_rules::TenantRules;
-use super::token_bucket::TokenBucket;
-use super::write_window::WriteWindow;
 use crate::admin::view::TenantView;
 use crate::config::TenantSettings;
 use crate::proto::txn::Body;
 use crate::tree::watch::WatchQuota;
+use commit_time::CommitTime;
+use lanes::{COMMON_LANE, Lane, OWN_LANES, SHARED_LANE};
+use rules::TenantRules;
+use token_bucket::TokenBucket;
+use write_window::WriteWindow;
 
 /// Time between two reviews, ms.
 pub(super) const REVIEW_MS: i64 = 100;
@@ -65,14 +73,14 @@ pub(super) struct Tenant {
     writes: [AtomicU64; 2],
     /// What the reviews have taken off the sum of `writes`.
     forgotten_writes: AtomicU64,
-    pub(super) held_ms: AtomicU64,
+    held_ms: AtomicU64,
     /// Whether it has a rate or is heavy: all that a connection of any other tenant has to read.
     pub(super) is_limited: AtomicBool,
     pub(super) lane: AtomicU8,
     pub(super) is_heavy_writer: AtomicBool,
     /// Units of cost a second; 0 is no limit.
     pub(super) rate: AtomicU32,
-    pub(super) bucket: Mutex<TokenBucket>,
+    bucket: Mutex<TokenBucket>,
     /// The round of its last slow request: see [`super::slow_requests`].
     pub(super) slow_round: AtomicU64,
 }
@@ -92,12 +100,12 @@ impl Tenant {
         Arc::new(Self { name: name.into(), component: Some(component.into()), ..Self::default() })
     }
 
-    pub(super) fn is_configured(&self) -> bool {
+    fn is_configured(&self) -> bool {
         self.watches.is_some()
     }
 
     /// Whether it is the automatic tenant of this path.
-    pub(super) fn has_component_of(&self, path: &[u8]) -> bool {
+    fn has_component_of(&self, path: &[u8]) -> bool {
         self.component.as_deref() == Some(component_of(path))
     }
 
@@ -112,7 +120,7 @@ impl Tenant {
     }
 
     /// Cost of its recent writes in the whole ensemble.
-    pub(super) fn recent_writes(&self) -> u64 {
+    fn recent_writes(&self) -> u64 {
         (self.writes[0].load(Relaxed) + self.writes[1].load(Relaxed)).saturating_sub(self.forgotten_writes.load(Relaxed))
     }
 
@@ -232,7 +240,7 @@ pub struct Tenants {
     generation: AtomicU64,
     has_heavy_writers: AtomicBool,
     /// Handshakes, and connections that have named no path yet.
-    pub(super) sessions: Arc<Tenant>,
+    sessions: Arc<Tenant>,
     other: Arc<Tenant>,
     pub(super) window: WriteWindow,
     /// What the size of the window follows.
@@ -271,7 +279,7 @@ impl fmt::Debug for Tenants {
 
 impl Tenants {
     /// Takes the configured tenants. One that stays keeps its counters and watches. `outstanding_max` is the limit on all writes.
-    pub(super) fn configure(&self, settings: &TenantSettings, outstanding_max: usize) {
+    fn configure(&self, settings: &TenantSettings, outstanding_max: usize) {
         let mut table = self.table.lock();
         table.window_cost_max = outstanding_max as f64 * f64::from(cost::WRITE);
         let is_removed = |entry: &mut Reviewed| entry.tenant.is_configured() && !settings.named.contains_key(&*entry.tenant.name);
@@ -299,11 +307,11 @@ impl Tenants {
         self.generation.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn generation(&self) -> u64 {
+    fn generation(&self) -> u64 {
         self.generation.load(Relaxed)
     }
 
-    pub(super) fn rules(&self) -> Arc<TenantRules> {
+    fn rules(&self) -> Arc<TenantRules> {
         Arc::clone(&self.table.lock().rules)
     }
 
@@ -314,7 +322,7 @@ impl Tenants {
     }
 
     /// The automatic tenant of a path.
-    pub(super) fn automatic(&self, path: &[u8]) -> Arc<Tenant> {
+    fn automatic(&self, path: &[u8]) -> Arc<Tenant> {
         let (mut table, component) = (self.table.lock(), component_of(path));
         if let Some(tenant) = table.automatic.get(component) {
             return Arc::clone(tenant);
@@ -331,7 +339,7 @@ impl Tenants {
 
     /// Reviews the tenants if it is time. Call it before work is counted.
     #[inline]
-    pub(super) fn keep_current(&self, now_ms: i64) {
+    fn keep_current(&self, now_ms: i64) {
         if now_ms >= self.next_review_ms.load(Relaxed) {
             self.review(now_ms);
         }
@@ -408,5 +416,4 @@ impl ForeignWrites {
 }
 
 #[cfg(test)]
-#[path = "tenants_tests.rs"]
 mod tests;

@@ -9,16 +9,16 @@ use tokio::sync::Notify;
 
 /// Where a connection waits.
 #[derive(Default)]
-pub(super) struct TaskWaker {
+pub(in crate::net::clients) struct TaskWaker {
     /// Its place in the event loop of its lane, from the start of its task.
     registration: Mutex<Option<Registration>>,
     /// What its TLS handshake waits on before that.
-    pub(super) handshake: Notify,
+    pub(in crate::net::clients) handshake: Notify,
 }
 
 impl TaskWaker {
     /// The task has a new place. Returns the former one.
-    pub(super) fn register(&self, registration: Registration) -> Option<Registration> {
+    pub(in crate::net::clients) fn register(&self, registration: Registration) -> Option<Registration> {
         self.registration.lock().replace(registration)
     }
 
@@ -28,7 +28,7 @@ impl TaskWaker {
     }
 
     /// Lets the task handle its kept bytes and look at the connection's state. If it is doing that, it does it once more.
-    pub(super) fn notify_one(&self) {
+    pub(in crate::net::clients) fn notify_one(&self) {
         match &*self.registration.lock() {
             Some(registration) => registration.wake(),
             None => self.handshake.notify_one(),

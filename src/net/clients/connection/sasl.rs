@@ -5,17 +5,17 @@ use std::sync::Arc;
 use jute::{Decode, Encode, Reader};
 use paddock_sasl::{ClientLogin, Error, Step};
 
-use super::connection::{Connection, Phase, State};
-use super::context::Context;
 use super::requests::with_identities;
+use super::{Connection, Phase, State};
 use crate::ids::Zxid;
+use crate::net::clients::context::Context;
 use crate::net::log_limit::LogLimit;
 use crate::proto::error_code::ErrorCode;
 use crate::proto::records::client::{GetSaslRequest, SetSaslResponse};
 use crate::tree::acl::{Identity, SASL_GROUP};
 
 /// SASL of the client ports.
-pub(super) struct ClientSasl {
+pub(in crate::net::clients) struct ClientSasl {
     login: Arc<ClientLogin>,
     log_limit: LogLimit,
 }

@@ -6,17 +6,17 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::connection::{Connection, State};
-use super::context::Context;
 use super::cost;
 use super::lanes::{COMMON_LANE, Lane};
-use super::requests::{Wait, requests};
-use super::tenant_rules::TenantRules;
-use super::tenants::{REVIEW_MS, Tenant};
+use super::rules::TenantRules;
 use super::token_bucket::turn_cost;
 use super::write_window::{Wanted, WindowTicket};
+use super::{REVIEW_MS, Tenant};
 use crate::admin::load::{Client, Work};
 use crate::config::TenantSettings;
+use crate::net::clients::connection::requests::{Wait, requests};
+use crate::net::clients::connection::{Connection, State};
+use crate::net::clients::context::Context;
 use crate::proto::op_code::{OpCode, OpKind};
 
 /// A held connection executes one request in this part of its session timeout.
@@ -28,11 +28,11 @@ const LOOK_AHEAD: usize = 128;
 
 /// Why a connection is held, and until when.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Hold {
+pub(in crate::net::clients) struct Hold {
     since_ms: i64,
-    pub(super) until_ms: i64,
+    pub(in crate::net::clients) until_ms: i64,
     /// The rate that it waits for; 0 if it waits for the window.
-    pub(super) rate: u32,
+    pub(in crate::net::clients) rate: u32,
 }
 
 /// What the present time slice of a limited connection may still do.
@@ -45,8 +45,8 @@ struct Allowance {
 }
 
 /// The part of a connection's state that concerns tenants.
-pub(super) struct Account {
-    pub(super) tenant: Arc<Tenant>,
+pub(in crate::net::clients) struct Account {
+    pub(in crate::net::clients) tenant: Arc<Tenant>,
     /// When the tenant is chosen anew, and the generation of tenants from which it was.
     choose_ms: i64,
     generation: u64,
@@ -54,20 +54,20 @@ pub(super) struct Account {
     subtrees: Option<Arc<TenantRules>>,
     is_super: bool,
     /// Cost that is not charged to the tenant yet, and the part of it that writes have.
-    pub(super) cost: u64,
+    pub(in crate::net::clients) cost: u64,
     write_cost: u64,
     allowance: Option<Allowance>,
     /// Room in the window that this slice has, and that the pending writes have.
     granted: u32,
     in_window: u64,
     ticket: Option<WindowTicket>,
-    pub(super) hold: Option<Hold>,
+    pub(in crate::net::clients) hold: Option<Hold>,
     /// The client pings while it is held, and all that it sends is read. So its backlog is no sign of life.
-    pub(super) pings_when_held: bool,
+    pub(in crate::net::clients) pings_when_held: bool,
 }
 
 impl Account {
-    pub(super) fn new(context: &Context) -> Self {
+    pub(in crate::net::clients) fn new(context: &Context) -> Self {
         Self {
             tenant: Arc::clone(&context.stats.tenants.sessions),
             choose_ms: i64::MIN,
@@ -85,18 +85,18 @@ impl Account {
         }
     }
 
-    pub(super) fn lane(&self) -> Lane {
+    pub(in crate::net::clients) fn lane(&self) -> Lane {
         self.tenant.lane.load(Relaxed)
     }
 
     /// The client has new identities.
-    pub(super) fn logged_in(&mut self) {
+    pub(in crate::net::clients) fn logged_in(&mut self) {
         (self.choose_ms, self.generation) = (i64::MIN, 0);
     }
 
     /// Counts a write that is submitted. Returns the room that it has in the window.
     #[inline]
-    pub(super) fn begin_write(&mut self, cost: u32) -> u32 {
+    pub(in crate::net::clients) fn begin_write(&mut self, cost: u32) -> u32 {
         self.cost += u64::from(cost);
         self.write_cost += u64::from(cost);
         let Some(left) = self.granted.checked_sub(cost) else { return 0 };
@@ -107,7 +107,7 @@ impl Account {
 
     /// A write with this room in the window is done. The caller releases the room.
     #[inline]
-    pub(super) fn end_write(&mut self, room: u32) {
+    pub(in crate::net::clients) fn end_write(&mut self, room: u32) {
         self.in_window -= u64::from(room);
     }
 
@@ -151,19 +151,19 @@ impl Context {
 impl Connection {
     /// Offers work to the samples for `top`. `bytes` are those of request and reply.
     #[inline]
-    pub(super) fn sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, now_ms: i64) {
+    pub(in crate::net::clients) fn sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, now_ms: i64) {
         if state.sampler.is_due(cost) {
             self.record_sample(state, work, cost, bytes, now_ms);
         }
     }
 
     #[cold]
-    pub(super) fn record_sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, now_ms: i64) {
+    pub(in crate::net::clients) fn record_sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, now_ms: i64) {
         let client = Client { session: state.session_id(), address: self.address().ip(), identities: &state.identities };
         self.context.stats.metrics.load.record(&mut state.sampler, work, cost, bytes, client, now_ms);
     }
 
-    pub(super) fn count_handshake(&self, bytes: usize) {
+    pub(in crate::net::clients) fn count_handshake(&self, bytes: usize) {
         let (tenants, now_ms) = (&self.context.stats.tenants, self.context.now_ms());
         tenants.keep_current(now_ms);
         tenants.sessions.count(1, cost::HANDSHAKE.into(), 0);
@@ -172,7 +172,7 @@ impl Connection {
 
     /// Begins a time slice over `bytes`. True if each request must pass [`Self::tenant_obstacle`].
     #[inline]
-    pub(super) fn begin_slice(&self, state: &mut State, bytes: &[u8], now_ms: i64) -> bool {
+    pub(in crate::net::clients) fn begin_slice(&self, state: &mut State, bytes: &[u8], now_ms: i64) -> bool {
         self.context.stats.tenants.keep_current(now_ms);
         if now_ms >= state.account.choose_ms {
             self.choose_tenant(state, bytes, now_ms);
@@ -183,7 +183,7 @@ impl Connection {
 
     /// Ends a time slice in which `requests` were executed.
     #[inline]
-    pub(super) fn end_slice(&self, account: &mut Account, requests: u64, now_ms: i64) {
+    pub(in crate::net::clients) fn end_slice(&self, account: &mut Account, requests: u64, now_ms: i64) {
         if account.cost > 0 {
             account.charge(requests, now_ms);
         }
@@ -224,7 +224,7 @@ impl Connection {
 
     /// What the first request in `bytes` has to wait for because of its tenant, if anything. `is_first`: it begins the time slice.
     #[inline(never)]
-    pub(super) fn tenant_obstacle(&self, state: &mut State, bytes: &[u8], is_first: bool, now_ms: i64) -> Option<Wait> {
+    pub(in crate::net::clients) fn tenant_obstacle(&self, state: &mut State, bytes: &[u8], is_first: bool, now_ms: i64) -> Option<Wait> {
         let all = || requests(bytes, self.context.settings.frame_bytes_max).take(LOOK_AHEAD);
         let (op, body) = all().next()?;
         let timeout_ms = state.session.as_ref()?.timeout_ms();
@@ -295,14 +295,14 @@ impl Connection {
 
     /// The connection waits for something else than the window: a grant for it would stay unused.
     #[inline]
-    pub(super) fn leave_window_queue(&self, account: &mut Account) {
+    pub(in crate::net::clients) fn leave_window_queue(&self, account: &mut Account) {
         if let Some(ticket) = account.ticket.take() {
             self.context.stats.tenants.window.leave(ticket);
         }
     }
 
     /// The pending writes are dropped.
-    pub(super) fn close_account(&self, account: &mut Account) {
+    pub(in crate::net::clients) fn close_account(&self, account: &mut Account) {
         let now_ms = self.context.now_ms();
         account.charge(0, now_ms);
         account.end_hold(now_ms);

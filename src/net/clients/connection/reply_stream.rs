@@ -4,11 +4,11 @@
 
 use std::sync::Arc;
 
-use super::connection::{Connection, Phase, State};
-use super::context::Context;
-use super::memory_use::Share;
 use super::pause::Pause;
+use super::{Connection, Phase, State};
 use crate::ids::ConnectionId;
+use crate::net::clients::context::Context;
+use crate::net::clients::memory_use::Share;
 use crate::net::fetcher::{DiskJob, Fetcher, NextStep, Priority};
 use crate::replica::Shared;
 use crate::request::streamed_reply::{Gap, StreamedReply};

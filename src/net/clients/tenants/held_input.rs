@@ -3,15 +3,15 @@
 //! This is the one exception to the order of replies. Clients match the reply to a ping apart from those to requests, and some end the
 //! connection if it is late, however many other replies come. None is sent unasked: the Rust client takes that for an error.
 
-use super::connection::Connection;
-use super::requests::{Cut, cut, header};
-use super::stats::Done;
+use crate::net::clients::connection::Connection;
+use crate::net::clients::connection::requests::{Cut, cut, header};
+use crate::net::clients::stats::Done;
 use crate::proto::op_code::OpCode;
 use crate::replica::View;
 use crate::tree::watch::WatchAccess;
 
 /// Bytes of a held connection's requests that are read to find its pings.
-pub(super) const HELD_INPUT_BYTES_MAX: usize = 1 << 20;
+pub(in crate::net::clients) const HELD_INPUT_BYTES_MAX: usize = 1 << 20;
 
 /// Removes the pings from the whole frames behind `start`. Returns their xids, and the number of bytes behind the last whole frame.
 fn take_pings(kept: &mut Vec<u8>, start: usize, frame_bytes_max: usize) -> (Vec<i32>, usize) {
@@ -34,7 +34,7 @@ fn take_pings(kept: &mut Vec<u8>, start: usize, frame_bytes_max: usize) -> (Vec<
 
 impl Connection {
     /// Answers the pings in the last `unseen` bytes of `kept`, which begin with a frame. Returns how many bytes must be looked at again.
-    pub(super) fn answer_held_pings(&self, kept: &mut Vec<u8>, unseen: usize) -> usize {
+    pub(in crate::net::clients) fn answer_held_pings(&self, kept: &mut Vec<u8>, unseen: usize) -> usize {
         let (context, now_ms, before) = (&self.context, self.context.now_ms(), kept.len());
         if unseen == 0 || !context.inbox.is_current(now_ms) {
             return unseen;

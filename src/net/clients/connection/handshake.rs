@@ -1,6 +1,6 @@
 //! First bytes of a connection: a four-letter word or a ConnectRequest (docs/protocol/client.md §2.1, §12).
 
-use super::connection::{Connection, Phase};
+use super::{Connection, Phase};
 use crate::admin::recognise;
 use crate::ids::SessionId;
 use crate::proto::connect::ConnectRequest;

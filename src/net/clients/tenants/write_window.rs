@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::tenants::Tenant;
-use super::wake::TaskWaker;
+use super::Tenant;
+use crate::net::clients::connection::wake::TaskWaker;
 
 /// A grant may be this part of the window although less is free: small grants would cost a system call for every few writes.
 const GRANT_DIVISOR: u32 = 4;
@@ -21,15 +21,15 @@ const GRANT_DIVISOR: u32 = 4;
 const REST_MAX: Duration = Duration::from_millis(100);
 
 /// A connection's place among those that wait.
-pub(super) type WindowTicket = u64;
+pub(in crate::net::clients) type WindowTicket = u64;
 
 /// What a connection asks for.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
+pub(in crate::net::clients) struct Wanted {
     /// Cost of its next write, which is granted whole.
     pub(super) first: u32,
     /// Cost of all writes that it has.
-    pub(super) all: u32,
+    pub(in crate::net::clients) all: u32,
 }
 
 struct TenantQueue {
@@ -117,7 +117,7 @@ impl WindowState {
 
 /// The window, and the connections that wait for it. It may be used under the lock of a connection's state.
 #[derive(Default)]
-pub(super) struct WriteWindow(Mutex<WindowState>);
+pub(in crate::net::clients) struct WriteWindow(Mutex<WindowState>);
 
 impl WriteWindow {
     pub(super) fn set_size(&self, size: u32, part: f64) {
@@ -128,7 +128,7 @@ impl WriteWindow {
 
     /// Takes room for writes, which is given back with [`Self::release`]. If there is none, the connection keeps `ticket`, is woken when it
     /// has a grant, and asks again or calls [`Self::leave`]. The error is the time after which it asks again without a wake-up.
-    pub(super) fn enter(
+    pub(in crate::net::clients) fn enter(
         &self,
         tenant: &Arc<Tenant>,
         waker: &Arc<TaskWaker>,
@@ -159,7 +159,7 @@ impl WriteWindow {
     }
 
     /// Gives up a place among those that wait, or its grant.
-    pub(super) fn leave(&self, ticket: WindowTicket) {
+    pub(in crate::net::clients) fn leave(&self, ticket: WindowTicket) {
         let mut state = self.0.lock();
         state.used -= u64::from(state.granted.remove(&ticket).unwrap_or(0));
         state.queues.retain_mut(|queue| queue.waiting.remove(&ticket).is_none() || !queue.waiting.is_empty());
@@ -167,7 +167,7 @@ impl WriteWindow {
     }
 
     /// Writes of this cost are done, or were not submitted.
-    pub(super) fn release(&self, cost: u64) {
+    pub(in crate::net::clients) fn release(&self, cost: u64) {
         let mut state = self.0.lock();
         state.used -= cost;
         state.serve_waiting();

@@ -24,7 +24,7 @@ const MSG_MORE: i32 = 0x8000;
 
 /// The socket, which any thread may write to. It is empty until [`Self::attach`]: a TLS handshake owns the stream while it lasts.
 #[derive(Debug, Default)]
-pub(super) struct ClientSocket(OnceLock<(TcpStream, Option<Arc<Session>>)>);
+pub(in crate::net::clients) struct ClientSocket(OnceLock<(TcpStream, Option<Arc<Session>>)>);
 
 impl ClientSocket {
     /// Takes a non-blocking stream, and the result of its TLS handshake.
@@ -41,7 +41,13 @@ impl ClientSocket {
     }
 
     /// See [`write_queue`]. `is_last`: [`Self::end_output`] follows, so the last bytes and the FIN can share a packet.
-    pub(super) fn write<S: AsMut<OutputQueue>>(&self, state: &Mutex<S>, next: Option<Bytes>, is_last: bool, written: impl FnMut(&mut S)) {
+    pub(in crate::net::clients) fn write<S: AsMut<OutputQueue>>(
+        &self,
+        state: &Mutex<S>,
+        next: Option<Bytes>,
+        is_last: bool,
+        written: impl FnMut(&mut S),
+    ) {
         let try_write = |bytes: &[u8]| match self.0.get() {
             Some((stream, Some(session))) => session.try_write(&mut RecordWriter(stream), bytes),
             Some((stream, None)) if is_last => SockRef::from(stream).send_with_flags(bytes, MSG_MORE | MSG_NOSIGNAL),
@@ -51,7 +57,12 @@ impl ClientSocket {
     }
 
     /// Reads with one system call at most, and updates `ready`. Zero bytes are the end of the input.
-    pub(super) fn read(&self, tls: Option<&mut Decrypter>, ready: &mut Ready, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+    pub(in crate::net::clients) fn read(
+        &self,
+        tls: Option<&mut Decrypter>,
+        ready: &mut Ready,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
         let Some(decrypter) = tls else { return self.receive(ready, buffer) };
         let (mut plain, mut unused) = (ReadBuf::new(buffer), Some(ready));
         let read = decrypter.poll_read(&mut plain, &mut |records| match unused.take() {

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::connection::{Connection, State};
 use super::pause::Pause;
+use super::{Connection, State};
 use crate::net::fetcher::{FetchGuard, Fetcher, Priority, Rounds};
 use crate::proto::op_code::{OpCode, OpKind};
 use crate::request::needs::add_needs;

@@ -48,7 +48,7 @@ impl CommitTime {
 
     /// A write was answered. The clock counts whole ms, so one of them may be no more than a tick.
     #[inline]
-    pub(super) fn record_write(&self, latency_ms: i64) {
+    pub(in crate::net::clients) fn record_write(&self, latency_ms: i64) {
         self.write.record((latency_ms - 1).max(0) as u64 * 1000);
     }
 

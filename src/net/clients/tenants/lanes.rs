@@ -10,21 +10,21 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use paddock_event_loop::{Handler, Next, Ready};
 
-use super::context::Context;
-use super::wake::TaskWaker;
+use crate::net::clients::connection::wake::TaskWaker;
+use crate::net::clients::context::Context;
 
 /// The number of an event loop.
-pub(super) type Lane = u8;
+pub(in crate::net::clients) type Lane = u8;
 
-pub(super) const COMMON_LANE: Lane = 0;
+pub(in crate::net::clients) const COMMON_LANE: Lane = 0;
 /// Those of the heaviest tenants.
 pub(super) const OWN_LANES: [Lane; 3] = [1, 2, 3];
 /// That of all further heavy tenants.
 pub(super) const SHARED_LANE: Lane = 4;
-pub(super) const LANE_COUNT: usize = SHARED_LANE as usize + 1;
+pub(in crate::net::clients) const LANE_COUNT: usize = SHARED_LANE as usize + 1;
 
 /// A handler that can move to another lane.
-pub(super) trait Task: Handler + 'static {
+pub(in crate::net::clients) trait Task: Handler + 'static {
     type Socket: AsRawFd;
 
     /// Where it belongs after its last run; `None` if it cannot move now.
@@ -75,7 +75,12 @@ impl<T: Task> Placed<T> {
 
 impl Context {
     /// Adds a socket to the lane of new sessions. `make` returns its task, and when that runs first; `waker` reaches the task by then.
-    pub(super) fn add_task<T: Task>(&self, socket: RawFd, waker: &TaskWaker, make: impl FnOnce() -> (T, Next)) -> io::Result<()> {
+    pub(in crate::net::clients) fn add_task<T: Task>(
+        &self,
+        socket: RawFd,
+        waker: &TaskWaker,
+        make: impl FnOnce() -> (T, Next),
+    ) -> io::Result<()> {
         let lane = self.sessions_lane();
         let (lane, event_loop) =
             self.lane(lane).map(|found| (lane, found)).or_else(|_| self.event_loop().map(|found| (COMMON_LANE, found)))?;
@@ -86,7 +91,7 @@ impl Context {
         })
     }
 
-    pub(super) fn sessions_lane(&self) -> Lane {
+    pub(in crate::net::clients) fn sessions_lane(&self) -> Lane {
         self.stats.tenants.sessions.lane.load(Relaxed)
     }
 }

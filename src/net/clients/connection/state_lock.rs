@@ -8,7 +8,7 @@ use std::ops::{Deref, DerefMut};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::connection::State;
+use super::State;
 
 #[cfg(debug_assertions)]
 thread_local! {
@@ -16,23 +16,23 @@ thread_local! {
 }
 
 /// In debug builds: panics if this thread has locked the state of a connection.
-pub(super) fn assert_not_locked() {
+pub(in crate::net::clients) fn assert_not_locked() {
     #[cfg(debug_assertions)]
     assert!(!IS_LOCKED.get(), "the state of a connection is locked last");
 }
 
 /// The state of one connection.
-pub(super) struct StateLock(pub(super) Mutex<State>);
+pub(in crate::net::clients) struct StateLock(pub(super) Mutex<State>);
 
 /// The locked state of one connection.
-pub(super) struct LockedState<'a> {
+pub(in crate::net::clients) struct LockedState<'a> {
     state: MutexGuard<'a, State>,
     #[cfg(debug_assertions)]
     _mark: LockMarker,
 }
 
 impl StateLock {
-    pub(super) fn lock(&self) -> LockedState<'_> {
+    pub(in crate::net::clients) fn lock(&self) -> LockedState<'_> {
         assert_not_locked();
         LockedState {
             state: self.0.lock(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 
-use super::tenants::Tenant;
+use super::Tenant;
 use crate::config::TenantMatch;
 use crate::request::auth::user_name;
 use crate::tree::acl::Identity;
@@ -22,7 +22,7 @@ pub(super) struct TenantRules {
 }
 
 impl TenantRules {
-    pub(super) fn add(&mut self, rule: &TenantMatch, tenant: Arc<Tenant>) {
+    pub(in crate::net::clients) fn add(&mut self, rule: &TenantMatch, tenant: Arc<Tenant>) {
         match rule {
             TenantMatch::Login(login) => drop(self.logins.insert(login.clone(), tenant)),
             TenantMatch::Network(network, bits) => self.networks.push((*network, *bits, tenant)),

@@ -18,7 +18,7 @@
 //! A thread that closes the connection wakes it whatever it waits for. A pause begins and ends under the lock of the connection's state,
 //! so no wake-up is lost between the decision to wait and the wait.
 
-use super::connection::{Connection, Phase, State};
+use super::{Connection, Phase, State};
 
 /// The reason for a pause.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,6 +2,20 @@
 //!
 //! Lock order: the tree first, then the state of a connection. The state is never locked while the replica is called.
 
+mod disk_wait;
+mod drain;
+mod handshake;
+mod pause;
+mod reply_stream;
+pub(super) mod requests;
+pub(super) mod sasl;
+pub(super) mod socket;
+pub(super) mod state_lock;
+pub(super) mod task;
+#[cfg(test)]
+mod tests;
+pub(super) mod wake;
+
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,18 +24,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::account::Account;
-use super::client_socket::ClientSocket;
 use super::context::Context;
-use super::cost;
-use super::disk_wait::DiskWait;
 use super::memory_use::Share;
 use super::namespaces::{Direction, Namespaces};
-use super::pause::Pause;
 use super::slow_requests::Ticket;
-use super::state_lock::StateLock;
 use super::stats::Done;
-use super::wake::TaskWaker;
+use super::tenants::account::Account;
+use super::tenants::cost;
 use crate::admin::load::{Sampler, Work};
 use crate::admin::stats::Reply;
 use crate::admin::view::ConnectionView;
@@ -44,6 +53,11 @@ use crate::session::SessionCell;
 use crate::tree::acl::{AclList, Identity, perms};
 use crate::tree::apply::Applied;
 use crate::tree::store::NodeId;
+use disk_wait::DiskWait;
+use pause::Pause;
+use socket::ClientSocket;
+use state_lock::StateLock;
+use wake::TaskWaker;
 
 /// Capacity of the queue of pending requests above which an idle connection frees it.
 const PENDING_KEPT: usize = 64;
@@ -78,36 +92,36 @@ pub(super) enum Pending {
 pub(super) struct State {
     pub(super) phase: Phase,
     pub(super) output: OutputQueue,
-    pub(super) pending: VecDeque<Pending>,
-    pub(super) pending_bytes: usize,
-    pub(super) pending_writes: usize,
+    pending: VecDeque<Pending>,
+    pending_bytes: usize,
+    pending_writes: usize,
     pub(super) session: Option<Arc<SessionCell>>,
     pub(super) identities: Arc<[Identity]>,
     /// How many of them the record of writers has. They only ever grow.
-    pub(super) recorded_identities: u16,
+    recorded_identities: u16,
     /// The SASL login, once it has begun.
     pub(super) sasl: Option<Box<paddock_sasl::ServerExchange>>,
-    pub(super) read_only_byte: bool,
+    read_only_byte: bool,
     /// It came through `secureClientPort`.
     pub(super) is_secure: bool,
     pub(super) stats: ConnectionStats,
     /// Changed only by [`State::pause`] and [`Connection::resume`].
-    pub(super) pause: Option<Pause>,
+    pause: Option<Pause>,
     /// See [`Connection::suspend`].
-    pub(super) is_suspended: bool,
+    is_suspended: bool,
     /// Time of the last bytes from the client, ms of the monotonic clock.
-    pub(super) heard_ms: i64,
+    heard_ms: i64,
     /// Bytes read per namespace.
     pub(super) namespaces: Namespaces,
     /// The connection is no longer in the table, and its watches are removed.
     has_left: bool,
     /// The last pending request ends the connection: no request behind it is executed.
-    pub(super) has_final_request: bool,
+    has_final_request: bool,
     /// Its place in the queue for the permit for slow requests.
     pub(super) ticket: Option<Ticket>,
     /// Reads that were found grown since no request was pending: see [`GROWN_READS_PER_CONNECTION_MAX`].
     grown_reads: u8,
-    pub(super) disk: DiskWait,
+    disk: DiskWait,
     pub(super) account: Account,
     pub(super) sampler: Sampler,
     output_share: Share,
@@ -285,12 +299,12 @@ impl Connection {
     }
 
     /// Whether the socket is full.
-    pub(super) fn is_blocked(&self) -> bool {
+    fn is_blocked(&self) -> bool {
         self.state.lock().output.is_blocked()
     }
 
     /// Whether the connection is closing and its last reply is written.
-    pub(super) fn is_done(&self) -> bool {
+    fn is_done(&self) -> bool {
         let state = self.state.lock();
         state.phase == Phase::Closing && state.output.is_idle()
     }
@@ -311,7 +325,7 @@ impl Connection {
         bytes > 0
     }
 
-    pub(super) fn drop_output(&self, state: &mut State) {
+    fn drop_output(&self, state: &mut State) {
         self.context.stats.metrics.own.paddock_slow_readers_closed.inc();
         state.phase = Phase::Closed;
         state.output.discard();
@@ -321,7 +335,7 @@ impl Connection {
 
     /// Updates the memory counters after the output queue or the pending requests changed.
     #[inline]
-    pub(super) fn count_memory(&self, state: &mut State) {
+    fn count_memory(&self, state: &mut State) {
         let stats = &self.context.stats;
         let is_over = state.phase == Phase::Closed;
         state.output.seal();
@@ -511,7 +525,7 @@ impl Connection {
     }
 
     /// Drops all pending requests and replies at the end. Returns the session, the number of pending writes, and the bytes of large ones.
-    pub(super) fn abandon(&self) -> (Option<SessionId>, usize, usize) {
+    fn abandon(&self) -> (Option<SessionId>, usize, usize) {
         let mut state = self.state.lock();
         state.phase = Phase::Closed;
         let large = |pending: &Pending| match pending {
@@ -538,15 +552,7 @@ impl Connection {
     }
 
     /// Queues a complete reply in the place of its request.
-    pub(super) fn queue_frame(
-        &self,
-        state: &mut State,
-        xid: i32,
-        zxid: Zxid,
-        error: crate::proto::error_code::ErrorCode,
-        body: &[u8],
-        closes: bool,
-    ) {
+    fn queue_frame(&self, state: &mut State, xid: i32, zxid: Zxid, error: crate::proto::error_code::ErrorCode, body: &[u8], closes: bool) {
         self.context.stats.add_sent(1);
         if state.pending.is_empty() {
             encode_frame(state.output.queue(), xid, zxid, error, |out| out.extend_from_slice(body));
@@ -615,7 +621,7 @@ impl State {
     }
 
     /// Whether the connection's own limits allow another request.
-    pub(super) fn has_room(&self) -> bool {
+    fn has_room(&self) -> bool {
         self.pending.len() < OUTSTANDING_REQUESTS_PER_CONNECTION_MAX
             && self.pending_bytes < OUTSTANDING_BYTES_PER_CONNECTION_MAX
             && self.output.len() < OUTPUT_BYTES_PAUSE

@@ -1,7 +1,7 @@
 //! End of a connection between two requests, for a server that is about to stop.
 
-use super::connection::{Connection, Pending, Phase};
 use super::pause::Pause;
+use super::{Connection, Pending, Phase};
 
 impl Connection {
     /// Answers the requests that were begun, begins no other, and closes the connection. What the client sends later has no effect. False if

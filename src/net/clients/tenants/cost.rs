@@ -14,7 +14,7 @@ const BYTES_PER_UNIT: usize = 1 << 10;
 
 /// Cost of a read whose request and reply have `bytes` together. A ping is free.
 #[inline]
-pub(super) fn of_read(op: OpCode, body: &[u8], bytes: usize) -> u32 {
+pub(in crate::net::clients) fn of_read(op: OpCode, body: &[u8], bytes: usize) -> u32 {
     match op {
         OpCode::PING => 0,
         OpCode::MULTI_READ => part_count(body) + of_bytes(bytes),
@@ -23,12 +23,12 @@ pub(super) fn of_read(op: OpCode, body: &[u8], bytes: usize) -> u32 {
 }
 
 #[inline]
-pub(super) fn of_write(op: OpCode, body: &[u8]) -> u32 {
+pub(in crate::net::clients) fn of_write(op: OpCode, body: &[u8]) -> u32 {
     WRITE * if op == OpCode::MULTI { part_count(body) } else { 1 } + of_bytes(body.len())
 }
 
 #[inline]
-pub(super) fn of_bytes(bytes: usize) -> u32 {
+pub(in crate::net::clients) fn of_bytes(bytes: usize) -> u32 {
     (bytes / BYTES_PER_UNIT) as u32
 }
 

@@ -7,15 +7,15 @@ use bytes::Bytes;
 use jute::{Decode, Reader};
 use parking_lot::RwLockReadGuard;
 
-use super::connection::{Connection, Pending, Phase, State};
-use super::cost;
 use super::handshake::First;
-use super::memory_use::FREE_BYTES;
 use super::pause::Pause;
-use super::slow_requests::SlowPermit;
-use super::stats::Done;
+use super::{Connection, Pending, Phase, State};
 use crate::admin::load::Work;
 use crate::ids::Zxid;
+use crate::net::clients::memory_use::FREE_BYTES;
+use crate::net::clients::slow_requests::SlowPermit;
+use crate::net::clients::stats::Done;
+use crate::net::clients::tenants::cost;
 use crate::net::fetcher::Fetcher;
 use crate::proto::error_code::ErrorCode;
 use crate::proto::limits::{AUTH_BYTES_PER_CONNECTION_MAX, AUTH_IDS_PER_CONNECTION_MAX, HANDSHAKE_BYTES_MAX, READ_BUFFER_BYTES};
@@ -32,14 +32,14 @@ use crate::tree::store::NodeId;
 use crate::tree::watch::WatchAccess;
 
 /// Front of a buffer.
-pub(super) enum Cut<'a> {
+pub(in crate::net::clients) enum Cut<'a> {
     Frame(&'a [u8]),
     Incomplete,
     /// A length out of bounds.
     Malformed(i32),
 }
 
-pub(super) fn cut(bytes: &[u8], frame_bytes_max: usize) -> Cut<'_> {
+pub(in crate::net::clients) fn cut(bytes: &[u8], frame_bytes_max: usize) -> Cut<'_> {
     let Some((length, rest)) = bytes.split_first_chunk::<4>() else { return Cut::Incomplete };
     let length = i32::from_be_bytes(*length);
     match usize::try_from(length) {
@@ -48,14 +48,14 @@ pub(super) fn cut(bytes: &[u8], frame_bytes_max: usize) -> Cut<'_> {
     }
 }
 
-pub(super) fn header(frame: &[u8]) -> Option<(i32, OpCode, &[u8])> {
+pub(in crate::net::clients) fn header(frame: &[u8]) -> Option<(i32, OpCode, &[u8])> {
     let (xid, rest) = frame.split_first_chunk::<4>()?;
     let (op, body) = rest.split_first_chunk::<4>()?;
     Some((i32::from_be_bytes(*xid), OpCode(i32::from_be_bytes(*op)), body))
 }
 
 /// Op code and body of the complete requests at the front of `bytes`.
-pub(super) fn requests(mut bytes: &[u8], frame_bytes_max: usize) -> impl Iterator<Item = (OpCode, &[u8])> {
+pub(in crate::net::clients) fn requests(mut bytes: &[u8], frame_bytes_max: usize) -> impl Iterator<Item = (OpCode, &[u8])> {
     std::iter::from_fn(move || {
         let Cut::Frame(frame) = cut(bytes, frame_bytes_max) else { return None };
         bytes = &bytes[4 + frame.len()..];
@@ -127,14 +127,14 @@ struct Turn<'a> {
 
 /// What a connection's task waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Wait {
+pub(in crate::net::clients) enum Wait {
     /// Bytes from the client.
     Input,
     /// The other tasks of this thread, which run first.
     Turn,
     /// A pause: other connections use up the memory for requests, or execute a slow one; or an election is in progress.
     Retry,
-    /// Its tenant's rate or share: see [`super::account`].
+    /// Its tenant's rate or share: see [`crate::net::clients::tenants::account`].
     Held,
     /// The end of its [`Pause`].
     Wake,
@@ -146,9 +146,9 @@ pub(super) enum Wait {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Handled {
     /// Bytes that are handled. The caller keeps the rest and passes it again, with what follows it.
-    pub(super) used: usize,
+    pub(in crate::net::clients) used: usize,
     /// What to wait for before that.
-    pub(super) next: Wait,
+    pub(in crate::net::clients) next: Wait,
 }
 
 impl Connection {
@@ -490,14 +490,14 @@ impl Connection {
     }
 
     #[cold]
-    pub(super) fn login_failed(&self, state: &State, scheme: &str, user: Option<&str>, reason: &str) {
+    pub(in crate::net::clients) fn login_failed(&self, state: &State, scheme: &str, user: Option<&str>, reason: &str) {
         let session = state.session.as_ref().map(|session| session.id());
         self.context.inbox.login_failed(self.address().ip(), session, scheme, user, reason);
     }
 }
 
 /// All identities, each once; `None` if they exceed a limit.
-pub(super) fn with_identities(old: &Arc<[Identity]>, granted: Vec<Identity>) -> Option<Arc<[Identity]>> {
+pub(in crate::net::clients) fn with_identities(old: &Arc<[Identity]>, granted: Vec<Identity>) -> Option<Arc<[Identity]>> {
     if granted.iter().all(|identity| old.contains(identity)) {
         return Some(Arc::clone(old));
     }
