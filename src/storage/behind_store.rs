@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 use super::error::{IoContext, StorageError};
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
-use super::log_reader::{LogReader, last_txn};
+use super::log::reader::{LogReader, last_txn};
 use super::names::{SnapshotName, list_logs, list_snapshots, parse_temporary_snapshot_name};
 use super::paced_removal::remove_paced;
+use super::recovery::replay::{CleanUp, replay, replay_to};
 use super::recovery::{RecoveryOptions, RecoveryReport, Restore, prepare};
+use super::replacement::truncate::{Truncation, decide};
 use super::replacement::{self, Replacement};
-use super::replay::{CleanUp, replay, replay_to};
 use super::snapshot::Nothing;
 use super::store_identity::StoreIdentity;
 use super::store_link::{Anchor, StoreLink};
-use super::truncate::{Truncation, decide};
 use crate::ids::Zxid;
 
 /// Most bytes of log that a purge keeps for learners beyond its count of files.

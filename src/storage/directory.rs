@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::error::{IoContext, StorageError};
 use super::files_lock::FilesLock;
 use super::fs::{File, FileSystem};
-use super::log_reader::{LogReader, last_txn};
+use super::log::reader::{LogReader, last_txn};
 use super::names::{LOCK_NAME, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, list_logs, list_snapshots};
 use super::store_link::StoreLink;
 use super::whole_file;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
-use super::snapshot_codec::Compression;
+use super::snapshot::codec::Compression;
 use crate::ids::Zxid;
 
 /// First part of the name of a snapshot.
@@ -21,7 +21,7 @@ pub const TEMPORARY_LOG_PREFIX: &str = "paddock-log";
 pub const INSTALL_PREFIX: &str = "paddock-install";
 /// First part of the name of an empty file that marks a truncation: everything above the zxid in the name is being removed.
 pub const TRUNCATE_PREFIX: &str = "paddock-truncate";
-/// The synced mark (`mark.rs`).
+/// The synced mark (`log/mark.rs`).
 pub const MARK_NAME: &str = "paddock.synced";
 /// The file whose lock keeps a second server out of the directory.
 pub const LOCK_NAME: &str = "paddock.lock";

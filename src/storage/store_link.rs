@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
-use super::log_reader::{LogEntry, LogReader};
+use super::log::reader::{LogEntry, LogReader};
 use super::names::{list_logs, list_snapshots, log_name};
 use super::whole_file;
 use crate::ids::Zxid;

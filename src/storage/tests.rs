@@ -328,7 +328,7 @@ fn an_older_log_directory_is_no_hindrance() {
     for (from, to) in [(&data, &copied_data), (&log, &copied_log)] {
         let (from, to) = (from.join("version-2"), to.join("version-2"));
         std::fs::create_dir_all(&to).expect("writable");
-        for (name, bytes) in super::replacement_tests::files(&from) {
+        for (name, bytes) in super::replacement::tests::files(&from) {
             std::fs::write(to.join(name), bytes).expect("copied");
         }
     }
@@ -359,7 +359,7 @@ fn a_log_file_from_a_backup_says_how_it_starts() {
 fn copied_early(dir: &Path) -> Vec<(String, Vec<u8>)> {
     write_snapshot(dir, 0, Compression::None);
     write_log(dir, 1, 6);
-    let mut files = super::replacement_tests::files(dir).into_iter().collect::<Vec<_>>();
+    let mut files = super::replacement::tests::files(dir).into_iter().collect::<Vec<_>>();
     let log = files.iter_mut().find(|(name, _)| name == "log.1").expect("there is a log");
     log.1[16 + 3 * 63..].fill(0);
     files
@@ -405,7 +405,7 @@ fn harmed_copy(is_stopped: bool, harm: Harm) -> tempfile::TempDir {
     let mut log = TxnLog::new(fs(), original.path().to_path_buf(), log_options, Zxid(2));
     (3..=30).for_each(|zxid| log.append(Zxid(zxid), &payload(zxid)).expect("in order"));
     log.commit().and_then(|_| if is_stopped { log.close() } else { Ok(()) }).expect("committed");
-    for (name, mut bytes) in super::replacement_tests::files(original.path()) {
+    for (name, mut bytes) in super::replacement::tests::files(original.path()) {
         if name == "log.3" {
             harm(&mut bytes);
         }
@@ -418,9 +418,9 @@ fn harmed_copy(is_stopped: bool, harm: Harm) -> tempfile::TempDir {
 
 /// The last txn that a start finds. One that fails must have changed nothing.
 fn start(dir: &Path, is_member: bool) -> Result<i64, StorageError> {
-    let before = super::replacement_tests::files(dir);
+    let before = super::replacement::tests::files(dir);
     let found = recover(&fs(), &RecoveryOptions { is_member, ..options(dir) }, &mut Seen::default());
-    assert!(found.is_ok() || super::replacement_tests::files(dir) == before);
+    assert!(found.is_ok() || super::replacement::tests::files(dir) == before);
     found.map(|found| found.last_zxid.0)
 }
 
@@ -537,7 +537,7 @@ fn flip_bits_in_a_copy(zeros: usize, step: usize) {
         log.commit().expect("committed");
     }
     drop(log);
-    for (name, mut bytes) in super::replacement_tests::files(original.path()) {
+    for (name, mut bytes) in super::replacement::tests::files(original.path()) {
         bytes.resize(bytes.len() + if name.starts_with("log.") { 2048 } else { 0 }, 0);
         std::fs::write(other.path().join(name), bytes).expect("writable");
     }
@@ -667,7 +667,7 @@ fn damage_to_what_a_snapshot_holds_is_no_loss() {
             std::fs::write(&path, bytes).expect("writable");
             if !has_next_txn {
                 // It was announced, and the power went before anything was in it.
-                mark::replace_mark(&RealFileSystem, dir.path(), layout::Mark { log: Zxid(next), offset: 0, last: Zxid(5) })
+                log::mark::replace_mark(&RealFileSystem, dir.path(), layout::Mark { log: Zxid(next), offset: 0, last: Zxid(5) })
                     .expect("writable");
                 std::fs::write(&newest, layout::log_header()).expect("writable");
             }

@@ -9,12 +9,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::error::{IoContext, StorageError};
-use super::fs::{File, FileSystem};
-use super::layout::{FILE_HEADER_BYTES, Mark, PAYLOAD_BYTES_MAX, log_header, put_record};
 use super::mark::{MarkFile, read_mark, replace_mark};
-use super::names::{MARK_NAME, list_logs, log_name, temporary_log_name};
 use crate::ids::Zxid;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::{File, FileSystem};
+use crate::storage::layout::{FILE_HEADER_BYTES, Mark, PAYLOAD_BYTES_MAX, log_header, put_record};
+use crate::storage::names::{MARK_NAME, list_logs, log_name, temporary_log_name};
 
 /// A file is grown when less than this is left (`FilePadding`), bytes.
 const PADDING_MARGIN_BYTES: u64 = 4096;

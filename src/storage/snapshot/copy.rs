@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use super::error::StorageError;
-use super::fs::FileSystem;
-use super::layout::FILE_HEADER_BYTES;
-use super::snapshot::{Nothing, Sections, SnapshotWriter, read_copied};
-use super::snapshot_codec::Compression;
+use super::codec::Compression;
+use super::{Nothing, Sections, SnapshotWriter, read_copied};
+use crate::storage::error::StorageError;
+use crate::storage::fs::FileSystem;
+use crate::storage::layout::FILE_HEADER_BYTES;
 
 /// Writes the content of a snapshot with `writer`, which was just begun. `sections` chooses what follows the znodes, given what follows them in
 /// the original. Returns the path of the copy.

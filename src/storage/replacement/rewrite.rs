@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::error::{IoContext, StorageError};
-use super::fs::FileSystem;
 use super::kept_files::{DAMAGED_FOLDER, link_all, mark_superseded, vacate};
-use super::layout::{log_header, put_record};
-use super::mark::ensure_witness;
-use super::names::{list_logs, list_snapshots, log_name, remove_files, temporary_log_name};
-use super::recovery::RecoveryOptions;
 use crate::ids::Zxid;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::FileSystem;
+use crate::storage::layout::{log_header, put_record};
+use crate::storage::log::mark::ensure_witness;
+use crate::storage::names::{list_logs, list_snapshots, log_name, remove_files, temporary_log_name};
+use crate::storage::recovery::RecoveryOptions;
 
 /// Bytes written at once.
 const WRITE_BYTES: usize = 1 << 20;

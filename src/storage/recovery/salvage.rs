@@ -4,18 +4,18 @@
 
 use std::path::{Path, PathBuf};
 
-use super::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
-use super::error::{IoContext, StorageError};
-use super::fs::FileSystem;
-use super::kept_files::{check_repair, link_all, unused_name};
-use super::layout::FILE_HEADER_BYTES;
-use super::log_reader::{LogEnd, LogEntry, LogReader};
-use super::mark::{is_at_rest, is_of_other_files, read_mark};
-use super::names::{MARK_NAME, list_logs, list_snapshots, remove_files};
-use super::recovery::{RecoveryOptions, RecoveryReport, Restore, load_snapshot};
-use super::replacement::{self, mark_end};
 use super::replay::{replace_by_copy, replay};
+use super::{RecoveryOptions, RecoveryReport, Restore, load_snapshot};
 use crate::ids::Zxid;
+use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::FileSystem;
+use crate::storage::layout::FILE_HEADER_BYTES;
+use crate::storage::log::mark::{is_at_rest, is_of_other_files, read_mark};
+use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
+use crate::storage::names::{MARK_NAME, list_logs, list_snapshots, remove_files};
+use crate::storage::replacement::kept_files::{check_repair, link_all, unused_name};
+use crate::storage::replacement::{self, mark_end};
 
 /// How far the files of a server can be read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -166,7 +166,7 @@ impl DamagedFiles<'_> {
             self.mend_epochs(last)?;
         }
         if check_repair(fs, &options.snap_dir).is_err() {
-            super::kept_files::end_repair(fs, &options.snap_dir)?;
+            crate::storage::replacement::kept_files::end_repair(fs, &options.snap_dir)?;
         }
         mark_end(fs, options, last)
     }

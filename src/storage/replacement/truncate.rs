@@ -4,17 +4,17 @@
 //! above it, and it loads snapshots from above the target again. Here the history up to the target is read before anything is changed, and
 //! a target that it does not contain is refused.
 
-use super::error::{IoContext, StorageError};
-use super::fs::FileSystem;
-use super::layout::FILE_HEADER_BYTES;
-use super::log_reader::{LogEnd, LogEntry, LogReader};
-use super::names::{list_logs, list_snapshots, truncate_name};
-use super::recovery::{RecoveryOptions, RecoveryReport, Restore, rebuild};
-use super::replacement::{conclude, mark_end, remove_logs_above, remove_snapshots};
-use super::replay::{needed_logs, replay_to};
-use super::snapshot::Nothing;
-use super::store_link::StoreLink;
+use super::{conclude, mark_end, remove_logs_above, remove_snapshots};
 use crate::ids::Zxid;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::FileSystem;
+use crate::storage::layout::FILE_HEADER_BYTES;
+use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
+use crate::storage::names::{list_logs, list_snapshots, truncate_name};
+use crate::storage::recovery::replay::{needed_logs, replay_to};
+use crate::storage::recovery::{RecoveryOptions, RecoveryReport, Restore, rebuild};
+use crate::storage::snapshot::Nothing;
+use crate::storage::store_link::StoreLink;
 
 /// Result of a truncation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub fn truncate(fs: &dyn FileSystem, options: &RecoveryOptions, to: Zxid) -> Res
 }
 
 /// Damage below a newer snapshot does not matter to a start. Then the truncation is refused, and the error is only logged.
-pub(super) fn decide(
+pub(in crate::storage) fn decide(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,
     to: Zxid,

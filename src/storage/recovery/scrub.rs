@@ -3,13 +3,13 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::error::{IoContext, StorageError};
-use super::fs::FileSystem;
-use super::log_reader::{LogEnd, LogEntry, LogReader};
-use super::names::{SnapshotName, list_logs, list_snapshots, log_name};
-use super::snapshot::{Nothing, read_snapshot};
-use super::store_link::{Anchor, StoreLink};
 use crate::ids::Zxid;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::FileSystem;
+use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
+use crate::storage::names::{SnapshotName, list_logs, list_snapshots, log_name};
+use crate::storage::snapshot::{Nothing, read_snapshot};
+use crate::storage::store_link::{Anchor, StoreLink};
 
 /// Whether an error says that a file or its directory is not there.
 pub(crate) fn is_gone(error: &StorageError) -> bool {
@@ -125,8 +125,8 @@ fn check_log(fs: &dyn FileSystem, dir: &Path, base: Zxid, last: Zxid) -> Result<
 mod tests {
     use std::sync::Arc;
 
-    use super::super::tests::{write_log, write_snapshot};
     use super::*;
+    use crate::storage::tests::{write_log, write_snapshot};
     use crate::storage::{Compression, RealFileSystem, UncachedFileSystem};
 
     /// The snapshots 0 and 4, and the logs 1 to 2, 3 to 6, 7 to 8 and 9 to 10.

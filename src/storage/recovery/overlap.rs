@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
-use super::recovery::Restore;
-use super::snapshot::{Sections, SnapshotAclEntry, SnapshotVisitor};
+use super::Restore;
 use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
+use crate::storage::snapshot::{Sections, SnapshotAclEntry, SnapshotVisitor};
 use crate::tree::store::CACHE_LINE_BYTES;
 
 /// A batch is handed over at this size, or with this many calls.
@@ -153,8 +153,8 @@ pub(super) fn overlapped<T: Send>(target: &mut impl Restore, read: impl FnOnce(&
 mod tests {
     use std::path::Path;
 
-    use super::super::tests::{Seen, fs, options, payload, recovered, write_snapshot};
-    use super::super::{Compression, StorageError, inspect, log_header, put_record, recover};
+    use crate::storage::tests::{Seen, fs, options, payload, recovered, write_snapshot};
+    use crate::storage::{Compression, StorageError, inspect, log_header, put_record, recover};
 
     const TXNS: i64 = 30_000;
 

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::error::{IoContext, StorageError};
-use super::fs::FileSystem;
-use super::log_reader::{LogEnd, LogEntry, LogReader};
 use super::mark::read_mark;
-use super::names::{is_bridged, list_logs, list_snapshots};
-use super::store_link::StoreLink;
+use super::reader::{LogEnd, LogEntry, LogReader};
 use crate::ids::Zxid;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::FileSystem;
+use crate::storage::names::{is_bridged, list_logs, list_snapshots};
+use crate::storage::store_link::StoreLink;
 use crate::zab::{HistorySlice, follows};
 
 /// Number of places in the log that are remembered: one for each learner that is catching up.
@@ -225,8 +225,8 @@ impl HistoryReader {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{payload, write_log, write_snapshot};
     use super::*;
+    use crate::storage::tests::{payload, write_log, write_snapshot};
     use crate::storage::{Compression, RealFileSystem};
 
     fn reader(dir: &Path, slice_bytes: usize, size_factor: f64) -> HistoryReader {
@@ -343,7 +343,7 @@ mod tests {
         // 16 bytes and four records of 63; what is allocated behind them does not count.
         let needed = 16.0 + 4.0 * 63.0;
         assert!(reader(dir.path(), 100, (needed + 1.0) / snapshot).read(Zxid(7)).is_some());
-        let mut reader = self::reader(dir.path(), 100, (needed - 1.0) / snapshot);
+        let mut reader = super::tests::reader(dir.path(), 100, (needed - 1.0) / snapshot);
         assert_eq!(reader.read(Zxid(7)), None);
         assert_eq!(zxids(&reader.read_on(Zxid(7)).expect("it holds this one")), [8, 9], "behind a snapshot there is no choice");
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::fs::{File, FileSystem};
+use crate::storage::fs::{File, FileSystem};
 
 /// Bytes read at once. A sync of the log waits behind no more.
 const READ_BYTES_MAX: usize = 128 << 10;

@@ -8,7 +8,7 @@
 //! Sources: `LearnerHandler.run`, `Learner.syncWithLeader`, `SerializeUtils`; docs/protocol/files.md §4.2. The parser keeps
 //! no content, so a hostile stream costs no memory. Whether the content is a valid tree is checked when it is loaded.
 
-use super::layout::STAT_BYTES;
+use crate::storage::layout::STAT_BYTES;
 
 /// The signature that ends a stream, as a ustring.
 pub(super) const SIGNATURE: [u8; 14] = *b"\0\0\0\x0aBenWasHere";
@@ -60,16 +60,16 @@ pub(super) struct StreamParser {
 
 /// Result of parsing a part of the stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Parsed {
+pub(in crate::storage) struct Parsed {
     /// Bytes that belong to the stream.
-    pub(super) consumed: usize,
+    pub(in crate::storage) consumed: usize,
     /// Bytes of these that belong into a file: all before the signature.
-    pub(super) body: usize,
+    pub(in crate::storage) body: usize,
 }
 
 impl StreamParser {
     /// A longer field is an error.
-    pub(super) fn new(field_bytes_max: u32) -> Self {
+    pub(in crate::storage) fn new(field_bytes_max: u32) -> Self {
         Self { field_bytes_max, skip: 0, stage: number(Next::SessionCount), acls_left: 0, entries_left: 0 }
     }
 
@@ -81,7 +81,7 @@ impl StreamParser {
     ///
     /// # Errors
     /// A reason why this is no snapshot.
-    pub(super) fn parse(&mut self, bytes: &[u8]) -> Result<Parsed, String> {
+    pub(in crate::storage) fn parse(&mut self, bytes: &[u8]) -> Result<Parsed, String> {
         let mut parsed = Parsed::default();
         while parsed.consumed < bytes.len() && self.stage != StreamSection::Done {
             let rest = &bytes[parsed.consumed..];

@@ -8,22 +8,22 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::error::{IoContext, StorageError};
-use super::fs::FileSystem;
-use super::names::{install_name, snapshot_name};
-use super::recovery::{RecoveryOptions, Restore};
-use super::replacement::{conclude, mark_end, remove_logs_above, remove_snapshots};
-use super::snapshot::{is_sound, read_snapshot};
-use super::snapshot_codec::Compression;
+use super::{conclude, mark_end, remove_logs_above, remove_snapshots};
 use crate::ids::Zxid;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::FileSystem;
+use crate::storage::names::{install_name, snapshot_name};
+use crate::storage::recovery::{RecoveryOptions, Restore};
+use crate::storage::snapshot::codec::Compression;
+use crate::storage::snapshot::{is_sound, read_snapshot};
 
 /// A complete received snapshot, durable under a temporary name. Its file is removed if this is dropped before the installation.
 pub struct ReceivedSnapshot {
-    pub(super) fs: Arc<dyn FileSystem>,
-    pub(super) path: PathBuf,
-    pub(super) zxid: Zxid,
-    pub(super) compression: Compression,
-    pub(super) is_installed: bool,
+    pub(in crate::storage) fs: Arc<dyn FileSystem>,
+    pub(in crate::storage) path: PathBuf,
+    pub(in crate::storage) zxid: Zxid,
+    pub(in crate::storage) compression: Compression,
+    pub(in crate::storage) is_installed: bool,
 }
 
 impl ReceivedSnapshot {
@@ -78,7 +78,12 @@ impl Drop for ReceivedSnapshot {
 }
 
 /// Checks that the snapshot being installed is undamaged. Otherwise the files that it replaces must not be removed.
-pub(super) fn check(fs: &dyn FileSystem, options: &RecoveryOptions, zxid: Zxid, compression: Compression) -> Result<(), StorageError> {
+pub(in crate::storage) fn check(
+    fs: &dyn FileSystem,
+    options: &RecoveryOptions,
+    zxid: Zxid,
+    compression: Compression,
+) -> Result<(), StorageError> {
     let path = options.snap_dir.join(install_name(zxid, compression));
     if is_sound(fs, &path, compression)? { Ok(()) } else { Err(StorageError::InstallDamaged { path }) }
 }

@@ -4,12 +4,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use super::kept_files::{DAMAGED_FOLDER, mark_superseded, vacate};
-use super::replacement_tests::files;
 use super::salvage::{DamagedFiles, Survey};
-use super::tests::{Seen, fs, options, write_log, write_snapshot};
-use super::*;
 use crate::ids::Zxid;
+use crate::storage::replacement::kept_files::{DAMAGED_FOLDER, mark_superseded, vacate};
+use crate::storage::replacement::tests::files;
+use crate::storage::tests::{Seen, fs, options, write_log, write_snapshot};
+use crate::storage::*;
 
 /// The data directory of a member that was killed: snapshot 0, and the logs 1 to 3, 4 to 6 and 7 to 9.
 struct Member {

@@ -7,8 +7,8 @@ use flate2::Compression as Level;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
-use super::error::{IoContext, StorageError};
-use super::fs::FileSystem;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::FileSystem;
 
 /// How a snapshot file is compressed (`snapshot.compression.method`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -69,7 +69,7 @@ pub(super) enum Encoder<W: Write> {
 }
 
 impl<W: Write> Encoder<W> {
-    pub(super) fn new(compression: Compression, mut inner: W) -> io::Result<Self> {
+    pub(in crate::storage) fn new(compression: Compression, mut inner: W) -> io::Result<Self> {
         Ok(match compression {
             Compression::None => Self::Plain(inner),
             Compression::Gzip => Self::Gzip(GzEncoder::new(inner, Level::default())),
@@ -81,7 +81,7 @@ impl<W: Write> Encoder<W> {
         })
     }
 
-    pub(super) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+    pub(in crate::storage) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         match self {
             Self::Plain(inner) => inner.write_all(bytes),
             Self::Gzip(inner) => inner.write_all(bytes),
@@ -99,7 +99,7 @@ impl<W: Write> Encoder<W> {
         }
     }
 
-    pub(super) fn finish(self) -> io::Result<W> {
+    pub(in crate::storage) fn finish(self) -> io::Result<W> {
         match self {
             Self::Plain(inner) => Ok(inner),
             Self::Gzip(inner) => inner.finish(),

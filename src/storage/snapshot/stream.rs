@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use thiserror::Error;
 
-use super::error::StorageError;
-use super::fs::FileSystem;
-use super::install::ReceivedSnapshot;
-use super::snapshot::SnapshotWriter;
-use super::snapshot_codec::Compression;
+use super::SnapshotWriter;
+use super::codec::Compression;
 use super::stream_parser::{SIGNATURE, StreamParser};
 use crate::ids::Zxid;
+use crate::storage::error::StorageError;
+use crate::storage::fs::FileSystem;
+use crate::storage::replacement::install::ReceivedSnapshot;
 
 /// Appends the signature that ends a snapshot in the stream.
 pub fn put_signature(out: &mut Vec<u8>) {

@@ -1,18 +1,18 @@
 //! Reader of the log for operators: the txns behind a zxid, up to the first that is missing. The server may append and purge meanwhile.
 //!
-//! Unlike a learner (`history.rs`), a caller may stand where no txn of the log is: at a snapshot, or right before the oldest record.
+//! Unlike a learner (`for_learners.rs`), a caller may stand where no txn of the log is: at a snapshot, or right before the oldest record.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::error::{IoContext, StorageError};
-use super::fs::FileSystem;
-use super::layout::i64_at;
-use super::log_reader::{LogEnd, LogEntry, LogReader};
 use super::mark::last_marked;
-use super::names::{is_bridged, list_logs, list_snapshots};
-use super::scrub::is_gone;
+use super::reader::{LogEnd, LogEntry, LogReader};
 use crate::ids::Zxid;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::FileSystem;
+use crate::storage::layout::i64_at;
+use crate::storage::names::{is_bridged, list_logs, list_snapshots};
+use crate::storage::recovery::scrub::is_gone;
 use crate::zab::follows;
 
 /// Number of places in the log that are remembered.
@@ -148,7 +148,7 @@ impl LogScanner {
         let known = match scan.last {
             // No txn has the counter 0: it stands for the end of all earlier epochs.
             Some(last) if last.zxid == scan.at || scan.at.counter() == 0 => {
-                let file = self.log_dir.join(super::names::log_name(last.file));
+                let file = self.log_dir.join(crate::storage::names::log_name(last.file));
                 self.fs.exists(&file).context("look for", &file)?.then_some(last.zxid)
             }
             _ => None,
@@ -193,8 +193,8 @@ pub fn used_bytes(path: &Path) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{write_log, write_snapshot};
     use super::*;
+    use crate::storage::tests::{write_log, write_snapshot};
     use crate::storage::{Compression, RealFileSystem};
 
     const EPOCH: i64 = 1 << 32;

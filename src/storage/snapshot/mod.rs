@@ -1,6 +1,11 @@
 //! Writer and reader of snapshot files (docs/protocol/files.md §4). A file gets its name when it is complete and durable; the reader checks
 //! every checksum.
 
+pub(super) mod codec;
+pub(super) mod copy;
+pub(super) mod stream;
+mod stream_parser;
+
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,16 +15,16 @@ use jute::{Decode, Reader};
 
 use super::error::{IoContext, StorageError};
 use super::fs::{File, FileSystem};
-use super::install::ReceivedSnapshot;
 use super::layout::{
     FILE_HEADER_BYTES, LAST_ZXID_BYTES, MAGIC_SNAPSHOT, SEAL_BYTES, SLASH, STAT_BYTES, digest_section, file_magic, i32_at, i64_at, seal,
     snapshot_header,
 };
 use super::names::{received_snapshot_name, snapshot_name, temporary_snapshot_name};
 use super::recovery::Restore;
-use super::snapshot_codec::{Compression, Encoder, decoder};
+use super::replacement::install::ReceivedSnapshot;
 use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
+use codec::{Compression, Encoder, decoder};
 
 /// Buffered writer of a file that is synced as it grows: a single sync of a whole snapshot would delay the syncs of the log.
 struct Appender {

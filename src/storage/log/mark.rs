@@ -8,20 +8,20 @@
 //! In a copy of a running server's files the mark may be ahead of the log, which was copied earlier. To tell a copy from the original, the
 //! file holds what no program copies: inode number and time of birth of itself and of the log file. It is replaced by a new file with each
 //! log file and at each stop, so a backup that is copied over the original files is recognized too; and each slot has the time at which it
-//! was written, because a later change of the file was made by another program. A mark that was written while the log was at
-//! rest says so: no copy of a whole log ends before it.
+//! was written, because a later change of the file was made by another program. A mark that was written while the log was at rest says so:
+//! no copy of a whole log ends before it.
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::error::{IoContext, StorageError};
-use super::fs::{File, FileFacts, FileSystem};
-use super::layout::{
+use crate::ids::Zxid;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::{File, FileFacts, FileSystem};
+use crate::storage::layout::{
     MARK_BYTES, MARKED_FILES_BYTES, Mark, MarkedFiles, STAMPED_MARK_BYTES, mark_stamp, marked_files_bytes, parse_mark, parse_marked_files,
     rest_bytes, stamped_mark_bytes,
 };
-use super::names::{MARK_NAME, log_name};
-use crate::ids::Zxid;
+use crate::storage::names::{MARK_NAME, log_name};
 
 /// An empty file that a member keeps beside its mark. It shows that there was a mark, if that was removed together with the log.
 pub(crate) const WITNESS_NAME: &str = "paddock.marked";
@@ -40,7 +40,7 @@ const STAMP_TOLERANCE_NS: u64 = 1_000_000_000;
 ///
 /// # Errors
 /// When the file is there and cannot be read.
-pub(super) fn read_mark(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Mark>, StorageError> {
+pub(in crate::storage) fn read_mark(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Mark>, StorageError> {
     let path = dir.join(MARK_NAME);
     if !fs.exists(&path).context("look for", &path)? {
         return Ok(None);
@@ -61,7 +61,7 @@ pub(crate) fn last_marked(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Zxid
 ///
 /// # Errors
 /// When the file cannot be read.
-pub(super) fn is_at_rest(fs: &dyn FileSystem, dir: &Path, mark: Mark) -> Result<bool, StorageError> {
+pub(in crate::storage) fn is_at_rest(fs: &dyn FileSystem, dir: &Path, mark: Mark) -> Result<bool, StorageError> {
     let (path, mut bytes) = (dir.join(MARK_NAME), [0; MARK_BYTES]);
     let n = fs.open(&path).context("open", &path)?.read_at(&mut bytes, REST_OFFSET).context("read", &path)?;
     Ok(bytes[..n] == rest_bytes(mark))
@@ -71,7 +71,7 @@ pub(super) fn is_at_rest(fs: &dyn FileSystem, dir: &Path, mark: Mark) -> Result<
 ///
 /// # Errors
 /// As the disk reports them.
-pub(super) fn ensure_witness(fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError> {
+pub(in crate::storage) fn ensure_witness(fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError> {
     if read_mark(fs, dir)?.is_none() {
         replace_mark(fs, dir, Mark::end(Zxid::ZERO))?;
     }
@@ -127,7 +127,7 @@ fn read_slots(file: &dyn File, path: &Path) -> Result<[Slot; 2], StorageError> {
 ///
 /// # Errors
 /// As the disk reports them; the old mark is still valid then.
-pub(super) fn replace_mark(fs: &dyn FileSystem, dir: &Path, mark: Mark) -> Result<(), StorageError> {
+pub(in crate::storage) fn replace_mark(fs: &dyn FileSystem, dir: &Path, mark: Mark) -> Result<(), StorageError> {
     MarkFile::create_with(fs, dir, mark, true)?;
     fs.sync_dir(dir).context("sync", dir)
 }
@@ -150,7 +150,7 @@ impl MarkFile {
     ///
     /// # Errors
     /// As the disk reports them; the old file is still there then.
-    pub(super) fn create(fs: &dyn FileSystem, dir: &Path, mark: Mark) -> Result<Self, StorageError> {
+    pub(in crate::storage) fn create(fs: &dyn FileSystem, dir: &Path, mark: Mark) -> Result<Self, StorageError> {
         Self::create_with(fs, dir, mark, false)
     }
 
@@ -189,7 +189,7 @@ impl MarkFile {
     ///
     /// # Errors
     /// As the disk reports them.
-    pub(super) fn write(&mut self, mark: Mark) -> Result<(), StorageError> {
+    pub(in crate::storage) fn write(&mut self, mark: Mark) -> Result<(), StorageError> {
         debug_assert!(self.mark <= mark, "the mark never goes back: {:?}, then {mark:?}", self.mark);
         (self.mark, self.is_dirty) = (mark, true);
         let written_ns = if self.has_clock { now_ns() } else { u64::MAX };
@@ -200,7 +200,7 @@ impl MarkFile {
     ///
     /// # Errors
     /// As the disk reports them.
-    pub(super) fn sync(&mut self) -> Result<(), StorageError> {
+    pub(in crate::storage) fn sync(&mut self) -> Result<(), StorageError> {
         if self.is_dirty {
             self.file.sync_data().context("sync", &self.path)?;
             self.spare = SLOT_BYTES - self.spare;
@@ -210,7 +210,7 @@ impl MarkFile {
     }
 
     /// The last mark written.
-    pub(super) fn mark(&self) -> Mark {
+    pub(in crate::storage) fn mark(&self) -> Mark {
         self.mark
     }
 }

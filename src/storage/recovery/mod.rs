@@ -1,21 +1,29 @@
 //! Recovery: the newest undamaged snapshot, then the log behind it (docs/protocol/files.md §6). A start also repairs the files
 //! ([`recover`]), an inspection changes nothing ([`inspect`]), and a truncation reads up to an earlier txn ([`rebuild`]).
 
+mod overlap;
+pub(super) mod replay;
+pub(crate) mod salvage;
+#[cfg(test)]
+mod salvage_tests;
+pub(crate) mod scrub;
+pub(super) mod uncached;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::directory::VERSION_DIR;
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
-use super::log_reader::{LogEnd, LogEntry, LogReader};
+use super::log::reader::{LogEnd, LogEntry, LogReader};
 use super::names::{
     SnapshotName, TEMPORARY_LOG_PREFIX, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, install_name, list_logs, list_snapshots, remove_files,
 };
-use super::overlap::overlapped;
 use super::replacement::{self, Replacement};
-use super::replay::{CleanUp, replay, replay_to};
 use super::snapshot::{Sections, SnapshotVisitor, read_snapshot};
 use crate::ids::Zxid;
+use overlap::overlapped;
+use replay::{CleanUp, replay, replay_to};
 
 /// Number of snapshots tried at most.
 const CANDIDATES_MAX: usize = 100;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::layout::log_header;
-use super::tests::{Seen, body, fs, options, payload, recovered, write_log, write_snapshot};
-use super::*;
 use crate::ids::Zxid;
+use crate::storage::layout::log_header;
+use crate::storage::tests::{Seen, body, fs, options, payload, recovered, write_log, write_snapshot};
+use crate::storage::*;
 
 /// Snapshots 0, 4 and 7; logs 1 to 3, 4 to 6, 7 to 9.
 fn three_files() -> tempfile::TempDir {
@@ -20,7 +20,7 @@ fn three_files() -> tempfile::TempDir {
     dir
 }
 
-pub(super) fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
+pub(in crate::storage) fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let entries = std::fs::read_dir(dir).expect("there").map(|entry| entry.expect("readable"));
     entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), std::fs::read(entry.path()).expect("readable"))).collect()
 }

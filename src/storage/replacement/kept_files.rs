@@ -8,15 +8,15 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::directory::{VERSION_DIR, open_one};
-use super::epoch_file::{ACCEPTED_EPOCH, CURRENT_EPOCH};
-use super::error::{IoContext, StorageError};
-use super::fs::FileSystem;
-use super::names::{LOCK_NAME, MARK_NAME, list_logs, list_snapshots, remove_files};
-use super::recovery::RecoveryOptions;
-use super::store_link::{STORE_LINK_NAME, StoreLink};
-use super::{replacement, whole_file};
 use crate::ids::Zxid;
+use crate::storage::directory::{VERSION_DIR, open_one};
+use crate::storage::epoch_file::{ACCEPTED_EPOCH, CURRENT_EPOCH};
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::FileSystem;
+use crate::storage::names::{LOCK_NAME, MARK_NAME, list_logs, list_snapshots, remove_files};
+use crate::storage::recovery::RecoveryOptions;
+use crate::storage::store_link::{STORE_LINK_NAME, StoreLink};
+use crate::storage::{replacement, whole_file};
 
 /// The folder with the files that the last repair has replaced, in `dataDir` and in `dataLogDir`.
 pub(crate) const DAMAGED_FOLDER: &str = "version-2.damaged";
@@ -42,7 +42,7 @@ pub(crate) fn link_all(fs: &dyn FileSystem, dir: &Path, names: &[String], kept: 
 }
 
 /// A name for files of this directory that no repair removes: `version-2.kept.1`, or the next that is free.
-pub(super) fn unused_name(dir: &Path) -> PathBuf {
+pub(in crate::storage) fn unused_name(dir: &Path) -> PathBuf {
     (1..).map(|number| dir.with_extension(format!("kept.{number}"))).find(|path| !path.exists()).expect("there is a free number")
 }
 

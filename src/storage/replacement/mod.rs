@@ -15,18 +15,25 @@
 //! again. They are recognized as txns beyond the mark, because the mark covers the whole history when a replacement begins
 //! ([`TxnLog::settle`](super::TxnLog::settle)).
 
+pub(super) mod install;
+pub(crate) mod kept_files;
+pub(crate) mod restored_epoch;
+pub(crate) mod rewrite;
+#[cfg(test)]
+pub(super) mod tests;
+pub(super) mod truncate;
+
 use std::path::Path;
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
 use super::layout::Mark;
-use super::log_reader::{LogEnd, LogEntry, LogReader};
-use super::mark::{read_mark, replace_mark};
+use super::log::mark::{read_mark, replace_mark};
+use super::log::reader::{LogEnd, LogEntry, LogReader};
 use super::names::{list_logs, list_snapshots, parse_install_name, parse_truncate_name, remove_files};
 use super::recovery::RecoveryOptions;
-use super::replay::needed_logs;
-use super::snapshot_codec::Compression;
-use super::{install, truncate};
+use super::recovery::replay::needed_logs;
+use super::snapshot::codec::Compression;
 use crate::ids::Zxid;
 
 /// A replacement of the history.

@@ -5,13 +5,13 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::error::{IoContext, StorageError};
-use super::fs::{File, FileSystem};
-use super::layout::{
+use crate::ids::Zxid;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::{File, FileSystem};
+use crate::storage::layout::{
     END_OF_RECORD, FILE_HEADER_BYTES, MAGIC_LOG, RECORD_HEADER_BYTES, RECORD_OVERHEAD_BYTES, RecordHeader, TXN_HEADER_BYTES, adler32,
     file_magic, i32_at, i64_at, log_header, payload_zxid,
 };
-use crate::ids::Zxid;
 
 /// Bytes read at once.
 const WINDOW_BYTES: usize = 4 << 20;
@@ -99,9 +99,9 @@ pub struct LogHeader {
 
 /// Reads a log file from front to back, and never writes to it.
 pub struct LogReader {
-    pub(super) path: PathBuf,
+    pub(in crate::storage) path: PathBuf,
     file: Box<dyn File>,
-    pub(super) len: u64,
+    pub(in crate::storage) len: u64,
     window: Vec<u8>,
     window_at: u64,
     position: u64,
@@ -149,7 +149,7 @@ impl LogReader {
     }
 
     /// Whether the file has no more than a part of its header, as a crash right after its creation leaves it.
-    pub(super) fn is_stub(&mut self) -> Result<bool, StorageError> {
+    pub(in crate::storage) fn is_stub(&mut self) -> Result<bool, StorageError> {
         if self.len > FILE_HEADER_BYTES as u64 {
             return Ok(false);
         }
@@ -225,7 +225,7 @@ impl LogReader {
     }
 
     /// Whether a whole record of a txn after `known` begins anywhere from an offset on. True also when the search would take too long.
-    pub(super) fn has_record_from(&mut self, from: u64, known: Zxid) -> Result<bool, StorageError> {
+    pub(in crate::storage) fn has_record_from(&mut self, from: u64, known: Zxid) -> Result<bool, StorageError> {
         Ok(!matches!(self.search(from, known)?, RecordSearch::Nothing))
     }
 
@@ -332,7 +332,7 @@ impl LogReader {
     }
 
     /// The bytes at an offset: `n` of them, fewer only at the end of the file.
-    pub(super) fn load(&mut self, at: u64, n: usize) -> Result<&[u8], StorageError> {
+    pub(in crate::storage) fn load(&mut self, at: u64, n: usize) -> Result<&[u8], StorageError> {
         let n = (n as u64).min(self.len.saturating_sub(at)) as usize;
         if at < self.window_at || at + n as u64 > self.window_at + self.window.len() as u64 {
             self.fill(at, n)?;
@@ -385,7 +385,7 @@ pub(super) fn is_padding(bytes: &[u8]) -> bool {
 }
 
 /// The last txn of a file, as far as it can be read; 0 if there is none.
-pub(super) fn last_txn(log: &mut LogReader) -> Result<Zxid, StorageError> {
+pub(in crate::storage) fn last_txn(log: &mut LogReader) -> Result<Zxid, StorageError> {
     let mut last = Zxid::ZERO;
     if log.has_magic()? {
         while let LogEntry::Record { zxid, .. } = log.read_next()? {

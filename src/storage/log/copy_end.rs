@@ -3,9 +3,9 @@
 //! What was read before it was written is zero up to the end of a sector. Sound records have such zeros too, and a wrong length leads into
 //! the padding. So a record that one flipped bit would make whole is damaged, whatever zeros it has elsewhere.
 
-use super::error::StorageError;
-use super::layout::{END_OF_RECORD, RECORD_HEADER_BYTES, RECORD_OVERHEAD_BYTES, RecordHeader, TXN_HEADER_BYTES};
-use super::log_reader::{LogEnd, LogReader, SECTOR_BYTES, is_padding, sound_len};
+use super::reader::{LogEnd, LogReader, SECTOR_BYTES, is_padding, sound_len};
+use crate::storage::error::StorageError;
+use crate::storage::layout::{END_OF_RECORD, RECORD_HEADER_BYTES, RECORD_OVERHEAD_BYTES, RecordHeader, TXN_HEADER_BYTES};
 
 /// This many zeros before the end of a sector, within a record that is not whole, were read before the record was written.
 const UNWRITTEN_BYTES_MIN: u64 = 4;
@@ -14,7 +14,7 @@ const ADLER_MODULUS: i64 = 65_521;
 
 impl LogReader {
     /// Whether a copy may end like this: in allocated space that was not written yet, or with a record of which a part was not.
-    pub(super) fn ends_as_a_copy(&mut self, end: &LogEnd) -> Result<bool, StorageError> {
+    pub(in crate::storage) fn ends_as_a_copy(&mut self, end: &LogEnd) -> Result<bool, StorageError> {
         match *end {
             LogEnd::Clean { offset } => Ok(self.len > offset),
             LogEnd::Broken { offset, .. } => {
@@ -29,7 +29,7 @@ impl LogReader {
     }
 
     /// Whether there are only zeros from an offset to the end of its sector.
-    pub(super) fn is_unwritten(&mut self, from: u64) -> Result<bool, StorageError> {
+    pub(in crate::storage) fn is_unwritten(&mut self, from: u64) -> Result<bool, StorageError> {
         Ok(is_padding(self.load(from, (SECTOR_BYTES - from % SECTOR_BYTES) as usize)?))
     }
 

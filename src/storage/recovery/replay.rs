@@ -9,9 +9,9 @@
 //! * The next record after unreadable bytes must be the next txn. Only one of the same epoch proves that none is missing.
 //! * At the end the history must reach the last txn in the mark.
 //!
-//! In a copy of a running server's files the mark may be ahead of the log, so it is ignored (`mark.rs`). The log file that was being written
-//! ends where the copying program read it, and a later log file, begun meanwhile, does not follow it. Everything that was acknowledged
-//! before the copy began is before that end. Unreadable bytes that copying cannot explain are still damage.
+//! In a copy of a running server's files the mark may be ahead of the log, so it is ignored (`storage/log/mark.rs`). The log file that was
+//! being written ends where the copying program read it, and a later log file, begun meanwhile, does not follow it. Everything that was
+//! acknowledged before the copy began is before that end. Unreadable bytes that copying cannot explain are still damage.
 //!
 //! The mark of a copy counts all the same if it was written while the log was at rest, or if the server is a member of an ensemble: that
 //! would vote with less than it has acknowledged.
@@ -19,14 +19,14 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::error::{IoContext, StorageError};
-use super::fs::{File, FileSystem};
-use super::layout::{FILE_HEADER_BYTES, Mark};
-use super::log_reader::{LogEnd, LogEntry, LogReader};
-use super::mark::{WITNESS_NAME, ensure_witness, is_at_rest, is_of_other_files, read_mark, replace_mark};
-use super::names::{MARK_NAME, SnapshotName, is_bridged, list_logs, list_snapshots, log_name, temporary_log_name};
-use super::recovery::{RecoveryOptions, RecoveryReport, Restore};
+use super::{RecoveryOptions, RecoveryReport, Restore};
 use crate::ids::Zxid;
+use crate::storage::error::{IoContext, StorageError};
+use crate::storage::fs::{File, FileSystem};
+use crate::storage::layout::{FILE_HEADER_BYTES, Mark};
+use crate::storage::log::mark::{WITNESS_NAME, ensure_witness, is_at_rest, is_of_other_files, read_mark, replace_mark};
+use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
+use crate::storage::names::{MARK_NAME, SnapshotName, is_bridged, list_logs, list_snapshots, log_name, temporary_log_name};
 
 /// Unreadable bytes: a torn end or damage.
 struct Break {
@@ -51,7 +51,7 @@ struct Unproven {
 const COPY_BYTES: u64 = 1 << 20;
 
 /// Repairs of the log, to be made once it is clear that nothing is missing.
-pub(super) struct CleanUp {
+pub(in crate::storage) struct CleanUp {
     unproven: Vec<Unproven>,
     cuts: Vec<(PathBuf, u64)>,
     removals: Vec<PathBuf>,
@@ -93,7 +93,7 @@ struct Replay<'a> {
 }
 
 /// Replays the log into `target`. Changes nothing on the disk.
-pub(super) fn replay(
+pub(in crate::storage) fn replay(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,
     logs: &[(Zxid, String)],
@@ -123,7 +123,7 @@ pub(super) fn replay(
 ///
 /// # Errors
 /// When something before that is damaged or missing.
-pub(super) fn replay_to(
+pub(in crate::storage) fn replay_to(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,
     to: Zxid,
@@ -141,7 +141,7 @@ pub(super) fn replay_to(
 
 /// The files that may have records behind the snapshot: the newest that begins at or before it, and all later ones. If that one has no
 /// record, the file before it may reach beyond the snapshot too.
-pub(super) fn needed_logs<'a>(
+pub(in crate::storage) fn needed_logs<'a>(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,
     logs: &'a [(Zxid, String)],
@@ -439,7 +439,7 @@ impl CleanUp {
     ///
     /// # Errors
     /// As the disk reports them.
-    pub(super) fn cut_bytes(&self, fs: &dyn FileSystem) -> Result<u64, StorageError> {
+    pub(in crate::storage) fn cut_bytes(&self, fs: &dyn FileSystem) -> Result<u64, StorageError> {
         let removed = self.removals.iter().map(|path| (path, FILE_HEADER_BYTES as u64));
         let cut = self.cuts.iter().map(|(path, offset)| (path, *offset));
         removed.chain(cut).map(|(path, from)| Ok(fs.len(path).context("stat", path)?.saturating_sub(from))).sum()
@@ -449,7 +449,7 @@ impl CleanUp {
     ///
     /// # Errors
     /// As the disk reports them.
-    pub(super) fn run(self, fs: &dyn FileSystem, log_dir: &Path) -> Result<(), StorageError> {
+    pub(in crate::storage) fn run(self, fs: &dyn FileSystem, log_dir: &Path) -> Result<(), StorageError> {
         self.unsteady.map_or(Ok(()), Err)?;
         for unproven in &self.unproven {
             write_again(fs, unproven)?;

@@ -1,0 +1,8 @@
+//! The transaction log: its writer, its readers, and the mark of what is durable.
+
+mod copy_end;
+pub(super) mod for_learners;
+pub(super) mod mark;
+pub(super) mod reader;
+pub(super) mod scanner;
+pub(super) mod writer;
