@@ -5,7 +5,7 @@ use parking_lot::{MutexGuard, RwLockWriteGuard};
 
 use super::effects::{CloseCause, Effects, View};
 use super::input::Now;
-use super::moves::{CLAIM_CXID, MOVE_CXID};
+use super::leader::moves::{CLAIM_CXID, MOVE_CXID};
 use super::prefetch;
 use super::replica::Replica;
 use super::role::Role;

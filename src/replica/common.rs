@@ -1,11 +1,11 @@
 //! State that a replica has in every role.
 
+use super::clients::local_sessions::LocalSessionTable;
+use super::clients::syncs::Syncs;
 use super::configuration;
 use super::input::{Now, Request};
-use super::local_sessions::LocalSessionTable;
 use super::replica::ReplicaSettings;
 use super::session_packets::{Forwarded, LastClient};
-use super::syncs::Syncs;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::clients::isolation::Isolation;
+use super::clients::kept::KeptConnections;
+use super::clients::local_sessions::LocalSessions;
 use super::common::Common;
 use super::configuration;
 use super::input::Now;
-use super::isolation::Isolation;
-use super::kept::KeptConnections;
-use super::leading::Leading;
-use super::local_sessions::LocalSessions;
+use super::leader::Leading;
 use super::role::Role;
 use super::shared::Shared;
 use crate::ids::{Epoch, ServerId, SessionId, Zxid};

@@ -1,12 +1,12 @@
 //! Roles of a server towards its clients, and the changes between them.
 //!
-//! Each role carries its own state, which ends with the role. Connections that cannot be kept (`kept.rs`) are closed at that moment, and
-//! their unanswered requests are forgotten here; they may be in the log all the same.
+//! Each role carries its own state, which ends with the role. Connections that cannot be kept (`clients/kept.rs`) are closed at that
+//! moment, and their unanswered requests are forgotten here; they may be in the log all the same.
 
 use super::effects::Effects;
 use super::input::Now;
-use super::leading::{LeaderTurn, Leading};
-use super::learning::Learning;
+use super::leader::{LeaderTurn, Leading};
+use super::learner::Learning;
 use super::read_only::ReadOnly;
 use super::replica::Replica;
 use super::session_packets::Forwarded;

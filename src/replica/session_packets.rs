@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jute::{Encode, writer};
 
-use super::propose::RequestId;
+use super::leader::propose::RequestId;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client::DeleteRequest;

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use super::check_proposal::check_proposal;
 use super::effects::{CloseCause, Effects};
 use super::input::{Claim, Input, Now, Request};
-use super::leading::LeaderTurn;
-use super::learning::LearnerTurn;
+use super::leader::LeaderTurn;
+use super::learner::LearnerTurn;
+use super::learner::check_proposal::check_proposal;
 use super::prefetch;
 use super::replica::Replica;
 use super::role::Role;

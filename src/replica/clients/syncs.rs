@@ -4,16 +4,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::effects::Effects;
-use super::input::Request;
-use super::step::Step;
 use crate::ids::ConnectionId;
+use crate::replica::effects::Effects;
+use crate::replica::input::Request;
+use crate::replica::step::Step;
 use crate::tree::apply::Applied;
 use crate::zab::LinkId;
 
 /// Receiver of the answer to a sync.
 #[derive(Debug)]
-pub(super) enum SyncFor {
+pub(in crate::replica) enum SyncFor {
     /// An own client.
     Own(ConnectionId),
     /// A learner whose client asked for it.
@@ -30,16 +30,16 @@ struct PendingSync {
 
 /// The syncs of own clients.
 #[derive(Debug, Default)]
-pub(super) struct Syncs(BTreeMap<ConnectionId, PendingSync>);
+pub(in crate::replica) struct Syncs(BTreeMap<ConnectionId, PendingSync>);
 
 impl Syncs {
     /// Number of syncs in flight.
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::replica) fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Holds a request back if its connection has a sync in flight; returns it if not.
-    pub(super) fn hold(&mut self, request: Request) -> Option<Request> {
+    pub(in crate::replica) fn hold(&mut self, request: Request) -> Option<Request> {
         if self.0.is_empty() {
             return Some(request);
         }
@@ -53,20 +53,20 @@ impl Syncs {
     }
 
     /// Begins a sync of `path`.
-    pub(super) fn begin(&mut self, request: &Request, path: Option<String>) {
+    pub(in crate::replica) fn begin(&mut self, request: &Request, path: Option<String>) {
         let before = self.0.insert(request.connection, PendingSync { request: request.clone(), path, held: VecDeque::new() });
         assert!(before.is_none(), "a connection has one sync in flight at most");
     }
 
     /// Answers the sync of a connection, unless the connection is gone. Returns the requests that were held back, for the role to handle.
-    pub(super) fn answer(&mut self, connection: ConnectionId, step: &mut Step<'_, impl Effects>) -> VecDeque<Request> {
+    pub(in crate::replica) fn answer(&mut self, connection: ConnectionId, step: &mut Step<'_, impl Effects>) -> VecDeque<Request> {
         let Some(sync) = self.0.remove(&connection) else { return VecDeque::new() };
         step.reply((&sync.request).into(), &Applied::Synced(sync.path.as_deref()));
         sync.held
     }
 
     /// Forgets the sync of a connection that is gone; returns the requests that were held back.
-    pub(super) fn forget(&mut self, connection: ConnectionId) -> VecDeque<Request> {
+    pub(in crate::replica) fn forget(&mut self, connection: ConnectionId) -> VecDeque<Request> {
         self.0.remove(&connection).map(|sync| sync.held).unwrap_or_default()
     }
 

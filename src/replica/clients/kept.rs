@@ -11,18 +11,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::effects::{CloseCause, Effects, View};
-use super::input::{Now, Request};
-use super::leading::LeaderTurn;
-use super::learning::LearnerTurn;
-use super::replica::Replica;
-use super::role::Role;
-use super::shared::Shared;
-use super::step::Step;
 use super::unanswered::Unanswered;
 use crate::ids::{ConnectionId, Epoch, SessionId};
 use crate::proto::op_code::OpCode;
 use crate::proto::txn::TxnHeader;
+use crate::replica::effects::{CloseCause, Effects, View};
+use crate::replica::input::{Now, Request};
+use crate::replica::leader::LeaderTurn;
+use crate::replica::learner::LearnerTurn;
+use crate::replica::replica::Replica;
+use crate::replica::role::Role;
+use crate::replica::shared::Shared;
+use crate::replica::step::Step;
 use crate::session::SessionCell;
 use crate::tree::apply::Applied;
 use crate::zab::{Reason, ServerState};
@@ -33,7 +33,7 @@ const WAIT_MS_MAX: i64 = 1000;
 const TIMEOUT_SHARE: i64 = 4;
 
 /// The leader's answer about a kept connection.
-pub(super) type Verdict = Result<(), CloseCause>;
+pub(in crate::replica) type Verdict = Result<(), CloseCause>;
 
 struct KeptConnection {
     connection: ConnectionId,
@@ -49,33 +49,33 @@ struct KeptConnection {
 
 /// The kept connections, by session.
 #[derive(Default)]
-pub(super) struct KeptConnections {
+pub(in crate::replica) struct KeptConnections {
     pub(super) is_on: bool,
     connections: BTreeMap<SessionId, KeptConnection>,
     /// Their requests that a leader may have got.
     unanswered: Unanswered,
     /// Answers of the present leader that are not carried out yet.
-    pub(super) verdicts: Vec<(SessionId, Verdict)>,
+    pub(in crate::replica) verdicts: Vec<(SessionId, Verdict)>,
     /// No connection is closed for its time before this.
     due_ms: i64,
     /// The applied state was replaced: nothing is known of what happened in between.
-    pub(super) is_state_replaced: bool,
+    pub(in crate::replica) is_state_replaced: bool,
     /// The epoch of the present or last role, if its leader records moves.
     recorded_epoch: Option<Epoch>,
 }
 
 impl KeptConnections {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::replica) fn is_empty(&self) -> bool {
         self.connections.is_empty()
     }
 
     /// When the next connection may have to be closed.
-    pub(super) fn due_ms(&self) -> Option<i64> {
+    pub(in crate::replica) fn due_ms(&self) -> Option<i64> {
         (!self.is_empty()).then_some(self.due_ms)
     }
 
     /// Lets a request wait if its connection is kept; returns it if not.
-    pub(super) fn hold(&mut self, request: Request) -> Option<Request> {
+    pub(in crate::replica) fn hold(&mut self, request: Request) -> Option<Request> {
         match self.connections.get_mut(&request.session.id()) {
             Some(kept) if kept.connection == request.connection => kept.waiting.push(request),
             _ => return Some(request),
@@ -84,7 +84,13 @@ impl KeptConnections {
     }
 
     /// Answers the request that became the txn that was just applied. True when there was one.
-    pub(super) fn answer(&mut self, header: &TxnHeader, applied: &Applied<'_>, view: &mut View<'_>, effects: &mut impl Effects) -> bool {
+    pub(in crate::replica) fn answer(
+        &mut self,
+        header: &TxnHeader,
+        applied: &Applied<'_>,
+        view: &mut View<'_>,
+        effects: &mut impl Effects,
+    ) -> bool {
         let was_own = self.unanswered.answer(header, applied, view, effects);
         if let Some(kept) = self.connections.get_mut(&SessionId(header.client_id)) {
             kept.has_closed |= was_own && OpCode(header.type_) == OpCode::CLOSE_SESSION;
@@ -93,7 +99,7 @@ impl KeptConnections {
     }
 
     /// A connection is gone. False unless it was kept.
-    pub(super) fn forget(&mut self, session: SessionId, connection: ConnectionId) -> bool {
+    pub(in crate::replica) fn forget(&mut self, session: SessionId, connection: ConnectionId) -> bool {
         let is_kept = self.connections.get(&session).is_some_and(|kept| kept.connection == connection);
         if is_kept {
             self.connections.remove(&session);
@@ -117,7 +123,7 @@ impl Replica {
     }
 
     /// Ends the role, and suspends the connections that may go on in the next one. `reason` is `None` if the server stops.
-    pub(super) fn end_role(&mut self, next: Role, reason: Option<Reason>, step: &mut Step<'_, impl Effects>) {
+    pub(in crate::replica) fn end_role(&mut self, next: Role, reason: Option<Reason>, step: &mut Step<'_, impl Effects>) {
         let keeps = self.kept.is_on && reason.is_some_and(|reason| !discredits_state(reason));
         if !keeps {
             self.give_up_all(CloseCause::NotKept, step.effects);
@@ -201,7 +207,7 @@ impl Replica {
     }
 
     /// A role has begun to serve: asks its leader about each kept connection.
-    pub(super) fn claim_kept(&mut self, state: ServerState, epoch: Epoch, step: &mut Step<'_, impl Effects>) {
+    pub(in crate::replica) fn claim_kept(&mut self, state: ServerState, epoch: Epoch, step: &mut Step<'_, impl Effects>) {
         let recorded_since = self.common.zab.moves_recorded_since();
         self.kept.recorded_epoch = recorded_since.map(|_| epoch);
         let seen = step.tree.last_zxid().max(epoch.zxid());
@@ -230,7 +236,7 @@ impl Replica {
     }
 
     /// Lets the connections go on that the leader has confirmed, and closes those that cannot.
-    pub(super) fn settle_kept(&mut self, shared: &Shared, now: Now, effects: &mut impl Effects) {
+    pub(in crate::replica) fn settle_kept(&mut self, shared: &Shared, now: Now, effects: &mut impl Effects) {
         if self.kept.due_ms().is_some_and(|due_ms| now.monotonic_ms >= due_ms) {
             let late = self.kept.connections.iter().filter(|(_, kept)| now.monotonic_ms >= kept.until_ms);
             for session in late.map(|(&session, _)| session).collect::<Vec<_>>() {
@@ -281,7 +287,7 @@ impl Replica {
         effects.give_up(connection, cause);
     }
 
-    pub(super) fn give_up_all(&mut self, cause: CloseCause, effects: &mut impl Effects) {
+    pub(in crate::replica) fn give_up_all(&mut self, cause: CloseCause, effects: &mut impl Effects) {
         while let Some((&session, _)) = self.kept.connections.first_key_value() {
             self.give_up(session, cause, effects);
         }

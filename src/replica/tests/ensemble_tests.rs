@@ -7,18 +7,18 @@ use jute::Encode;
 use paddock_engine::Model;
 
 use super::testing::{Ensemble, READ_ONLY_MS, TICK_MS, Told, connection, resumption};
-use super::{Input, Now, Replica};
 use crate::ids::Zxid;
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client as requests;
 use crate::proto::records::data::{Acl, Id};
+use crate::replica::{Input, Now, Replica};
 use crate::session::SessionCell;
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{DiskOptions, Loader};
 use crate::zab::{self, ServerState};
 
-pub(super) fn create(path: &str, flags: i32) -> Vec<u8> {
+pub(in crate::replica) fn create(path: &str, flags: i32) -> Vec<u8> {
     let anyone = Acl { perms: 31, id: Id { scheme: Some("world".into()), id: Some("anyone".into()) } };
     requests::CreateRequest { path: Some(path.into()), data: None, acl: Some(vec![anyone]), flags }.to_vec()
 }
@@ -27,7 +27,7 @@ pub(super) fn delete(path: &str) -> Vec<u8> {
     requests::DeleteRequest { path: Some(path.into()), version: -1 }.to_vec()
 }
 
-pub(super) fn sync(path: &str) -> Vec<u8> {
+pub(in crate::replica) fn sync(path: &str) -> Vec<u8> {
     requests::SyncRequest { path: Some(path.into()) }.to_vec()
 }
 

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
-use super::Input;
-use super::session_packets::{self, Forwarded};
 use super::testing::{Ensemble, TICK_MS, Told};
 use crate::ids::{SessionId, Zxid};
 use crate::proto::op_code::OpCode;
+use crate::replica::Input;
+use crate::replica::session_packets::{self, Forwarded};
 use crate::zab::{self, AuthInfo, LinkId, Packet, SessionPacket, SessionPacketKind};
 
 /// splitmix64: the same seed gives the same attack.

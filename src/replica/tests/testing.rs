@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::CloseCause;
-use super::session_packets::{self, Forwarded};
-use super::{Effects, Input, LocalSessions, Now, Replica, ReplicaSettings, Request, Shared, View};
 use crate::ids::{ConnectionId, Epoch, ServerId, SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
 use crate::proto::password;
+use crate::replica::CloseCause;
+use crate::replica::session_packets::{self, Forwarded};
+use crate::replica::{Effects, Input, LocalSessions, Now, Replica, ReplicaSettings, Request, Shared, View};
 use crate::request::prepare::WriteRules;
 use crate::request::reply::header_error;
 use crate::session::SessionCell;
@@ -42,7 +42,7 @@ pub(super) enum Told {
 /// Records the effects of turns.
 #[derive(Default)]
 pub(super) struct Outside {
-    pub(super) outputs: Vec<Output>,
+    pub(in crate::replica) outputs: Vec<Output>,
     pub(super) told: BTreeMap<ConnectionId, Vec<Told>>,
     /// The codes of the parts of the last multi that failed.
     pub(super) failed_parts: Vec<ErrorCode>,
@@ -140,7 +140,7 @@ impl Effects for Outside {
 
 pub(super) struct Node {
     pub(super) replica: Replica,
-    pub(super) shared: Arc<Shared>,
+    pub(in crate::replica) shared: Arc<Shared>,
     pub(super) outside: Outside,
     port_is_open: bool,
     serves_observers: bool,
@@ -153,7 +153,7 @@ pub(super) struct Ensemble {
     /// Both ends of each quorum link: the learner with its name for it, the leader with its own.
     links: Vec<((usize, LinkId), (usize, LinkId))>,
     /// Packets to these servers wait.
-    pub(super) held: BTreeSet<usize>,
+    pub(in crate::replica) held: BTreeSet<usize>,
     /// No acknowledgement of a proposal arrives.
     pub(super) acks_wait: bool,
     /// These servers introduce themselves as ZooKeeper's do, and read no larger txns.
@@ -172,7 +172,7 @@ pub(super) struct Ensemble {
     pub(super) touches: Vec<(usize, Vec<(SessionId, i32)>)>,
 }
 
-pub(super) fn connection(slot: u32) -> ConnectionId {
+pub(in crate::replica) fn connection(slot: u32) -> ConnectionId {
     ConnectionId { slot, generation: 0 }
 }
 
@@ -278,7 +278,7 @@ impl Ensemble {
     }
 
     /// The index of the leader.
-    pub(super) fn leader(&self) -> usize {
+    pub(in crate::replica) fn leader(&self) -> usize {
         let leads = |node: &Node| node.outside.serving == Some(ServerState::Leading);
         self.nodes.iter().position(leads).expect("there is a leader")
     }
@@ -501,11 +501,11 @@ impl Ensemble {
     }
 
     /// A client comes back to a session, with the right password.
-    pub(super) fn resume(&mut self, index: usize, slot: u32, session: SessionId, timeout_ms: i32) {
+    pub(in crate::replica) fn resume(&mut self, index: usize, slot: u32, session: SessionId, timeout_ms: i32) {
         self.give(index, resumption(slot, session, timeout_ms));
     }
 
-    pub(super) fn request(&mut self, index: usize, slot: u32, xid: i32, op: OpCode, body: Vec<u8>) {
+    pub(in crate::replica) fn request(&mut self, index: usize, slot: u32, xid: i32, op: OpCode, body: Vec<u8>) {
         let request = self.request_of(index, slot, xid, op, body);
         self.give(index, Input::Request(request));
     }
@@ -518,7 +518,7 @@ impl Ensemble {
     }
 
     /// A learner forwards a request of whatever session.
-    pub(super) fn forward(&mut self, learner: usize, session: SessionId, cxid: i32, op: OpCode, body: Vec<u8>) {
+    pub(in crate::replica) fn forward(&mut self, learner: usize, session: SessionId, cxid: i32, op: OpCode, body: Vec<u8>) {
         let packet = Forwarded { session, cxid, op, body: body.into() }.packet(AuthInfo::of([("ip", "127.0.0.1")].into_iter()));
         self.give(learner, Input::Zab(zab::Input::ToLeader(packet)));
     }

@@ -3,13 +3,7 @@
 use bytes::Bytes;
 use jute::Encode;
 
-use super::Input;
 use super::ensemble_tests::{create, delete};
-use super::leading::LeaderTurn;
-use super::propose::RequestId;
-use super::role::Role;
-use super::session_packets::{Forwarded, validity};
-use super::step::Step;
 use super::testing::{Ensemble, Node, READ_ONLY_MS, TICK_MS, Told, connection, resumption};
 use crate::ids::Zxid;
 use crate::proto::error_code::ErrorCode;
@@ -18,6 +12,12 @@ use crate::proto::records::client as requests;
 use crate::proto::records::data::{Acl, Id};
 use crate::proto::records::txn::{CreateTxn, ErrorTxn};
 use crate::proto::txn::{Body, Txn, TxnHeader};
+use crate::replica::Input;
+use crate::replica::leader::LeaderTurn;
+use crate::replica::leader::propose::RequestId;
+use crate::replica::role::Role;
+use crate::replica::session_packets::{Forwarded, validity};
+use crate::replica::step::Step;
 use crate::replica::{Replica, ReplicaSettings, Shared};
 use crate::session::Owner;
 use crate::tree::data_tree::DataTree;
@@ -206,7 +206,7 @@ fn zookeeper_5010_a_server_that_stands_alone_logs_the_end_of_their_session() {
     };
     let now = crate::replica::Now { wall_ms: 1, monotonic_ms: 1 };
     let mut replica = Replica::standalone(settings, std::sync::Arc::clone(&shared), &[], now);
-    let mut outside = crate::replica::testing::Outside::default();
+    let mut outside = crate::replica::tests::testing::Outside::default();
     replica.handle(now, [], &mut outside);
     let zxid = replica.common.zab.last_proposed();
     assert!(
@@ -245,7 +245,7 @@ fn u24_a_moved_session_keeps_the_timeout_that_it_moved_with() {
     ensemble.resume(learners[1], 2, session, timeout_ms);
     let cell = std::sync::Arc::clone(ensemble.nodes[leader].replica.sessions().get(session).expect("it lives"));
     for link in links(true).filter(|link| cell.is_elsewhere(Owner::Learner(link.0))) {
-        let data = Some(super::session_packets::touches([(session, 2 * TICK_MS as i32)].into_iter()));
+        let data = Some(crate::replica::session_packets::touches([(session, 2 * TICK_MS as i32)].into_iter()));
         let late = zab::SessionPacket { kind: zab::SessionPacketKind::Ping, zxid: Zxid(-1), data, authinfo: None };
         ensemble.give(leader, Input::Zab(zab::Input::LearnerPacket(link, Packet::Session(late))));
     }

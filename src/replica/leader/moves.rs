@@ -3,16 +3,16 @@
 //! The client's old connection may look alive to its server, with writes that the client has given up. They must not be carried out behind
 //! those of the new connection. The leader refuses them, and the next leader knows of the move only from the log.
 
-use super::leading::LeaderTurn;
+use super::LeaderTurn;
 use super::propose::RequestId;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
 use crate::session::Owner;
 
 /// The cxid of a record. Clients count up from 0 or 1, and use a few small negative numbers.
-pub(super) const MOVE_CXID: i32 = i32::MIN;
+pub(in crate::replica) const MOVE_CXID: i32 = i32::MIN;
 /// The cxid of a write that must fail, with which a learner claims a session at a leader that records no moves.
-pub(super) const CLAIM_CXID: i32 = i32::MIN + 1;
+pub(in crate::replica) const CLAIM_CXID: i32 = i32::MIN + 1;
 
 /// Only a leader that can propose gets here.
 impl<E> LeaderTurn<'_, '_, E> {
@@ -27,7 +27,7 @@ impl<E> LeaderTurn<'_, '_, E> {
 
     /// Gives a session to the server that has kept its connection, and has seen the records up to `seen`. False if it has moved since, or is
     /// over.
-    pub(super) fn claim_kept(&mut self, session: SessionId, seen: Zxid, owner: Owner) -> bool {
+    pub(in crate::replica) fn claim_kept(&mut self, session: SessionId, seen: Zxid, owner: Owner) -> bool {
         let sessions = &self.common.sessions;
         let cell = sessions.get(session).filter(|cell| !cell.is_closing() && !sessions.has_moved_after(session, seen));
         if let Some(cell) = cell {

@@ -4,19 +4,19 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::apply::answer_write;
-use super::effects::{Effects, View};
-use super::input::Request;
 use super::local_sessions;
-use super::step::{ReplyWithoutTxn, Step};
 use crate::ids::SessionId;
 use crate::proto::op_code::OpCode;
 use crate::proto::txn::TxnHeader;
+use crate::replica::apply::answer_write;
+use crate::replica::effects::{Effects, View};
+use crate::replica::input::Request;
+use crate::replica::step::{ReplyWithoutTxn, Step};
 use crate::tree::apply::Applied;
 
 /// What a request waits for.
 #[derive(Clone, Copy)]
-pub(super) enum Awaits {
+pub(in crate::replica) enum Awaits {
     /// Its txn. `is_ephemeral_of_local`: it may create ephemerals for a session that stays local, which the leader will refuse.
     Txn { is_ephemeral_of_local: bool },
     /// The answer to the request before it. It has no txn.
@@ -25,11 +25,11 @@ pub(super) enum Awaits {
 
 /// The requests of each session, the oldest first. That one waits for a txn.
 #[derive(Default)]
-pub(super) struct Unanswered(BTreeMap<SessionId, VecDeque<(Request, Awaits)>>);
+pub(in crate::replica) struct Unanswered(BTreeMap<SessionId, VecDeque<(Request, Awaits)>>);
 
 impl Unanswered {
     /// Adds a request. One without a txn is answered at once if none is in front of it.
-    pub(super) fn push(&mut self, request: Request, awaits: Awaits, step: &mut Step<'_, impl Effects>) {
+    pub(in crate::replica) fn push(&mut self, request: Request, awaits: Awaits, step: &mut Step<'_, impl Effects>) {
         let session = request.session.id();
         match awaits {
             Awaits::Turn(reply) if !self.0.contains_key(&session) => step.reply((&request).into(), &reply.applied()),
@@ -38,7 +38,7 @@ impl Unanswered {
     }
 
     /// Removes the requests of a session.
-    pub(super) fn take(&mut self, session: SessionId) -> VecDeque<(Request, Awaits)> {
+    pub(in crate::replica) fn take(&mut self, session: SessionId) -> VecDeque<(Request, Awaits)> {
         self.0.remove(&session).unwrap_or_default()
     }
 
@@ -48,7 +48,13 @@ impl Unanswered {
     }
 
     /// Answers the request that became the txn that was just applied, and the requests without a txn behind it. True when there was one.
-    pub(super) fn answer(&mut self, header: &TxnHeader, applied: &Applied<'_>, view: &mut View<'_>, effects: &mut impl Effects) -> bool {
+    pub(in crate::replica) fn answer(
+        &mut self,
+        header: &TxnHeader,
+        applied: &Applied<'_>,
+        view: &mut View<'_>,
+        effects: &mut impl Effects,
+    ) -> bool {
         let session = SessionId(header.client_id);
         let Some(queue) = self.0.get_mut(&session) else { return false };
         let Some((request, awaits)) = queue.pop_front_if(|(request, _)| is_txn_of(header, request)) else { return false };

@@ -8,18 +8,18 @@ use std::collections::{BTreeMap, VecDeque};
 
 use jute::{Decode, Reader};
 
-use super::effects::Effects;
-use super::learning::LearnerTurn;
-use super::session_packets::{self, Forwarded};
-use super::syncs::SyncFor;
+use super::LearnerTurn;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::proto::op_code::{OpCode, OpKind};
 use crate::proto::records::txn::CreateSessionTxn;
+use crate::replica::clients::syncs::SyncFor;
+use crate::replica::effects::Effects;
+use crate::replica::session_packets::{self, Forwarded};
 use crate::request::decode;
 use crate::zab::{AuthInfo, LinkId, SessionPacket, SessionPacketKind};
 
 /// Receiver of the leader's answer about a session.
-pub(super) enum ValidationFor {
+pub(in crate::replica) enum ValidationFor {
     /// An own client, with its timeout in ms; `None` after another connection has resumed the same session.
     Own(Option<ConnectionId>, i32),
     /// A kept connection.
@@ -30,11 +30,11 @@ pub(super) enum ValidationFor {
 
 /// Questions to the leader about sessions. For each session the leader answers them in their order.
 #[derive(Default)]
-pub(super) struct PendingValidations(BTreeMap<SessionId, VecDeque<ValidationFor>>);
+pub(in crate::replica) struct PendingValidations(BTreeMap<SessionId, VecDeque<ValidationFor>>);
 
 impl PendingValidations {
     /// An own client asks. Returns older connections that asked for the same session, to be closed.
-    pub(super) fn push_own(&mut self, session: SessionId, connection: ConnectionId, timeout_ms: i32) -> Vec<ConnectionId> {
+    pub(in crate::replica) fn push_own(&mut self, session: SessionId, connection: ConnectionId, timeout_ms: i32) -> Vec<ConnectionId> {
         let pending = self.0.entry(session).or_default();
         let own = |waiting: &mut ValidationFor| if let ValidationFor::Own(older, _) = waiting { older.take() } else { None };
         let older = pending.iter_mut().filter_map(own).collect();
@@ -43,12 +43,12 @@ impl PendingValidations {
     }
 
     /// Another question.
-    pub(super) fn push(&mut self, session: SessionId, receiver: ValidationFor) {
+    pub(in crate::replica) fn push(&mut self, session: SessionId, receiver: ValidationFor) {
         self.0.entry(session).or_default().push_back(receiver);
     }
 
     /// The leader has answered: returns the receiver.
-    pub(super) fn pop(&mut self, session: SessionId) -> Option<ValidationFor> {
+    pub(in crate::replica) fn pop(&mut self, session: SessionId) -> Option<ValidationFor> {
         let pending = self.0.get_mut(&session)?;
         let receiver = pending.pop_front();
         if pending.is_empty() {
@@ -61,16 +61,16 @@ impl PendingValidations {
 /// The server that the client of a session is connected to: an observer, or (`None`) this server. Lists only sessions that have moved since
 /// they were opened behind this server.
 #[derive(Default)]
-pub(super) struct SessionRoutes(BTreeMap<SessionId, Option<LinkId>>);
+pub(in crate::replica) struct SessionRoutes(BTreeMap<SessionId, Option<LinkId>>);
 
 impl SessionRoutes {
     /// The client of a session has connected to another server.
-    pub(super) fn moved(&mut self, session: SessionId, to: Option<LinkId>) {
+    pub(in crate::replica) fn moved(&mut self, session: SessionId, to: Option<LinkId>) {
         self.0.insert(session, to);
     }
 
     /// The session is closed.
-    pub(super) fn ended(&mut self, session: SessionId) {
+    pub(in crate::replica) fn ended(&mut self, session: SessionId) {
         self.0.remove(&session);
     }
 
@@ -96,7 +96,7 @@ fn is_sound(request: &Forwarded) -> bool {
 
 impl<E: Effects> LearnerTurn<'_, '_, E> {
     /// A session packet of an observer.
-    pub(super) fn observer_packet(&mut self, link: LinkId, packet: &SessionPacket) {
+    pub(in crate::replica) fn observer_packet(&mut self, link: LinkId, packet: &SessionPacket) {
         match packet.kind {
             SessionPacketKind::Request => self.relay_request(link, packet),
             SessionPacketKind::Ping => self.relay_touches(link, packet),

@@ -1,20 +1,23 @@
 //! Follower or observer with own clients: their writes are forwarded to the leader, and answered when the commit arrives.
 
+pub(super) mod check_proposal;
+mod digest_check;
+pub(super) mod relay;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use jute::{Decode, Encode, Reader};
 
+use super::clients::kept::Verdict;
+use super::clients::syncs::SyncFor;
+use super::clients::unanswered::{Awaits, Unanswered};
 use super::common::Common;
 use super::effects::{CloseCause, Effects, View};
 use super::input::{Claim, Request};
-use super::kept::Verdict;
-use super::moves::CLAIM_CXID;
-use super::relay::{PendingValidations, SessionRoutes, ValidationFor};
+use super::leader::moves::CLAIM_CXID;
 use super::session_packets::{self, Forwarded};
 use super::step::{ReplyWithoutTxn, Step};
-use super::syncs::SyncFor;
-use super::unanswered::{Awaits, Unanswered};
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client::SyncRequest;
@@ -23,6 +26,7 @@ use crate::request::decode;
 use crate::session::SessionCell;
 use crate::tree::apply::Applied;
 use crate::zab::{LinkId, NetworkOp, Packet, SessionPacket, SessionPacketKind, answer_ping};
+use relay::{PendingValidations, SessionRoutes, ValidationFor};
 
 /// State of a learner. It ends with the role.
 #[derive(Default)]
@@ -59,7 +63,7 @@ impl Learning {
     }
 
     /// A session was active: the next answer to a PING reports it.
-    pub(super) fn touched(&mut self, session: SessionId, timeout_ms: i32) {
+    fn touched(&mut self, session: SessionId, timeout_ms: i32) {
         self.active.insert(session, timeout_ms);
     }
 

@@ -4,11 +4,11 @@ use jute::Encode;
 
 use super::ensemble_tests::{create, delete, one_of_two_falls_silent, sync};
 use super::testing::{Ensemble, TICK_MS, Told, connection};
-use super::{Input, LocalSessions};
 use crate::ids::SessionId;
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client::{MultiHeader, SetDataRequest};
+use crate::replica::{Input, LocalSessions};
 use crate::zab;
 
 const LONG_MS: i32 = 100 * TICK_MS as i32;

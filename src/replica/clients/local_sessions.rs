@@ -6,18 +6,18 @@
 
 use std::sync::Arc;
 
-use super::common::Common;
-use super::effects::Effects;
-use super::input::{Claim, Now, Request};
-use super::leading::LeaderTurn;
-use super::propose::RequestId;
-use super::step::{ReplyWithoutTxn, Step};
 use crate::ids::{ConnectionId, SessionId};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
 use crate::proto::password;
 use crate::proto::records::txn as records;
 use crate::proto::txn::Body;
+use crate::replica::common::Common;
+use crate::replica::effects::Effects;
+use crate::replica::input::{Claim, Now, Request};
+use crate::replica::leader::LeaderTurn;
+use crate::replica::leader::propose::RequestId;
+use crate::replica::step::{ReplyWithoutTxn, Step};
 use crate::request::decode::Write;
 use crate::session::{Owner, SessionCell, SessionTable};
 use crate::tree::apply::Applied;
@@ -35,7 +35,7 @@ pub enum LocalSessions {
 }
 
 /// The local sessions of this server.
-pub(super) struct LocalSessionTable {
+pub(in crate::replica) struct LocalSessionTable {
     rule: LocalSessions,
     /// The high byte of the ids of sessions that are opened here.
     server_id: u8,
@@ -44,26 +44,26 @@ pub(super) struct LocalSessionTable {
 }
 
 impl LocalSessionTable {
-    pub(super) fn new(rule: LocalSessions, server_id: u8, tick_time_ms: i64, now: Now) -> Self {
+    pub(in crate::replica) fn new(rule: LocalSessions, server_id: u8, tick_time_ms: i64, now: Now) -> Self {
         Self { rule, server_id, table: SessionTable::new(server_id, now.wall_ms, tick_time_ms) }
     }
 
     /// Whether new sessions are local.
-    pub(super) fn are_on(&self) -> bool {
+    pub(in crate::replica) fn are_on(&self) -> bool {
         self.rule != LocalSessions::Off
     }
 
-    pub(super) fn table(&self) -> &SessionTable {
+    pub(in crate::replica) fn table(&self) -> &SessionTable {
         &self.table
     }
 
     /// Whether a session may be a local one of another server: its id names its server (`LeaderSessionTracker.checkSession`).
-    pub(super) fn may_be_elsewhere(&self, session: SessionId) -> bool {
+    pub(in crate::replica) fn may_be_elsewhere(&self, session: SessionId) -> bool {
         self.are_on() && (session.0 >> 56) as u8 != self.server_id
     }
 
     /// Ends a session; false if it is not a local one. Its later requests are refused.
-    pub(super) fn end(&mut self, session: SessionId) -> bool {
+    pub(in crate::replica) fn end(&mut self, session: SessionId) -> bool {
         let Some((cell, _)) = self.table.take(session) else { return false };
         cell.set_closing();
         true
@@ -77,7 +77,7 @@ impl LocalSessionTable {
     }
 
     /// The connection of a session is gone; false if it is not a local one.
-    pub(super) fn disconnected(&mut self, connection: ConnectionId, session: SessionId) -> bool {
+    pub(in crate::replica) fn disconnected(&mut self, connection: ConnectionId, session: SessionId) -> bool {
         let is_bound = self.table.connection(session) == Some(connection);
         if is_bound {
             self.table.bind(session, None);
@@ -88,7 +88,7 @@ impl LocalSessionTable {
 
 /// The result that the client of a local session gets for a create that the leader refused: the leader does not know the session.
 /// Java does so for a single create; in a multi a Java follower passes on the SESSIONEXPIRED of its leader, though the session is alive.
-pub(super) fn refused<'a>(applied: &Applied<'a>) -> Applied<'a> {
+pub(in crate::replica) fn refused<'a>(applied: &Applied<'a>) -> Applied<'a> {
     let part = |part: &Applied<'a>| match part {
         Applied::Failed(ErrorCode::SESSION_EXPIRED) => Applied::Failed(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION),
         other => other.clone(),
@@ -102,7 +102,7 @@ pub(super) fn refused<'a>(applied: &Applied<'a>) -> Applied<'a> {
 
 impl Common {
     /// Opens a local session.
-    pub(super) fn open_local(&mut self, connection: ConnectionId, timeout_ms: i32, step: &mut Step<'_, impl Effects>) {
+    pub(in crate::replica) fn open_local(&mut self, connection: ConnectionId, timeout_ms: i32, step: &mut Step<'_, impl Effects>) {
         let (id, local) = (self.sessions.allocate(), &mut self.local_sessions.table);
         let cell = local.track(id, timeout_ms, step.now.monotonic_ms);
         cell.set_owner(Owner::Here);
@@ -114,7 +114,7 @@ impl Common {
     /// True if the ensemble has to know the session.
     ///
     /// As in Java the older connection is closed before the password is checked.
-    pub(super) fn check_claim(&mut self, claim: &Claim, step: &mut Step<'_, impl Effects>) -> bool {
+    pub(in crate::replica) fn check_claim(&mut self, claim: &Claim, step: &mut Step<'_, impl Effects>) -> bool {
         let &Claim { connection, session: id, timeout_ms, .. } = claim;
         let local = self.local_sessions.table.get(id).cloned();
         let sessions = if local.is_some() { &mut self.local_sessions.table } else { &mut self.sessions };
@@ -136,7 +136,7 @@ impl Common {
     }
 
     /// Closes the local sessions that have expired. Their earlier requests are still carried out.
-    pub(super) fn expire_local(&mut self, step: &mut Step<'_, impl Effects>) {
+    pub(in crate::replica) fn expire_local(&mut self, step: &mut Step<'_, impl Effects>) {
         for cell in self.local_sessions.table.expired(step.now.monotonic_ms) {
             step.effects.session_expired(&cell);
             let connection = self.local_sessions.table.connection(cell.id());
@@ -149,12 +149,12 @@ impl Common {
 
     /// Whether this server knows the session of a request. Where sessions are local a leader cannot tell a closed one from one of another
     /// server, so the remaining requests of a session that was closed here are dropped (`ZooKeeperServer.touch`).
-    pub(super) fn is_known_here(&self, session: SessionId) -> bool {
+    pub(in crate::replica) fn is_known_here(&self, session: SessionId) -> bool {
         !self.local_sessions.are_on() || self.sessions.get(session).is_some() || self.local_sessions.table.get(session).is_some()
     }
 
     /// Whether a session may own ephemerals; if not, why.
-    pub(super) fn may_own_ephemerals(&self, session: SessionId) -> Result<(), ErrorCode> {
+    pub(in crate::replica) fn may_own_ephemerals(&self, session: SessionId) -> Result<(), ErrorCode> {
         if !self.local_sessions.are_on() || self.sessions.get(session).is_some() {
             Ok(())
         } else if self.local_sessions.table.get(session).is_some() {
@@ -166,13 +166,13 @@ impl Common {
     }
 
     /// Whether a write creates ephemerals for a local session.
-    pub(super) fn is_ephemeral_of_local(&self, session: SessionId, write: &Write<'_>) -> bool {
+    pub(in crate::replica) fn is_ephemeral_of_local(&self, session: SessionId, write: &Write<'_>) -> bool {
         self.local_sessions.are_on() && write.creates_ephemeral() && self.local_sessions.table.get(session).is_some()
     }
 
     /// Makes a local session one of the ensemble, as if it were proposed; its connection stays. `None` where sessions stay local, and where
     /// the ensemble has its maximum of sessions.
-    pub(super) fn upgrade(&mut self, session: SessionId, now: Now) -> Option<Arc<SessionCell>> {
+    pub(in crate::replica) fn upgrade(&mut self, session: SessionId, now: Now) -> Option<Arc<SessionCell>> {
         if self.local_sessions.rule != LocalSessions::Upgraded || self.sessions.len() >= self.settings.sessions_max {
             return None;
         }
@@ -185,7 +185,7 @@ impl Common {
 
 impl<E> LeaderTurn<'_, '_, E> {
     /// Closes a local session, and answers after the earlier requests of its client. False if the session is not a local one.
-    pub(super) fn close_local(&mut self, request: &Request) -> bool {
+    pub(in crate::replica) fn close_local(&mut self, request: &Request) -> bool {
         let is_local = self.common.local_sessions.end(request.session.id());
         if is_local {
             self.reply_in_order(request, ReplyWithoutTxn::Closed);
@@ -194,7 +194,7 @@ impl<E> LeaderTurn<'_, '_, E> {
     }
 
     /// Proposes the session of a write that creates ephemerals, if it is a local one that may be upgraded.
-    pub(super) fn upgrade_for(&mut self, write: &Write<'_>, session: SessionId) {
+    pub(in crate::replica) fn upgrade_for(&mut self, write: &Write<'_>, session: SessionId) {
         if self.common.is_ephemeral_of_local(session, write)
             && let Some(cell) = self.common.upgrade(session, self.step.now)
         {

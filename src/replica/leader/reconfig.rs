@@ -3,12 +3,12 @@
 
 use std::net::IpAddr;
 
-use super::common::Common;
-use super::configuration::configuration;
 use crate::config::{HostPort, Member, MemberError, Members, MembersTextError, Role, parse_member};
 use crate::ids::ServerId;
 use crate::proto::error_code::ErrorCode;
 use crate::proto::records::client::ReconfigRequest;
+use crate::replica::common::Common;
+use crate::replica::configuration::configuration;
 use crate::zab::CONFIG_BYTES_MAX;
 
 impl Common {

@@ -8,7 +8,7 @@ use crate::proto::txn::{Txn, TxnHeader};
 use crate::zab::{Input, Packet};
 
 /// Replaces a proposal that is not a valid txn by the loss of its leader.
-pub(super) fn check_proposal(input: Input) -> Input {
+pub(in crate::replica) fn check_proposal(input: Input) -> Input {
     if let Input::LeaderPacket(
         link,
         Packet::Proposal { zxid, payload } | Packet::Inform { zxid, payload } | Packet::InformAndActivate { zxid, payload, .. },

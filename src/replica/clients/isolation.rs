@@ -5,10 +5,10 @@
 //!
 //! A leader that stays without its lease disconnects them much earlier: the others have another leader by then, which can serve them.
 
-use super::effects::{CloseCause, Effects};
-use super::input::Now;
-use super::replica::Replica;
-use super::role::Role;
+use crate::replica::effects::{CloseCause, Effects};
+use crate::replica::input::Now;
+use crate::replica::replica::Replica;
+use crate::replica::role::Role;
 use crate::session::SessionCell;
 
 /// The last check of the sessions on a server that may be isolated.
@@ -21,19 +21,19 @@ struct SessionCheck {
 
 /// What a server knows of its isolation. Times are ms of the monotonic clock.
 #[derive(Default)]
-pub(super) struct Isolation {
+pub(in crate::replica) struct Isolation {
     last_check: Option<SessionCheck>,
     /// The last moment at which the others had heard from this server, as of the last turn in which it served.
     heard_of_ms: i64,
     /// When this leader found that its lease had lapsed.
     lapsed_ms: Option<i64>,
     /// It has let its clients go, and admits none until it has its lease again.
-    pub(super) is_cut_off: bool,
+    pub(in crate::replica) is_cut_off: bool,
 }
 
 impl Replica {
     /// When [`Self::disconnect_isolated`] is due next.
-    pub(super) fn isolation_check_at_ms(&self) -> Option<i64> {
+    pub(in crate::replica) fn isolation_check_at_ms(&self) -> Option<i64> {
         self.session_check_at_ms().into_iter().chain(self.cut_off_at_ms()).min()
     }
 
@@ -69,7 +69,7 @@ impl Replica {
     }
 
     /// Closes the connections of sessions that may have expired. Their clients find a server that knows.
-    pub(super) fn disconnect_isolated(&mut self, now: Now, effects: &mut impl Effects) {
+    pub(in crate::replica) fn disconnect_isolated(&mut self, now: Now, effects: &mut impl Effects) {
         self.check_lease(now, effects);
         let Some(heard_of_ms) = self.common.zab.heard_of_ms() else { return };
         self.isolation.heard_of_ms = heard_of_ms;

@@ -3,11 +3,11 @@
 use jute::Encode;
 
 use super::testing::{Ensemble, TICK_MS, Told, connection};
-use super::{CloseCause, Input, LocalSessions};
 use crate::ids::ServerId;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client::{CreateRequest, SyncRequest};
 use crate::proto::records::data::{Acl, Id};
+use crate::replica::{CloseCause, Input, LocalSessions};
 use crate::zab::{self, Timing};
 
 const TIMEOUT_MS: i32 = 40 * TICK_MS as i32;
@@ -142,7 +142,7 @@ fn a_kept_connection_does_not_take_its_session_from_a_newer_one() {
     let session = ensemble.open(1, 1, TIMEOUT_MS).id();
     ensemble.resume(2, 2, session, TIMEOUT_MS);
     let seen = ensemble.nodes[1].shared.tree.read().last_zxid().previous();
-    ensemble.give(1, Input::Zab(zab::Input::ToLeader(super::session_packets::revalidate(session, 0, Some(seen)))));
+    ensemble.give(1, Input::Zab(zab::Input::ToLeader(crate::replica::session_packets::revalidate(session, 0, Some(seen)))));
     ensemble.request(2, 2, 1, OpCode::CREATE, create("/a"));
     assert_eq!(ensemble.told(2, 2), [Told::Done(1)]);
 }

@@ -1,12 +1,12 @@
 //! Observers that come to followers: what their clients see, and what becomes of it when a follower goes.
 
-use super::Input;
 use super::ensemble_tests::{create, delete, sync};
-use super::session_packets;
 use super::testing::{Ensemble, TICK_MS, Told, connection};
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
+use crate::replica::Input;
+use crate::replica::session_packets;
 use crate::zab::{self, Packet, ServerState, SessionPacket, SessionPacketKind};
 
 /// Three that vote, and observers behind the followers.
@@ -208,14 +208,14 @@ fn an_answer_to_a_sync_keeps_its_place_between_the_commits() {
 
 #[test]
 fn askers_are_answered_in_their_order() {
-    let mut validations = super::relay::PendingValidations::default();
+    let mut validations = crate::replica::learner::relay::PendingValidations::default();
     let own = |slot| ConnectionId { slot, generation: 0 };
     assert_eq!(validations.push_own(SessionId(1), own(1), 10), []);
     assert_eq!(validations.push_own(SessionId(1), own(2), 20), [own(1)], "the older connection is closed");
     assert_eq!(validations.push_own(SessionId(1), own(3), 30), [own(2)]);
     let answered: Vec<_> = std::iter::from_fn(|| validations.pop(SessionId(1)))
         .map(|asker| match asker {
-            super::relay::ValidationFor::Own(connection, timeout_ms) => (connection, timeout_ms),
+            crate::replica::learner::relay::ValidationFor::Own(connection, timeout_ms) => (connection, timeout_ms),
             _ => unreachable!("only clients asked"),
         })
         .collect();

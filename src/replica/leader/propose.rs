@@ -2,13 +2,13 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::common::Common;
-use super::leading::LeaderTurn;
+use super::LeaderTurn;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::txn as records;
 use crate::proto::txn::{self, Body, TxnDigest, TxnHeader};
+use crate::replica::common::Common;
 use crate::request::decode::Write;
 use crate::request::prepare::{Prepare, acl_bytes_max};
 use crate::request::size_limits::{Readers, Sizes};
@@ -35,7 +35,7 @@ impl Readers for Zab {
 
 impl Common {
     /// Whether the servers that a request is for can read it, by the size of its body.
-    pub(super) fn may_be_read(&self, session: SessionId, body_bytes: usize) -> bool {
+    pub(in crate::replica) fn may_be_read(&self, session: SessionId, body_bytes: usize) -> bool {
         let checked = self.check_size(body_bytes + REQUEST_HEADER_BYTES, |sizes| sizes.request);
         if let Err(limit) = checked {
             tracing::warn!(%session, bytes = body_bytes, limit, "a write is refused: {TOO_LARGE}");
@@ -50,15 +50,15 @@ impl Common {
 
 /// Identifies a request in the ensemble: its txn carries both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct RequestId {
-    pub(super) session: SessionId,
+pub(in crate::replica) struct RequestId {
+    pub(in crate::replica) session: SessionId,
     /// The client's number for the request.
-    pub(super) cxid: i32,
+    pub(in crate::replica) cxid: i32,
 }
 
 impl RequestId {
     /// What a server itself asks for a session, as Java numbers it.
-    pub(super) const fn of_server(session: SessionId) -> Self {
+    pub(in crate::replica) const fn of_server(session: SessionId) -> Self {
         Self { session, cxid: 0 }
     }
 }
@@ -66,7 +66,7 @@ impl RequestId {
 /// What the checks of a request need to know of its client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Requester<'a> {
-    pub(super) identities: &'a [Identity],
+    pub(in crate::replica) identities: &'a [Identity],
     /// Length of the request. Longer ones may store longer ACLs.
     pub(super) request_bytes: usize,
 }
@@ -158,7 +158,7 @@ impl<E> LeaderTurn<'_, '_, E> {
     }
 
     /// Proposes the end of a session, if this server still can.
-    pub(super) fn propose_close(&mut self, session: SessionId) {
+    pub(in crate::replica) fn propose_close(&mut self, session: SessionId) {
         if self.common.zab.can_propose() {
             self.propose_write(RequestId::of_server(session), Requester::SERVER, Write::CloseSession);
         }
@@ -172,7 +172,7 @@ impl<E> LeaderTurn<'_, '_, E> {
     }
 
     /// Proposes a txn whose changes are in the overlay.
-    pub(super) fn propose(&mut self, id: RequestId, kind: OpCode, body: &Body<'_>) {
+    pub(in crate::replica) fn propose(&mut self, id: RequestId, kind: OpCode, body: &Body<'_>) {
         let payload = self.encode(id, kind, body, self.next_digest());
         self.propose_payload(payload);
     }
@@ -195,7 +195,7 @@ impl<E> LeaderTurn<'_, '_, E> {
     }
 
     /// Removes a container or TTL znode, unless it was changed since the sweep saw it: then the next sweep checks it again.
-    pub(super) fn reap(&mut self, path: &str, seen: Zxid) {
+    pub(in crate::replica) fn reap(&mut self, path: &str, seen: Zxid) {
         if !self.common.zab.can_propose() {
             return;
         }

@@ -2,22 +2,22 @@
 
 use jute::{Decode, Reader};
 
-use super::common::Common;
-use super::input::Now;
-use super::leading::{LeaderTurn, Leading};
 use super::propose::Requester;
-use super::session_packets::{self, Forwarded};
+use super::{LeaderTurn, Leading};
 use crate::ids::{SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::{OpCode, OpKind};
 use crate::proto::records::txn as records;
 use crate::proto::txn::Body;
+use crate::replica::common::Common;
+use crate::replica::input::Now;
+use crate::replica::session_packets::{self, Forwarded};
 use crate::request::decode::{self, Write};
 use crate::session::Owner;
 use crate::zab::{self, LinkId, SessionPacket, SessionPacketKind};
 
 /// The answer to a learner that asked whether a session is alive.
-pub(super) struct Validation {
+pub(in crate::replica) struct Validation {
     /// The txn after which the answer is sent.
     after: Zxid,
     link: LinkId,
@@ -30,7 +30,7 @@ pub(super) struct Validation {
 impl Leading {
     /// Sends the answers that are due. Every commit that learners were told of is applied: one of them may be the end of a session, and an
     /// answer comes after them all.
-    pub(super) fn send_validations(&mut self, applied: Zxid, common: &mut Common, now: Now) {
+    pub(in crate::replica) fn send_validations(&mut self, applied: Zxid, common: &mut Common, now: Now) {
         while let Some(Validation { link, session, is_valid, record, .. }) = self.validations.pop_front_if(|next| next.after <= applied) {
             let is_valid = is_valid && common.sessions.get(session).is_some();
             common.handle_zab(zab::Input::ToLearner(link, session_packets::validity(session, is_valid, record)), now);
@@ -40,7 +40,7 @@ impl Leading {
 
 impl<E> LeaderTurn<'_, '_, E> {
     /// A session packet of a learner.
-    pub(super) fn learner_packet(&mut self, link: LinkId, packet: &SessionPacket) {
+    pub(in crate::replica) fn learner_packet(&mut self, link: LinkId, packet: &SessionPacket) {
         if !self.common.zab.can_propose() {
             return;
         }

@@ -1,20 +1,23 @@
 //! Leader of its own clients: proposes their writes, and opens, resumes and expires sessions. A standalone server is one.
 
+mod learner_requests;
+pub(super) mod moves;
+pub(super) mod propose;
+mod reconfig;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use jute::{Decode, Reader};
 
+use super::clients::kept::Verdict;
+use super::clients::syncs::SyncFor;
+use super::clients::unanswered::Awaits;
 use super::common::Common;
 use super::effects::{CloseCause, Effects, View};
 use super::input::{Claim, Request};
-use super::kept::Verdict;
-use super::learner_requests::Validation;
-use super::propose::{RequestId, Requester, TxnEncoder};
 use super::session_packets;
 use super::step::{ReplyWithoutTxn, Step};
-use super::syncs::SyncFor;
-use super::unanswered::Awaits;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
@@ -27,6 +30,8 @@ use crate::request::overlay::Overlay;
 use crate::session::{Owner, SessionCell};
 use crate::tree::apply::Applied;
 use crate::zab::{self, LinkId, SyncId};
+use learner_requests::Validation;
+use propose::{RequestId, Requester, TxnEncoder};
 
 /// What is done when a txn is applied.
 pub(super) enum Origin {
@@ -70,7 +75,7 @@ pub(super) struct Leading {
     pending_quorum: BTreeMap<SyncId, AwaitingQuorum>,
     /// Requests that came when this server could no longer propose. They are for the next leader.
     too_late: Vec<Request>,
-    pub(super) encoder: TxnEncoder,
+    encoder: TxnEncoder,
 }
 
 impl Leading {
@@ -170,12 +175,12 @@ impl<E> LeaderTurn<'_, '_, E> {
     }
 
     /// A learner's client asks for a sync.
-    pub(super) fn confirm_sync(&mut self, link: LinkId) {
+    fn confirm_sync(&mut self, link: LinkId) {
         self.confirm(AwaitingQuorum::Sync(SyncFor::Learner(link)));
     }
 
     /// A learner asks whether a session is alive.
-    pub(super) fn confirm_session(&mut self, link: LinkId, session: SessionId, timeout_ms: i32, kept: Option<Zxid>) {
+    fn confirm_session(&mut self, link: LinkId, session: SessionId, timeout_ms: i32, kept: Option<Zxid>) {
         self.confirm(AwaitingQuorum::ValidateSession { link, session, timeout_ms, kept });
     }
 

@@ -1,10 +1,10 @@
 //! Comparison of the tree's digest with the leader's: after each txn, and at the end of a synchronization.
 
-use super::common::Common;
-use super::effects::Effects;
-use super::input::Now;
 use crate::proto::op_code::OpCode;
 use crate::proto::txn::Txn;
+use crate::replica::common::Common;
+use crate::replica::effects::Effects;
+use crate::replica::input::Now;
 use crate::tree::data_tree::DataTree;
 use crate::tree::digest::DIGEST_VERSION;
 use crate::zab::{self, Difference, TreeDigest};
@@ -16,13 +16,13 @@ fn digest_of(tree: &DataTree) -> Option<TreeDigest> {
 
 impl Common {
     /// Tells the ordering core of a tree that was loaded.
-    pub(super) fn note_loaded(&mut self, tree: &DataTree) {
+    pub(in crate::replica) fn note_loaded(&mut self, tree: &DataTree) {
         self.has_data = false;
         self.note_applied(tree);
     }
 
     /// Tells the ordering core of the tree after a batch of txns.
-    pub(super) fn note_applied(&mut self, tree: &DataTree) {
+    pub(in crate::replica) fn note_applied(&mut self, tree: &DataTree) {
         self.zab.applied(digest_of(tree));
         if !self.has_data {
             // The root shows the first znode for ever.
@@ -33,7 +33,7 @@ impl Common {
 
     /// Compares with the digest that the leader added to the txn. One difference shows in all further txns of that leader: operators are told
     /// of the first only.
-    pub(super) fn check_digest(&mut self, tree: &mut DataTree, txn: &Txn<'_>, now: Now, effects: &mut impl Effects) {
+    pub(in crate::replica) fn check_digest(&mut self, tree: &mut DataTree, txn: &Txn<'_>, now: Now, effects: &mut impl Effects) {
         let Some(digest) = txn.digest.as_ref().filter(|digest| digest.version == DIGEST_VERSION) else { return };
         if !tree.digest_enabled() || OpCode(txn.header.type_) == OpCode::ERROR {
             return;
@@ -49,7 +49,7 @@ impl Common {
     }
 
     /// Compares with the leader's tree itself.
-    pub(super) fn check_leader_digest(&mut self, tree: &DataTree, leader: TreeDigest, now: Now, effects: &mut impl Effects) {
+    pub(in crate::replica) fn check_leader_digest(&mut self, tree: &DataTree, leader: TreeDigest, now: Now, effects: &mut impl Effects) {
         if digest_of(tree).is_some_and(|own| own.zxid == leader.zxid && own != leader) {
             self.report_digest(tree, leader.value, true, now, effects);
         }
@@ -68,7 +68,7 @@ impl Common {
     }
 
     /// Whether the tree has just been found wrong. The role is about to end, and no client may get another answer.
-    pub(super) fn doubts_tree(&self) -> bool {
+    pub(in crate::replica) fn doubts_tree(&self) -> bool {
         self.differs_since.is_some() && !self.zab.has_state()
     }
 }

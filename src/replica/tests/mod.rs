@@ -1,0 +1,10 @@
+//! Tests of ensembles of replicas in memory.
+
+mod defect_tests;
+mod ensemble_tests;
+mod hostile_tests;
+mod kept_tests;
+mod local_session_tests;
+mod observer_master_tests;
+mod size_limit_tests;
+mod testing;
