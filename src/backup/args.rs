@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::in_step::Access;
-use super::leader::LeaderSearch;
+use super::past::undo::SubtreeArguments;
+use super::sources::in_step::Access;
+use super::sources::leader::LeaderSearch;
 use super::state::SnapshotSections;
-use super::undo::SubtreeArguments;
 use super::{BackupError, Result, now_ms};
 use crate::client::admin_server::Address;
 use crate::client::connect_args::ConnectArguments;

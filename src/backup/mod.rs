@@ -1,31 +1,24 @@
 //! `paddock backup` and `paddock restore`: verified copies of the data of one server or ensemble, Paddock's or ZooKeeper's.
 //!
-//! A source (`data_dir`, `leader`, `admin_server`) gives the state at one zxid. `state` writes it as a snapshot of exactly that zxid, reads
+//! One of the `sources` gives the state at one zxid. `state` writes it as a snapshot of exactly that zxid, reads
 //! the result back as a start of the server would, and compares. `folder` gives the backup its name when everything is durable, and
-//! `manifest` lists its files with their checksums. `history` adds an older snapshot and the log since then, so that `restore` can also go
-//! back to any transaction in between. `archive` is `paddock archive`, which copies every transaction as it comes.
+//! `manifest` lists its files with their checksums. `log_copy` adds an older snapshot and the log since then, so that `restore` can also
+//! go back to any transaction in between. `archive` is `paddock archive`, which copies every transaction as it comes.
 //!
-//! The commands that look into the past are here too: `undo` (`paddock restore --path`) and `show_history` over a `source`, and `changes`.
+//! `past` has the commands that look back: `paddock restore --path`, `paddock history` and `paddock changes`.
 
-mod admin_server;
 mod archive;
 mod args;
-mod changes;
-mod data_dir;
 mod folder;
-mod history;
-mod in_step;
 mod large_snapshot;
-mod leader;
 mod manifest;
 mod new_epoch;
+mod past;
 mod restore;
-mod show_history;
-mod source;
+mod sources;
 mod state;
 #[cfg(test)]
 mod tests;
-mod undo;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -34,11 +27,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub use archive::{ArchiveArguments, run_archive};
 use args::BackupSource;
 pub use args::{Arguments, RestoreArguments};
-pub use changes::ChangesArguments;
 use folder::{Folder, Partial};
 use manifest::{Manifest, SavedEpochs};
+pub use past::changes::ChangesArguments;
+pub use past::show_history::HistoryArguments;
 use rustix::fs::Mode;
-pub use show_history::HistoryArguments;
 use state::{LoadedState, StateSummary};
 
 use crate::console;
@@ -113,13 +106,13 @@ pub fn run_restore(arguments: &RestoreArguments) -> ExitCode {
 /// Prints the history of a znode. Exit codes as for [`run`].
 #[must_use]
 pub fn run_history(arguments: &HistoryArguments) -> ExitCode {
-    finish(show_history::show(arguments), arguments.json)
+    finish(past::show_history::show(arguments), arguments.json)
 }
 
 /// Prints changes as they come. Exit codes as for [`run`], and 3 for a gap.
 #[must_use]
 pub fn run_changes(arguments: &ChangesArguments) -> ExitCode {
-    changes::follow(arguments).map_or_else(|failure| finish(Err(failure), false), |()| ExitCode::SUCCESS)
+    past::changes::follow(arguments).map_or_else(|failure| finish(Err(failure), false), |()| ExitCode::SUCCESS)
 }
 
 /// The text and the JSON form of a result.
@@ -167,9 +160,9 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     let partial = folder.begin()?;
     console::status(format_args!("reading {source}"));
     let mut origin = match &source {
-        BackupSource::Directory(directory) => data_dir::read(directory, &directory.access(&arguments.connect))?,
-        BackupSource::Ensemble(addresses, transport) => leader::receive(addresses, transport, &partial)?,
-        BackupSource::AdminServer(address) => admin_server::fetch(address, &partial)?,
+        BackupSource::Directory(directory) => sources::data_dir::read(directory, &directory.access(&arguments.connect))?,
+        BackupSource::Ensemble(addresses, transport) => sources::leader::receive(addresses, transport, &partial)?,
+        BackupSource::AdminServer(address) => sources::admin_server::fetch(address, &partial)?,
     };
     let mut summary = origin.state.summary();
     let options = partial.options();
@@ -186,7 +179,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     if let BackupSource::Directory(directory) = &source
         && !is_large
     {
-        first = history::copy(directory, &partial, &summary, arguments.history)?.unwrap_or(first);
+        first = sources::log_copy::copy(directory, &partial, &summary, arguments.history)?.unwrap_or(first);
     }
     partial.add_exact()?;
     origin.epochs.store(&options.snap_dir, summary.last)?;

@@ -18,8 +18,10 @@ use super::folder::{check_room, last_of, list, sync};
 use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use super::manifest::{self, Manifest, SavedEpochs};
 use super::new_epoch::{MOVED_AWAY, NewEpoch};
+use super::past::undo;
+use super::sources::log_copy;
 use super::state::{self, LoadedState, SnapshotSections, StateSummary};
-use super::{BackupError, BackupReport, Result, history, now_ms, undo};
+use super::{BackupError, BackupReport, Result, now_ms};
 use crate::console;
 use crate::history::{Moment, writers};
 use crate::ids::{Epoch, Zxid};
@@ -45,7 +47,7 @@ pub(super) fn parse_zxid(text: &str) -> Option<Zxid> {
 
 /// The last txn to restore from a backup; `None` if it does not have the moment.
 fn last_in_backup(moment: Moment, backup: &Path, manifest: &Manifest) -> Result<Option<Zxid>> {
-    let around = || history::around(&options(backup).log_dir, moment);
+    let around = || log_copy::around(&options(backup).log_dir, moment);
     let zxid = match moment {
         Moment::End => Some(manifest.last),
         Moment::Zxid(zxid) => Some(zxid),

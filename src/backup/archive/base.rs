@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::catalog::{Base, LineId, SnapshotId};
 use super::segment::{compress, decompress};
 use super::store::ObjectStore;
-use crate::backup::admin_server::{compression, download_once};
+use crate::backup::sources::admin_server::{compression, download_once};
 use crate::backup::state::StateSummary;
 use crate::backup::{BackupError, Result, now_ms};
 use crate::client::admin_server::Address;

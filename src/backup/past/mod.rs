@@ -1,5 +1,9 @@
 //! The histories that `paddock history` and `paddock restore --path` read: a server's files, backups, an archive, or a member over HTTP.
 
+pub(super) mod changes;
+pub(super) mod show_history;
+pub(super) mod undo;
+
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

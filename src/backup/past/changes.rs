@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 
-use super::args::znode_path;
-use super::source::{ask, url_encoded};
-use super::{BackupError, Result, now_ms, printable};
+use super::{ask, url_encoded};
+use crate::backup::args::znode_path;
+use crate::backup::{BackupError, Result, now_ms, printable};
 use crate::client::admin_server::Address;
 use crate::client::tls_args::TlsArguments;
 use crate::console::{self, characters};
@@ -114,7 +114,7 @@ impl Members {
     }
 }
 
-pub(super) fn follow(arguments: &ChangesArguments) -> Result<()> {
+pub(in crate::backup) fn follow(arguments: &ChangesArguments) -> Result<()> {
     let all = arguments.admin_server.iter().map(|url| Address::parse(url, &arguments.tls).map_err(BackupError::Arguments));
     let mut members = Members { all: all.collect::<Result<_>>()?, current: 0, has_answered: false };
     let mut position = match (arguments.after, &arguments.since) {

@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use paddock_sasl::{Port, quorum};
 
-use super::folder::Partial;
-use super::manifest::SavedEpochs;
-use super::state::{self, LOG_OPTIONS};
-use super::{BackupError, Result, SourceDetails};
+use crate::backup::folder::Partial;
+use crate::backup::manifest::SavedEpochs;
+use crate::backup::state::{self, LOG_OPTIONS};
+use crate::backup::{BackupError, Result, SourceDetails};
 use crate::client::servers::Host;
 use crate::client::session::{Options, Session, SessionError};
 use crate::client::socket::Socket;
@@ -55,7 +55,7 @@ const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How to find the leader.
-pub(super) enum LeaderSearch {
+pub(in crate::backup) enum LeaderSearch {
     /// The client addresses of its servers.
     Clients(Vec<Host>),
     /// Their quorum addresses. Only the leader listens there.
@@ -70,7 +70,7 @@ impl fmt::Display for LeaderSearch {
 }
 
 /// Receives the state of an ensemble.
-pub(super) fn receive(ensemble: &LeaderSearch, transport: &Transport, partial: &Partial) -> Result<SourceDetails> {
+pub(in crate::backup) fn receive(ensemble: &LeaderSearch, transport: &Transport, partial: &Partial) -> Result<SourceDetails> {
     // A SASL login is for the ports that the user has named.
     let to_leader = if matches!(ensemble, LeaderSearch::Quorum(_)) { transport.clone() } else { transport.clone().with_sasl(None) };
     let mut attempt = 1;

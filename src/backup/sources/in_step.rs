@@ -6,8 +6,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::args::DataPaths;
-use super::{BackupError, Result};
+use crate::backup::args::DataPaths;
+use crate::backup::{BackupError, Result};
 use crate::client::servers::Host;
 use crate::client::session::{Options, Session, SessionError};
 use crate::client::transport::Transport;
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What is known of a source that may be backed up.
-pub(super) enum Currency {
+pub(in crate::backup) enum Currency {
     /// Every write that was acknowledged so far is at or before this txn.
     Reaches(Zxid),
     /// Nothing is; the text says why.
@@ -31,10 +31,10 @@ pub(super) enum Currency {
 }
 
 /// How to reach the client port of a member, or why there is no way.
-pub(super) type Access = std::result::Result<(Host, Transport), String>;
+pub(in crate::backup) type Access = std::result::Result<(Host, Transport), String>;
 
 /// Fails if the member is known not to be in step.
-pub(super) fn check(source: &DataPaths, access: &Access) -> Result<Currency> {
+pub(in crate::backup) fn check(source: &DataPaths, access: &Access) -> Result<Currency> {
     let started = Instant::now();
     loop {
         match look(source, access) {

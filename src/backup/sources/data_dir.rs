@@ -8,11 +8,11 @@
 use std::thread;
 use std::time::Duration;
 
-use super::args::DataPaths;
 use super::in_step::{self, Access, Currency};
-use super::manifest::SavedEpochs;
-use super::state::{self, LoadedState};
-use super::{BackupError, Result, SourceDetails};
+use crate::backup::args::DataPaths;
+use crate::backup::manifest::SavedEpochs;
+use crate::backup::state::{self, LoadedState};
+use crate::backup::{BackupError, Result, SourceDetails};
 use crate::ids::Zxid;
 use crate::storage::{FileSystem, RealFileSystem, StorageError, list_logs, list_snapshots};
 
@@ -22,7 +22,7 @@ const ATTEMPTS: usize = 20;
 const SAME_FAILURES: usize = 3;
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) fn read(directories: &DataPaths, access: &Access) -> Result<SourceDetails> {
+pub(in crate::backup) fn read(directories: &DataPaths, access: &Access) -> Result<SourceDetails> {
     let currency = if directories.is_of_member() { in_step::check(directories, access)? } else { Currency::Reaches(Zxid::ZERO) };
     check_place(directories)?;
     let options = directories.options();

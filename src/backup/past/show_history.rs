@@ -8,9 +8,9 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde_json::Value;
 
-use super::args::{DataPaths, znode_path};
-use super::source::Past;
-use super::{BackupError, BackupReport, Result, now_ms};
+use super::Past;
+use crate::backup::args::{DataPaths, znode_path};
+use crate::backup::{BackupError, BackupReport, Result, now_ms};
 use crate::client::tls_args::TlsArguments;
 use crate::console;
 use crate::history::parse_time;
@@ -55,7 +55,7 @@ pub struct HistoryArguments {
     limit: u16,
     /// Prints the result as JSON, with whole values.
     #[arg(long)]
-    pub(super) json: bool,
+    pub(in crate::backup) json: bool,
     #[command(flatten)]
     tls: TlsArguments,
 }
@@ -149,7 +149,7 @@ fn render(report: &Value, source: &str) -> String {
     out
 }
 
-pub(super) fn show(arguments: &HistoryArguments) -> Result<BackupReport> {
+pub(in crate::backup) fn show(arguments: &HistoryArguments) -> Result<BackupReport> {
     let since = arguments.since.as_deref().map(|text| parse_time(text, now_ms()).map_err(|why| format!("--since {text}: {why}")));
     let since_ms = since.transpose().map_err(BackupError::Arguments)?.map(|(first_ms, _)| first_ms);
     let query = ReportQuery { path: arguments.path.clone(), is_recursive: arguments.recursive, since_ms, limit: arguments.limit.into() };

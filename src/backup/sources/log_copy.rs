@@ -8,10 +8,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::args::DataPaths;
-use super::folder::Partial;
-use super::state::{self, LOG_OPTIONS, StateSummary};
-use super::{BackupError, Result};
+use crate::backup::args::DataPaths;
+use crate::backup::folder::Partial;
+use crate::backup::state::{self, LOG_OPTIONS, StateSummary};
+use crate::backup::{BackupError, Result};
 use crate::history::Moment;
 use crate::ids::Zxid;
 use crate::storage::{
@@ -23,7 +23,7 @@ use crate::storage::{
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Copies the history since the snapshot number `count`, counted from the newest. Returns the zxid with which it begins.
-pub(super) fn copy(source: &DataPaths, partial: &Partial, summary: &StateSummary, count: usize) -> Result<Option<Zxid>> {
+pub(in crate::backup) fn copy(source: &DataPaths, partial: &Partial, summary: &StateSummary, count: usize) -> Result<Option<Zxid>> {
     if count == 0 || replacement_marker(&RealFileSystem, &source.options().snap_dir)?.is_some() {
         return Ok(None);
     }
@@ -113,7 +113,7 @@ fn copy_log(mut log: LogReader, target: &mut TxnLog, last: Zxid) -> std::result:
 }
 
 /// The last txn of a log up to a moment, and the first behind it.
-pub(super) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zxid>, Option<Zxid>)> {
+pub(in crate::backup) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zxid>, Option<Zxid>)> {
     let mut last = None;
     for (_, name) in list_logs(&RealFileSystem, dir)? {
         let mut log = LogReader::open(&RealFileSystem, &dir.join(name))?;

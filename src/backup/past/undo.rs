@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use super::args::{DataPaths, RestoreArguments, znode_path};
-use super::source::Past;
-use super::{BackupError, BackupReport, Result, now_ms, printable};
+use super::Past;
+use crate::backup::args::{DataPaths, RestoreArguments, znode_path};
+use crate::backup::{BackupError, BackupReport, Result, now_ms, printable};
 use crate::client::connect_args::SessionArguments;
 use crate::client::servers::{self, Host};
 use crate::client::session::{self, Session};
@@ -27,10 +27,10 @@ const SYSTEM: &str = "/zookeeper";
 // No doc comment: clap would show it as the description of the command.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "One subtree into a live ensemble")]
-pub(super) struct SubtreeArguments {
+pub(in crate::backup) struct SubtreeArguments {
     /// Restores only this subtree, into running servers: those of --server, else the one of --config.
     #[arg(long, value_name = "PATH", value_parser = znode_path, conflicts_with_all = ["data_dir", "data_log_dir"])]
-    pub(super) path: Option<String>,
+    pub(in crate::backup) path: Option<String>,
     /// Puts the subtree at this path instead.
     #[arg(long, value_name = "PATH", value_parser = znode_path, requires = "path")]
     into: Option<String>,
@@ -50,7 +50,7 @@ pub(super) struct SubtreeArguments {
     #[arg(long, requires = "path")]
     skip_counters: bool,
     #[command(flatten)]
-    pub(super) session: SessionArguments,
+    pub(in crate::backup) session: SessionArguments,
 }
 
 fn is_system(path: &str) -> bool {
@@ -152,7 +152,7 @@ fn notes(counts: RestoreCounts, ephemerals: usize, arguments: &RestoreArguments)
     [(counts.kept > 0).then_some(kept), (ephemerals > 0).then_some(left_out), arguments.zone_note()].into_iter().flatten().collect()
 }
 
-pub(super) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
+pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
     let own = &arguments.subtree;
     let target = own.into.as_deref().unwrap_or(path);
     if is_system(path) || is_system(target) {

@@ -10,11 +10,11 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use super::folder::Partial;
-use super::manifest::SavedEpochs;
-use super::restore::parse_zxid;
-use super::state::LoadedState;
-use super::{BackupError, Result, SourceDetails};
+use crate::backup::folder::Partial;
+use crate::backup::manifest::SavedEpochs;
+use crate::backup::restore::parse_zxid;
+use crate::backup::state::LoadedState;
+use crate::backup::{BackupError, Result, SourceDetails};
 use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
 use crate::ids::Zxid;
 use crate::storage::Compression;
@@ -33,7 +33,7 @@ enum DownloadError {
     Final(BackupError),
 }
 
-pub(super) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetails> {
+pub(in crate::backup) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetails> {
     let path = partial.received().snap_dir.join("answer");
     let mut attempt = 1;
     loop {
@@ -60,7 +60,7 @@ pub(super) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetail
 }
 
 /// One attempt of [`download`].
-pub(super) fn download_once(address: &Address, path: &Path) -> Result<Zxid> {
+pub(in crate::backup) fn download_once(address: &Address, path: &Path) -> Result<Zxid> {
     download(address, path).map_err(|error| match error {
         DownloadError::TooSoon => too_soon(address),
         DownloadError::Final(failure) => failure,
@@ -79,7 +79,7 @@ fn note(begun: Zxid, ended: Zxid) -> String {
 }
 
 /// The compression of a snapshot, by its first bytes.
-pub(super) fn compression(path: &Path) -> Result<Compression> {
+pub(in crate::backup) fn compression(path: &Path) -> Result<Compression> {
     let mut begin = [0; 4];
     let read = File::open(path).and_then(|mut file| io::Read::read_exact(&mut file, &mut begin));
     read.map_err(|error| BackupError::io("read", path, &error))?;
