@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::flush_due::FlushDue;
 use super::landmarks::Landmarks;
 use super::restore::State;
 use super::settings::DatabaseSettings;
 use super::snapshot_due::SnapshotDue;
 use super::store::DiskStore;
-use super::store_dir::Generation;
+use super::store::dir::Generation;
+use super::store::flush_due::FlushDue;
 use crate::ids::{Epoch, Zxid};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH, SOLE_EPOCH};
 use crate::storage::{

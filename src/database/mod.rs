@@ -5,43 +5,36 @@
 //!
 //! With the znodes on disk a start calls [`DiskStore::restore`] instead. Only reading ahead uses threads.
 
-mod engines;
-mod flush_due;
 mod journal;
 mod journal_mend;
 #[cfg(test)]
 mod journal_mend_tests;
 mod landmarks;
 mod logged_digest;
-mod read_ahead;
 mod restore;
 mod salvage;
 mod settings;
 mod snapshot_due;
 mod snapshot_job;
 mod store;
-mod store_dir;
-mod store_inspect;
-mod store_load;
-mod store_start;
 mod upload;
 
-pub use engines::Engines;
-pub(crate) use engines::RealEngines;
 pub(crate) use journal::Keeping;
 pub use journal::{Journal, Truncated, Written};
 pub(crate) use journal_mend::{FilesFault, Promised};
 pub(crate) use landmarks::{Landmarks, origin};
 pub(crate) use logged_digest::{logged_digest, older_right_snapshot};
-pub(crate) use read_ahead::read_ahead;
 pub use restore::{RestoredDatabase, State, inspect, restore};
 pub(crate) use salvage::{Readable, Salvage};
 pub use settings::DatabaseSettings;
 pub use snapshot_job::SnapshotJob;
 pub(crate) use snapshot_job::{ON_WRONG_TREE, TreeWalk, write_tree};
 pub use store::DiskStore;
-pub use store_dir::StoreSettings;
-pub(crate) use store_dir::{Generation, failure_advice, generation_number, note_damage};
-pub(crate) use store_inspect::{Extent, REPLAY_THREADS, end_of_best_copy, inspect_either};
-pub(crate) use store_start::StoreStart;
+pub use store::dir::StoreSettings;
+pub(crate) use store::dir::{Generation, failure_advice, generation_number, note_damage};
+pub use store::engines::Engines;
+pub(crate) use store::engines::RealEngines;
+pub(crate) use store::inspect::{Extent, REPLAY_THREADS, end_of_best_copy, inspect_either};
+pub(crate) use store::read_ahead::read_ahead;
+pub(crate) use store::start::StoreStart;
 pub(crate) use upload::Upload;

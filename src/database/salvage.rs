@@ -5,10 +5,10 @@ use std::sync::atomic::AtomicU64;
 
 use paddock_engine::Access;
 
-use super::engines::Engines;
 use super::settings::DatabaseSettings;
-use super::store_dir::{StoreDir, StoreSettings};
-use super::store_start::StoreStart;
+use super::store::dir::{StoreDir, StoreSettings};
+use super::store::engines::Engines;
+use super::store::start::StoreStart;
 use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
 use crate::proto::txn::{Body, Txn};

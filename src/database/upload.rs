@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::settings::DatabaseSettings;
 use super::store::DiskStore;
-use super::store_dir::Generation;
-use super::store_load::write_through;
+use super::store::dir::Generation;
+use super::store::load::write_through;
 use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
 use crate::storage::{

@@ -7,6 +7,13 @@
 //! A start that finds `paddock-install.<zxid>` builds the store from it. Locks are taken in this order: files, link, generation.
 
 mod check;
+pub(super) mod dir;
+pub(super) mod engines;
+pub(super) mod flush_due;
+pub(super) mod inspect;
+pub(super) mod load;
+pub(super) mod read_ahead;
+pub(super) mod start;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,13 +22,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
 use paddock_engine::Engine;
 use parking_lot::Mutex;
 
-use super::engines::Engines;
 use super::restore::{RestoredDatabase, State};
 use super::settings::DatabaseSettings;
 use super::snapshot_job::SnapshotJob;
-use super::store_dir::{Generation, StoreDir, StoreSettings};
-use super::store_load::StoreLoad;
-use super::store_start::{StartedStore, StoreStart};
 use crate::ids::Zxid;
 use crate::storage::behind_store::{end_of_files, is_log_kept_behind};
 use crate::storage::{
@@ -30,6 +33,10 @@ use crate::storage::{
 };
 use crate::tree::data_tree::ZNODE_RECORD_BYTES;
 use crate::tree::disk::Head;
+use dir::{Generation, StoreDir, StoreSettings};
+use engines::Engines;
+use load::StoreLoad;
+use start::{StartedStore, StoreStart};
 
 /// No flush is due.
 const NEVER: i64 = i64::MAX;

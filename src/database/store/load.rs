@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use super::dir::{Generation, StoreDir};
 use super::read_ahead::run_in_parts;
-use super::restore::{RestoredDatabase, WithRecent};
-use super::store_dir::{Generation, StoreDir};
+use crate::database::restore::{RestoredDatabase, WithRecent};
 use crate::ids::{SessionId, Zxid};
 use crate::proto::records::data::StatPersisted;
 use crate::proto::txn::Txn;
@@ -42,7 +42,7 @@ pub(super) struct StoreLoad<'a> {
 
 impl<'a> StoreLoad<'a> {
     /// For a new generation.
-    pub(super) fn new(dir: &'a StoreDir) -> Self {
+    pub(in crate::database) fn new(dir: &'a StoreDir) -> Self {
         Self::over(dir, dir.database.empty_state(dir.seed))
     }
 
@@ -67,7 +67,7 @@ impl<'a> StoreLoad<'a> {
     }
 
     /// The state after all txns.
-    pub(super) fn finish(mut self, report: RecoveryReport) -> RestoredDatabase {
+    pub(in crate::database) fn finish(mut self, report: RecoveryReport) -> RestoredDatabase {
         self.apply_waiting();
         self.target.finish(report)
     }
@@ -117,7 +117,7 @@ fn limit_layer(state: &mut Restored) {
 }
 
 /// Writes the layer of a tree that is not served yet, however long the engine takes.
-pub(super) fn write_through(tree: &mut DataTree) {
+pub(in crate::database) fn write_through(tree: &mut DataTree) {
     tree.set_committed(true);
     while tree.is_braked() {
         tree.engine().into_iter().for_each(|engine| engine.flush());

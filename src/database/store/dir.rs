@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use paddock_engine::{Access, Batch, Engine, EngineError};
 
 use super::engines::Engines;
-use super::settings::DatabaseSettings;
+use crate::database::settings::DatabaseSettings;
 use crate::replica::Restored;
 use crate::storage::{
     FileSystem, IDENTITY_NAME, IoContext, RecoveryOptions, STORE_LINK_NAME, StorageError, directory, kept_files, list_snapshots, whole_file,
@@ -116,15 +116,15 @@ fn remove(engines: &dyn Engines, path: &Path) {
 }
 
 /// The directory, and the files that belong to it.
-pub(super) struct StoreDir {
-    pub(super) fs: Arc<dyn FileSystem>,
-    pub(super) options: RecoveryOptions,
-    pub(super) database: DatabaseSettings,
-    pub(super) settings: StoreSettings,
-    pub(super) engines: Arc<dyn Engines>,
-    pub(super) seed: u64,
+pub(in crate::database) struct StoreDir {
+    pub(in crate::database) fs: Arc<dyn FileSystem>,
+    pub(in crate::database) options: RecoveryOptions,
+    pub(in crate::database) database: DatabaseSettings,
+    pub(in crate::database) settings: StoreSettings,
+    pub(in crate::database) engines: Arc<dyn Engines>,
+    pub(in crate::database) seed: u64,
     /// The highest number of a generation so far.
-    pub(super) newest: AtomicU64,
+    pub(in crate::database) newest: AtomicU64,
 }
 
 impl StoreDir {
@@ -132,20 +132,20 @@ impl StoreDir {
         self.settings.dir.join(format!("{GENERATION_PREFIX}{number}"))
     }
 
-    pub(super) fn generations(&self) -> Result<Vec<u64>, StorageError> {
+    pub(in crate::database) fn generations(&self) -> Result<Vec<u64>, StorageError> {
         let dir = &self.settings.dir;
         let folders = self.engines.list(dir).map_err(|reason| StorageError::io("list", dir, std::io::Error::other(reason)))?;
         Ok(folders.iter().filter_map(|folder| generation_number(folder)).collect())
     }
 
     /// Removes what interrupted builds and switches have left.
-    pub(super) fn remove_all_but(&self, kept: u64) -> Result<(), StorageError> {
+    pub(in crate::database) fn remove_all_but(&self, kept: u64) -> Result<(), StorageError> {
         self.generations()?.into_iter().filter(|number| *number != kept).for_each(|number| self.remove(number));
         Ok(())
     }
 
     /// Links the other generations into the folder of kept files.
-    pub(super) fn keep_all_but(&self, new: &[u64], is_superseded: bool) -> Result<(), StorageError> {
+    pub(in crate::database) fn keep_all_but(&self, new: &[u64], is_superseded: bool) -> Result<(), StorageError> {
         let (fs, kept) = (self.fs.as_ref(), self.settings.dir.join(KEPT_FOLDER));
         kept_files::vacate(&kept)?;
         for path in self.generations()?.into_iter().filter(|number| !new.contains(number)).map(|number| self.path(number)) {
@@ -156,7 +156,7 @@ impl StoreDir {
     }
 
     /// Keeps the whole store, and leaves its directory as a new one.
-    pub(super) fn set_aside(&self) -> Result<(), StorageError> {
+    pub(in crate::database) fn set_aside(&self) -> Result<(), StorageError> {
         let (fs, dir, snap_dir) = (self.fs.as_ref(), &self.settings.dir, &self.options.snap_dir);
         let _lock = directory::open_one(fs, dir, true)?;
         let generations = self.generations()?;
@@ -175,7 +175,7 @@ impl StoreDir {
     }
 
     /// Fails if a running server has noted damage.
-    pub(super) fn check_noted_damage(&self) -> Result<(), StorageError> {
+    pub(in crate::database) fn check_noted_damage(&self) -> Result<(), StorageError> {
         let (fs, path) = (self.fs.as_ref(), self.settings.dir.join(DAMAGE_NOTE_NAME));
         if !fs.exists(&path).context("look for", &path)? {
             return Ok(());
@@ -194,18 +194,18 @@ impl StoreDir {
         Ok(())
     }
 
-    pub(super) fn remove(&self, number: u64) {
+    pub(in crate::database) fn remove(&self, number: u64) {
         remove(self.engines.as_ref(), &self.path(number));
     }
 
-    pub(super) fn create(&self) -> Result<Generation, StorageError> {
+    pub(in crate::database) fn create(&self) -> Result<Generation, StorageError> {
         let number = self.newest.fetch_add(1, Relaxed).wrapping_add(1);
         let path = self.path(number);
         let engine = self.engines.create(&path).map_err(|reason| StorageError::io("create", &path, std::io::Error::other(reason)))?;
         Ok(Generation { number, engine, is_linked: false, path, engines: Arc::clone(&self.engines) })
     }
 
-    pub(super) fn open(&self, database: u64, number: u64, access: Access) -> Result<Generation, StorageError> {
+    pub(in crate::database) fn open(&self, database: u64, number: u64, access: Access) -> Result<Generation, StorageError> {
         let path = self.path(number);
         let opened = if matches!(access, Access::Read) { self.engines.open_to_read(&path) } else { self.engines.open(&path) };
         let engine = opened.map_err(|error| {
@@ -226,7 +226,7 @@ impl StoreDir {
     }
 
     /// The head of the last batch.
-    pub(super) fn head(&self, generation: &Generation) -> Result<Head, StorageError> {
+    pub(in crate::database) fn head(&self, generation: &Generation) -> Result<Head, StorageError> {
         Head::read(generation.engine.as_ref()).map_err(|error| self.head_error(error))
     }
 

@@ -12,7 +12,7 @@ const SEEN_WORDS: usize = 1 << 13;
 const TYPE_OFFSET: usize = 28;
 
 /// Counts the bytes of the log, and the different znodes that its replay would read.
-pub(super) struct FlushDue {
+pub(in crate::database) struct FlushDue {
     bytes_max: u64,
     bytes: u64,
     cost: u64,
@@ -21,11 +21,11 @@ pub(super) struct FlushDue {
 }
 
 impl FlushDue {
-    pub(super) fn new(bytes_max: u64) -> Self {
+    pub(in crate::database) fn new(bytes_max: u64) -> Self {
         Self { bytes_max, bytes: 0, cost: 0, seen: vec![0; SEEN_WORDS] }
     }
 
-    pub(super) fn count(&mut self, payload: &[u8]) {
+    pub(in crate::database) fn count(&mut self, payload: &[u8]) {
         self.bytes += payload.len() as u64;
         let Some((kind, record)) = payload.get(TYPE_OFFSET..).and_then(int) else { return };
         if OpCode(kind) != OpCode::MULTI {
@@ -61,7 +61,7 @@ impl FlushDue {
     }
 
     /// Whether a flush is due. If so, the count begins anew.
-    pub(super) fn take(&mut self) -> bool {
+    pub(in crate::database) fn take(&mut self) -> bool {
         let is_due = self.bytes >= self.bytes_max || self.cost >= COST_MAX;
         if is_due {
             *self = Self::new(self.bytes_max);

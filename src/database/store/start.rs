@@ -8,10 +8,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use paddock_engine::Access;
 
-use super::restore::RestoredDatabase;
-use super::snapshot_job::write_tree;
-use super::store_dir::{Generation, StoreDir, rebuild_advice};
-use super::store_load::StoreLoad;
+use super::dir::{Generation, StoreDir, rebuild_advice};
+use super::load::StoreLoad;
+use crate::database::restore::RestoredDatabase;
+use crate::database::snapshot_job::write_tree;
 use crate::ids::Zxid;
 use crate::storage::behind_store::{LogTail, complete_replacement, end_of_files, is_installing};
 use crate::storage::epoch_file::Epochs;
@@ -44,17 +44,17 @@ pub(crate) enum StoreStart {
 }
 
 /// Result of a start.
-pub(super) struct StartedStore {
+pub(in crate::database) struct StartedStore {
     pub(super) lock: Box<dyn File>,
-    pub(super) link: StoreLink,
-    pub(super) generation: Generation,
-    pub(super) database: RestoredDatabase,
+    pub(in crate::database) link: StoreLink,
+    pub(in crate::database) generation: Generation,
+    pub(in crate::database) database: RestoredDatabase,
     /// The generation is an empty stand-in. The files stay as they are until a leader's snapshot replaces them: a disk may only be unmounted.
     pub(super) is_lost: bool,
 }
 
 impl StoreDir {
-    pub(super) fn start(&self, how: StoreStart) -> Result<StartedStore, StorageError> {
+    pub(in crate::database) fn start(&self, how: StoreStart) -> Result<StartedStore, StorageError> {
         let (fs, dir, snap_dir) = (self.fs.as_ref(), &self.settings.dir, &self.options.snap_dir);
         if how == StoreStart::StandIn {
             return self.stand_in();
@@ -140,11 +140,11 @@ impl StoreDir {
         }
     }
 
-    pub(super) fn is_installing(&self) -> Result<bool, StorageError> {
+    pub(in crate::database) fn is_installing(&self) -> Result<bool, StorageError> {
         is_installing(self.fs.as_ref(), &self.options)
     }
 
-    pub(super) fn check_identity(&self, link: Option<&StoreLink>) -> Result<Option<StoreIdentity>, StorageError> {
+    pub(in crate::database) fn check_identity(&self, link: Option<&StoreLink>) -> Result<Option<StoreIdentity>, StorageError> {
         let (dir, files) = (&self.settings.dir, self.options.snap_dir.display());
         let advice = format!("Correct paddock.storeDir or dataDir; or, if the data in {} is no longer wanted, remove it", dir.display());
         let Some(identity) = StoreIdentity::read(self.fs.as_ref(), dir)? else {

@@ -6,14 +6,14 @@ use std::sync::atomic::AtomicU64;
 
 use paddock_engine::{Budget, EngineError};
 
+use super::dir::{StoreDir, StoreSettings, rebuild_advice};
 use super::engines::RealEngines;
-use super::restore::{RestoredDatabase, inspect};
-use super::salvage::Salvage;
-use super::settings::DatabaseSettings;
-use super::store_dir::{StoreDir, StoreSettings, rebuild_advice};
-use super::store_load::StoreLoad;
-use super::store_start::Standing;
+use super::load::StoreLoad;
+use super::start::Standing;
 use crate::console;
+use crate::database::restore::{RestoredDatabase, inspect};
+use crate::database::salvage::Salvage;
+use crate::database::settings::DatabaseSettings;
 use crate::ids::Zxid;
 use crate::storage::{FileSystem, RealFileSystem, RecoveryOptions, RecoveryReport, StorageError, StoreIdentity, StoreLink, list_snapshots};
 
