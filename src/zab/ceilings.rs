@@ -9,9 +9,9 @@ use super::core::Core;
 use super::input::LinkId;
 use super::leader::Leader;
 use super::learner::Learner;
-use super::learner_handler::LearnerHandler;
+use super::master::handler::LearnerHandler;
 use super::output::Output;
-use super::signal::{Signal, SignalKind};
+use super::wire::signal::{Signal, SignalKind};
 use crate::ids::{Epoch, ServerId};
 
 /// Above this number of servers only members are remembered. Others are about to join, or are strangers with any number of ids.

@@ -11,13 +11,13 @@ use super::ceilings::Ceilings;
 use super::election::ElectionContext;
 use super::history::History;
 use super::input::{Input, LinkId};
-use super::master_rotation::MasterRotation;
+use super::learner::master_rotation::MasterRotation;
 use super::membership::{ConfigurationReader, Membership};
 use super::move_records::MoveRecords;
-use super::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
 use super::output::{Output, StorageOp};
 use super::timing::Timing;
 use super::trust::{Dispute, Doubt, Trust, UNINITIALIZED};
+use super::wire::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Above this number only voting servers are remembered as unreachable.
@@ -430,7 +430,7 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use super::super::output::{NetworkOp, Reason, RoleChange};
-    use super::super::packet::Packet;
+    use super::super::wire::packet::Packet;
     use super::super::{Zab, fixture};
     use super::*;
 

@@ -22,11 +22,11 @@ mod weighing;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::membership::Membership;
-use super::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
 use super::output::{FailoverOp, NetworkOp, Output};
-use super::signal::Signal;
 use super::timing::Timing;
 use super::trust::{EMPTY, Holding, Trust, UNINITIALIZED, outranks};
+use super::wire::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
+use super::wire::signal::Signal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Longest interval between the notifications of a server without a vote, ms. It learns of a leader only by asking.

@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 
-use super::notification::Notification;
-use super::packet::{Packet, SessionPacket};
-use super::signal::Signal;
 use super::trust::Difference;
+use super::wire::notification::Notification;
+use super::wire::packet::{Packet, SessionPacket};
+use super::wire::signal::Signal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// A connection on the quorum port. No id is reused while a process runs.

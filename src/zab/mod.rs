@@ -18,69 +18,48 @@
 //! * When [`Zab::accepted_copy`] names a txn, the driver cuts the files there and starts the server again.
 //! * On the election port only the newest notification to each peer counts. A peer that is connected has received the newest.
 
-mod acks;
-mod authinfo;
 mod ceilings;
 mod core;
-mod discovery;
 mod election;
 #[cfg(test)]
 mod fixture;
 mod history;
 mod input;
 mod leader;
-mod leader_broadcast;
-mod leader_discovery;
 mod learner;
-mod learner_discovery;
-mod learner_handler;
-mod learner_master;
-mod learner_progress;
-mod learner_sync;
-mod lease;
-mod master_rotation;
+mod master;
 mod membership;
 mod move_records;
-mod notification;
-mod observer_master;
 mod output;
-mod packet;
-mod ping_answers;
 mod quorum;
 mod reconfiguration;
-mod restore_point;
-mod signal;
-mod suspicion;
-mod sync_confirmation;
-mod synchronization;
 mod timing;
-mod traffic;
-mod transfer;
 mod trust;
+mod wire;
 #[allow(clippy::module_inception)]
 mod zab;
 
-pub use authinfo::AuthInfo;
 pub use ceilings::Ceiling;
 pub use core::{Recovered, Settings};
 pub use history::{History, HistoryLimits, follows};
 pub use input::{HistorySlice, Input, LinkId, SyncId};
 pub use leader::LearnerCounts;
+pub use leader::restore_point::RestorePoint;
+pub use leader::transfer::{TRANSFER_LIMIT_MS, TransferRefusal};
 pub use learner::answer_ping;
-pub use learner_progress::LearnerProgress;
-pub(crate) use learner_sync::UNCOMMITTED_BYTES_MAX;
+pub(crate) use learner::sync::UNCOMMITTED_BYTES_MAX;
+pub use master::progress::LearnerProgress;
+pub use master::synchronization::{Offer, Plan, choose};
+pub use master::traffic::{ObserverTraffic, PacketCounts};
 pub use membership::{Configuration, ConfigurationReader, Membership};
-pub use notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notification, NotificationError, ServerState, Vote};
 pub use output::{
     CloseReason, ConfigurationChange, FailoverEvent, FailoverOp, LearnerOp, NetworkOp, Output, Reason, RoleChange, StorageOp, SyncMode,
 };
-pub use packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
 pub use quorum::QuorumVerifier;
-pub use restore_point::RestorePoint;
-pub use signal::{Signal, SignalKind};
-pub use synchronization::{Offer, Plan, choose};
 pub use timing::Timing;
-pub use traffic::{ObserverTraffic, PacketCounts};
-pub use transfer::{TRANSFER_LIMIT_MS, TransferRefusal};
 pub use trust::{Difference, Doubt, Holding, Objection, ReadableCopy, Stake, StartFindings, TreeDigest, Waiting};
+pub use wire::authinfo::AuthInfo;
+pub use wire::notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notification, NotificationError, ServerState, Vote};
+pub use wire::packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
+pub use wire::signal::{Signal, SignalKind};
 pub use zab::Zab;

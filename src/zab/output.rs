@@ -7,13 +7,13 @@
 use bytes::Bytes;
 
 use super::input::{LinkId, SyncId};
+use super::leader::transfer::TransferRefusal;
 use super::membership::Configuration;
-use super::notification::{Notification, ServerState};
-use super::packet::{Packet, SessionPacket};
-use super::signal::Signal;
-use super::transfer::TransferRefusal;
 use super::trust::Doubt;
 use super::trust::TreeDigest;
+use super::wire::notification::{Notification, ServerState};
+use super::wire::packet::{Packet, SessionPacket};
+use super::wire::signal::Signal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// How a learner was brought up to date.

@@ -13,7 +13,7 @@ use super::leader::Leader;
 use super::learner::Learner;
 use super::membership::Configuration;
 use super::output::{ConfigurationChange, Output, Reason};
-use super::packet::Packet;
+use super::wire::packet::Packet;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 impl Core {

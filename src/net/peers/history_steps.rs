@@ -1,7 +1,7 @@
 //! Commits between the txns of a Paddock leader's history, so that the learner applies it in small steps.
 //!
 //! Such a leader sends up to 32 MiB of history with one COMMIT behind it. Before NEWLEADER it proposes only what it has delivered, so that
-//! COMMIT is certain (`feed` in `zab/learner_master.rs`). A Java leader commits each txn.
+//! COMMIT is certain (`feed` in `zab/master/mod.rs`). A Java leader commits each txn.
 
 use crate::zab::{Input, Packet};
 

@@ -5,9 +5,9 @@
 use super::super::election::beats;
 use super::super::history::fingerprint;
 use super::super::membership::Membership;
-use super::super::notification::Vote;
 use super::Stake;
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::notification::Vote;
 
 /// The part of damaged files that can be read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

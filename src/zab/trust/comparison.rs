@@ -6,9 +6,9 @@
 use super::super::core::Core;
 use super::super::learner::{Learner, LearnerPhase};
 use super::super::output::{Output, Reason, StorageOp};
-use super::super::signal::{Signal, SignalKind};
 use super::Doubt;
 use crate::ids::Zxid;
+use crate::zab::wire::signal::{Signal, SignalKind};
 
 impl Core {
     /// The last txn of this server's history, or of its readable copy.

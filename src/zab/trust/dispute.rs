@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::core::Core;
 use super::super::leader::{Leader, LeaderPhase};
 use super::super::learner::{Learner, LearnerPhase};
-use super::super::learner_handler::{LearnerHandler, Stage};
-use super::super::learner_master::LearnerMaster;
 use super::super::output::{FailoverOp, Output, Reason, SyncMode};
-use super::super::signal::{Signal, SignalKind};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::master::LearnerMaster;
+use crate::zab::master::handler::{LearnerHandler, Stage};
+use crate::zab::wire::signal::{Signal, SignalKind};
 
 /// The digest of a tree after a txn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

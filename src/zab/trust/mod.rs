@@ -17,8 +17,8 @@ pub(super) use dispute::{DigestCount, Dispute, Mismatch};
 
 use super::core::Recovered;
 use super::membership::Membership;
-use super::notification::Vote;
-use super::signal::SignalKind;
+use super::wire::notification::Vote;
+use super::wire::signal::SignalKind;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// The last zxid of a server that neither votes nor counts, as ZooKeeper has it (ZOOKEEPER-261).

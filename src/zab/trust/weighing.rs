@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 
 use super::super::membership::Membership;
-use super::super::notification::{ServerState, Vote};
 use super::super::output::Output;
-use super::super::signal::{Signal, SignalKind};
 use super::super::trust::{Candidacy, EMPTY, GIVEN_UP, HOLDS_COPY, Holding, Stake, Trust, UNINITIALIZED, Winner, judge};
 use super::{Ballot, Elected, Election, ElectionContext};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::notification::{ServerState, Vote};
+use crate::zab::wire::signal::{Signal, SignalKind};
 
 /// How long a round waits for voters that need not be awaited and may be reachable, ms. Each repeats its vote within a second.
 const STRAGGLERS_MS: i64 = 1500;

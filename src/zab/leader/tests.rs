@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::super::core::Core;
-use super::super::leader_broadcast::COUNTER_MAX;
+use super::broadcast::COUNTER_MAX;
 use super::{Leader, LeaderPhase, Reason};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::{

@@ -1,8 +1,8 @@
 //! Progress of a learner as its master sees it, for metrics.
 
-use super::input::LinkId;
-use super::learner_handler::{LearnerHandler, Stage};
+use super::handler::{LearnerHandler, Stage};
 use crate::ids::{ServerId, Zxid};
+use crate::zab::input::LinkId;
 
 /// How far a learner has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct LearnerProgress {
 
 impl LearnerHandler {
     /// `None` until it has introduced itself.
-    pub(super) fn progress(&self) -> Option<LearnerProgress> {
+    pub(in crate::zab) fn progress(&self) -> Option<LearnerProgress> {
         let due = self.due.filter(|_| self.is_in_sync());
         let counter = |zxid: Zxid| if zxid.epoch() == self.sent.epoch() { zxid.counter() } else { 0 };
         let unacked = due.map_or(0, |(watched, _)| {

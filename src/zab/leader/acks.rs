@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::membership::Membership;
 use crate::ids::{ServerId, Zxid};
+use crate::zab::membership::Membership;
 
 /// The acks of one epoch. An ack covers everything before it: a server acks in the order of its log.
 #[derive(Debug, Default)]
-pub(super) struct Acks {
+pub(in crate::zab) struct Acks {
     acked: BTreeMap<ServerId, Zxid>,
 }
 
@@ -37,9 +37,9 @@ impl Acks {
 
 #[cfg(test)]
 mod tests {
-    use super::super::membership::Configuration;
-    use super::super::quorum::QuorumVerifier;
     use super::*;
+    use crate::zab::membership::Configuration;
+    use crate::zab::quorum::QuorumVerifier;
 
     fn membership(version: i64, sids: impl IntoIterator<Item = i64>) -> Configuration {
         let verifier = QuorumVerifier::majority(sids.into_iter().map(ServerId));

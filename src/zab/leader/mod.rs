@@ -8,24 +8,33 @@
 //! Each of the first four may take initLimit ticks. A leader that had a quorum of learners and loses it steps down at once: it
 //! can commit nothing, and its learners look for a leader already.
 
+mod acks;
+mod broadcast;
+mod discovery;
+mod epoch_count;
+pub(super) mod lease;
+pub(super) mod restore_point;
+mod sync_confirmation;
+pub(super) mod transfer;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::acks::Acks;
 use super::core::Core;
-use super::discovery::{Discovery, HistorySummary};
 use super::input::{Input, LinkId};
 use super::learner::REFUSAL_LIMIT_MS;
-use super::learner_handler::{LearnerHandler, Stage};
-use super::learner_master::{LearnerMaster, let_serve};
-use super::lease::Lease;
-use super::notification::{Notification, ServerState};
+use super::master::handler::{LearnerHandler, Stage};
+use super::master::{LearnerMaster, let_serve};
 use super::output::{CloseReason, NetworkOp, Output, Reason, RoleChange};
-use super::packet::{Packet, SessionPacketKind};
-use super::signal::Signal;
-use super::sync_confirmation::Confirmations;
-use super::transfer::Transfer;
 use super::trust::{DigestCount, UNINITIALIZED};
+use super::wire::notification::{Notification, ServerState};
+use super::wire::packet::{Packet, SessionPacketKind};
+use super::wire::signal::Signal;
 use crate::ids::{Epoch, ServerId, Zxid};
+use acks::Acks;
+use epoch_count::{Discovery, HistorySummary};
+use lease::Lease;
+use sync_confirmation::Confirmations;
+use transfer::Transfer;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LeaderPhase {
@@ -53,9 +62,9 @@ pub struct LearnerCounts {
 #[derive(Debug)]
 pub(super) struct Leader {
     pub(super) phase: LeaderPhase,
-    pub(super) phase_began_ms: i64,
+    phase_began_ms: i64,
     pub(super) now_ms: i64,
-    pub(super) discovery: Option<Discovery>,
+    discovery: Option<Discovery>,
     pub(super) epoch: Epoch,
     /// Its current epoch when it was elected.
     pub(super) adopted_before: Epoch,
@@ -66,10 +75,10 @@ pub(super) struct Leader {
     /// Participants that back another server in this leader's election round: they will not connect before their next election.
     backs_other: BTreeSet<ServerId>,
     /// The current epochs of looking servers that vote for themselves.
-    pub(super) candidates: BTreeMap<ServerId, Epoch>,
+    candidates: BTreeMap<ServerId, Epoch>,
     pub(super) acks: Acks,
     pub(super) last_proposed: Zxid,
-    pub(super) confirmations: Confirmations,
+    confirmations: Confirmations,
     /// The newest time at which a quorum surely followed this leader, as of the last look: no other leader was established before it. Reads
     /// are stale by no more than the time since then.
     followed_ms: i64,
@@ -79,7 +88,7 @@ pub(super) struct Leader {
     pub(super) activated: Vec<(Zxid, ServerId)>,
     /// A reconfiguration ends this leadership.
     pub(super) dismissed: Option<Reason>,
-    pub(super) transfer: Option<Box<Transfer>>,
+    transfer: Option<Box<Transfer>>,
     /// The leader before it has named it, and there was no election.
     pub(super) is_designated: bool,
     pub(super) count: DigestCount,
@@ -193,7 +202,7 @@ impl Leader {
     // Synchronization: see `learner_master`.
 
     /// The leader is established when a quorum has acked NEWLEADER, itself among them.
-    pub(super) fn conclude_synchronization(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
+    fn conclude_synchronization(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
         if self.phase != LeaderPhase::Adopting || !self.has_adopted {
             return;
         }
@@ -402,7 +411,7 @@ impl Leader {
         core.membership.contains_quorum(&connected.chain([core.own]).collect())
     }
 
-    pub(super) fn lost_learner(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    fn lost_learner(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         if self.had_quorum && !self.has_quorum(core) {
             return Err(Reason::QuorumLost);
         }
@@ -482,5 +491,4 @@ impl Leader {
 }
 
 #[cfg(test)]
-#[path = "leader_tests.rs"]
 mod tests;

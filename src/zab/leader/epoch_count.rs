@@ -12,20 +12,20 @@
 
 use std::collections::BTreeSet;
 
-use super::membership::Membership;
-use super::trust::UNINITIALIZED;
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::membership::Membership;
+use crate::zab::trust::UNINITIALIZED;
 
 /// The end of a history, by which histories are compared (`StateSummary`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct HistorySummary {
-    pub(super) current_epoch: Epoch,
-    pub(super) last_zxid: Zxid,
+pub(in crate::zab) struct HistorySummary {
+    pub(in crate::zab) current_epoch: Epoch,
+    pub(in crate::zab) last_zxid: Zxid,
 }
 
 /// The verdict on a promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Promise {
+pub(in crate::zab) enum Promise {
     /// Counted, or not to be counted; either way the learner goes on.
     Accepted,
     /// The learner's history is better than the leader's.
@@ -46,7 +46,7 @@ pub(super) struct Discovery {
 
 impl Discovery {
     /// The leader itself is the first to tell its accepted epoch.
-    pub(super) fn new(own: ServerId, accepted_epoch: Epoch, summary: HistorySummary, membership: &Membership) -> Self {
+    pub(in crate::zab) fn new(own: ServerId, accepted_epoch: Epoch, summary: HistorySummary, membership: &Membership) -> Self {
         let (informed, promised) = (BTreeSet::new(), BTreeSet::new());
         let mut discovery = Self { epoch: Epoch(0), informed, promised, is_fixed: false, is_over: false, summary };
         discovery.inform(own, accepted_epoch, membership);
@@ -54,7 +54,7 @@ impl Discovery {
     }
 
     /// The epoch; final once [`Self::is_fixed`].
-    pub(super) fn epoch(&self) -> Epoch {
+    pub(in crate::zab) fn epoch(&self) -> Epoch {
         self.epoch
     }
 
@@ -84,7 +84,7 @@ impl Discovery {
     }
 
     /// A learner promises (ACKEPOCH). `theirs` is `None` when it had promised before: it goes on, but does not count.
-    pub(super) fn promise(&mut self, sid: ServerId, theirs: Option<HistorySummary>, membership: &Membership) -> Promise {
+    pub(in crate::zab) fn promise(&mut self, sid: ServerId, theirs: Option<HistorySummary>, membership: &Membership) -> Promise {
         assert!(self.is_fixed, "an epoch is promised after it is fixed");
         // A server without a database cannot vouch for a history, whatever epoch it had adopted.
         let vouches = |theirs: &HistorySummary| !self.is_over && theirs.last_zxid != UNINITIALIZED;
@@ -104,9 +104,9 @@ impl Discovery {
 
 #[cfg(test)]
 mod tests {
-    use super::super::membership::Configuration;
-    use super::super::quorum::QuorumVerifier;
     use super::*;
+    use crate::zab::membership::Configuration;
+    use crate::zab::quorum::QuorumVerifier;
 
     fn membership() -> Membership {
         let verifier = QuorumVerifier::majority((1..=3).map(ServerId));

@@ -11,19 +11,19 @@
 
 use std::collections::BTreeMap;
 
-use super::core::Core;
-use super::learner::{Learner, LearnerPhase};
-use super::output::{FailoverEvent, FailoverOp, Output, Reason};
-use super::signal::{Signal, SignalKind};
+use super::{Learner, LearnerPhase};
 use crate::ids::ServerId;
+use crate::zab::core::Core;
+use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
+use crate::zab::wire::signal::{Signal, SignalKind};
 
 /// What a learner knows of the life of its leader.
 #[derive(Debug)]
-pub(super) struct LeaderMonitor {
+pub(in crate::zab) struct LeaderMonitor {
     /// When the silence is looked at next.
-    pub(super) due_ms: i64,
+    pub(in crate::zab) due_ms: i64,
     /// This server takes part in no election before this time.
-    pub(super) granted_until_ms: i64,
+    pub(in crate::zab) granted_until_ms: i64,
     /// Stamp and window of the newest heartbeat. The window is 0 while fast failover is off.
     stamp_ms: i64,
     window_ms: i64,
@@ -44,7 +44,7 @@ struct Silence {
 }
 
 impl LeaderMonitor {
-    pub(super) fn new() -> Self {
+    pub(in crate::zab) fn new() -> Self {
         Self { due_ms: i64::MAX, granted_until_ms: i64::MIN, stamp_ms: i64::MIN, window_ms: 0, silence: Silence::default() }
     }
 
@@ -82,7 +82,7 @@ impl Learner {
     }
 
     /// Whether this server suspects its leader.
-    pub(super) fn suspects(&self) -> bool {
+    pub(in crate::zab) fn suspects(&self) -> bool {
         self.monitor.silence.suspected_ms.is_some() && self.heard_ms <= self.monitor.silence.since_ms
     }
 
@@ -122,7 +122,7 @@ impl Learner {
     }
 
     /// Sends a voter the pre-vote, if this server suspects its leader.
-    pub(super) fn ask(&self, to: ServerId, core: &Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn ask(&self, to: ServerId, core: &Core, outputs: &mut Vec<Output>) {
         if self.suspects() && to != core.own && to != self.leader {
             let signal = Signal { kind: SignalKind::PreVote(self.leader), epoch: self.epoch, stamp_ms: self.now_ms };
             outputs.push(Output::Failover(FailoverOp::Signal { to, signal }));
@@ -138,7 +138,13 @@ impl Learner {
     }
 
     /// A heartbeat or an agreement came over the election port.
-    pub(super) fn signalled(&mut self, from: ServerId, signal: Signal, core: &Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    pub(in crate::zab) fn signalled(
+        &mut self,
+        from: ServerId,
+        signal: Signal,
+        core: &Core,
+        outputs: &mut Vec<Output>,
+    ) -> Result<(), Reason> {
         if from == self.leader {
             let grant = self.heartbeat(signal, core, outputs);
             outputs.extend(grant.map(|signal| Output::Failover(FailoverOp::Signal { to: from, signal })));

@@ -4,8 +4,8 @@
 //! whose last txn is in the leader's history has a beginning of that history, and one whose last txn is not has, of the same epoch,
 //! everything up to the last txn that the leader has of it.
 
-use super::history::History;
 use crate::ids::{Epoch, Zxid};
+use crate::zab::history::History;
 
 /// How a learner is synchronized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,8 +87,8 @@ fn begin_of_epoch(peer: Zxid, common: Zxid, offer: &Offer<'_>) -> Plan {
 mod tests {
     use bytes::Bytes;
 
-    use super::super::history::HistoryLimits;
     use super::*;
+    use crate::zab::history::HistoryLimits;
 
     fn zxid(epoch: i64, counter: u32) -> Zxid {
         Zxid::new(Epoch(epoch), counter)
@@ -133,7 +133,7 @@ mod tests {
     fn u1_without_a_common_txn_of_the_epoch_there_is_no_target_for_trunc() {
         let history = history(zxid(1, 5), &[zxid(1, 6), zxid(3, 1)], 0);
         assert_eq!(choose(zxid(2, 3), true, &offer(&history, 4)), Plan::Snap);
-        let behind_snapshot = self::history(zxid(3, 0), &[], 0);
+        let behind_snapshot = super::tests::history(zxid(3, 0), &[], 0);
         assert_eq!(choose(zxid(3, 2), true, &offer(&behind_snapshot, 4)), Plan::Snap, "no log holds a record with counter 0");
     }
 

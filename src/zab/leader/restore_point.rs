@@ -1,8 +1,8 @@
 //! The place in the history that a restored snapshot takes.
 
-use super::core::Core;
-use super::membership::Configuration;
 use crate::ids::{Epoch, Zxid};
+use crate::zab::core::Core;
+use crate::zab::membership::Configuration;
 
 /// Counter of a restore in its epoch. It is chosen while proposals go on, so it lies above all that can be expected.
 const COUNTER: u32 = 0xffff_0000;
@@ -18,7 +18,7 @@ pub struct RestorePoint {
 
 impl RestorePoint {
     /// Of a leader that broadcasts.
-    pub(super) fn new(core: &Core, last_proposed: Zxid) -> Result<Self, &'static str> {
+    pub(in crate::zab) fn new(core: &Core, last_proposed: Zxid) -> Result<Self, &'static str> {
         if core.membership.is_changing() {
             return Err("a reconfiguration is in progress; try again");
         }

@@ -11,6 +11,12 @@
 //!                                  PERSISTING ─ history durable ─► ADOPTING ─ currentEpoch durable: ACK ─► ADOPTED ─ UPTODATE ─► SERVING
 //! ```
 
+mod discovery;
+pub(super) mod master_rotation;
+mod ping_answers;
+mod suspicion;
+pub(super) mod sync;
+
 use std::collections::VecDeque;
 
 use bytes::Bytes;
@@ -18,15 +24,15 @@ use bytes::Bytes;
 use super::core::Core;
 use super::input::{Input, LinkId};
 use super::leader::LearnerCounts;
-use super::notification::{Notification, ServerState};
-use super::observer_master::ObserverMaster;
+use super::master::observer_master::ObserverMaster;
 use super::output::{NetworkOp, Output, Reason, SyncMode};
-use super::packet::{Packet, SessionPacket, SessionPacketKind};
-use super::ping_answers::PingAnswers;
-use super::signal::{Signal, SignalKind};
-use super::suspicion::LeaderMonitor;
 use super::trust::{Objection, TreeDigest};
+use super::wire::notification::{Notification, ServerState};
+use super::wire::packet::{Packet, SessionPacket, SessionPacketKind};
+use super::wire::signal::{Signal, SignalKind};
 use crate::ids::{Epoch, ServerId, Zxid};
+use ping_answers::PingAnswers;
+use suspicion::LeaderMonitor;
 
 /// A leader that still refuses connections after this time, ms, is none. A Java leader opens its quorum port after its own finalize wait; a
 /// Java learner gives up after about half of this.
@@ -65,12 +71,12 @@ pub(super) struct Learner {
     pub(super) master: Option<ServerId>,
     /// Until this time only followers are tried, not the leader: they open their ports when they are synchronized. It is shorter than
     /// initLimit, since a new leader may need this very server, if a reconfiguration gave it a vote that it does not know of.
-    pub(super) masters_until_ms: i64,
+    masters_until_ms: i64,
     pub(super) link: LinkId,
     pub(super) phase: LearnerPhase,
     pub(super) is_observer: bool,
     /// The configuration of NEWLEADER.
-    pub(super) offered: Option<Bytes>,
+    offered: Option<Bytes>,
     /// The leader is a Paddock server: one ACK covers all before it, and so does one COMMIT.
     pub(super) is_paddock: bool,
     /// It reported no history, since it doubts its own or cannot truncate it: only a snapshot may follow.
@@ -92,7 +98,7 @@ pub(super) struct Learner {
     /// The newest proposal of this epoch that needs no further ack.
     pub(super) acked: Zxid,
     pub(super) held: VecDeque<Packet>,
-    pub(super) held_bytes: usize,
+    held_bytes: usize,
     /// The observers of a follower that serves.
     pub(super) observer_master: Option<Box<ObserverMaster>>,
     pub(super) began_ms: i64,
@@ -406,9 +412,7 @@ pub fn answer_ping(ping: &SessionPacket, data: Option<Bytes>) -> SessionPacket {
 }
 
 #[cfg(test)]
-#[path = "learner_tests.rs"]
 mod tests;
 
 #[cfg(test)]
-#[path = "observing_tests.rs"]
 mod observing_tests;

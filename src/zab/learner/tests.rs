@@ -1,7 +1,7 @@
 //! Tests of a learner with a faulty link or leader, and of its time limits.
 
-use super::super::learner_sync::{HELD_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
 use super::REFUSAL_LIMIT_MS;
+use super::sync::{HELD_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::{
     Input, LinkId, NetworkOp, Notification, Output, Packet, Reason, Recovered, RoleChange, ServerState, SessionPacket, SessionPacketKind,

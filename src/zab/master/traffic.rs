@@ -2,10 +2,10 @@
 
 use std::cell::Cell;
 
-use super::input::LinkId;
-use super::learner_handler::{LearnerHandler, Stage};
-use super::packet::{Packet, SessionPacketKind};
+use super::handler::{LearnerHandler, Stage};
 use crate::ids::{ServerId, Zxid};
+use crate::zab::input::LinkId;
+use crate::zab::wire::packet::{Packet, SessionPacketKind};
 
 /// Packets of one learner. No decision depends on them.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +19,7 @@ pub struct PacketCounts {
 }
 
 impl PacketCounts {
-    pub(super) fn count_received(&mut self, packet: &Packet) {
+    pub(in crate::zab) fn count_received(&mut self, packet: &Packet) {
         self.received += 1;
         self.requests += u64::from(matches!(packet, Packet::Session(packet) if packet.kind == SessionPacketKind::Request));
     }
@@ -43,7 +43,7 @@ pub struct ObserverTraffic {
 }
 
 impl ObserverTraffic {
-    pub(super) fn of(handler: &LearnerHandler) -> Option<Self> {
+    pub(in crate::zab) fn of(handler: &LearnerHandler) -> Option<Self> {
         Some(Self {
             id: handler.sid.filter(|_| handler.is_observer && handler.stage == Stage::Synced)?,
             link: handler.link,

@@ -50,7 +50,7 @@ impl AuthInfo {
         out.extend_from_slice(&self.0);
     }
 
-    pub(super) fn content_bytes(&self) -> usize {
+    pub(in crate::zab) fn content_bytes(&self) -> usize {
         self.0.len()
     }
 

@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 
-use super::core::Core;
-use super::history::follows;
-use super::input::{LinkId, SyncId};
-use super::leader::{Leader, LeaderPhase};
-use super::learner_handler::Stage;
-use super::learner_master::{LearnerMaster, inform};
-use super::output::{Output, Reason};
-use super::packet::Packet;
+use super::{Leader, LeaderPhase};
 use crate::ids::{ServerId, Zxid};
+use crate::zab::core::Core;
+use crate::zab::history::follows;
+use crate::zab::input::{LinkId, SyncId};
+use crate::zab::master::handler::Stage;
+use crate::zab::master::{LearnerMaster, inform};
+use crate::zab::output::{Output, Reason};
+use crate::zab::wire::packet::Packet;
 
 /// The last counter of an epoch that is given to a txn: the one after it, 0xffffffff, never is (ZOOKEEPER-1277).
 pub(super) const COUNTER_MAX: u32 = 0xffff_fffe;
@@ -20,14 +20,14 @@ const FOR_LEARNER: u64 = 1 << 63;
 
 impl Leader {
     /// Whether a txn may be proposed now.
-    pub(super) fn can_propose(&self, core: &Core) -> bool {
+    pub(in crate::zab) fn can_propose(&self, core: &Core) -> bool {
         self.phase == LeaderPhase::Broadcasting
             && self.dismissed.is_none()
             && (core.is_standalone || self.last_proposed.counter() < COUNTER_MAX)
     }
 
     /// The zxid of the next proposal.
-    pub(super) fn next_zxid(&self) -> Zxid {
+    pub(in crate::zab) fn next_zxid(&self) -> Zxid {
         // Only a standalone server reaches this with its counter used up: an ensemble elects a new leader instead.
         if self.last_proposed.counter() >= COUNTER_MAX {
             Zxid::new(self.last_proposed.epoch().next(), 1)
@@ -36,11 +36,11 @@ impl Leader {
         }
     }
 
-    pub(super) fn last_proposed(&self) -> Zxid {
+    pub(in crate::zab) fn last_proposed(&self) -> Zxid {
         self.last_proposed
     }
 
-    pub(super) fn propose(&mut self, payload: Bytes, core: &mut Core, outputs: &mut Vec<Output>) -> Zxid {
+    pub(in crate::zab) fn propose(&mut self, payload: Bytes, core: &mut Core, outputs: &mut Vec<Output>) -> Zxid {
         assert!(self.can_propose(core), "only an established leader proposes");
         let zxid = self.next_zxid();
         assert_ne!(zxid.counter(), u32::MAX, "the last counter of an epoch is never given away");
@@ -55,7 +55,7 @@ impl Leader {
     }
 
     /// A server has made everything up to `zxid` durable.
-    pub(super) fn count(&mut self, sid: ServerId, zxid: Zxid, core: &mut Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn count(&mut self, sid: ServerId, zxid: Zxid, core: &mut Core, outputs: &mut Vec<Output>) {
         if !self.acks.record(sid, zxid) || self.phase != LeaderPhase::Broadcasting || zxid <= core.history.delivered() {
             return;
         }
@@ -80,11 +80,11 @@ impl Leader {
     }
 
     /// Whether a quorum has made everything up to `zxid` durable.
-    pub(super) fn is_acked_by_quorum(&self, zxid: Zxid, core: &Core) -> bool {
+    pub(in crate::zab) fn is_acked_by_quorum(&self, zxid: Zxid, core: &Core) -> bool {
         self.acks.commit_point(&core.membership).is_some_and(|acked| zxid <= acked)
     }
 
-    pub(super) fn commit(&mut self, committed: Zxid, core: &mut Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn commit(&mut self, committed: Zxid, core: &mut Core, outputs: &mut Vec<Output>) {
         if committed <= core.history.delivered() {
             return;
         }
@@ -112,14 +112,14 @@ impl Leader {
         if is_exhausted && core.history.undelivered_count() == 0 { Err(Reason::EpochExhausted) } else { Ok(()) }
     }
 
-    pub(super) fn sync(&mut self, sync: SyncId, core: &Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn sync(&mut self, sync: SyncId, core: &Core, outputs: &mut Vec<Output>) {
         if self.confirmations.push(sync, self.last_proposed) {
             self.begin_round(core, outputs);
         }
     }
 
     /// Takes a snapshot for a learner when a quorum has answered this leader since now.
-    pub(super) fn confirm_for(&mut self, link: LinkId, core: &Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn confirm_for(&mut self, link: LinkId, core: &Core, outputs: &mut Vec<Output>) {
         self.sync(SyncId(FOR_LEARNER | link.0), core, outputs);
     }
 
@@ -148,7 +148,7 @@ impl Leader {
     }
 
     /// A PING tells a learner that its sessions are safe. Without the lease they are not: another leader may be counting their timeouts.
-    pub(super) fn ping(&mut self, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn ping(&mut self, outputs: &mut Vec<Output>) {
         if self.now_ms > self.lease.until_ms {
             self.lease.owes_ping = true;
             return;

@@ -8,13 +8,13 @@
 //! Proposals go on until the role ends. HANDOVER follows the last of them on each link, so the successor has the whole history, and no log is
 //! truncated. Discovery compares the histories as always: a lost signal costs an election, and no write.
 
-use super::core::Core;
-use super::leader::{Leader, LeaderPhase};
-use super::learner::Learner;
-use super::learner_handler::{LearnerHandler, Stage};
-use super::output::{FailoverEvent, FailoverOp, Output, Reason};
-use super::signal::{Signal, SignalKind};
+use super::{Leader, LeaderPhase};
 use crate::ids::{ServerId, Zxid};
+use crate::zab::core::Core;
+use crate::zab::learner::Learner;
+use crate::zab::master::handler::{LearnerHandler, Stage};
+use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
+use crate::zab::wire::signal::{Signal, SignalKind};
 
 /// Time for the successor and a quorum to answer, ms. The ensemble would stand still for as long as the successor is behind.
 pub const TRANSFER_LIMIT_MS: i64 = 1000;
@@ -51,7 +51,7 @@ pub enum TransferRefusal {
 }
 
 impl TransferRefusal {
-    pub(super) fn of_number(number: i64) -> Option<Self> {
+    pub(in crate::zab) fn of_number(number: i64) -> Option<Self> {
         use TransferRefusal::*;
         [NoLeader, Standalone, ForeignLeader, Busy, Unknown, Observer, NoWeight, Absent, Unaware, Leaving, NoCandidate, NoQuorum, Behind]
             .into_iter()
@@ -59,14 +59,14 @@ impl TransferRefusal {
     }
 
     /// Tells the driver of this server.
-    pub(super) fn report(self, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn report(self, outputs: &mut Vec<Output>) {
         outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::TransferRefused(self))));
     }
 }
 
 /// A transfer that waits for the successor.
 #[derive(Debug)]
-pub(super) struct Transfer {
+pub(in crate::zab) struct Transfer {
     /// `None`: the first follower that is ready.
     to: Option<ServerId>,
     asker: ServerId,
@@ -95,7 +95,13 @@ impl Transfer {
 impl Leader {
     /// Begins a transfer, or tells `asker` why not.
     #[cold]
-    pub(super) fn transfer(&mut self, to: Option<ServerId>, asker: ServerId, core: &Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    pub(in crate::zab) fn transfer(
+        &mut self,
+        to: Option<ServerId>,
+        asker: ServerId,
+        core: &Core,
+        outputs: &mut Vec<Output>,
+    ) -> Result<(), Reason> {
         let checked = if self.transfer.is_some() { Err(TransferRefusal::Busy) } else { self.candidates_for(to, core) };
         if let Err(refusal) = checked {
             self.refuse_transfer(refusal, asker, core, outputs);
@@ -193,14 +199,14 @@ impl Leader {
 
 impl Learner {
     /// Tells a Paddock leader that this server knows transfers, and whether it would lead. Earlier releases ignore the packet.
-    pub(super) fn tell_willingness(&self, core: &Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn tell_willingness(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock && self.master.is_none() {
             self.send(Signal::new(SignalKind::Willing(!core.is_leaving), self.epoch).packet(), outputs);
         }
     }
 
     /// Passes an operator's request on. It takes the election port, since an observer may have no other link to the leader.
-    pub(super) fn ask_for_transfer(&self, to: Option<ServerId>, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn ask_for_transfer(&self, to: Option<ServerId>, outputs: &mut Vec<Output>) {
         if !self.is_serving() {
             TransferRefusal::NoLeader.report(outputs);
         } else if !self.is_paddock && self.master.is_none() {
@@ -215,7 +221,7 @@ impl Learner {
 impl Core {
     /// The next leader, if this server may go to it without an election. A follower does not name its leader to an observer, which would not
     /// notice if the transfer had failed.
-    pub(super) fn designate(&self, successor: ServerId) -> Option<ServerId> {
+    pub(in crate::zab) fn designate(&self, successor: ServerId) -> Option<ServerId> {
         (self.membership.is_participant(successor) && !self.is_behind_followers()).then_some(successor)
     }
 }

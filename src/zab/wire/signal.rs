@@ -5,11 +5,11 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::ceilings::Ceiling;
 use super::packet::Packet;
-use super::transfer::TransferRefusal;
-use super::trust::{Difference, Holding, Objection, TreeDigest};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::ceilings::Ceiling;
+use crate::zab::leader::transfer::TransferRefusal;
+use crate::zab::trust::{Difference, Holding, Objection, TreeDigest};
 
 /// Type of the packet on the quorum port. On the election port it takes the place of a server's state: servers that do not know a state
 /// skip the frame.
@@ -103,7 +103,7 @@ fn flags(fingerprint: Option<u32>, is_established: bool) -> i64 {
 
 impl Signal {
     /// One without a stamp.
-    pub(super) fn new(kind: SignalKind, epoch: Epoch) -> Self {
+    pub(in crate::zab) fn new(kind: SignalKind, epoch: Epoch) -> Self {
         let stamp_ms =
             if let SignalKind::Differs(difference) | SignalKind::Upheld(difference) = kind { difference.leader as i64 } else { 0 };
         Self { kind, epoch, stamp_ms }
@@ -189,7 +189,7 @@ impl Signal {
     }
 
     /// Reads a packet of a type that ZooKeeper does not have.
-    pub(super) fn of_packet(type_code: i32, data: Option<Bytes>) -> Option<Self> {
+    pub(in crate::zab) fn of_packet(type_code: i32, data: Option<Bytes>) -> Option<Self> {
         Self::decode(&data.filter(|_| type_code == MARK)?)
     }
 }
@@ -205,9 +205,9 @@ impl Packet {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Notification, NotificationError};
     use super::SignalKind::*;
     use super::*;
+    use crate::zab::{Notification, NotificationError};
 
     #[test]
     fn a_signal_comes_back_and_is_no_notification() {

@@ -4,20 +4,26 @@
 //! In one step a learner is sent all txns that are in memory, and is added to those that get new proposals: so there is neither a gap nor a
 //! duplicate. Until then nothing is queued for it: while its history is read from disk or a snapshot is taken, it costs no memory.
 
+pub(super) mod handler;
+pub(super) mod observer_master;
+pub(super) mod progress;
+pub(super) mod synchronization;
+pub(super) mod traffic;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::core::Core;
 use super::history::{fingerprint, follows};
 use super::input::{HistorySlice, LinkId};
 use super::leader::{Leader, LeaderPhase};
-use super::learner_handler::{LearnerHandler, Stage};
 use super::output::{CloseReason, LearnerOp, Output};
-use super::packet::Packet;
 use super::reconfiguration::offered_configuration;
-use super::signal::SignalKind;
-use super::synchronization::{Offer, Plan, choose};
 use super::trust::{DigestCount, UNINITIALIZED};
+use super::wire::packet::Packet;
+use super::wire::signal::SignalKind;
 use crate::ids::{Epoch, ServerId, Zxid};
+use handler::{LearnerHandler, Stage};
+use synchronization::{Offer, Plan, choose};
 
 /// A server that synchronizes learners (Java's class of this name).
 pub(super) trait LearnerMaster {

@@ -16,20 +16,20 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::history::History;
-use super::input::LinkId;
-use super::lease::Heartbeats;
-use super::output::{CloseReason, NetworkOp, Output};
-use super::packet::{Introduction, Packet, SessionPacket, SessionPacketKind};
-use super::reconfiguration::inform_and_activate;
-use super::signal::{Signal, SignalKind};
 use super::traffic::PacketCounts;
-use super::trust::Objection;
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::history::History;
+use crate::zab::input::LinkId;
+use crate::zab::leader::lease::Heartbeats;
+use crate::zab::output::{CloseReason, NetworkOp, Output};
+use crate::zab::reconfiguration::inform_and_activate;
+use crate::zab::trust::Objection;
+use crate::zab::wire::packet::{Introduction, Packet, SessionPacket, SessionPacketKind};
+use crate::zab::wire::signal::{Signal, SignalKind};
 
 /// How far a learner has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stage {
+pub(in crate::zab) enum Stage {
     Connected,
     Introduced,
     Promising,
@@ -57,64 +57,64 @@ pub(super) enum Stage {
 
 /// One learner.
 #[derive(Debug)]
-pub(super) struct LearnerHandler {
-    pub(super) link: LinkId,
-    pub(super) stage: Stage,
+pub(in crate::zab) struct LearnerHandler {
+    pub(in crate::zab) link: LinkId,
+    pub(in crate::zab) stage: Stage,
     /// Its id, once it has introduced itself.
-    pub(super) sid: Option<ServerId>,
+    pub(in crate::zab) sid: Option<ServerId>,
     /// It gets INFORM instead of PROPOSAL and COMMIT, and acks nothing.
-    pub(super) is_observer: bool,
-    pub(super) is_paddock: bool,
-    pub(super) reads_secure_ports: bool,
+    pub(in crate::zab) is_observer: bool,
+    pub(in crate::zab) is_paddock: bool,
+    pub(in crate::zab) reads_secure_ports: bool,
     /// Answers to its syncs and commits must reach it in the order of the requests that it forwarded.
     keeps_order: bool,
     /// Its last zxid, as ACKEPOCH told.
-    pub(super) last_zxid: Zxid,
+    pub(in crate::zab) last_zxid: Zxid,
     /// The floor of its history and the fingerprint of its last txn; `None` from a server that does not compare histories.
     pub(super) end: Option<(Zxid, Option<u32>)>,
     /// It is a voter that has promised the epoch on this link, and is not ahead of the leader: it may help to establish the epoch.
-    pub(super) counts: bool,
+    pub(in crate::zab) counts: bool,
     /// Its answer to NEWLEADER, if its tree is another one.
-    pub(super) objection: Option<Objection>,
+    pub(in crate::zab) objection: Option<Objection>,
     /// It has connections of clients, which a snapshot would end.
-    pub(super) keeps_connections: bool,
+    pub(in crate::zab) keeps_connections: bool,
     /// The newest proposal it was given.
-    pub(super) sent: Zxid,
+    pub(in crate::zab) sent: Zxid,
     /// The newest commit it was told.
-    pub(super) told: Zxid,
+    pub(in crate::zab) told: Zxid,
     /// The digest that it got with its history was of an earlier txn.
     pub(super) lacks_digest: bool,
     /// The newest proposal it acked.
-    pub(super) acked: Zxid,
+    pub(in crate::zab) acked: Zxid,
     /// With `keeps_order`: for each of its unanswered syncs, the newest proposal before it.
     syncs: VecDeque<Zxid>,
     /// Commits that wait for these answers, and the packets behind them.
-    pub(super) held: VecDeque<(Zxid, Packet)>,
+    pub(in crate::zab) held: VecDeque<(Zxid, Packet)>,
     /// A proposal whose ack is watched, and since when that is due: the sign of a slow disk.
-    pub(super) due: Option<(Zxid, i64)>,
-    pub(super) heard_ms: i64,
+    pub(in crate::zab) due: Option<(Zxid, i64)>,
+    pub(in crate::zab) heard_ms: i64,
     /// PINGs since UPTODATE: each is answered, in order.
-    pub(super) ping_count: u64,
-    pub(super) pong_count: u64,
+    pub(in crate::zab) ping_count: u64,
+    pub(in crate::zab) pong_count: u64,
     /// Some of the PINGs that are not answered: the number of each, and when it was sent.
     pub(super) unanswered: VecDeque<(u64, i64)>,
     /// The time from which it may serve.
-    pub(super) serves_since_ms: i64,
+    pub(in crate::zab) serves_since_ms: i64,
     /// It followed this leader at this time or later: when the UPTODATE or PING that it answered last was sent. The time at which an answer
     /// arrives proves nothing, since that may have been in flight for long.
-    pub(super) followed_ms: i64,
-    pub(super) packets: PacketCounts,
+    pub(in crate::zab) followed_ms: i64,
+    pub(in crate::zab) packets: PacketCounts,
     /// `None` unless it takes part in fast failover.
-    pub(super) heartbeats: Option<Box<Heartbeats>>,
+    pub(in crate::zab) heartbeats: Option<Box<Heartbeats>>,
     /// Whether it would lead; `None` if it does not know transfers.
-    pub(super) is_willing: Option<bool>,
+    pub(in crate::zab) is_willing: Option<bool>,
 }
 
 /// PINGs closer together than this, ms, are recorded as one.
 const PING_GRAIN_MS: i64 = 10;
 
 impl LearnerHandler {
-    pub(super) fn new(link: LinkId, now_ms: i64) -> Self {
+    pub(in crate::zab) fn new(link: LinkId, now_ms: i64) -> Self {
         Self {
             link,
             stage: Stage::Connected,
@@ -148,7 +148,7 @@ impl LearnerHandler {
     }
 
     /// The invariants that hold between two inputs.
-    pub(super) fn check(&self) {
+    pub(in crate::zab) fn check(&self) {
         assert!(self.acked <= self.sent, "{} is acked, but sent is {}", self.acked, self.sent);
         assert!(self.syncs.iter().is_sorted(), "syncs are answered in their order: {:?}", self.syncs);
         assert!(self.held.iter().map(|(zxid, _)| zxid).is_sorted(), "packets are held in the order of their commits: {:?}", self.held);
@@ -156,7 +156,7 @@ impl LearnerHandler {
         assert!(self.pong_count <= self.ping_count, "{} answers to {} PINGs", self.pong_count, self.ping_count);
     }
 
-    pub(super) fn introduce(&mut self, info: &Introduction, sid: ServerId, is_observer: bool) {
+    pub(in crate::zab) fn introduce(&mut self, info: &Introduction, sid: ServerId, is_observer: bool) {
         assert_eq!(self.stage, Stage::Connected, "a learner introduces itself once");
         self.stage = Stage::Introduced;
         self.sid = Some(sid);
@@ -167,7 +167,7 @@ impl LearnerHandler {
     }
 
     /// Sends a signal to a Paddock learner.
-    pub(super) fn signal(&self, kind: SignalKind, epoch: Epoch, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn signal(&self, kind: SignalKind, epoch: Epoch, outputs: &mut Vec<Output>) {
         if self.is_paddock {
             self.send(Signal::new(kind, epoch).packet(), outputs);
         }
@@ -179,46 +179,46 @@ impl LearnerHandler {
     }
 
     /// Whether this server has another txn under the learner's last zxid.
-    pub(super) fn ends_otherwise(&self, history: &History) -> bool {
+    pub(in crate::zab) fn ends_otherwise(&self, history: &History) -> bool {
         let theirs = self.end.and_then(|(_, fingerprint)| fingerprint);
         theirs.zip(history.fingerprint(self.compared_zxid())).is_some_and(|(theirs, own)| theirs != own)
     }
 
     /// It acked NEWLEADER. The acks of the proposals that it was sent before are due from now on.
-    pub(super) fn adopted(&mut self, now_ms: i64) {
+    pub(in crate::zab) fn adopted(&mut self, now_ms: i64) {
         assert_eq!(self.stage, Stage::Syncing, "NEWLEADER is acked once");
         self.stage = Stage::Acked;
         self.due = self.due.filter(|(due, _)| *due > self.acked).map(|(due, _)| (due, now_ms));
     }
 
     /// Whether live proposals are forwarded to it.
-    pub(super) fn is_forwarding(&self) -> bool {
+    pub(in crate::zab) fn is_forwarding(&self) -> bool {
         matches!(self.stage, Stage::Syncing | Stage::Acked | Stage::Synced)
     }
 
     /// Whether it has adopted this epoch: its acks count from here on.
-    pub(super) fn has_adopted(&self) -> bool {
+    pub(in crate::zab) fn has_adopted(&self) -> bool {
         matches!(self.stage, Stage::Acked | Stage::Synced)
     }
 
-    pub(super) fn send(&self, packet: Packet, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn send(&self, packet: Packet, outputs: &mut Vec<Output>) {
         self.packets.sent.update(|count| count + 1);
         outputs.push(Output::Network(NetworkOp::ToLearner(self.link, packet)));
     }
 
-    pub(super) fn close(&self, reason: CloseReason, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn close(&self, reason: CloseReason, outputs: &mut Vec<Output>) {
         outputs.push(Output::Network(NetworkOp::CloseLearner(self.link, reason)));
     }
 
-    /// The next PING. It tells a Paddock learner that serves how many of its answers have arrived (`ping_answers.rs`).
-    pub(super) fn ping(&self, zxid: Zxid) -> SessionPacket {
+    /// The next PING. It tells a Paddock learner that serves how many of its answers have arrived (`zab/learner/ping_answers.rs`).
+    pub(in crate::zab) fn ping(&self, zxid: Zxid) -> SessionPacket {
         let tells = self.is_paddock && self.stage == Stage::Synced;
         let data = tells.then(|| Bytes::copy_from_slice(&self.pong_count.to_be_bytes()));
         SessionPacket { kind: SessionPacketKind::Ping, zxid, data, authinfo: None }
     }
 
     /// A PING was sent to a learner that serves: it will answer. Returns its number.
-    pub(super) fn pinged(&mut self, now_ms: i64) -> u64 {
+    pub(in crate::zab) fn pinged(&mut self, now_ms: i64) -> u64 {
         self.ping_count += 1;
         if self.unanswered.back().is_none_or(|(_, sent_ms)| now_ms - sent_ms >= PING_GRAIN_MS) {
             self.unanswered.push_back((self.ping_count, now_ms));
@@ -227,7 +227,7 @@ impl LearnerHandler {
     }
 
     /// A PING was answered. Returns its number.
-    pub(super) fn ponged(&mut self) -> u64 {
+    pub(in crate::zab) fn ponged(&mut self) -> u64 {
         // Surplus answers do not count for later PINGs.
         self.pong_count = self.ping_count.min(self.pong_count + 1);
         while let Some((_, sent_ms)) = self.unanswered.pop_front_if(|(count, _)| *count <= self.pong_count) {
@@ -237,13 +237,13 @@ impl LearnerHandler {
     }
 
     /// A proposal was sent; its ack is due within the sync limit.
-    pub(super) fn proposed(&mut self, zxid: Zxid, now_ms: i64) {
+    pub(in crate::zab) fn proposed(&mut self, zxid: Zxid, now_ms: i64) {
         self.sent = zxid;
         self.due.get_or_insert((zxid, now_ms));
     }
 
     /// A proposal was acked. False if it was never sent.
-    pub(super) fn ack(&mut self, zxid: Zxid, now_ms: i64) -> bool {
+    pub(in crate::zab) fn ack(&mut self, zxid: Zxid, now_ms: i64) -> bool {
         if zxid > self.sent {
             return false;
         }
@@ -256,13 +256,13 @@ impl LearnerHandler {
     }
 
     /// Whether it follows, and serves.
-    pub(super) fn is_in_sync(&self) -> bool {
+    pub(in crate::zab) fn is_in_sync(&self) -> bool {
         self.stage == Stage::Synced && !self.is_observer
     }
 
     /// Tells it that a reconfiguration and all txns before it are committed, and the designated leader. The delivered txns are in `outputs`
     /// from `first` on. A follower that does not serve yet is told behind UPTODATE.
-    pub(super) fn activate(&mut self, zxid: Zxid, designated_leader: ServerId, first: usize, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn activate(&mut self, zxid: Zxid, designated_leader: ServerId, first: usize, outputs: &mut Vec<Output>) {
         if !self.is_observer && self.stage == Stage::Synced {
             if zxid.counter() > 1 {
                 self.commit(zxid.previous(), outputs);
@@ -277,7 +277,7 @@ impl LearnerHandler {
     }
 
     /// Tells a learner of commits up to `zxid`. For a Paddock learner one COMMIT covers all.
-    pub(super) fn commit(&mut self, zxid: Zxid, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn commit(&mut self, zxid: Zxid, outputs: &mut Vec<Output>) {
         assert!(zxid <= self.sent, "a proposal comes before its commit: {zxid} above {}", self.sent);
         if self.is_paddock {
             // The commits before a sync are told before its answer, whether or not later ones have to wait.
@@ -304,14 +304,14 @@ impl LearnerHandler {
     // A Paddock learner matches by session and request, but forwards the order to its observers, which may be Java's.
 
     /// It forwarded a sync when `last_proposed` was the newest proposal.
-    pub(super) fn sync_began(&mut self, last_proposed: Zxid) {
+    pub(in crate::zab) fn sync_began(&mut self, last_proposed: Zxid) {
         if self.keeps_order {
             self.syncs.push_back(last_proposed);
         }
     }
 
     /// Sends an answer to one of its session packets. Answers other than to a sync stay behind the commits that came before them.
-    pub(super) fn answer(&mut self, packet: SessionPacket, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn answer(&mut self, packet: SessionPacket, outputs: &mut Vec<Output>) {
         let (kind, packet) = (packet.kind, Packet::Session(packet));
         if kind == SessionPacketKind::Sync {
             self.send(packet, outputs);
@@ -351,7 +351,7 @@ impl LearnerHandler {
     /// Whether it has timed out: it is silent, its disk has not finished a proposal for too long, or it answers old PINGs: then the link is
     /// slower than its traffic, and the learner's clients read equally old data. It may be silent while a snapshot is made or sent, whose
     /// progress the driver watches.
-    pub(super) fn is_too_slow(&self, now_ms: i64, init_limit_ms: i64, sync_limit_ms: i64) -> bool {
+    pub(in crate::zab) fn is_too_slow(&self, now_ms: i64, init_limit_ms: i64, sync_limit_ms: i64) -> bool {
         let silence_limit_ms = if self.stage == Stage::Synced { sync_limit_ms } else { init_limit_ms };
         let is_served = matches!(self.stage, Stage::Freezing | Stage::Streaming { .. });
         let is_silent = !is_served && now_ms - self.heard_ms > silence_limit_ms;

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::input::{LinkId, SyncId};
-use super::membership::Membership;
 use crate::ids::{ServerId, Zxid};
+use crate::zab::input::{LinkId, SyncId};
+use crate::zab::membership::Membership;
 
 /// A sync, and the newest proposal when it arrived.
 type PendingSync = (SyncId, Zxid);
@@ -29,13 +29,13 @@ pub(super) struct Confirmations {
 
 impl Confirmations {
     /// A sync came. True when a round must begin: [`Self::begin`].
-    pub(super) fn push(&mut self, sync: SyncId, last_proposed: Zxid) -> bool {
+    pub(in crate::zab) fn push(&mut self, sync: SyncId, last_proposed: Zxid) -> bool {
         self.next.push_back((sync, last_proposed));
         self.current.is_empty()
     }
 
     /// Begins a round; the PINGs of it are sent now and told by [`Self::pinged`].
-    pub(super) fn begin(&mut self, own: ServerId) {
+    pub(in crate::zab) fn begin(&mut self, own: ServerId) {
         assert!(self.current.is_empty(), "one round at a time");
         self.current = std::mem::take(&mut self.next);
         self.due.clear();
@@ -48,21 +48,21 @@ impl Confirmations {
     }
 
     /// A PING was sent to a learner, its `count`th since UPTODATE.
-    pub(super) fn pinged(&mut self, link: LinkId, count: u64) {
+    pub(in crate::zab) fn pinged(&mut self, link: LinkId, count: u64) {
         if self.is_running() {
             self.due.entry(link).or_insert(count);
         }
     }
 
     /// A learner answered its `count`th PING.
-    pub(super) fn answered(&mut self, link: LinkId, sid: ServerId, count: u64) {
+    pub(in crate::zab) fn answered(&mut self, link: LinkId, sid: ServerId, count: u64) {
         if self.due.get(&link).is_some_and(|&due| count >= due) {
             self.answered.insert(sid);
         }
     }
 
     /// Ends the round if a quorum has answered. True when the next one must begin.
-    pub(super) fn conclude(&mut self, membership: &Membership) -> bool {
+    pub(in crate::zab) fn conclude(&mut self, membership: &Membership) -> bool {
         if !self.is_running() || !membership.contains_quorum(&self.answered) {
             return false;
         }
@@ -71,16 +71,16 @@ impl Confirmations {
     }
 
     /// The next sync that may be answered now.
-    pub(super) fn pop(&mut self, delivered: Zxid) -> Option<SyncId> {
+    pub(in crate::zab) fn pop(&mut self, delivered: Zxid) -> Option<SyncId> {
         self.confirmed.pop_front_if(|(_, proposed)| *proposed <= delivered).map(|(sync, _)| sync)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::membership::Configuration;
-    use super::super::quorum::QuorumVerifier;
     use super::*;
+    use crate::zab::membership::Configuration;
+    use crate::zab::quorum::QuorumVerifier;
 
     fn membership(count: i64) -> Membership {
         let verifier = QuorumVerifier::majority((1..=count).map(ServerId));

@@ -6,17 +6,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::core::Core;
-use super::input::LinkId;
-use super::leader::{Leader, LeaderPhase};
-use super::learner_handler::{LearnerHandler, Stage};
-use super::output::{FailoverEvent, FailoverOp, Output};
-use super::signal::{Signal, SignalKind};
-use super::timing::Timing;
+use super::{Leader, LeaderPhase};
 use crate::ids::ServerId;
+use crate::zab::core::Core;
+use crate::zab::input::LinkId;
+use crate::zab::master::handler::{LearnerHandler, Stage};
+use crate::zab::output::{FailoverEvent, FailoverOp, Output};
+use crate::zab::timing::Timing;
+use crate::zab::wire::signal::{Signal, SignalKind};
 
 /// The end of a lease that is not needed.
-pub(super) const UNLIMITED: i64 = i64::MAX;
+pub(in crate::zab) const UNLIMITED: i64 = i64::MAX;
 /// The end of a lease that no quorum has granted.
 const NO_LEASE: i64 = i64::MIN;
 
@@ -29,7 +29,7 @@ const ROUND_TRIPS_KEPT: usize = 7;
 
 /// The heartbeats of one learner that takes part.
 #[derive(Debug, Default)]
-pub(super) struct Heartbeats {
+pub(in crate::zab) struct Heartbeats {
     /// Stamp of the first one since the link was made or fast failover was turned on or off. Answers to earlier ones do not count.
     first_ms: Option<i64>,
     sent_ms: i64,
@@ -69,11 +69,11 @@ impl Heartbeats {
 
 /// The lease of a leader.
 #[derive(Debug)]
-pub(super) struct Lease {
+pub(in crate::zab) struct Lease {
     /// Reads may be answered until this time.
-    pub(super) until_ms: i64,
+    pub(in crate::zab) until_ms: i64,
     /// When heartbeats are due.
-    pub(super) due_ms: i64,
+    pub(in crate::zab) due_ms: i64,
     /// Stamp of the last heartbeats. Stamps grow strictly, so a learner can tell the newest.
     stamp_ms: i64,
     is_on: bool,
@@ -81,13 +81,13 @@ pub(super) struct Lease {
     /// PINGs were held back for want of the lease.
     pub(super) owes_ping: bool,
     /// Until this time the answers to those PINGs may be on their way.
-    pub(super) reports_due_ms: i64,
+    pub(in crate::zab) reports_due_ms: i64,
     /// Members that did not take part when they were linked last. One that is away may be in a long pause, and still have clients.
     slow_members: BTreeSet<ServerId>,
 }
 
 impl Lease {
-    pub(super) fn new() -> Self {
+    pub(in crate::zab) fn new() -> Self {
         Self {
             until_ms: UNLIMITED,
             due_ms: i64::MAX,
@@ -112,14 +112,14 @@ impl Lease {
     }
 
     /// The leadership ends.
-    pub(super) fn give_up(&mut self, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn give_up(&mut self, outputs: &mut Vec<Output>) {
         if self.is_on || self.until_ms != UNLIMITED {
             self.set(NO_LEASE, outputs);
         }
     }
 
     /// A link is about to be closed, which frees its learner: if the lease may rest on it, there is none until the next tick.
-    pub(super) fn release(&mut self, handler: &LearnerHandler, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn release(&mut self, handler: &LearnerHandler, now_ms: i64, outputs: &mut Vec<Output>) {
         let granted_until_ms = handler.heartbeats.as_ref().and_then(|heartbeats| heartbeats.granted_until_ms);
         if self.until_ms != UNLIMITED && !handler.is_observer && granted_until_ms >= Some(now_ms) {
             self.set(NO_LEASE, outputs);
@@ -176,7 +176,7 @@ impl Leader {
     }
 
     /// Derives the lease from the grants of the linked followers. With fast failover off it is needed until a quorum knows that.
-    pub(super) fn count_grants(&mut self, core: &Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn count_grants(&mut self, core: &Core, outputs: &mut Vec<Output>) {
         let lease = &mut self.lease;
         if !lease.is_on && lease.until_ms == UNLIMITED {
             return;
@@ -203,7 +203,7 @@ impl Leader {
 
     /// A signal of the learner with this link, over either port.
     #[cold]
-    pub(super) fn signalled(&mut self, link: LinkId, signal: Signal, core: &Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn signalled(&mut self, link: LinkId, signal: Signal, core: &Core, outputs: &mut Vec<Output>) {
         let Some(handler) = self.learners.get_mut(&link).filter(|_| signal.epoch == self.epoch) else { return };
         match (signal.kind, &mut handler.heartbeats) {
             (SignalKind::Hello, None) if core.timing.leader_timeout_ms > 0 => handler.heartbeats = Some(Box::default()),

@@ -11,40 +11,40 @@
 
 use std::collections::BTreeMap;
 
-use super::core::Core;
-use super::input::{Input, LinkId};
-use super::leader::LearnerCounts;
-use super::learner_handler::{LearnerHandler, Stage};
-use super::learner_master::{LearnerMaster, inform, let_serve};
-use super::output::{CloseReason, NetworkOp, Output};
-use super::packet::{Introduction, PROTOCOL_VERSION, Packet, SessionPacketKind};
-use super::signal::Signal;
+use super::handler::{LearnerHandler, Stage};
 use super::synchronization::Offer;
+use super::{LearnerMaster, inform, let_serve};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::core::Core;
+use crate::zab::input::{Input, LinkId};
+use crate::zab::leader::LearnerCounts;
+use crate::zab::output::{CloseReason, NetworkOp, Output};
+use crate::zab::wire::packet::{Introduction, PROTOCOL_VERSION, Packet, SessionPacketKind};
+use crate::zab::wire::signal::Signal;
 
 /// The observers of a follower that serves.
 #[derive(Debug)]
-pub(super) struct ObserverMaster {
+pub(in crate::zab) struct ObserverMaster {
     epoch: Epoch,
     now_ms: i64,
-    pub(super) observers: BTreeMap<LinkId, LearnerHandler>,
+    pub(in crate::zab) observers: BTreeMap<LinkId, LearnerHandler>,
     pinged_ms: i64,
 }
 
 impl ObserverMaster {
     /// Opens the port.
-    pub(super) fn open(epoch: Epoch, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
+    pub(in crate::zab) fn open(epoch: Epoch, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
         outputs.push(Output::Network(NetworkOp::OpenObserverMasterPort));
         Self { epoch, now_ms, observers: BTreeMap::new(), pinged_ms: now_ms }
     }
 
     /// The invariants that hold between two inputs.
-    pub(super) fn check(&self) {
+    pub(in crate::zab) fn check(&self) {
         self.observers.values().for_each(LearnerHandler::check);
     }
 
     /// Handles an input that concerns observers.
-    pub(super) fn handle(&mut self, input: Input, core: &mut Core, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn handle(&mut self, input: Input, core: &mut Core, now_ms: i64, outputs: &mut Vec<Output>) {
         self.now_ms = now_ms;
         match input {
             Input::LearnerConnected(link) => drop(self.observers.insert(link, LearnerHandler::new(link, now_ms))),
@@ -107,7 +107,7 @@ impl ObserverMaster {
     }
 
     /// Txns were committed: they are delivered in the outputs from `first` on.
-    pub(super) fn committed(&mut self, first: usize, core: &mut Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn committed(&mut self, first: usize, core: &mut Core, outputs: &mut Vec<Output>) {
         for handler in self.observers.values_mut().filter(|handler| handler.is_forwarding()) {
             inform(handler, first, core.history.delivered(), outputs);
         }
@@ -115,7 +115,7 @@ impl ObserverMaster {
     }
 
     /// As [`Self::committed`], where the last txn is a reconfiguration.
-    pub(super) fn activated(&mut self, zxid: Zxid, designated: ServerId, first: usize, core: &mut Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn activated(&mut self, zxid: Zxid, designated: ServerId, first: usize, core: &mut Core, outputs: &mut Vec<Output>) {
         for handler in self.observers.values_mut().filter(|handler| handler.is_forwarding()) {
             inform(handler, first, zxid.previous(), outputs);
             handler.activate(zxid, designated, first, outputs);
@@ -124,7 +124,7 @@ impl ObserverMaster {
     }
 
     /// The leader sent a PING. It may do so very often; observers need no more than two in a tick.
-    pub(super) fn pinged(&mut self, core: &Core, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn pinged(&mut self, core: &Core, now_ms: i64, outputs: &mut Vec<Output>) {
         self.now_ms = now_ms;
         if now_ms - self.pinged_ms < core.timing.ping_interval_ms() / 2 {
             return;
@@ -144,7 +144,7 @@ impl ObserverMaster {
     }
 
     /// Counts its observers.
-    pub(super) fn counts(&self) -> LearnerCounts {
+    pub(in crate::zab) fn counts(&self) -> LearnerCounts {
         let introduced = self.observers.values().filter(|handler| handler.stage != Stage::Connected).count();
         let synced = self.observers.values().filter(|handler| handler.stage == Stage::Synced).count();
         LearnerCounts { learners: introduced, synced_observers: synced, ..LearnerCounts::default() }

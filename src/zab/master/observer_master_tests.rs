@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::zab::signal::{Signal, SignalKind};
 use crate::zab::trust::TreeDigest;
+use crate::zab::wire::signal::{Signal, SignalKind};
 use crate::zab::{
     CloseReason, Configuration, Input, Introduction, LearnerOp, LinkId, Membership, NetworkOp, Notification, Output, Packet, Recovered,
     ServerState, SessionPacket, SessionPacketKind, Settings, StorageOp, Vote, Zab, fixture,

@@ -1,19 +1,19 @@
 //! Discovery phase of a leader: a quorum tells its accepted epochs, the leader chooses and accepts a later one, then a quorum accepts it.
 
-use super::core::Core;
-use super::discovery::{Discovery, HistorySummary, Promise};
-use super::input::LinkId;
-use super::leader::{Leader, LeaderPhase};
-use super::learner_handler::{LearnerHandler, Stage};
-use super::learner_master::LearnerMaster;
-use super::output::{CloseReason, Output, Reason, RoleChange};
-use super::packet::{Introduction, PROTOCOL_VERSION, Packet};
-use super::trust::EMPTY;
+use super::epoch_count::{Discovery, HistorySummary, Promise};
+use super::{Leader, LeaderPhase};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::core::Core;
+use crate::zab::input::LinkId;
+use crate::zab::master::LearnerMaster;
+use crate::zab::master::handler::{LearnerHandler, Stage};
+use crate::zab::output::{CloseReason, Output, Reason, RoleChange};
+use crate::zab::trust::EMPTY;
+use crate::zab::wire::packet::{Introduction, PROTOCOL_VERSION, Packet};
 
 impl Leader {
     /// When a quorum has told its epochs, this leader accepts the new one itself, before it asks others to.
-    pub(super) fn collect(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn collect(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
         let discovery = self.discovery.as_ref().expect("an elected leader discovers");
         if self.phase == LeaderPhase::Collecting && discovery.is_fixed() {
             self.epoch = discovery.epoch();
@@ -37,7 +37,7 @@ impl Leader {
         self.conclude_discovery(core, outputs);
     }
 
-    pub(super) fn introduced(
+    pub(in crate::zab) fn introduced(
         &mut self,
         link: LinkId,
         info: Introduction,

@@ -1,13 +1,13 @@
 //! Discovery phase of a learner: it connects to its leader, or as an observer to a follower that serves observers, and promises the
 //! leader's epoch. Attempts to connect are repeated for a limited time.
 
-use super::core::Core;
-use super::learner::{Learner, LearnerPhase, REFUSAL_LIMIT_MS};
-use super::output::{NetworkOp, Output, Reason, RoleChange};
-use super::packet::{Introduction, Packet};
-use super::signal::{Signal, SignalKind};
-use super::trust::UNINITIALIZED;
+use super::{Learner, LearnerPhase, REFUSAL_LIMIT_MS};
 use crate::ids::{Epoch, Zxid};
+use crate::zab::core::Core;
+use crate::zab::output::{NetworkOp, Output, Reason, RoleChange};
+use crate::zab::trust::UNINITIALIZED;
+use crate::zab::wire::packet::{Introduction, Packet};
+use crate::zab::wire::signal::{Signal, SignalKind};
 
 impl Learner {
     /// Chooses the next master of an observer, and connects. When no follower can be reached for long, that is the leader. After each round
@@ -102,7 +102,7 @@ impl Learner {
         Ok(())
     }
 
-    pub(super) fn promise(&mut self, current_epoch: Option<Epoch>, core: &mut Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn promise(&mut self, current_epoch: Option<Epoch>, core: &mut Core, outputs: &mut Vec<Output>) {
         // Only an answer that does not count may tell less than there is (docs/protocol/quorum.md §5.2): it asks for a snapshot.
         let is_refused = current_epoch.is_none() && core.untruncatable == Some(self.epoch);
         let (last_zxid, current_epoch) = match core.trust.doubt() {

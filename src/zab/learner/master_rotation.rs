@@ -8,7 +8,7 @@ use crate::ids::ServerId;
 
 /// The rotation of one observer.
 #[derive(Debug, Default)]
-pub(super) struct MasterRotation {
+pub(in crate::zab) struct MasterRotation {
     /// The voting servers, shuffled for each observer, so that observers spread over the followers.
     order: Vec<ServerId>,
     /// Servers that were not tried in this round.
@@ -17,7 +17,12 @@ pub(super) struct MasterRotation {
 
 impl MasterRotation {
     /// The follower whose turn it is; `None` at the end of each round. `chance` gives a number below its argument.
-    pub(super) fn next(&mut self, voters: &BTreeSet<ServerId>, leader: ServerId, chance: impl FnMut(u64) -> u64) -> Option<ServerId> {
+    pub(in crate::zab) fn next(
+        &mut self,
+        voters: &BTreeSet<ServerId>,
+        leader: ServerId,
+        chance: impl FnMut(u64) -> u64,
+    ) -> Option<ServerId> {
         if self.order.iter().copied().collect::<BTreeSet<_>>() != *voters {
             self.order = shuffled(voters, chance);
             self.left = self.order.iter().copied().collect();
@@ -30,7 +35,7 @@ impl MasterRotation {
     }
 
     /// Gives the next turn to this server.
-    pub(super) fn prefer(&mut self, master: ServerId) {
+    pub(in crate::zab) fn prefer(&mut self, master: ServerId) {
         self.left.retain(|&sid| sid != master);
         self.left.push_front(master);
     }

@@ -3,14 +3,14 @@
 
 use bytes::Bytes;
 
-use super::core::Core;
-use super::history::follows;
-use super::learner::{Learner, LearnerPhase};
-use super::observer_master::ObserverMaster;
-use super::output::{Output, Reason, RoleChange, SyncMode};
-use super::packet::Packet;
-use super::signal::{Signal, SignalKind};
+use super::{Learner, LearnerPhase};
 use crate::ids::Zxid;
+use crate::zab::core::Core;
+use crate::zab::history::follows;
+use crate::zab::master::observer_master::ObserverMaster;
+use crate::zab::output::{Output, Reason, RoleChange, SyncMode};
+use crate::zab::wire::packet::Packet;
+use crate::zab::wire::signal::{Signal, SignalKind};
 
 /// Maximum bytes of the packets that wait for the disk: as many as may wait on a link (`LINK_QUEUE_BYTES_MAX`). A leader under load goes on
 /// proposing while a snapshot is installed.
@@ -19,7 +19,7 @@ pub(super) const HELD_BYTES_MAX: usize = 256 << 20;
 pub(crate) const UNCOMMITTED_BYTES_MAX: usize = 512 << 20;
 
 impl Learner {
-    pub(super) fn truncate(&mut self, to: Zxid, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    pub(in crate::zab) fn truncate(&mut self, to: Zxid, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         if core.history.last().epoch() == self.epoch {
             // A Java leader sends this also for its own proposals that it has not applied yet. It may have counted this server's acks of
             // them, and commit by those: so they stay, and this server connects again when the leader has applied them.
@@ -54,7 +54,7 @@ impl Learner {
         self.collect(self.mode, core, outputs)
     }
 
-    pub(super) fn collect(&mut self, mode: SyncMode, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    pub(in crate::zab) fn collect(&mut self, mode: SyncMode, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         self.mode = mode;
         core.deliver_up_to(core.history.last(), outputs);
         self.acked = core.history.last().max(self.epoch.zxid());
@@ -71,7 +71,7 @@ impl Learner {
         Ok(())
     }
 
-    pub(super) fn held_txns(&self) -> Vec<Bytes> {
+    pub(in crate::zab) fn held_txns(&self) -> Vec<Bytes> {
         let txn = |packet: &Packet| match packet {
             Packet::Proposal { payload, .. } | Packet::Inform { payload, .. } => Some(payload.clone()),
             _ => None,
@@ -106,7 +106,7 @@ impl Learner {
     }
 
     /// Handles proposals and commits.
-    pub(super) fn history(&mut self, packet: Packet, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    pub(in crate::zab) fn history(&mut self, packet: Packet, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         match packet {
             Packet::Proposal { zxid, payload } => self.proposal(zxid, payload, core, outputs),
             Packet::Commit { zxid } => self.commit(zxid, core, outputs),
@@ -141,7 +141,7 @@ impl Learner {
         (is_history || zxid.epoch() == self.epoch) && core.history.undelivered_bytes() <= UNCOMMITTED_BYTES_MAX
     }
 
-    pub(super) fn commit(&mut self, zxid: Zxid, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    pub(in crate::zab) fn commit(&mut self, zxid: Zxid, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         let first = outputs.len();
         self.deliver(zxid, core, outputs)?;
         if let Some(master) = self.observer_master() {
@@ -151,7 +151,7 @@ impl Learner {
     }
 
     /// Delivers what is committed, up to `zxid`.
-    pub(super) fn deliver(&mut self, zxid: Zxid, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    pub(in crate::zab) fn deliver(&mut self, zxid: Zxid, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         if zxid <= core.history.delivered() {
             return Ok(());
         }
@@ -176,7 +176,7 @@ impl Learner {
         }
     }
 
-    pub(super) fn adopt(&mut self, until: Zxid, core: &mut Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn adopt(&mut self, until: Zxid, core: &mut Core, outputs: &mut Vec<Output>) {
         self.phase = LearnerPhase::Adopting;
         if core.current_epoch == self.epoch {
             self.adopted(core, outputs);
@@ -186,7 +186,7 @@ impl Learner {
     }
 
     /// History and epoch are durable.
-    pub(super) fn adopted(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn adopted(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
         assert_eq!(core.current_epoch, self.epoch, "the epoch is durable before NEWLEADER is acked");
         core.trust.restore();
         if let Some(objection) = self.objection {
@@ -200,7 +200,7 @@ impl Learner {
     }
 
     /// Acks what is durable of this epoch's proposals, behind the ack of NEWLEADER (ZOOKEEPER-4685).
-    pub(super) fn ack(&mut self, core: &Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn ack(&mut self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_observer || core.persisted <= self.acked {
             return;
         }
@@ -213,7 +213,7 @@ impl Learner {
         self.acked = core.persisted;
     }
 
-    pub(super) fn up_to_date(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn up_to_date(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
         self.send(Packet::Ack { zxid: self.epoch.zxid() }, outputs);
         self.phase = LearnerPhase::Serving;
         self.close_dispute(core);

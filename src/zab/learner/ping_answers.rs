@@ -30,7 +30,7 @@ pub(super) struct PingAnswers {
 
 impl PingAnswers {
     /// A PING is answered now; `tells` when the answer lists the active sessions.
-    pub(super) fn answered(&mut self, now_ms: i64, tells: bool) {
+    pub(in crate::zab) fn answered(&mut self, now_ms: i64, tells: bool) {
         self.answered += 1;
         let is_apart = self.unconfirmed.back().is_none_or(|last| now_ms - last.sent_ms >= GRAIN_MS || (tells && !last.tells));
         if is_apart && self.unconfirmed.len() < UNCONFIRMED_MAX {
@@ -39,7 +39,7 @@ impl PingAnswers {
     }
 
     /// A PING came with this content. A Java leader's has none.
-    pub(super) fn pinged(&mut self, data: Option<&[u8]>) {
+    pub(in crate::zab) fn pinged(&mut self, data: Option<&[u8]>) {
         let Some(count) = data.and_then(|data| data.try_into().ok()).map(u64::from_be_bytes) else {
             self.presumed_ms = self.unconfirmed.drain(..).next_back().map(|last| last.sent_ms).or(self.presumed_ms);
             return;
@@ -58,7 +58,7 @@ impl PingAnswers {
     }
 
     /// The leader has received the session lists that were sent until this time.
-    pub(super) fn heard_of_ms(&self) -> Option<i64> {
+    pub(in crate::zab) fn heard_of_ms(&self) -> Option<i64> {
         self.told_ms.max(self.presumed_ms)
     }
 }

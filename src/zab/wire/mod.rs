@@ -1,0 +1,6 @@
+//! What servers send each other, and its encoding.
+
+pub(super) mod authinfo;
+pub(super) mod notification;
+pub(super) mod packet;
+pub(super) mod signal;
