@@ -33,6 +33,10 @@ const BANNED_IN_PURE_MODULES: [(&str, &str); 11] = [
 
 const FILE_LINES_MAX: usize = 1_000;
 const FUNCTION_LINES_MAX: usize = 70;
+const FOLDER_FILES_MAX: usize = 20;
+
+/// The parts that are divided into folders by their design.
+const DIVIDED: [&str; 7] = ["src/backup", "src/database", "src/net/clients", "src/replica", "src/server", "src/storage", "src/zab"];
 
 /// Crates that must work with any ZooKeeper-compatible server, and so know neither this server nor its configuration.
 const CLIENT_CRATES: [&str; 3] = ["bench", "client", "shell"];
@@ -201,13 +205,24 @@ fn files_are_short() {
 }
 
 #[test]
+fn folders_are_small() {
+    let mut counts = BTreeMap::new();
+    for source in all_sources(&DIVIDED) {
+        *counts.entry(source.path.with_file_name("")).or_insert(0) += 1;
+    }
+    let large = counts.iter().filter(|(_, count)| **count > FOLDER_FILES_MAX);
+    assert_none(&large.map(|(folder, count)| format!("{} has {count} files", folder.display())).collect::<Vec<_>>());
+}
+
+#[test]
 fn functions_are_short() {
     let mut complaints = Vec::new();
     for source in all_sources(&["src", "crates", "jute/src", "tests", "benches"]) {
         let lines: Vec<&str> = source.text.lines().collect();
         for (start, line) in lines.iter().enumerate() {
             let indent = line.len() - line.trim_start().len();
-            let head = line.trim_start().trim_start_matches("pub ").trim_start_matches("pub(super) ").trim_start_matches("pub(crate) ");
+            let head = line.trim_start().trim_start_matches("pub ");
+            let head = head.strip_prefix("pub(").and_then(|rest| rest.split_once(") ")).map_or(head, |(_, rest)| rest);
             if !head.starts_with("fn ") && !head.starts_with("async fn ") {
                 continue;
             }
