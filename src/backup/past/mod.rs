@@ -4,10 +4,10 @@ pub(super) mod changes;
 pub(super) mod show_history;
 pub(super) mod undo;
 
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::archive::Archive;
@@ -61,15 +61,9 @@ impl HistorySource for Backups {
 }
 
 /// A text as a part of a URL.
-pub(super) fn url_encoded(text: &str) -> String {
-    text.bytes().fold(String::new(), |mut url, byte| {
-        let _ = if byte.is_ascii_alphanumeric() || b"/-_".contains(&byte) {
-            write!(url, "{}", char::from(byte))
-        } else {
-            write!(url, "%{byte:02X}")
-        };
-        url
-    })
+fn url_encoded(text: &str) -> PercentEncode<'_> {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_');
+    utf8_percent_encode(text, ESCAPED)
 }
 
 /// Asks a member for JSON. Returns the status too if it has answered.

@@ -62,10 +62,7 @@ pub struct HistoryArguments {
 
 /// A word for `sh`.
 fn quoted(word: &str) -> String {
-    if word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-:".contains(&byte)) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
+    shlex::try_quote(word).unwrap_or_default().into_owned()
 }
 
 /// A text of a client, which must not begin a line of its own.
@@ -176,6 +173,6 @@ mod tests {
         let shown = render(&json!({"path": "/", "deletions": [deletion]}), "--config z");
         let lines: Vec<_> = shown.lines().skip(3).collect();
         let by = "    by digest:eve\u{fffd}    undo: rm from 192.0.2.1:5, session 0x1 on member 2";
-        assert_eq!(lines, [by, r"    undo: paddock restore --config z --path '/a'\''; rm x' --before-zxid 0x7"]);
+        assert_eq!(lines, [by, r#"    undo: paddock restore --config z --path "/a'; rm x" --before-zxid 0x7"#]);
     }
 }
