@@ -3,22 +3,19 @@
 //! No failure here is an error: if the log does not contain the zxid, is too long to be worth reading, or cannot be read further, the
 //! leader sends a snapshot. Txns that are not durable yet may be read too; the leader uses only those that it has delivered.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::mark::read_mark;
-use super::reader::{LogEnd, LogEntry, LogReader};
+use super::scanner::{LogScanner, find};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
-use crate::storage::names::{is_bridged, list_logs, list_snapshots};
+use crate::storage::names::{list_logs, list_snapshots};
 use crate::storage::store_link::StoreLink;
-use crate::zab::{HistorySlice, follows};
-
-/// Number of places in the log that are remembered: one for each learner that is catching up.
-const PLACES_MAX: usize = 32;
+use crate::zab::HistorySlice;
 
 /// Size from which a learner may lose its link while it loads a snapshot into a disk store. It must then get what was logged meanwhile, or
 /// it would load one snapshot after the other.
@@ -36,42 +33,17 @@ pub struct HistoryReaderSettings {
     pub size_factor: f64,
 }
 
-/// The place of a record.
-#[derive(Clone, Debug)]
-struct RecordPosition {
-    zxid: Zxid,
-    file: String,
-    offset: u64,
-}
-
-/// The txn with this zxid; `None` if the log does not have it, or cannot be read.
-pub(crate) fn read_txn(fs: &dyn FileSystem, log_dir: &Path, wanted: Zxid) -> Option<Bytes> {
-    let (_, file) = list_logs(fs, log_dir).ok()?.into_iter().rfind(|(name, _)| *name <= wanted)?;
-    let mut log = LogReader::open(fs, &log_dir.join(file)).ok()?;
-    log.has_magic().ok().filter(|has_magic| *has_magic)?;
-    while let LogEntry::Record { zxid, payload, .. } = log.read_next().ok()? {
-        if zxid >= wanted {
-            return (zxid == wanted).then(|| Bytes::copy_from_slice(payload));
-        }
-    }
-    None
-}
-
 /// Reads the log for learners.
 pub struct HistoryReader {
-    fs: Arc<dyn FileSystem>,
-    snap_dir: PathBuf,
-    log_dir: PathBuf,
+    log: LogScanner,
     settings: HistoryReaderSettings,
-    /// The ends of slices, the newest last. The next slice of a learner begins there.
-    places: Vec<RecordPosition>,
 }
 
 impl HistoryReader {
     /// A reader over the directories of snapshots and log.
     #[must_use]
     pub fn new(fs: Arc<dyn FileSystem>, snap_dir: &Path, log_dir: &Path, settings: HistoryReaderSettings) -> Self {
-        Self { fs, snap_dir: snap_dir.to_path_buf(), log_dir: log_dir.to_path_buf(), settings, places: Vec::new() }
+        Self { log: LogScanner::new(fs, snap_dir, log_dir), settings }
     }
 
     /// The next txns behind `after`, in order and without a hole; `None` when the log does not reach back that far, is damaged, or is
@@ -97,111 +69,44 @@ impl HistoryReader {
     }
 
     fn try_read(&mut self, after: Zxid, worth_reading: bool) -> Result<Option<HistorySlice>, StorageError> {
-        let logs = list_logs(self.fs.as_ref(), &self.log_dir)?;
-        let remembered = self.places.iter().position(|place| place.zxid == after).map(|index| self.places.remove(index));
-        let place = match remembered.filter(|place| logs.iter().any(|(_, name)| *name == place.file)) {
-            Some(place) => place,
-            None => match self.find(after, &logs, worth_reading)? {
-                Some(place) => place,
-                None => return Ok(None),
-            },
-        };
-        let first = logs.iter().position(|(_, name)| *name == place.file).expect("a place is in a file of the list");
-        self.read_from(&place, &logs[first..]).map(Some)
-    }
-
-    /// The place of the zxid, in the newest file that may contain it.
-    fn find(&self, after: Zxid, logs: &[(Zxid, String)], worth_reading: bool) -> Result<Option<RecordPosition>, StorageError> {
-        let Some(index) = logs.iter().rposition(|(name, _)| *name <= after) else { return Ok(None) };
-        if worth_reading && self.bytes_of(&logs[index..])? > self.bytes_max()? {
-            return Ok(None);
-        }
-        let file = logs[index].1.clone();
-        let mut log = LogReader::open(self.fs.as_ref(), &self.log_dir.join(&file))?;
-        if !log.has_magic()? {
-            return Ok(None);
-        }
-        while let LogEntry::Record { offset, zxid, .. } = log.read_next()? {
-            if zxid >= after {
-                return Ok(Some(RecordPosition { zxid: after, file, offset }));
+        let logs = list_logs(self.log.fs.as_ref(), &self.log.log_dir)?;
+        // A learner that goes on where a slice has ended was found worth it before.
+        let mut place = self.log.take_place(after, &logs);
+        if place.is_none() {
+            let Some(first) = logs.iter().rposition(|(name, _)| *name <= after) else { return Ok(None) };
+            if worth_reading && self.bytes_of(&logs[first..])? > self.bytes_max()? {
+                return Ok(None);
+            }
+            match find(self.log.fs.as_ref(), &self.log.log_dir, after)? {
+                Some((found, _)) if found.zxid == after => place = Some(found),
+                other => return Ok(other.map(|_| HistorySlice::default())),
             }
         }
-        Ok(None)
-    }
-
-    /// Reads a slice. If another record, or none, is at the place, the slice is empty and does not begin exactly.
-    fn read_from(&mut self, place: &RecordPosition, logs: &[(Zxid, String)]) -> Result<HistorySlice, StorageError> {
         let mut slice = HistorySlice::default();
-        let (mut last, mut bytes, mut is_broken) = (place.clone(), 0, false);
-        for (index, (_, name)) in logs.iter().enumerate() {
-            let mut log = LogReader::open(self.fs.as_ref(), &self.log_dir.join(name))?;
-            if !log.has_magic()? {
-                is_broken = true;
-                continue;
+        let mut bytes = 0;
+        let mut take = |zxid, payload: &[u8]| {
+            if zxid == after {
+                slice.begins_exactly = true;
+                slice.base = Some(Bytes::copy_from_slice(payload));
+            } else if slice.begins_exactly && (bytes < self.settings.slice_bytes || slice.txns.is_empty()) {
+                bytes += payload.len();
+                slice.txns.push((zxid, Bytes::copy_from_slice(payload)));
+            } else {
+                return false;
             }
-            if index == 0 {
-                log.seek(place.offset);
-            }
-            loop {
-                let (offset, zxid, payload) = match log.read_next()? {
-                    LogEntry::Record { offset, zxid, payload } => (offset, zxid, payload),
-                    LogEntry::End(end) => {
-                        is_broken |= matches!(end, LogEnd::Broken { .. });
-                        break;
-                    }
-                };
-                if !slice.begins_exactly {
-                    if zxid != place.zxid {
-                        return Ok(slice);
-                    }
-                    (slice.begins_exactly, slice.base) = (true, Some(Bytes::copy_from_slice(payload)));
-                } else if self.continues(last.zxid, zxid, is_broken)? {
-                    let before = || self.log_dir.join(&last.file);
-                    if zxid.epoch() > last.zxid.epoch() && !self.fs.exists(&before()).context("look for", &before())? {
-                        // A purge may have removed the snapshot in a hole too.
-                        return Ok(slice);
-                    }
-                    bytes += payload.len();
-                    slice.txns.push((zxid, Bytes::copy_from_slice(payload)));
-                    (last, is_broken) = (RecordPosition { zxid, file: name.clone(), offset }, false);
-                } else if zxid > last.zxid {
-                    return Ok(slice);
-                }
-                if bytes >= self.settings.slice_bytes && !slice.txns.is_empty() {
-                    self.remember(last);
-                    return Ok(slice);
-                }
-            }
-        }
-        if slice.begins_exactly {
-            self.remember(last);
-        }
-        Ok(slice)
-    }
-
-    /// Whether nothing is missing between two txns, `is_broken` if unreadable bytes stand between them. The first txn of an epoch does not
-    /// tell by itself where the epoch before it ended.
-    fn continues(&self, last: Zxid, next: Zxid, is_broken: bool) -> Result<bool, StorageError> {
-        if !follows(last, next) || next.epoch() == last.epoch() {
-            return Ok(follows(last, next));
-        }
-        Ok(!is_broken && !is_bridged(&list_snapshots(self.fs.as_ref(), &self.snap_dir)?, last, next))
-    }
-
-    fn remember(&mut self, place: RecordPosition) {
-        if self.places.len() == PLACES_MAX {
-            self.places.remove(0);
-        }
-        self.places.push(place);
+            true
+        };
+        self.log.scan_from(after, place, &mut take).1?;
+        Ok(Some(slice))
     }
 
     /// Bytes of these files without the preallocated ones.
     fn bytes_of(&self, logs: &[(Zxid, String)]) -> Result<u64, StorageError> {
-        let mark = read_mark(self.fs.as_ref(), &self.log_dir)?;
+        let mark = read_mark(self.log.fs.as_ref(), &self.log.log_dir)?;
         let mut bytes = 0;
         for (name, file) in logs {
-            let path = self.log_dir.join(file);
-            let len = self.fs.len(&path).context("stat", &path)?;
+            let path = self.log.log_dir.join(file);
+            let len = self.log.fs.len(&path).context("stat", &path)?;
             bytes += mark.filter(|mark| mark.log == *name).map_or(len, |mark| len.min(mark.offset));
         }
         Ok(bytes)
@@ -209,7 +114,7 @@ impl HistoryReader {
 
     /// Bytes of log worth reading: a part of the size of the snapshot that is sent otherwise.
     fn bytes_max(&self) -> Result<u64, StorageError> {
-        if let Some(link) = StoreLink::in_use(self.fs.as_ref(), &self.snap_dir)?.filter(|_| self.settings.size_factor > 0.0) {
+        if let Some(link) = StoreLink::in_use(self.log.fs.as_ref(), &self.log.snap_dir)?.filter(|_| self.settings.size_factor > 0.0) {
             let share = (link.snapshot_bytes as f64 * self.settings.size_factor) as u64;
             return Ok(if link.snapshot_bytes > SLOW_SNAPSHOT_BYTES {
                 share.max(link.snapshot_bytes * 2).min(BEHIND_STORE_BYTES_MAX)
@@ -217,9 +122,9 @@ impl HistoryReader {
                 share
             });
         }
-        let Some(newest) = list_snapshots(self.fs.as_ref(), &self.snap_dir)?.into_iter().next() else { return Ok(0) };
-        let path = self.snap_dir.join(newest.name);
-        Ok((self.fs.len(&path).context("stat", &path)? as f64 * self.settings.size_factor) as u64)
+        let Some(newest) = list_snapshots(self.log.fs.as_ref(), &self.log.snap_dir)?.into_iter().next() else { return Ok(0) };
+        let path = self.log.snap_dir.join(newest.name);
+        Ok((self.log.fs.len(&path).context("stat", &path)? as f64 * self.settings.size_factor) as u64)
     }
 }
 
@@ -263,7 +168,8 @@ mod tests {
                     at = last.0;
                 }
                 assert_eq!(seen, (after + 1..=9).collect::<Vec<_>>());
-                assert!(reader.places.len() <= 1, "a place is used up");
+                let logs = list_logs(&RealFileSystem, dir.path()).expect("readable");
+                assert!((after..9).all(|zxid| reader.log.take_place(Zxid(zxid), &logs).is_none()), "a place is used up");
             }
         }
     }

@@ -1,9 +1,12 @@
-//! Reader of the log for operators: the txns behind a zxid, up to the first that is missing. The server may append and purge meanwhile.
+//! The cursor over the log: the txns behind a zxid, up to the first that is missing. The server may append and purge meanwhile.
 //!
-//! Unlike a learner (`for_learners.rs`), a caller may stand where no txn of the log is: at a snapshot, or right before the oldest record.
+//! It has the one rule for gaps in what learners and operators get. A caller may stand where no txn of the log is: at a snapshot, or right
+//! before the oldest record. A start has its own rule (`storage/recovery/replay.rs`), and the scrub checks by that.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use bytes::Bytes;
 
 use super::mark::last_marked;
 use super::reader::{LogEnd, LogEntry, LogReader};
@@ -48,9 +51,10 @@ pub struct LogStart {
     pub bytes: u64,
 }
 
+/// The place of a record.
 #[derive(Clone, Copy)]
-struct Place {
-    zxid: Zxid,
+pub(super) struct Place {
+    pub(super) zxid: Zxid,
     /// The zxid in the name of the file.
     file: Zxid,
     offset: u64,
@@ -66,11 +70,31 @@ struct Scan {
     is_broken: bool,
 }
 
+/// The first record from `wanted` on, in the newest file that may contain that txn.
+pub(super) fn find(fs: &dyn FileSystem, log_dir: &Path, wanted: Zxid) -> Result<Option<(Place, Bytes)>, StorageError> {
+    let Some((file, name)) = list_logs(fs, log_dir)?.into_iter().rfind(|(name, _)| *name <= wanted) else { return Ok(None) };
+    let mut log = LogReader::open(fs, &log_dir.join(name))?;
+    if log.has_magic()? {
+        while let LogEntry::Record { offset, zxid, payload } = log.read_next()? {
+            if zxid >= wanted {
+                return Ok(Some((Place { zxid, file, offset }, Bytes::copy_from_slice(payload))));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// The txn with this zxid; `None` if the log does not have it, or cannot be read.
+pub(crate) fn read_txn(fs: &dyn FileSystem, log_dir: &Path, wanted: Zxid) -> Option<Bytes> {
+    let (place, payload) = find(fs, log_dir, wanted).ok()??;
+    (place.zxid == wanted).then_some(payload)
+}
+
 /// Reads the log of a data directory.
 pub struct LogScanner {
-    fs: Arc<dyn FileSystem>,
-    snap_dir: PathBuf,
-    log_dir: PathBuf,
+    pub(super) fs: Arc<dyn FileSystem>,
+    pub(super) snap_dir: PathBuf,
+    pub(super) log_dir: PathBuf,
     /// The ends of scans, the newest last.
     places: Vec<Place>,
 }
@@ -88,31 +112,61 @@ impl LogScanner {
     /// When a file cannot be read.
     pub fn scan(&mut self, after: Zxid, visit: &mut dyn FnMut(Zxid, &[u8]) -> bool) -> Result<(Zxid, ScanEnd), StorageError> {
         let durable = last_marked(self.fs.as_ref(), &self.log_dir)?;
+        match self.scan_from(after, self.place_of(after), visit) {
+            (at, Ok(ScanEnd::Complete)) if durable > Some(at) => Ok((at, ScanEnd::Gap)),
+            (at, Err(error)) if is_gone(&error) => Ok((at, ScanEnd::Gap)),
+            (at, end) => Ok((at, end?)),
+        }
+    }
+
+    fn place_of(&self, zxid: Zxid) -> Option<Place> {
+        self.places.iter().find(|place| place.zxid == zxid).copied()
+    }
+
+    /// Forgets where a scan has ended with this txn, and returns that place if its file is one of `logs`.
+    pub(super) fn take_place(&mut self, zxid: Zxid, logs: &[(Zxid, String)]) -> Option<Place> {
+        let place = self.place_of(zxid)?;
+        self.places.retain(|place| place.zxid != zxid);
+        logs.iter().any(|(file, _)| *file == place.file).then_some(place)
+    }
+
+    /// As [`Self::scan`], but a file that is gone is an error. `place` is where the txn `after` was seen last.
+    pub(super) fn scan_from(
+        &mut self,
+        after: Zxid,
+        place: Option<Place>,
+        visit: &mut dyn FnMut(Zxid, &[u8]) -> bool,
+    ) -> (Zxid, Result<ScanEnd, StorageError>) {
         let mut scan = Scan { at: after, last: None, is_broken: false };
-        let end = match self.scan_files(&mut scan, visit) {
-            Ok(ScanEnd::Complete) if durable > Some(scan.at) => ScanEnd::Gap,
-            Err(error) if is_gone(&error) => ScanEnd::Gap,
-            end => end?,
-        };
+        let end = self.scan_files(&mut scan, place, visit);
         self.places.retain(|place| place.zxid != scan.at);
         if self.places.len() == PLACES_MAX {
             self.places.remove(0);
         }
         self.places.extend(scan.last.filter(|place| place.zxid == scan.at));
-        Ok((scan.at, end))
+        (scan.at, end)
     }
 
-    fn scan_files(&self, scan: &mut Scan, visit: &mut dyn FnMut(Zxid, &[u8]) -> bool) -> Result<ScanEnd, StorageError> {
+    fn scan_files(
+        &self,
+        scan: &mut Scan,
+        place: Option<Place>,
+        visit: &mut dyn FnMut(Zxid, &[u8]) -> bool,
+    ) -> Result<ScanEnd, StorageError> {
         let logs = list_logs(self.fs.as_ref(), &self.log_dir)?;
-        let first = logs.iter().rposition(|(name, _)| *name <= scan.at).unwrap_or(0);
+        let by_place = place.and_then(|place| logs.iter().position(|(name, _)| *name == place.file));
+        let first = by_place.or_else(|| logs.iter().rposition(|(name, _)| *name <= scan.at)).unwrap_or(0);
         for (file, name) in &logs[first..] {
             let mut log = LogReader::open(self.fs.as_ref(), &self.log_dir.join(name))?;
-            if let Some(place) = self.places.iter().find(|place| (place.zxid, place.file) == (scan.at, *file)) {
+            if let Some(place) = place.filter(|place| place.file == *file) {
                 // The file may have been written anew since.
                 let beginning = log.position();
                 log.seek(place.offset);
                 let is_there = matches!(log.read_next()?, LogEntry::Record { zxid, .. } if zxid == place.zxid);
                 log.seek(if is_there { place.offset } else { beginning });
+            } else {
+                // A file that was emptied may have held the end of an epoch.
+                scan.is_broken |= !log.has_magic()?;
             }
             loop {
                 let (offset, zxid, payload) = match log.read_next()? {
@@ -263,6 +317,13 @@ mod tests {
         let mut bytes = std::fs::read(dir.path().join("log.1")).expect("readable");
         bytes[16 + 63 * 2 + 30] ^= 1;
         std::fs::write(dir.path().join("log.1"), bytes).expect("writable");
+        assert_eq!(behind(dir.path(), 0), (vec![1, 2], ScanEnd::Gap));
+    }
+
+    #[test]
+    fn an_emptied_file_at_the_end_of_an_epoch_is_a_gap() {
+        let dir = files(&[0], &[(1, 2), (3, 4), (EPOCH + 1, EPOCH + 1)]);
+        std::fs::write(dir.path().join("log.3"), []).expect("writable");
         assert_eq!(behind(dir.path(), 0), (vec![1, 2], ScanEnd::Gap));
     }
 
