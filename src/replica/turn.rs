@@ -246,5 +246,6 @@ impl Replica {
         }
         let has_no_local = self.common.local_sessions.table().is_empty();
         debug_assert!(self.is_serving() || has_no_local || !self.kept.is_empty(), "local sessions end with the role");
+        self.kept.assert_settled();
     }
 }

@@ -74,6 +74,16 @@ impl KeptConnections {
         (!self.is_empty()).then_some(self.due_ms)
     }
 
+    /// What must hold between turns.
+    pub(in crate::replica) fn assert_settled(&self) {
+        debug_assert!(self.is_on || self.is_empty(), "connections are kept only on demand");
+        debug_assert!(
+            self.unanswered.sessions().all(|session| self.connections.contains_key(session)),
+            "requests end with their connection"
+        );
+        debug_assert!(self.connections.values().all(|kept| self.due_ms <= kept.until_ms), "no connection waits beyond its time");
+    }
+
     /// Lets a request wait if its connection is kept; returns it if not.
     pub(in crate::replica) fn hold(&mut self, request: Request) -> Option<Request> {
         match self.connections.get_mut(&request.session.id()) {
@@ -158,6 +168,7 @@ impl Replica {
         waiting.into_iter().for_each(|request| drop(self.kept.hold(request)));
         self.kept.verdicts.clear();
         self.rebind(step.effects);
+        assert!(keeps || self.kept.is_empty(), "no connection outlives a state that is in doubt");
     }
 
     /// The connections of the role that ends, each with the time until which it may wait.
@@ -181,7 +192,8 @@ impl Replica {
         self.give_up(session, CloseCause::SessionMoved, step.effects);
         self.kept.due_ms = if self.kept.is_empty() { kept.until_ms } else { self.kept.due_ms.min(kept.until_ms) };
         step.effects.suspend(kept.connection);
-        self.kept.connections.insert(session, kept);
+        let older = self.kept.connections.insert(session, kept);
+        assert!(older.is_none(), "a session has one kept connection");
     }
 
     /// Leaves the tables of sessions with the kept connections alone.

@@ -37,6 +37,11 @@ impl Unanswered {
         }
     }
 
+    /// The sessions that have a request here.
+    pub(super) fn sessions(&self) -> impl Iterator<Item = &SessionId> {
+        self.0.keys()
+    }
+
     /// Removes the requests of a session.
     pub(in crate::replica) fn take(&mut self, session: SessionId) -> VecDeque<(Request, Awaits)> {
         self.0.remove(&session).unwrap_or_default()
