@@ -118,7 +118,7 @@ impl Leader {
     pub(super) fn pursue_transfer(&mut self, core: &Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         let Some(transfer) = self.transfer.take() else { return Ok(()) };
         match self.candidates_for(transfer.to, core).map(|candidates| self.ready(&candidates, &transfer, core)) {
-            Ok(Some(successor)) => return Err(self.hand_over(successor, outputs)),
+            Ok(Some(successor)) => return Err(self.hand_over(successor, core, outputs)),
             Ok(None) if self.now_ms < transfer.ends_ms() => self.transfer = Some(transfer),
             Ok(None) => self.refuse_transfer(TransferRefusal::Behind, transfer.asker, core, outputs),
             Err(refusal) => self.refuse_transfer(refusal, transfer.asker, core, outputs),
@@ -179,7 +179,10 @@ impl Leader {
         ready.filter(|(_, sid)| candidates.contains(sid)).max().map(|(_, sid)| sid)
     }
 
-    fn hand_over(&mut self, successor: ServerId, outputs: &mut Vec<Output>) -> Reason {
+    fn hand_over(&mut self, successor: ServerId, core: &Core, outputs: &mut Vec<Output>) -> Reason {
+        assert!(self.phase == LeaderPhase::Broadcasting, "only an established leader names its successor");
+        assert!(!core.membership.is_changing(), "all members know the voters among which the successor leads");
+        assert!(core.membership.is_participant(successor), "the successor has a vote");
         // First, since the signal frees a follower from its grant.
         self.lease.give_up(outputs);
         for handler in self.learners.values().filter(|handler| handler.stage == Stage::Synced && handler.is_willing.is_some()) {
