@@ -28,7 +28,7 @@ pub use restore::{RestoredDatabase, State, inspect, restore};
 pub(crate) use salvage::{Readable, Salvage};
 pub use settings::DatabaseSettings;
 pub use snapshot_job::SnapshotJob;
-pub(crate) use snapshot_job::{ON_WRONG_TREE, TreeWalk, write_tree};
+pub(crate) use snapshot_job::{OnWrongTree, TreeWalk, write_tree};
 pub use store::DiskStore;
 pub use store::dir::StoreSettings;
 pub(crate) use store::dir::{Generation, failure_advice, generation_number, note_damage};

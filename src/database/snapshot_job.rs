@@ -1,7 +1,7 @@
 //! Snapshot of the tree, written slice by slice while requests go on.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use super::settings::DatabaseSettings;
 use crate::ids::{SessionId, Zxid};
@@ -11,8 +11,8 @@ use crate::tree::data_tree::DataTree;
 use crate::tree::digest::DIGEST_VERSION;
 use crate::tree::snapshot_walk::{SnapshotStart, WalkId, Walked};
 
-/// What the process does when a walk finds that the tree has changed in memory. Walks run on threads that know nothing else of the server.
-pub(crate) static ON_WRONG_TREE: OnceLock<fn(&str) -> !> = OnceLock::new();
+/// Is told the fault when a walk finds that the tree has changed in memory.
+pub(crate) type OnWrongTree = Option<Box<dyn Fn(&str) + Send + Sync>>;
 
 /// A snapshot being written, slice by slice. If it is dropped before `finish`, it leaves no file behind.
 pub struct SnapshotJob {
@@ -39,9 +39,16 @@ impl SnapshotJob {
         head: Vec<u8>,
     ) -> Result<Self, StorageError> {
         let sections = sections(settings, &start);
-        let walk = TreeWalk { shared, id: start.walk };
+        let walk = TreeWalk { shared, id: start.walk, on_wrong_tree: None };
         let writer = SnapshotWriter::new(Arc::clone(fs), directories.snap_dir(), start.zxid, settings.compression)?;
         Ok(Self { walk: Some(walk), zxid: start.zxid, sections, writer, slice: head, slice_bytes: settings.slice_bytes })
+    }
+
+    pub(crate) fn guarded(mut self, on_wrong_tree: OnWrongTree) -> Self {
+        if let Some(walk) = &mut self.walk {
+            walk.on_wrong_tree = on_wrong_tree;
+        }
+        self
     }
 
     /// The last txn in it.
@@ -112,6 +119,7 @@ pub(crate) fn write_tree(
 pub(crate) struct TreeWalk {
     pub(crate) shared: Arc<Shared>,
     pub(crate) id: WalkId,
+    pub(crate) on_wrong_tree: OnWrongTree,
 }
 
 impl TreeWalk {
@@ -121,7 +129,8 @@ impl TreeWalk {
             self.id.continue_unlocked(bytes, out).unwrap_or_else(|| self.shared.tree.read().continue_snapshot(&self.id, bytes, out));
         let Some(fault) = self.id.fault() else { return walked };
         out.clear();
-        ON_WRONG_TREE.get().map_or(Walked::Ended, |stop| stop(fault))
+        self.on_wrong_tree.iter().for_each(|tell| tell(fault));
+        Walked::Ended
     }
 }
 

@@ -12,15 +12,15 @@ use super::disk::purge::make_room;
 use super::disk::snapshots::Snapshots;
 use super::node::Node;
 use super::process::fatal::fatal;
-use super::repair;
+use super::repair::recover::Data;
+use super::repair::{self, Repairs};
 use crate::config::{MemoryPlan, Settings};
 use crate::database::{
-    DatabaseSettings, DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice,
-    note_damage,
+    DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_damage,
 };
 use crate::replica::Replica;
 use crate::storage::scrub::is_gone;
-use crate::storage::{Directories, FileSystem, RealFileSystem, StorageError, snapshot_request};
+use crate::storage::{RealFileSystem, StorageError, snapshot_request};
 
 const FLUSH_BYTES: u64 = 64 << 20;
 const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
@@ -40,22 +40,21 @@ pub(super) fn check_available(settings: &Settings) -> Result<(), StorageError> {
 /// Opens or builds the store.
 pub(super) fn restore(
     how: StoreStart,
-    fs: &Arc<dyn FileSystem>,
-    directories: &Directories,
-    database: &DatabaseSettings,
+    data: &Data,
     settings: &Settings,
     seed: u64,
 ) -> Result<(Arc<DiskStore>, RestoredDatabase), StorageError> {
+    let Data { fs, directories, settings: database, .. } = data;
     // Opening an engine writes.
     if how != StoreStart::StandIn {
         directories.check_room(fs.as_ref()).or_else(|error| make_room(error, fs.as_ref(), directories, &settings.storage))?;
     }
-    let (store, engines) = parts(directories, settings);
+    let (store, engines) = parts(data, settings);
     DiskStore::start(how, fs, directories, database, store, engines, seed)
 }
 
 /// The settings of the store, and its engines.
-pub(super) fn parts(directories: &Directories, settings: &Settings) -> (StoreSettings, Arc<dyn Engines>) {
+pub(super) fn parts(data: &Data, settings: &Settings) -> (StoreSettings, Arc<dyn Engines>) {
     let (storage, ensemble) = (&settings.storage, &settings.ensemble);
     let budget = Budget::split(MemoryPlan::of(settings).cache_bytes);
     let store = StoreSettings {
@@ -66,26 +65,28 @@ pub(super) fn parts(directories: &Directories, settings: &Settings) -> (StoreSet
         fetch_threads: REPLAY_THREADS,
         has_schedule: storage.snap_count.is_some() || storage.store.snapshot_interval_ms.is_some(),
     };
-    let (failed, snap_dir) = (store.clone(), directories.snap_dir().to_path_buf());
-    let on_failure = Arc::new(move |error: &EngineError| fail(error, &snap_dir, &failed));
+    let failed = store.clone();
+    let snap_dir = data.directories.snap_dir().to_path_buf();
+    let repairs = Arc::clone(&data.repairs);
+    let on_failure = Arc::new(move |error: &EngineError| fail(error, &snap_dir, &failed, &repairs));
     (store, Arc::new(RealEngines::new(budget, on_failure)))
 }
 
 /// The store cannot go on. Damage is noted for the next start, which a member makes at once.
-pub(super) fn fail(error: &EngineError, snap_dir: &Path, store: &StoreSettings) -> ! {
+fn fail(error: &EngineError, snap_dir: &Path, store: &StoreSettings, repairs: &Repairs) -> ! {
     // Several threads may meet the same damage. Only the first one goes on.
     static FIRST: Mutex<()> = Mutex::new(());
     let _first = FIRST.lock();
     let failure = StorageError::store(&store.dir, &error.to_string(), &failure_advice(error, &RealFileSystem, snap_dir, store));
     if !store.dir.exists() {
-        repair::restart(&failure);
+        repairs.restart(&failure);
     }
     if !matches!(error, EngineError::Damaged(_) | EngineError::Missing) {
         fatal(&failure);
     }
     match note_damage(&RealFileSystem, &store.dir, &error.to_string()) {
         // The start counts the repair.
-        Ok(true) => repair::run_again(&failure),
+        Ok(true) => repairs.run_again(&failure),
         Ok(false) | Err(_) => repair::end(&failure),
     }
 }

@@ -17,6 +17,7 @@ use super::ensemble::{Ensemble, LearnerSnapshot};
 use super::event_writer::EventWriter;
 use super::execute::{Execute, Touched};
 use super::ports::port_changes::PortChanges;
+use super::repair::Repairs;
 use super::settings::SNAPSHOT_SLICE_BYTES;
 use crate::database::{State, TreeWalk};
 use crate::ids::{Epoch, ServerId, SessionId, Zxid};
@@ -93,6 +94,7 @@ pub(super) struct Node {
     pub(super) table: Arc<ConnectionTable>,
     pub(super) stats: Arc<ServerStats>,
     pub(super) audit: Audit,
+    pub(super) repairs: Arc<Repairs>,
     /// An operator has turned the reports of digest mismatches off.
     pub(super) ignores_digests: AtomicBool,
     pub(super) clock: Clock,
@@ -120,6 +122,7 @@ impl Node {
         clock: Clock,
         event_writer: EventWriter<Arc<Connection>>,
         ensemble: Option<Ensemble>,
+        repairs: Arc<Repairs>,
     ) -> Arc<Self> {
         let stats = Arc::default();
         Arc::new_cyclic(|own| Self {
@@ -130,6 +133,7 @@ impl Node {
             audit: Audit::new(Arc::clone(&stats)),
             ignores_digests: AtomicBool::new(false),
             stats,
+            repairs,
             clock,
             log: Mutex::default(),
             log_wakes: Condvar::new(),
@@ -246,7 +250,7 @@ impl Node {
         let mut head = Vec::new();
         let start = replica.begin_snapshot(&mut head);
         let zxid = start.zxid;
-        let walk = TreeWalk { shared: Arc::clone(&self.shared), id: start.walk };
+        let walk = TreeWalk { shared: Arc::clone(&self.shared), id: start.walk, on_wrong_tree: self.repairs.on_wrong_tree() };
         if let Some(ensemble) = &self.ensemble {
             let view_opened = self.shared.tree.read().engine().map(|_| std::time::Instant::now());
             ensemble.keep(link, LearnerSnapshot { walk, zxid, head, slice_bytes: SNAPSHOT_SLICE_BYTES, view_opened });

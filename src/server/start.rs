@@ -38,7 +38,7 @@ use super::process::signals::{handle_other_signals, reload_on, reload_signal, st
 use super::process::{notify, open_files};
 use super::repair::recover::{Data, RecoveredData, recover};
 use super::repair::rewrite::Care;
-use super::repair::{self, scrub};
+use super::repair::{Repairs, scrub};
 use super::{disk_store, http, memory, settings, timers};
 use crate::admin::CommandResponder;
 use crate::config::{Loaded, MemoryPlan, Settings, Values};
@@ -72,16 +72,16 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
     let started = Instant::now();
     open_files::raise_limit();
     memory::configure(&settings);
-    repair::configure(&settings, file.as_deref());
+    let repairs = Repairs::new(&settings, file.as_deref());
     let runtime = Runtime::new()?;
     runtime.spawn(memory::pace_allocator());
     let stop = stop_signals(&runtime)?;
-    repair::note_stop_signals()?;
+    repairs.note_stop_signals()?;
     let reload = (Source { running: loaded, file }, reload_signal(&runtime)?);
     let view = Arc::default();
     handle_other_signals(&runtime, Arc::clone(&view))?;
     let credentials = Credentials::load(&settings)?;
-    let (ports, data) = open(&settings)?;
+    let (ports, data) = open(&settings, repairs)?;
     let recovered = recover(&data, &settings, started)?;
     let server = assemble(data, recovered, &settings, runtime.handle(), started)?;
     let mut stopped = stop.subscribe();
@@ -122,10 +122,10 @@ struct Server {
 }
 
 /// Reserves the client port before the data is touched: a process that listens there, perhaps a ZooKeeper server, may be using the data.
-fn open(settings: &Settings) -> Result<(ClientPorts<ReservedPort>, Data), StartError> {
+fn open(settings: &Settings, repairs: Arc<Repairs>) -> Result<(ClientPorts<ReservedPort>, Data), StartError> {
     disk_store::check_available(settings)?;
     let ports = ClientPorts::reserve(settings)?;
-    Ok((ports, Data::open(settings)?))
+    Ok((ports, Data::open(settings, repairs)?))
 }
 
 fn assemble(
@@ -208,7 +208,7 @@ fn new_node(
     replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
     replica.set_ceiling(memory::ceiling(settings));
     let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush())?;
-    Ok(Node::new(replica, shared, clock, event_writer, ensemble))
+    Ok(Node::new(replica, shared, clock, event_writer, ensemble, Arc::clone(&data.repairs)))
 }
 
 /// Writes the first snapshot, if one is needed before anything is served, and checks that the disk has space. On a full disk old files are

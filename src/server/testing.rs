@@ -10,6 +10,7 @@ use super::disk::snapshots::Snapshots;
 use super::ensemble::{Ensemble, join};
 use super::event_writer::EventWriter;
 use super::node::Node;
+use super::repair::Repairs;
 use super::settings;
 use crate::config::Settings;
 use crate::database::DatabaseSettings;
@@ -50,6 +51,6 @@ impl TestNode {
             Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())
         });
         let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush()).expect("a thread");
-        Self { dir, node: Node::new(replica, shared, clock, event_writer, ensemble), snapshots }
+        Self { dir, node: Node::new(replica, shared, clock, event_writer, ensemble, Repairs::new(&settings, None)), snapshots }
     }
 }

@@ -14,7 +14,6 @@ use crate::replica::{Input, Replica};
 use crate::server::ensemble::ConfigFiles;
 use crate::server::ensemble::received_snapshots::ReceivedSnapshots;
 use crate::server::node::Node;
-use crate::server::repair;
 use crate::server::repair::rewrite::Care;
 use crate::storage::StorageError;
 use crate::storage::scrub::is_gone;
@@ -118,7 +117,7 @@ impl LogThread {
             Command::Storage(StorageOp::Truncate(to)) => self.replace_history(|this| this.truncate(*to))?,
             Command::Storage(StorageOp::InstallSnapshot(zxid)) => self.replace_history(|this| this.install(*zxid))?,
             Command::Storage(StorageOp::KeepFiles(doubt)) => {
-                doubt.iter().for_each(|doubt| repair::replace_data(*doubt));
+                doubt.iter().for_each(|doubt| self.node.repairs.replace_data(*doubt));
                 let is_superseded = matches!(doubt, None | Some(Doubt::Damaged));
                 self.journal.keep_files_as(if is_superseded { Keeping::Superseded } else { Keeping::OnlyCopy });
             }

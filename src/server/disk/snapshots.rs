@@ -179,7 +179,8 @@ impl Snapshots {
     pub(in crate::server) fn write(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
         let mut head = Vec::new();
         let start = node.begin_snapshot(&mut head);
-        let mut job = SnapshotJob::new(&self.fs, &self.directories, &self.settings, Arc::clone(&node.shared), start, head)?;
+        let job = SnapshotJob::new(&self.fs, &self.directories, &self.settings, Arc::clone(&node.shared), start, head)?;
+        let mut job = job.guarded(node.repairs.on_wrong_tree());
         while job.step()? {
             if self.work.lock().is_cancelled {
                 return Ok(None);

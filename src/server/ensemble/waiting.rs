@@ -10,7 +10,7 @@ use crate::admin::view::WaitingView;
 use crate::ids::{ServerId, Zxid};
 use crate::replica::{Input, Replica};
 use crate::server::node::Node;
-use crate::server::repair;
+use crate::server::repair::Repairs;
 use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, OTHER_HISTORY, WAITING_NAME};
 use crate::zab::{self, Doubt, ReadableCopy, Stake, Waiting};
 
@@ -19,9 +19,9 @@ const POLL: Duration = Duration::from_millis(100);
 const SERVING_POLL: Duration = Duration::from_secs(1);
 
 /// What operators are told; `None` if the member has no doubt.
-pub(crate) fn view(replica: &Replica) -> Option<WaitingView> {
+pub(in crate::server) fn view(replica: &Replica, repairs: &Repairs) -> Option<WaitingView> {
     let (Waiting { doubt, awaited }, stake) = (replica.waiting()?, replica.ordering().stake());
-    let give_up = format!("`{} --give-up`", repair::command());
+    let give_up = format!("`{} --give-up`", repairs.command());
     let (reason, why) = match doubt {
         Doubt::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
         Doubt::Lost if awaited.is_empty() && stake.best.or(stake.hidden).is_none() => {
@@ -84,10 +84,10 @@ pub(crate) async fn watch(node: Arc<Node>, data_dir: PathBuf) {
     let _ = std::fs::remove_file(&note);
     let (mut told, mut decided) = (None, None);
     loop {
-        let (waiting, is_serving) = node.view_replica(|replica| (view(replica), replica.is_serving()));
+        let (waiting, is_serving) = node.view_replica(|replica| (view(replica, &node.repairs), replica.is_serving()));
         if let Some(last) = node.view_replica(|replica| replica.ordering().accepted_copy()) {
             let _ = std::fs::remove_file(&note);
-            repair::start_with_copy(&data_dir, last);
+            node.repairs.start_with_copy(&data_dir, last);
         }
         let text = waiting.as_ref().map(|waiting| waiting.text.clone());
         if text != told {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
 
@@ -21,8 +22,6 @@ use crate::net::{Connection, Inbox};
 use crate::server::clock::wall_ms;
 use crate::server::ensemble::waiting;
 use crate::server::node::Node;
-use crate::server::repair;
-use crate::server::repair::scrub;
 use crate::session::SessionTable;
 use crate::storage::directory::size_bytes;
 use crate::storage::{Directories, FileSystem};
@@ -178,19 +177,19 @@ impl ServerView for NodeView {
     }
 
     fn waiting(&self) -> Option<WaitingView> {
-        self.node.view_replica(waiting::view)
+        self.node.view_replica(|replica| waiting::view(replica, &self.node.repairs))
     }
 
     fn repair_count(&self) -> u64 {
-        repair::recent_count() as u64
+        self.node.repairs.recent_count() as u64
     }
 
     fn scrub_completed_seconds(&self) -> u64 {
-        scrub::completed_seconds()
+        self.node.repairs.scrubbed_seconds.load(Relaxed)
     }
 
     fn scrub_findings(&self) -> u64 {
-        scrub::finding_count()
+        self.node.repairs.finding_count.load(Relaxed)
     }
 
     fn store(&self) -> Option<StoreView<'_>> {

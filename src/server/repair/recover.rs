@@ -8,11 +8,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::{Repairs, is_on};
 use crate::config::Settings;
 use crate::database::{self, DatabaseSettings, DiskStore, Readable, RestoredDatabase, Salvage, StoreStart};
 use crate::ids::{Epoch, Zxid};
 use crate::server::ensemble::join::{self, Emptiness};
-use crate::server::{disk_store, repair, settings};
+use crate::server::{disk_store, settings};
 use crate::storage::salvage::Survey;
 use crate::storage::{Directories, FileSystem, RealFileSystem, StorageError, directory, epoch_file, kept_files};
 use crate::zab::{self, ReadableCopy, StartFindings};
@@ -22,6 +23,7 @@ pub(in crate::server) struct Data {
     pub(in crate::server) fs: Arc<dyn FileSystem>,
     pub(in crate::server) directories: Arc<Directories>,
     pub(in crate::server) settings: Arc<DatabaseSettings>,
+    pub(in crate::server) repairs: Arc<Repairs>,
     /// Damage that was found before anything was read.
     damage: Option<StorageError>,
     /// The last run has found that the readable part up to this txn is the best copy of the ensemble.
@@ -30,7 +32,7 @@ pub(in crate::server) struct Data {
 
 impl Data {
     /// Opens and locks the directories.
-    pub(in crate::server) fn open(settings: &Settings) -> Result<Self, StorageError> {
+    pub(in crate::server) fn open(settings: &Settings, repairs: Arc<Repairs>) -> Result<Self, StorageError> {
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         let (data_dir, log_dir) = (&settings.storage.data_dir, &settings.storage.data_log_dir);
         let open = || Directories::open(&fs, data_dir, log_dir, settings.storage.datadir_autocreate);
@@ -40,11 +42,11 @@ impl Data {
                 (open()?, None)
             }
             Err(error) if error.is_damage() && may_wait(settings) => (Directories::open_without_log(&fs, data_dir, log_dir)?, Some(error)),
-            Err(error) if error.is_damage() => return Err(refusal(error)),
+            Err(error) if error.is_damage() => return Err(refusal(error, &repairs)),
             opened => (opened?, None),
         };
         let accepted = directory::take_accepted_copy(fs.as_ref(), data_dir)?;
-        Ok(Self { fs, directories: Arc::new(directories), settings: Arc::new(settings::database(settings)), damage, accepted })
+        Ok(Self { fs, directories: Arc::new(directories), settings: Arc::new(settings::database(settings)), repairs, damage, accepted })
     }
 }
 
@@ -74,27 +76,27 @@ pub(in crate::server) fn recover(data: &Data, settings: &Settings, started: Inst
     match data.damage.clone().map_or_else(|| recovery.read(StoreStart::Usual), Err) {
         Ok(lost) if lost.member.as_ref().is_some_and(|member| member.is_uninitialized && member.may_be_wiped) => recovery.after_loss(lost),
         Err(damage) if damage.is_damage() && (settings.storage.self_repair || may_wait(settings)) => recovery.after_damage(damage),
-        Err(damage) if damage.is_damage() => Err(refusal(damage)),
+        Err(damage) if damage.is_damage() => Err(refusal(damage, &data.repairs)),
         sound => sound,
     }
 }
 
 /// Names the command that ends a refusal to start.
-fn refusal(damage: StorageError) -> StorageError {
-    tracing::error!("acknowledged writes may lie behind the damage: `{}` shows what can be saved", repair::command());
+fn refusal(damage: StorageError, repairs: &Repairs) -> StorageError {
+    tracing::error!("acknowledged writes may lie behind the damage: `{}` shows what can be saved", repairs.command());
     damage
 }
 
 /// Whether a member may wait for the data of others.
 fn may_wait(settings: &Settings) -> bool {
     let has_given_up = settings.ensemble.is_member && settings.storage.data_dir.join(directory::ACCEPT_LOSS_NAME).exists();
-    has_given_up || (repair::is_on(settings) && !join::is_only_voter(settings))
+    has_given_up || (is_on(settings) && !join::is_only_voter(settings))
 }
 
 impl Recovery<'_> {
     fn salvage(&self) -> Salvage {
         let Data { fs, directories, settings: database, .. } = self.data;
-        let store = self.settings.storage.store.on_disk.then(|| disk_store::parts(directories, self.settings));
+        let store = self.settings.storage.store.on_disk.then(|| disk_store::parts(self.data, self.settings));
         Salvage::new(fs, directories, database, store)
     }
 
@@ -109,14 +111,14 @@ impl Recovery<'_> {
     }
 
     fn after_damage(&self, damage: StorageError) -> Result<RecoveredData, StorageError> {
-        if repair::is_on(self.settings) {
-            repair::end_if_too_often(&damage);
+        if is_on(self.settings) {
+            self.data.repairs.end_if_too_often(&damage);
         }
-        if repair::is_on(self.settings) && matches!(damage, StorageError::StoreDamaged { .. }) && self.data.damage.is_none() {
+        if is_on(self.settings) && matches!(damage, StorageError::StoreDamaged { .. }) && self.data.damage.is_none() {
             tracing::error!(%damage, "the disk store is damaged: building it again from snapshot and log");
             match self.read(StoreStart::Rebuild) {
                 Ok(rebuilt) => {
-                    repair::count();
+                    self.data.repairs.count();
                     return Ok(rebuilt);
                 }
                 Err(error) if error.is_damage() => tracing::warn!(%error, "the disk store cannot be built from this server's files"),
@@ -148,7 +150,7 @@ impl Recovery<'_> {
                 | StorageError::InstallDamaged { .. }
         );
         if needs_person || hidden > Zxid::ZERO {
-            return Err(refusal(damage));
+            return Err(refusal(damage, &self.data.repairs));
         }
         tracing::warn!(%damage, "the files end too early, and no other server can have more");
         self.go_on_with(&readable)
@@ -198,7 +200,7 @@ impl Recovery<'_> {
         let (Data { fs, directories, settings: database_settings, .. }, settings) = (self.data, self.settings);
         let (seed, storage, snap_dir) = (random_seed(), &settings.storage, directories.snap_dir());
         let (store, mut database) = if storage.store.on_disk {
-            let (store, database) = disk_store::restore(how, fs, directories, database_settings, settings, seed)?;
+            let (store, database) = disk_store::restore(how, self.data, settings, seed)?;
             (Some(store), database)
         } else {
             (None, database::restore(fs, directories, database_settings, seed)?)
@@ -236,7 +238,7 @@ impl Recovery<'_> {
     fn stand_in(&self, copy: ReadableCopy) -> Result<RecoveredData, StorageError> {
         let (Data { fs, directories, settings: database_settings, .. }, seed) = (self.data, random_seed());
         let (store, database) = if self.settings.storage.store.on_disk {
-            let (store, database) = disk_store::restore(StoreStart::StandIn, fs, directories, database_settings, self.settings, seed)?;
+            let (store, database) = disk_store::restore(StoreStart::StandIn, self.data, self.settings, seed)?;
             (Some(store), database)
         } else {
             (None, RestoredDatabase::stand_in(database_settings, seed))

@@ -3,10 +3,11 @@
 //! That needs no peer. Nothing is logged meanwhile, so this server acknowledges nothing for as long as one snapshot takes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::Duration;
 
-use super::scrub::{self, FilesState, Question};
+use super::scrub::{FilesState, Question};
 use crate::database::{FilesFault, SnapshotJob};
 use crate::ids::Zxid;
 use crate::replica::Replica;
@@ -62,7 +63,7 @@ impl LogThread {
         // What cannot be read for other reasons, such as a lack of descriptors, is looked at again in a second.
         let found = self.journal.look(fs, &self.snapshots.directories).unwrap_or(None);
         let Some(fault) = self.care.owed.clone().map(FilesFault::History).or(found) else {
-            repair::restore_myid().unwrap_or_else(|error| tracing::debug!(%error, "myid is not written again"));
+            self.node.repairs.restore_myid().unwrap_or_else(|error| tracing::debug!(%error, "myid is not written again"));
             return Ok(None);
         };
         match (self.waits(), fault) {
@@ -92,7 +93,7 @@ impl LogThread {
     }
 
     fn mend_small_files(&mut self, stands_in: bool) -> Result<(), StorageError> {
-        self.journal.mend_small_files(&self.snapshots.directories, stands_in).and_then(|()| repair::restore_myid())
+        self.journal.mend_small_files(&self.snapshots.directories, stands_in).and_then(|()| self.node.repairs.restore_myid())
     }
 
     /// Repairs after a write that did not find its directory.
@@ -116,7 +117,7 @@ impl LogThread {
             let marked = self.mend_small_files(self.journal.last_zxid() == Zxid::ZERO);
             marked.unwrap_or_else(|error| repair::end(&format_args!("{fault}. Then: {error}")));
         }
-        repair::restart(fault)
+        self.node.repairs.restart(fault)
     }
 
     fn await_quiet(&self) {
@@ -133,7 +134,7 @@ impl LogThread {
 
     fn mend(&mut self, fault: &str, mut with_history: bool) -> Result<(), StorageError> {
         tracing::error!(fault, "files are damaged or gone: writing them again from memory");
-        scrub::count_finding();
+        self.node.repairs.finding_count.fetch_add(1, Relaxed);
         let snapshots = self.snapshots.clone();
         let mut attempt = || {
             self.await_quiet();
@@ -147,12 +148,12 @@ impl LogThread {
         last.unwrap_or_else(attempt)?;
         if let Some((store, folder)) = snapshots.store.as_ref().and_then(|store| Some((store, store.lost()?))) {
             // The start builds a store from the snapshot.
-            repair::allow_restart();
+            self.node.repairs.allow_restart();
             store.engine().fail(&format!("{} was removed", folder.display()));
         }
         tracing::warn!("the files are whole again, and nothing was lost");
-        repair::end_if_too_often(&fault);
-        repair::count();
+        self.node.repairs.end_if_too_often(&fault);
+        self.node.repairs.count();
         Ok(())
     }
 
@@ -167,7 +168,8 @@ impl LogThread {
         let begin = || {
             let mut head = Vec::new();
             let start = node.begin_snapshot(&mut head);
-            SnapshotJob::new(&snapshots.fs, &snapshots.directories, &snapshots.settings, Arc::clone(&node.shared), start, head)
+            let job = SnapshotJob::new(&snapshots.fs, &snapshots.directories, &snapshots.settings, Arc::clone(&node.shared), start, head)?;
+            Ok(job.guarded(node.repairs.on_wrong_tree()))
         };
         self.journal.mend_history(self.care.unapplied.txns(), &begin)?;
         self.journal.lost_log().map_or(Ok(()), Err)?;

@@ -7,16 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::json;
 
-use crate::database::{ON_WRONG_TREE, Promised, TreeWalk};
+use crate::database::{Promised, TreeWalk};
 use crate::server::disk::command::Command;
 use crate::server::disk::snapshots::Snapshots;
 use crate::server::node::Node;
-use crate::server::repair;
 use crate::storage::directory::size_bytes;
 use crate::storage::scrub::check_history;
 use crate::storage::snapshot_request::SCRUBS;
@@ -32,22 +31,6 @@ const REST_MIN: Duration = Duration::from_secs(10);
 const STEP_BYTES: usize = 16 << 10;
 /// Time between two looks for a request of `paddock scrub`.
 const REQUEST_POLL: Duration = Duration::from_secs(1);
-
-static COMPLETED_SECONDS: AtomicU64 = AtomicU64::new(0);
-static FINDING_COUNT: AtomicU64 = AtomicU64::new(0);
-
-/// When the last pass ended, in seconds since 1970; 0 before the first one.
-pub(in crate::server) fn completed_seconds() -> u64 {
-    COMPLETED_SECONDS.load(Relaxed)
-}
-
-pub(in crate::server) fn finding_count() -> u64 {
-    FINDING_COUNT.load(Relaxed)
-}
-
-pub(super) fn count_finding() {
-    FINDING_COUNT.fetch_add(1, Relaxed);
-}
 
 /// What the log thread knows of the files.
 pub(in crate::server) struct FilesState {
@@ -85,7 +68,7 @@ impl Questions {
 
 /// Starts the threads for requests and for the schedule, which run until the process ends.
 pub(in crate::server) fn start(node: &Arc<Node>, snapshots: &Snapshots, interval_hours: u32) -> std::io::Result<()> {
-    ON_WRONG_TREE.get_or_init(|| wrong_tree);
+    node.repairs.guards_tree.store(true, Relaxed);
     let (asked, its_snapshots) = (Arc::clone(node), snapshots.clone());
     thread::Builder::new().name("scrub requests".to_owned()).spawn(move || answer_requests(&asked, &its_snapshots))?;
     if interval_hours == 0 {
@@ -122,10 +105,6 @@ fn answer_requests(node: &Node, snapshots: &Snapshots) {
         thread::sleep(REQUEST_POLL);
         done = SCRUBS.answer(fs, dir, &work);
     }
-}
-
-fn wrong_tree(fault: &str) -> ! {
-    repair::restart(&format_args!("the tree has changed in memory: {fault}. The files are not affected; check the memory of this machine"))
 }
 
 fn bytes_at_most(node: &Node, snapshots: &Snapshots) -> u64 {
@@ -169,9 +148,9 @@ fn pass(node: &Node, snapshots: &Snapshots, pace: &Pace) -> Result<Vec<String>, 
         store.check_tables(pace);
         if let Some(fault) = store.mend_link(&fs).map_err(failed)? {
             tracing::error!(fault, "a file was damaged or gone, and is written again");
-            count_finding();
-            repair::end_if_too_often(&fault);
-            repair::count();
+            node.repairs.finding_count.fetch_add(1, Relaxed);
+            node.repairs.end_if_too_often(&fault);
+            node.repairs.count();
             findings.push(fault);
         }
     }
@@ -185,10 +164,10 @@ fn pass(node: &Node, snapshots: &Snapshots, pace: &Pace) -> Result<Vec<String>, 
         }
         findings.push(fault);
     }
-    if !check_tree(node, pace).unwrap_or_else(|fault| wrong_tree(&fault)) {
+    if !check_tree(node, pace).unwrap_or_else(|fault| node.repairs.wrong_tree(&fault)) {
         return Err("the tree was replaced meanwhile".to_owned());
     }
-    COMPLETED_SECONDS.store(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(), Relaxed);
+    node.repairs.scrubbed_seconds.store(super::now_s(), Relaxed);
     Ok(findings)
 }
 
@@ -204,7 +183,8 @@ fn check_tree(node: &Node, pace: &Pace) -> Result<bool, String> {
         return Ok(true);
     }
     let id = tree.write().begin_check();
-    let (walk, mut slice) = (TreeWalk { shared: Arc::clone(&node.shared), id }, Vec::new());
+    let walk = TreeWalk { shared: Arc::clone(&node.shared), id, on_wrong_tree: None };
+    let mut slice = Vec::new();
     loop {
         let walked = walk.advance(STEP_BYTES, &mut slice);
         if walked != Walked::More {
@@ -236,7 +216,7 @@ mod tests {
         assert!(snapshots.write(&node).is_err());
         assert_eq!(list_snapshots(snapshots.fs.as_ref(), snapshots.directories.snap_dir()).expect("there"), []);
         let start = node.begin_snapshot(&mut Vec::new());
-        let walk = TreeWalk { shared: Arc::clone(&node.shared), id: start.walk };
+        let walk = TreeWalk { shared: Arc::clone(&node.shared), id: start.walk, on_wrong_tree: None };
         let mut for_learner = LearnerSnapshot { walk, zxid: start.zxid, head: Vec::new(), slice_bytes: 1 << 20, view_opened: None };
         let mut sent = Vec::new();
         assert!(for_learner.next_slice(&mut sent).is_err() && sent.is_empty());
