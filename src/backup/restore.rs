@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::archive::Archive;
 use super::args::{DataPaths, RestoreArguments};
-use super::folder::{check_room, last_of, list, sync};
+use super::folder::{check_room, last_of, list, remove, sync};
 use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use super::manifest::{self, Manifest, SavedEpochs};
 use super::new_epoch::{MOVED_AWAY, NewEpoch};
@@ -287,13 +287,6 @@ fn give_away(owner: &Path, dir: &Path) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn remove(dir: &Path) -> Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(BackupError::io("remove", dir, &error)),
-        _ => Ok(()),
-    }
 }
 
 fn epoch_note(Epoch(epoch): Epoch, is_member: bool, is_recorded: bool) -> String {

@@ -15,6 +15,7 @@ use crate::history::feed::{self, FeedError, FeedPage, Selection};
 use crate::history::{self, Files, HistorySource, Moment, Subtree, report};
 use crate::ids::Zxid;
 use crate::proto::path;
+use crate::server::clock::wall_ms;
 use crate::storage::LogScanner;
 
 /// Time between two looks at the applied zxid while a request waits. Nothing on the path of a write wakes it.
@@ -40,10 +41,6 @@ fn bad(message: &str) -> Error {
     Error::new(400, "BAD_REQUEST", message)
 }
 
-fn now_ms() -> i64 {
-    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
-}
-
 /// The parameters of a request.
 struct Parameters<'a>(&'a Request);
 
@@ -67,7 +64,7 @@ impl Parameters<'_> {
 
     /// Its first and its last ms.
     fn time(&self, name: &str) -> Result<Option<(i64, i64)>, Error> {
-        self.parsed(name, |text| text.parse().map(|ms| (ms, ms)).or_else(|_| history::parse_time(text, now_ms())))
+        self.parsed(name, |text| text.parse().map(|ms| (ms, ms)).or_else(|_| history::parse_time(text, wall_ms())))
     }
 
     fn number(&self, name: &str, min: usize, max: usize) -> Result<Option<usize>, Error> {
