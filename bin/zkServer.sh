@@ -136,7 +136,7 @@ case ${1:-} in
     start
     ;;
   status)
-    exec "$PADDOCK" status "$ZOOCFG"
+    exec "$PADDOCK" status --no-version "$ZOOCFG"
     ;;
   version)
     exec "$PADDOCK" version

@@ -9,6 +9,7 @@ pub mod admin;
 pub mod backup;
 pub mod database;
 pub mod history;
+pub mod locate;
 pub mod manage;
 pub mod manual;
 pub mod net;

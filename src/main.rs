@@ -3,6 +3,7 @@
 // See `paddock::console`.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
@@ -12,6 +13,7 @@ use paddock::backup;
 use paddock::bench;
 use paddock::config::{self, Loaded};
 use paddock::console;
+use paddock::locate;
 use paddock::manage;
 use paddock::manual;
 use paddock::migrate;
@@ -28,9 +30,21 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Wrong arguments or a bad configuration (`ExitCode.INVALID_INVOCATION`).
 const INVALID_INVOCATION: u8 = 2;
 
-/// Coordination server: a drop-in replacement for Apache ZooKeeper.
+/// The commands by task, as `--help` lists them.
+const TASKS: [(&str, &[&str]); 8] = [
+    ("run a server", &["server", "initialize", "config"]),
+    ("use znodes", &["cli", "watch", "lock", "elect", "render"]),
+    ("operate an ensemble", &["status", "top", "transfer-leader", "scrub", "purge", "migrate", "bench"]),
+    ("back up and restore", &["backup", "archive", "restore"]),
+    ("see what has changed", &["history", "changes"]),
+    ("inspect and repair files", &["log", "snapshot", "repair"]),
+    ("fail over a database or another service", &["agent"]),
+    ("learn about this program", &["version", "man", "completions", "help"]),
+];
+
+/// A drop-in replacement for Apache ZooKeeper: the server, a shell, and tools for operators.
 #[derive(Parser)]
-#[command(version, about)]
+#[command(version)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -38,8 +52,9 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs a server until SIGTERM or SIGINT. SIGHUP reloads its configuration.
+    /// Runs a server.
     ///
+    /// SIGHUP reloads its configuration, and SIGTERM or SIGINT stops it.
     /// A member of an ensemble first hands over and sends its clients away, for a few seconds; a second signal ends that.
     ///
     /// FILE is a zoo.cfg. Without it the server listens on port 2181 and keeps its data in ./data.
@@ -74,7 +89,7 @@ enum Command {
     Scrub(manage::Scrub),
     TransferLeader(manage::TransferLeader),
     Initialize(manage::Initialize),
-    /// Prints the version in ZooKeeper's form.
+    /// Prints the version of Paddock, and the version of ZooKeeper that clients see.
     Version {
         /// Prints the optional features instead: disk-store, or nothing.
         #[arg(long)]
@@ -90,11 +105,29 @@ enum Command {
     Repair(offline::RepairArguments),
 }
 
+fn command_line() -> clap::Command {
+    locate::with_config_option(Arguments::command())
+}
+
+fn parse(words: &[OsString]) -> (Command, ArgMatches) {
+    let matches = manual::list_by_task(command_line(), &TASKS).get_matches_from(words);
+    (Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command, matches)
+}
+
 fn main() -> ExitCode {
-    let matches = Arguments::command().get_matches_from(shell::with_two_dashes(std::env::args_os()));
-    let command = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command;
+    let mut words = shell::with_two_dashes(std::env::args_os());
+    let (mut command, matches) = parse(&words);
     if let Some(files) = zoo_cfg(&command, &matches).and_then(manage::EnvFiles::find) {
         return files.exec();
+    }
+    match locate::server_option(&matches) {
+        Ok(None) => {}
+        Ok(Some(option)) => {
+            // Right after the name of the command: later words may be those of a program to run.
+            words.insert(2, option);
+            command = parse(&words).0;
+        }
+        Err(error) => return error.report(),
     }
     if let Some(program) = manage::DiskProgram::find().filter(|_| may_need_disk_store(&command)) {
         return program.exec();
@@ -120,8 +153,8 @@ fn main() -> ExitCode {
         Command::Initialize(arguments) => manage::initialize(&arguments),
         Command::Version { features: false } => manage::version(),
         Command::Version { features: true } => manage::features(),
-        Command::Completions(arguments) => manual::completions(Arguments::command(), &arguments),
-        Command::Man(arguments) => manual::pages(Arguments::command(), &arguments),
+        Command::Completions(arguments) => manual::completions(command_line(), &arguments),
+        Command::Man(arguments) => manual::pages(command_line(), &arguments),
         Command::Log(arguments) => offline::run_log(&arguments),
         Command::Snapshot(arguments) => offline::run_snapshot(&arguments),
         Command::Repair(arguments) => offline::run_repair(&arguments),
@@ -132,9 +165,11 @@ fn main() -> ExitCode {
 fn zoo_cfg<'a>(command: &'a Command, matches: &'a ArgMatches) -> Option<&'a Path> {
     match command {
         Command::Server { arguments } if arguments.len() == 1 => arguments.first().map(Path::new),
+        Command::Purge(arguments) if arguments.zoo_cfg().is_some() => arguments.zoo_cfg(),
+        // The agent's file is no zoo.cfg, and the program of a tool must not get the environment of a server.
         Command::Agent(_) | Command::Tool(_) => None,
         _ => std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1))
-            .find_map(|inner| inner.try_get_raw("config").ok()??.next())
+            .find_map(|inner| ["config", "zoo_cfg"].into_iter().find_map(|id| inner.try_get_raw(id).ok()??.next()))
             .map(Path::new),
     }
 }

@@ -1,4 +1,4 @@
-//! Man pages and shell completions, generated from the definition of the command line.
+//! The list of commands, man pages and shell completions, generated from the definition of the command line.
 
 use std::fs;
 use std::io;
@@ -13,6 +13,12 @@ use crate::console;
 
 /// Wrong arguments.
 const INVALID_INVOCATION: u8 = 2;
+
+const HELP_ABOUT: &str = "Prints the options, examples and exit codes of a command";
+const FINDING: &str = "\
+A command finds its server by --config FILE, the server's zoo.cfg, or by an address:
+  --server HOST:PORT,…     or PADDOCK_SERVER          client ports
+  --admin-server URL,…     or PADDOCK_ADMIN_SERVER    AdminServers";
 
 const COMPLETION_EXAMPLES: &str = "\
 EXAMPLES
@@ -46,6 +52,26 @@ pub struct Pages {
     /// Writes the pages of all commands as files into this directory.
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "command")]
     directory: Option<PathBuf>,
+}
+
+/// Has the help of `program` list its commands under their tasks, for which clap has no headings.
+#[must_use]
+pub fn list_by_task(program: Command, tasks: &[(&str, &[&str])]) -> Command {
+    let heading = program.get_styles().get_header();
+    let literal = program.get_styles().get_literal();
+    let width = tasks.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or(0);
+    let mut text = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (task, names) in tasks {
+        text += &format!("\n{heading}Commands to {task}:{heading:#}\n");
+        for name in *names {
+            // clap adds the command `help` later.
+            let about =
+                program.find_subcommand(name).and_then(Command::get_about).map_or_else(|| HELP_ABOUT.to_owned(), ToString::to_string);
+            text += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
+        }
+    }
+    text += &format!("\n{heading}Options:{heading:#}\n{{options}}\n\n{FINDING}");
+    program.help_template(text)
 }
 
 /// Prints completions for `command`.

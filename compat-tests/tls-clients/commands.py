@@ -64,7 +64,8 @@ def only_a_secure_port(matrix):
     server.launch()
     with server:
         deadline = time.monotonic() + SECONDS
-        while "Client SSL: true.\nMode: standalone" not in (done := paddock("status", server.config_path, CLIENT_JVMFLAGS=flags)).stdout:
+        status = ("status", "--no-version", server.config_path)
+        while "Client SSL: true.\nMode: standalone" not in (done := paddock(*status, CLIENT_JVMFLAGS=flags)).stdout:
             assert server.running() and time.monotonic() < deadline, (done, server.log_tail())
             time.sleep(0.1)
         expect(paddock("status", server.config_path), 1, "refused the connection")

@@ -161,6 +161,7 @@ def an_ensemble_with_roles_lag_and_charts(folder):
             page.sees("#members .own", "follower")
             page.sees("#members", f"Server {leader.folder.name}leader")
             page.sees("#members", f"Server {other.folder.name}follower")
+            page.sees("#members .card:not(.own)", "Paddock ")
             with zk.Client(other.host, other.port) as client:
                 def write_and_look():
                     client.set_data("/0", b"")

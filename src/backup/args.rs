@@ -1,7 +1,6 @@
 //! Arguments of `paddock backup` and `paddock restore`, and the source that they name.
 
 use std::fmt;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -13,10 +12,11 @@ use super::state::SnapshotSections;
 use super::{BackupError, Result, now_ms};
 use crate::client::admin_server::Address;
 use crate::client::connect_args::ConnectArguments;
-use crate::client::servers::{self, Host};
+use crate::client::servers;
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
 use crate::history::{Moment, parse_time, parse_zxid};
+use crate::locate::{ADMIN_VARIABLE, LocalPorts, first_reachable};
 use crate::storage::RecoveryOptions;
 use crate::storage::directory::is_of_member;
 use crate::{config, proto, times};
@@ -40,7 +40,9 @@ ZooKeeper can start. `paddock restore` puts it back.
 
 A standalone server without an AdminServer can only be backed up on its own machine, by --config or --data-dir.
 
-With --config, a member of an ensemble is asked on its client port whether it is in step; the backup of one that is not fails.
+With --config, a member of an ensemble is asked on its client port whether it is in sync; the backup of one that is not fails.
+
+Without a source, PADDOCK_SERVER stands for --server, or else PADDOCK_ADMIN_SERVER for --admin-server.
 
 With --server, the options of TLS apply to client and quorum ports alike. Where these differ, use --quorum.
 
@@ -66,8 +68,8 @@ pub struct Arguments {
     /// Source: the ensemble with these quorum addresses, where those in its configuration cannot be reached from here.
     #[arg(long, value_name = "HOST:PORT,…")]
     pub quorum: Option<String>,
-    /// Source: the AdminServer of Paddock or ZooKeeper 3.9, by its command `snapshot`.
-    #[arg(long, value_name = "URL")]
+    /// Source: the AdminServer of Paddock or ZooKeeper 3.9, by its command `snapshot`. Of several, the first that can be reached.
+    #[arg(long, value_name = "URL,…")]
     pub admin_server: Option<String>,
     /// Removes all but the N newest backups of the folder after a success, but none that has later transactions than these.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
@@ -153,8 +155,7 @@ pub(super) struct DataPaths {
     pub(super) member_count: usize,
     /// Whether the server is a member of an ensemble; `None` without a configuration.
     pub(super) is_member: Option<bool>,
-    /// Where the server takes clients without TLS, and with it.
-    client_ports: [Option<Host>; 2],
+    client_ports: LocalPorts,
     /// `leaderServes`.
     pub(super) leader_serves: bool,
     /// `snapshot.trust.empty`.
@@ -171,7 +172,7 @@ impl DataPaths {
             other_files: Vec::new(),
             member_count: 0,
             is_member: None,
-            client_ports: [None, None],
+            client_ports: LocalPorts::default(),
             leader_serves: true,
             trust_empty: false,
             form: SnapshotSections::default(),
@@ -181,21 +182,15 @@ impl DataPaths {
     /// The directories of a configuration. It may be one with which only ZooKeeper starts.
     pub(super) fn of_config(file: &Path) -> Result<Self> {
         let examined = config::examine(file, &config::environment()).map_err(BackupError::new)?;
-        let config::Settings { storage, network, tls, ensemble, logs, .. } = &examined.settings;
+        let config::Settings { storage, ensemble, logs, .. } = &examined.settings;
         if storage.data_dir.as_os_str().is_empty() {
             return Err(BackupError::new(format!("{} has no dataDir", file.display())));
         }
-        let host = |address: &Option<String>, port| {
-            let name = address.as_deref().filter(|name| !name.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()));
-            Host { name: name.unwrap_or("localhost").to_owned(), port }
-        };
-        let plain = (network.has_client_port && network.client_port != 0).then(|| host(&network.client_port_address, network.client_port));
-        let secure = tls.secure_client_port.map(|port| host(&tls.secure_client_port_address, port));
         Ok(Self {
             is_log_dir_given: true,
             other_files: [file.to_path_buf()].into_iter().chain(logs.audit_path(&storage.data_dir)).collect(),
             is_member: Some(ensemble.is_member),
-            client_ports: [plain.clone(), secure.or(plain.filter(|_| tls.client_port_unification))],
+            client_ports: LocalPorts::of(&examined.settings),
             leader_serves: ensemble.leader_serves,
             member_count: examined.members.servers.len(),
             trust_empty: storage.trust_empty_snapshot,
@@ -221,14 +216,14 @@ impl DataPaths {
     pub(super) fn access(&self, connect: &ConnectArguments) -> Access {
         // The host is mostly localhost, which certificates rarely name.
         let transport = TlsArguments { tls_any_host: connect.tls.is_on(), ..connect.tls.clone() }.transport()?;
-        let (host, transport) = match &self.client_ports {
-            [_, Some(secure)] if transport.is_tls() => (secure, transport),
-            [Some(plain), _] => (plain, Transport::default()),
-            [None, Some(_)] => return Err("its client port wants the options of TLS".to_owned()),
-            [None, None] if self.is_member.is_some() => return Err("it has no client port".to_owned()),
-            [None, None] => return Err("only --config gives its client port".to_owned()),
+        let (host, transport) = match self.client_ports.clone().choose(transport.is_tls()) {
+            Some((host, false)) => (host, Transport::default()),
+            Some((host, true)) if transport.is_tls() => (host, transport),
+            Some(_) => return Err("its client port wants the options of TLS".to_owned()),
+            None if self.is_member.is_some() => return Err("it has no client port".to_owned()),
+            None => return Err("only --config gives its client port".to_owned()),
         };
-        Ok((host.clone(), connect.sasl.add_to(transport)?))
+        Ok((host, connect.sasl.add_to(transport)?))
     }
 
     /// Whether the files are those of a member, by its configuration or by their look.
@@ -281,9 +276,13 @@ impl Arguments {
             return Ok(BackupSource::Directory(directories));
         }
         let transport = || self.connect.transport().map_err(BackupError::Arguments);
-        Ok(match (&self.connect.server, &self.quorum, &self.admin_server) {
+        let variable = std::env::var(ADMIN_VARIABLE).ok().filter(|_| self.connect.server.is_none());
+        Ok(match (&self.connect.server, &self.quorum, self.admin_server.as_ref().or(variable.as_ref())) {
             (_, Some(quorum), _) => BackupSource::Ensemble(LeaderSearch::Quorum(hosts(quorum)?), transport()?),
-            (_, _, Some(url)) => BackupSource::AdminServer(Address::parse(url, &self.connect.tls).map_err(BackupError::Arguments)?),
+            (_, _, Some(urls)) => {
+                let url = first_reachable(urls, &self.connect.tls);
+                BackupSource::AdminServer(Address::parse(url, &self.connect.tls).map_err(BackupError::Arguments)?)
+            }
             (Some(servers), ..) => BackupSource::Ensemble(LeaderSearch::Clients(hosts(servers)?), transport()?),
             _ => {
                 return Err(BackupError::Arguments("give a source: --config, --data-dir, --server, --quorum or --admin-server".to_owned()));

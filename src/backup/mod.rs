@@ -35,6 +35,7 @@ use rustix::fs::Mode;
 use state::{LoadedState, StateSummary};
 
 use crate::console;
+use crate::locate::LocateError;
 
 /// Wrong arguments.
 const INVALID_INVOCATION: u8 = 2;
@@ -74,6 +75,15 @@ impl BackupError {
 impl From<crate::storage::StorageError> for BackupError {
     fn from(error: crate::storage::StorageError) -> Self {
         Self::new(error)
+    }
+}
+
+impl From<LocateError> for BackupError {
+    fn from(error: LocateError) -> Self {
+        match error {
+            LocateError::Arguments(why) => Self::Arguments(why),
+            LocateError::Config(why) => Self::Other(why),
+        }
     }
 }
 

@@ -18,7 +18,7 @@ const COUNT_MIN: usize = 3;
 
 const EXAMPLES: &str = "\
 EXAMPLES
-  paddock purge --config /etc/zookeeper/zoo.cfg -n 3
+  paddock purge /etc/zookeeper/zoo.cfg -n 3
   paddock purge /var/lib/zookeeper -n 5
   paddock purge /disk2/log /var/lib/zookeeper -n 3       dataLogDir first
 
@@ -30,7 +30,7 @@ autopurge.purgeInterval in zoo.cfg does the same from within the server.";
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct Purge {
-    /// dataDir; or dataLogDir and dataDir, if they differ.
+    /// dataDir; or dataLogDir and dataDir, if they differ; or a zoo.cfg, as with --config.
     #[arg(value_name = "DIRECTORY", num_args = 0..=2, required_unless_present = "config")]
     directories: Vec<PathBuf>,
     /// The server's zoo.cfg, for its directories; DIRECTORY takes precedence.
@@ -41,6 +41,18 @@ pub struct Purge {
     count: usize,
 }
 
+impl Purge {
+    /// The `zoo.cfg` that names the directories, unless the command line does.
+    #[must_use]
+    pub fn zoo_cfg(&self) -> Option<&Path> {
+        match &self.directories[..] {
+            [] => self.config.as_deref(),
+            [file] if file.is_file() => Some(file),
+            _ => None,
+        }
+    }
+}
+
 /// Removes the files and prints their names.
 #[must_use]
 pub fn purge(arguments: &Purge) -> ExitCode {
@@ -48,14 +60,14 @@ pub fn purge(arguments: &Purge) -> ExitCode {
         console::message("count should be greater than or equal to 3");
         return ExitCode::from(INVALID_INVOCATION);
     }
-    let (log_dir, data_dir) = match (&arguments.directories[..], &arguments.config) {
-        ([both], _) => (both.clone(), both.clone()),
-        ([log_dir, data_dir, ..], _) => (log_dir.clone(), data_dir.clone()),
-        ([], Some(file)) => match examine(file) {
+    let (log_dir, data_dir) = match (arguments.zoo_cfg(), &arguments.directories[..]) {
+        (Some(file), _) => match examine(file) {
             Ok(examined) => (examined.settings.storage.data_log_dir, examined.settings.storage.data_dir),
             Err(code) => return code,
         },
-        ([], None) => return ExitCode::from(INVALID_INVOCATION),
+        (None, [both]) => (both.clone(), both.clone()),
+        (None, [log_dir, data_dir, ..]) => (log_dir.clone(), data_dir.clone()),
+        (None, []) => return ExitCode::from(INVALID_INVOCATION),
     };
     match remove(&log_dir, &data_dir, arguments.count) {
         Ok(removed) => console::finish(removed, ExitCode::SUCCESS),

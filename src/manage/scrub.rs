@@ -1,6 +1,6 @@
 //! `paddock scrub`: has a running server check its files and its tree at once.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -8,34 +8,77 @@ use clap::Args;
 use serde_json::Value;
 
 use super::examine;
+use super::top::printable;
+use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
 use crate::console;
+use crate::locate::{AdminArguments, ZooCfg};
 use crate::storage::directory::{VERSION_DIR, is_in_use};
 use crate::storage::snapshot_request::SCRUBS;
 use crate::storage::{RealFileSystem, StorageError};
 
 const ANSWER_POLL: Duration = Duration::from_millis(100);
+/// The AdminServer answers when the scrub has ended, which may take hours.
+const SILENCE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 const EXAMPLES: &str = "\
 EXAMPLES
-  paddock scrub /etc/zookeeper/zoo.cfg
+  paddock scrub /etc/zookeeper/zoo.cfg                       on its host, as a user who may write its dataDir
+  paddock scrub --admin-server zk1:8080,zk2:8080,zk3:8080    from anywhere, one member after the other
 
 The server reads all that its next start needs, and writes damaged files again from memory. It does the same by itself, slowly,
-within paddock.scrub.intervalHours. Run this on its machine, as a user who may write its dataDir.
-The exit code is 0 if all is sound now, and 1 if the check or a repair did not come to its end.";
+within paddock.scrub.intervalHours.
+
+Over the AdminServer, from another host or if \"/\" has an ACL, log in with PADDOCK_ADMIN_AUTHORIZATION=\"digest USER:PASSWORD\".
+
+Exit codes: 0 all is sound now, 1 a check or a repair did not finish, 2 wrong arguments.";
 
 /// Has a running server check its files and its tree now, and repair what is damaged.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
+#[command(mut_arg("admin_server", |arg| arg.help("The AdminServers of the members. Each one is asked, until one fails")))]
 pub struct Scrub {
-    /// The server's zoo.cfg.
-    #[arg(value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    config: ZooCfg,
+    #[command(flatten)]
+    admin: AdminArguments,
 }
 
-/// Waits for the server's answer, and prints it.
+/// Waits for the answer of each server, and prints it.
 #[must_use]
 pub fn scrub(arguments: &Scrub) -> ExitCode {
-    let data_dir = match examine(&arguments.config) {
+    if let Some(file) = arguments.config.path() {
+        return scrub_by_files(file);
+    }
+    let addresses = match arguments.admin.addresses(None) {
+        Ok(addresses) => addresses,
+        Err(error) => return error.report(),
+    };
+    let mut said = String::new();
+    for address in &addresses {
+        match ask_admin_server(address) {
+            Ok(text) => said.extend(text.lines().map(|line| format!("{}: {}\n", address.origin(), printable(line)))),
+            Err(reason) => {
+                console::message(format_args!("paddock: {address} has not finished a scrub. {}", printable(&reason)));
+                // The next scrub could take a second member out of the quorum.
+                return console::finish(said, ExitCode::FAILURE);
+            }
+        }
+    }
+    console::finish(said, ExitCode::SUCCESS)
+}
+
+fn ask_admin_server(address: &Address) -> Result<String, String> {
+    let (status, body) = Exchange::open(address, "POST", "scrub", SILENCE_MAX)
+        .and_then(Exchange::finish)
+        .map_err(|error| format!("No answer: {error}. See its log, or name a running member with --admin-server"))?;
+    let login =
+        if matches!(status, 401 | 403) { format!(". To log in, set {AUTHORIZATION}='digest USER:PASSWORD'") } else { String::new() };
+    report(&String::from_utf8_lossy(&body)).map_err(|reason| reason + &login)
+}
+
+/// Asks by a file in the data directory, which needs no AdminServer.
+fn scrub_by_files(config: &Path) -> ExitCode {
+    let data_dir = match examine(config) {
         Ok(examined) => examined.settings.storage.data_dir,
         Err(code) => return code,
     };

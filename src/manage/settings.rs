@@ -15,7 +15,7 @@ use crate::server::Credentials;
 /// zkServer.sh runs the check before each start, which a silent KDC must not delay for long.
 const KDC_TRIAL_LIMIT: Duration = Duration::from_secs(10);
 
-/// Checks a zoo.cfg, its key stores and its JAAS file without starting a server, or prints one of its settings.
+/// Checks a zoo.cfg, its key stores and its JAAS file, or prints one of its settings.
 ///
 /// Exit codes: 0 a server starts with it, 2 it does not, or Kerberos or its certificates keep it out of its ensemble. With KEY: 0 printed, 1 not set.
 #[derive(Args, Clone, Debug)]

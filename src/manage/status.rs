@@ -1,72 +1,169 @@
-//! `paddock status`: asks the server of a `zoo.cfg` for its mode.
+//! `paddock status`: asks servers for its mode and version.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use paddock_tls::Options;
+use serde_json::{Value, json};
 
 use super::examine;
-use crate::client::servers::Host;
+use super::top::printable;
+use crate::admin::top::printable_json;
+use crate::client::connect_args::{ConnectArguments, SERVER_VARIABLE};
+use crate::client::servers::{self, Host};
 use crate::client::socket::Socket;
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
-use crate::config::{Examined, NetworkSettings};
+use crate::config::Examined;
 use crate::console;
+use crate::locate::{GIVEN_TWICE, LocalPorts, LocateError, ZooCfg};
+use crate::migrate::Kind;
 use crate::storage::{RealFileSystem, directory, whole_file};
 
-const DEFAULT_PORT: u16 = 2181;
 const WAITING_BYTES_MAX: usize = 64 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Prints the mode of a running server: standalone, leader, follower or observer.
-///
-/// Exit codes: 0 it serves, 1 it does not.
+const EXAMPLES: &str = "\
+EXAMPLES
+  paddock status /etc/paddock/zoo.cfg                      the server of this file
+  paddock status --server zk1:2181,zk2:2181,zk3:2181       which member leads, and which one is upgraded
+
+Exit codes: 0 all serve, 1 one does not, 2 wrong arguments.";
+
+/// Prints the version of running servers, and their mode: standalone, leader, follower or observer.
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = EXAMPLES)]
 pub struct Status {
-    /// The server's zoo.cfg, for its client port; port 2181 of this machine without it.
-    #[arg(value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Succeeds also if the server answers that it does not serve, as a member without a quorum does.
+    #[command(flatten)]
+    config: ZooCfg,
+    /// The client addresses of the servers. Each one is asked [default: localhost:2181].
+    #[arg(long, alias = "servers", env = SERVER_VARIABLE, value_name = "HOST:PORT,…")]
+    server: Option<String>,
+    /// Succeeds also if a server answers that it does not serve, as a member without a quorum does.
     #[arg(long)]
     live: bool,
+    /// Leaves out the version, as zkServer.sh does.
+    #[arg(long, conflicts_with = "json")]
+    no_version: bool,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     tls: TlsArguments,
 }
 
-/// Prints where the server is and its mode.
+/// What a server that runs has told.
+enum SrvrAnswer {
+    Serves {
+        mode: String,
+        kind: Kind,
+    },
+    /// This line stands in place of the mode.
+    Runs(&'static str),
+}
+
+/// One server, and what it has told or why it has not.
+struct Asked {
+    host: Host,
+    is_tls: bool,
+    answer: Result<SrvrAnswer, String>,
+}
+
+/// Prints where each server is, its version and its mode.
 #[must_use]
 pub fn status(arguments: &Status) -> ExitCode {
-    let examined = match arguments.config.as_deref().map(examine).transpose() {
+    let examined = match arguments.config.path().map(examine).transpose() {
         Ok(examined) => examined,
         Err(code) => return code,
     };
-    let wants_tls = arguments.tls.is_on();
-    let port = examined.as_ref().map_or(Some((local(None, DEFAULT_PORT), wants_tls)), |examined| choose_port(examined, wants_tls));
-    let Some((host, is_tls)) = port else { return without_port() };
-    let found = format!("Client port found: {}. Client address: {}. Client SSL: {is_tls}.", host.port, host.name);
-    let mode = if is_tls {
-        ask_with_tls(&host, arguments, examined.as_ref()).or_else(|why| {
-            // A health check may have no certificate that the server accepts.
-            let is_live = arguments.live && Socket::open(&host, &Transport::default(), Instant::now() + CONNECT_TIMEOUT).is_ok();
-            if is_live { Ok("Running; its mode is unknown.".to_owned()) } else { Err(why) }
-        })
-    } else {
-        ask(&host, &Transport::default(), arguments.live)
+    let ports = match arguments.ports(examined.as_ref()) {
+        Ok(ports) if ports.is_empty() => return without_port(arguments.json),
+        Ok(ports) => ports,
+        Err(error) => return error.report(),
     };
-    let waiting = examined.as_ref().and_then(waiting);
-    match mode {
-        Ok(mode) => {
-            waiting.filter(|_| !mode.starts_with("Mode: ")).into_iter().for_each(|why| console::message(format_args!("paddock: {why}")));
-            console::finish(format_args!("{found}\n{mode}\n"), ExitCode::SUCCESS)
+    let all: Vec<_> = ports.into_iter().map(|(host, is_tls)| Asked::new(host, is_tls, arguments, examined.as_ref())).collect();
+    for asked in &all {
+        if let Err(why) = &asked.answer {
+            console::message(format_args!("paddock: {}: {why}", asked.host));
         }
-        Err(why) => {
-            console::message(format_args!("paddock: {host}: {why}"));
-            waiting.into_iter().for_each(|why| console::message(format_args!("paddock: {why}")));
-            console::finish(format_args!("{found}\nError contacting service. It is probably not running.\n"), ExitCode::FAILURE)
+    }
+    let all_serve = all.iter().all(|asked| matches!(asked.answer, Ok(SrvrAnswer::Serves { .. })));
+    if let Some(why) = examined.as_ref().filter(|_| !all_serve).and_then(waiting) {
+        console::message(format_args!("paddock: {why}"));
+    }
+    let code = if all.iter().all(|asked| asked.answer.is_ok()) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    if arguments.json {
+        return console::finish(printable_json(&json!({"members": Value::from_iter(all.iter().map(Asked::to_json))})), code);
+    }
+    let blocks: Vec<_> = all.iter().map(|asked| asked.to_text(!arguments.no_version)).collect();
+    console::finish(blocks.join("\n"), code)
+}
+
+impl Status {
+    /// The ports to ask, and whether with TLS.
+    fn ports(&self, examined: Option<&Examined>) -> Result<Vec<(Host, bool)>, LocateError> {
+        let connect = ConnectArguments { server: self.server.clone(), ..ConnectArguments::default() };
+        match examined {
+            Some(_) if connect.has_server_option() => Err(LocateError::Arguments(GIVEN_TWICE.to_owned())),
+            Some(examined) => Ok(Vec::from_iter(LocalPorts::of(&examined.settings).choose(self.tls.is_on()))),
+            None => {
+                let (hosts, _) = servers::parse(connect.server()).map_err(|error| LocateError::Arguments(error.to_string()))?;
+                Ok(hosts.into_iter().map(|host| (host, self.tls.is_on())).collect())
+            }
         }
+    }
+}
+
+impl Asked {
+    fn new(host: Host, is_tls: bool, arguments: &Status, examined: Option<&Examined>) -> Self {
+        let answer = if is_tls {
+            ask_with_tls(&host, arguments, examined).or_else(|why| {
+                // A health check may have no certificate that the server accepts.
+                let is_live = arguments.live && Socket::open(&host, &Transport::default(), Instant::now() + CONNECT_TIMEOUT).is_ok();
+                if is_live { Ok(SrvrAnswer::Runs("Running; its mode is unknown.")) } else { Err(why) }
+            })
+        } else {
+            ask(&host, &Transport::default(), arguments.live)
+        };
+        Self { host, is_tls, answer }
+    }
+
+    /// The name of the program, and its version.
+    fn version(&self) -> Option<(&'static str, String)> {
+        match &self.answer {
+            Ok(SrvrAnswer::Serves { kind: Kind::Paddock(version), .. }) => Some(("Paddock", version.clone())),
+            Ok(SrvrAnswer::Serves { kind: Kind::Java(release), .. }) => Some(("ZooKeeper", release.to_string())),
+            _ => None,
+        }
+    }
+
+    /// The first and the last line are those of zkServer.sh, which scripts cut out.
+    fn to_text(&self, with_version: bool) -> String {
+        let Host { name, port } = &self.host;
+        let mut text = format!("Client port found: {port}. Client address: {name}. Client SSL: {}.\n", self.is_tls);
+        if let Some((product, version)) = self.version().filter(|_| with_version) {
+            text += &format!("Version: {product} {}\n", printable(&version));
+        }
+        match &self.answer {
+            Ok(SrvrAnswer::Serves { mode, .. }) => format!("{text}Mode: {}\n", printable(mode)),
+            Ok(SrvrAnswer::Runs(line)) => format!("{text}{line}\n"),
+            Err(_) => text + "Error contacting service. It is probably not running.\n",
+        }
+    }
+
+    fn to_json(&self) -> Value {
+        let (product, version) = self.version().unzip();
+        let mode = if let Ok(SrvrAnswer::Serves { mode, .. }) = &self.answer { Some(mode) } else { None };
+        json!({
+            "address": self.host.to_string(),
+            "tls": self.is_tls,
+            "product": product,
+            "version": version,
+            "mode": mode,
+            "error": self.answer.as_ref().err(),
+        })
     }
 }
 
@@ -79,33 +176,15 @@ fn waiting(examined: &Examined) -> Option<String> {
     is_running.then(|| String::from_utf8_lossy(&text).trim_end().replace(char::is_control, " "))
 }
 
-/// The port to ask, and whether with TLS. As with zkServer.sh, the plain port comes first.
-fn choose_port(examined: &Examined, wants_tls: bool) -> Option<(Host, bool)> {
-    let tls = &examined.settings.tls;
-    let plain = client_port(&examined.settings.network).map(|host| (host, wants_tls && tls.client_port_unification));
-    let secure = tls.secure_client_port.map(|port| (local(tls.secure_client_port_address.as_deref(), port), true));
-    if wants_tls { secure.or(plain) } else { plain.or(secure) }
-}
-
-fn client_port(network: &NetworkSettings) -> Option<Host> {
-    let has_port = network.has_client_port && network.client_port != 0;
-    has_port.then(|| local(network.client_port_address.as_deref(), network.client_port))
-}
-
-/// Where clients of this machine reach a port that is bound to `address`.
-fn local(address: Option<&str>, port: u16) -> Host {
-    let name = address.filter(|name| !matches!(*name, "0.0.0.0" | "::" | "0:0:0:0:0:0:0:0"));
-    Host { name: name.unwrap_or("localhost").to_owned(), port }
-}
-
-fn without_port() -> ExitCode {
+fn without_port(is_json: bool) -> ExitCode {
     console::message("paddock: no client port is configured");
-    let text = "Unable to find either secure or unsecure client port in any configs. Terminating.\n";
-    console::finish(text, ExitCode::FAILURE)
+    let text =
+        if is_json { r#"{"members": []}"# } else { "Unable to find either secure or unsecure client port in any configs. Terminating." };
+    console::finish(format_args!("{text}\n"), ExitCode::FAILURE)
 }
 
 /// Asks with a client's stores if options or JVM flags name any, else with the server's own.
-fn ask_with_tls(host: &Host, arguments: &Status, examined: Option<&Examined>) -> Result<String, String> {
+fn ask_with_tls(host: &Host, arguments: &Status, examined: Option<&Examined>) -> Result<SrvrAnswer, String> {
     let properties = paddock_properties::flags::client_properties();
     // The host is mostly localhost, which certificates rarely name; and the question is no secret.
     let tls = TlsArguments { tls: Some(true), tls_any_host: true, ..arguments.tls.clone() };
@@ -118,38 +197,16 @@ fn ask_with_tls(host: &Host, arguments: &Status, examined: Option<&Examined>) ->
     attempt(&own).or_else(|why| attempt(&Options { trust_store: own.key_store.clone(), ..own }).map_err(|_| why))
 }
 
-/// The line with the mode.
-fn ask(host: &Host, transport: &Transport, is_live_enough: bool) -> Result<String, String> {
+fn ask(host: &Host, transport: &Transport, is_live_enough: bool) -> Result<SrvrAnswer, String> {
     match words::ask_host(host, transport, "srvr") {
         Answer::Text(text) => {
-            let mode = text.lines().find(|line| line.starts_with("Mode: "));
-            mode.map(str::to_owned).ok_or_else(|| "its answer to srvr has no mode: no ZooKeeper-compatible server".to_owned())
+            let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key));
+            let mode = value("Mode: ").ok_or("its answer to srvr has no mode: no ZooKeeper-compatible server")?;
+            Ok(SrvrAnswer::Serves { mode: mode.to_owned(), kind: Kind::parse(value("Zookeeper version: ").unwrap_or_default()) })
         }
-        Answer::NotServing if is_live_enough => Ok("Running, but not serving.".to_owned()),
+        Answer::NotServing if is_live_enough => Ok(SrvrAnswer::Runs("Running, but not serving.")),
         Answer::NotServing => Err("it runs, but does not serve: a member without a quorum, or one that is starting".to_owned()),
         Answer::NotAllowed => Err("it runs, but its 4lw.commands.whitelist does not allow srvr".to_owned()),
         Answer::None(why) => Err(why),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use super::*;
-    use crate::config::Settings;
-
-    #[test]
-    fn a_server_on_every_address_is_asked_on_localhost() {
-        let mut network = Settings::new(Path::new("/data"), 2190).network;
-        let mut asked = |address: Option<&str>| {
-            network.client_port_address = address.map(str::to_owned);
-            client_port(&network).map(|host| host.to_string())
-        };
-        assert_eq!(asked(None).as_deref(), Some("localhost:2190"));
-        assert_eq!(asked(Some("0.0.0.0")).as_deref(), Some("localhost:2190"));
-        assert_eq!(asked(Some("::1")).as_deref(), Some("[::1]:2190"));
-        network.has_client_port = false;
-        assert_eq!(client_port(&network), None);
     }
 }

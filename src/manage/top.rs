@@ -1,7 +1,6 @@
 //! `paddock top`: asks one member's AdminServer who loads the ensemble, and prints the tables.
 
 use std::io::IsTerminal;
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,13 +8,11 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use serde_json::Value;
 
-use super::{INVALID_INVOCATION, examine};
 use crate::admin::top::{MEASURES, Query, TABLES, printable_json};
 use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
-use crate::client::tls_args::TlsArguments;
-use crate::config::{HostPort, HttpSettings};
 use crate::console::characters::{JsonEscape, is_unsafe};
 use crate::console::{self, duration};
+use crate::locate::{ADMIN_DEFAULT, AdminArguments, LocateError, ZooCfg};
 
 /// A server counts the largest subtrees for 20 s at most.
 const SILENCE_MAX: Duration = Duration::from_secs(40);
@@ -39,16 +36,15 @@ A path that ends in \"…\" is cut: the caller may not list that znode, it is go
 
 Exit codes: 0 done, also if members are missing, 1 no answer, 2 wrong arguments.";
 
-/// Shows who loads the ensemble: the heaviest subtrees, paths, identities, addresses and sessions, and the largest subtrees.
+/// Shows who loads the ensemble.
+///
+/// It lists the heaviest subtrees, paths, identities, addresses and sessions, and the largest subtrees.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
+#[command(mut_arg("admin_server", |arg| arg.default_value(ADMIN_DEFAULT)))]
 pub struct Top {
-    /// The AdminServer of any member. Several are tried in their order.
-    #[arg(long, value_name = "URL,…", env = "PADDOCK_ADMIN_SERVER", default_value = "127.0.0.1:8080")]
-    admin_server: String,
-    /// Asks the AdminServer in this zoo.cfg instead.
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    #[command(flatten)]
+    config: ZooCfg,
     /// The tables to show [default: all].
     #[arg(long, value_name = "TABLE,…", value_delimiter = ',', value_parser = PossibleValuesParser::new(TABLES))]
     by: Vec<String>,
@@ -83,7 +79,7 @@ pub struct Top {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    tls: TlsArguments,
+    admin: AdminArguments,
 }
 
 impl Top {
@@ -105,32 +101,16 @@ impl Top {
     }
 }
 
-/// The URL of the AdminServer in a zoo.cfg.
-pub(super) fn url_in(file: &Path, tls: &TlsArguments) -> Result<String, ExitCode> {
-    let http = examine(file)?.settings.http;
-    if !http.enabled {
-        console::message(format_args!("paddock: {} has admin.enableServer=false; name another member with --admin-server", file.display()));
-        return Err(ExitCode::FAILURE);
-    }
-    let host = http.address.filter(|host| !["0.0.0.0", "::", "[::]"].contains(&host.as_str())).unwrap_or_else(|| "127.0.0.1".to_owned());
-    let place = HostPort { host: host.trim_matches(['[', ']']).to_owned(), port: http.port.unwrap_or(HttpSettings::DEFAULT_PORT) };
-    Ok(format!("{}://{place}{}", if http.force_https || tls.is_on() { "https" } else { "http" }, http.command_url))
-}
-
 /// Prints the tables, once or until the reader has gone.
 #[must_use]
 pub fn top(arguments: &Top) -> ExitCode {
-    let urls = match arguments.config.as_deref().map(|file| url_in(file, &arguments.tls)).transpose() {
-        Ok(url) => url.unwrap_or_else(|| arguments.admin_server.clone()),
-        Err(code) => return code,
+    let command = match arguments.command() {
+        Ok(command) => command,
+        Err(reason) => return LocateError::Arguments(reason).report(),
     };
-    let addresses = urls.split(',').map(|url| Address::parse(url, &arguments.tls)).collect::<Result<Vec<_>, _>>();
-    let (addresses, command) = match addresses.and_then(|addresses| Ok((addresses, arguments.command()?))) {
-        Ok(both) => both,
-        Err(reason) => {
-            console::message(format_args!("paddock: {reason}"));
-            return ExitCode::from(INVALID_INVOCATION);
-        }
+    let addresses = match arguments.admin.addresses(arguments.config.path()) {
+        Ok(addresses) => addresses,
+        Err(error) => return error.report(),
     };
     loop {
         let said = |address, reason: String| console::message(format_args!("paddock: {address}: {}", printable(&reason)));
@@ -149,14 +129,9 @@ pub fn top(arguments: &Top) -> ExitCode {
 }
 
 fn ask(address: &Address, command: &str) -> Result<Value, String> {
-    let exchange = || -> std::io::Result<_> {
-        let mut exchange = Exchange::open(address, "GET", command, SILENCE_MAX)?;
-        let status = exchange.head()?.status;
-        while exchange.read()? {}
-        Ok((status, exchange.input))
-    };
-    let (status, body) =
-        exchange().map_err(|error| format!("{error}. Name the AdminServer of a member, not its client port, with --admin-server"))?;
+    let (status, body) = Exchange::open(address, "GET", command, SILENCE_MAX)
+        .and_then(Exchange::finish)
+        .map_err(|error| format!("{error}. Name the AdminServer of a member, not its client port, with --admin-server"))?;
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     match (status, answer["error"].as_str()) {
         (200, None) if answer["tables"].is_object() => Ok(answer),

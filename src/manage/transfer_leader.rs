@@ -1,17 +1,15 @@
 //! `paddock transfer-leader`: asks one member's AdminServer to move the leader.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
 
-use super::INVALID_INVOCATION;
-use super::top::{printable, url_in};
-use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
-use crate::client::tls_args::TlsArguments;
+use super::top::printable;
+use crate::client::admin_server::{AUTHORIZATION, Exchange};
 use crate::console;
+use crate::locate::{ADMIN_DEFAULT, AdminArguments, ConfigOption};
 
 /// A member answers within 20 s, unless another command of an operator is running.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -32,32 +30,22 @@ Exit codes: 0 done, 1 refused or no answer, 2 wrong arguments.";
 /// Moves the leadership of an ensemble to another member, without an election.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
+#[command(mut_arg("admin_server", |arg| arg.default_value(ADMIN_DEFAULT)))]
 pub struct TransferLeader {
     /// The number of the next leader, as in its line server.ID [default: the first follower that has caught up].
     id: Option<u64>,
-    /// The AdminServer of any member. Of several, the first that can be reached is asked.
-    #[arg(long, value_name = "URL,…", env = "PADDOCK_ADMIN_SERVER", default_value = "127.0.0.1:8080")]
-    admin_server: String,
-    /// Asks the AdminServer in this zoo.cfg instead.
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
     #[command(flatten)]
-    tls: TlsArguments,
+    config: ConfigOption,
+    #[command(flatten)]
+    admin: AdminArguments,
 }
 
 /// Prints who leads now, or why the leader has stayed.
 #[must_use]
 pub fn transfer_leader(arguments: &TransferLeader) -> ExitCode {
-    let urls = match arguments.config.as_deref().map(|file| url_in(file, &arguments.tls)).transpose() {
-        Ok(url) => url.unwrap_or_else(|| arguments.admin_server.clone()),
-        Err(code) => return code,
-    };
-    let addresses = match urls.split(',').map(|url| Address::parse(url, &arguments.tls)).collect::<Result<Vec<_>, _>>() {
+    let addresses = match arguments.admin.addresses(arguments.config.path()) {
         Ok(addresses) => addresses,
-        Err(reason) => {
-            console::message(format_args!("paddock: {reason}"));
-            return ExitCode::from(INVALID_INVOCATION);
-        }
+        Err(error) => return error.report(),
     };
     let command = arguments.id.map_or_else(|| "transfer_leader".to_owned(), |id| format!("transfer_leader?id={id}"));
     for address in &addresses {
@@ -74,15 +62,11 @@ pub fn transfer_leader(arguments: &TransferLeader) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn outcome(mut exchange: Exchange) -> Result<String, String> {
-    let mut read = || -> std::io::Result<u16> {
-        let status = exchange.head()?.status;
-        while exchange.read()? {}
-        Ok(status)
-    };
-    let status =
-        read().map_err(|error| format!("no answer: {error}. If this is an AdminServer, the leader may have moved all the same"))?;
-    let answer: Value = serde_json::from_slice(&exchange.input).unwrap_or_default();
+fn outcome(exchange: Exchange) -> Result<String, String> {
+    let (status, body) = exchange
+        .finish()
+        .map_err(|error| format!("no answer: {error}. If this is an AdminServer, the leader may have moved all the same"))?;
+    let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     let numbers = ["leader_id", "epoch", "previous_leader_id", "took_ms"].map(|key| answer[key].as_i64());
     match (numbers, answer["error"].as_str()) {
         ([Some(leader), Some(epoch), Some(previous), Some(ms)], None) => {

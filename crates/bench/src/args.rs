@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use paddock_client::connect_args::SessionArguments;
+use paddock_client::servers::{DEFAULT_PORT, Host};
 use paddock_client::transport::Transport;
 use paddock_console::duration;
 
@@ -21,8 +22,6 @@ const OUTSTANDING_MAX: usize = 10_000;
 const KEYS_MAX: u64 = 1_000_000_000;
 /// Maximum length of a run: a week.
 const DURATION_MAX: Duration = Duration::from_secs(604_800);
-/// An address, since connections are spread over all addresses of a name.
-const SERVER_DEFAULT: &str = "127.0.0.1:2181";
 
 const EXAMPLES: &str = "\
 WORKLOADS
@@ -61,7 +60,7 @@ Exit codes: 0 done, 1 failed (nothing to measure, or replies out of order), 2 wr
 pub struct Arguments {
     /// The workload: get, exists, children, set, create, delete, mixed, multi, watch, sessions, failover or fill; explained below.
     pub workload: Workload,
-    /// The same as --server. Connections are spread over the servers [default: 127.0.0.1:2181].
+    /// The same as --server. Connections are spread over the servers [default: 127.0.0.1:2181, or else that port of ::1].
     pub servers: Option<String>,
     /// Connections, each with its own session [default: 32; watch and sessions 1000, failover 8, fill 1].
     #[arg(short, long, value_name = "N")]
@@ -118,9 +117,10 @@ pub struct Arguments {
 
 impl Arguments {
     /// The connection string of the first target.
-    pub(crate) fn servers(&self) -> Result<&str, BenchError> {
+    pub(crate) fn servers(&self) -> Result<String, BenchError> {
         let given = self.session.connect.server_or(self.servers.as_deref()).map_err(|why| bad("connection options", &why))?;
-        Ok(given.unwrap_or(SERVER_DEFAULT))
+        // An address, since connections are spread over all addresses of a name.
+        Ok(given.map_or_else(|| Host::loopback(DEFAULT_PORT).to_string(), str::to_owned))
     }
 }
 
@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn the_servers_are_an_option_or_an_argument() {
-        let servers = |line: &str| Command::parse_from(line.split(' ')).arguments.servers().map(str::to_owned).ok();
+        let servers = |line: &str| Command::parse_from(line.split(' ')).arguments.servers().ok();
         assert_eq!(servers("bench get a:1").as_deref(), Some("a:1"));
         assert_eq!(servers("bench get --server a:1").as_deref(), Some("a:1"));
         assert_eq!(servers("bench get a:1 --server b:2"), None);

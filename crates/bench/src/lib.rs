@@ -68,7 +68,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 /// The result as text, and whether all replies were in order.
 fn run_all(arguments: &Arguments) -> Result<(String, bool), BenchError> {
     let plan = RunPlan::new(arguments, arguments.progress || io::stderr().is_terminal())?;
-    let servers = Servers::resolve(arguments.servers()?)?;
+    let servers = Servers::resolve(&arguments.servers()?)?;
     let other = arguments.compare.as_deref().map(Servers::resolve).transpose()?;
     allow_files(plan.connections as u64 + FILES_BESIDES)?;
     interrupt::watch().map_err(error::system("signal handlers"))?;

@@ -58,6 +58,12 @@ impl Address {
         format!("{}://{}", if self.transport.is_tls() { "https" } else { "http" }, self.host)
     }
 
+    /// Whether it accepts a connection now.
+    #[must_use]
+    pub fn is_reachable(&self) -> bool {
+        Socket::open(&self.host, &Transport::default(), Instant::now() + CONNECT_TIMEOUT).is_ok()
+    }
+
     /// Gets a whole answer. `target` is a path from the root of the server, with its query.
     ///
     /// # Errors
@@ -142,6 +148,16 @@ impl Exchange {
     /// When the connection breaks or is silent, or `input` is full.
     pub fn read(&mut self) -> io::Result<bool> {
         self.socket.receive(&mut self.input, INPUT_BYTES_MAX, Instant::now() + self.silence_max)
+    }
+
+    /// Reads the whole answer, and returns its status and its body.
+    ///
+    /// # Errors
+    /// As for `head`.
+    pub fn finish(mut self) -> io::Result<(u16, Vec<u8>)> {
+        let status = self.head()?.status;
+        while self.read()? {}
+        Ok((status, self.input))
     }
 
     /// Reads the head of the answer.

@@ -12,7 +12,7 @@ use super::tls_args::TlsArguments;
 use super::transport::Transport;
 
 /// The variable that stands for `--server`.
-const SERVER_VARIABLE: &str = "PADDOCK_SERVER";
+pub const SERVER_VARIABLE: &str = "PADDOCK_SERVER";
 /// The default of `--server` for commands that work on znodes.
 pub const SERVER_DEFAULT: &str = "localhost:2181";
 

@@ -1,9 +1,13 @@
 //! The connection string: `host:port,host:port/chroot`, as ZooKeeper's clients take it (`ConnectStringParser`).
 
 use std::fmt;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::time::Duration;
 
-const DEFAULT_PORT: u16 = 2181;
+/// The client port of a host that names none.
+pub const DEFAULT_PORT: u16 = 2181;
+const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connection string that cannot be parsed or resolved.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,6 +29,19 @@ pub struct Host {
 }
 
 impl Host {
+    /// A port of this host: on 127.0.0.1, unless only `::1` accepts a connection to it, or the host has only IPv6.
+    #[must_use]
+    pub fn loopback(port: u16) -> Self {
+        let failure = |ip: IpAddr| TcpStream::connect_timeout(&(ip, port).into(), LOOPBACK_TIMEOUT).err().map(|error| error.kind());
+        let is_ipv6 = match failure(Ipv4Addr::LOCALHOST.into()) {
+            None => false,
+            Some(ErrorKind::ConnectionRefused | ErrorKind::TimedOut) => failure(Ipv6Addr::LOCALHOST.into()).is_none(),
+            // A refusal shows that the address is there, for a server that starts later.
+            Some(_) => matches!(failure(Ipv6Addr::LOCALHOST.into()), None | Some(ErrorKind::ConnectionRefused)),
+        };
+        Self { name: if is_ipv6 { "::1" } else { "127.0.0.1" }.to_owned(), port }
+    }
+
     /// The addresses of the name.
     ///
     /// # Errors

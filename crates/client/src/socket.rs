@@ -1,7 +1,7 @@
 //! Blocking connection to a server, plain or with TLS. Every call has a deadline, and what is read has a bound.
 
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Ipv6Addr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -38,7 +38,12 @@ impl Socket {
     /// # Errors
     /// As for `connect`. A failed TLS handshake is an error of the first `receive`.
     pub fn open(host: &Host, transport: &Transport, deadline: Instant) -> io::Result<Self> {
-        Self::connect_as(&host.resolve().map_err(io::Error::other)?, &host.name, transport, deadline)
+        let connect = |addresses: &[SocketAddr]| Self::connect_as(addresses, &host.name, transport, deadline);
+        match host.resolve().map_err(io::Error::other).and_then(|addresses| connect(&addresses)) {
+            // Many an /etc/hosts gives this name only 127.0.0.1, also on a host without IPv4.
+            Err(error) if host.name == "localhost" => connect(&[(Ipv6Addr::LOCALHOST, host.port).into()]).map_err(|_| error),
+            outcome => outcome,
+        }
     }
 
     fn connect_as(addresses: &[SocketAddr], name: &str, transport: &Transport, deadline: Instant) -> io::Result<Self> {

@@ -34,6 +34,7 @@ pub use args::Arguments;
 use args::{Action, Common, Plan, Target};
 use finding::{Level, Report};
 use member::Member;
+pub use release::{Kind, Release};
 
 use paddock_console as console;
 

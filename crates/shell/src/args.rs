@@ -91,7 +91,9 @@ pub fn with_two_dashes(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsS
     while let Some(word) = arguments.get(at).and_then(|word| word.to_str()).filter(|word| word.starts_with('-')) {
         let name = word.trim_start_matches('-');
         let option = known.get_arguments().find(|option| option.get_long() == Some(name));
-        let takes_value = option.is_some_and(|option| option.get_action().takes_values() && !option.is_require_equals_set());
+        // The program adds --config to these options.
+        let takes_value =
+            word == "--config" || option.is_some_and(|option| option.get_action().takes_values() && !option.is_require_equals_set());
         if option.is_some() && !word.starts_with("--") {
             arguments[at] = format!("--{name}").into();
         }

@@ -83,9 +83,10 @@ function showEnsemble(status) {
   show(byId("election"), leader === null ? "No leader" : `Epoch ${epoch} · last election of this server ${duration(roleMs)} ago${took}`);
   show(byId("members"), members.map((member) => {
     const [role, tone, state] = describeMember(member, status);
+    const { version } = member.id === id ? status : overview.others[member.id] ?? {};
     return element("div", { class: member.id === id ? "card own" : "card" },
       element("h3", {}, `Server ${member.id}`), badge(role, tone), element("p", { class: "muted" }, code(member.address)), element("p", {}, state),
-      element("p", {}, memberPage(member.id)));
+      version ? element("p", { class: "muted" }, `Paddock ${version}`) : [], element("p", {}, memberPage(member.id)));
   }));
 }
 

@@ -19,7 +19,6 @@ use super::store::ObjectStore;
 use super::tail::LineTail;
 use super::{log, retention};
 use crate::backup::{BackupError, BackupReport, Result, now_ms};
-use crate::client::admin_server::Address;
 
 /// Time between two requests to a member that had little to send, and after a failure.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -61,8 +60,7 @@ enum ArchiverPhase {
 }
 
 pub(super) fn run(arguments: &ArchiveArguments) -> Result<BackupReport> {
-    let address = |url: &String| Address::parse(url.trim(), &arguments.tls).map(Arc::new).map_err(BackupError::Arguments);
-    let members = FeedMembers::new(arguments.admin_server.iter().map(address).collect::<Result<_>>()?);
+    let members = FeedMembers::new(arguments.admin.addresses(arguments.config.path())?.into_iter().map(Arc::new).collect());
     let store = Arc::new(ObjectStore::new(arguments.target.as_deref().expect("clap demands a target"))?);
     let metrics = Arc::new(ArchiveMetrics { complete_ms: now_ms().into(), ..ArchiveMetrics::default() });
     let _http = arguments.metrics.map(|address| metrics.serve(address)).transpose()?;

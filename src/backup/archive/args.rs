@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use crate::client::tls_args::TlsArguments;
 use crate::console::duration;
+use crate::locate::{AdminArguments, ConfigOption};
 
 const PERIOD_MIN: Duration = Duration::from_millis(100);
 const KEEP_MAX: Duration = Duration::from_secs(100 * 366 * 86_400);
@@ -25,7 +25,9 @@ AWS_SHARED_CREDENTIALS_FILE. docs/operating/archive.md has the others.
 
 Exit codes: 0 done or stopped, 1 failed, 2 wrong arguments.";
 
-/// Copies every transaction of an ensemble to a folder or to S3, from where `paddock restore` gets the state of any second.
+/// Copies every transaction of an ensemble to a folder or to S3, for point-in-time recovery.
+///
+/// From there `paddock restore` gets the state of any second.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct ArchiveArguments {
@@ -34,9 +36,8 @@ pub struct ArchiveArguments {
     /// A folder, or s3://BUCKET/PREFIX. It holds the archive of one ensemble and nothing else.
     #[arg(required = true)]
     pub(super) target: Option<PathBuf>,
-    /// The AdminServers of the members.
-    #[arg(long, required = true, value_name = "URL,…", value_delimiter = ',')]
-    pub(super) admin_server: Vec<String>,
+    #[command(flatten)]
+    pub(super) config: ConfigOption,
     /// Time between two writes to the target. A disaster loses about this much.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = period)]
     pub(super) interval: Duration,
@@ -50,7 +51,7 @@ pub struct ArchiveArguments {
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub(super) metrics: Option<SocketAddr>,
     #[command(flatten)]
-    pub(super) tls: TlsArguments,
+    pub(super) admin: AdminArguments,
 }
 
 #[derive(Subcommand, Clone, Debug)]

@@ -9,10 +9,10 @@ use super::{ask, url_encoded};
 use crate::backup::args::znode_path;
 use crate::backup::{BackupError, Result, now_ms, printable};
 use crate::client::admin_server::Address;
-use crate::client::tls_args::TlsArguments;
 use crate::console::{self, characters};
 use crate::history::{parse_time, parse_zxid};
 use crate::ids::Zxid;
+use crate::locate::{AdminArguments, ConfigOption};
 
 /// Seconds for which a member waits for a change.
 const WAIT_SECONDS: u64 = 5;
@@ -27,7 +27,7 @@ const EXAMPLES: &str = "\
 EXAMPLES
   export PADDOCK_ADMIN_AUTHORIZATION=\"digest USER:PASSWORD\"
   paddock changes /app --admin-server zk1:8080,zk2:8080,zk3:8080                    from now on
-  paddock changes /app --admin-server zk1:8080 --after 0x1000000ab                  behind the last line that was handled
+  paddock changes /app --admin-server zk1:8080 --after 0x1000000ab                  after the last line that was handled
   paddock changes /app --admin-server zk1:8080 --since \"1 hour ago\" --no-follow
 
 The members need admin.changes.enabled=true. docs/reference/history.md has the format.
@@ -37,14 +37,14 @@ Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 the next transaction is in no
 /// Prints each committed change below a path as a line of JSON, without a gap.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
+#[command(mut_arg("admin_server", |arg| arg.default_value("localhost:8080")))]
 pub struct ChangesArguments {
     /// The root of the subtree.
     #[arg(value_parser = znode_path, default_value = "/")]
     path: String,
-    /// The AdminServers of the members. When one fails, the next goes on.
-    #[arg(long, value_name = "URL,…", value_delimiter = ',', default_value = "localhost:8080")]
-    admin_server: Vec<String>,
-    /// Begins behind this transaction.
+    #[command(flatten)]
+    config: ConfigOption,
+    /// Begins after this transaction.
     #[arg(long, value_name = "ZXID", value_parser = parse_zxid, conflicts_with = "since")]
     after: Option<Zxid>,
     /// Begins at this time, such as 2026-12-21T09:30:00Z or "2 hours ago".
@@ -57,7 +57,7 @@ pub struct ChangesArguments {
     #[arg(long)]
     progress: bool,
     #[command(flatten)]
-    tls: TlsArguments,
+    admin: AdminArguments,
 }
 
 fn zxid(value: &Value) -> Option<Zxid> {
@@ -115,8 +115,7 @@ impl Members {
 }
 
 pub(in crate::backup) fn follow(arguments: &ChangesArguments) -> Result<()> {
-    let all = arguments.admin_server.iter().map(|url| Address::parse(url, &arguments.tls).map_err(BackupError::Arguments));
-    let mut members = Members { all: all.collect::<Result<_>>()?, current: 0, has_answered: false };
+    let mut members = Members { all: arguments.admin.addresses(arguments.config.path())?, current: 0, has_answered: false };
     let mut position = match (arguments.after, &arguments.since) {
         (Some(after), _) => format!("after={after}&timeout={}", if arguments.no_follow { 0 } else { WAIT_SECONDS }),
         (None, Some(text)) => {

@@ -1,7 +1,7 @@
 //! `paddock history`: the changes of a znode for people, and the command that undoes a deletion.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,10 +11,12 @@ use serde_json::Value;
 use super::Past;
 use crate::backup::args::{DataPaths, znode_path};
 use crate::backup::{BackupError, BackupReport, Result, now_ms};
+use crate::client::admin_server::Address;
 use crate::client::tls_args::TlsArguments;
 use crate::console;
 use crate::history::parse_time;
 use crate::history::report::ReportQuery;
+use crate::locate::{ADMIN_VARIABLE, first_reachable};
 use crate::shell::subtree::value_diff;
 use crate::times::Times;
 
@@ -24,7 +26,7 @@ EXAMPLES
     paddock history /app --config /etc/zookeeper/zoo.cfg
     paddock history /app --config /etc/zookeeper/zoo.cfg --recursive --since \"2 hours ago\"
   From anywhere, with admin.changes.enabled=true and PADDOCK_ADMIN_AUTHORIZATION=\"digest USER:PASSWORD\":
-    paddock history /app --from http://zk1:8080
+    paddock history /app --admin-server zk1:8080
 
 docs/operating/deleted.md says how to get back what was deleted.
 
@@ -33,7 +35,7 @@ Exit codes: 0 done, 1 failed, 2 wrong arguments.";
 /// Shows when a znode was changed or deleted, how, and by whom.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
-#[command(group = clap::ArgGroup::new("source").required(true).args(["config", "from"]))]
+#[command(group = clap::ArgGroup::new("source").args(["config", "from"]))]
 pub struct HistoryArguments {
     /// The znode, which need not exist any more.
     #[arg(value_parser = znode_path)]
@@ -42,8 +44,11 @@ pub struct HistoryArguments {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Reads a backup, an archive, a data directory, or the log of the member at this URL.
-    #[arg(long, alias = "admin-server", value_name = "SOURCE")]
+    #[arg(long, value_name = "SOURCE")]
     from: Option<PathBuf>,
+    /// Reads the log of the first of these members that can be reached. --config and --from take precedence.
+    #[arg(long, value_name = "URL,…", env = ADMIN_VARIABLE)]
+    admin_server: Option<String>,
     /// Lists the changes below the znode too.
     #[arg(short, long)]
     recursive: bool,
@@ -58,6 +63,23 @@ pub struct HistoryArguments {
     pub(in crate::backup) json: bool,
     #[command(flatten)]
     tls: TlsArguments,
+}
+
+impl HistoryArguments {
+    /// What `--from` or `--admin-server` names, as `paddock restore` takes it.
+    fn place(&self) -> Result<PathBuf> {
+        let urls = match (&self.from, &self.admin_server) {
+            (Some(place), _) => return Ok(place.clone()),
+            (None, Some(urls)) => urls,
+            (None, None) => return Err(BackupError::Arguments("give --config, --admin-server or --from".to_owned())),
+        };
+        let url = first_reachable(urls, &self.tls);
+        // The option still takes all that --from does, of which it was a second name.
+        if url.contains("://") || Path::new(url).exists() {
+            return Ok(url.into());
+        }
+        Ok(Address::parse(url, &self.tls).map_err(BackupError::Arguments)?.origin().into())
+    }
 }
 
 /// A word for `sh`.
@@ -150,10 +172,12 @@ pub(in crate::backup) fn show(arguments: &HistoryArguments) -> Result<BackupRepo
     let since = arguments.since.as_deref().map(|text| parse_time(text, now_ms()).map_err(|why| format!("--since {text}: {why}")));
     let since_ms = since.transpose().map_err(BackupError::Arguments)?.map(|(first_ms, _)| first_ms);
     let query = ReportQuery { path: arguments.path.clone(), is_recursive: arguments.recursive, since_ms, limit: arguments.limit.into() };
-    let (mut past, source) = match (&arguments.config, &arguments.from) {
-        (Some(file), _) => (Past::of_server(&DataPaths::of_config(file)?)?, format!("--config {}", quoted(&file.to_string_lossy()))),
-        (None, Some(place)) => (Past::open(place, &arguments.tls)?, format!("{} --server HOSTS", quoted(&place.to_string_lossy()))),
-        (None, None) => return Err(BackupError::Arguments("give --config or --from".to_owned())),
+    let (mut past, source) = match &arguments.config {
+        Some(file) => (Past::of_server(&DataPaths::of_config(file)?)?, format!("--config {}", quoted(&file.to_string_lossy()))),
+        None => {
+            let place = arguments.place()?;
+            (Past::open(&place, &arguments.tls)?, format!("{} --server HOSTS", quoted(&place.to_string_lossy())))
+        }
     };
     console::status("reading the log");
     let json = past.report(&query)?;

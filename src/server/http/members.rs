@@ -130,7 +130,13 @@ fn state(services: &Services, port: Option<SocketAddr>) -> Value {
         let host = (!port.ip().is_unspecified()).then_some(host);
         json!({"isHttps": http.force_https, "host": host, "port": port.port(), "isLoopback": port.ip().is_loopback()})
     });
-    json!({"mode": mode(services), "connections": services.view.connection_count(), "learners": learners(services), "page": page})
+    json!({
+        "version": env!("CARGO_PKG_VERSION"),
+        "mode": mode(services),
+        "connections": services.view.connection_count(),
+        "learners": learners(services),
+        "page": page,
+    })
 }
 
 /// The URL of a member's page, unless it is off or cannot be reached from this machine. `host` is the member's in the configuration.

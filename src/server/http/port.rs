@@ -12,7 +12,7 @@ use super::Services;
 use crate::config::{HttpSettings, Settings};
 use crate::net;
 use crate::server::error::StartError;
-use crate::server::ports::client_port::resolve;
+use crate::server::ports::client_port::{loopback, resolve};
 
 /// Listens on a port. `0.0.0.0` includes IPv6, as in a JVM.
 pub(super) fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
@@ -46,7 +46,8 @@ pub(super) fn open_admin(Services { settings, certificates, node, .. }: &Service
     }
     let https = certificates.admin().map(|stores| AdminTls { stores, is_forced: http.force_https, stats: Arc::clone(&node.stats) });
     let options = Options { https: https.map(|https| Arc::new(https) as _), ..options(settings) };
-    let (host, port) = (http.address.as_deref().unwrap_or("127.0.0.1"), http.port.unwrap_or(HttpSettings::DEFAULT_PORT));
+    let host = http.address.as_deref().unwrap_or(loopback());
+    let port = http.port.unwrap_or(HttpSettings::DEFAULT_PORT);
     let listener = match bind(host, port) {
         Ok(listener) => listener,
         Err(error) if http.port.is_none() => {

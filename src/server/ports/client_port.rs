@@ -1,6 +1,6 @@
 //! The client ports, plain and secure. A reconfiguration may open, move or close each; open connections stay open.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -85,8 +85,15 @@ fn client_address(network: &NetworkSettings) -> Result<SocketAddr, std::io::Erro
     }
 }
 
-/// The address that a JVM would bind for this name.
+/// The address of this host for itself: `::1` only if it has no 127.0.0.1.
+pub(in crate::server) fn loopback() -> &'static str {
+    let is_missing = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable);
+    if is_missing { "::1" } else { "127.0.0.1" }
+}
+
+/// The address that a JVM would bind for this name, and `::1` for `localhost` on a host without IPv4.
 pub(in crate::server) fn resolve(host: &str, port: u16) -> Result<SocketAddr, std::io::Error> {
+    let host = if host == "localhost" && loopback() == "::1" { "::1" } else { host };
     let found = (without_needless_zone(host), port).to_socket_addrs()?;
     preferred(found).ok_or_else(|| std::io::Error::new(std::io::ErrorKind::NotFound, "the name has no address"))
 }

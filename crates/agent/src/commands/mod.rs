@@ -25,7 +25,9 @@ use crate::session::ensemble;
 use crate::system::clock::parse_duration;
 use requests::Operator;
 
-/// Runs beside the applications of a host: holds roles, and tells who is master and whether the host may serve.
+/// Fails over a service of this host, such as MariaDB, and tells applications which host is the master.
+///
+/// It runs beside the applications of each host, holds roles, and tells whether the host may serve.
 ///
 /// Without a command it runs until SIGTERM, which gives its roles back. SIGHUP reloads the configuration. After SIGUSR2 it ends and
 /// leaves its roles to the next start.

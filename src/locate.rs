@@ -1,0 +1,221 @@
+//! How commands find a server: by its `zoo.cfg`, by an option, by a variable, or on this host.
+
+use std::ffi::OsString;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+
+use crate::client::admin_server::Address;
+use crate::client::servers::Host;
+use crate::client::tls_args::TlsArguments;
+use crate::config::{self, HttpSettings, Settings};
+use crate::console;
+
+/// The variable that stands for `--admin-server`.
+pub(crate) const ADMIN_VARIABLE: &str = "PADDOCK_ADMIN_SERVER";
+/// The default of `--admin-server` for commands that have one. It also reaches `::1`.
+pub(crate) const ADMIN_DEFAULT: &str = "127.0.0.1:8080";
+pub(crate) const GIVEN_TWICE: &str = "the server is given twice, by its zoo.cfg and by --server; give one";
+/// Their crates work with any ZooKeeper-compatible server and read no `zoo.cfg`, so `--config` becomes their `--server` here.
+const CLIENT_COMMANDS: [&str; 6] = ["cli", "bench", "lock", "elect", "watch", "render"];
+
+/// Why a command has no server to ask.
+#[derive(Debug, thiserror::Error)]
+pub enum LocateError {
+    /// The arguments make no sense.
+    #[error("{0}")]
+    Arguments(String),
+    /// The `zoo.cfg` cannot be read, or has no such port.
+    #[error("{0}")]
+    Config(String),
+}
+
+impl LocateError {
+    /// Prints it, and returns the exit code of the command.
+    #[must_use]
+    pub fn report(&self) -> ExitCode {
+        console::message(format_args!("paddock: {self}"));
+        match self {
+            Self::Arguments(_) => ExitCode::from(2),
+            Self::Config(_) => ExitCode::FAILURE,
+        }
+    }
+}
+
+// `--config`. These groups of options have no doc comment: clap would show it as the description of each command.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct ConfigOption {
+    /// The server with this zoo.cfg. It takes precedence over PADDOCK_SERVER and PADDOCK_ADMIN_SERVER.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl ConfigOption {
+    pub(crate) fn path(&self) -> Option<&Path> {
+        self.config.as_deref()
+    }
+}
+
+// The same for a command without another plain argument, which takes the file as that too.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct ZooCfg {
+    /// The same as --config.
+    #[arg(value_name = "FILE", conflicts_with = "config")]
+    zoo_cfg: Option<PathBuf>,
+    #[command(flatten)]
+    option: ConfigOption,
+}
+
+impl ZooCfg {
+    pub(crate) fn path(&self) -> Option<&Path> {
+        self.zoo_cfg.as_deref().or(self.option.path())
+    }
+}
+
+// `--admin-server`. A command gives it a default with `mut_arg`.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct AdminArguments {
+    /// The AdminServers of the members. When one cannot be reached, the next is asked.
+    #[arg(long, value_name = "URL,…", env = ADMIN_VARIABLE, value_delimiter = ',')]
+    admin_server: Vec<String>,
+    #[command(flatten)]
+    tls: TlsArguments,
+}
+
+impl AdminArguments {
+    /// The AdminServer in the `zoo.cfg`, or else those of the option, the variable or the default. There is at least one.
+    pub(crate) fn addresses(&self, config: Option<&Path>) -> Result<Vec<Address>, LocateError> {
+        let urls = match (config, &self.admin_server[..]) {
+            (Some(file), _) => vec![self.url_in(file)?],
+            (None, []) => {
+                return Err(LocateError::Arguments(format!("name a server: give --config or --admin-server, or set {ADMIN_VARIABLE}")));
+            }
+            (None, [url]) if url == ADMIN_DEFAULT => vec![Host::loopback(HttpSettings::DEFAULT_PORT).to_string()],
+            (None, urls) => urls.to_vec(),
+        };
+        urls.iter().map(|url| Address::parse(url.trim(), &self.tls).map_err(LocateError::Arguments)).collect()
+    }
+
+    fn url_in(&self, file: &Path) -> Result<String, LocateError> {
+        let http = settings_in(file)?.http;
+        if !http.enabled {
+            let file = file.display();
+            return Err(LocateError::Config(format!("{file} has admin.enableServer=false; name another member with --admin-server")));
+        }
+        let port = http.port.unwrap_or(HttpSettings::DEFAULT_PORT);
+        let host = bound_host(http.address.as_deref(), port).unwrap_or_else(|| Host::loopback(port));
+        let scheme = if http.force_https || self.tls.is_on() { "https" } else { "http" };
+        Ok(format!("{scheme}://{host}{}", http.command_url))
+    }
+}
+
+/// For a command that asks only once: the first of several URLs that accepts a connection, or else the first.
+pub(crate) fn first_reachable<'a>(urls: &'a str, tls: &TlsArguments) -> &'a str {
+    let Some((first, _)) = urls.split_once(',') else { return urls };
+    let is_reachable = |url: &&str| Address::parse(url, tls).is_ok_and(|address| address.is_reachable());
+    urls.split(',').map(str::trim).find(is_reachable).unwrap_or(first)
+}
+
+fn settings_in(file: &Path) -> Result<Settings, LocateError> {
+    let examined = config::examine(file, &config::environment());
+    examined.map(|examined| examined.settings).map_err(|error| LocateError::Config(error.to_string()))
+}
+
+/// Where a port is, if it is bound to one address.
+fn bound_host(address: Option<&str>, port: u16) -> Option<Host> {
+    let name = address?.trim_matches(['[', ']']);
+    let is_any = name.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+    (!is_any).then(|| Host { name: name.to_owned(), port })
+}
+
+/// Where clients on its own host reach a server.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LocalPorts {
+    plain: Option<Host>,
+    /// The port for TLS, which may be the plain one.
+    secure: Option<Host>,
+}
+
+impl LocalPorts {
+    pub(crate) fn of(Settings { network, tls, .. }: &Settings) -> Self {
+        let host =
+            |address: &Option<String>, port| bound_host(address.as_deref(), port).unwrap_or(Host { name: "localhost".to_owned(), port });
+        let has_plain = network.has_client_port && network.client_port != 0;
+        let plain = has_plain.then(|| host(&network.client_port_address, network.client_port));
+        let secure = tls.secure_client_port.map(|port| host(&tls.secure_client_port_address, port));
+        Self { secure: secure.or(plain.clone().filter(|_| tls.client_port_unification)), plain }
+    }
+
+    /// The port to ask, and whether it is one for TLS. As with zkServer.sh, the plain port comes first.
+    pub(crate) fn choose(self, wants_tls: bool) -> Option<(Host, bool)> {
+        let plain = self.plain.map(|host| (host, false));
+        let secure = self.secure.map(|host| (host, true));
+        if wants_tls { secure.or(plain) } else { plain.or(secure) }
+    }
+}
+
+/// Gives `--config` to the commands of the program that are plain clients.
+#[must_use]
+pub fn with_config_option(program: Command) -> Command {
+    // In place, since the order of the commands is that of the man page.
+    program.mut_subcommands(
+        |command| if CLIENT_COMMANDS.contains(&command.get_name()) { ConfigOption::augment_args(command) } else { command },
+    )
+}
+
+/// The `--server` that the `--config` of such a command stands for.
+///
+/// # Errors
+/// When the file has no client port, or the command line names a server too.
+pub fn server_option(program: &ArgMatches) -> Result<Option<OsString>, LocateError> {
+    let Some((command, matches)) = program.subcommand().filter(|(command, _)| CLIENT_COMMANDS.contains(command)) else { return Ok(None) };
+    let Some(file) = matches.get_one::<PathBuf>("config") else { return Ok(None) };
+    if matches.value_source("server") == Some(ValueSource::CommandLine) {
+        return Err(LocateError::Arguments(GIVEN_TWICE.to_owned()));
+    }
+    let wants_tls = TlsArguments::from_arg_matches(matches).is_ok_and(|tls| tls.is_on());
+    let Some((mut host, _)) = LocalPorts::of(&settings_in(file)?).choose(wants_tls) else {
+        return Err(LocateError::Config(format!("{} has no client port; name another member with --server", file.display())));
+    };
+    // It connects to every address of a name, and the server may listen on only one of them.
+    if command == "bench" && host.name == "localhost" && !wants_tls {
+        host = Host::loopback(host.port);
+    }
+    Ok(Some(format!("--server={host}").into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_on_every_address_is_asked_on_localhost() {
+        let mut settings = Settings::new(Path::new("/data"), 2190);
+        let mut asked = |address: Option<&str>| {
+            settings.network.client_port_address = address.map(str::to_owned);
+            LocalPorts::of(&settings).plain.map(|host| host.to_string())
+        };
+        for address in [None, Some("0.0.0.0"), Some("::"), Some("[::]"), Some("0:0:0:0:0:0:0:0")] {
+            assert_eq!(asked(address).as_deref(), Some("localhost:2190"));
+        }
+        assert_eq!(asked(Some("::1")).as_deref(), Some("[::1]:2190"));
+        settings.network.has_client_port = false;
+        assert_eq!(LocalPorts::of(&settings).choose(false), None);
+    }
+
+    #[test]
+    fn the_secure_port_is_chosen_for_tls_or_when_there_is_no_other() {
+        let mut settings = Settings::new(Path::new("/data"), 2190);
+        let chosen = |settings: &Settings, wants_tls| LocalPorts::of(settings).choose(wants_tls).map(|(host, is_tls)| (host.port, is_tls));
+        assert_eq!(chosen(&settings, true), Some((2190, false)));
+        settings.tls.client_port_unification = true;
+        assert_eq!([chosen(&settings, false), chosen(&settings, true)], [Some((2190, false)), Some((2190, true))]);
+        settings.tls.secure_client_port = Some(2290);
+        assert_eq!([chosen(&settings, false), chosen(&settings, true)], [Some((2190, false)), Some((2290, true))]);
+        settings.network.has_client_port = false;
+        assert_eq!(chosen(&settings, false), Some((2290, true)));
+    }
+}

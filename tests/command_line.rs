@@ -1,0 +1,159 @@
+//! One command line: the list of commands, the ways in which they find a server, and the version that they tell.
+
+#[path = "released/program.rs"]
+#[expect(dead_code, reason = "only the servers are needed here")]
+mod program;
+
+use std::fs;
+use std::net::{Ipv6Addr, TcpListener};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use program::{Daemon, Server, free_port, http};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The change feed, for the user `super` with the password `secret`, and snapshots without a pause.
+const FEED: &str = "admin.changes.enabled=true\nDigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n\
+                    admin.rateLimiterIntervalInMS=0\n";
+/// No address: a command that uses it ends with 2.
+const WRONG: &str = "host:port";
+const WRONG_VARIABLES: [(&str, &str); 2] = [("PADDOCK_SERVER", WRONG), ("PADDOCK_ADMIN_SERVER", WRONG)];
+
+/// Runs a command in a folder, checks its exit code, and returns standard output and then standard error.
+#[track_caller]
+fn paddock(folder: &Path, line: &str, variables: &[(&str, &str)], code: i32) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_paddock"));
+    command.args(line.split(' ')).current_dir(folder).stdin(Stdio::null());
+    command.env_remove("PADDOCK_SERVER").env_remove("PADDOCK_ADMIN_SERVER").envs(variables.iter().copied());
+    command.env("PADDOCK_ADMIN_AUTHORIZATION", "digest super:secret");
+    let output = command.output().expect("the binary runs");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{line}: {text}");
+    text
+}
+
+/// A standalone server with its folder, and the address of its AdminServer.
+fn standalone() -> (Server, TempDir, String) {
+    let folder = TempDir::new().expect("a temporary folder");
+    let port = free_port();
+    let server = Server::start(folder.path(), &format!("admin.serverPort={port}\n{FEED}"));
+    assert_eq!(http(port, "GET /health/live").0, 200);
+    (server, folder, format!("127.0.0.1:{port}"))
+}
+
+#[test]
+fn the_help_lists_every_command_once_under_its_task() {
+    let help = paddock(Path::new("."), "--help", &[], 0);
+    assert!(help.starts_with("A drop-in replacement for Apache ZooKeeper"), "{help}");
+    let tasks: Vec<_> = help.split("\n\n").filter(|block| block.starts_with("Commands to ")).collect();
+    let mut listed: Vec<_> = tasks.iter().flat_map(|task| task.lines().skip(1)).filter_map(|line| line.split_whitespace().next()).collect();
+    listed.retain(|name| *name != "help");
+    listed.sort_unstable();
+    // The man page has clap's own list.
+    let page = paddock(Path::new("."), "man", &[], 0).replace("\\-", "-");
+    let mut all: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("paddock-")?.strip_suffix("(1)")).collect();
+    all.sort_unstable();
+    assert!(all.contains(&"server"));
+    assert_eq!(listed, all);
+}
+
+#[test]
+fn a_zoo_cfg_names_the_server_and_takes_precedence_over_the_variables() {
+    let (_server, folder, _) = standalone();
+    for (line, said) in [
+        ("cli --config zoo.cfg -timeout 20000 create /a blue", "Created /a"),
+        ("lock --config zoo.cfg /lock -- echo --config", "--config"),
+        ("bench get --config zoo.cfg -c 1 -k 1 -n 1 -w 0", "127.0.0.1"),
+        ("status zoo.cfg", "Mode: standalone"),
+        ("status --config zoo.cfg", "Mode: standalone"),
+        ("scrub zoo.cfg", "sound"),
+        ("scrub --config zoo.cfg", "sound"),
+        ("top zoo.cfg --json", "tables"),
+        ("top --config zoo.cfg --json", "tables"),
+        ("purge zoo.cfg -n 3", ""),
+        ("purge --config zoo.cfg -n 3", ""),
+        ("changes /a --config zoo.cfg --after 0 --no-follow", "create"),
+        ("history /a --config zoo.cfg", "create /a"),
+        ("backup --config zoo.cfg backups", "backups"),
+    ] {
+        let text = paddock(folder.path(), line, &WRONG_VARIABLES, 0);
+        assert!(text.contains(said), "{line}: {text}");
+    }
+}
+
+#[test]
+fn the_admin_server_is_named_by_an_option_or_a_variable() {
+    let (_server, folder, admin) = standalone();
+    paddock(folder.path(), "cli --config zoo.cfg create /a", &[], 0);
+    let list = format!("127.0.0.1:{},{admin}", free_port());
+    for (line, urls, said) in [
+        ("top --json", &list, "tables"),
+        ("changes /a --after 0 --no-follow", &list, "create"),
+        ("history /a", &list, "create /a"),
+        ("backup backups", &list, "backups"),
+        ("scrub", &admin, "sound"),
+    ] {
+        let by_option = paddock(folder.path(), &format!("{line} --admin-server {urls}"), &WRONG_VARIABLES, 0);
+        let by_variable = paddock(folder.path(), line, &[("PADDOCK_ADMIN_SERVER", urls)], 0);
+        assert!(by_option.contains(said) && by_variable.contains(said), "{line}: {by_option}{by_variable}");
+    }
+    assert!(!paddock(folder.path(), &format!("scrub --admin-server {list}"), &[], 1).contains("sound"), "it ends at the first failure");
+    assert!(paddock(folder.path(), "archive target", &WRONG_VARIABLES, 2).contains(WRONG));
+}
+
+#[test]
+fn a_server_that_is_not_named_or_named_twice_is_an_error() {
+    let folder = TempDir::new().expect("a temporary folder");
+    fs::write(folder.path().join("zoo.cfg"), "dataDir=data\nadmin.enableServer=false\n").expect("the folder can be written");
+    for (line, code, said) in [
+        ("scrub", 2, "give --config or --admin-server"),
+        ("archive target", 2, "give --config or --admin-server"),
+        ("history /a", 2, "give --config, --admin-server or --from"),
+        ("status zoo.cfg --config zoo.cfg", 2, "cannot be used with"),
+        ("status zoo.cfg --server host:port", 2, "given twice"),
+        ("cli --config zoo.cfg --server host:port ls /", 2, "given twice"),
+        ("cli --config zoo.cfg ls /", 1, "has no client port"),
+        ("cli --config none.cfg ls /", 1, "none.cfg"),
+        ("changes --config zoo.cfg", 1, "admin.enableServer=false"),
+        ("archive --config zoo.cfg target", 1, "admin.enableServer=false"),
+    ] {
+        let text = paddock(folder.path(), line, &[], code);
+        assert!(text.contains(said), "{line}: {text}");
+    }
+}
+
+#[test]
+fn status_tells_the_version_of_each_server() {
+    let (server, folder, _) = standalone();
+    let address = server.address();
+    let found = format!("Client port found: {}. Client address: 127.0.0.1. Client SSL: false.\n", server.port);
+    let by_variable = paddock(folder.path(), "status", &[("PADDOCK_SERVER", &address)], 0);
+    assert_eq!(by_variable, format!("{found}Version: Paddock {VERSION}\nMode: standalone\n"));
+    assert_eq!(paddock(folder.path(), "status --no-version zoo.cfg", &[], 0), format!("{found}Mode: standalone\n"));
+    let text = paddock(folder.path(), &format!("status --json --server {address},127.0.0.1:{}", free_port()), &[], 1);
+    let report: Value = serde_json::Deserializer::from_str(&text).into_iter().next().expect("a value").expect("JSON");
+    let serving = json!({"address": address, "tls": false, "product": "Paddock", "version": VERSION, "mode": "standalone", "error": null});
+    assert_eq!(report["members"][0], serving);
+    assert!(report["members"][1]["version"].is_null() && report["members"][1]["error"].is_string(), "{text}");
+}
+
+#[test]
+fn a_server_of_this_host_is_found_on_ipv6() {
+    // A host without IPv6 cannot have such a server.
+    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
+        return;
+    }
+    let folder = TempDir::new().expect("a temporary folder");
+    let ports = format!("dataDir=data\nclientPort={}\nadmin.serverPort={}\n", free_port(), free_port());
+    fs::write(folder.path().join("any.cfg"), &ports).expect("the folder can be written");
+    fs::write(folder.path().join("zoo.cfg"), ports + "clientPortAddress=::1\nadmin.serverAddress=::1\n")
+        .expect("the folder can be written");
+    let mut server = Daemon::start(folder.path(), &["server", "zoo.cfg"], &[]);
+    let log = || fs::read_to_string(folder.path().join("daemon.log")).unwrap_or_default().into();
+    server.await_value(log, |log| log.as_str().is_some_and(|log| log.contains("serving clients") && log.contains("Started AdminServer")));
+    for line in ["status any.cfg", "top any.cfg", "cli --config any.cfg ls /", "bench get --config any.cfg -c 1 -k 1 -n 1 -w 0"] {
+        paddock(folder.path(), line, &[], 0);
+    }
+}
