@@ -12,6 +12,7 @@ mod args;
 mod folder;
 mod large_snapshot;
 mod manifest;
+mod members;
 mod new_epoch;
 mod past;
 mod restore;

@@ -13,11 +13,12 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use super::args::ArchiveArguments;
 use super::base::{LocalSnapshot, StoredSnapshot};
 use super::catalog::{self, Base, LineId, MARKER};
-use super::feed::{FeedCursor, FeedMembers};
+use super::feed::{self, FeedCursor};
 use super::metrics::{ArchiveMetrics, ArchiveTask, TASK_NAMES};
 use super::store::ObjectStore;
 use super::tail::LineTail;
 use super::{log, retention};
+use crate::backup::members::{FeedFailure, FeedFault, FeedMembers};
 use crate::backup::{BackupError, BackupReport, Result, now_ms};
 
 /// Time between two requests to a member that had little to send, and after a failure.
@@ -38,6 +39,8 @@ struct Archiver<'a> {
     arguments: &'a ArchiveArguments,
     store: Arc<ObjectStore>,
     members: FeedMembers,
+    /// Time for which a member may be silent.
+    silence_max: Duration,
     metrics: Arc<ArchiveMetrics>,
     phase: ArchiverPhase,
     /// Until then a wrong setting ends the process. Later the archiver waits for it to be put right.
@@ -60,7 +63,7 @@ enum ArchiverPhase {
 }
 
 pub(super) fn run(arguments: &ArchiveArguments) -> Result<BackupReport> {
-    let members = FeedMembers::new(arguments.admin.addresses(arguments.config.path())?.into_iter().map(Arc::new).collect());
+    let members = FeedMembers::new(arguments.admin.addresses(arguments.config.path())?);
     let store = Arc::new(ObjectStore::new(arguments.target.as_deref().expect("clap demands a target"))?);
     let metrics = Arc::new(ArchiveMetrics { complete_ms: now_ms().into(), ..ArchiveMetrics::default() });
     let _http = arguments.metrics.map(|address| metrics.serve(address)).transpose()?;
@@ -75,6 +78,7 @@ pub(super) fn run(arguments: &ArchiveArguments) -> Result<BackupReport> {
         arguments,
         store,
         members,
+        silence_max: feed::SILENCE_FIRST,
         metrics,
         phase: ArchiverPhase::Joining,
         has_worked: false,
@@ -162,9 +166,9 @@ impl Archiver<'_> {
     }
 
     /// Ends the process if no member has ever given the feed, and all refuse it.
-    fn note_read<T>(&mut self, result: std::result::Result<T, super::feed::FeedFailure>) -> Result<Option<T>> {
+    fn note_read<T>(&mut self, result: std::result::Result<T, FeedFailure>) -> Result<Option<T>> {
         match result {
-            Err(failure) if !self.has_worked && self.members.all_refuse() => Err(BackupError::new(failure)),
+            Err(failure) if !self.has_worked && self.members.all_are(FeedFault::Refused) => Err(BackupError::new(failure)),
             result => Ok(self.note(ArchiveTask::Read, result)),
         }
     }
@@ -174,7 +178,7 @@ impl Archiver<'_> {
         if Instant::now() < self.next_base {
             return Ok(false);
         }
-        let probe = self.members.probe();
+        let probe = feed::probe(&mut self.members, &mut self.silence_max);
         if self.note_read(probe)?.is_none() {
             return Ok(false);
         }
@@ -188,7 +192,8 @@ impl Archiver<'_> {
 
     fn begin_at(&mut self, line: LineId, snapshot: LocalSnapshot) -> Result<()> {
         let zxid = snapshot.id.zxid;
-        let page = self.members.read(FeedCursor { zxid, head: None }).map_err(|failure| BackupError::Unavailable(failure.to_string()))?;
+        let page = feed::read(&mut self.members, FeedCursor { zxid, head: None }, &mut self.silence_max);
+        let page = page.map_err(|failure| BackupError::Unavailable(failure.to_string()))?;
         let Some(tail) = LineTail::create(&self.store, line, FeedCursor { zxid, head: page.anchor })? else {
             self.phase = ArchiverPhase::Joining;
             return Ok(());
@@ -212,7 +217,7 @@ impl Archiver<'_> {
         let ArchiverPhase::Following(mut tail) = std::mem::replace(&mut self.phase, ArchiverPhase::Joining) else { return Ok(true) };
         self.attend_to_base(&mut tail);
         let mut is_busy = !tail.is_full() && self.read(&mut tail)? >= BUSY_PAGE_BYTES;
-        let gap = self.members.gap();
+        let gap = feed::gap(&self.members);
         if tail.is_due(self.arguments.interval) || (gap.is_some() && tail.has_news()) {
             let written = self.write(&mut tail);
             if let Err(BackupError::Damaged(why)) = &written {
@@ -242,7 +247,7 @@ impl Archiver<'_> {
     /// Returns the bytes that were read.
     fn read(&mut self, tail: &mut LineTail) -> Result<usize> {
         let asked_ms = now_ms();
-        let page = self.members.read(tail.cursor);
+        let page = feed::read(&mut self.members, tail.cursor, &mut self.silence_max);
         let Some(page) = self.note_read(page)? else { return Ok(0) };
         tail.members = self.members.names();
         tail.add(&page, asked_ms);

@@ -1,16 +1,16 @@
-//! The members as the archiver reads them: one at a time, and the next one after a failure.
+//! The feed as the archiver reads it: pages of the log, each of which must go on from the archive's last txn.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::catalog::zxid_of;
 use super::segment::{self, TxnHead};
 use super::store::OBJECT_BYTES_MAX;
+use crate::backup::members::{FeedFailure, FeedFault, FeedMembers};
 use crate::client::admin_server::{AUTHORIZATION, Address};
 use crate::ids::Zxid;
 
 /// Time for which a member may be silent. It is short, since it adds to what a disaster loses, and doubles when all members fail.
-const SILENCE_FIRST: Duration = Duration::from_secs(4);
+pub(super) const SILENCE_FIRST: Duration = Duration::from_secs(4);
 const SILENCE_MAX: Duration = Duration::from_secs(64);
 /// Time for which all members must lack the archive's last txn before that counts: a follower may be a moment behind.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -31,19 +31,6 @@ impl From<TxnHead> for FeedCursor {
     }
 }
 
-/// Why a member gave no txns.
-#[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum FeedFailure {
-    #[error("{0}")]
-    Unavailable(String),
-    /// Its settings or the login must be changed first.
-    #[error("{0}")]
-    Refused(String),
-    /// Its history does not go on from the cursor.
-    #[error("{0}")]
-    Apart(String),
-}
-
 /// The txns behind a cursor.
 pub(super) struct LogPage {
     /// The txn at the cursor, if the member has it.
@@ -54,90 +41,39 @@ pub(super) struct LogPage {
     pub(super) exhausts: Option<Zxid>,
 }
 
-pub(super) struct FeedMembers {
-    addresses: Vec<Arc<Address>>,
-    current: usize,
-    /// The last failure of each member since the last success of any.
-    failures: Vec<Option<FeedFailure>>,
-    apart_since: Option<Instant>,
-    silence_max: Duration,
+/// Asks one member, and adapts the time for which the next one may be silent.
+pub(super) fn read(members: &mut FeedMembers, cursor: FeedCursor, silence_max: &mut Duration) -> Result<LogPage, FeedFailure> {
+    let started = Instant::now();
+    let page = members.ask(|member| request(member, cursor, *silence_max)).inspect_err(|_| be_patient(members, silence_max))?;
+    *silence_max = (2 * started.elapsed()).clamp(SILENCE_FIRST, SILENCE_MAX);
+    Ok(page)
 }
 
-impl FeedMembers {
-    /// There is at least one address.
-    pub(super) fn new(addresses: Vec<Arc<Address>>) -> Self {
-        Self { failures: vec![None; addresses.len()], addresses, current: 0, apart_since: None, silence_max: SILENCE_FIRST }
-    }
+/// Asks one member whether it has the feed at all.
+pub(super) fn probe(members: &mut FeedMembers, silence_max: &mut Duration) -> Result<(), FeedFailure> {
+    let probed = members.ask(|member| match request(member, FeedCursor { zxid: Zxid::ZERO, head: None }, *silence_max) {
+        Ok(_) | Err(FeedFailure(FeedFault::Apart, _)) => Ok(()),
+        Err(failure) => Err(failure),
+    });
+    probed.inspect_err(|_| be_patient(members, silence_max))
+}
 
-    pub(super) fn current(&self) -> Arc<Address> {
-        Arc::clone(&self.addresses[self.current])
+fn be_patient(members: &FeedMembers, silence_max: &mut Duration) {
+    if members.failures().is_some() {
+        *silence_max = (2 * *silence_max).min(SILENCE_MAX);
     }
+}
 
-    pub(super) fn names(&self) -> Vec<String> {
-        self.addresses.iter().map(ToString::to_string).collect()
-    }
-
-    pub(super) fn turn_to_next(&mut self) {
-        self.current = (self.current + 1) % self.addresses.len();
-    }
-
-    /// Asks one member.
-    pub(super) fn read(&mut self, cursor: FeedCursor) -> Result<LogPage, FeedFailure> {
-        let started = Instant::now();
-        let result = request(&self.addresses[self.current], cursor, self.silence_max);
-        match &result {
-            Ok(_) => {
-                self.forget_failures();
-                self.silence_max = (2 * started.elapsed()).clamp(SILENCE_FIRST, SILENCE_MAX);
-            }
-            Err(failure) => self.note(failure.clone()),
-        }
-        result
-    }
-
-    /// Asks one member whether it has the feed at all.
-    pub(super) fn probe(&mut self) -> Result<(), FeedFailure> {
-        match request(&self.addresses[self.current], FeedCursor { zxid: Zxid::ZERO, head: None }, self.silence_max) {
-            Ok(_) | Err(FeedFailure::Apart(_)) => Ok(()),
-            Err(failure) => {
-                self.note(failure.clone());
-                Err(failure)
-            }
-        }
-    }
-
-    fn note(&mut self, failure: FeedFailure) {
-        if matches!(failure, FeedFailure::Apart(_)) {
-            self.apart_since.get_or_insert_with(Instant::now);
-        }
-        self.failures[self.current] = Some(failure);
-        self.turn_to_next();
-        if self.failures.iter().all(Option::is_some) {
-            self.silence_max = (2 * self.silence_max).min(SILENCE_MAX);
-        }
-    }
-
-    pub(super) fn forget_failures(&mut self) {
-        self.failures.fill(None);
-        self.apart_since = None;
-    }
-
-    pub(super) fn all_refuse(&self) -> bool {
-        self.failures.iter().all(|failure| matches!(failure, Some(FeedFailure::Refused(_))))
-    }
-
-    /// The reason, if no member can continue the history.
-    pub(super) fn gap(&self) -> Option<String> {
-        let is_apart = |failure: &&FeedFailure| matches!(failure, FeedFailure::Apart(_));
-        let failures = self.failures.iter().map(Option::as_ref).collect::<Option<Vec<_>>>()?;
-        let patience = if failures.iter().all(is_apart) { PATIENCE } else { PATIENCE_WITH_ABSENT };
-        self.apart_since.filter(|since| since.elapsed() >= patience).and(failures.into_iter().find(is_apart)).map(ToString::to_string)
-    }
+/// The reason, if no member can continue the history.
+pub(super) fn gap(members: &FeedMembers) -> Option<String> {
+    let patience = if members.all_are(FeedFault::Apart) { PATIENCE } else { PATIENCE_WITH_ABSENT };
+    let apart = members.failures()?.into_iter().find(|failure| failure.0 == FeedFault::Apart)?;
+    (members.apart_since?.elapsed() >= patience).then(|| apart.to_string())
 }
 
 fn request(member: &Address, cursor: FeedCursor, silence_max: Duration) -> Result<LogPage, FeedFailure> {
     let after = cursor.zxid;
-    let unavailable = |why: &dyn std::fmt::Display| FeedFailure::Unavailable(format!("{member} sends no changes: {why}"));
+    let unavailable = |why: &dyn std::fmt::Display| FeedFailure(FeedFault::Silent, format!("{member} sends no changes: {why}"));
     let answer = member.fetch(&format!("/v1/changes/?format=log&after={after}"), silence_max, OBJECT_BYTES_MAX / 2);
     let (head, body) = answer.map_err(|error| unavailable(&error))?;
     if head.status != 200 {
@@ -149,10 +85,10 @@ fn request(member: &Address, cursor: FeedCursor, silence_max: Duration) -> Resul
     let anchor = txns.first().map(|txn| txn.head).filter(|head| head.zxid() == after);
     match (anchor, cursor.head) {
         (Some(theirs), Some(ours)) if theirs != ours => {
-            return Err(FeedFailure::Apart(format!("{member} has another transaction {after} than the archive")));
+            return Err(FeedFailure(FeedFault::Apart, format!("{member} has another transaction {after} than the archive")));
         }
         // Its snapshot of that zxid may be of another history.
-        (None, Some(_)) => return Err(FeedFailure::Apart(format!("{member} has no transaction {after} in its log"))),
+        (None, Some(_)) => return Err(FeedFailure(FeedFault::Apart, format!("{member} has no transaction {after} in its log"))),
         _ => {}
     }
     let txns = &txns[usize::from(anchor.is_some())..];
@@ -171,12 +107,14 @@ fn request(member: &Address, cursor: FeedCursor, silence_max: Duration) -> Resul
 fn failure(member: &Address, status: u16, body: &[u8], after: Zxid) -> FeedFailure {
     let document = serde_json::from_slice::<serde_json::Value>(body).unwrap_or_default();
     let message: String = document["message"].as_str().map(|text| format!(" ({text:.300})")).unwrap_or_default();
-    let refused = |advice: &str| FeedFailure::Refused(format!("{member} refuses the change feed with status {status}{message}. {advice}"));
-    match status {
-        409 => FeedFailure::Apart(format!("{member} is not as far as transaction {after}")),
-        410 => FeedFailure::Apart(format!("{member} has no log behind transaction {after}")),
+    let refused = |advice: &str| format!("{member} refuses the change feed with status {status}{message}. {advice}");
+    let fault = FeedFault::of_status(status);
+    let text = match status {
+        409 => format!("{member} is not as far as transaction {after}"),
+        410 => format!("{member} has no log behind transaction {after}"),
         401 | 403 => refused(&format!("It needs admin.changes.enabled=true, and here {AUTHORIZATION}, such as \"digest super:PASSWORD\"")),
-        400..=407 | 421 => refused("It must be the AdminServer of a Paddock member with admin.changes.enabled=true"),
-        _ => FeedFailure::Unavailable(format!("{member} sends no changes: status {status}{message}")),
-    }
+        _ if fault == FeedFault::Refused => refused("It must be the AdminServer of a Paddock member with admin.changes.enabled=true"),
+        _ => format!("{member} sends no changes: status {status}{message}"),
+    };
+    FeedFailure(fault, text)
 }

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::{ask, url_encoded};
 use crate::backup::args::znode_path;
+use crate::backup::members::{FeedFault, FeedMembers};
 use crate::backup::{BackupError, Result, now_ms, printable};
-use crate::client::admin_server::Address;
 use crate::console::{self, characters};
 use crate::history::{parse_time, parse_zxid};
 use crate::ids::Zxid;
@@ -73,49 +73,34 @@ fn line(value: &Value) -> String {
     line + "\n"
 }
 
-/// The members, and the one to ask first.
-struct Members {
-    all: Vec<Address>,
-    current: usize,
-    /// Whether any has answered yet. Until then a failure of all is more likely a wrong address than an election.
-    has_answered: bool,
-}
-
-impl Members {
-    /// Asks until one has a page.
-    fn page(&mut self, target: &str) -> Result<Value> {
-        let (mut gone_rounds, mut reported) = (0, String::new());
-        loop {
-            let mut failures = Vec::new();
-            for _ in 0..self.all.len() {
-                match ask(&self.all[self.current], target, SILENCE_MAX) {
-                    Ok(page) => {
-                        self.has_answered = true;
-                        return Ok(page);
-                    }
-                    Err(failure) => failures.push(failure),
-                }
-                self.current = (self.current + 1) % self.all.len();
-            }
-            let text = failures.iter().map(|(_, why)| why.as_str()).collect::<Vec<_>>().join("\n");
-            let has = |statuses: &[u16]| failures.iter().any(|(status, _)| status.is_some_and(|status| statuses.contains(&status)));
-            let may_pass = has(&[503]) || failures.iter().any(|(status, _)| status.is_none() && (self.has_answered || has(&[409, 410])));
-            gone_rounds += u32::from(has(&[409, 410]));
-            if has(&[409, 410]) && (!may_pass || gone_rounds == GONE_ROUNDS_MAX) {
-                return Err(BackupError::Gone(text));
-            } else if !may_pass {
-                return Err(BackupError::Other(text));
-            } else if text != reported {
-                console::message(format_args!("paddock: waiting for a member:\n{}", printable(&text)));
-                reported = text;
-            }
-            std::thread::sleep(PAUSE);
+/// Asks until a member has a page. Until one `has_answered`, a failure of all is more likely a wrong address than an election.
+fn next_page(members: &mut FeedMembers, target: &str, has_answered: bool) -> Result<Value> {
+    let mut gone_rounds = 0;
+    let mut reported = String::new();
+    loop {
+        if let Ok(page) = members.ask(|member| ask(member, target, SILENCE_MAX)) {
+            return Ok(page);
         }
+        let Some(failures) = members.failures() else { continue };
+        let text = failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+        let has = |fault| failures.iter().any(|failure| failure.0 == fault);
+        let may_pass = has(FeedFault::NotServing) || (has(FeedFault::Silent) && (has_answered || has(FeedFault::Apart)));
+        gone_rounds += u32::from(has(FeedFault::Apart));
+        if has(FeedFault::Apart) && (!may_pass || gone_rounds == GONE_ROUNDS_MAX) {
+            return Err(BackupError::Gone(text));
+        } else if !may_pass {
+            return Err(BackupError::Other(text));
+        } else if text != reported {
+            console::message(format_args!("paddock: waiting for a member:\n{}", printable(&text)));
+            reported = text;
+        }
+        members.forget_failures();
+        std::thread::sleep(PAUSE);
     }
 }
 
 pub(in crate::backup) fn follow(arguments: &ChangesArguments) -> Result<()> {
-    let mut members = Members { all: arguments.admin.addresses(arguments.config.path())?, current: 0, has_answered: false };
+    let mut members = FeedMembers::new(arguments.admin.addresses(arguments.config.path())?);
     let mut position = match (arguments.after, &arguments.since) {
         (Some(after), _) => format!("after={after}&timeout={}", if arguments.no_follow { 0 } else { WAIT_SECONDS }),
         (None, Some(text)) => {
@@ -123,11 +108,14 @@ pub(in crate::backup) fn follow(arguments: &ChangesArguments) -> Result<()> {
         }
         (None, None) => String::new(),
     };
-    let (mut end, mut told) = (None, arguments.after);
+    let mut end = None;
+    let mut told = arguments.after;
+    let mut has_answered = false;
     loop {
-        let page = members.page(&format!("/v1/changes{}?limit=10000&{position}", url_encoded(&arguments.path)))?;
+        let page = next_page(&mut members, &format!("/v1/changes{}?limit=10000&{position}", url_encoded(&arguments.path)), has_answered)?;
+        has_answered = true;
         let (Some(txns), Some(next), Some(applied)) = (page["txns"].as_array(), zxid(&page["next"]), zxid(&page["applied"])) else {
-            return Err(BackupError::new(format!("{} does not answer with changes", members.all[members.current].origin())));
+            return Err(BackupError::new(format!("{} does not answer with changes", members.current().origin())));
         };
         let mut lines: String = txns.iter().map(line).collect();
         if arguments.progress && txns.last().map_or(told, |txn| zxid(&txn["zxid"])) != Some(next) {

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::archive::Archive;
 use super::args::DataPaths;
 use super::folder::list;
+use super::members::{FeedFailure, FeedFault};
 use super::{BackupError, Result, manifest, restore};
 use crate::client::admin_server::{AUTHORIZATION, Address};
 use crate::client::tls_args::TlsArguments;
@@ -66,21 +67,23 @@ fn url_encoded(text: &str) -> PercentEncode<'_> {
     utf8_percent_encode(text, ESCAPED)
 }
 
-/// Asks a member for JSON. Returns the status too if it has answered.
-pub(super) fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Result<Value, (Option<u16>, String)> {
+/// Asks a member for JSON.
+fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Result<Value, FeedFailure> {
+    let failure = |fault, why: &str| FeedFailure(fault, format!("{}: {why}", member.origin()));
     let (head, body) =
-        member.fetch(target, silence_max, ANSWER_BYTES_MAX).map_err(|error| (None, format!("{}: {error}", member.origin())))?;
+        member.fetch(target, silence_max, ANSWER_BYTES_MAX).map_err(|error| failure(FeedFault::Silent, &error.to_string()))?;
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     let why = match (head.status, answer["message"].as_str()) {
         (200, _) if answer.is_object() => return Ok(answer),
-        (200, _) => return Err((None, format!("{}: the answer is not JSON", member.origin()))),
+        (200, _) => return Err(failure(FeedFault::Silent, "the answer is not JSON")),
         (401 | 403, Some(message)) if answer["error"] != "DISABLED" => {
             format!("{message}. Set {AUTHORIZATION} to \"digest USER:PASSWORD\" of the super user, or of one that the ACL of / names")
         }
+        // Version 0.2.0 takes the URL for that of a znode. Its refusal has the same status and name, and differs only in this text.
         (_, Some(message)) if head.status != 404 && !message.starts_with("data over HTTP") => message.to_owned(),
         (status, _) => format!("it answers {status}: it is ZooKeeper or an earlier release, and has no history over HTTP"),
     };
-    Err((Some(head.status), format!("{}: {why}", member.origin())))
+    Err(failure(FeedFault::of_status(head.status), &why))
 }
 
 impl Past {
@@ -129,10 +132,9 @@ impl Past {
                     Moment::Before(zxid) => format!("before={zxid}"),
                     Moment::Time(time_ms) => format!("time={time_ms}"),
                 };
-                ask(member, &format!("/v1/past{}?{query}", url_encoded(path)), SILENCE_MAX).map_err(|(_, why)| why).and_then(|answer| {
-                    let last = subtree.read_json(&answer["znodes"]).and_then(|()| restore::parse_zxid(answer["zxid"].as_str()?));
-                    last.ok_or_else(|| format!("{}: the answer is no subtree", member.origin()))
-                })
+                let answer = ask(member, &format!("/v1/past{}?{query}", url_encoded(path)), SILENCE_MAX).map_err(BackupError::new)?;
+                let last = subtree.read_json(&answer["znodes"]).and_then(|()| restore::parse_zxid(answer["zxid"].as_str()?));
+                last.ok_or_else(|| format!("{}: the answer is no subtree", member.origin()))
             }
         };
         Ok((subtree, last.map_err(BackupError::Other)?))
@@ -145,7 +147,7 @@ impl Past {
                 let since = query.since_ms.map_or_else(String::new, |since_ms| format!("&since={since_ms}"));
                 let target =
                     format!("/v1/history{}?recursive={}&limit={}{since}", url_encoded(&query.path), query.is_recursive, query.limit);
-                ask(member, &target, SILENCE_MAX).map_err(|(_, why)| BackupError::Other(why))
+                ask(member, &target, SILENCE_MAX).map_err(BackupError::new)
             }
             Self::Local { source, data_dir } => {
                 let mut report = report::make(source.as_mut(), query).map_err(BackupError::Other)?;

@@ -1,0 +1,115 @@
+//! The members as `paddock changes` and the archiver follow their change feed: one at a time, and the next one after a failure.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use crate::client::admin_server::Address;
+
+/// Why a member gave no txns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FeedFault {
+    /// There is no answer that can be read.
+    Silent,
+    /// It has no leader.
+    NotServing,
+    /// Its settings or the login must be changed first.
+    Refused,
+    /// Its history does not go on from where the follower is.
+    Apart,
+    Other,
+}
+
+impl FeedFault {
+    pub(super) fn of_status(status: u16) -> Self {
+        match status {
+            400..=407 | 421 => Self::Refused,
+            409 | 410 => Self::Apart,
+            503 => Self::NotServing,
+            _ => Self::Other,
+        }
+    }
+}
+
+/// A fault for the follower, and its text for the operator.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{1}")]
+pub(super) struct FeedFailure(pub(super) FeedFault, pub(super) String);
+
+pub(super) struct FeedMembers {
+    addresses: Vec<Arc<Address>>,
+    current: usize,
+    /// The last failure of each member since the last success of any.
+    failures: Vec<Option<FeedFailure>>,
+    /// When the first of them was apart.
+    pub(super) apart_since: Option<Instant>,
+}
+
+impl FeedMembers {
+    /// There is at least one address.
+    pub(super) fn new(addresses: Vec<Address>) -> Self {
+        let failures = vec![None; addresses.len()];
+        Self { addresses: addresses.into_iter().map(Arc::new).collect(), current: 0, failures, apart_since: None }
+    }
+
+    pub(super) fn current(&self) -> Arc<Address> {
+        Arc::clone(&self.addresses[self.current])
+    }
+
+    pub(super) fn names(&self) -> Vec<String> {
+        self.addresses.iter().map(ToString::to_string).collect()
+    }
+
+    pub(super) fn turn_to_next(&mut self) {
+        self.current = (self.current + 1) % self.addresses.len();
+    }
+
+    /// Asks one member.
+    pub(super) fn ask<T>(&mut self, request: impl FnOnce(&Address) -> Result<T, FeedFailure>) -> Result<T, FeedFailure> {
+        let failure = match request(&self.addresses[self.current]) {
+            Ok(answer) => {
+                self.forget_failures();
+                return Ok(answer);
+            }
+            Err(failure) => failure,
+        };
+        if failure.0 == FeedFault::Apart {
+            self.apart_since.get_or_insert_with(Instant::now);
+        }
+        self.failures[self.current] = Some(failure.clone());
+        self.turn_to_next();
+        Err(failure)
+    }
+
+    pub(super) fn forget_failures(&mut self) {
+        self.failures.fill(None);
+        self.apart_since = None;
+    }
+
+    /// The failure of each member, once all have failed.
+    pub(super) fn failures(&self) -> Option<Vec<&FeedFailure>> {
+        self.failures.iter().map(Option::as_ref).collect()
+    }
+
+    pub(super) fn all_are(&self, fault: FeedFault) -> bool {
+        self.failures().is_some_and(|all| all.iter().all(|failure| failure.0 == fault))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_member_is_asked_after_a_failure_and_a_success_forgets_all() {
+        let tls = crate::client::tls_args::TlsArguments::default();
+        let mut members =
+            FeedMembers::new([1, 2].map(|port| Address::parse(&format!("127.0.0.1:{port}"), &tls).expect("an address")).into());
+        let gone = |member: &Address| Err::<(), _>(FeedFailure(FeedFault::of_status(410), member.origin()));
+        assert_eq!(members.ask(gone).expect_err("it fails").1, "http://127.0.0.1:1");
+        assert!(members.apart_since.is_some() && !members.all_are(FeedFault::Apart));
+        assert_eq!(members.ask(gone).expect_err("it fails").1, "http://127.0.0.1:2");
+        assert!(members.all_are(FeedFault::Apart) && !members.all_are(FeedFault::Refused));
+        assert_eq!(members.ask(|member| Ok(member.origin())).expect("it answers"), members.current().origin());
+        assert!(members.apart_since.is_none() && members.failures().is_none());
+    }
+}
