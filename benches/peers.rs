@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 
@@ -12,6 +11,7 @@ use paddock::config::MemberAddress;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::net::peers::{Addresses, PeerInbox, PeerSettings, Peers, SnapshotFactory, SnapshotSink};
 use paddock::zab::{Input, Introduction, LinkId, NetworkOp, Packet};
+use paddock_test_ports::free_port;
 use tokio::runtime::{Builder, Runtime};
 
 /// Proposals of one measurement, and of one turn of the replica.
@@ -54,8 +54,7 @@ impl SnapshotFactory for NoSnapshots {
 }
 
 fn members() -> Addresses {
-    let port = || TcpListener::bind(("127.0.0.1", 0)).expect("a free port").local_addr().expect("bound").port();
-    let address = || MemberAddress { host: "127.0.0.1".to_owned(), quorum_port: port(), election_port: port() };
+    let address = || MemberAddress { host: "127.0.0.1".to_owned(), quorum_port: free_port(), election_port: free_port() };
     (1..=3).map(|sid| (ServerId(sid), vec![address()])).collect::<BTreeMap<_, _>>()
 }
 

@@ -2,12 +2,13 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use paddock_test_ports::free_port;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -25,14 +26,14 @@ struct Server {
 impl Server {
     fn start() -> Self {
         let folder = TempDir::new().expect("a temporary folder");
-        let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").port();
+        let port = free_port();
         let text = format!(
             "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\ntickTime=2000\nadmin.enableServer=false\n",
             folder.path().join("data").display()
         );
         fs::write(folder.path().join("zoo.cfg"), text).expect("the folder can be written");
         let process = Self::launch(folder.path());
-        let server = Self { folder, port, process };
+        let mut server = Self { folder, port, process };
         server.await_serving();
         server
     }
@@ -63,11 +64,11 @@ impl Server {
         Some(answer)
     }
 
-    fn await_serving(&self) {
+    fn await_serving(&mut self) {
         let deadline = Instant::now() + TIMEOUT;
         while !self.srvr().is_some_and(|answer| answer.contains("Mode: ")) {
             assert!(
-                Instant::now() < deadline,
+                matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline,
                 "the server serves: {}",
                 fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
             );
@@ -238,7 +239,7 @@ fn a_run_without_a_reader_is_finished_and_cleaned_up() {
 #[test]
 fn errors_say_what_to_do() {
     let server = Server::start();
-    let closed = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").to_string();
+    let closed = format!("127.0.0.1:{}", free_port());
     let chroot = format!("{}/nowhere", server.address());
     let cases: [(&[&str], i32, &str); 5] = [
         (&["get", &closed], 1, "cannot connect to any server"),

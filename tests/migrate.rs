@@ -3,15 +3,16 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use paddock_test_ports::free_port;
 use serde_json::Value;
 
 const PADDOCK: &str = env!("CARGO_BIN_EXE_paddock");
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Server {
     process: Child,
@@ -22,16 +23,23 @@ struct Server {
 impl Server {
     fn start() -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port");
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let data = folder.path().join("data");
-        let config = format!("dataDir={}\nclientPort={}\n4lw.commands.whitelist=*\n", data.display(), address.port());
+        let config = format!(
+            "dataDir={}\nclientPort={}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n4lw.commands.whitelist=*\n",
+            data.display(),
+            address.port()
+        );
         fs::write(folder.path().join("zoo.cfg"), config).expect("the folder takes a file");
+        let log = folder.path().join("log");
+        let output = fs::File::create(&log).expect("the folder takes a file");
         let mut command = Command::new(PADDOCK);
-        command.arg("server").arg(folder.path().join("zoo.cfg")).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let server = Self { process: command.spawn().expect("the binary runs"), address, folder };
+        command.arg("server").arg(folder.path().join("zoo.cfg")).stdin(Stdio::null()).stdout(Stdio::null()).stderr(output);
+        let mut server = Self { process: command.spawn().expect("the binary runs"), address, folder };
         let deadline = Instant::now() + TIMEOUT;
         while !server.serves() {
-            assert!(Instant::now() < deadline, "the server serves");
+            let is_running = matches!(server.process.try_wait(), Ok(None));
+            assert!(is_running && Instant::now() < deadline, "{}", fs::read_to_string(&log).unwrap_or_default());
             thread::sleep(Duration::from_millis(5));
         }
         server

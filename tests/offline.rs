@@ -11,6 +11,7 @@ use flate2::read::GzDecoder;
 use paddock::database::{DatabaseSettings, restore};
 use paddock::offline::verify::{self, DigestCheck};
 use paddock::storage::{Directories, FileSystem, LogEntry, LogReader, RealFileSystem, StorageError};
+use paddock_test_ports::free_port;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -257,12 +258,8 @@ fn assert_ends(dir: &TempDir, arguments: &str, code: i32, part: &str) {
 /// Writes a `zoo.cfg` whose data directory is `dir`: that of a standalone server, or of a member whose two peers never come.
 fn configure(dir: &TempDir, is_member: bool) {
     let mut text = "dataDir=.\nclientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\ninitLimit=5\nsyncLimit=5\n".to_owned();
-    // An address of this process alone: on 127.0.0.1 any connection may take a port before the member binds it.
-    let host = std::net::Ipv4Addr::from_bits(0x7f80_0000 | std::process::id());
-    let listeners = [(); 6].map(|()| std::net::TcpListener::bind((host, 0)).expect("a free port"));
-    let port = |index: usize| listeners[index].local_addr().expect("bound").port();
     for id in (1..=3).filter(|_| is_member) {
-        text += &format!("server.{id}={host}:{}:{}\n", port(id - 1), port(id + 2));
+        text += &format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port());
         fs::write(dir.path().join("myid"), "1").expect("writable");
     }
     fs::write(dir.path().join("zoo.cfg"), text).expect("writable");

@@ -208,7 +208,10 @@ fn begins_session(mut client: &TcpStream) -> bool {
 #[test]
 fn while_nobody_reads_its_log() {
     let folder = TempDir::new().expect("a temporary folder");
-    let text = format!("dataDir={}\nclientPort=0\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\n", folder.path().join("data").display());
+    let text = format!(
+        "dataDir={}\nclientPort=0\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n",
+        folder.path().join("data").display()
+    );
     fs::write(folder.path().join("zoo.cfg"), text).expect("the folder can be written");
     let mut command = Command::new(env!("CARGO_BIN_EXE_paddock"));
     command.arg("server").arg(folder.path().join("zoo.cfg")).stderr(Stdio::piped());

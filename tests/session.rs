@@ -12,6 +12,7 @@ use paddock::client::servers::{Host, Servers};
 use paddock::client::session::{Options, Session, SessionError};
 use paddock::proto::error_code::ErrorCode;
 use paddock::proto::records::data::{Acl, Id};
+use paddock_test_ports::free_port;
 use tempfile::TempDir;
 
 const EPHEMERAL: i32 = 1;
@@ -29,10 +30,12 @@ struct Server {
 impl Server {
     fn start() -> Self {
         let folder = TempDir::new().expect("a temporary folder");
-        let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").port();
+        let port = free_port();
         // Sessions of 400 ms and more.
-        let text =
-            format!("dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\ntickTime=200\n", folder.path().join("data").display());
+        let text = format!(
+            "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\ntickTime=200\nadmin.enableServer=false\n",
+            folder.path().join("data").display()
+        );
         fs::write(folder.path().join("zoo.cfg"), text).expect("the folder can be written");
         let process = Self::launch(&folder);
         Self { folder, port, process }

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::net::TcpListener as StdListener;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,6 +15,7 @@ use paddock::net::peers::{
 };
 use paddock::storage::Received;
 use paddock::zab::{Input, Introduction, LinkId, NOTIFICATION_VERSION, NetworkOp, Notification, Packet, ServerState, Vote};
+pub use paddock_test_ports::free_port;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -149,15 +149,6 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.peers.shutdown();
     }
-}
-
-/// A free port, a different one for each call. It lies below the ports of outgoing connections, one of which could take it before the server
-/// binds it.
-pub fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let first = std::process::id().wrapping_mul(131) % 17_000;
-    let candidate = || 15_000 + ((first + NEXT.fetch_add(1, Relaxed)) % 17_000) as u16;
-    std::iter::repeat_with(candidate).find(|&port| StdListener::bind(("127.0.0.1", port)).is_ok()).expect("a free port")
 }
 
 /// Members with these ids, each with ports of its own.

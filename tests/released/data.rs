@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
 use tempfile::TempDir;
 
-use super::program::{Server, free_port, json_in, run_in};
+use super::program::{Server, await_serving, free_port, json_in, run_in};
 use super::{read_json, releases};
 
 /// Longer data is compared by its checksum.
@@ -194,15 +194,15 @@ fn members_go_on_after_their_epoch() {
         let before = epoch("acceptedEpoch");
         let lines = (1..=3).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect::<String>();
         let lines = format!("initLimit=10\nsyncLimit=5\n{lines}");
-        let servers: Vec<Server> = (1..)
+        let mut servers: Vec<Server> = (1..)
             .zip(&folders)
             .map(|(id, folder)| {
                 fs::write(folder.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
                 Server::launch(folder.path(), &lines)
             })
             .collect();
+        await_serving(&mut servers);
         for server in &servers {
-            server.await_serving();
             assert_znodes(&mut open(server), &listing);
             assert_sessions(server, &listing);
         }

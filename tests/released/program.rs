@@ -2,12 +2,13 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+pub use paddock_test_ports::free_port;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -95,11 +96,6 @@ pub fn http(port: u16, request: &str) -> (u64, String) {
     (head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status"), body.to_owned())
 }
 
-/// A port of the loopback address that is free at this moment.
-pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").port()
-}
-
 /// A server, killed when dropped.
 pub struct Server {
     process: Child,
@@ -111,11 +107,14 @@ pub struct Server {
 impl Server {
     /// Starts a server in a folder, on the data in its folder `data`, with more lines of configuration.
     pub fn launch(folder: &Path, lines: &str) -> Self {
-        let (port, log) = (free_port(), folder.join("log"));
+        let port = free_port();
+        let log = folder.join("log");
         let text = format!(
             "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n4lw.commands.whitelist=*\nextendedTypesEnabled=true\n\
-             znode.container.checkIntervalMs=3600000\nmaxSessionTimeout=3600000\n{lines}",
-            folder.join("data").display()
+             znode.container.checkIntervalMs=3600000\nmaxSessionTimeout=3600000\n\
+             admin.serverAddress=127.0.0.1\nadmin.serverPort={}\n{lines}",
+            folder.join("data").display(),
+            free_port()
         );
         fs::write(folder.join("zoo.cfg"), text).expect("the folder can be written");
         let output = File::create(&log).expect("the folder can be written");
@@ -125,17 +124,13 @@ impl Server {
 
     /// The same, and waits until it serves clients.
     pub fn start(folder: &Path, lines: &str) -> Self {
-        let server = Self::launch(folder, lines);
-        server.await_serving();
+        let mut server = Self::launch(folder, lines);
+        await_serving(std::slice::from_mut(&mut server));
         server
     }
 
-    pub fn await_serving(&self) {
-        let deadline = Instant::now() + START_TIMEOUT;
-        while !self.ask("srvr").contains("Mode: ") {
-            assert!(Instant::now() < deadline, "{}", fs::read_to_string(&self.log).unwrap_or_default());
-            thread::sleep(Duration::from_millis(10));
-        }
+    fn log(&self) -> String {
+        format!("{}:\n{}", self.log.display(), fs::read_to_string(&self.log).unwrap_or_default())
     }
 
     /// The answer to a four-letter word; empty when there is none.
@@ -156,5 +151,19 @@ impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
+    }
+}
+
+/// Waits until all of them serve clients. One that has ended fails the test at once, since the others may be waiting for it.
+pub fn await_serving(servers: &mut [Server]) {
+    let deadline = Instant::now() + START_TIMEOUT;
+    while !servers.iter().all(|server| server.ask("srvr").contains("Mode: ")) {
+        for server in &mut *servers {
+            if let Some(status) = server.process.try_wait().expect("it is a child") {
+                panic!("a server has ended, {status}; {}", server.log());
+            }
+        }
+        assert!(Instant::now() < deadline, "not all of them serve; {}", servers.iter().map(Server::log).collect::<String>());
+        thread::sleep(Duration::from_millis(10));
     }
 }

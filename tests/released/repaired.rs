@@ -10,7 +10,7 @@ use sha1::{Digest, Sha1};
 use tempfile::TempDir;
 
 use super::data::{assert_sessions, assert_znodes, open, unpack};
-use super::program::{Server, free_port};
+use super::program::{Server, await_serving, free_port};
 use super::{read_json, recorded};
 
 /// Unpacks a member, with its one repair moved into the last hour.
@@ -30,8 +30,8 @@ fn start(folders: &[TempDir]) -> Vec<Server> {
         fs::write(folder.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
         Server::launch(folder.path(), &format!("initLimit=10\nsyncLimit=5\n{lines}"))
     };
-    let servers: Vec<Server> = (1..).zip(folders).map(launch).collect();
-    servers.iter().for_each(Server::await_serving);
+    let mut servers: Vec<Server> = (1..).zip(folders).map(launch).collect();
+    await_serving(&mut servers);
     servers
 }
 

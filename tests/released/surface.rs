@@ -17,7 +17,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::data::unpack;
-use super::program::{Server, free_port, http, run, run_in};
+use super::program::{Server, await_serving, free_port, http, run, run_in};
 use super::{read_json, releases};
 
 /// Some metrics appear only after an election or a first request.
@@ -201,11 +201,9 @@ fn members_of_each_role_answer_as_before() {
     };
     // The recorded names have the ids of the learners, so 3 must lead: the others have no quorum without it until it does.
     let mut members = vec![launch(3), launch(2)];
-    members[0].await_serving();
+    await_serving(&mut members);
     members.extend([launch(1), launch(4)]);
-    for member in &members {
-        member.await_serving();
-    }
+    await_serving(&mut members);
     for surface in surfaces() {
         for role in ["leader", "follower", "observer"] {
             let has_role = |member: &&Server| member.ask("srvr").contains(&format!("Mode: {role}\n"));
@@ -244,7 +242,8 @@ fn exit_codes_keep_their_meaning() {
     fs::write(folder.path().join("data/myid"), "1\n").expect("the folder can be written");
     let server = |name: &str, text: String| {
         let file = folder.path().join(name);
-        fs::write(&file, format!("clientPort={}\nclientPortAddress=127.0.0.1\n{text}", free_port())).expect("the folder can be written");
+        fs::write(&file, format!("clientPort={}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n{text}", free_port()))
+            .expect("the folder can be written");
         run(&["server", file.to_str().expect("a path of text")]).status.code()
     };
     let path = |name: &str| folder.path().join(name).display().to_string();

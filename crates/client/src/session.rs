@@ -778,7 +778,7 @@ mod tests {
 
     #[test]
     fn servers_that_are_not_there_are_named() {
-        let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
+        let address = SocketAddr::from(([127, 0, 0, 1], paddock_test_ports::free_port()));
         let error = Session::open(&[host(address)], options()).expect_err("nobody listens").to_string();
         assert!(error.starts_with(&format!("cannot connect to any server of {address}; the last attempt, {address}: ")), "{error}");
         assert!(Session::open(&[], options()).is_err());

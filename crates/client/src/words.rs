@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_closed_port_gives_no_answer() {
-        let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
+        let address = SocketAddr::from(([127, 0, 0, 1], paddock_test_ports::free_port()));
         assert!(matches!(ask(&[address], "ruok"), Answer::None(_)));
         assert_eq!(ask(&[], "ruok"), Answer::None("the name has no address".to_owned()));
     }

@@ -182,14 +182,14 @@ mod tests {
 
     #[tokio::test]
     async fn an_address_that_is_not_to_be_had_is_left_out() {
-        let free = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port").local_addr().expect("bound").port();
+        let free = paddock_test_ports::free_port();
         let listeners = listen(&names(), &[at("no.such.name.invalid", free), at("127.0.0.1", free)], false).await.expect("one is enough");
         assert_eq!(listeners.len(), 1);
     }
 
     #[tokio::test]
     async fn on_all_ips_one_socket_serves_every_name() {
-        let free = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port").local_addr().expect("bound").port();
+        let free = paddock_test_ports::free_port();
         let listeners =
             listen(&names(), &[at("not.of.this.machine.invalid", free), at("another.invalid", free)], true).await.expect("bound");
         assert_eq!(listeners.len(), 1);

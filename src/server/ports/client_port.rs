@@ -294,8 +294,8 @@ mod tests {
     #[tokio::test]
     async fn a_port_moves_between_one_address_and_all() {
         let loopback = Some("127.0.0.1");
-        let listener = replace(None, &at(loopback, 0)).await.expect("a free port");
-        let number = listener.address().expect("bound").port();
+        let number = paddock_test_ports::free_port();
+        let listener = replace(None, &at(loopback, number)).await.expect("a free port");
         let (mut port, places) = served(Some(listener), at(loopback, number));
         let next = || places.try_recv().ok().map(|place| (place.ip().to_canonical().is_unspecified(), place.port()));
         assert_eq!(next(), Some((false, number)));
