@@ -16,12 +16,7 @@ fn assert_judged(folder: &Folder, key_store: &str, judge: &Options, expected: &s
 
 #[test]
 fn what_java_accepts_is_accepted() {
-    let folder = Folder::new(
-        "issue v1 ca localhost; issue as-ca ca localhost basicConstraints=critical,CA:TRUE; root localhost
-         issue policy ca localhost certificatePolicies=critical,1.2.3
-         issue middle ca middle basicConstraints=CA:TRUE; issue below middle localhost
-         openssl req -new -key ca.key -subj /CN=ca | openssl x509 -req -signkey ca.key -out v1-ca.crt",
-    );
+    let folder = Folder::new();
     for key_store in ["good.pem", "v1.pem", "as-ca.pem", "policy.pem", "below.pem"] {
         assert_judged(&folder, key_store, &folder.options("good.pem", "ca.crt"), "accepted");
     }
@@ -39,19 +34,12 @@ fn what_java_accepts_is_accepted() {
 
 #[test]
 fn leniency_gives_no_trust() {
-    let folder = Folder::new(
-        "root other; issue foreign other localhost; root twin -subj /CN=ca; issue forged twin localhost
-         cat forged.key forged.crt >forged.pem; issue v1 ca v1; issue by-v1 v1 localhost; issue by-leaf good localhost
-         issue mail ca localhost extendedKeyUsage=emailProtection; issue cipher ca localhost keyUsage=keyEncipherment
-         issue critical ca localhost 1.2.3=critical,ASN1:NULL
-         issue bound ca bound basicConstraints=CA:TRUE 'nameConstraints=critical,permitted;DNS:example.org'; issue outside bound localhost
-         SIGN=-sha1; issue sha1 ca localhost",
-    );
+    let folder = Folder::new();
     for (key_store, trust_store, expected) in [
         ("foreign.pem", "ca.crt", "unknown CA"),
         ("forged.pem", "ca.crt", "bad signature"),
         ("by-leaf.pem", "good.crt", "unknown CA"),
-        ("by-v1.pem", "v1.crt", "unknown CA"),
+        ("by-v1.pem", "alice.crt", "unknown CA"),
         ("good.pem", "both.p12", "unknown CA"),
         ("mail.pem", "ca.crt", "not for this use"),
         ("cipher.pem", "ca.crt", "not for this use"),
@@ -65,8 +53,9 @@ fn leniency_gives_no_trust() {
 
 #[test]
 fn the_certificates_of_a_key_entry_give_a_server_no_trust() {
-    let folder = Folder::new("openssl pkcs12 -export -in good.pem -passout pass:changeit -out chain.p12");
-    for store in ["chain.p12", "ec.p12", "rsa.jks", "key-password.jks"] {
+    let folder = Folder::new();
+    folder.add("openssl/stores");
+    for store in ["good.p12", "ec.p12", "rsa.jks", "key-password.jks"] {
         assert_outcome(store, Tls::load(folder.options("good.pem", store)), "the certificates of a key do not count");
     }
     let server = load(&folder.options("good.pem", "both.p12"));
@@ -77,7 +66,7 @@ fn the_certificates_of_a_key_entry_give_a_server_no_trust() {
 
 #[test]
 fn many_cas_of_one_name_cost_bounded_work() {
-    let folder = Folder::new("root loop; issue lost loop lost");
+    let folder = Folder::new();
     let ca = folder.certificate("loop.crt");
     let variants = (0..=255).map(|last| [&ca[..ca.len() - 1], &[last]].concat());
     let chain: Vec<_> = std::iter::once(folder.certificate("lost.crt")).chain(variants).collect();
@@ -86,8 +75,8 @@ fn many_cas_of_one_name_cost_bounded_work() {
 
 #[test]
 fn a_certificate_is_refused_if_it_is_changed_expired_or_issued_by_a_leaf() {
-    let folder = Folder::new("issue v1 ca alice; issue by-v1 v1 x; issue by-leaf good x; SIGN='-days -1'; issue old ca old");
-    let (server, v1, good) = (load(&folder.options("good.pem", "ca.crt")), folder.certificate("v1.crt"), folder.certificate("good.crt"));
+    let folder = Folder::new();
+    let (server, v1, good) = (load(&folder.options("good.pem", "ca.crt")), folder.certificate("alice.crt"), folder.certificate("good.crt"));
     let accepts = |der: &[u8]| server.trusts_client(&[der.to_vec(), v1.clone(), good.clone()]);
     assert!(!server.trusts_client(&[]));
     assert!(accepts(&v1));
@@ -103,7 +92,7 @@ fn a_certificate_is_refused_if_it_is_changed_expired_or_issued_by_a_leaf() {
 
 #[test]
 fn a_certificate_is_useless_without_its_key() {
-    let folder = Folder::new("");
+    let folder = Folder::new();
     let other = folder.options("ca.pem", "ca.crt");
     let store = files::Files::read(&other).ok().and_then(|files| files.key_store).expect("is read");
     let mut mismatch = Arc::unwrap_or_clone(key::Keys::read(&other, &store, None).expect("a key").0.remove(0).certified);
@@ -121,10 +110,8 @@ fn a_certificate_is_useless_without_its_key() {
 
 #[test]
 fn a_revoked_certificate_is_refused_anywhere_in_the_chain() {
-    let folder = Folder::new(
-        "issue gone ca localhost; revoke ca gone; openssl crl -in gone.crl -outform DER -out gone.der; cat ca.crt gone.crl >both
-         issue middle ca middle basicConstraints=CA:TRUE; issue below middle localhost; revoke ca middle",
-    );
+    let folder = Folder::new();
+    folder.join("both", &["ca.crt", "gone.crl"]);
     for (key_store, trust_store, crl, expected) in [
         ("good.pem", "ca.crt", "gone.crl", "accepted"),
         ("gone.pem", "ca.crt", "gone.der", "is revoked"),
@@ -144,7 +131,7 @@ fn a_revoked_certificate_is_refused_anywhere_in_the_chain() {
 
 #[test]
 fn client_certificates_are_needed_wanted_or_not_asked_for() {
-    let folder = Folder::new("");
+    let folder = Folder::new();
     let good = folder.options("good.pem", "ca.crt");
     for (client_auth, without, foreign) in [
         (ClientAuth::Need, "sent no certificate", "unknown CA"),
@@ -161,7 +148,7 @@ fn client_certificates_are_needed_wanted_or_not_asked_for() {
 fn versions_and_suites_go_by_javas_names() {
     const CBC: &str = "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA";
     const GCM: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
-    let folder = Folder::new("");
+    let folder = Folder::new();
     let good = folder.options("good.pem", "ca.crt");
     let with = |names: &[&str]| Options { cipher_suites: names.iter().map(|&name| name.to_owned()).collect(), ..good.clone() };
     let agreed = |server: &Options| handshake(&load(server), &good).expect("agrees").negotiated_cipher_suite().expect("has one");

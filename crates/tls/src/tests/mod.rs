@@ -1,4 +1,4 @@
-//! Tests with files that openssl writes as they run, and with keytool's in `fixtures/`. Handshakes run in memory.
+//! Tests with the files of keytool and openssl in `fixtures/`, whose scripts say what each is. Handshakes run in memory.
 
 mod handshake_tests;
 mod name_tests;
@@ -6,8 +6,7 @@ mod revocation_tests;
 mod store_tests;
 mod verdict_tests;
 
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
@@ -15,38 +14,44 @@ use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerCon
 
 use crate::*;
 
-/// Shell functions: `root NAME [OPTION…]`, `issue NAME CA COMMON-NAME [EXTENSION…]`, `revoke CA NAME [OPTION…]`.
-/// `NAME.pem` has key and chain.
-const FUNCTIONS: &str = r#"
-KEY='ec -pkeyopt ec_paramgen_curve:P-256' SIGN='-days 2'
-root() { n=$1; shift; openssl req -x509 -newkey $KEY -nodes -keyout $n.key -out $n.crt -subj /CN=$n "$@"; cat $n.key $n.crt >$n.pem; }
-issue() {
-  n=$1 ca=$2 cn=$3; shift 3; printf '%s\n' "$@" >ext
-  openssl req -newkey $KEY -nodes -keyout $n.key -subj "/CN=$cn" |
-    openssl x509 -req -CA $ca.crt -CAkey $ca.key -CAcreateserial $SIGN ${1:+-extfile ext} -out $n.crt
-  cat $n.key $n.crt $ca.crt >$n.pem
-}
-revoke() {
-  : >index; printf '[ca]\ndefault_ca=a\n[a]\ndatabase=index\ndefault_md=sha256\n' >cnf
-  for step in "-revoke $2.crt" "-gencrl -crldays 1 -out $2.crl $3 $4 $5 $6"; do openssl ca -config cnf -cert $1.crt -keyfile $1.key $step; done
-}
-"#;
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
 
-/// A folder with the fixtures, the CA `ca`, and its certificate `good` for localhost.
+/// A copy of the fixtures. Among them are the CA `ca`, and its certificate `good` for localhost.
 struct Folder(tempfile::TempDir);
 
 impl Folder {
-    fn new(script: &str) -> Self {
+    fn new() -> Self {
         let folder = Self(tempfile::tempdir().expect("a folder"));
-        folder.run(&format!("cp \"$FIXTURES\"/* .; root ca; issue good ca good subjectAltName=DNS:localhost\n{script}"));
+        folder.add(".");
+        folder.add("openssl");
         folder
     }
 
-    fn run(&self, script: &str) {
-        let mut shell = Command::new("sh");
-        shell.env("FIXTURES", concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures")).current_dir(self.0.path());
-        let output = shell.args(["-ec", &format!("{FUNCTIONS}{script}")]).output().expect("sh starts");
-        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+    /// Copies the files of one folder of fixtures. `NAME.pem` has key and chain, and also gives `NAME.key` and `NAME.crt`.
+    fn add(&self, fixtures: &str) {
+        for file in files_of(fixtures) {
+            let copy = self.0.path().join(file.file_name().expect("a name"));
+            fs::copy(&file, &copy).expect("is copied");
+            if file.extension().is_some_and(|extension| extension == "pem") {
+                let text = fs::read_to_string(&file).expect("PEM is text");
+                for (extension, block) in ["key", "crt"].into_iter().zip(text.split("-----BEGIN").skip(1)) {
+                    fs::write(copy.with_extension(extension), format!("-----BEGIN{block}")).expect("is written");
+                }
+            }
+        }
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        fs::read(self.path(name)).expect(name)
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        fs::write(self.path(name), content).expect(name);
+    }
+
+    /// Writes these files, one after the other, into `name`.
+    fn join(&self, name: &str, parts: &[&str]) {
+        self.write(name, parts.iter().flat_map(|part| self.read(part)).collect::<Vec<_>>());
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -54,13 +59,18 @@ impl Folder {
     }
 
     fn certificate(&self, name: &str) -> Vec<u8> {
-        store::Contents::decode(&fs::read(self.path(name)).expect(name), "", 0).expect(name).certificates.remove(0)
+        store::Contents::decode(&self.read(name), "", 0).expect(name).certificates.remove(0)
     }
 
     fn options(&self, key_store: &str, trust_store: &str) -> Options {
         let store = |name| Some(Store { path: self.path(name), password: Some("changeit".to_owned()), ..Store::default() });
         Options { key_store: store(key_store), trust_store: store(trust_store), ..Options::new("ssl.") }
     }
+}
+
+fn files_of(fixtures: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(Path::new(FIXTURES).join(fixtures)).expect(fixtures);
+    entries.map(|entry| entry.expect("readable").path()).filter(|path| path.is_file()).collect()
 }
 
 /// The client's side of a finished handshake with localhost, or the first complaint of either side.

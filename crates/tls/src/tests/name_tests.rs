@@ -4,10 +4,8 @@ use super::*;
 
 #[test]
 fn identities_come_from_subject_and_alternative_names() {
-    let folder = Folder::new(
-        "root a -utf8 -subj '/DC=org/O=Müller, Inc./CN= a=b#/emailAddress=a@b' -addext subjectAltName=URI:spiffe://a/b,email:a@b,IP:::1",
-    );
-    let der = folder.certificate("a.crt");
+    let folder = Folder::new();
+    let der = folder.certificate("names.crt");
     let certificate = Certificate::parse(&der).expect("decodes");
     assert_eq!(certificate.subject(), r"1.2.840.113549.1.9.1=#1603614062,CN=\ a\=b\#,O=Müller\, Inc.,DC=org");
     assert!(is_distinguished_name(&certificate.subject()));
@@ -17,10 +15,7 @@ fn identities_come_from_subject_and_alternative_names() {
 
 #[test]
 fn hosts_are_matched_against_the_certificate_alone() {
-    let folder = Folder::new(
-        "issue many ca common 'subjectAltName=DNS:*.zk.example,DNS:Zk1,DNS:10.0.0.2,DNS:*,IP:10.0.0.1,IP:::1'
-         issue common ca zk1; issue address ca 10.0.0.1",
-    );
+    let folder = Folder::new();
     for (file, accepted, refused) in [
         ("many.crt", "a.zk.example ZK1 zk1. 10.0.0.1 ::ffff:10.0.0.1 [::1]", "common zk.example a.b.zk.example .zk.example 10.0.0.2"),
         ("common.crt", "zk1", "zk1.example zk"),

@@ -3,21 +3,14 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
-use super::*;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::pki_types::pem::PemObject;
 
-/// `gone.crl` revokes `gone`. The other lists do not: one from a twin of the CA, one from another CA, and three with other dates.
-const LISTS: &str = r#"
-at() { date -u -d "$1" +%Y%m%d%H%M%SZ; }
-lists() {
-  issue kept $1 kept; issue gone $1 gone; issue spare $1 spare
-  root twin -subj /CN=$1; issue forged twin forged; revoke twin forged; root other; issue foreign other foreign; revoke other foreign
-  revoke $1 gone -crl_lastupdate $(at -5hours)
-  revoke $1 spare -crl_lastupdate $(at -6hours); mv spare.crl older.crl
-  revoke $1 spare -crl_lastupdate $(at -4hours) -crl_nextupdate $(at -3hours); mv spare.crl overdue.crl
-  revoke $1 spare -crl_lastupdate $(at +2hours); mv spare.crl future.crl
-  revoke $1 spare; cp gone.crl live
-}
-"#;
+use super::*;
+use crate::asn1::{BIT_STRING, CONTEXT, INTEGER, OCTET_STRING, OID, Reader, SEQUENCE, encode};
 
 fn with_list(folder: &Folder, list: &str) -> Options {
     Options { crl_file: Some(folder.path(list)), ..folder.options("good.pem", "ca.crt") }
@@ -29,7 +22,7 @@ fn assert_client(folder: &Folder, server: &Tls, name: &str, expected: &str) {
 }
 
 fn replace(folder: &Folder, server: &Tls, name: &str) -> Result<(), Error> {
-    folder.run(&format!("cp {name}.crl live"));
+    folder.join("live", &[&format!("{name}.crl")]);
     match server.refresh() {
         Refresh::Failed(error) => Err(error),
         _ => Ok(()),
@@ -38,7 +31,8 @@ fn replace(folder: &Folder, server: &Tls, name: &str) -> Result<(), Error> {
 
 #[test]
 fn only_a_newer_list_with_the_signature_of_its_ca_gives_trust_back() {
-    let folder = Folder::new(&format!("{LISTS} lists ca"));
+    let folder = Folder::new();
+    folder.join("live", &["gone.crl"]);
     assert_outcome("at the start", Tls::load(with_list(&folder, "forged.crl")), "does not have the signature of that CA");
     let server = load(&with_list(&folder, "live"));
     for (name, expected) in [
@@ -60,10 +54,11 @@ fn only_a_newer_list_with_the_signature_of_its_ca_gives_trust_back() {
 
 #[test]
 fn the_list_of_a_ca_outside_the_trust_store_is_verified_with_the_chain_of_a_peer() {
-    let folder = Folder::new(&format!("{LISTS} issue middle ca middle basicConstraints=CA:TRUE; lists middle"));
+    let folder = Folder::new();
+    folder.add("openssl/lists-of-middle");
     assert_client(&folder, &load(&with_list(&folder, "forged.crl")), "gone", "does not have the signature of that CA");
     for has_seen_the_ca in [false, true] {
-        folder.run("cp gone.crl live");
+        folder.join("live", &["gone.crl"]);
         let server = load(&with_list(&folder, "live"));
         if has_seen_the_ca {
             assert_client(&folder, &server, "kept", "accepted");
@@ -78,12 +73,35 @@ fn the_list_of_a_ca_outside_the_trust_store_is_verified_with_the_chain_of_a_peer
 
 #[test]
 fn a_required_list_must_be_of_the_peers_ca() {
-    let folder = Folder::new(&format!("{LISTS} lists ca"));
+    let folder = Folder::new();
     for (list, require_crl, expected) in
         [("gone.crl", true, "accepted"), ("foreign.crl", true, "names no distribution point"), ("foreign.crl", false, "accepted")]
     {
         assert_client(&folder, &load(&Options { require_crl, ..with_list(&folder, list) }), "kept", expected);
     }
+}
+
+/// Writes `NAME.pem`: the certificate `v1` with distribution points, signed by `signer`. No fixture can know their port.
+fn issue_with_points(folder: &Folder, name: &str, signer: &str, points: &str) {
+    const URI: u8 = 0x86;
+    const DISTRIBUTION_POINTS: &[u8] = &[0x55, 0x1d, 0x1f];
+    let nested = |tags: &[u8], content: &[u8]| tags.iter().rfold(content.to_vec(), |inner, &tag| encode(tag, &[&inner]));
+    let points: Vec<u8> = points.split(',').flat_map(|point| nested(&[SEQUENCE, CONTEXT, CONTEXT, URI], point.as_bytes())).collect();
+    let extension = [nested(&[OID], DISTRIBUTION_POINTS), nested(&[OCTET_STRING, SEQUENCE], &points)].concat();
+    let extensions = nested(&[CONTEXT + 3, SEQUENCE, SEQUENCE], &extension);
+    let version_3 = nested(&[CONTEXT, INTEGER], &[2]);
+
+    let original = folder.certificate("v1.crt");
+    let mut parts = Reader(&original).sequence().expect("a certificate");
+    let signed = encode(SEQUENCE, &[&version_3, parts.content(SEQUENCE).expect("its fields"), &extensions]);
+    let algorithm = parts.take(SEQUENCE).expect("its algorithm").encoded;
+    let key = PrivatePkcs8KeyDer::from_pem_slice(&folder.read(&format!("{signer}.key"))).expect("a key");
+    let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, key.secret_pkcs8_der()).expect("of P-256");
+    let signature = key.sign(&SystemRandom::new(), &signed).expect("signs");
+    let certificate = encode(SEQUENCE, &[&signed, algorithm, &encode(BIT_STRING, &[&[0], signature.as_ref()])]);
+
+    folder.write("issued", format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64_STANDARD.encode(certificate)));
+    folder.join(&format!("{name}.pem"), &["v1.key", "issued", &format!("{signer}.crt")]);
 }
 
 /// Answers `/NAME` with that file of `folder`, on loopback. Returns its URL.
@@ -110,27 +128,27 @@ fn publish(folder: PathBuf) -> String {
 
 #[test]
 fn distribution_points_are_followed_within_bounds() {
-    let folder = Folder::new(&format!("{LISTS} lists ca"));
+    let folder = Folder::new();
     let url = publish(folder.path(""));
     let client = Options { require_crl: true, ..folder.options("good.pem", "ca.crt") };
     for (points, expected) in [
-        ("URI:$U/gone.crl", "accepted"),
-        ("URI:$U/own.crl", "is revoked"),
-        ("URI:file://$PWD/own.crl", "is revoked"),
-        ("URI:$U/moved", "accepted"),
-        ("URI:ldap:///CN=ca,URI:$U/missing,URI:$U/gone.crl", "accepted"),
-        ("URI:ldap:///CN=ca", "only http: and file: distribution points"),
-        ("URI:$U/missing", "HTTP status 404"),
-        ("URI:$U/circle", "over 3 redirects"),
-        ("URI:$U/to-file", "a redirect leaves http:"),
-        ("URI:$U/huge", "over 16 MiB"),
-        ("URI:$U/ca.crt", "no revocation list"),
-        ("URI:$U/forged.crl", "does not have the signature"),
-        ("URI:$U/foreign.crl", "is of another CA"),
-        ("URI:$U/overdue.crl", "was due for an update"),
-        ("URI:$U/future.crl", "in the future"),
+        ("$U/gone.crl", "accepted"),
+        ("$U/v1.crl", "is revoked"),
+        ("file://$PWD/v1.crl", "is revoked"),
+        ("$U/moved", "accepted"),
+        ("ldap:///CN=ca,$U/missing,$U/gone.crl", "accepted"),
+        ("ldap:///CN=ca", "only http: and file: distribution points"),
+        ("$U/missing", "HTTP status 404"),
+        ("$U/circle", "over 3 redirects"),
+        ("$U/to-file", "a redirect leaves http:"),
+        ("$U/huge", "over 16 MiB"),
+        ("$U/ca.crt", "no revocation list"),
+        ("$U/forged.crl", "does not have the signature"),
+        ("$U/foreign.crl", "is of another CA"),
+        ("$U/overdue.crl", "was due for an update"),
+        ("$U/future.crl", "in the future"),
     ] {
-        folder.run(&format!("U={url}; issue own ca localhost crlDistributionPoints={points}; revoke ca own"));
+        issue_with_points(&folder, "own", "ca", &points.replace("$U", &url).replace("$PWD", &folder.0.path().to_string_lossy()));
         assert_outcome(points, handshake(&load(&folder.options("own.pem", "ca.crt")), &client), expected);
     }
 }
@@ -138,8 +156,10 @@ fn distribution_points_are_followed_within_bounds() {
 #[test]
 fn a_server_neither_blocks_for_a_list_nor_asks_for_that_of_a_stranger() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let point = format!("crlDistributionPoints=URI:http://{}", silent.local_addr().expect("an address"));
-    let folder = Folder::new(&format!("issue own ca own {point}/own; root twin -subj /CN=ca; issue forged twin forged {point}/forged"));
+    let point = format!("http://{}", silent.local_addr().expect("an address"));
+    let folder = Folder::new();
+    issue_with_points(&folder, "own", "ca", &format!("{point}/own"));
+    issue_with_points(&folder, "forged", "twin", &format!("{point}/forged"));
     let server = load(&Options { require_crl: true, ..folder.options("good.pem", "ca.crt") });
     assert_client(&folder, &server, "forged", "bad signature");
     assert_client(&folder, &server, "own", "until its revocation list is downloaded");

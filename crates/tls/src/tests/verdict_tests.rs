@@ -2,8 +2,6 @@
 
 use super::*;
 
-const SERVER_ONLY: &str = "issue server ca localhost extendedKeyUsage=serverAuth";
-
 fn member(options: Options) -> Tls {
     Tls::load_for_member(options, vec!["localhost".to_owned(), "0.0.0.0".to_owned()]).expect("loads")
 }
@@ -22,24 +20,21 @@ fn expired(tls: &Tls) -> Vec<String> {
 
 #[test]
 fn own_certificates_are_tried_as_peers_would() {
-    let folder = Folder::new(&format!(
-        "{SERVER_ONLY}; issue client ca localhost extendedKeyUsage=clientAuth; cat client.pem server.pem >both.pem
-         root other; issue foreign other localhost; issue elsewhere ca elsewhere; root localhost; root twin -subj /CN=localhost
-         (KEY=rsa:1024; root weak); cat ca.crt weak.crt >weak-too.crt
-         SIGN=-sha1; issue sha1 ca localhost; SIGN='-days -1'; issue old ca localhost"
-    ));
+    let folder = Folder::new();
+    folder.join("both.pem", &["client.pem", "server.pem"]);
+    folder.join("weak-too.crt", &["ca.crt", "weak.crt"]);
     for (key_store, trust_store, as_member, as_server, words) in [
         ("good.pem", "ca.crt", "none", "none", ""),
         ("both.pem", "ca.crt", "none", "none", ""),
         ("server.pem", "ca.crt", "fault", "none", "is not for this use"),
         ("client.pem", "ca.crt", "fault", "doubt", "is not for this use"),
         ("foreign.pem", "ca.crt", "fault", "none", "unknown CA"),
-        ("elsewhere.pem", "ca.crt", "fault", "none", "not for localhost"),
+        ("common.pem", "ca.crt", "fault", "none", "not for localhost"),
         ("sha1.pem", "ca.crt", "fault", "difference", "such as SHA-1"),
         ("good.pem", "weak-too.crt", "difference", "difference", "the key of \"CN=weak\""),
-        ("old.pem", "ca.crt", "fault", "doubt", "expired"),
-        ("old.pem", "old.crt", "doubt", "doubt", "expired"),
-        ("localhost.pem", "twin.crt", "doubt", "none", "the other members need it"),
+        ("old-localhost.pem", "ca.crt", "fault", "doubt", "expired"),
+        ("old-localhost.pem", "old-localhost.crt", "doubt", "doubt", "expired"),
+        ("localhost.pem", "localhost-twin.crt", "doubt", "none", "the other members need it"),
     ] {
         let options = folder.options(key_store, trust_store);
         for (found, kind) in [(worst(&member(options.clone())), as_member), (worst(&load(&options)), as_server)] {
@@ -52,43 +47,41 @@ fn own_certificates_are_tried_as_peers_would() {
 
 #[test]
 fn a_client_presents_the_key_from_a_ca_that_the_server_names() {
-    let folder = Folder::new("root other; issue foreign other localhost; cat foreign.pem good.pem >both.pem");
+    let folder = Folder::new();
+    folder.join("both.pem", &["foreign.pem", "good.pem"]);
     assert_outcome("both", handshake(&load(&folder.options("good.pem", "ca.crt")), &folder.options("both.pem", "ca.crt")), "accepted");
 }
 
 #[test]
 fn a_renewal_that_members_would_refuse_is_not_taken() {
-    let folder = Folder::new(&format!(
-        "{SERVER_ONLY}; issue elsewhere ca elsewhere; root other; issue foreign other localhost; cp good.pem live; cp ca.crt trusted
-         SIGN='-days -1'; issue old ca localhost"
-    ));
+    let folder = Folder::new();
+    folder.join("live", &["good.pem"]);
+    folder.join("trusted", &["ca.crt"]);
     let tls = member(folder.options("live", "trusted"));
-    for name in ["server", "elsewhere", "old", "foreign"] {
-        folder.run(&format!("cp {name}.pem live"));
+    for name in ["server", "common", "old-localhost", "foreign"] {
+        folder.join("live", &[&format!("{name}.pem")]);
         assert!(matches!(tls.refresh(), Refresh::Failed(error) if error.to_string().contains("members would refuse")), "{name}");
         assert_eq!(tls.refresh(), Refresh::Unchanged);
         assert_outcome(name, handshake_of(tls.server(), tls.client()), "accepted");
     }
     // The last step takes trust away from the member itself, which must be possible.
-    for step in ["cat other.crt >>trusted", "cp ca.crt trusted"] {
-        folder.run(step);
-        assert_eq!(tls.refresh(), Refresh::Renewed, "{step}");
+    for step in [&["ca.crt", "other.crt"][..], &["ca.crt"]] {
+        folder.join("trusted", step);
+        assert_eq!(tls.refresh(), Refresh::Renewed, "{step:?}");
     }
 }
 
 #[test]
 fn an_expired_entry_of_the_trust_store_is_trusted_and_counts_once_it_is_used() {
-    let folder = Folder::new(
-        "root former; issue below former localhost; openssl x509 -in former.crt -signkey former.key -days -1 -out expired.crt
-         SIGN='-days -1'; issue old ca old; cat expired.crt old.crt ca.crt >trusted",
-    );
+    let folder = Folder::new();
+    folder.join("trusted", &["former-expired.crt", "old.crt", "ca.crt"]);
     let server = load(&folder.options("good.pem", "trusted"));
     assert_eq!(server.warnings().len(), 2);
     assert!(server.trusts_client(&[folder.certificate("old.crt")]));
     assert!(expired(&server).is_empty(), "a certificate without its key proves no use");
     assert_outcome("itself", handshake(&server, &folder.options("old.pem", "trusted")), "accepted");
     assert_eq!(expired(&server), ["trust CN=old"]);
-    assert_outcome("root", handshake(&server, &folder.options("below.pem", "trusted")), "accepted");
+    assert_outcome("root", handshake(&server, &folder.options("below-former.pem", "trusted")), "accepted");
     assert_eq!(expired(&server), ["trust CN=former", "trust CN=old"]);
     assert_eq!(expired(&load(&folder.options("old.pem", "ca.crt"))), ["key CN=old"]);
 }
