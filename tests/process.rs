@@ -39,7 +39,7 @@ impl Server {
         let text = format!("dataDir={}\nclientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n{lines}", data.display());
         fs::write(folder.path().join("zoo.cfg"), text).expect("the folder can be written");
         let log = fs::File::create(folder.path().join("log")).expect("the folder can be written");
-        let mut shell = Command::new("sh");
+        let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &format!("{command}\nexec \"$0\" server \"$1\""), env!("CARGO_BIN_EXE_paddock")]);
         let process = shell.arg(folder.path().join("zoo.cfg")).stderr(log).spawn().expect("the server starts");
         Self { folder, process }

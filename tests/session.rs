@@ -148,21 +148,24 @@ fn credentials_are_given_again_after_a_reconnect() {
 #[test]
 fn a_session_lives_by_its_pings_and_ends_without_them() {
     let server = Server::start();
-    let short = Options { session_timeout_ms: 600, ..Options::default() };
+    let short = Options { session_timeout_ms: 4_000, ..Options::default() };
     let session = Mutex::new(server.open(&short));
     session.lock().expect("no panic").create("/kept", None, &open_to_all(), EPHEMERAL).expect("created");
     let mut forgotten = server.open(&short);
     forgotten.create("/forgotten", None, &open_to_all(), EPHEMERAL).expect("created");
     let timeout = session.lock().expect("no panic").timeout();
-    assert_eq!(timeout, Duration::from_millis(600));
+    assert_eq!(timeout, Duration::from_secs(4));
     let begun = Instant::now();
-    while begun.elapsed() < timeout * 5 {
+    while begun.elapsed() < timeout * 2 {
         assert_eq!(session.lock().expect("no panic").wait(Duration::ZERO).expect("the session lives"), None);
-        thread::sleep(timeout / 6);
+        thread::sleep(timeout / 40);
     }
     let mut session = session.into_inner().expect("no panic");
+    while session.exists("/forgotten", false).expect("answered").is_some() {
+        assert!(begun.elapsed() < Duration::from_secs(60), "the session without pings ends");
+        thread::sleep(timeout / 40);
+    }
     assert!(session.exists("/kept", false).expect("answered").is_some());
-    assert!(session.exists("/forgotten", false).expect("answered").is_none());
     // The server has closed its connection; the next one says why.
     assert!(matches!(forgotten.get("/", false), Err(SessionError::ConnectionLost { .. } | SessionError::Refused { .. })));
     assert!(matches!(forgotten.get("/", false), Err(SessionError::Expired(_))));

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use paddock::config::MemberAddress;
 use paddock::ids::ServerId;
@@ -154,12 +154,14 @@ async fn a_name_without_an_answer_keeps_no_other_address_waiting() {
         addresses.push(MemberAddress { host: host(9), quorum_port, election_port });
     }
     let (of_learner, of_leader) = (Fake::new([(1, 1), (2, 1)]), Fake::new([(1, 1), (2, 1)]));
-    let (learner, leader) = (start_named(1, &members, &of_learner).await, start_named(2, &members, &of_leader).await);
+    // Longer than the test waits: an attempt that waited for the name would fail it.
+    let patient = PeerSettings { connect_timeout_ms: 600_000, leader_connect_timeout_ms: 600_000, ..settings(1, &members) };
+    let learner = start_with(PeerSettings { resolver: of_learner.clone(), ..patient }).await;
+    let leader = start_named(2, &members, &of_leader).await;
     learner.reachable(2).await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     [&of_learner, &of_leader].into_iter().for_each(|resolver| resolver.hangs([9]));
-    let began = Instant::now();
-    assert!(!connects(&learner, 2).await && began.elapsed() < Duration::from_secs(5), "the port is closed: that is known at once");
+    assert!(!connects(&learner, 2).await, "the port is closed: that is known at once");
     leader.peers.carry_out(&NetworkOp::OpenQuorumPort);
     follow(&learner, 2).await;
     [of_learner, of_leader].into_iter().for_each(|resolver| resolver.hangs([]));

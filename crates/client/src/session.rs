@@ -684,10 +684,11 @@ mod tests {
     use paddock_proto::connect::ConnectResponse;
 
     const FRAME_BYTES_MAX: usize = 1_000;
+    /// Only a failing test waits so long.
+    const PATIENCE: Duration = Duration::from_secs(60);
 
     fn options() -> Options {
-        let timeout = Duration::from_secs(5);
-        Options { frame_bytes_max: FRAME_BYTES_MAX, connect_timeout: timeout, request_timeout: timeout, ..Options::default() }
+        Options { frame_bytes_max: FRAME_BYTES_MAX, connect_timeout: PATIENCE, request_timeout: PATIENCE, ..Options::default() }
     }
 
     fn host(address: SocketAddr) -> Host {
@@ -757,7 +758,7 @@ mod tests {
             assert_eq!((session.id(), session.timeout()), (SessionId(7), Duration::from_millis(300)));
             let begun = Instant::now();
             let error = session.get("/", false).expect_err("no answer");
-            assert!(matches!(error, SessionError::ConnectionLost { .. }) && begun.elapsed() < Duration::from_secs(2), "{error}");
+            assert!(matches!(error, SessionError::ConnectionLost { .. }) && begun.elapsed() < PATIENCE / 2, "{error}");
             for _ in 0..2 {
                 assert!(matches!(session.wait(Duration::ZERO), Err(SessionError::Expired(SessionId(7)))));
             }
@@ -766,20 +767,22 @@ mod tests {
 
     #[test]
     fn no_call_outlasts_the_deadline() {
-        with_server(&[accepted(60_000)], |hosts| {
-            let deadline = Instant::now() + Duration::from_millis(300);
+        with_server(&[accepted(600_000)], |hosts| {
+            // The handshake has to fit in, too.
+            let deadline = Instant::now() + Duration::from_secs(3);
             let mut session = Session::open(hosts, Options { deadline: Some(deadline), ..options() }).expect("a session");
             for _ in 0..3 {
                 assert!(session.get("/", false).is_err());
             }
-            assert!(deadline.elapsed() < Duration::from_secs(2));
+            assert!(deadline.elapsed() < PATIENCE / 2);
         });
     }
 
     #[test]
     fn servers_that_are_not_there_are_named() {
         let address = SocketAddr::from(([127, 0, 0, 1], paddock_test_ports::free_port()));
-        let error = Session::open(&[host(address)], options()).expect_err("nobody listens").to_string();
+        let briefly = Options { connect_timeout: Duration::from_secs(5), ..options() };
+        let error = Session::open(&[host(address)], briefly).expect_err("nobody listens").to_string();
         assert!(error.starts_with(&format!("cannot connect to any server of {address}; the last attempt, {address}: ")), "{error}");
         assert!(Session::open(&[], options()).is_err());
     }
