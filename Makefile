@@ -16,6 +16,7 @@ POWER_CUT_IMAGES ?= 400000
 # Arguments for the programs of some targets.
 HOSTILE ?= --long
 AGENT ?=
+LONG ?=
 # The released program with the disk store; without it, it is built from the history of this repository.
 RELEASED ?=
 BENCH ?=
@@ -25,6 +26,7 @@ INSTRUCTIONS ?=
 .DEFAULT_GOAL := build
 # Cargo runs its jobs in parallel itself, and `build-disk-store` must not run beside `build`.
 .NOTPARALLEL:
+.PHONY: gate long datadir-long install-long released-debug
 .PHONY: packages packages-long run run-ensemble check test programs build build-disk-store build-pgo engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
 	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
 	leader-changes self-repair-rounds agent-faults agent-recipes agent-times agent-tutorials hosts-long tenants-long side-by-side-tenants differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
@@ -35,15 +37,16 @@ run: build ## builds and starts a server on port 2181, data in ./data
 run-ensemble: build ## three servers on client ports 2181 to 2183 (FIRST_PORT), data in ./data-ensemble; Ctrl-C stops them
 	tools/run-ensemble $(PADDOCK)
 
-check: format lint unit ## a quick verdict, with Rust alone: format, clippy and the Rust tests
+test: ## the Rust tests, with Rust, a C compiler and make alone
+	$(CARGO) test --workspace --locked --no-fail-fast
 
-# The release builds end on one core, and so do many Rust tests: the builds run in the time that the other parts leave idle.
-test: ## everything that has to hold; each part below is a target of its own
-	@mkdir -p target
-	nice -n 19 $(MAKE) programs >target/programs.log 2>&1 & builds=$$!; \
-		$(MAKE) check lint-scripts engine docs; checks=$$?; \
-		wait $$builds; built=$$?; cat target/programs.log; [ $$checks -eq 0 ] && [ $$built -eq 0 ]
-	compat-tests/run
+check: format lint test ## a quick verdict before a commit: format, clippy and the Rust tests
+
+gate: ## all that a change must pass: make test, the linters and the stages; as root; a skipped test fails it
+	.ci/run
+
+long: ## the long tests, one after the other, for many hours; goes on where it stopped; LONG=--help
+	tools/long $(LONG)
 
 build: ## the server, target/release/paddock
 	$(CARGO) build --release --locked
@@ -72,7 +75,7 @@ fmt: ## formats the Rust code
 clean: ## removes what cargo built
 	$(CARGO) clean
 
-##@ Parts of make test
+##@ Parts of make gate
 
 format: ## the Rust code is formatted
 	$(CARGO) fmt --all --check
@@ -84,8 +87,7 @@ lint: ## clippy
 lint-scripts: ## ruff, mypy, go vet and shellcheck on newer scripts; actionlint; cargo-deny
 	tools/lint || [ $$? -eq 77 ]
 
-unit: ## unit, property and simulation tests
-	$(CARGO) test --workspace --locked
+unit: test
 
 # Exit code 77: RocksDB cannot be fetched here.
 engine: ## clippy and tests of the code that only the feature disk-store compiles
@@ -99,7 +101,10 @@ docs: ## the documentation of the code builds without warnings
 programs: build ## the server without and with the disk store
 	tools/build-disk-store || [ $$? -eq 77 ]
 
-# A stage that cannot run says what is missing and is skipped; in CI nothing may be skipped.
+released-debug: ## a debug build of the last release, for the stage upgrade
+	compat-tests/upgrade/program.py
+
+# A stage that cannot run says what is missing and is skipped; in the gate nothing may be skipped.
 compat: programs ## clients, test suites and servers of other projects: compat-tests/README.md
 	compat-tests/run
 
@@ -160,10 +165,16 @@ fuzz-corpus: ## writes the generated part of the fuzzing corpus again
 kills: build ## kills a server under load KILLS (300) times and checks every history; 20 minutes
 	compat-tests/chaos/run --kills $(KILLS)
 
+datadir-long: build ## data directories of three versions of ZooKeeper, in all combinations of codecs, digests and kills
+	compat-tests/datadir/run --long
+
+install-long: build ## cargo install, also from the URL of this repository
+	compat-tests/install/run --long
+
 disk-store-long: build build-disk-store ## the disk store under 300 kills, flipped bits, full disks and changes of the store
 	compat-tests/disk-store/run --long
 
-compat-disk-store: build-disk-store ## the stages of make test with the disk store and no cache; STAGES="java chaos" for some
+compat-disk-store: build-disk-store ## the stages of make gate with the disk store and no cache; STAGES="java chaos" for some
 	TEST_STORE=disk PADDOCK=$(CURDIR)/target/disk-store/paddock compat-tests/run $(STAGES)
 
 ensemble-chaos: build ## ensembles of three and five servers under faults for CHAOS_SECONDS (3600); as root in network namespaces
@@ -212,7 +223,7 @@ soak: build ## 2,000 sessions for SOAK_SECONDS (1800): memory and open files sta
 memory-long: build build-disk-store ## each flood and all at once against members in control groups of MEMORY_MIB (192), with both stores
 	compat-tests/memory/run --long
 
-hostile: build ## attacks by clients, larger than in make test; HOSTILE=--table compares with ZooKeeper
+hostile: build ## attacks by clients, larger than in make gate; HOSTILE=--table compares with ZooKeeper
 	compat-tests/hostile/run $(HOSTILE)
 
 tls: build ## TLS in every composition of ZooKeeper and Paddock, with rolling restarts; four minutes

@@ -24,25 +24,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The revision of the Debian package is the number of commits.
+          # The revision of the Debian package is the number of commits, and the last release is built from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-go@v5
-        with:
-          go-version: stable
-          cache: false
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-      # tools/lint installs actionlint and cargo-deny with it.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      - name: Install the other tools
-        run: |
-          apt-get update
-          apt-get install -y --no-install-recommends iproute2 maven nftables openjdk-17-jdk-headless python3-venv unzip
-          rustup component add clippy rustfmt
-          git config --global --add safe.directory '*'
+      - uses: ./.github/actions/tools
       - run: .ci/run

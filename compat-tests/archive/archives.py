@@ -17,7 +17,7 @@ QUICKLY = ("--interval", "200ms")
 
 
 def restores_from_s3_after_kills(folder, kills=2, restores=1):
-    """The third kill is that of the S3 server, whose start takes too long for `make test`."""
+    """The third kill is that of the S3 server, whose start takes too long for `make gate`."""
     s3 = Seaweed(folder / "s3")
     members = ensemble(folder / "members")
     with members.client(1) as client:

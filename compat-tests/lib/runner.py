@@ -53,7 +53,7 @@ def main(cases: Cases, long_cases: Cases = ()) -> None:
     parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="CASE", help="run only these cases")
     parser.add_argument("--only", nargs="+", default=[], metavar="CASE", help="the same")
-    parser.add_argument("--long", action="store_true", help="also run the cases that are too long for `make test`")
+    parser.add_argument("--long", action="store_true", help="also run the cases that are too long for `make gate`")
     parser.add_argument("--list", action="store_true", help="print the names of all cases")
     parser.add_argument("--keep", action="store_true", help="keep the folders of cases that passed")
     parser.add_argument("--junit", type=pathlib.Path, metavar="FILE", help="write the results as JUnit XML")

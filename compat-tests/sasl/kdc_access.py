@@ -24,7 +24,7 @@ NOT_AVAILABLE = bytes.fromhex("7e073005a60302011d")
 
 
 def library(_site):
-    """The tests of crates/kerberos that need a KDC. With --workspace, cargo reuses what `make unit` has compiled."""
+    """The tests of crates/kerberos that need a KDC. With --workspace, cargo reuses what `make test` has compiled."""
     stage.need("cargo")
     debian.unpacked("kerberos", *kdc.PACKAGES)
     build = ["cargo", "test", "--workspace", "--locked", "--test", "with_kdc", "--no-run", "--quiet", "--message-format=json"]

@@ -1,0 +1,32 @@
+#!/usr/bin/env python3
+"""A debug build of the last release. As a command it builds it, so that the gate compiles nothing beside its stages."""
+import pathlib
+import subprocess
+import sys
+
+TESTS = pathlib.Path(__file__).resolve().parents[1]
+sys.path[:0] = [str(TESTS / name) for name in ("lib", "clients", "self-repair")]
+
+import languages  # noqa: E402  (the path is set up one line above)
+import stage  # noqa: E402
+from released import COMMIT  # noqa: E402
+
+
+def build(folder: pathlib.Path) -> None:
+    """In this repository's build folder, which has most dependencies already."""
+    stage.need("cargo", "git")
+    if subprocess.run(["git", "cat-file", "-e", COMMIT], cwd=stage.ROOT).returncode != 0:
+        raise stage.Missing(f"this clone has no commit {COMMIT}: git fetch --unshallow, or set RELEASED")
+    target = stage.ROOT / "target"
+    source = ["--git", stage.ROOT.as_uri(), "--rev", COMMIT, "paddock"]
+    subprocess.run(["cargo", "install", "--locked", "--debug", "--root", folder, "--target-dir", target, *source], check=True)
+    # Nobody must take it for today's program, which cargo links there again.
+    (target / "debug" / "paddock").unlink(missing_ok=True)
+
+
+def released() -> pathlib.Path:
+    return languages.once("released-debug", COMMIT, build) / "bin" / "paddock"
+
+
+if __name__ == "__main__":
+    print(released())
