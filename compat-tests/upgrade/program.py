@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A debug build of the last release. As a command it builds it, so that the gate compiles nothing beside its stages."""
 import pathlib
+import shutil
 import subprocess
 import sys
 
@@ -13,15 +14,14 @@ from released import COMMIT  # noqa: E402
 
 
 def build(folder: pathlib.Path) -> None:
-    """In this repository's build folder, which has most dependencies already."""
+    """In a build folder of its own: in a shared one, cargo would take crates of this repository for those of the release."""
     stage.need("cargo", "git")
     if subprocess.run(["git", "cat-file", "-e", COMMIT], cwd=stage.ROOT).returncode != 0:
         raise stage.Missing(f"this clone has no commit {COMMIT}: git fetch --unshallow, or set RELEASED")
-    target = stage.ROOT / "target"
+    target = folder / "target"
     source = ["--git", stage.ROOT.as_uri(), "--rev", COMMIT, "paddock"]
     subprocess.run(["cargo", "install", "--locked", "--debug", "--root", folder, "--target-dir", target, *source], check=True)
-    # Nobody must take it for today's program, which cargo links there again.
-    (target / "debug" / "paddock").unlink(missing_ok=True)
+    shutil.rmtree(target)
 
 
 def released() -> pathlib.Path:
