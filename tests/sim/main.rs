@@ -155,6 +155,12 @@ fn invariants_hold_when_harm_strikes_all_members() {
     hold(run_with_common_harm);
 }
 
+/// With this seed the leader with the wrong tree is elected again before any report on the election port reaches it.
+#[test]
+fn a_late_report_of_a_difference_loses_no_count() {
+    run_with_common_harm(150_510_941_833_457, false);
+}
+
 #[test]
 fn a_hostile_leader_breaks_no_promise() {
     attacks("a_hostile_leader", hostile_leader::run);

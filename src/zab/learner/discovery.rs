@@ -112,6 +112,7 @@ impl Learner {
         };
         self.needs_snapshot = last_zxid != core.history.last();
         self.tell_end(core, outputs);
+        self.ask_for_count(core, outputs);
         self.tell_own_ceiling(core, outputs);
         self.say_hello(core, outputs);
         self.tell_willingness(core, outputs);

@@ -82,6 +82,7 @@ pub(super) trait LearnerMaster {
     fn compared(&mut self, link: LinkId, kind: SignalKind, core: &mut Core, outputs: &mut Vec<Output>) {
         match (kind, self.learners().get_mut(&link)) {
             (SignalKind::Ends { floor, fingerprint }, Some(handler)) => handler.end = Some((floor, fingerprint)),
+            (SignalKind::Counts, Some(_)) => core.dispute.note_report(),
             (SignalKind::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
             (SignalKind::Ceiling(server, ceiling), Some(handler)) => core.ceiling_from_learner(handler, server, ceiling),
             (SignalKind::OtherHistory { .. }, Some(_)) => self.refuse(link, core, outputs),

@@ -162,6 +162,13 @@ impl Learner {
         Mismatch::Stays
     }
 
+    /// Asks a new leader to count. The report on the election port may reach it only after it has sent its snapshot.
+    pub(in crate::zab) fn ask_for_count(&self, core: &Core, outputs: &mut Vec<Output>) {
+        if self.is_paddock && core.dispute.is_open() {
+            self.send(Signal::new(SignalKind::Counts, self.epoch).packet(), outputs);
+        }
+    }
+
     /// Whether this server asks for the tree of a leader that has a quorum without it. A Paddock leader's tree is compared first.
     pub(in crate::zab) fn wants_tree(&self, core: &Core) -> bool {
         matches!(core.dispute.state, TreeState::Open(epoch) if self.is_spare && (!self.is_paddock || epoch == Some(self.epoch)))

@@ -88,6 +88,7 @@ pub enum SignalKind {
     /// A voter tells that no other voter has ever had its history. The stamp is its round.
     SoleVoter,
     /// The leader counts digests, so a learner may answer NEWLEADER with [`Self::Objects`].
+    /// From a learner, before ACKEPOCH: its digest differs, so the leader has to count.
     Counts,
     /// The learner has adopted the epoch, and its tree is not the leader's.
     Objects(Objection),
