@@ -15,8 +15,8 @@ use crate::backup::{BackupError, Result};
 use crate::history::Moment;
 use crate::ids::Zxid;
 use crate::storage::{
-    LogEntry, LogReader, RealFileSystem, SnapshotName, StorageError, TxnLog, list_logs, list_snapshots, replacement_marker, txn_time_ms,
-    used_bytes,
+    LogEntry, LogReader, LogStep, RealFileSystem, SnapshotName, StorageError, TxnLog, list_logs, list_snapshots, replacement_marker,
+    txn_time_ms, used_bytes, walk_log,
 };
 
 /// Bytes of records written at once.
@@ -55,24 +55,42 @@ enum CopyError {
     Fatal(BackupError),
 }
 
-fn fatal(error: &StorageError) -> CopyError {
-    CopyError::Fatal(BackupError::new(error))
+impl From<StorageError> for CopyError {
+    fn from(_: StorageError) -> Self {
+        Self::Source
+    }
 }
 
 fn copy_since(source: &DataPaths, partial: &Partial, last: Zxid, snapshot: &SnapshotName) -> std::result::Result<(), CopyError> {
     let from = source.options();
     // Open files can be read to the end, also when the server removes them meanwhile.
     let image = File::open(from.snap_dir.join(&snapshot.name)).map_err(|_| CopyError::Source)?;
-    let logs = open_logs(&from.log_dir, snapshot.zxid, last).map_err(|_| CopyError::Source)?;
+    let logs = open_logs(&from.log_dir, snapshot.zxid, last)?;
     let log_bytes: u64 = logs.iter().map(|(_, used)| used).sum();
     partial.check_room(image.metadata().map_or(0, |data| data.len()) + log_bytes).map_err(CopyError::Fatal)?;
     let to = partial.options();
     copy_file(image, &to.snap_dir.join(&snapshot.name)).map_err(CopyError::Fatal)?;
     let mut target = TxnLog::new(Arc::new(RealFileSystem), to.log_dir, LOG_OPTIONS, Zxid::ZERO);
-    for (log, _) in logs {
-        copy_log(log, &mut target, last)?;
-    }
-    Ok(())
+    let fatal = |error: StorageError| CopyError::Fatal(BackupError::new(error));
+    let mut waiting = 0;
+    walk_log::<CopyError>(logs.into_iter().map(|(log, _)| Ok(log)), snapshot.zxid, |_, _, step| {
+        match step {
+            LogStep::Txn(zxid, _) if zxid > last => return Ok(false),
+            LogStep::Txn(zxid, payload) => {
+                waiting += payload.len();
+                target.append(zxid, payload).map_err(fatal)?;
+            }
+            LogStep::End => target.roll().map(drop).map_err(fatal)?,
+            // The caller loads the copy, and so finds out whether anything is missing.
+            LogStep::Gap(..) | LogStep::Damage(_) => {}
+        }
+        if waiting >= BATCH_BYTES {
+            target.commit().map_err(fatal)?;
+            waiting = 0;
+        }
+        Ok(true)
+    })?;
+    target.roll().map(drop).map_err(fatal)
 }
 
 fn copy_file(mut from: File, path: &Path) -> Result<()> {
@@ -92,37 +110,17 @@ fn open_logs(dir: &Path, base: Zxid, last: Zxid) -> std::result::Result<Vec<(Log
     needed.map(|(_, name)| Ok((LogReader::open(&RealFileSystem, &dir.join(name))?, used_bytes(&dir.join(name))))).collect()
 }
 
-/// Copies records up to `last`. A server that writes a txn twice, as Java may, leaves the first one valid.
-fn copy_log(mut log: LogReader, target: &mut TxnLog, last: Zxid) -> std::result::Result<(), CopyError> {
-    let mut waiting = 0;
-    while let LogEntry::Record { zxid, payload, .. } = log.read_next().map_err(|_| CopyError::Source)? {
-        if zxid > last {
-            break;
-        }
-        if zxid <= target.last_zxid() {
-            continue;
-        }
-        waiting += payload.len();
-        target.append(zxid, payload).map_err(|error| fatal(&error))?;
-        if waiting >= BATCH_BYTES {
-            target.commit().map_err(|error| fatal(&error))?;
-            waiting = 0;
-        }
-    }
-    target.roll().map(drop).map_err(|error| fatal(&error))
-}
-
-/// The last txn of a log up to a moment, and the first behind it.
+/// The last txn of a log up to a moment, and the first after it.
 pub(in crate::backup) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zxid>, Option<Zxid>)> {
-    let mut last = None;
-    for (_, name) in list_logs(&RealFileSystem, dir)? {
-        let mut log = LogReader::open(&RealFileSystem, &dir.join(name))?;
-        while let LogEntry::Record { zxid, payload, .. } = log.read_next()? {
-            if moment.excludes(zxid, txn_time_ms(payload)) {
-                return Ok((last, Some(zxid)));
-            }
-            last = Some(zxid);
+    let files = list_logs(&RealFileSystem, dir)?.into_iter().map(|(_, name)| LogReader::open(&RealFileSystem, &dir.join(name)));
+    let (mut last, mut next) = (None, None);
+    walk_log::<StorageError>(files, Zxid::ZERO, |_, _, step| {
+        match step {
+            LogStep::Txn(zxid, payload) if moment.excludes(zxid, txn_time_ms(payload)) => next = Some(zxid),
+            LogStep::Txn(zxid, _) => last = Some(zxid),
+            _ => {}
         }
-    }
-    Ok((last, None))
+        Ok(next.is_none())
+    })?;
+    Ok((last, next))
 }

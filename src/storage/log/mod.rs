@@ -1,6 +1,7 @@
 //! The transaction log: its writer, its readers, and the mark of what is durable.
 
 mod copy_end;
+pub(super) mod cursor;
 pub(super) mod for_learners;
 pub(super) mod mark;
 pub(super) mod reader;

@@ -1,22 +1,20 @@
-//! The cursor over the log: the txns behind a zxid, up to the first that is missing. The server may append and purge meanwhile.
-//!
-//! It has the one rule for gaps in what learners and operators get. A caller may stand where no txn of the log is: at a snapshot, or right
-//! before the oldest record. A start has its own rule (`storage/recovery/replay.rs`), and the scrub checks by that.
+//! Scans of the log for learners and operators: the txns after a zxid, up to the first that is missing. The server may append and purge
+//! meanwhile. A caller may stand where no txn of the log is: at a snapshot, or right before the oldest record.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::cursor::{LogStep, walk_log};
 use super::mark::last_marked;
-use super::reader::{LogEnd, LogEntry, LogReader};
+use super::reader::{LogEntry, LogReader};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
 use crate::storage::layout::i64_at;
 use crate::storage::names::{is_bridged, list_logs, list_snapshots};
 use crate::storage::recovery::scrub::is_gone;
-use crate::zab::follows;
 
 /// Number of places in the log that are remembered.
 const PLACES_MAX: usize = 64;
@@ -156,7 +154,7 @@ impl LogScanner {
         let logs = list_logs(self.fs.as_ref(), &self.log_dir)?;
         let by_place = place.and_then(|place| logs.iter().position(|(name, _)| *name == place.file));
         let first = by_place.or_else(|| logs.iter().rposition(|(name, _)| *name <= scan.at)).unwrap_or(0);
-        for (file, name) in &logs[first..] {
+        let open = |(file, name): &(Zxid, String)| {
             let mut log = LogReader::open(self.fs.as_ref(), &self.log_dir.join(name))?;
             if let Some(place) = place.filter(|place| place.file == *file) {
                 // The file may have been written anew since.
@@ -164,38 +162,32 @@ impl LogScanner {
                 log.seek(place.offset);
                 let is_there = matches!(log.read_next()?, LogEntry::Record { zxid, .. } if zxid == place.zxid);
                 log.seek(if is_there { place.offset } else { beginning });
-            } else {
-                // A file that was emptied may have held the end of an epoch.
-                scan.is_broken |= !log.has_magic()?;
             }
-            loop {
-                let (offset, zxid, payload) = match log.read_next()? {
-                    LogEntry::Record { offset, zxid, payload } => (offset, zxid, payload),
-                    LogEntry::End(end) => {
-                        scan.is_broken |= matches!(end, LogEnd::Broken { .. });
-                        break;
-                    }
-                };
-                if scan.last.is_some_and(|last| zxid <= last.zxid) {
-                    // Java servers may log a txn twice.
-                    continue;
+            Ok(log)
+        };
+        let mut index = first;
+        let mut end = ScanEnd::Complete;
+        walk_log::<StorageError>(logs[first..].iter().map(open), scan.at, |_, offset, step| {
+            match step {
+                LogStep::Gap(..) => end = ScanEnd::Gap,
+                LogStep::Txn(zxid, _) if zxid > scan.at.next() && !self.has_ended_epoch(scan, zxid)? => end = ScanEnd::Gap,
+                LogStep::Txn(zxid, payload) if zxid >= scan.at && !visit(zxid, payload) => end = ScanEnd::Refused,
+                LogStep::Txn(zxid, _) => {
+                    *scan = Scan { at: scan.at.max(zxid), last: Some(Place { zxid, file: logs[index].0, offset }), is_broken: false };
                 }
-                if zxid > scan.at && !self.continues(scan, zxid)? {
-                    return Ok(ScanEnd::Gap);
-                }
-                if zxid >= scan.at && !visit(zxid, payload) {
-                    return Ok(ScanEnd::Refused);
-                }
-                *scan = Scan { at: scan.at.max(zxid), last: Some(Place { zxid, file: *file, offset }), is_broken: false };
+                // Such bytes, or a file that was emptied, may have held the end of an epoch.
+                LogStep::Damage(_) => scan.is_broken = true,
+                LogStep::End => index += 1,
             }
-        }
-        Ok(ScanEnd::Complete)
+            Ok(end == ScanEnd::Complete)
+        })?;
+        Ok(end)
     }
 
-    /// Whether nothing is missing before `next`. The first txn of an epoch does not tell by itself where the epoch before it ended.
-    fn continues(&self, scan: &Scan, next: Zxid) -> Result<bool, StorageError> {
-        if next == scan.at.next() || !follows(scan.at, next) || scan.is_broken {
-            return Ok(next == scan.at.next());
+    /// Whether nothing is missing before `next`, the first txn of an epoch, which does not tell where the epoch before it ended.
+    fn has_ended_epoch(&self, scan: &Scan, next: Zxid) -> Result<bool, StorageError> {
+        if scan.is_broken {
+            return Ok(false);
         }
         // A purge removes snapshots before the log files that they need, so one that is still there vouches for the list of these.
         let snapshots = list_snapshots(self.fs.as_ref(), &self.snap_dir)?;

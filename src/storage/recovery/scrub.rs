@@ -6,6 +6,7 @@ use std::path::Path;
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
+use crate::storage::log::cursor::{LogStep, walk_log};
 use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
 use crate::storage::names::{SnapshotName, list_logs, list_snapshots, log_name};
 use crate::storage::snapshot::{Nothing, read_snapshot};
@@ -96,28 +97,19 @@ pub(crate) fn check_history(
 fn check_log(fs: &dyn FileSystem, dir: &Path, base: Zxid, last: Zxid) -> Result<Option<String>, StorageError> {
     let (logs, mut reached) = (list_logs(fs, dir)?, base);
     let first = logs.iter().rposition(|(name, _)| *name <= base.next()).unwrap_or(0);
-    for (_, name) in logs[first..].iter().take_while(|(name, _)| *name <= last) {
-        let path = dir.join(name);
-        let damaged = |offset, reason| Err(StorageError::LogDamaged { path: path.clone(), offset, last: base, reason });
-        let mut log = LogReader::open(fs, &path)?;
-        if !log.has_magic()? {
-            return damaged(0, "it has no header".to_owned());
-        }
-        loop {
-            let (offset, zxid) = match log.read_next()? {
-                LogEntry::Record { offset, zxid, .. } => (offset, zxid),
-                LogEntry::End(LogEnd::Clean { .. }) => break,
-                LogEntry::End(LogEnd::Broken { offset, reason }) => return damaged(offset, reason),
-            };
-            if zxid > reached.next() && !(zxid.epoch() > reached.epoch() && zxid.counter() <= 1) {
-                return damaged(offset, format!("the transactions between {reached} and {zxid} are missing"));
+    let files = logs[first..].iter().take_while(|(name, _)| *name <= last).map(|(_, name)| LogReader::open(fs, &dir.join(name)));
+    walk_log(files, base, |path, offset, step| {
+        let damaged = |reason| Err(StorageError::LogDamaged { path: path.to_path_buf(), offset, last: base, reason });
+        match step {
+            LogStep::Damage(reason) => damaged(reason.to_owned()),
+            LogStep::Gap(before, next) => damaged(format!("the transactions between {before} and {next} are missing")),
+            LogStep::Txn(zxid, _) => {
+                reached = reached.max(zxid);
+                Ok(zxid < last)
             }
-            if zxid >= last {
-                return Ok(None);
-            }
-            reached = reached.max(zxid);
+            LogStep::End => Ok(true),
         }
-    }
+    })?;
     Ok((reached < last).then(|| format!("the log in {} ends with transaction {reached}, but {last} was durable", dir.display())))
 }
 
