@@ -74,9 +74,7 @@ pub(super) fn parts(data: &Data, settings: &Settings) -> (StoreSettings, Arc<dyn
 
 /// The store cannot go on. Damage is noted for the next start, which a member makes at once.
 fn fail(error: &EngineError, snap_dir: &Path, store: &StoreSettings, repairs: &Repairs) -> ! {
-    // Several threads may meet the same damage. Only the first one goes on.
-    static FIRST: Mutex<()> = Mutex::new(());
-    let _first = FIRST.lock();
+    let _first = repairs.store_failure.lock();
     let failure = StorageError::store(&store.dir, &error.to_string(), &failure_advice(error, &RealFileSystem, snap_dir, store));
     if !store.dir.exists() {
         repairs.restart(&failure);

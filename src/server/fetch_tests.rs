@@ -18,7 +18,7 @@ use super::node::Node;
 use super::repair::Repairs;
 use super::{settings, timers};
 use crate::admin::{FourLetterWords, Word};
-use crate::config::Settings;
+use crate::config::{MemoryPlan, Settings};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::net::peers::{FetchingInbox, PeerInbox, QueueingInbox};
 use crate::net::{BRAKED_LAYER_BYTES_MAX, Connection, Context, Fetcher, IdleConnections, NetSettings};
@@ -140,7 +140,8 @@ impl DiskNode {
         let (settings, shared, clock) = (Settings::embedded_default("data".as_ref()), Arc::new(Shared::new(tree, 1)), Clock::new(false));
         let replica = Replica::standalone(settings::replica(&settings, 1, 1), Arc::clone(&shared), &[], clock.now());
         let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush()).expect("a thread");
-        let node = Node::new(replica, Arc::clone(&shared), clock, event_writer, None, Repairs::new(&settings, None));
+        let node =
+            Node::new(replica, Arc::clone(&shared), clock, event_writer, None, Repairs::new(&settings, None), MemoryPlan::of(&settings));
         let fetcher = Fetcher::start(&shared, &node.stats.fetches).expect("threads");
         let net = NetSettings { session_timeout_ms_min: 1, own_descriptors_from: i32::MAX, ..settings::net(&settings) };
         let context =

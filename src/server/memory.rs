@@ -1,6 +1,6 @@
 //! The memory of a running server: warnings about the ceiling of its tree, and bounds on snapshots, on packets and on the allocator.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mimalloc::sys::mi_option_purge_delay;
@@ -20,14 +20,12 @@ const SPARE_BYTES: u64 = 1 << 30;
 const SHORT_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// That of the start. What is read from it here follows from the memory of the process, which no reload changes.
-static PLAN: OnceLock<MemoryPlan> = OnceLock::new();
-
-/// Takes the limits of a start.
-pub(super) fn configure(settings: &Settings) {
-    let plan = PLAN.get_or_init(|| MemoryPlan::of(settings));
+/// The plan of a start. What is read from it here follows from the memory of the process, which no reload changes.
+pub(super) fn plan(settings: &Settings) -> MemoryPlan {
+    let plan = MemoryPlan::of(settings);
     let (memory_mib, ceiling_mib) = (plan.memory_bytes.map(|bytes| bytes >> 20), plan.tree_bytes_max.map(|bytes| bytes >> 20));
     tracing::info!(memory_mib, ceiling_mib, "memory of this server");
+    plan
 }
 
 /// The ceiling of this server's tree.
@@ -68,12 +66,12 @@ impl Node {
     pub(super) fn has_room_for_backlog(&self) -> bool {
         let unlogged_bytes = self.log.lock().unlogged_bytes();
         // A learner has no links to learners, and uses their memory: for the queue, the batch that is being logged, and its copy.
-        PLAN.get().is_none_or(|plan| unlogged_bytes + self.inbox_leader_bytes() <= plan.link_bytes_max as usize / 4)
+        unlogged_bytes + self.inbox_leader_bytes() <= self.memory.link_bytes_max as usize / 4
     }
 
     /// Gives up a snapshot for which so many znodes have changed that their old forms do not fit beside the tree.
     pub(super) fn bound_snapshots(&self) {
-        let bytes_max = PLAN.get().map_or(usize::MAX, |plan| plan.tree_with_snapshots_bytes_max as usize);
+        let bytes_max = self.memory.tree_with_snapshots_bytes_max as usize;
         let tree = self.shared.tree.read();
         // A tree above its ceiling needs snapshots too.
         let left_bytes = bytes_max.saturating_sub(tree.footprint().whole as usize).max(bytes_max / 8);
@@ -87,8 +85,8 @@ impl Node {
 
 /// Has the allocator return freed memory, and at once while little is left. It otherwise keeps it for seconds, which saves page faults, but
 /// under a flood of large requests is more than all buffers together.
-pub(super) async fn pace_allocator() {
-    let memory_bytes = PLAN.get().and_then(|plan| plan.memory_bytes).unwrap_or(u64::MAX);
+pub(super) async fn pace_allocator(plan: MemoryPlan) {
+    let memory_bytes = plan.memory_bytes.unwrap_or(u64::MAX);
     let (usual_ms, mut was_tight) = (mimalloc::option_get(mi_option_purge_delay), false);
     let tight_mib = (memory_bytes / 3).max(memory_bytes.saturating_sub(SPARE_BYTES)) >> 20;
     loop {

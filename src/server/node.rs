@@ -19,6 +19,7 @@ use super::execute::{Execute, Touched};
 use super::ports::port_changes::PortChanges;
 use super::repair::Repairs;
 use super::settings::SNAPSHOT_SLICE_BYTES;
+use crate::config::MemoryPlan;
 use crate::database::{State, TreeWalk};
 use crate::ids::{Epoch, ServerId, SessionId, Zxid};
 use crate::net::{Connection, ConnectionTable, Direction, Inbox, Namespaces, ServerStats, TurnWaker};
@@ -95,6 +96,7 @@ pub(super) struct Node {
     pub(super) stats: Arc<ServerStats>,
     pub(super) audit: Audit,
     pub(super) repairs: Arc<Repairs>,
+    pub(super) memory: MemoryPlan,
     /// An operator has turned the reports of digest mismatches off.
     pub(super) ignores_digests: AtomicBool,
     pub(super) clock: Clock,
@@ -123,6 +125,7 @@ impl Node {
         event_writer: EventWriter<Arc<Connection>>,
         ensemble: Option<Ensemble>,
         repairs: Arc<Repairs>,
+        memory: MemoryPlan,
     ) -> Arc<Self> {
         let stats = Arc::default();
         Arc::new_cyclic(|own| Self {
@@ -134,6 +137,7 @@ impl Node {
             ignores_digests: AtomicBool::new(false),
             stats,
             repairs,
+            memory,
             clock,
             log: Mutex::default(),
             log_wakes: Condvar::new(),

@@ -71,10 +71,10 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
     configured_filter(settings.logs.level.as_deref()).map_or_else(|wrong| tracing::warn!("{wrong}"), set_filter);
     let started = Instant::now();
     open_files::raise_limit();
-    memory::configure(&settings);
+    let plan = memory::plan(&settings);
     let repairs = Repairs::new(&settings, file.as_deref());
     let runtime = Runtime::new()?;
-    runtime.spawn(memory::pace_allocator());
+    runtime.spawn(memory::pace_allocator(plan));
     let stop = stop_signals(&runtime)?;
     repairs.note_stop_signals()?;
     let reload = (Source { running: loaded, file }, reload_signal(&runtime)?);
@@ -208,7 +208,7 @@ fn new_node(
     replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
     replica.set_ceiling(memory::ceiling(settings));
     let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush())?;
-    Ok(Node::new(replica, shared, clock, event_writer, ensemble, Arc::clone(&data.repairs)))
+    Ok(Node::new(replica, shared, clock, event_writer, ensemble, Arc::clone(&data.repairs), MemoryPlan::of(settings)))
 }
 
 /// Writes the first snapshot, if one is needed before anything is served, and checks that the disk has space. On a full disk old files are

@@ -12,7 +12,7 @@ use super::event_writer::EventWriter;
 use super::node::Node;
 use super::repair::Repairs;
 use super::settings;
-use crate::config::Settings;
+use crate::config::{MemoryPlan, Settings};
 use crate::database::DatabaseSettings;
 use crate::net::Connection;
 use crate::replica::{Replica, Restored, Shared};
@@ -51,6 +51,10 @@ impl TestNode {
             Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())
         });
         let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush()).expect("a thread");
-        Self { dir, node: Node::new(replica, shared, clock, event_writer, ensemble, Repairs::new(&settings, None)), snapshots }
+        Self {
+            dir,
+            node: Node::new(replica, shared, clock, event_writer, ensemble, Repairs::new(&settings, None), MemoryPlan::of(&settings)),
+            snapshots,
+        }
     }
 }

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use paddock_http::{Method, Request, Response, blocking};
 use paddock_tls::Refresh;
 use serde_json::{Map, Value, json};
-use tokio::sync::Semaphore;
 
 use super::Services;
 use super::authorization::require_control;
@@ -21,11 +20,6 @@ use crate::server::node::Node;
 use crate::server::operator::operations::{self, Refused};
 use crate::server::operator::reload::Report;
 use crate::server::repair::scrub;
-
-/// One at a time: reloads that wait for a disk must not take all threads for blocking work.
-static TURN: Semaphore = Semaphore::const_new(1);
-/// A scrub may take hours, and must not hold up the other commands.
-static SCRUB_TURN: Semaphore = Semaphore::const_new(1);
 
 const SHED_BODY_BYTES_MAX: usize = 4 << 10;
 
@@ -83,11 +77,11 @@ impl Control {
             _ => Bytes::new(),
         };
         let turn = match action {
-            ControlAction::Scrub => match SCRUB_TURN.try_acquire() {
-                Ok(turn) => Ok(turn),
+            ControlAction::Scrub => match Arc::clone(&services.scrub_turn).try_lock_owned() {
+                Ok(turn) => turn,
                 Err(_) => return failure(429, name, "the scrub of an earlier command is still running"),
             },
-            _ => TURN.acquire().await,
+            _ => Arc::clone(&services.control_turn).lock_owned().await,
         };
         blocking(move || {
             // Tasks that a turn of the replica starts belong to the runtime of the clients.

@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use paddock_http::{HttpThread, Reply};
 use tokio::runtime::Handle;
+use tokio::sync::Mutex;
 
 use self::router::Router;
 use super::disk::snapshots::Snapshots;
@@ -47,6 +48,10 @@ pub(super) struct Services {
     certificates: Arc<Certificates>,
     reloader: Arc<Reloader>,
     exporter: metrics::Exporter,
+    /// Commands of `control` run one at a time: reloads that wait for a disk must not take all threads for blocking work.
+    control_turn: Arc<Mutex<()>>,
+    /// A scrub may take hours, and must not hold up the other commands.
+    scrub_turn: Arc<Mutex<()>>,
 }
 
 impl Services {
@@ -76,6 +81,8 @@ pub(super) fn start(
         reloader: Arc::clone(reloader),
         clients: Handle::current(),
         exporter: metrics::Exporter::default(),
+        control_turn: Arc::default(),
+        scrub_turn: Arc::default(),
     });
     let admin_port = port::open_admin(&services)?;
     let metrics_ports = metrics::open_ports(&services)?;

@@ -53,6 +53,8 @@ pub(super) struct Repairs {
     is_restarting: Arc<AtomicBool>,
     /// Whether the start is over. Until then a wrong tree only fails the walk that finds it.
     guards_tree: AtomicBool,
+    /// Several threads may meet the same failure of the disk store. Only the one that holds this goes on.
+    pub(in crate::server) store_failure: Mutex<()>,
     /// When the last pass of the scrub ended, in seconds since 1970; 0 before the first one.
     pub(super) scrubbed_seconds: AtomicU64,
     /// How often files were found damaged or gone.
@@ -86,6 +88,7 @@ impl Repairs {
             is_stopping: Arc::default(),
             is_restarting: Arc::default(),
             guards_tree: AtomicBool::new(false),
+            store_failure: Mutex::default(),
             scrubbed_seconds: AtomicU64::new(0),
             finding_count: AtomicU64::new(0),
         })
