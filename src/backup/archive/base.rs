@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::catalog::{Base, LineId, SnapshotId};
 use super::segment::{compress, decompress};
 use super::store::ObjectStore;
-use crate::backup::sources::admin_server::{compression, download_once};
+use crate::backup::sources::admin_server::{DownloadError, compression, download};
 use crate::backup::state::StateSummary;
 use crate::backup::{BackupError, Result, now_ms};
 use crate::client::admin_server::Address;
@@ -60,9 +60,9 @@ pub(super) struct StoredSnapshot {
 impl LocalSnapshot {
     pub(super) fn fetch(member: &Address) -> Result<Self> {
         let file = Scratch::new()?;
-        let zxid = download_once(member, &file.path()).map_err(|error| match error.to_string() {
-            text if text.contains(&*file.path().to_string_lossy()) => Scratch::failure(&text),
-            text => BackupError::Unavailable(text),
+        let zxid = download(member, &file.path()).map_err(|error| match error {
+            DownloadError::File(error) => Scratch::failure(&error),
+            DownloadError::TooSoon(_) | DownloadError::Server(_) => BackupError::Unavailable(error.to_string()),
         })?;
         Self::check(file, zxid).map_err(|error| BackupError::Unavailable(format!("{member} sent a snapshot that is of no use: {error}")))
     }

@@ -17,7 +17,7 @@ use crate::backup::state::LoadedState;
 use crate::backup::{BackupError, Result, SourceDetails};
 use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
 use crate::ids::Zxid;
-use crate::storage::Compression;
+use crate::storage::{Compression, IoContext, StorageError};
 
 /// The server writes its snapshot before it sends the first byte.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
@@ -27,10 +27,16 @@ const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a request failed.
-enum DownloadError {
-    /// The last snapshot was a moment ago.
-    TooSoon,
-    Final(BackupError),
+#[derive(Debug, thiserror::Error)]
+pub(in crate::backup) enum DownloadError {
+    #[error("{0} refuses a snapshot so soon after the last one: try later")]
+    TooSoon(String),
+    /// The server has sent none, or not a whole one.
+    #[error("{0}")]
+    Server(String),
+    /// The local file cannot be written.
+    #[error(transparent)]
+    File(BackupError),
 }
 
 pub(in crate::backup) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetails> {
@@ -50,25 +56,12 @@ pub(in crate::backup) fn fetch(address: &Address, partial: &Partial) -> Result<S
                     return Ok(SourceDetails { state, epochs: SavedEpochs::default(), notes });
                 }
             }
-            Err(DownloadError::TooSoon) if attempt < ATTEMPTS => {}
-            Err(DownloadError::TooSoon) => return Err(too_soon(address)),
-            Err(DownloadError::Final(failure)) => return Err(failure),
+            Err(DownloadError::TooSoon(_)) if attempt < ATTEMPTS => {}
+            Err(failure) => return Err(BackupError::new(failure)),
         }
         attempt += 1;
         thread::sleep(PAUSE);
     }
-}
-
-/// One attempt of [`download`].
-pub(in crate::backup) fn download_once(address: &Address, path: &Path) -> Result<Zxid> {
-    download(address, path).map_err(|error| match error {
-        DownloadError::TooSoon => too_soon(address),
-        DownloadError::Final(failure) => failure,
-    })
-}
-
-fn too_soon(address: &Address) -> BackupError {
-    BackupError::new(format!("{address} refuses a snapshot so soon after the last one: try later"))
 }
 
 fn note(begun: Zxid, ended: Zxid) -> String {
@@ -91,13 +84,13 @@ pub(in crate::backup) fn compression(path: &Path) -> Result<Compression> {
 }
 
 /// Downloads a snapshot into a file. Returns the zxid at which the server began to write it.
-fn download(address: &Address, path: &Path) -> std::result::Result<Zxid, DownloadError> {
-    let failed = |why: &dyn fmt::Display| DownloadError::Final(BackupError::new(format!("{address} sent no snapshot: {why}")));
+pub(in crate::backup) fn download(address: &Address, path: &Path) -> std::result::Result<Zxid, DownloadError> {
+    let failed = |why: &dyn fmt::Display| DownloadError::Server(format!("{address} sent no snapshot: {why}"));
     let mut exchange = Exchange::open(address, "GET", "snapshot?streaming=true", SILENCE_MAX).map_err(|error| failed(&error))?;
     let head = exchange.head().map_err(|error| failed(&error))?;
     match head.status {
         200 => {}
-        429 => return Err(DownloadError::TooSoon),
+        429 => return Err(DownloadError::TooSoon(address.to_string())),
         401 | 403 => {
             return Err(failed(&format!(
                 "it asks for an identity that has all permissions on \"/\". Set the environment variable {AUTHORIZATION}, e.g. to \"digest user:password\""
@@ -109,10 +102,10 @@ fn download(address: &Address, path: &Path) -> std::result::Result<Zxid, Downloa
     }
     let begun = head.get("last_zxid").and_then(parse_zxid);
     let begun = begun.ok_or_else(|| failed(&"the answer names no transaction. ZooKeeper has the command `snapshot` from 3.9 on"))?;
-    let mut file = File::create(path).map_err(|error| DownloadError::Final(BackupError::io("create", path, &error)))?;
+    let mut file = File::create(path).map_err(|error| DownloadError::File(BackupError::io("create", path, &error)))?;
     let mut bytes = 0;
     loop {
-        file.write_all(&exchange.input).map_err(|error| DownloadError::Final(BackupError::io("write", path, &error)))?;
+        file.write_all(&exchange.input).map_err(|error| DownloadError::File(BackupError::io("write", path, &error)))?;
         bytes += exchange.input.len() as u64;
         exchange.input.clear();
         if !exchange.read().map_err(|error| failed(&error))? {
