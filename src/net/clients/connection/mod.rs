@@ -393,7 +393,7 @@ impl Connection {
             }
             state.grown_reads = 0;
             // Its own task sends the reply, while this thread applies and answers the writes of the heavy writers.
-            if self.context.stats.tenants.has_heavy_writers() && !state.account.tenant.is_heavy_writer.load(Relaxed) {
+            if self.context.tenants().has_heavy_writers() && !state.account.tenant.is_heavy_writer.load(Relaxed) {
                 self.wake.notify_one();
             }
             self.resume(&mut state, Pause::Backlog);
@@ -541,7 +541,7 @@ impl Connection {
         if let Some(ticket) = state.ticket.take() {
             self.context.return_ticket(ticket);
         }
-        self.close_account(&mut state.account);
+        state.account.close(self.context.tenants(), self.context.now_ms());
         state.pending.clear();
         state.pending_bytes = 0;
         state.output.discard();

@@ -10,7 +10,7 @@ use parking_lot::RwLockReadGuard;
 use super::handshake::First;
 use super::pause::Pause;
 use super::{Connection, Pending, Phase, State};
-use crate::admin::load::Work;
+use crate::admin::load::{Client, Work};
 use crate::ids::Zxid;
 use crate::net::clients::memory_use::FREE_BYTES;
 use crate::net::clients::slow_requests::SlowPermit;
@@ -152,6 +152,26 @@ pub(super) struct Handled {
 }
 
 impl Connection {
+    /// Offers work to the samples for `top`. `bytes` are those of request and reply.
+    #[inline]
+    pub(super) fn sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, now_ms: i64) {
+        if state.sampler.is_due(cost) {
+            self.record_sample(state, work, cost, bytes, now_ms);
+        }
+    }
+
+    #[cold]
+    pub(super) fn record_sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, now_ms: i64) {
+        let client = Client { session: state.session_id(), address: self.address().ip(), identities: &state.identities };
+        self.context.stats.metrics.load.record(&mut state.sampler, work, cost, bytes, client, now_ms);
+    }
+
+    pub(super) fn count_handshake(&self, bytes: usize) {
+        let now_ms = self.context.now_ms();
+        let cost = self.context.tenants().count_handshake(now_ms);
+        self.sample(&mut self.state.lock(), Work::Handshake, cost, bytes, now_ms);
+    }
+
     /// Handles the complete frames at the front of `bytes`, as far as limits allow.
     pub(super) fn handle(self: &Arc<Self>, bytes: &[u8]) -> Handled {
         let mut used = 0;
@@ -214,12 +234,13 @@ impl Connection {
         let tree = (reads || on_disk).then(|| self.context.tree());
         let kept = Kept { bytes, frame_bytes_max: self.context.settings.frame_bytes_max, copy: None };
         let mut state = self.state.lock();
-        let is_limited = self.begin_slice(&mut state, bytes, now_ms);
-        let is_backlog = is_limited && state.account.pings_when_held && state.account.hold.is_some_and(|hold| hold.rate > 0);
+        let State { account, identities, .. } = &mut *state;
+        let is_limited = account.begin_slice(self, identities, bytes, now_ms);
+        let is_backlog = is_limited && account.pings_when_held && account.hold.is_some_and(|hold| hold.rate > 0);
         let mut turn =
             Turn { now_ms, kept, tree, found: None, permit: None, is_limited, inputs: Vec::new(), received: 0, done: Done::default() };
         let handled = self.cut_requests(&mut state, &mut turn, bytes);
-        self.end_slice(&mut state.account, turn.received, now_ms);
+        state.account.end_slice(self.context.tenants(), turn.received, now_ms);
         // An incomplete frame does not keep the session alive, nor does the backlog of a client that has stopped its pings.
         if turn.received > 0 && !is_backlog {
             state.heard(now_ms);
@@ -318,7 +339,8 @@ impl Connection {
             return Some(Wait::Turn);
         }
         if turn.is_limited
-            && let Some(next) = self.tenant_obstacle(state, bytes, turn.received == 0, turn.now_ms)
+            && let Some(session) = &state.session
+            && let Some(next) = state.account.obstacle(self, session.timeout_ms(), bytes, turn.received == 0, turn.now_ms)
         {
             return Some(next);
         }

@@ -365,7 +365,7 @@ impl Connection {
             }
         };
         if wait != Wait::Held {
-            self.leave_window_queue(&mut state.account);
+            state.account.leave_window_queue(self.context.tenants());
         }
         // The next backlog may be that of a client that pings only when it gets no replies.
         state.account.pings_when_held &= wait != Wait::Input;

@@ -6,18 +6,18 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::cost;
 use super::lanes::{COMMON_LANE, Lane};
 use super::rules::TenantRules;
 use super::token_bucket::turn_cost;
 use super::write_window::{Wanted, WindowTicket};
 use super::{REVIEW_MS, Tenant};
-use crate::admin::load::{Client, Work};
+use super::{Tenants, cost};
 use crate::config::TenantSettings;
+use crate::net::clients::connection::Connection;
 use crate::net::clients::connection::requests::{Wait, requests};
-use crate::net::clients::connection::{Connection, State};
 use crate::net::clients::context::Context;
 use crate::proto::op_code::{OpCode, OpKind};
+use crate::tree::acl::Identity;
 
 /// A held connection executes one request in this part of its session timeout.
 const PROGRESS_DIVISOR: i32 = 6;
@@ -69,7 +69,7 @@ pub(in crate::net::clients) struct Account {
 impl Account {
     pub(in crate::net::clients) fn new(context: &Context) -> Self {
         Self {
-            tenant: Arc::clone(&context.stats.tenants.sessions),
+            tenant: Arc::clone(&context.tenants().sessions),
             choose_ms: i64::MIN,
             generation: 0,
             subtrees: None,
@@ -127,6 +127,172 @@ impl Account {
             self.tenant.held_ms.fetch_add((now_ms - hold.since_ms).max(0) as u64, Relaxed);
         }
     }
+
+    /// Begins a time slice over `bytes`. True if each request must pass [`Self::obstacle`].
+    #[inline]
+    pub(in crate::net::clients) fn begin_slice(&mut self, connection: &Connection, who: &[Identity], bytes: &[u8], now_ms: i64) -> bool {
+        connection.context.tenants().keep_current(now_ms);
+        if now_ms >= self.choose_ms {
+            self.choose_tenant(connection, who, bytes, now_ms);
+        }
+        self.tenant.is_limited.load(Relaxed) || self.subtrees.is_some() || self.hold.is_some()
+    }
+
+    /// Ends a time slice in which `requests` were executed.
+    #[inline]
+    pub(in crate::net::clients) fn end_slice(&mut self, tenants: &Tenants, requests: u64, now_ms: i64) {
+        if self.cost > 0 {
+            self.charge(requests, now_ms);
+        }
+        if self.allowance.take().is_some() {
+            self.return_grant(tenants);
+        }
+    }
+
+    #[cold]
+    fn choose_tenant(&mut self, connection: &Connection, identities: &[Identity], bytes: &[u8], now_ms: i64) {
+        let tenants = connection.context.tenants();
+        let is_current = std::mem::replace(&mut self.generation, tenants.generation()) == self.generation;
+        if !is_current {
+            let rules = tenants.rules();
+            let of_client = rules.of_client(identities, connection.address().ip()).cloned();
+            self.is_super = identities.iter().any(|identity| identity.scheme == "super");
+            self.subtrees = (of_client.is_none() && rules.has_subtrees()).then_some(rules);
+            self.change_tenant(tenants, of_client.unwrap_or_else(|| Arc::clone(&tenants.sessions)), now_ms);
+        }
+        if self.subtrees.is_some() || !self.tenant.is_configured() {
+            let mut all = requests(bytes, connection.context.settings.frame_bytes_max);
+            let Some(path) = all.find_map(|(op, body)| cost::path_of(op, body)) else { return };
+            let named = self.subtrees.as_ref().and_then(|rules| rules.of_path(path)).cloned();
+            if named.is_some() || !self.tenant.has_component_of(path) {
+                self.change_tenant(tenants, named.unwrap_or_else(|| tenants.automatic(path)), now_ms);
+            }
+        }
+        self.choose_ms = now_ms + REVIEW_MS;
+    }
+
+    fn change_tenant(&mut self, tenants: &Tenants, tenant: Arc<Tenant>, now_ms: i64) {
+        if !Arc::ptr_eq(&self.tenant, &tenant) {
+            self.charge(0, now_ms);
+            self.leave_window_queue(tenants);
+            self.tenant = tenant;
+        }
+    }
+
+    /// What the first request in `bytes` has to wait for because of its tenant, if anything. `is_first`: it begins the time slice.
+    #[inline(never)]
+    pub(in crate::net::clients) fn obstacle(
+        &mut self,
+        connection: &Connection,
+        timeout_ms: i32,
+        bytes: &[u8],
+        is_first: bool,
+        now_ms: i64,
+    ) -> Option<Wait> {
+        let all = || requests(bytes, connection.context.settings.frame_bytes_max).take(LOOK_AHEAD);
+        let (op, body) = all().next()?;
+        let tenants = connection.context.tenants();
+        if let Some(tenant) = self.other_tenant_of(tenants, op, body) {
+            if !is_first {
+                return Some(Wait::Turn);
+            }
+            self.change_tenant(tenants, tenant, now_ms);
+        }
+        if is_exempt(op) {
+            return None;
+        }
+        let since_ms = self.hold.map_or(now_ms, |hold| hold.since_ms);
+        let latest_ms = since_ms + i64::from(timeout_ms / PROGRESS_DIVISOR).max(1);
+        let must_pass = now_ms >= latest_ms || self.is_super;
+        if self.allowance.is_none() {
+            let wanted = || all().map(|(op, body)| cost::of_request(op, body)).sum();
+            match self.allowance(wanted, must_pass, latest_ms, now_ms) {
+                Ok(cost) => self.allowance = Some(Allowance { cost_end: self.cost + u64::from(cost), requests: cost }),
+                Err((until_ms, rate)) => {
+                    self.leave_window_queue(tenants);
+                    self.hold = Some(Hold { since_ms, until_ms, rate });
+                    return Some(Wait::Held);
+                }
+            }
+        }
+        let allowance = self.allowance.as_mut()?;
+        if self.cost >= allowance.cost_end || allowance.requests == 0 {
+            return Some(Wait::Turn);
+        }
+        allowance.requests -= 1;
+        let is_write = |op: OpCode| op.kind() == OpKind::Write;
+        if is_write(op) && self.tenant.is_heavy_writer.load(Relaxed) && !must_pass && self.granted < cost::of_write(op, body) {
+            self.return_grant(tenants);
+            let all = all().filter(|&(op, _)| is_write(op)).map(|(op, body)| cost::of_write(op, body)).sum();
+            let wanted = Wanted { first: cost::of_write(op, body), all };
+            match tenants.window.enter(&self.tenant, &connection.wake, &mut self.ticket, wanted) {
+                Ok(granted) => self.granted = granted,
+                Err(rest) => {
+                    let until_ms = rest.map_or(latest_ms, |rest| latest_ms.min(now_ms + rest.as_millis() as i64 + 1));
+                    self.hold = Some(Hold { since_ms, until_ms, rate: 0 });
+                    return Some(Wait::Held);
+                }
+            }
+        }
+        if self.hold.is_some() {
+            self.end_hold(now_ms);
+            self.leave_window_queue(tenants);
+        }
+        None
+    }
+
+    /// The tenant of a request, if a rule for a subtree makes it another than the present one.
+    fn other_tenant_of(&self, tenants: &Tenants, op: OpCode, body: &[u8]) -> Option<Arc<Tenant>> {
+        let (rules, path) = (self.subtrees.as_ref()?, cost::path_of(op, body)?);
+        match rules.of_path(path) {
+            Some(named) => (!Arc::ptr_eq(named, &self.tenant)).then(|| Arc::clone(named)),
+            None => self.tenant.is_configured().then(|| tenants.automatic(path)),
+        }
+    }
+
+    fn return_grant(&mut self, tenants: &Tenants) {
+        if self.granted > 0 {
+            tenants.window.release(std::mem::take(&mut self.granted).into());
+        }
+    }
+
+    /// The connection waits for something else than the window: a grant for it would stay unused.
+    #[inline]
+    pub(in crate::net::clients) fn leave_window_queue(&mut self, tenants: &Tenants) {
+        if let Some(ticket) = self.ticket.take() {
+            tenants.window.leave(ticket);
+        }
+    }
+
+    /// The pending writes are dropped.
+    pub(in crate::net::clients) fn close(&mut self, tenants: &Tenants, now_ms: i64) {
+        self.charge(0, now_ms);
+        self.end_hold(now_ms);
+        self.leave_window_queue(tenants);
+        if self.in_window > 0 {
+            tenants.window.release(std::mem::take(&mut self.in_window));
+        }
+    }
+
+    /// The cost that a time slice may cause; or until when the connection is held, and for which rate. `wanted` is the cost of its requests.
+    fn allowance(&mut self, wanted: impl Fn() -> u32, must_pass: bool, latest_ms: i64, now_ms: i64) -> Result<u32, (i64, u32)> {
+        let slice_cost = if self.lane() == COMMON_LANE { u32::MAX } else { HEAVY_SLICE_COST };
+        let rate = self.tenant.rate.load(Relaxed);
+        if rate == 0 || self.is_super {
+            return Ok(slice_cost);
+        }
+        if let Some(hold) = self.hold.filter(|hold| hold.rate == rate && now_ms < hold.until_ms) {
+            return Err((hold.until_ms, rate));
+        }
+        // Reads that waited for a write were answered between two slices.
+        self.charge(0, now_ms);
+        let mut bucket = self.tenant.bucket.lock();
+        match bucket.available(rate, now_ms) {
+            Some(cost) => Ok(cost.min(slice_cost)),
+            None if must_pass => Ok(1),
+            None => Err((bucket.reserve_turn(wanted().min(turn_cost(rate)), rate, latest_ms), rate)),
+        }
+    }
 }
 
 /// Whether a request never waits: it keeps a session, restores it, or ends it.
@@ -134,10 +300,25 @@ fn is_exempt(op: OpCode) -> bool {
     op.kind() == OpKind::Immediate || matches!(op, OpCode::PING | OpCode::SET_WATCHES | OpCode::SET_WATCHES2 | OpCode::CLOSE_SESSION)
 }
 
+impl Tenants {
+    /// Charges a handshake to the tenant of sessions, and returns its cost.
+    pub(in crate::net::clients) fn count_handshake(&self, now_ms: i64) -> u32 {
+        self.keep_current(now_ms);
+        self.sessions.count(1, cost::HANDSHAKE.into(), 0);
+        cost::HANDSHAKE
+    }
+}
+
 impl Context {
+    /// The scheduler of tenants. The statistics hold it, since their field is public, and their `add_done` feeds it.
+    #[inline]
+    pub(in crate::net::clients) fn tenants(&self) -> &Tenants {
+        &self.stats.tenants
+    }
+
     /// Takes the configured tenants. The caller holds no lock.
     pub fn set_tenants(&self, settings: &TenantSettings) {
-        self.stats.tenants.configure(settings, self.limits.outstanding_max.get());
+        self.tenants().configure(settings, self.limits.outstanding_max.get());
         for connection in self.table.all() {
             let account = &mut connection.state.lock().account;
             account.choose_ms = i64::MIN;
@@ -145,190 +326,5 @@ impl Context {
                 connection.wake.notify_one();
             }
         }
-    }
-}
-
-impl Connection {
-    /// Offers work to the samples for `top`. `bytes` are those of request and reply.
-    #[inline]
-    pub(in crate::net::clients) fn sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, now_ms: i64) {
-        if state.sampler.is_due(cost) {
-            self.record_sample(state, work, cost, bytes, now_ms);
-        }
-    }
-
-    #[cold]
-    pub(in crate::net::clients) fn record_sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, now_ms: i64) {
-        let client = Client { session: state.session_id(), address: self.address().ip(), identities: &state.identities };
-        self.context.stats.metrics.load.record(&mut state.sampler, work, cost, bytes, client, now_ms);
-    }
-
-    pub(in crate::net::clients) fn count_handshake(&self, bytes: usize) {
-        let (tenants, now_ms) = (&self.context.stats.tenants, self.context.now_ms());
-        tenants.keep_current(now_ms);
-        tenants.sessions.count(1, cost::HANDSHAKE.into(), 0);
-        self.sample(&mut self.state.lock(), Work::Handshake, cost::HANDSHAKE, bytes, now_ms);
-    }
-
-    /// Begins a time slice over `bytes`. True if each request must pass [`Self::tenant_obstacle`].
-    #[inline]
-    pub(in crate::net::clients) fn begin_slice(&self, state: &mut State, bytes: &[u8], now_ms: i64) -> bool {
-        self.context.stats.tenants.keep_current(now_ms);
-        if now_ms >= state.account.choose_ms {
-            self.choose_tenant(state, bytes, now_ms);
-        }
-        let account = &state.account;
-        account.tenant.is_limited.load(Relaxed) || account.subtrees.is_some() || account.hold.is_some()
-    }
-
-    /// Ends a time slice in which `requests` were executed.
-    #[inline]
-    pub(in crate::net::clients) fn end_slice(&self, account: &mut Account, requests: u64, now_ms: i64) {
-        if account.cost > 0 {
-            account.charge(requests, now_ms);
-        }
-        if account.allowance.take().is_some() {
-            self.return_grant(account);
-        }
-    }
-
-    #[cold]
-    fn choose_tenant(&self, state: &mut State, bytes: &[u8], now_ms: i64) {
-        let (tenants, State { account, identities, .. }) = (&self.context.stats.tenants, state);
-        let is_current = std::mem::replace(&mut account.generation, tenants.generation()) == account.generation;
-        if !is_current {
-            let rules = tenants.rules();
-            let of_client = rules.of_client(identities, self.address().ip()).cloned();
-            account.is_super = identities.iter().any(|identity| identity.scheme == "super");
-            account.subtrees = (of_client.is_none() && rules.has_subtrees()).then_some(rules);
-            self.change_tenant(account, of_client.unwrap_or_else(|| Arc::clone(&tenants.sessions)), now_ms);
-        }
-        if account.subtrees.is_some() || !account.tenant.is_configured() {
-            let mut all = requests(bytes, self.context.settings.frame_bytes_max);
-            let Some(path) = all.find_map(|(op, body)| cost::path_of(op, body)) else { return };
-            let named = account.subtrees.as_ref().and_then(|rules| rules.of_path(path)).cloned();
-            if named.is_some() || !account.tenant.has_component_of(path) {
-                self.change_tenant(account, named.unwrap_or_else(|| tenants.automatic(path)), now_ms);
-            }
-        }
-        account.choose_ms = now_ms + REVIEW_MS;
-    }
-
-    fn change_tenant(&self, account: &mut Account, tenant: Arc<Tenant>, now_ms: i64) {
-        if !Arc::ptr_eq(&account.tenant, &tenant) {
-            account.charge(0, now_ms);
-            self.leave_window_queue(account);
-            account.tenant = tenant;
-        }
-    }
-
-    /// What the first request in `bytes` has to wait for because of its tenant, if anything. `is_first`: it begins the time slice.
-    #[inline(never)]
-    pub(in crate::net::clients) fn tenant_obstacle(&self, state: &mut State, bytes: &[u8], is_first: bool, now_ms: i64) -> Option<Wait> {
-        let all = || requests(bytes, self.context.settings.frame_bytes_max).take(LOOK_AHEAD);
-        let (op, body) = all().next()?;
-        let timeout_ms = state.session.as_ref()?.timeout_ms();
-        let account = &mut state.account;
-        if let Some(tenant) = self.other_tenant_of(account, op, body) {
-            if !is_first {
-                return Some(Wait::Turn);
-            }
-            self.change_tenant(account, tenant, now_ms);
-        }
-        if is_exempt(op) {
-            return None;
-        }
-        let since_ms = account.hold.map_or(now_ms, |hold| hold.since_ms);
-        let latest_ms = since_ms + i64::from(timeout_ms / PROGRESS_DIVISOR).max(1);
-        let must_pass = now_ms >= latest_ms || account.is_super;
-        if account.allowance.is_none() {
-            let wanted = || all().map(|(op, body)| cost::of_request(op, body)).sum();
-            match allowance(account, wanted, must_pass, latest_ms, now_ms) {
-                Ok(cost) => account.allowance = Some(Allowance { cost_end: account.cost + u64::from(cost), requests: cost }),
-                Err((until_ms, rate)) => {
-                    self.leave_window_queue(account);
-                    account.hold = Some(Hold { since_ms, until_ms, rate });
-                    return Some(Wait::Held);
-                }
-            }
-        }
-        let allowance = account.allowance.as_mut()?;
-        if account.cost >= allowance.cost_end || allowance.requests == 0 {
-            return Some(Wait::Turn);
-        }
-        allowance.requests -= 1;
-        let is_write = |op: OpCode| op.kind() == OpKind::Write;
-        if is_write(op) && account.tenant.is_heavy_writer.load(Relaxed) && !must_pass && account.granted < cost::of_write(op, body) {
-            self.return_grant(account);
-            let all = all().filter(|&(op, _)| is_write(op)).map(|(op, body)| cost::of_write(op, body)).sum();
-            let wanted = Wanted { first: cost::of_write(op, body), all };
-            match self.context.stats.tenants.window.enter(&account.tenant, &self.wake, &mut account.ticket, wanted) {
-                Ok(granted) => account.granted = granted,
-                Err(rest) => {
-                    let until_ms = rest.map_or(latest_ms, |rest| latest_ms.min(now_ms + rest.as_millis() as i64 + 1));
-                    account.hold = Some(Hold { since_ms, until_ms, rate: 0 });
-                    return Some(Wait::Held);
-                }
-            }
-        }
-        if account.hold.is_some() {
-            account.end_hold(now_ms);
-            self.leave_window_queue(account);
-        }
-        None
-    }
-
-    /// The tenant of a request, if a rule for a subtree makes it another than the present one.
-    fn other_tenant_of(&self, account: &Account, op: OpCode, body: &[u8]) -> Option<Arc<Tenant>> {
-        let (rules, path) = (account.subtrees.as_ref()?, cost::path_of(op, body)?);
-        match rules.of_path(path) {
-            Some(named) => (!Arc::ptr_eq(named, &account.tenant)).then(|| Arc::clone(named)),
-            None => account.tenant.is_configured().then(|| self.context.stats.tenants.automatic(path)),
-        }
-    }
-
-    fn return_grant(&self, account: &mut Account) {
-        if account.granted > 0 {
-            self.context.stats.tenants.window.release(std::mem::take(&mut account.granted).into());
-        }
-    }
-
-    /// The connection waits for something else than the window: a grant for it would stay unused.
-    #[inline]
-    pub(in crate::net::clients) fn leave_window_queue(&self, account: &mut Account) {
-        if let Some(ticket) = account.ticket.take() {
-            self.context.stats.tenants.window.leave(ticket);
-        }
-    }
-
-    /// The pending writes are dropped.
-    pub(in crate::net::clients) fn close_account(&self, account: &mut Account) {
-        let now_ms = self.context.now_ms();
-        account.charge(0, now_ms);
-        account.end_hold(now_ms);
-        self.leave_window_queue(account);
-        if account.in_window > 0 {
-            self.context.stats.tenants.window.release(std::mem::take(&mut account.in_window));
-        }
-    }
-}
-
-/// The cost that a time slice may cause; or until when the connection is held, and for which rate. `wanted` is the cost of its requests.
-fn allowance(account: &mut Account, wanted: impl Fn() -> u32, must_pass: bool, latest_ms: i64, now_ms: i64) -> Result<u32, (i64, u32)> {
-    let slice_cost = if account.lane() == COMMON_LANE { u32::MAX } else { HEAVY_SLICE_COST };
-    let rate = account.tenant.rate.load(Relaxed);
-    if rate == 0 || account.is_super {
-        return Ok(slice_cost);
-    }
-    if let Some(hold) = account.hold.filter(|hold| hold.rate == rate && now_ms < hold.until_ms) {
-        return Err((hold.until_ms, rate));
-    }
-    // Reads that waited for a write were answered between two slices.
-    account.charge(0, now_ms);
-    let mut bucket = account.tenant.bucket.lock();
-    match bucket.available(rate, now_ms) {
-        Some(cost) => Ok(cost.min(slice_cost)),
-        None if must_pass => Ok(1),
-        None => Err((bucket.reserve_turn(wanted().min(turn_cost(rate)), rate, latest_ms), rate)),
     }
 }

@@ -92,6 +92,6 @@ impl Context {
     }
 
     pub(in crate::net::clients) fn sessions_lane(&self) -> Lane {
-        self.stats.tenants.sessions.lane.load(Relaxed)
+        self.tenants().sessions.lane.load(Relaxed)
     }
 }
