@@ -31,6 +31,7 @@ impl Unanswered {
     /// Adds a request. One without a txn is answered at once if none is in front of it.
     pub(in crate::replica) fn push(&mut self, request: Request, awaits: Awaits, step: &mut Step<'_, impl Effects>) {
         let session = request.session.id();
+        debug_assert!(self.0.get(&session).is_none_or(|queue| !queue.is_empty()), "a session without requests has no queue");
         match awaits {
             Awaits::Turn(reply) if !self.0.contains_key(&session) => step.reply((&request).into(), &reply.applied()),
             _ => self.0.entry(session).or_default().push_back((request, awaits)),
@@ -63,6 +64,7 @@ impl Unanswered {
         let session = SessionId(header.client_id);
         let Some(queue) = self.0.get_mut(&session) else { return false };
         let Some((request, awaits)) = queue.pop_front_if(|(request, _)| is_txn_of(header, request)) else { return false };
+        debug_assert!(matches!(awaits, Awaits::Txn { .. }), "the oldest request of a session waits for a txn");
         if matches!(awaits, Awaits::Txn { is_ephemeral_of_local: true }) {
             answer_write(view, (&request).into(), &local_sessions::refused(applied), effects);
         } else {
