@@ -1,9 +1,10 @@
-//! The changes of znodes that a txn makes, and their JSON.
+//! The changes of znodes that a txn makes, and their records.
 
 use std::borrow::Cow;
 
 use serde_json::{Map, Value, json};
 
+use super::records::{ChangeRecord, Content, Detail, ZnodeData};
 use crate::ids::{SessionId, Zxid};
 use crate::notation;
 use crate::proto::op_code::OpCode;
@@ -87,36 +88,34 @@ fn add<'a>(all: &mut Vec<Change<'a>>, header: &TxnHeader, op: OpCode, body: &'a 
     }
 }
 
-pub(super) fn header_json(header: &TxnHeader) -> Value {
-    json!({"zxid": Zxid(header.zxid).to_string(), "time": header.time, "session": SessionId(header.client_id).to_string()})
-}
-
-pub(super) fn acl_json(acl: &[Acl<'_>]) -> Value {
+pub(super) fn acl_texts(acl: &[Acl<'_>]) -> Vec<String> {
     acl.iter().map(|entry| notation::acl_entry(entry.perms, entry.id.scheme.as_deref(), entry.id.id.as_deref())).collect()
 }
 
 impl Change<'_> {
-    pub(super) fn to_json(&self) -> Map<String, Value> {
-        let (op, mut fields) = match self.action {
+    pub(super) fn record(&self) -> ChangeRecord {
+        let (op, acl, detail) = match self.action {
             ZnodeAction::Create { acl, kind, .. } => {
                 let kind = match kind {
                     OwnerKind::None => None,
-                    OwnerKind::Container => Some(("container", true.into())),
-                    OwnerKind::Ttl(ms) => Some(("ttl", ms.into())),
-                    OwnerKind::Ephemeral(_) => Some(("ephemeral", true.into())),
+                    OwnerKind::Container => Some(Detail::Container(true)),
+                    OwnerKind::Ttl(ms) => Some(Detail::Ttl(ms)),
+                    OwnerKind::Ephemeral(_) => Some(Detail::Ephemeral(true)),
                 };
-                ("create", [("acl", acl_json(acl))].into_iter().chain(kind).collect())
+                ("create", Some(acl), kind)
             }
-            ZnodeAction::Set { version, .. } => ("set", vec![("version", version.into())]),
-            ZnodeAction::SetAcl { acl, version } => ("setAcl", vec![("acl", acl_json(acl)), ("aversion", version.into())]),
-            ZnodeAction::Delete { cause } => ("delete", Vec::from_iter(cause.map(|cause| ("cause", cause.into())))),
-            ZnodeAction::CloseSession => return Map::from_iter([("op".to_owned(), "closeSession".into())]),
+            ZnodeAction::Set { version, .. } => ("set", None, Some(Detail::Version(version))),
+            ZnodeAction::SetAcl { acl, version } => ("setAcl", Some(acl), Some(Detail::Aversion(version))),
+            ZnodeAction::Delete { .. } => ("delete", None, None),
+            ZnodeAction::CloseSession => return ChangeRecord { op: "closeSession".to_owned(), ..ChangeRecord::default() },
         };
-        fields.extend([("op", op.into()), ("path", self.path.into())]);
-        let mut object = fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
-        if let ZnodeAction::Create { data, .. } | ZnodeAction::Set { data, .. } = self.action {
-            notation::add_data(&mut object, data);
+        let mut record = ChangeRecord { op: op.to_owned(), path: Some(self.path.to_owned()), detail, ..ChangeRecord::default() };
+        record.after.acl = acl.map(acl_texts);
+        match self.action {
+            ZnodeAction::Create { data, .. } | ZnodeAction::Set { data, .. } => record.after.data = Some(ZnodeData::of(data)),
+            ZnodeAction::Delete { cause } => record.cause = cause.map(str::to_owned),
+            ZnodeAction::SetAcl { .. } | ZnodeAction::CloseSession => {}
         }
-        object
+        record
     }
 }

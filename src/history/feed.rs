@@ -1,9 +1,9 @@
 //! Pages of the change feed: the txns behind a zxid, as JSON or as they were logged.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::change::{ZnodeAction, changes, decode, header_json, is_within};
-use crate::ids::Zxid;
+use super::change::{Change, ZnodeAction, changes, decode, is_within};
+use crate::ids::{SessionId, Zxid};
 use crate::storage::{LogScanner, ScanEnd, StorageError, log_header, put_record, txn_time_ms};
 
 /// Bytes from which a page is full.
@@ -91,11 +91,9 @@ fn to_json(payload: &[u8], root: &str) -> Result<Option<Value>, String> {
     let txn = decode(payload)?;
     let mut changes = changes(&txn);
     changes.retain(|change| matches!(change.action, ZnodeAction::CloseSession) || is_within(change.path, root));
-    Ok((!changes.is_empty()).then(|| {
-        let mut object = header_json(&txn.header);
-        object["changes"] = changes.iter().map(|change| Value::Object(change.to_json())).collect();
-        object
-    }))
+    let records: Vec<_> = changes.iter().map(Change::record).collect();
+    let (zxid, session) = (Zxid(txn.header.zxid).to_string(), SessionId(txn.header.client_id).to_string());
+    Ok((!records.is_empty()).then(|| json!({"zxid": zxid, "time": txn.header.time, "session": session, "changes": records})))
 }
 
 /// The zxid behind which the txns from a time on begin.

@@ -9,6 +9,7 @@
 mod change;
 pub mod feed;
 mod moment;
+pub(crate) mod records;
 pub mod report;
 mod source;
 mod subtree;

@@ -1,14 +1,16 @@
-//! The history of a path as JSON: its latest changes with the values before them, and the deletions of many znodes.
+//! The history of a path: its latest changes with the values before them, and the deletions of many znodes.
 //!
 //! One pass over the log finds the txns. The state before the first of them, of their znodes only, then gives the earlier values.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::{Map, Value, json};
 
-use super::change::{Change, ZnodeAction, acl_json, changes, decode, header_json, is_within};
+use super::change::{Change, ZnodeAction, acl_texts, changes, decode, is_within};
+use super::records::{ChangeRecord, Content, DeletionRecord, Entry, Report, ZnodeData, to_json};
 use super::{HistorySource, Moment, Subtree};
-use crate::ids::Zxid;
+use crate::ids::{SessionId, Zxid};
 use crate::notation;
 use crate::proto::path;
 use crate::proto::txn::{Txn, TxnHeader};
@@ -45,40 +47,34 @@ impl ReportQuery {
     }
 }
 
-/// Deletes of one session below the path, without a create of it or a long pause between them, as `deleteall` sends them.
+/// A deletion that may go on.
 struct Deletion {
     first: TxnHeader,
     last: TxnHeader,
-    count: u64,
-    /// The deepest znode that is, or is above, every deleted one.
-    root: String,
-    has_root: bool,
-    /// Whether all had sequential names, as the items that a consumer takes from a queue.
-    is_sequential: bool,
+    record: DeletionRecord,
 }
 
 impl Deletion {
     fn add(&mut self, header: &TxnHeader, deleted: &str) {
-        while !is_within(deleted, &self.root) {
-            self.root.truncate(path::last_slash(&self.root).unwrap_or(0).max(1));
-            self.has_root = false;
+        let record = &mut self.record;
+        while !is_within(deleted, &record.path) {
+            record.path.truncate(path::last_slash(&record.path).unwrap_or(0).max(1));
+            record.is_whole = false;
         }
-        self.has_root |= deleted == self.root;
-        self.is_sequential &= deleted.bytes().rev().take_while(u8::is_ascii_digit).count() >= SEQUENCE_DIGITS;
-        (self.last, self.count) = (*header, self.count + 1);
+        record.is_whole |= deleted == record.path;
+        record.is_sequential &= deleted.bytes().rev().take_while(u8::is_ascii_digit).count() >= SEQUENCE_DIGITS;
+        record.count += 1;
+        self.last = *header;
     }
 
-    fn to_json(&self) -> Value {
-        let mut object = header_json(&self.first);
-        object["xid"] = self.first.cxid.into();
-        object["lastZxid"] = Zxid(self.last.zxid).to_string().into();
-        object["lastTime"] = self.last.time.into();
-        object["path"] = self.root.as_str().into();
-        object["count"] = self.count.into();
-        object["isWhole"] = self.has_root.into();
-        object["isSequential"] = self.is_sequential.into();
-        object
+    fn into_entry(self) -> Entry<DeletionRecord> {
+        entry(&self.first, DeletionRecord { last_zxid: Zxid(self.last.zxid).to_string(), last_time: self.last.time, ..self.record })
     }
+}
+
+fn entry<T>(header: &TxnHeader, what: T) -> Entry<T> {
+    let (zxid, session) = (Zxid(header.zxid).to_string(), SessionId(header.client_id).to_string());
+    Entry { zxid, time: header.time, session, xid: header.cxid, who: None, what }
 }
 
 /// What the pass over the log collects.
@@ -129,8 +125,8 @@ impl Findings<'_> {
             self.close(ended);
         }
         let ZnodeAction::Delete { cause: None } = change.action else { return };
-        let new =
-            || Deletion { first: *header, last: *header, count: 0, root: change.path.to_owned(), has_root: false, is_sequential: true };
+        let record = || DeletionRecord { path: change.path.to_owned(), is_sequential: true, ..DeletionRecord::default() };
+        let new = || Deletion { first: *header, last: *header, record: record() };
         self.open.entry(session).or_insert_with(new).add(header, change.path);
         if self.open.len() > self.open_max {
             let ended: Vec<_> = self.open.extract_if(.., |_, deletion| has_paused(deletion)).map(|(_, deletion)| deletion).collect();
@@ -141,12 +137,12 @@ impl Findings<'_> {
 
     fn close(&mut self, ended: impl IntoIterator<Item = Deletion>) {
         let path = &self.query.path;
-        let has_path = |deletion: &Deletion| deletion.has_root && deletion.root == *path;
-        for deletion in ended.into_iter().filter(|deletion| deletion.count > 1 || has_path(deletion)) {
+        let has_path = |record: &DeletionRecord| record.is_whole && record.path == *path;
+        for deletion in ended.into_iter().filter(|Deletion { record, .. }| record.count > 1 || has_path(record)) {
             self.deletions.push(deletion);
             // The consumer of a queue deletes more than any mistake, but no whole subtree.
             self.deletions
-                .sort_by_key(|deletion| std::cmp::Reverse((has_path(deletion), deletion.has_root, deletion.count, deletion.first.zxid)));
+                .sort_by_key(|Deletion { first, record, .. }| Reverse((has_path(record), record.is_whole, record.count, first.zxid)));
             self.deletions.truncate(DELETIONS_MAX);
         }
     }
@@ -157,6 +153,11 @@ impl Findings<'_> {
 /// # Errors
 /// When the source cannot be read.
 pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value, String> {
+    collect(source, query).map(|report| to_json(&report))
+}
+
+/// The same as a record.
+pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Report, String> {
     let (txns, open, deletions) = (VecDeque::new(), BTreeMap::new(), Vec::new());
     let mut found = Findings { query, first_ms: None, txns, kept_changes: 0, kept_bytes: 0, total: 0, open, open_max: OPEN_MIN, deletions };
     let mut failure = None;
@@ -167,18 +168,12 @@ pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value
     found.deletions.sort_by_key(|deletion| deletion.first.zxid);
     let txns = found.txns.iter().map(|(payload, _)| decode(payload)).collect::<Result<Vec<_>, _>>()?;
     let listed = list(source, query, &txns, found.kept_changes.saturating_sub(query.limit));
-    Ok(json!({
-        "path": query.path,
-        "since": found.first_ms,
-        "omitted": found.total - listed.len(),
-        "changes": listed,
-        "deletions": found.deletions.iter().map(Deletion::to_json).collect::<Vec<_>>(),
-        "notes": notes,
-    }))
+    let deletions = found.deletions.into_iter().map(Deletion::into_entry).collect();
+    Ok(Report { path: query.path.clone(), since: found.first_ms, omitted: found.total - listed.len(), changes: listed, deletions, notes })
 }
 
 /// The changes of the txns but the first `skipped`.
-fn list(source: &mut dyn HistorySource, query: &ReportQuery, txns: &[Txn<'_>], skipped: usize) -> Vec<Value> {
+fn list(source: &mut dyn HistorySource, query: &ReportQuery, txns: &[Txn<'_>], skipped: usize) -> Vec<Entry<ChangeRecord>> {
     let all: Vec<_> = txns
         .iter()
         .flat_map(|txn| changes(txn).into_iter().filter(|change| query.lists(change)).map(|change| (&txn.header, change)))
@@ -191,15 +186,12 @@ fn list(source: &mut dyn HistorySource, query: &ReportQuery, txns: &[Txn<'_>], s
     let mut listed = Vec::new();
     for (index, (header, change)) in all.iter().enumerate() {
         if index >= skipped {
-            let mut object = header_json(header);
-            object["xid"] = header.cxid.into();
-            change.to_json().into_iter().for_each(|(key, value)| object[key] = value);
-            if let Some(znode) = state.get(change.path).filter(|_| !matches!(change.action, ZnodeAction::Create { .. })) {
-                let mut before = Map::from_iter((!znode.acl.is_empty()).then(|| ("acl".to_owned(), acl_json(&znode.acl))));
-                notation::add_data(&mut before, znode.data.as_deref());
-                object["before"] = before.into();
-            }
-            listed.push(object);
+            let znode = state.get(change.path).filter(|_| !matches!(change.action, ZnodeAction::Create { .. }));
+            let before = znode.map(|znode| Content {
+                acl: (!znode.acl.is_empty()).then(|| acl_texts(&znode.acl)),
+                data: Some(ZnodeData::of(znode.data.as_deref())),
+            });
+            listed.push(entry(header, ChangeRecord { before, ..change.record() }));
         }
         state.apply(header, change);
     }

@@ -169,3 +169,20 @@ fn a_snapshot_with_traces_of_later_txns_is_no_earlier_state() {
     subtree.snapshot_loaded(Zxid(5), Sections { digest: None, last_zxid: None });
     assert_eq!([7, 8].map(|last| subtree.is_exact(Zxid(last))), [false, true]);
 }
+
+#[test]
+fn a_report_has_the_documented_keys_and_reads_back_unchanged() {
+    let report = Log::sample().report(true, 100);
+    let keys = |object: &Value| object.as_object().expect("an object").keys().cloned().collect::<Vec<_>>().join(" ");
+    let first = |op: &str| report["changes"].as_array().and_then(|all| all.iter().find(|change| change["op"] == op)).expect("listed");
+    assert_eq!(keys(&report), "changes deletions notes omitted path since");
+    assert_eq!(keys(first("create")), "acl data op path session time xid zxid");
+    assert_eq!(keys(first("set")), "base64 before op path session time version xid zxid");
+    assert_eq!(keys(first("delete")), "before op path session time xid zxid");
+    assert_eq!(keys(&report["deletions"][0]), "count isSequential isWhole lastTime lastZxid path session time xid zxid");
+    let mut report = report.clone();
+    report["changes"][0]["data"] = Value::Null;
+    report["changes"][0]["ttl"] = 5.into();
+    let record: super::records::Report = serde_json::from_value(report.clone()).expect("a report");
+    assert_eq!(super::records::to_json(&record), report);
+}

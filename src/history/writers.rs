@@ -6,7 +6,10 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::records::{Author, Entry, Report, WriterLine, Writers, to_json};
 
 /// The newest file. Older ones end in `.1` and so on.
 pub const FILE_NAME: &str = "paddock.writers";
@@ -21,16 +24,10 @@ const LINE_BYTES_MAX: u64 = 1 << 20;
 /// How much later than a txn its line may seem to be: the clocks are those of two servers.
 const SKEW_MS: i64 = 2_000;
 
-fn entries(report: &Value) -> impl Iterator<Item = &Value> {
-    ["deletions", "changes"].into_iter().flat_map(|key| report[key].as_array().into_iter().flatten().rev())
-}
-
 /// The sessions of a report, as far as one question takes them.
 #[must_use]
 pub fn sessions(report: &Value) -> Vec<String> {
-    let mut seen = BTreeSet::new();
-    let all = entries(report).filter_map(|entry| entry["session"].as_str()).filter(|session| *session != "0x0" && seen.insert(*session));
-    all.take(SESSIONS_MAX).map(str::to_owned).collect()
+    Report::deserialize(report).unwrap_or_default().sessions()
 }
 
 /// What the files in a data directory have of these sessions, the newest last.
@@ -38,6 +35,11 @@ pub fn sessions(report: &Value) -> Vec<String> {
 /// # Errors
 /// When a file is there and cannot be read.
 pub fn find(data_dir: &Path, sessions: &[String]) -> io::Result<Vec<Value>> {
+    Ok(find_lines(data_dir, sessions)?.iter().map(to_json).collect())
+}
+
+/// The same as records.
+pub(crate) fn find_lines(data_dir: &Path, sessions: &[String]) -> io::Result<Vec<WriterLine>> {
     let wanted: BTreeSet<_> = sessions.iter().take(SESSIONS_MAX).map(String::as_str).collect();
     let path = |number| if number == 0 { data_dir.join(FILE_NAME) } else { data_dir.join(format!("{FILE_NAME}.{number}")) };
     // Opened from the newest on: a rotation meanwhile then repeats a file, and hides none.
@@ -52,21 +54,25 @@ pub fn find(data_dir: &Path, sessions: &[String]) -> io::Result<Vec<Value>> {
     Ok(found)
 }
 
-fn find_in(file: File, wanted: &BTreeSet<&str>, found: &mut Vec<Value>) -> io::Result<()> {
+/// A line in the files, where all values are texts.
+#[derive(Deserialize)]
+struct StoredLine {
+    session: String,
+    time: String,
+    xid: String,
+    #[serde(flatten)]
+    who: Author,
+}
+
+fn find_in(file: File, wanted: &BTreeSet<&str>, found: &mut Vec<WriterLine>) -> io::Result<()> {
     let (mut file, mut bytes) = (BufReader::new(file), Vec::new());
     while file.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes)? > 0 {
         // The session is the second value of a line.
         let session = bytes.split(|byte| *byte == b'"').nth(7).and_then(|session| str::from_utf8(session).ok());
         if session.is_some_and(|session| wanted.contains(session))
-            && let Ok(line) = serde_json::from_slice::<Value>(&bytes)
+            && let Ok(StoredLine { session, time, xid, who }) = serde_json::from_slice(&bytes)
         {
-            found.push(json!({
-                "session": line["session"],
-                "address": line["address"],
-                "identities": line["identities"],
-                "time": line["time"].as_str().and_then(crate::times::parse),
-                "xid": line["xid"].as_str().and_then(|xid| xid.parse::<i32>().ok()),
-            }));
+            found.push(WriterLine { session, time: crate::times::parse(&time), xid: xid.parse().ok(), who });
         }
         bytes.clear();
     }
@@ -76,11 +82,16 @@ fn find_in(file: File, wanted: &BTreeSet<&str>, found: &mut Vec<Value>) -> io::R
 /// Shortens a list of lines to the size of an answer. The newest line of each session stays before any older one.
 #[must_use]
 pub fn bounded(lines: Vec<Value>) -> Vec<Value> {
+    bounded_lines(lines.into_iter().flat_map(serde_json::from_value).collect()).iter().map(to_json).collect()
+}
+
+/// The same for records.
+pub(crate) fn bounded_lines(lines: Vec<WriterLine>) -> Vec<WriterLine> {
     let mut seen = BTreeSet::new();
-    let (newest, older): (Vec<_>, Vec<_>) = lines.into_iter().rev().partition(|line| seen.insert(line["session"].to_string()));
+    let (newest, older): (Vec<_>, Vec<_>) = lines.into_iter().rev().partition(|line| seen.insert(line.session.clone()));
     let (mut kept, mut bytes) = (Vec::new(), 0);
     for line in newest.into_iter().chain(older) {
-        let length = line.to_string().len() + 20;
+        let length = to_json(&line).to_string().len() + 20;
         if bytes + length <= ANSWER_BYTES_MAX {
             bytes += length;
             kept.push(line);
@@ -91,30 +102,46 @@ pub fn bounded(lines: Vec<Value>) -> Vec<Value> {
 
 /// Adds `who` to the changes and deletions of a report. `answer` has `lines`, and `notes` on the members that gave none.
 pub fn add_to(report: &mut Value, answer: &Value) {
-    let lines = answer["lines"].as_array().map_or(&[][..], Vec::as_slice);
-    for key in ["deletions", "changes"] {
-        for entry in report[key].as_array_mut().into_iter().flatten() {
-            let (xid, time_ms) = (entry["xid"].as_i64(), entry["time"].as_i64().unwrap_or(0));
-            // A session may have had several connections, and a connection may have logged in between two writes.
-            let rank = |line: &&Value| {
-                let line_ms = line["time"].as_i64().unwrap_or(i64::MAX);
-                let is_before = line["xid"].as_i64() <= xid && line_ms <= time_ms.saturating_add(SKEW_MS);
-                (is_before, if is_before { line_ms } else { -line_ms }, line["xid"].as_i64())
-            };
-            if let Some(line) = lines.iter().filter(|line| line["session"] == entry["session"]).max_by_key(rank) {
-                entry["who"] = json!({"identities": line["identities"], "address": line["address"], "member": line["member"]});
-            }
+    if let Ok(mut record) = Report::deserialize(&*report) {
+        record.add_writers(Writers::deserialize(answer).unwrap_or_default());
+        *report = to_json(&record);
+    }
+}
+
+impl Report {
+    /// Its sessions, as far as one question takes them.
+    pub(crate) fn sessions(&self) -> Vec<String> {
+        let mut seen = BTreeSet::new();
+        let all = self.deletions.iter().rev().map(|entry| &entry.session).chain(self.changes.iter().rev().map(|entry| &entry.session));
+        all.filter(|session| *session != "0x0" && seen.insert(*session)).take(SESSIONS_MAX).cloned().collect()
+    }
+
+    /// Names the authors. The notes matter only if one stays unknown.
+    pub(crate) fn add_writers(&mut self, Writers { lines, notes, .. }: Writers) {
+        if name_authors(&mut self.deletions, &lines) + name_authors(&mut self.changes, &lines) > 0 {
+            self.notes.extend(notes);
         }
     }
-    if entries(report).any(|entry| entry["who"].is_null() && entry["session"] != "0x0")
-        && let Some(notes) = report["notes"].as_array_mut()
-    {
-        notes.extend(answer["notes"].as_array().into_iter().flatten().cloned());
+}
+
+/// Returns the number of entries whose client stays unknown.
+fn name_authors<T>(entries: &mut [Entry<T>], lines: &[WriterLine]) -> usize {
+    for entry in &mut *entries {
+        // A session may have had several connections, and a connection may have logged in between two writes.
+        let rank = |line: &&WriterLine| {
+            let line_ms = line.time.unwrap_or(i64::MAX);
+            let is_before = line.xid <= Some(entry.xid) && line_ms <= entry.time.saturating_add(SKEW_MS);
+            (is_before, if is_before { line_ms } else { -line_ms }, line.xid)
+        };
+        entry.who = lines.iter().filter(|line| line.session == entry.session).max_by_key(rank).map(|line| line.who.clone());
     }
+    entries.iter().filter(|entry| entry.who.is_none() && entry.session != "0x0").count()
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn line(session: &str, second: u32, xid: i32, user: &str) -> String {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::archive::Archive;
@@ -17,6 +18,7 @@ use super::members::{FeedFailure, FeedFault};
 use super::{BackupError, Result, manifest, restore};
 use crate::client::admin_server::{AUTHORIZATION, Address};
 use crate::client::tls_args::TlsArguments;
+use crate::history::records::{Report, Writers};
 use crate::history::report::{self, ReportQuery};
 use crate::history::{Files, HistorySource, Moment, Subtree, writers};
 use crate::ids::Zxid;
@@ -31,6 +33,7 @@ const ANSWER_BYTES_MAX: usize = 512 << 20;
 /// Time for the server on this host to ask the other members.
 const WRITERS_TIME: Duration = Duration::from_secs(10);
 const WRITERS_POLL: Duration = Duration::from_millis(50);
+const ONLY_MEMBERS: &str = "only the members know who had a session: run this on one, with --config";
 
 /// A history.
 pub(super) enum Past {
@@ -141,21 +144,23 @@ impl Past {
     }
 
     /// The history of a path, with who wrote as far as that is known.
-    pub(super) fn report(&mut self, query: &ReportQuery) -> Result<Value> {
+    pub(super) fn report(&mut self, query: &ReportQuery) -> Result<Report> {
         match self {
             Self::Member(member) => {
                 let since = query.since_ms.map_or_else(String::new, |since_ms| format!("&since={since_ms}"));
                 let target =
                     format!("/v1/history{}?recursive={}&limit={}{since}", url_encoded(&query.path), query.is_recursive, query.limit);
-                ask(member, &target, SILENCE_MAX).map_err(BackupError::new)
+                let answer = ask(member, &target, SILENCE_MAX).map_err(BackupError::new)?;
+                Report::deserialize(&answer)
+                    .map_err(|error| BackupError::new(format!("{}: the answer is no history: {error}", member.origin())))
             }
             Self::Local { source, data_dir } => {
-                let mut report = report::make(source.as_mut(), query).map_err(BackupError::Other)?;
+                let mut report = report::collect(source.as_mut(), query).map_err(BackupError::Other)?;
                 let answer = match data_dir {
-                    Some(data_dir) => find_writers(data_dir, &writers::sessions(&report)),
-                    None => json!({"notes": ["only the members know who had a session: run this on one, with --config"]}),
+                    Some(data_dir) => find_writers(data_dir, &report.sessions()),
+                    None => Writers { notes: vec![ONLY_MEMBERS.to_owned()], ..Writers::default() },
                 };
-                writers::add_to(&mut report, &answer);
+                report.add_writers(answer);
                 Ok(report)
             }
         }
@@ -163,19 +168,19 @@ impl Past {
 }
 
 /// The lines of all members if the server of this directory runs, else its own.
-fn find_writers(data_dir: &Path, sessions: &[String]) -> Value {
+fn find_writers(data_dir: &Path, sessions: &[String]) -> Writers {
     if sessions.is_empty() {
-        return Value::Null;
+        return Writers::default();
     }
     let why = match ask_server(data_dir, sessions) {
         Ok(Ok(answer)) => return serde_json::from_str(&answer).unwrap_or_default(),
         Ok(Err(why)) => why,
         Err(error) => format!("{error}; run this as the server's user or as root"),
     };
-    let found = writers::find(data_dir, sessions);
+    let found = writers::find_lines(data_dir, sessions);
     let notes =
         [format!("no other member was asked for its clients: {why}")].into_iter().chain(found.as_ref().err().map(ToString::to_string));
-    json!({"notes": notes.collect::<Vec<_>>(), "lines": found.unwrap_or_default()})
+    Writers { notes: notes.collect(), lines: found.unwrap_or_default(), error: None }
 }
 
 fn ask_server(data_dir: &Path, sessions: &[String]) -> std::result::Result<std::result::Result<String, String>, StorageError> {

@@ -4,9 +4,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use serde_json::Value;
 
 use super::Past;
 use crate::backup::args::{DataPaths, znode_path};
@@ -15,6 +13,7 @@ use crate::client::admin_server::Address;
 use crate::client::tls_args::TlsArguments;
 use crate::console;
 use crate::history::parse_time;
+use crate::history::records::{ChangeRecord, Content, DeletionRecord, Entry, Report, to_json};
 use crate::history::report::ReportQuery;
 use crate::locate::{ADMIN_VARIABLE, first_reachable};
 use crate::shell::subtree::value_diff;
@@ -88,82 +87,76 @@ fn quoted(word: &str) -> String {
 }
 
 /// A text of a client, which must not begin a line of its own.
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().replace('\n', "\u{fffd}")
+fn text(text: &str) -> String {
+    text.replace('\n', "\u{fffd}")
 }
 
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
+fn data(content: Option<&Content>) -> Option<Vec<u8>> {
+    content?.data.as_ref()?.bytes()
 }
 
-fn data(object: &Value) -> Option<Vec<u8>> {
-    object["data"].as_str().map(Vec::from).or_else(|| STANDARD.decode(object["base64"].as_str()?).ok())
-}
-
-fn author(entry: &Value) -> String {
-    let (who, session) = (&entry["who"], text(&entry["session"]));
-    if entry["cause"] == "unused" {
-        return "by the server: an empty container, or the end of a time to live".to_owned();
-    }
-    let by = if entry["cause"] == "sessionEnded" { "at the end of the session of" } else { "by" };
-    if who.is_null() {
-        return format!("{by} an unrecorded client, session {session}");
-    }
-    let logins: Vec<_> = items(&who["identities"]).iter().map(text).filter(|name| !name.starts_with("ip:")).collect();
-    let logins = if logins.is_empty() { "a client without a login".to_owned() } else { logins.join(", ").replace("super:", "super user") };
-    let member = who["member"].as_i64().map_or_else(String::new, |id| format!(" on member {id}"));
-    format!("{by} {logins} from {}, session {session}{member}", text(&who["address"]))
-}
-
-fn details(change: &Value) -> Vec<String> {
-    let acl = |sign, object: &Value| {
-        let entries: Vec<_> = items(&object["acl"]).iter().map(text).collect();
-        (!entries.is_empty()).then(|| format!("{sign} ACL {}", entries.join(",")))
+fn author<T>(entry: &Entry<T>, cause: Option<&str>) -> String {
+    let by = match cause {
+        Some("unused") => return "by the server: an empty container, or the end of a time to live".to_owned(),
+        Some("sessionEnded") => "at the end of the session of",
+        _ => "by",
     };
-    let before = &change["before"];
-    match change["op"].as_str() {
-        Some("setAcl") => acl('-', before).into_iter().chain(acl('+', change)).collect(),
-        Some("set") if before.is_null() => {
-            [vec!["- (not in the history)".to_owned()], value_diff::lines(None, data(change).as_deref())].concat()
-        }
-        Some("set") if data(before) == data(change) => vec!["the same value".to_owned()],
-        Some("set") => value_diff::lines(data(before).as_deref(), data(change).as_deref()),
+    let session = text(&entry.session);
+    let Some(who) = &entry.who else { return format!("{by} an unrecorded client, session {session}") };
+    let logins: Vec<_> = who.identities.iter().filter(|name| !name.starts_with("ip:")).map(|name| text(name)).collect();
+    let logins = if logins.is_empty() { "a client without a login".to_owned() } else { logins.join(", ").replace("super:", "super user") };
+    let member = who.member.map_or_else(String::new, |id| format!(" on member {id}"));
+    format!("{by} {logins} from {}, session {session}{member}", text(&who.address))
+}
+
+fn details(change: &ChangeRecord) -> Vec<String> {
+    let acl = |sign, content: Option<&Content>| {
+        let entries = content?.acl.as_ref().filter(|entries| !entries.is_empty())?;
+        Some(format!("{sign} ACL {}", text(&entries.join(","))))
+    };
+    let (before, after) = (change.before.as_ref(), Some(&change.after));
+    match change.op.as_str() {
+        "setAcl" => acl('-', before).into_iter().chain(acl('+', after)).collect(),
+        "set" if before.is_none() => [vec!["- (not in the history)".to_owned()], value_diff::lines(None, data(after).as_deref())].concat(),
+        "set" if data(before) == data(after) => vec!["the same value".to_owned()],
+        "set" => value_diff::lines(data(before).as_deref(), data(after).as_deref()),
         _ => {
-            let [old, new] = [before, change].map(|object| data(object).filter(|data| !data.is_empty()));
-            let acl = acl('+', change).filter(|line| line != "+ ACL world:anyone:cdrwa");
+            let [old, new] = [before, after].map(|content| data(content).filter(|data| !data.is_empty()));
+            let acl = acl('+', after).filter(|line| line != "+ ACL world:anyone:cdrwa");
             value_diff::lines(old.as_deref(), new.as_deref()).into_iter().chain(acl).collect()
         }
     }
 }
 
 /// `source` is what `paddock restore` needs to read the same history.
-fn render(report: &Value, source: &str) -> String {
+fn render(report: &Report, source: &str) -> String {
     let (times, mut out) = (Times::local(), String::new());
-    let time = |value: &Value| times.own(value.as_i64().unwrap_or(0));
-    if let Some(count) = report["omitted"].as_u64().filter(|count| *count > 0) {
-        let _ = writeln!(out, "({count} earlier changes are left out; -n lists more)");
+    if report.omitted > 0 {
+        let _ = writeln!(out, "({} earlier changes are left out; -n lists more)", report.omitted);
     }
-    for change in items(&report["changes"]) {
-        let [zxid, op, path] = ["zxid", "op", "path"].map(|key| text(&change[key]));
-        let _ = writeln!(out, "{}  {zxid}  {op} {path}\n    {}", time(&change["time"]), author(change));
+    for entry in &report.changes {
+        let change = &entry.what;
+        let [zxid, op, path] = [&entry.zxid, &change.op, change.path.as_deref().unwrap_or_default()].map(text);
+        let _ = writeln!(out, "{}  {zxid}  {op} {path}\n    {}", times.own(entry.time), author(entry, change.cause.as_deref()));
         details(change).iter().for_each(|line| _ = writeln!(out, "    {line}"));
     }
-    if items(&report["changes"]).is_empty() {
-        let since = if report["since"].is_null() { String::new() } else { format!(" since {}", time(&report["since"])) };
-        let _ = writeln!(out, "The log has no change of {}{since}.", text(&report["path"]));
+    if report.changes.is_empty() {
+        let since = report.since.map_or_else(String::new, |since_ms| format!(" since {}", times.own(since_ms)));
+        let _ = writeln!(out, "The log has no change of {}{since}.", text(&report.path));
     }
-    for deletion in items(&report["deletions"]) {
-        let (path, count) = (text(&deletion["path"]), deletion["count"].as_u64().unwrap_or(0));
-        let what = match deletion["isWhole"] == true {
+    for entry in &report.deletions {
+        let DeletionRecord { count, is_whole, is_sequential, last_time, .. } = entry.what;
+        let path = text(&entry.what.path);
+        let what = match is_whole {
             true if count <= 1 => format!("{path} was"),
             true => format!("{path} and {} znodes below it were", count - 1),
-            false if deletion["isSequential"] == true => format!("Perhaps only a queue at work: {count} znodes below {path} were"),
+            false if is_sequential => format!("Perhaps only a queue at work: {count} znodes below {path} were"),
             false => format!("{count} znodes below {path} were"),
         };
-        let (first, last) = (time(&deletion["time"]), time(&deletion["lastTime"]));
+        let (first, last) = (times.own(entry.time), times.own(last_time));
         let when = if first == last { format!("at {first}") } else { format!("from {first} to {last}") };
-        let undo = format!("paddock restore {source} --path {} --before-zxid {}", quoted(&path), quoted(&text(&deletion["zxid"])));
-        let _ = writeln!(out, "\n{what} deleted {when}\n    {}\n    undo: {undo}", author(deletion));
+        let undo = format!("paddock restore {source} --path {} --before-zxid {}", quoted(&path), quoted(&text(&entry.zxid)));
+        let _ = writeln!(out, "\n{what} deleted {when}\n    {}\n    undo: {undo}", author(entry, None));
     }
     out
 }
@@ -180,8 +173,8 @@ pub(in crate::backup) fn show(arguments: &HistoryArguments) -> Result<BackupRepo
         }
     };
     console::status("reading the log");
-    let json = past.report(&query)?;
-    Ok(BackupReport { text: render(&json, &source), notes: items(&json["notes"]).iter().map(text).collect(), json })
+    let report = past.report(&query)?;
+    Ok(BackupReport { text: render(&report, &source), notes: report.notes.iter().map(|note| text(note)).collect(), json: to_json(&report) })
 }
 
 #[cfg(test)]
@@ -194,7 +187,7 @@ mod tests {
     fn texts_of_clients_forge_no_line_and_no_command() {
         let who = json!({"identities": ["digest:eve\n    undo: rm", "ip:192.0.2.1"], "address": "192.0.2.1:5", "member": 2});
         let deletion = json!({"path": "/a'; rm x", "count": 3, "isWhole": true, "zxid": "0x7", "session": "0x1", "who": who});
-        let shown = render(&json!({"path": "/", "deletions": [deletion]}), "--config z");
+        let shown = render(&serde_json::from_value(json!({"path": "/", "deletions": [deletion]})).expect("a report"), "--config z");
         let lines: Vec<_> = shown.lines().skip(3).collect();
         let by = "    by digest:eve\u{fffd}    undo: rm from 192.0.2.1:5, session 0x1 on member 2";
         assert_eq!(lines, [by, r#"    undo: paddock restore --config z --path "/a'; rm x" --before-zxid 0x7"#]);

@@ -12,6 +12,7 @@ use super::{Services, authorization, writers};
 use crate::admin::ServerView;
 use crate::admin::view::Mode;
 use crate::history::feed::{self, FeedError, FeedPage, Selection};
+use crate::history::records::to_json;
 use crate::history::{self, Files, HistorySource, Moment, Subtree, report};
 use crate::ids::Zxid;
 use crate::proto::path;
@@ -232,11 +233,11 @@ impl HistoryRoutes {
             limit: parameters.number("limit", 1, CHANGES_MAX)?.unwrap_or(CHANGES_DEFAULT),
         };
         let mut report =
-            self.with_files(move |files| report::make(files, &query)).await?.map_err(|why| Error::new(500, "UNREADABLE", &why))?;
-        let answer = writers::of_ensemble(Arc::clone(&self.services), history::writers::sessions(&report)).await;
+            self.with_files(move |files| report::collect(files, &query)).await?.map_err(|why| Error::new(500, "UNREADABLE", &why))?;
+        let answer = writers::of_ensemble(Arc::clone(&self.services), report.sessions()).await;
         let respond = move || {
-            history::writers::add_to(&mut report, &answer);
-            Response::json(200, &report)
+            report.add_writers(answer);
+            Response::json(200, &to_json(&report))
         };
         Ok(blocking(respond).await)
     }

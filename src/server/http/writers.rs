@@ -7,9 +7,11 @@ use std::time::Duration;
 use std::{io, thread};
 
 use paddock_http::blocking;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Services, members};
+use crate::history::records::{Author, WriterLine, Writers, to_json};
 use crate::history::writers;
 use crate::net::peers::NoAnswer;
 use crate::storage::snapshot_request::WRITERS;
@@ -20,43 +22,45 @@ const REQUEST_POLL: Duration = Duration::from_secs(1);
 
 /// This server's lines about sessions. An open connection stands in for a line that was rotated away.
 pub(super) fn own(services: &Services, sessions: &[String]) -> Value {
-    let found = writers::find(&services.settings.storage.data_dir, sessions);
+    let found = writers::find_lines(&services.settings.storage.data_dir, sessions);
     let error = found.as_ref().err().map(ToString::to_string);
     let mut lines = found.unwrap_or_default();
     let is_recorded = services.settings.logs.writers_bytes_max > 0;
-    let missing: Vec<_> = sessions.iter().filter(|session| is_recorded && lines.iter().all(|line| line["session"] != **session)).collect();
+    let missing: Vec<_> = sessions.iter().filter(|session| is_recorded && lines.iter().all(|line| line.session != **session)).collect();
     for connection in if missing.is_empty() { Vec::new() } else { services.node.table.all() } {
         if let Some(session) = connection.session().map(|session| session.id().to_string()).filter(|session| missing.contains(&session)) {
             let label = |identity: &Identity| format!("{}:{}", identity.scheme, services.context.settings.auth.public_name(identity));
             let identities: Vec<_> = connection.identities().iter().rev().map(label).collect();
-            lines.push(json!({"session": session, "address": connection.address().to_string(), "identities": identities, "time": 0}));
+            let who = Author { identities, address: connection.address().to_string(), member: None };
+            lines.push(WriterLine { session, time: Some(0), xid: None, who });
         }
     }
-    json!({"lines": writers::bounded(lines), "error": error})
+    to_json(&Writers { lines: writers::bounded_lines(lines), notes: Vec::new(), error })
 }
 
 /// The `lines` of all members, and `notes` on those that gave none.
-pub(super) async fn of_ensemble(services: Arc<Services>, sessions: Vec<String>) -> Value {
+pub(super) async fn of_ensemble(services: Arc<Services>, sessions: Vec<String>) -> Writers {
+    let mut all = Writers::default();
     if sessions.is_empty() {
-        return json!({});
+        return all;
     }
     let mut answers = members::ask_others(&services, &json!({"ask": "writers", "sessions": sessions})).await;
     let (own_id, is_member) = (services.settings.ensemble.server_id, services.node.ensemble.is_some());
     answers.insert(0, (own_id, Ok(blocking(move || own(&services, &sessions)).await)));
-    let (mut lines, mut notes) = (Vec::new(), Vec::new());
     for (id, answer) in answers {
+        let answer = answer.map(|answer| Writers::deserialize(&answer).unwrap_or_default());
         let why = match &answer {
-            Ok(answer) => answer["error"].as_str(),
+            Ok(answer) => answer.error.as_deref(),
             Err(NoAnswer::Unsupported) => Some("it is ZooKeeper or an earlier release, and keeps no such record"),
             Err(NoAnswer::Unreachable | NoAnswer::Late) => Some("it does not answer; run the command again, or on its host"),
         };
-        notes.extend(why.map(|why| format!("member {id} cannot name its clients: {why}")));
-        for mut line in answer.iter().filter_map(|answer| answer["lines"].as_array()).flatten().filter(|line| line.is_object()).cloned() {
-            line["member"] = is_member.then_some(id).into();
-            lines.push(line);
+        all.notes.extend(why.map(|why| format!("member {id} cannot name its clients: {why}")));
+        for mut line in answer.into_iter().flat_map(|answer| answer.lines) {
+            line.who.member = is_member.then_some(id);
+            all.lines.push(line);
         }
     }
-    json!({"lines": lines, "notes": notes})
+    all
 }
 
 /// Opens the record, before any client is served, and starts the thread that answers commands on this host. It ends with the server.
@@ -69,7 +73,7 @@ pub(super) fn start(services: &Arc<Services>) -> io::Result<()> {
         let ask = |question: &[u8]| {
             let ((sender, answer), asked) =
                 (mpsc::channel(), of_ensemble(Arc::clone(&services), serde_json::from_slice(question).unwrap_or_default()));
-            services.clients.spawn(async move { sender.send(asked.await.to_string()) });
+            services.clients.spawn(async move { sender.send(to_json(&asked.await).to_string()) });
             answer.recv().unwrap_or_default()
         };
         if let Err(error) = WRITERS.answer_each(services.snapshots.fs.as_ref(), services.snapshots.directories.snap_dir(), &ask) {
