@@ -7,8 +7,8 @@ use super::state::{self, SnapshotSections, StateSummary};
 use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
 use crate::storage::{
-    Compression, RealFileSystem, RecoveryOptions, Sections, SnapshotAclEntry, SnapshotVisitor, SnapshotWriter, StorageError, copy_snapshot,
-    read_snapshot, snapshot_name,
+    Compression, RealFileSystem, RecoveryOptions, Sections, SnapshotVisitor, SnapshotWriter, StorageError, copy_snapshot, read_snapshot,
+    snapshot_name,
 };
 use crate::tree::digest::{DIGEST_VERSION, node_digest};
 use crate::tree::path::is_excluded_from_digest;
@@ -60,10 +60,6 @@ pub(super) fn summarize(options: &RecoveryOptions, last: Zxid) -> Result<StateSu
 impl SnapshotVisitor for StateSummary {
     fn session(&mut self, _: i64, _: i32) {
         self.sessions += 1;
-    }
-
-    fn acl(&mut self, _: i64, _: Vec<SnapshotAclEntry>) -> Result<(), String> {
-        Ok(())
     }
 
     fn znode(&mut self, path: &str, data: Option<&[u8]>, _: i64, stat: StatPersisted) -> Result<(), String> {

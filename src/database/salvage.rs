@@ -15,8 +15,7 @@ use crate::proto::txn::{Body, Txn};
 use crate::storage::behind_store::end_of_files;
 use crate::storage::salvage::{DamagedFiles, Survey};
 use crate::storage::{
-    Anchor, Directories, FileSystem, RecoveryOptions, Restore, Sections, SnapshotAclEntry, SnapshotVisitor, StorageError, StoreLink,
-    read_txn,
+    Anchor, Directories, FileSystem, RecoveryOptions, Restore, Sections, SnapshotVisitor, StorageError, StoreLink, read_txn,
 };
 use crate::zab::ReadableCopy;
 
@@ -136,12 +135,6 @@ struct SeenData {
 }
 
 impl SnapshotVisitor for SeenData {
-    fn session(&mut self, _: i64, _: i32) {}
-
-    fn acl(&mut self, _: i64, _: Vec<SnapshotAclEntry>) -> Result<(), String> {
-        Ok(())
-    }
-
     fn znode(&mut self, path: &str, _: Option<&[u8]>, _: i64, stat: StatPersisted) -> Result<(), String> {
         self.has_data |= !path.starts_with("/zookeeper") && (stat.pzxid > 0 || stat.mzxid > 0);
         Ok(())

@@ -10,8 +10,8 @@ use super::store::load::write_through;
 use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
 use crate::storage::{
-    Directories, FileSystem, ReceiveError, ReceivedSnapshot, SnapshotAclEntry, SnapshotReceiver, SnapshotVisitor, StorageError,
-    compression_of, put_signature, read_snapshot,
+    Directories, EachStat, FileSystem, ReceiveError, ReceivedSnapshot, SnapshotReceiver, StorageError, compression_of, put_signature,
+    read_snapshot,
 };
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::Walked;
@@ -23,22 +23,6 @@ pub(crate) struct Upload {
     pub(crate) last_zxid: Zxid,
     /// Where the tree is, with a disk store.
     pub(crate) generation: Option<Generation>,
-}
-
-/// Finds the newest zxid of all znodes: snapshots before ZooKeeper 3.9 do not tell their own.
-struct Newest(i64);
-
-impl SnapshotVisitor for Newest {
-    fn session(&mut self, _: i64, _: i32) {}
-
-    fn acl(&mut self, _: i64, _: Vec<SnapshotAclEntry>) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, stat: StatPersisted) -> Result<(), String> {
-        self.0 = self.0.max(stat.czxid).max(stat.mzxid).max(stat.pzxid);
-        Ok(())
-    }
 }
 
 impl Upload {
@@ -56,9 +40,10 @@ impl Upload {
             }
             other => other.to_string(),
         };
-        let (compression, mut newest) = (compression_of(fs.as_ref(), path).map_err(explain)?, Newest(0));
-        let sections = read_snapshot(fs.as_ref(), path, compression, &mut newest).map_err(explain)?;
-        let last_zxid = sections.last_zxid.unwrap_or_default().max(Zxid(newest.0));
+        let (compression, mut newest) = (compression_of(fs.as_ref(), path).map_err(explain)?, 0);
+        let mut note_newest = EachStat(|stat: StatPersisted| newest = newest.max(stat.czxid).max(stat.mzxid).max(stat.pzxid));
+        let sections = read_snapshot(fs.as_ref(), path, compression, &mut note_newest).map_err(explain)?;
+        let last_zxid = sections.last_zxid.unwrap_or_default().max(Zxid(newest));
         let (generation, (mut tree, _)) = if let Some(store) = store {
             store.load_upload(path, compression, last_zxid).map(|(generation, state)| (Some(generation), state)).map_err(explain)?
         } else {

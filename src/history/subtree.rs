@@ -215,8 +215,6 @@ impl Subtree {
 }
 
 impl SnapshotVisitor for Subtree {
-    fn session(&mut self, _: i64, _: i32) {}
-
     fn acl(&mut self, id: i64, entries: Vec<SnapshotAclEntry>) -> Result<(), String> {
         self.acls.insert(id, entries.into_iter().map(|(perms, scheme, id)| entry(perms, scheme, id)).collect());
         Ok(())

@@ -56,8 +56,6 @@ fn open_acl() -> u64 {
 }
 
 impl SnapshotVisitor for Tree {
-    fn session(&mut self, _: i64, _: i32) {}
-
     fn acl(&mut self, id: i64, entries: Vec<SnapshotAclEntry>) -> Result<(), String> {
         self.acls.insert(id, hash(entries.as_slice()));
         Ok(())

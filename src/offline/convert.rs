@@ -83,8 +83,6 @@ impl SnapshotExport {
 }
 
 impl SnapshotVisitor for SnapshotExport {
-    fn session(&mut self, _: i64, _: i32) {}
-
     fn acl(&mut self, id: i64, entries: Vec<SnapshotAclEntry>) -> Result<(), String> {
         self.acls.put(id, &entries);
         Ok(())

@@ -16,7 +16,7 @@ use super::summary::outline;
 use super::verify::zxid_in_name;
 use crate::console;
 use crate::proto::records::data::StatPersisted;
-use crate::storage::{FileSystem, SnapshotAclEntry, SnapshotVisitor, compression_of, read_snapshot};
+use crate::storage::{EachStat, FileSystem, SnapshotVisitor, compression_of, read_snapshot};
 use crate::times::Times;
 
 const FORMATTER_USAGE: &str = "\
@@ -60,11 +60,11 @@ pub(super) fn format(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut 
 /// Reads the file twice: the number of znodes comes first.
 fn print_details(fs: &dyn FileSystem, file: &Path, dumps_data: bool, printer: &mut Printer<'_>) -> Result<(), ToolError> {
     let compression = compression_of(fs, file)?;
-    let mut count = Count::default();
+    let mut count = 0_u64;
     // Damage is reported when the znodes before it are printed.
-    let _ = read_snapshot(fs, file, compression, &mut count);
+    let _ = read_snapshot(fs, file, compression, &mut EachStat(|_| count += 1));
     // ZooKeeper's table of znodes has the root twice.
-    printer.print(&format!("ZNode Details (count={}):\n", count.znodes + 1))?;
+    printer.print(&format!("ZNode Details (count={}):\n", count + 1))?;
     let last_zxid = zxid_in_name(file).map_or(-1, |zxid| zxid.0);
     let mut details =
         Details { printer, dumps_data, times: Times::local(), sessions: Vec::new(), owned: HashMap::new(), last_zxid, failed: Ok(()) };
@@ -78,24 +78,6 @@ fn print_details(fs: &dyn FileSystem, file: &Path, dumps_data: bool, printer: &m
     let last_zxid = details.last_zxid;
     printer.print(&format!("{end}----\nLast zxid: 0x{last_zxid:x}\n"))?;
     Ok(())
-}
-
-#[derive(Default)]
-struct Count {
-    znodes: u64,
-}
-
-impl SnapshotVisitor for Count {
-    fn session(&mut self, _: i64, _: i32) {}
-
-    fn acl(&mut self, _: i64, _: Vec<SnapshotAclEntry>) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, _: StatPersisted) -> Result<(), String> {
-        self.znodes += 1;
-        Ok(())
-    }
 }
 
 struct Details<'a, 'b> {
@@ -112,10 +94,6 @@ struct Details<'a, 'b> {
 impl SnapshotVisitor for Details<'_, '_> {
     fn session(&mut self, id: i64, timeout_ms: i32) {
         self.sessions.push((id, timeout_ms));
-    }
-
-    fn acl(&mut self, _: i64, _: Vec<SnapshotAclEntry>) -> Result<(), String> {
-        Ok(())
     }
 
     fn znode(&mut self, path: &str, data: Option<&[u8]>, _: i64, stat: StatPersisted) -> Result<(), String> {

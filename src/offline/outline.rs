@@ -9,7 +9,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
 use crate::proto::records::data::StatPersisted;
-use crate::storage::{SnapshotAclEntry, SnapshotVisitor};
+use crate::storage::SnapshotVisitor;
 
 /// The number of the root.
 pub(super) const ROOT: u32 = 0;
@@ -173,12 +173,6 @@ fn hash(parent: u32, name: &str) -> u64 {
 }
 
 impl SnapshotVisitor for Outline {
-    fn session(&mut self, _: i64, _: i32) {}
-
-    fn acl(&mut self, _: i64, _: Vec<SnapshotAclEntry>) -> Result<(), String> {
-        Ok(())
-    }
-
     fn znode(&mut self, path: &str, data: Option<&[u8]>, _: i64, _: StatPersisted) -> Result<(), String> {
         self.add(path, data.map_or(0, <[u8]>::len)).map(|_| ())
     }

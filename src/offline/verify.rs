@@ -15,8 +15,7 @@ use crate::proto::records::data::StatPersisted;
 use crate::proto::txn::Txn;
 use crate::storage::directory::{VERSION_DIR, log_dir_of_last_run};
 use crate::storage::{
-    FileSystem, LogEnd, LogEntry, LogReader, Sections, SnapshotAclEntry, SnapshotVisitor, StorageError, compression_of,
-    parse_snapshot_name, read_snapshot,
+    FileSystem, LogEnd, LogEntry, LogReader, Sections, SnapshotVisitor, StorageError, compression_of, parse_snapshot_name, read_snapshot,
 };
 use crate::tree::digest::{DIGEST_VERSION, node_digest};
 use crate::tree::path::is_excluded_from_digest;
@@ -174,10 +173,6 @@ struct Digested {
 impl SnapshotVisitor for Digested {
     fn session(&mut self, _: i64, _: i32) {
         self.session_count += 1;
-    }
-
-    fn acl(&mut self, _: i64, _: Vec<SnapshotAclEntry>) -> Result<(), String> {
-        Ok(())
     }
 
     fn znode(&mut self, path: &str, data: Option<&[u8]>, _: i64, stat: StatPersisted) -> Result<(), String> {

@@ -50,6 +50,7 @@ pub use replacement::install::ReceivedSnapshot;
 pub use replacement::marker as replacement_marker;
 pub use replacement::truncate::{Truncation, truncate, truncate_and_rebuild};
 pub(crate) use replacement::{kept_files, restored_epoch, rewrite};
+pub(crate) use snapshot::EachStat;
 pub use snapshot::codec::{Compression, compression_of};
 pub use snapshot::copy::copy_snapshot;
 pub use snapshot::stream::{ReceiveError, Received, SnapshotReceiver, put_signature};

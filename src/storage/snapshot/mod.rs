@@ -186,13 +186,15 @@ pub type SnapshotAclEntry = (i32, Option<String>, Option<String>);
 
 /// Receives the content of a snapshot, in the order of the file.
 pub trait SnapshotVisitor {
-    /// A session and its timeout in ms.
-    fn session(&mut self, id: i64, timeout_ms: i32);
+    /// A session and its timeout in ms. A visitor that looks only at znodes needs neither this nor [`Self::acl`].
+    fn session(&mut self, _id: i64, _timeout_ms: i32) {}
     /// An ACL.
     ///
     /// # Errors
     /// The reason why it is invalid: the snapshot is damaged.
-    fn acl(&mut self, id: i64, entries: Vec<SnapshotAclEntry>) -> Result<(), String>;
+    fn acl(&mut self, _id: i64, _entries: Vec<SnapshotAclEntry>) -> Result<(), String> {
+        Ok(())
+    }
     /// A znode; the root has the path "".
     ///
     /// # Errors
@@ -218,13 +220,17 @@ impl Read for FileReader {
 pub(super) struct Nothing;
 
 impl SnapshotVisitor for Nothing {
-    fn session(&mut self, _: i64, _: i32) {}
-
-    fn acl(&mut self, _: i64, _: Vec<SnapshotAclEntry>) -> Result<(), String> {
+    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, _: StatPersisted) -> Result<(), String> {
         Ok(())
     }
+}
 
-    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, _: StatPersisted) -> Result<(), String> {
+/// Gives the stat of each znode to a closure.
+pub(crate) struct EachStat<F>(pub(crate) F);
+
+impl<F: FnMut(StatPersisted)> SnapshotVisitor for EachStat<F> {
+    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, stat: StatPersisted) -> Result<(), String> {
+        self.0(stat);
         Ok(())
     }
 }
