@@ -28,9 +28,9 @@ use args::{LogAction, SnapshotAction};
 pub use args::{LogArguments, RepairArguments, SnapshotArguments};
 use failure::{OK, ToolError};
 use printer::{Printer, one_line};
-use progress::Watched;
 
 use crate::console;
+use crate::storage::FileSystem;
 
 /// Runs `paddock log`. Exit codes: 0 all is well, 1 damage, 2 wrong arguments, 3 a file cannot be read.
 #[must_use]
@@ -67,10 +67,10 @@ pub fn run_repair(arguments: &RepairArguments) -> ExitCode {
 }
 
 /// Runs a tool. `prints`: it prints while it reads, so that no progress may be shown in between.
-fn run(prints: bool, tool: impl FnOnce(&Watched, &mut Printer<'_>) -> Result<u8, ToolError>) -> ExitCode {
-    let fs = Watched::new(prints);
+fn run(prints: bool, tool: impl FnOnce(&dyn FileSystem, &mut Printer<'_>) -> Result<u8, ToolError>) -> ExitCode {
+    let fs = progress::file_system(prints);
     let mut output = console::buffered();
-    let done = tool(&fs, &mut Printer::new(&mut output, io::stdout().is_terminal()));
+    let done = tool(fs.as_ref(), &mut Printer::new(&mut output, io::stdout().is_terminal()));
     drop(fs);
     let done = done.and_then(|code| Ok(output.flush().map(|()| code)?));
     match done {

@@ -23,6 +23,7 @@ mod store_identity;
 mod store_link;
 #[cfg(test)]
 mod tests;
+mod watched;
 pub mod whole_file;
 
 pub use directory::Directories;
@@ -43,7 +44,6 @@ pub(crate) use names::log_name;
 pub use names::{LOCK_NAME, MARK_NAME, SnapshotName, list_logs, list_snapshots, parse_snapshot_name, snapshot_name};
 pub use purge::purge;
 pub(crate) use purge::purge_for_room;
-pub(crate) use recovery::uncached::{Pace, UncachedFileSystem};
 pub use recovery::{RecoveryOptions, RecoveryReport, Restore, inspect, rebuild, recover};
 pub(crate) use recovery::{salvage, scrub};
 pub use replacement::install::ReceivedSnapshot;
@@ -57,3 +57,4 @@ pub use snapshot::stream::{ReceiveError, Received, SnapshotReceiver, put_signatu
 pub use snapshot::{Sections, SnapshotAclEntry, SnapshotVisitor, SnapshotWriter, read_snapshot};
 pub(crate) use store_identity::{IDENTITY_NAME, StoreIdentity};
 pub use store_link::{Anchor, STORE_LINK_NAME, StoreLink};
+pub(crate) use watched::{Pace, Purpose, WatchedFileSystem};

@@ -15,7 +15,7 @@ use crate::server::disk::log_thread::LogThread;
 use crate::server::disk::unapplied::Unapplied;
 use crate::server::repair;
 use crate::storage::scrub::is_gone;
-use crate::storage::{FileSystem, StorageError, UncachedFileSystem};
+use crate::storage::{FileSystem, Purpose, StorageError, WatchedFileSystem};
 
 /// Time for which no file may vanish before a repair begins. A program that removes a directory fails if new files appear in it.
 const QUIET: Duration = Duration::from_millis(100);
@@ -182,7 +182,7 @@ impl LogThread {
         for question in self.snapshots.questions.take() {
             match question {
                 Question::FilesState(answer) => {
-                    let fs = UncachedFileSystem { fs: Arc::clone(&self.snapshots.fs), pace: Arc::new(drop), growing: None };
+                    let fs = WatchedFileSystem(Arc::clone(&self.snapshots.fs), Purpose::Check { pace: Arc::new(drop), growing: None });
                     let repaired = self.look_through(&fs)?;
                     let state = FilesState { repaired, history: self.care.history, promised: self.journal.promised() };
                     let _ = answer.send((!self.waits()).then_some(state));

@@ -19,7 +19,7 @@ use crate::server::node::Node;
 use crate::storage::directory::size_bytes;
 use crate::storage::scrub::check_history;
 use crate::storage::snapshot_request::SCRUBS;
-use crate::storage::{Pace, StorageError, UncachedFileSystem};
+use crate::storage::{Pace, Purpose, StorageError, WatchedFileSystem};
 use crate::tree::snapshot_walk::Walked;
 
 /// Pace of a pass, unless it would take more than half of the interval then.
@@ -143,7 +143,7 @@ fn pass(node: &Node, snapshots: &Snapshots, pace: &Pace) -> Result<Vec<String>, 
         error.to_string()
     };
     let mut findings = Vec::from_iter(repaired);
-    let fs = UncachedFileSystem { fs: Arc::clone(&snapshots.fs), pace: Arc::clone(pace), growing: promised.growing };
+    let fs = WatchedFileSystem(Arc::clone(&snapshots.fs), Purpose::Check { pace: Arc::clone(pace), growing: promised.growing });
     if let Some(store) = &snapshots.store {
         store.check_tables(pace);
         if let Some(fault) = store.mend_link(&fs).map_err(failed)? {

@@ -7,7 +7,6 @@ pub(crate) mod salvage;
 #[cfg(test)]
 mod salvage_tests;
 pub(crate) mod scrub;
-pub(super) mod uncached;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

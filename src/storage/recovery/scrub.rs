@@ -7,7 +7,7 @@ use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
 use crate::storage::log::cursor::{LogStep, walk_log};
-use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
+use crate::storage::log::reader::LogReader;
 use crate::storage::names::{SnapshotName, list_logs, list_snapshots, log_name};
 use crate::storage::snapshot::{Nothing, read_snapshot};
 use crate::storage::store_link::{Anchor, StoreLink};
@@ -119,7 +119,7 @@ mod tests {
 
     use super::*;
     use crate::storage::tests::{write_log, write_snapshot};
-    use crate::storage::{Compression, RealFileSystem, UncachedFileSystem};
+    use crate::storage::{Compression, Purpose, RealFileSystem, WatchedFileSystem};
 
     /// The snapshots 0 and 4, and the logs 1 to 2, 3 to 6, 7 to 8 and 9 to 10.
     fn history() -> tempfile::TempDir {
@@ -174,7 +174,7 @@ mod tests {
                 remove(&["snapshot.0", "snapshot.4", "log.1", "log.3", "log.7"])(&path);
             }
         };
-        let fs = UncachedFileSystem { fs: Arc::new(RealFileSystem), pace: Arc::new(purge), growing: None };
+        let fs = WatchedFileSystem(Arc::new(RealFileSystem), Purpose::Check { pace: Arc::new(purge), growing: None });
         assert_eq!(check_history(&fs, dir.path(), dir.path(), false, Zxid(10)).expect("readable"), None);
         assert!(!dir.path().join("log.3").exists());
     }

@@ -1,0 +1,152 @@
+//! A file system that tells of each read: for the pace of the scrub, and for the progress of offline tools.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::fs::{DirectoryLock, File, FileFacts, FileSystem};
+
+/// Bytes that a check reads at once. A sync of the log waits behind no more.
+const CHECK_BYTES_MAX: usize = 128 << 10;
+
+/// Is told of the bytes of each read, and may sleep.
+pub(crate) type Pace = Arc<dyn Fn(usize) + Send + Sync>;
+/// Is told of each read: the file, its length, and the offset.
+pub(crate) type ShowProgress = Arc<dyn Fn(&Path, u64, u64) + Send + Sync>;
+
+/// What a view is for.
+#[derive(Clone)]
+pub(crate) enum Purpose {
+    /// It only reads, from the disk instead of the page cache. `growing` is a file that is being written: it seems to end at this offset.
+    Check { pace: Pace, growing: Option<(PathBuf, u64)> },
+    /// It changes nothing about the calls.
+    Progress(ShowProgress),
+}
+
+/// A view of another file system.
+pub(crate) struct WatchedFileSystem(pub(crate) Arc<dyn FileSystem>, pub(crate) Purpose);
+
+/// A file that is open for reading.
+struct WatchedFile {
+    file: Box<dyn File>,
+    path: PathBuf,
+    len: u64,
+    purpose: Purpose,
+}
+
+impl WatchedFileSystem {
+    fn writable(&self) -> io::Result<&dyn FileSystem> {
+        if matches!(self.1, Purpose::Check { .. }) { Err(io::ErrorKind::ReadOnlyFilesystem.into()) } else { Ok(self.0.as_ref()) }
+    }
+}
+
+impl FileSystem for WatchedFileSystem {
+    fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        let file = self.0.open(path)?;
+        let mut len = file.len()?;
+        if let Purpose::Check { growing, .. } = &self.1 {
+            len = growing.as_ref().filter(|(growing, _)| growing == path).map_or(len, |(_, end)| len.min(*end));
+            file.drop_cached(len);
+        }
+        Ok(Box::new(WatchedFile { file, path: path.to_path_buf(), len, purpose: self.1.clone() }))
+    }
+
+    fn open_write(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.writable()?.open_write(path)
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.writable()?.create(path)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        self.0.list(dir)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.writable()?.rename(from, to)
+    }
+
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.writable()?.link(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.writable()?.remove(path)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.writable()?.sync_dir(dir)
+    }
+
+    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        self.writable()?.create_dir_all(dir)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.0.exists(path)
+    }
+
+    fn len(&self, path: &Path) -> io::Result<u64> {
+        self.0.len(path)
+    }
+
+    fn copy_access(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.writable()?.copy_access(from, to)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn File>>> {
+        self.writable()?.lock(path)
+    }
+
+    fn lock_dir(&self, dir: &Path) -> io::Result<Option<DirectoryLock>> {
+        self.writable()?.lock_dir(dir)
+    }
+
+    fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        self.0.link_target(path)
+    }
+}
+
+impl File for WatchedFile {
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        match &self.purpose {
+            Purpose::Check { pace, .. } => {
+                let wanted = self.len.saturating_sub(offset).min(buf.len().min(CHECK_BYTES_MAX) as u64) as usize;
+                self.file.read_at(&mut buf[..wanted], offset).inspect(|count| pace(*count))
+            }
+            Purpose::Progress(show) => {
+                show(&self.path, self.len, offset);
+                self.file.read_at(buf, offset)
+            }
+        }
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        if matches!(self.purpose, Purpose::Check { .. }) { Ok(self.len) } else { self.file.len() }
+    }
+
+    fn write_all_at(&mut self, buf: &[u8], offset: u64) -> io::Result<()> {
+        self.file.write_all_at(buf, offset)
+    }
+
+    fn allocate(&mut self, len: u64) -> io::Result<()> {
+        self.file.allocate(len)
+    }
+
+    fn sync_data(&mut self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn set_len(&mut self, len: u64) -> io::Result<()> {
+        self.file.set_len(len)
+    }
+
+    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
+        self.file.next_data(offset)
+    }
+
+    fn facts(&self) -> io::Result<FileFacts> {
+        self.file.facts()
+    }
+}
