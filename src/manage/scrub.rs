@@ -13,10 +13,9 @@ use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
 use crate::console;
 use crate::locate::{AdminArguments, ZooCfg};
 use crate::storage::directory::{VERSION_DIR, is_in_use};
-use crate::storage::snapshot_request::SCRUBS;
+use crate::storage::snapshot_request::{RequestError, SCRUBS};
 use crate::storage::{RealFileSystem, StorageError};
 
-const ANSWER_POLL: Duration = Duration::from_millis(100);
 /// The AdminServer answers when the scrub has ended, which may take hours.
 const SILENCE_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -82,27 +81,15 @@ fn scrub_by_files(config: &Path) -> ExitCode {
         Ok(examined) => examined.settings.storage.data_dir,
         Err(code) => return code,
     };
-    match ask(&data_dir).unwrap_or_else(|error| Err(error.to_string())).and_then(|answer| report(&answer)) {
+    let answer = SCRUBS.ask(&RealFileSystem, &data_dir, &[], Duration::MAX).map_err(|error| match error {
+        RequestError::NotRunning => "It does not run; `paddock repair` checks the files of a stopped server".to_owned(),
+        error => error.to_string(),
+    });
+    match answer.and_then(|answer| report(&answer)) {
         Ok(text) => console::finish(format_args!("{text}"), ExitCode::SUCCESS),
         Err(reason) => {
             console::message(format_args!("paddock: the server of {} has not finished a scrub. {reason}", data_dir.display()));
             ExitCode::FAILURE
-        }
-    }
-}
-
-fn ask(data_dir: &Path) -> Result<Result<String, String>, StorageError> {
-    let (fs, dir, id) = (&RealFileSystem, data_dir.join(VERSION_DIR), fastrand::u64(..));
-    if !is_in_use(fs, data_dir)? {
-        return Ok(Err("It does not run; `paddock repair` checks the files of a stopped server".to_owned()));
-    }
-    SCRUBS.ask(fs, &dir, id)?;
-    loop {
-        std::thread::sleep(ANSWER_POLL);
-        match SCRUBS.collect(fs, &dir, id)? {
-            Some(answer) => return Ok(answer),
-            None if is_in_use(fs, data_dir)? => {}
-            None => return Ok(Err("It has stopped; see its log".to_owned())),
         }
     }
 }

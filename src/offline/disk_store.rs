@@ -12,14 +12,12 @@ use super::printer::{Printer, json_line, one_line};
 use crate::config;
 use crate::database::{DatabaseSettings, Extent, inspect_either, write_tree};
 use crate::ids::Zxid;
-use crate::storage::directory::{is_in_use, log_dir_of_last_run, open_one};
+use crate::storage::directory::{log_dir_of_last_run, open_one};
+use crate::storage::snapshot_request::{RequestError, SNAPSHOTS};
 use crate::storage::{
     FileSystem, FilesLock, IoContext, RealFileSystem, RecoveryOptions, STORE_LINK_NAME, StorageError, StoreLink, list_snapshots,
-    snapshot_request,
 };
 use crate::tree::disk::Head;
-
-const ANSWER_POLL: Duration = Duration::from_millis(50);
 
 /// `paddock snapshot take`.
 pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
@@ -34,14 +32,19 @@ pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut 
     };
     let options = RecoveryOptions::new(&data_dir, &data_log_dir, false);
     let store = store_dir(fs, &options)?;
-    let zxid = if is_in_use(fs, &data_dir)? {
-        ask_server(fs, &data_dir, &options.snap_dir)?
-            .map_err(|reason| StorageError::store(&store, "the server took no snapshot", &reason))?
-    } else {
-        let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
-        let (_no_server, files) = (open_one(fs, &options.snap_dir, false)?, FilesLock::new(Arc::clone(&real), options.snap_dir.clone()));
-        let _no_purge = files.lock()?;
-        write_stopped(&real, &options, &settings)?
+    let none = |reason: &str| StorageError::store(&store, "the server took no snapshot", reason);
+    let zxid = match SNAPSHOTS.ask(fs, &data_dir, &[], Duration::MAX) {
+        Ok(answer) => answer.parse().map(Zxid).map_err(|_| none(&answer))?,
+        Err(RequestError::NotRunning) => {
+            let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
+            let (_no_server, files) =
+                (open_one(fs, &options.snap_dir, false)?, FilesLock::new(Arc::clone(&real), options.snap_dir.clone()));
+            let _no_purge = files.lock()?;
+            write_stopped(&real, &options, &settings)?
+        }
+        Err(RequestError::Storage(error)) => return Err(error.into()),
+        Err(RequestError::Stopped) => return Err(none("It has stopped; try again").into()),
+        Err(error) => return Err(none(&error.to_string()).into()),
     };
     let snapshot = list_snapshots(fs, &options.snap_dir)?.into_iter().find(|snapshot| snapshot.zxid == zxid);
     let path = options.snap_dir.join(snapshot.ok_or(StorageError::SnapshotGivenUp { zxid })?.name);
@@ -56,18 +59,6 @@ fn store_dir(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<PathBuf, 
     link.map(|link| link.store_dir(&options.snap_dir)).ok_or_else(|| {
         ToolError::Arguments(format!("{dir} has no disk store in use: give the dataDir of a server with paddock.store=disk. The memory store writes snapshots by itself"))
     })
-}
-
-fn ask_server(fs: &dyn FileSystem, data_dir: &Path, snap_dir: &Path) -> Result<Result<Zxid, String>, StorageError> {
-    let id = fastrand::u64(..);
-    snapshot_request::ask(fs, snap_dir, id)?;
-    while is_in_use(fs, data_dir)? {
-        std::thread::sleep(ANSWER_POLL);
-        if let Some(answer) = snapshot_request::collect(fs, snap_dir, id)? {
-            return Ok(answer);
-        }
-    }
-    Ok(Err("It has stopped; try again".to_owned()))
 }
 
 /// Leaves the log out: its end may not be committed.

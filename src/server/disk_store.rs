@@ -20,6 +20,7 @@ use crate::database::{
 };
 use crate::replica::Replica;
 use crate::storage::scrub::is_gone;
+use crate::storage::snapshot_request::SNAPSHOTS;
 use crate::storage::{RealFileSystem, StorageError, snapshot_request};
 
 const FLUSH_BYTES: u64 = 64 << 20;
@@ -115,7 +116,7 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
             scheduled = Some(Instant::now());
             snapshots.start(&node);
         }
-        if snapshot_request::is_waiting(snapshots.fs.as_ref(), snapshots.directories.snap_dir()) {
+        if !SNAPSHOTS.waiting(snapshots.fs.as_ref(), snapshots.directories.snap_dir()).is_empty() {
             let (node, snapshots) = (Arc::clone(&node), snapshots.clone());
             spawn_once(&mut answering, "snapshot", Box::new(move || answer_request(&node, &snapshots)));
         }
@@ -160,11 +161,11 @@ fn is_snapshot_due(node: &Node, snapshots: &Snapshots, interval: Duration) -> bo
 
 fn answer_request(node: &Node, snapshots: &Snapshots) {
     let take = || match snapshots.take(node) {
-        Ok(Some((zxid, _))) => Ok(zxid),
-        Ok(None) => Err("It is not in step with a leader; try again, or stop it first".to_owned()),
-        Err(error) => Err(error.to_string()),
+        Ok(Some((zxid, _))) => zxid.0.to_string(),
+        Ok(None) => "It is not in step with a leader; try again, or stop it first".to_owned(),
+        Err(error) => error.to_string(),
     };
-    if let Err(error) = snapshot_request::answer(snapshots.fs.as_ref(), snapshots.directories.snap_dir(), &take) {
+    if let Err(error) = SNAPSHOTS.answer(snapshots.fs.as_ref(), snapshots.directories.snap_dir(), &take) {
         tracing::warn!(%error, "cannot answer a request for a snapshot");
     }
 }

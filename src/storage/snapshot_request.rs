@@ -5,23 +5,38 @@
 //! the same form.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
+use super::directory::{VERSION_DIR, is_in_use};
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
 use super::names::{TEMPORARY_SUFFIX, remove_files};
 use super::whole_file;
-use crate::ids::Zxid;
 
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-const RESTARTED: &str = "It was restarted, or its disk is full; see its log";
+const ANSWER_POLL: Duration = Duration::from_millis(50);
 
-type Answer = Result<Zxid, String>;
+/// Why a request got no answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error("no Paddock runs on this directory")]
+    NotRunning,
+    #[error("It has stopped; see its log")]
+    Stopped,
+    #[error("It was restarted, or its disk is full; see its log")]
+    Restarted,
+    #[error("the server does not answer; it is starting, or older than Paddock 0.3.0")]
+    Late,
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
 
 /// The requests of one kind, by the beginning of their names.
 #[derive(Clone, Copy)]
 pub(crate) struct Requests(&'static str);
 
-const SNAPSHOTS: Requests = Requests("paddock-snapshot");
+/// Those of `paddock snapshot take`.
+pub(crate) const SNAPSHOTS: Requests = Requests("paddock-snapshot");
 /// Those of `paddock scrub`.
 pub(crate) const SCRUBS: Requests = Requests("paddock-scrub");
 /// Those of `paddock history`.
@@ -33,24 +48,33 @@ impl Requests {
         ["request", "answer"].map(|part| dir.join(format!("{}-{part}.{id}{TEMPORARY_SUFFIX}", self.0)))
     }
 
-    fn waiting(self, fs: &dyn FileSystem, dir: &Path) -> Vec<u64> {
+    pub(crate) fn waiting(self, fs: &dyn FileSystem, dir: &Path) -> Vec<u64> {
         let id = |name: &String| name.strip_prefix(self.0)?.strip_prefix("-request.")?.strip_suffix(TEMPORARY_SUFFIX)?.parse().ok();
         fs.list(dir).unwrap_or_default().iter().filter_map(id).collect()
     }
 
-    pub(crate) fn ask(self, fs: &dyn FileSystem, dir: &Path, id: u64) -> Result<(), StorageError> {
-        let [path, _] = self.paths(dir, id);
-        fs.create(&path).map(drop).context("create", &path)
-    }
-
-    /// A request with a question in it. It gets the owner and the permissions of the directory, so that the server can read one of root.
-    pub(crate) fn ask_about(self, fs: &dyn FileSystem, dir: &Path, id: u64, question: &[u8]) -> Result<(), StorageError> {
-        whole_file::write_like(fs, &self.paths(dir, id)[0], question, dir)
-    }
-
-    /// Removes a request that got no answer.
-    pub(crate) fn withdraw(self, fs: &dyn FileSystem, dir: &Path, id: u64) -> Result<(), StorageError> {
-        remove_files(fs, dir, self.paths(dir, id).iter().filter(|path| fs.exists(path).unwrap_or(false)))
+    /// Asks the server that runs on a directory, and waits for its answer while it runs, but no longer than `limit`.
+    pub(crate) fn ask(self, fs: &dyn FileSystem, data_dir: &Path, question: &[u8], limit: Duration) -> Result<String, RequestError> {
+        let (dir, began) = (&data_dir.join(VERSION_DIR), Instant::now());
+        let paths = self.paths(dir, fastrand::u64(..));
+        if !is_in_use(fs, data_dir)? {
+            return Err(RequestError::NotRunning);
+        } else if question.is_empty() {
+            fs.create(&paths[0]).context("create", &paths[0])?;
+        } else {
+            // It gets the owner and the permissions of the directory, so that the server can read one of root.
+            whole_file::write_like(fs, &paths[0], question, dir)?;
+        }
+        while began.elapsed() < limit {
+            std::thread::sleep(ANSWER_POLL);
+            match collect(fs, dir, &paths)? {
+                Some(answer) => return Ok(answer),
+                None if is_in_use(fs, data_dir)? => {}
+                None => return Err(RequestError::Stopped),
+            }
+        }
+        remove_files(fs, dir, paths.iter().filter(|path| fs.exists(path).unwrap_or(false)))?;
+        Err(RequestError::Late)
     }
 
     /// Answers each waiting question.
@@ -79,38 +103,20 @@ impl Requests {
         let (names, prefix) = (fs.list(dir).context("list", dir)?, format!("{}-answer.", self.0));
         remove_files(fs, dir, names.iter().filter(|name| name.starts_with(&prefix)).map(|name| dir.join(name)))
     }
-
-    /// The answer, once it is there; or why none will come.
-    pub(crate) fn collect(self, fs: &dyn FileSystem, dir: &Path, id: u64) -> Result<Option<Result<String, String>>, StorageError> {
-        let [request, answer] = self.paths(dir, id);
-        if fs.exists(&request).context("look for", &request)? {
-            return Ok(None);
-        }
-        if !fs.exists(&answer).context("look for", &answer)? {
-            return Ok(Some(Err(RESTARTED.to_owned())));
-        }
-        let text = String::from_utf8_lossy(&whole_file::read(fs, &answer, ANSWER_BYTES_MAX)?).into_owned();
-        if text.is_empty() {
-            return Ok(None);
-        }
-        remove_files(fs, dir, [answer]).map(|()| Some(Ok(text)))
-    }
-}
-
-pub(crate) fn is_waiting(fs: &dyn FileSystem, dir: &Path) -> bool {
-    !SNAPSHOTS.waiting(fs, dir).is_empty()
-}
-
-pub(crate) fn ask(fs: &dyn FileSystem, dir: &Path, id: u64) -> Result<(), StorageError> {
-    SNAPSHOTS.ask(fs, dir, id)
-}
-
-/// Answers all waiting requests with one snapshot.
-pub(crate) fn answer(fs: &dyn FileSystem, dir: &Path, take: &dyn Fn() -> Answer) -> Result<(), StorageError> {
-    SNAPSHOTS.answer(fs, dir, &|| take().map_or_else(|reason| reason, |zxid| zxid.0.to_string()))
 }
 
 /// The answer, once it is there.
-pub(crate) fn collect(fs: &dyn FileSystem, dir: &Path, id: u64) -> Result<Option<Answer>, StorageError> {
-    Ok(SNAPSHOTS.collect(fs, dir, id)?.map(|answer| answer.and_then(|text| text.parse().map(Zxid).map_err(|_| text))))
+fn collect(fs: &dyn FileSystem, dir: &Path, [request, answer]: &[PathBuf; 2]) -> Result<Option<String>, RequestError> {
+    if fs.exists(request).context("look for", request)? {
+        return Ok(None);
+    }
+    if !fs.exists(answer).context("look for", answer)? {
+        return Err(RequestError::Restarted);
+    }
+    let text = String::from_utf8_lossy(&whole_file::read(fs, answer, ANSWER_BYTES_MAX)?).into_owned();
+    if text.is_empty() {
+        return Ok(None);
+    }
+    remove_files(fs, dir, [answer])?;
+    Ok(Some(text))
 }

@@ -23,7 +23,7 @@ use crate::history::report::{self, ReportQuery};
 use crate::history::{Files, HistorySource, Moment, Subtree, writers};
 use crate::ids::Zxid;
 use crate::storage::directory::{VERSION_DIR, is_in_use};
-use crate::storage::snapshot_request::WRITERS;
+use crate::storage::snapshot_request::{RequestError, WRITERS};
 use crate::storage::{RealFileSystem, StorageError};
 
 /// A member reads its log before it sends the first byte.
@@ -32,7 +32,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(600);
 const ANSWER_BYTES_MAX: usize = 512 << 20;
 /// Time for the server on this host to ask the other members.
 const WRITERS_TIME: Duration = Duration::from_secs(10);
-const WRITERS_POLL: Duration = Duration::from_millis(50);
 const ONLY_MEMBERS: &str = "only the members know who had a session: run this on one, with --config";
 
 /// A history.
@@ -172,28 +171,13 @@ fn find_writers(data_dir: &Path, sessions: &[String]) -> Writers {
     if sessions.is_empty() {
         return Writers::default();
     }
-    let why = match ask_server(data_dir, sessions) {
-        Ok(Ok(answer)) => return serde_json::from_str(&answer).unwrap_or_default(),
-        Ok(Err(why)) => why,
-        Err(error) => format!("{error}; run this as the server's user or as root"),
+    let why = match WRITERS.ask(&RealFileSystem, data_dir, json!(sessions).to_string().as_bytes(), WRITERS_TIME) {
+        Ok(answer) => return serde_json::from_str(&answer).unwrap_or_default(),
+        Err(RequestError::Storage(error)) => format!("{error}; run this as the server's user or as root"),
+        Err(error) => error.to_string(),
     };
     let found = writers::find_lines(data_dir, sessions);
     let notes =
         [format!("no other member was asked for its clients: {why}")].into_iter().chain(found.as_ref().err().map(ToString::to_string));
     Writers { notes: notes.collect(), lines: found.unwrap_or_default(), error: None }
-}
-
-fn ask_server(data_dir: &Path, sessions: &[String]) -> std::result::Result<std::result::Result<String, String>, StorageError> {
-    let (fs, dir, id, began) = (&RealFileSystem, data_dir.join(VERSION_DIR), fastrand::u64(..), Instant::now());
-    if !is_in_use(fs, data_dir)? {
-        return Ok(Err("no Paddock runs on this directory".to_owned()));
-    }
-    WRITERS.ask_about(fs, &dir, id, json!(sessions).to_string().as_bytes())?;
-    while began.elapsed() < WRITERS_TIME {
-        std::thread::sleep(WRITERS_POLL);
-        if let Some(answer) = WRITERS.collect(fs, &dir, id)? {
-            return Ok(answer);
-        }
-    }
-    WRITERS.withdraw(fs, &dir, id).map(|()| Err("the server does not answer; it is starting, or an earlier release".to_owned()))
 }
