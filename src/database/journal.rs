@@ -15,8 +15,8 @@ use super::store::flush_due::FlushDue;
 use crate::ids::{Epoch, Zxid};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH, SOLE_EPOCH};
 use crate::storage::{
-    Directories, FileSystem, FilesLock, IoContext, MakeRoom, ReceivedSnapshot, RecoveryOptions, StorageError, Truncation, TxnLog,
-    kept_files, rebuild, truncate, truncate_and_rebuild,
+    Directories, FileSystem, FilesLock, MakeRoom, ReceivedSnapshot, RecoveryOptions, StorageError, Truncation, TxnLog, kept_files, rebuild,
+    remove_if_there, truncate, truncate_and_rebuild,
 };
 
 /// Size of a snapshot up to which `snapCount` alone decides with a disk store.
@@ -244,13 +244,9 @@ impl Journal {
     /// Notes the epoch in which this server is the only voter, or that it no longer is.
     pub(crate) fn store_sole_epoch(&self, epoch: Option<Epoch>) -> Result<(), StorageError> {
         let (fs, dir) = (self.fs.as_ref(), &self.options.snap_dir);
-        let path = dir.join(SOLE_EPOCH);
         match epoch {
             Some(epoch) => epoch_file::write(fs, dir, SOLE_EPOCH, epoch.0),
-            None if fs.exists(&path).context("look for", &path)? => {
-                fs.remove(&path).and_then(|()| fs.sync_dir(dir)).context("remove", &path)
-            }
-            None => Ok(()),
+            None => remove_if_there(fs, dir, SOLE_EPOCH).map(drop),
         }
     }
 

@@ -10,7 +10,7 @@ use super::error::{IoContext, StorageError};
 use super::files_lock::FilesLock;
 use super::fs::{File, FileSystem};
 use super::log::reader::{LogReader, last_txn};
-use super::names::{LOCK_NAME, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, list_logs, list_snapshots};
+use super::names::{LOCK_NAME, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, list_logs, list_snapshots, remove_if_there};
 use super::store_link::StoreLink;
 use super::whole_file;
 use crate::ids::Zxid;
@@ -284,13 +284,7 @@ pub(crate) fn waiting_line(data_dir: &Path) -> Option<String> {
 /// # Errors
 /// When it cannot be removed.
 pub fn take_marker(fs: &dyn FileSystem, data_dir: &Path) -> Result<bool, StorageError> {
-    let marker = data_dir.join(MARKER_NAME);
-    let is_there = fs.exists(&marker).context("look for", &marker)?;
-    if is_there {
-        fs.remove(&marker).context("remove", &marker)?;
-        fs.sync_dir(data_dir).context("sync", data_dir)?;
-    }
-    Ok(is_there)
+    remove_if_there(fs, data_dir, MARKER_NAME)
 }
 
 /// The error for a missing database with `db.autocreate=false`. A standalone Java server starts all the same; here a disk that is not

@@ -173,6 +173,13 @@ pub(super) fn remove_files(fs: &dyn FileSystem, dir: &Path, paths: impl IntoIter
     if removed { fs.sync_dir(dir).context("sync", dir) } else { Ok(()) }
 }
 
+/// Removes a file, if it is there, and syncs its directory. Returns whether it was there.
+pub(crate) fn remove_if_there(fs: &dyn FileSystem, dir: &Path, name: &str) -> Result<bool, StorageError> {
+    let path = dir.join(name);
+    let is_there = fs.exists(&path).context("look for", &path)?;
+    remove_files(fs, dir, is_there.then_some(path)).map(|()| is_there)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

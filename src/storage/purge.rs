@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::behind_store;
+use super::directory::Directories;
 use super::error::StorageError;
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
@@ -27,13 +28,8 @@ pub fn purge(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, retain: usize
 }
 
 /// As [`purge`], when space is short: behind a disk store no count of log files stays for learners. It reads no snapshot unless a file can go.
-pub(crate) fn purge_for_room(
-    fs: &dyn FileSystem,
-    snap_dir: &Path,
-    log_dir: &Path,
-    retain: usize,
-    files: &FilesLock,
-) -> Result<Vec<PathBuf>, StorageError> {
+pub(crate) fn purge_for_room(fs: &dyn FileSystem, directories: &Directories, retain: usize) -> Result<Vec<PathBuf>, StorageError> {
+    let (snap_dir, log_dir, files) = (directories.snap_dir(), directories.log_dir(), directories.files());
     let mut removed = behind_store::purge(fs, snap_dir, log_dir, 0, files)?;
     let snapshots = list_snapshots(fs, snap_dir)?;
     if snapshots.len() >= retain && !older_than(fs, snap_dir, log_dir, &snapshots[..retain])?.is_empty() {

@@ -10,7 +10,8 @@ use super::engines::Engines;
 use crate::database::settings::DatabaseSettings;
 use crate::replica::Restored;
 use crate::storage::{
-    FileSystem, IDENTITY_NAME, IoContext, RecoveryOptions, STORE_LINK_NAME, StorageError, directory, kept_files, list_snapshots, whole_file,
+    FileSystem, IDENTITY_NAME, IoContext, RecoveryOptions, STORE_LINK_NAME, StorageError, directory, kept_files, list_snapshots,
+    remove_if_there, whole_file,
 };
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{DiskOptions, Head, HeadError};
@@ -166,10 +167,7 @@ impl StoreDir {
         }
         generations.into_iter().for_each(|number| self.remove(number));
         for (dir, name) in [(dir, DAMAGE_NOTE_NAME), (dir, IDENTITY_NAME), (snap_dir, STORE_LINK_NAME)] {
-            let path = dir.join(name);
-            if fs.exists(&path).context("look for", &path)? {
-                fs.remove(&path).and_then(|()| fs.sync_dir(dir)).context("remove", &path)?;
-            }
+            remove_if_there(fs, dir, name)?;
         }
         Ok(())
     }
@@ -186,12 +184,7 @@ impl StoreDir {
 
     /// Removes that note: the link names a sound generation.
     pub(super) fn forget_damage(&self) -> Result<(), StorageError> {
-        let (fs, dir) = (self.fs.as_ref(), &self.settings.dir);
-        let path = dir.join(DAMAGE_NOTE_NAME);
-        if fs.exists(&path).context("look for", &path)? {
-            fs.remove(&path).and_then(|()| fs.sync_dir(dir)).context("remove", &path)?;
-        }
-        Ok(())
+        remove_if_there(self.fs.as_ref(), &self.settings.dir, DAMAGE_NOTE_NAME).map(drop)
     }
 
     pub(in crate::database) fn remove(&self, number: u64) {

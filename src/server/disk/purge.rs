@@ -53,8 +53,7 @@ impl Room {
     }
 
     fn purge(&self) {
-        let Self { fs, directories, retain, .. } = self;
-        match purge_for_room(fs.as_ref(), directories.snap_dir(), directories.log_dir(), *retain, directories.files()) {
+        match purge_for_room(self.fs.as_ref(), &self.directories, self.retain) {
             Ok(paths) => paths.iter().for_each(|path| tracing::info!(path = %path.display(), "purged, since space is short")),
             Err(error) => tracing::error!(%error, "purge failed"),
         }

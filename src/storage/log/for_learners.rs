@@ -59,13 +59,10 @@ impl HistoryReader {
     }
 
     fn read_if(&mut self, after: Zxid, worth_reading: bool) -> Option<HistorySlice> {
-        match self.try_read(after, worth_reading) {
-            Ok(slice) => slice,
-            Err(error) => {
-                tracing::warn!(%after, %error, "the log cannot be read for a learner, which gets a snapshot instead");
-                None
-            }
-        }
+        self.try_read(after, worth_reading).unwrap_or_else(|error| {
+            tracing::warn!(%after, %error, "the log cannot be read for a learner, which gets a snapshot instead");
+            None
+        })
     }
 
     fn try_read(&mut self, after: Zxid, worth_reading: bool) -> Result<Option<HistorySlice>, StorageError> {

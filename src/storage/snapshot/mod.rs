@@ -90,20 +90,7 @@ impl SnapshotWriter {
         Self::create(fs, dir, &temporary_snapshot_name(zxid), zxid, compression)
     }
 
-    /// Begins a snapshot received from a leader. `number` is unique in this process. The file gets its final name when it is installed.
-    ///
-    /// # Errors
-    /// When the file cannot be made.
-    pub(super) fn received(
-        fs: Arc<dyn FileSystem>,
-        dir: &Path,
-        zxid: Zxid,
-        compression: Compression,
-        number: u64,
-    ) -> Result<Self, StorageError> {
-        Self::create(fs, dir, &received_snapshot_name(number), zxid, compression)
-    }
-
+    /// A writer whose file has this name until it is finished.
     fn create(fs: Arc<dyn FileSystem>, dir: &Path, name: &str, zxid: Zxid, compression: Compression) -> Result<Self, StorageError> {
         let temporary = dir.join(name);
         let file = fs.create(&temporary).context("create", &temporary)?;

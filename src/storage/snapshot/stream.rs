@@ -13,6 +13,7 @@ use super::stream_parser::{SIGNATURE, StreamParser};
 use crate::ids::Zxid;
 use crate::storage::error::StorageError;
 use crate::storage::fs::FileSystem;
+use crate::storage::names::received_snapshot_name;
 use crate::storage::replacement::install::ReceivedSnapshot;
 
 /// Appends the signature that ends a snapshot in the stream.
@@ -73,7 +74,7 @@ impl SnapshotReceiver {
         field_bytes_max: u32,
     ) -> Result<Self, StorageError> {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let writer = SnapshotWriter::received(fs, snap_dir, zxid, compression, number)?;
+        let writer = SnapshotWriter::create(fs, snap_dir, &received_snapshot_name(number), zxid, compression)?;
         Ok(Self { zxid, parser: StreamParser::new(field_bytes_max), offset: 0, writer: Some(writer), received: None })
     }
 
