@@ -220,7 +220,7 @@ pub struct DirectorySizes {
 
 /// The quota of a namespace, i.e. of everything below the first component of a path. Where both a soft and a hard limit are set
 /// the hard one counts; limits of several quotas in one namespace are added up (`QuotaMetricsUtils`).
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct QuotaView {
     /// The first component of the path.
     pub namespace: String,

@@ -143,7 +143,7 @@ pub(super) fn znode_path(text: &str) -> std::result::Result<String, &'static str
 }
 
 /// The data directories of a server.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct DataPaths {
     pub(super) data_dir: PathBuf,
     pub(super) data_log_dir: PathBuf,
@@ -169,13 +169,8 @@ impl DataPaths {
             data_dir: data_dir.to_path_buf(),
             data_log_dir: data_log_dir.unwrap_or(data_dir).to_path_buf(),
             is_log_dir_given: data_log_dir.is_some(),
-            other_files: Vec::new(),
-            member_count: 0,
-            is_member: None,
-            client_ports: LocalPorts::default(),
             leader_serves: true,
-            trust_empty: false,
-            form: SnapshotSections::default(),
+            ..Self::default()
         }
     }
 

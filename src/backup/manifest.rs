@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -52,7 +53,7 @@ impl SavedEpochs {
 }
 
 /// A file of a backup.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
     /// Its path in the backup.
     name: String,
@@ -61,11 +62,13 @@ struct Entry {
 }
 
 /// The manifest.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Manifest {
     /// The first zxid to which the backup can be restored.
+    #[serde(rename = "first_zxid", serialize_with = "write_zxid", deserialize_with = "read_zxid")]
     pub(super) first: Zxid,
     /// The last one.
+    #[serde(rename = "last_zxid", serialize_with = "write_zxid", deserialize_with = "read_zxid")]
     pub(super) last: Zxid,
     znodes: u64,
     sessions: u64,
@@ -74,6 +77,14 @@ pub(super) struct Manifest {
     started: String,
     finished: String,
     files: Vec<Entry>,
+}
+
+fn write_zxid<S: Serializer>(zxid: &Zxid, to: S) -> std::result::Result<S::Ok, S::Error> {
+    to.collect_str(zxid)
+}
+
+fn read_zxid<'de, D: Deserializer<'de>>(from: D) -> std::result::Result<Zxid, D::Error> {
+    super::restore::parse_zxid(&String::deserialize(from)?).ok_or_else(|| serde::de::Error::custom("no zxid"))
 }
 
 impl Manifest {
@@ -116,44 +127,14 @@ impl Manifest {
             }
             _ => return Err(damaged("it has no format")),
         }
-        Self::parse(&value).ok_or_else(|| damaged("a field is missing or has another type"))
-    }
-
-    fn parse(value: &Value) -> Option<Self> {
-        let text = |key: &str| value[key].as_str().map(str::to_owned);
-        let zxid = |key: &str| super::restore::parse_zxid(value[key].as_str()?);
-        let file = |file: &Value| {
-            let name = file["name"].as_str()?.to_owned();
-            Some(Entry { name, bytes: file["bytes"].as_u64()?, sha256: file["sha256"].as_str()?.to_owned() })
-        };
-        Some(Self {
-            first: zxid("first_zxid")?,
-            last: zxid("last_zxid")?,
-            znodes: value["znodes"].as_u64()?,
-            sessions: value["sessions"].as_u64()?,
-            digest: text("digest")?,
-            source: text("source")?,
-            started: text("started")?,
-            finished: text("finished")?,
-            files: value["files"].as_array()?.iter().map(file).collect::<Option<_>>()?,
-        })
+        Self::deserialize(&value).map_err(|_| damaged("a field is missing or has another type"))
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let file = |Entry { name, bytes, sha256 }: &Entry| json!({"name": name, "bytes": bytes, "sha256": sha256});
-        json!({
-            "format": FORMAT,
-            "program": concat!("paddock ", env!("CARGO_PKG_VERSION")),
-            "source": self.source,
-            "started": self.started,
-            "finished": self.finished,
-            "first_zxid": self.first.to_string(),
-            "last_zxid": self.last.to_string(),
-            "znodes": self.znodes,
-            "sessions": self.sessions,
-            "digest": self.digest,
-            "files": self.files.iter().map(file).collect::<Vec<_>>(),
-        })
+        let mut json = json!(self);
+        json["format"] = FORMAT.into();
+        json["program"] = concat!("paddock ", env!("CARGO_PKG_VERSION")).into();
+        json
     }
 
     /// Whether everything that was acknowledged up to a time, in ms since 1970, is in the backup.

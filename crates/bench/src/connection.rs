@@ -39,8 +39,9 @@ pub struct Sent {
     pub since: u64,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum SessionPhase {
+    #[default]
     Idle,
     Connecting,
     Handshake,
@@ -49,7 +50,7 @@ enum SessionPhase {
 }
 
 /// One connection of the run. The event loop calls `ready` and `sweep`; a load calls `send` in its callbacks.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct LoadConnection {
     /// Its number in the event loop.
     pub index: usize,
@@ -79,26 +80,7 @@ pub struct LoadConnection {
 impl LoadConnection {
     /// A connection that stays closed until it is opened; its first server is number `server`.
     pub(super) fn new(index: usize, server: usize, session_timeout_ms: i32) -> Self {
-        Self {
-            index,
-            phase: SessionPhase::Idle,
-            socket: None,
-            login: None,
-            server,
-            ticket: Ticket::new(session_timeout_ms),
-            timeout: 0,
-            xid: 0,
-            out: Vec::new(),
-            out_sent: 0,
-            wants_write: false,
-            input: Vec::new(),
-            outstanding: VecDeque::new(),
-            begun_at: 0,
-            retry_at: NEVER,
-            failures: 0,
-            heard_at: 0,
-            sent_at: 0,
-        }
+        Self { index, server, ticket: Ticket::new(session_timeout_ms), retry_at: NEVER, ..Self::default() }
     }
 
     /// Whether requests can be sent.

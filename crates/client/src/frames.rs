@@ -23,7 +23,7 @@ pub const AUTH_XID: i32 = -4;
 const FRAME_BYTES_MAX: usize = 256 << 20;
 
 /// Handshake data of a session, to open or resume it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Ticket {
     /// The session to resume, or none.
     pub session: SessionId,

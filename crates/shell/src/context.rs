@@ -83,6 +83,7 @@ pub(super) struct Shared {
 }
 
 /// Where to connect, and the session.
+#[derive(Default)]
 pub(super) struct Link {
     server: String,
     options: Options,
@@ -135,16 +136,7 @@ impl Context {
         warning.into_iter().for_each(console::message);
         options.transport = transport;
         servers::parse(connect.server()).map_err(|error| Failure::Message(error.to_string()))?;
-        let link = Link {
-            server: connect.server().to_owned(),
-            options,
-            added: Vec::new(),
-            session: None,
-            is_closed: false,
-            seen: None,
-            is_lost: false,
-            is_left: false,
-        };
+        let link = Link { server: connect.server().to_owned(), options, ..Link::default() };
         let shared = Shared {
             link: Mutex::new(link),
             opened: Condvar::new(),

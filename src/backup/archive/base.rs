@@ -4,20 +4,19 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
-use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::catalog::{Base, LineId, SnapshotId};
 use super::segment::{compress, decompress};
-use super::store::ObjectStore;
-use crate::backup::sources::admin_server::{DownloadError, compression, download};
+use super::store::{ObjectStore, patiently};
+use crate::backup::sources::admin_server::{DownloadError, download};
 use crate::backup::state::StateSummary;
 use crate::backup::{BackupError, Result, now_ms};
 use crate::client::admin_server::Address;
 use crate::ids::Zxid;
-use crate::storage::{RealFileSystem, Restore, StorageError, read_snapshot};
+use crate::storage::{RealFileSystem, Restore, StorageError, compression_of, read_snapshot};
 
 const PART_BYTES: u64 = 8 << 20;
 /// A short outage of the target must not cost a member another snapshot.
@@ -70,7 +69,7 @@ impl LocalSnapshot {
     pub(super) fn check(file: Scratch, zxid: Zxid) -> Result<Self> {
         // A server counts the root twice.
         let mut summary = StateSummary { last: zxid, znodes: 1, sessions: 0, digest: 0 };
-        let sections = read_snapshot(&RealFileSystem, &file.path(), compression(&file.path())?, &mut summary)?;
+        let sections = read_snapshot(&RealFileSystem, &file.path(), compression_of(&RealFileSystem, &file.path())?, &mut summary)?;
         if sections.last_zxid.is_some_and(|last| last != zxid) {
             return Err(BackupError::new("it has parts of later transactions"));
         }
@@ -89,7 +88,7 @@ impl LocalSnapshot {
                 break;
             }
             let object = compress(&[&part]);
-            if let Err(error) = create_patiently(store, &line.part(self.id, parts), &object) {
+            if let Err(error) = patiently(PART_ATTEMPTS, PART_PAUSE, || store.create(&line.part(self.id, parts), &object)) {
                 // The log needs the room more. What stays is removed with the next old objects.
                 let _ = (0..parts).try_for_each(|index| store.remove(&line.part(self.id, index)));
                 return Err(error);
@@ -100,16 +99,6 @@ impl LocalSnapshot {
         let manifest = json!({"parts": parts, "znodes": znodes, "sessions": sessions, "digest": format!("{digest:#x}")});
         Ok(StoredSnapshot { line, id: self.id, bytes, manifest })
     }
-}
-
-fn create_patiently(store: &ObjectStore, name: &str, content: &[u8]) -> Result<bool> {
-    for _ in 1..PART_ATTEMPTS {
-        match store.create(name, content) {
-            Err(BackupError::Unavailable(_)) => thread::sleep(PART_PAUSE),
-            done => return done,
-        }
-    }
-    store.create(name, content)
 }
 
 /// Replaces the state of `target` by that of a base.
@@ -124,7 +113,7 @@ pub(super) fn load(store: &ObjectStore, line: LineId, base: &Base, target: &mut 
     }
     let damaged = |why: &dyn std::fmt::Display| store.damaged(&manifest, format_args!("its parts are not its snapshot: {why}"));
     target.reset(true);
-    let compression = compression(&file.path()).map_err(|_| damaged(&"they are empty"))?;
+    let compression = compression_of(&RealFileSystem, &file.path())?;
     let sections = read_snapshot(&RealFileSystem, &file.path(), compression, target).map_err(|error| match error {
         StorageError::SnapshotDamaged { reason, .. } => damaged(&reason),
         error => Scratch::failure(&error),

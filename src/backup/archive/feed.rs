@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const PATIENCE_WITH_ABSENT: Duration = Duration::from_secs(20);
 
 /// A place in a history.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FeedCursor {
     pub(super) zxid: Zxid,
     /// `None` if the zxid is that of a snapshot whose txn is in no log.

@@ -66,7 +66,7 @@ impl ObjectStore {
     pub(super) fn list(&self) -> Result<Vec<(String, u64)>> {
         let root = match self {
             Self::Folder(root) => root,
-            Self::Bucket(_, objects) => return patiently(|| objects.list("")),
+            Self::Bucket(_, objects) => return patiently(READ_ATTEMPTS, READ_PAUSE, || Ok(objects.list("")?)),
         };
         let mut found = Vec::new();
         for (name, data) in entries(root)? {
@@ -83,7 +83,7 @@ impl ObjectStore {
     pub(super) fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let path = match self {
             Self::Folder(root) => root.join(name),
-            Self::Bucket(_, objects) => return patiently(|| objects.get(name, OBJECT_BYTES_MAX)),
+            Self::Bucket(_, objects) => return patiently(READ_ATTEMPTS, READ_PAUSE, || Ok(objects.get(name, OBJECT_BYTES_MAX)?)),
         };
         let mut content = Vec::new();
         match File::open(&path).and_then(|file| file.take(OBJECT_BYTES_MAX as u64).read_to_end(&mut content)) {
@@ -145,15 +145,15 @@ impl ObjectStore {
     }
 }
 
-/// A restore reads thousands of objects, and must not fail for one hiccup.
-fn patiently<T>(read: impl Fn() -> std::result::Result<T, paddock_s3::Error>) -> Result<T> {
-    for _ in 1..READ_ATTEMPTS {
-        match read() {
-            Err(paddock_s3::Error::Unavailable(_)) => thread::sleep(READ_PAUSE),
-            done => return Ok(done?),
+/// Repeats a request while the target is unavailable.
+pub(super) fn patiently<T>(attempts: u32, pause: Duration, request: impl Fn() -> Result<T>) -> Result<T> {
+    for _ in 1..attempts {
+        match request() {
+            Err(BackupError::Unavailable(_)) => thread::sleep(pause),
+            done => return done,
         }
     }
-    Ok(read()?)
+    request()
 }
 
 /// What is removed meanwhile is left out.

@@ -20,6 +20,7 @@ const SEGMENT_BYTES: usize = 8 << 20;
 /// A txn has its time before it is committed, so a member may not have the txns of the last moment yet.
 const IN_FLIGHT_MS: i64 = 1000;
 
+#[derive(Default)]
 pub(super) struct LineTail {
     pub(super) line: LineId,
     /// When the line began, if there was one before; else 0.
@@ -50,21 +51,8 @@ pub(super) struct LineTail {
 
 impl LineTail {
     fn new(line: LineId, cursor: FeedCursor, began_ms: i64) -> Self {
-        Self {
-            line,
-            gap_ms: if line > LineId(1) { began_ms } else { 0 },
-            members: Vec::new(),
-            cursor,
-            base: None,
-            log_bytes: 0,
-            stored: cursor.zxid,
-            records: Vec::new(),
-            read_ms: 0,
-            stored_ms: 0,
-            answered: None,
-            written: None,
-            offered: None,
-        }
+        let gap_ms = if line > LineId(1) { began_ms } else { 0 };
+        Self { line, gap_ms, cursor, stored: cursor.zxid, ..Self::default() }
     }
 
     /// `None` if another archiver has begun this line.

@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::backup::state::LoadedState;
 use crate::backup::{BackupError, Result, SourceDetails};
 use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
 use crate::ids::Zxid;
-use crate::storage::{Compression, IoContext, StorageError};
+use crate::storage::{RealFileSystem, compression_of};
 
 /// The server writes its snapshot before it sends the first byte.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
@@ -45,7 +45,7 @@ pub(in crate::backup) fn fetch(address: &Address, partial: &Partial) -> Result<S
     loop {
         match download(address, &path) {
             Ok(begun) => {
-                let (state, differs) = LoadedState::of_snapshot(&path, compression(&path)?, begun)?;
+                let (state, differs) = LoadedState::of_snapshot(&path, compression_of(&RealFileSystem, &path)?, begun)?;
                 let last = state.summary().last;
                 // While clients write, the digest in a snapshot of ZooKeeper is not that of its znodes.
                 if last == begun && differs && attempt == ATTEMPTS {
@@ -69,18 +69,6 @@ fn note(begun: Zxid, ended: Zxid) -> String {
         "clients wrote while the server took its snapshot: everything up to transaction {begun} is in the backup, and transactions up to \
          {ended} may be in it in part. `paddock backup --config FILE` on the machine of the server has no such gap"
     )
-}
-
-/// The compression of a snapshot, by its first bytes.
-pub(in crate::backup) fn compression(path: &Path) -> Result<Compression> {
-    let mut begin = [0; 4];
-    let read = File::open(path).and_then(|mut file| io::Read::read_exact(&mut file, &mut begin));
-    read.map_err(|error| BackupError::io("read", path, &error))?;
-    Ok(match begin {
-        [0x1f, 0x8b, ..] => Compression::Gzip,
-        [0x82, b'S', b'N', b'A'] => Compression::Snappy,
-        _ => Compression::None,
-    })
 }
 
 /// Downloads a snapshot into a file. Returns the zxid at which the server began to write it.

@@ -37,6 +37,7 @@ const TIMES_BYTES_MAX: usize = 4096;
 const DAMAGE_EXIT_CODE: i32 = 3;
 
 /// What the threads of one server share about repairs.
+#[derive(Default)]
 pub(super) struct Repairs {
     /// Locked while it is written.
     times: Mutex<PathBuf>,
@@ -85,12 +86,7 @@ impl Repairs {
             is_wanted: settings.storage.self_repair,
             config_file: config_file.map(|file| std::path::absolute(file).unwrap_or_else(|_| file.to_path_buf())),
             myid: settings.ensemble.is_member.then(|| (dir.join("myid"), settings.ensemble.server_id)),
-            is_stopping: Arc::default(),
-            is_restarting: Arc::default(),
-            guards_tree: AtomicBool::new(false),
-            store_failure: Mutex::default(),
-            scrubbed_seconds: AtomicU64::new(0),
-            finding_count: AtomicU64::new(0),
+            ..Self::default()
         })
     }
 
