@@ -32,10 +32,7 @@ pub struct Initialize {
 /// Makes the directories, and says what was done.
 #[must_use]
 pub fn initialize(arguments: &Initialize) -> ExitCode {
-    let storage = match examine(&arguments.config) {
-        Ok(examined) => examined.settings.storage,
-        Err(code) => return code,
-    };
+    let Some(storage) = examine(&arguments.config).map(|examined| examined.settings.storage) else { return ExitCode::FAILURE };
     if storage.data_dir.as_os_str().is_empty() {
         return console::finish(format_args!("Unable to determine dataDir from {}\n", arguments.config.display()), ExitCode::FAILURE);
     }

@@ -32,11 +32,8 @@ pub use transfer_leader::{TransferLeader, transfer_leader};
 const INVALID_INVOCATION: u8 = 2;
 
 /// Reads a `zoo.cfg`, also one with which a server would not start.
-fn examine(file: &std::path::Path) -> Result<Examined, ExitCode> {
-    config::examine(file, &config::environment()).map_err(|error| {
-        console::message(format_args!("paddock: {error}"));
-        ExitCode::FAILURE
-    })
+fn examine(file: &std::path::Path) -> Option<Examined> {
+    config::examine(file, &config::environment()).map_err(|error| console::message(format_args!("paddock: {error}"))).ok()
 }
 
 /// Prints the optional features of this program, one a line.

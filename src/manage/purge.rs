@@ -62,8 +62,8 @@ pub fn purge(arguments: &Purge) -> ExitCode {
     }
     let (log_dir, data_dir) = match (arguments.zoo_cfg(), &arguments.directories[..]) {
         (Some(file), _) => match examine(file) {
-            Ok(examined) => (examined.settings.storage.data_log_dir, examined.settings.storage.data_dir),
-            Err(code) => return code,
+            Some(examined) => (examined.settings.storage.data_log_dir, examined.settings.storage.data_dir),
+            None => return ExitCode::FAILURE,
         },
         (None, [both]) => (both.clone(), both.clone()),
         (None, [log_dir, data_dir, ..]) => (log_dir.clone(), data_dir.clone()),

@@ -12,9 +12,8 @@ use super::top::printable;
 use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
 use crate::console;
 use crate::locate::{AdminArguments, ZooCfg};
-use crate::storage::directory::{VERSION_DIR, is_in_use};
+use crate::storage::RealFileSystem;
 use crate::storage::snapshot_request::{RequestError, SCRUBS};
-use crate::storage::{RealFileSystem, StorageError};
 
 /// The AdminServer answers when the scrub has ended, which may take hours.
 const SILENCE_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -77,10 +76,7 @@ fn ask_admin_server(address: &Address) -> Result<String, String> {
 
 /// Asks by a file in the data directory, which needs no AdminServer.
 fn scrub_by_files(config: &Path) -> ExitCode {
-    let data_dir = match examine(config) {
-        Ok(examined) => examined.settings.storage.data_dir,
-        Err(code) => return code,
-    };
+    let Some(data_dir) = examine(config).map(|examined| examined.settings.storage.data_dir) else { return ExitCode::FAILURE };
     let answer = SCRUBS.ask(&RealFileSystem, &data_dir, &[], Duration::MAX).map_err(|error| match error {
         RequestError::NotRunning => "It does not run; `paddock repair` checks the files of a stopped server".to_owned(),
         error => error.to_string(),

@@ -37,10 +37,7 @@ pub struct ShowSettings {
 /// Prints one setting, or what a start would say about all of them.
 #[must_use]
 pub fn show_settings(arguments: &ShowSettings) -> ExitCode {
-    let examined = match examine(&arguments.config) {
-        Ok(examined) => examined,
-        Err(code) => return code,
-    };
+    let Some(examined) = examine(&arguments.config) else { return ExitCode::FAILURE };
     match &arguments.key {
         // ZooKeeper's scripts read the file as UTF-8 and its server as ISO-8859-1. The scripts need their reading, for the pid file.
         Some(key) => match examined.values.get(key) {

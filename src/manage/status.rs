@@ -74,10 +74,7 @@ struct Asked {
 /// Prints where each server is, its version and its mode.
 #[must_use]
 pub fn status(arguments: &Status) -> ExitCode {
-    let examined = match arguments.config.path().map(examine).transpose() {
-        Ok(examined) => examined,
-        Err(code) => return code,
-    };
+    let Ok(examined) = arguments.config.path().map(|file| examine(file).ok_or(())).transpose() else { return ExitCode::FAILURE };
     let ports = match arguments.ports(examined.as_ref()) {
         Ok(ports) if ports.is_empty() => return without_port(arguments.json),
         Ok(ports) => ports,

@@ -94,9 +94,7 @@ impl Top {
         let values = [&Some(by), &limit, sort, seconds, path, depth, identity, address, session];
         let given: Vec<_> = names.into_iter().zip(values).filter_map(|(name, value)| Some((name.to_owned(), value.clone()?))).collect();
         Query::parse(&given).map_err(|reason| format!("--{reason}"))?;
-        let encoded = |text: &str| -> String {
-            text.bytes().map(|byte| if byte.is_ascii_alphanumeric() { char::from(byte).into() } else { format!("%{byte:02X}") }).collect()
-        };
+        let encoded = |text| percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC);
         Ok(format!("top?{}", given.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect::<Vec<_>>().join("&")))
     }
 }

@@ -21,7 +21,7 @@ use super::repair::Repairs;
 use super::settings::SNAPSHOT_SLICE_BYTES;
 use crate::config::MemoryPlan;
 use crate::database::{State, TreeWalk};
-use crate::ids::{Epoch, ServerId, SessionId, Zxid};
+use crate::ids::{Epoch, SessionId, Zxid};
 use crate::net::{Connection, ConnectionTable, Direction, Inbox, Namespaces, ServerStats, TurnWaker};
 use crate::replica::{Input, Replica, Shared};
 use crate::request::auth::AuthRules;
@@ -29,7 +29,7 @@ use crate::session::SessionTable;
 use crate::tree::acl::Identity;
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
-use crate::zab::{self, LearnerCounts, LinkId};
+use crate::zab::{self, LinkId};
 
 /// Bytes queued for the log thread above which peers are not read. Clients have limits of their own.
 pub(super) const LOG_QUEUE_BYTES_MAX: usize = 64 << 20;
@@ -320,11 +320,6 @@ impl Node {
         result
     }
 
-    /// Numbers of global and local sessions.
-    pub(super) fn session_counts(&self) -> (usize, usize) {
-        self.view_sessions(|global, local| (global.len(), local.map_or(0, SessionTable::len)))
-    }
-
     /// Reads the tables of global and local sessions.
     pub(super) fn view_sessions<T>(&self, read: impl FnOnce(&SessionTable, Option<&SessionTable>) -> T) -> T {
         self.view_replica(|replica| read(replica.sessions(), replica.local_sessions()))
@@ -332,19 +327,7 @@ impl Node {
 
     /// Reads the replica, then runs the turns that other threads left meanwhile.
     pub(super) fn view_replica<T>(&self, read: impl FnOnce(&Replica) -> T) -> T {
-        let seen = read(&self.replica.lock());
-        self.submit(Vec::new());
-        seen
-    }
-
-    /// The server that this observer is connected to, and the observers connected to this follower.
-    pub(super) fn observers(&self) -> (Option<ServerId>, Option<LearnerCounts>) {
-        self.view_replica(|replica| (replica.learner_master(), replica.observer_counts()))
-    }
-
-    /// The learners of this leader, and the number of pending syncs.
-    pub(super) fn leadership(&self) -> (LearnerCounts, usize) {
-        self.view_replica(|replica| (replica.learner_counts(), replica.pending_sync_count()))
+        self.with_replica(|replica| read(replica))
     }
 }
 

@@ -93,7 +93,7 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
     });
     if served.is_err() {
         server.node.audit.server_started(false);
-        notify::stopping();
+        notify::notify("STOPPING=1");
     }
     join::leave(&server.node);
     runtime.shutdown_background();
@@ -104,7 +104,7 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
 /// Waits for a signal and drains the server, which serves meanwhile. A second signal ends the drain.
 async fn until_stopped(signals: &mut watch::Receiver<u64>, node: &Node, view: &OnceLock<Arc<NodeView>>) {
     let _ = signals.wait_for(|count| *count > 0).await;
-    notify::stopping();
+    notify::notify("STOPPING=1");
     let time_ms = view.get().map_or(0, |view| view.settings().ensemble.drain_time_ms);
     tokio::select! {
         () = drain(node, Duration::from_millis(time_ms.into())) => {}
@@ -315,7 +315,7 @@ async fn serve(
     tokio::spawn(reload_on(hangup, reloader));
     start_timers(node, data, settings, fetcher);
     ports.accept(settings, context, certificates.client(), moves, started)?;
-    notify::ready();
+    notify::notify("READY=1");
     std::future::pending().await
 }
 

@@ -1,7 +1,6 @@
 //! State and settings that all client connections share.
 
 use std::collections::VecDeque;
-use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -200,7 +199,7 @@ impl Context {
         let Some(settings) = &self.limits.admission().connection_throttle else { return true };
         let weight = if is_new { settings.new_session_weight } else { settings.renew_session_weight };
         let (mut throttle, metrics) = (self.throttle.lock(), &self.stats.metrics);
-        let is_admitted = throttle.take(settings, weight, self.now_ms(), chance());
+        let is_admitted = throttle.take(settings, weight, self.now_ms(), fastrand::f64());
         metrics.summaries.connection_token_deficit.record(throttle.missing);
         *metrics.gauges.connection_drop_probability.lock() = throttle.drop_probability;
         is_admitted
@@ -247,9 +246,4 @@ impl Context {
             }
         }
     }
-}
-
-/// A random number from 0 to 1. The standard library keys its hashes at random.
-fn chance() -> f64 {
-    RandomState::new().hash_one(()) as f64 / u64::MAX as f64
 }

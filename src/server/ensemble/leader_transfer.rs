@@ -26,14 +26,20 @@ pub(in crate::server) struct Transferred {
 }
 
 /// Why the leader is not the one that was asked for.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(in crate::server) enum TransferFailure {
     /// With the successor that was named.
+    #[error("{}", explain(*.0, *.1))]
     Refused(TransferRefusal, Option<ServerId>),
     /// This leader has neither handed over nor refused.
+    #[error(
+        "the leader, server {0}, has not answered: it is ZooKeeper or an earlier release of Paddock, or its election port cannot be reached"
+    )]
     NoAnswer(ServerId),
+    #[error("the leader has stepped down, and this server has found no other in {SERVING_LIMIT:?}: see its log")]
     NotServing,
     /// An election has made this server the leader.
+    #[error("the transfer has ended in an election, which server {0} has won: try again")]
     Elected(ServerId),
 }
 
@@ -44,22 +50,6 @@ impl TransferFailure {
             Self::Refused(TransferRefusal::Unknown, _) => 404,
             Self::Refused(TransferRefusal::NoLeader, _) | Self::NoAnswer(_) | Self::NotServing => 503,
             Self::Refused(..) | Self::Elected(_) => 409,
-        }
-    }
-}
-
-impl fmt::Display for TransferFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Refused(refusal, to) => f.write_str(&explain(refusal, to)),
-            Self::NoAnswer(leader) => write!(
-                f,
-                "the leader, server {leader}, has not answered: it is ZooKeeper or an earlier release of Paddock, or its election port cannot be reached"
-            ),
-            Self::NotServing => {
-                write!(f, "the leader has stepped down, and this server has found no other in {SERVING_LIMIT:?}: see its log")
-            }
-            Self::Elected(leader) => write!(f, "the transfer has ended in an election, which server {leader} has won: try again"),
         }
     }
 }

@@ -4,13 +4,11 @@ use std::net::TcpListener;
 use std::sync::Arc;
 
 use paddock_http::{Handler, Https, Method, Options, Reply, Request, Response};
-use paddock_tls::{Tls, rustls};
 use parking_lot::Mutex;
 
 use super::scrape_cache::ScrapeCache;
 use super::{Services, port};
 use crate::admin::{QuantileWindow, prometheus};
-use crate::net::ServerStats;
 use crate::server::error::StartError;
 
 /// State of the page, which both ports share.
@@ -38,29 +36,9 @@ pub(super) fn open_ports(Services { settings, certificates, node, .. }: &Service
     };
     let is_unified = metrics.serves_plain && metrics.https_port == Some(metrics.port);
     let plain = (metrics.serves_plain && !is_unified).then(|| open(metrics.port, None));
-    let https = |stores| Arc::new(MetricsTls { stores, is_unified, stats: Arc::clone(&node.stats) });
+    let https = |stores| Arc::new(port::PortTls { stores, admits_plain: is_unified, is_admin: false, stats: Arc::clone(&node.stats) });
     let secure = metrics.https_port.zip(certificates.metrics()).map(|(port, stores)| open(port, Some(https(stores))));
     plain.into_iter().chain(secure).collect()
-}
-
-struct MetricsTls {
-    stores: Arc<Tls>,
-    is_unified: bool,
-    stats: Arc<ServerStats>,
-}
-
-impl Https for MetricsTls {
-    fn config(&self) -> Arc<rustls::ServerConfig> {
-        self.stores.server()
-    }
-
-    fn admit_plain(&self) -> bool {
-        self.is_unified
-    }
-
-    fn handshake_failed(&self) {
-        self.stats.metrics.counters.unsuccessful_handshake.inc();
-    }
 }
 
 /// The handler of the provider's port, which has no other path.

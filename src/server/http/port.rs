@@ -44,8 +44,8 @@ pub(super) fn open_admin(Services { settings, certificates, node, .. }: &Service
         tracing::warn!("{warning}");
         return Ok(None);
     }
-    let https = certificates.admin().map(|stores| AdminTls { stores, is_forced: http.force_https, stats: Arc::clone(&node.stats) });
-    let options = Options { https: https.map(|https| Arc::new(https) as _), ..options(settings) };
+    let https = |stores| Arc::new(PortTls { stores, admits_plain: !http.force_https, is_admin: true, stats: Arc::clone(&node.stats) }) as _;
+    let options = Options { https: certificates.admin().map(https), ..options(settings) };
     let host = http.address.as_deref().unwrap_or(loopback());
     let port = http.port.unwrap_or(HttpSettings::DEFAULT_PORT);
     let listener = match bind(host, port) {
@@ -65,21 +65,23 @@ pub(super) fn open_admin(Services { settings, certificates, node, .. }: &Service
     Ok(Some((listener, options)))
 }
 
-struct AdminTls {
-    stores: Arc<Tls>,
-    /// `admin.forceHttps`.
-    is_forced: bool,
-    stats: Arc<net::ServerStats>,
+/// TLS of an HTTP port.
+pub(super) struct PortTls {
+    pub(super) stores: Arc<Tls>,
+    pub(super) admits_plain: bool,
+    /// Only the AdminServer counts its plain connections.
+    pub(super) is_admin: bool,
+    pub(super) stats: Arc<net::ServerStats>,
 }
 
-impl Https for AdminTls {
+impl Https for PortTls {
     fn config(&self) -> Arc<rustls::ServerConfig> {
         self.stores.server()
     }
 
     fn admit_plain(&self) -> bool {
-        self.stats.metrics.counters.insecure_admin_count.add(u64::from(!self.is_forced));
-        !self.is_forced
+        self.stats.metrics.counters.insecure_admin_count.add(u64::from(self.admits_plain && self.is_admin));
+        self.admits_plain
     }
 
     fn handshake_failed(&self) {

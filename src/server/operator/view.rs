@@ -142,7 +142,7 @@ impl ServerView for NodeView {
         let ensemble = self.node.ensemble.as_ref()?;
         let status = ensemble.status();
         let leadership = (status.serving == Some(ServerState::Leading)).then(|| {
-            let (counts, pending_syncs) = self.node.leadership();
+            let (counts, pending_syncs) = self.node.view_replica(|replica| (replica.learner_counts(), replica.pending_sync_count()));
             LeadershipView {
                 learners: counts.learners as u64,
                 synced_followers: counts.synced_followers as u64,
@@ -153,7 +153,7 @@ impl ServerView for NodeView {
             }
         });
         let election_ms = status.election_ms.unwrap_or(-1);
-        let (master, observers) = self.node.observers();
+        let (master, observers) = self.node.view_replica(|replica| (replica.learner_master(), replica.observer_counts()));
         Some(EnsembleView {
             peer_state: status.name(),
             quorum_size: ensemble.members.quorum_size(),
@@ -221,7 +221,7 @@ impl ServerView for NodeView {
     }
 
     fn session_counts(&self) -> SessionCounts {
-        let (global, local) = self.node.session_counts();
+        let (global, local) = self.node.view_sessions(|global, local| (global.len(), local.map_or(0, SessionTable::len)));
         SessionCounts { global: global as u64, local: local as u64 }
     }
 

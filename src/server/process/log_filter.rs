@@ -1,6 +1,5 @@
 //! Log levels that the environment variable `RUST_LOG` or the key `paddock.logLevel` sets: `debug`, `off`, `paddock::zab=trace,info`.
 
-use std::fmt;
 use std::sync::OnceLock;
 
 use tracing::level_filters::LevelFilter;
@@ -16,19 +15,12 @@ const OUR_TARGETS: &str = env!("CARGO_CRATE_NAME");
 static FILTER: OnceLock<(reload::Handle<Targets, Registry>, Targets)> = OnceLock::new();
 
 /// A part of `RUST_LOG` that is neither a level nor a target.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "RUST_LOG: {part:?} is no log level, so the level is {DEFAULT}: write error, warn, info, debug, trace or off, or {OUR_TARGETS}=LEVEL"
+)]
 pub struct WrongLevel {
     part: String,
-}
-
-impl fmt::Display for WrongLevel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "RUST_LOG: {:?} is no log level, so the level is {DEFAULT}: write error, warn, info, debug, trace or off, or {OUR_TARGETS}=LEVEL",
-            self.part
-        )
-    }
 }
 
 /// What `RUST_LOG` asks for, or the default and what is wrong with the value. An empty value counts as none.
