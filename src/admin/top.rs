@@ -8,7 +8,6 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use super::load::{SECONDS_KEPT, Sample, TEXT_BYTES_MAX};
-use crate::console::characters::{JsonEscape, is_unsafe};
 use crate::ids::SessionId;
 use crate::proto::op_code::OpCode;
 use crate::request::auth::{AuthRules, digest_id};
@@ -242,11 +241,7 @@ pub fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str
 /// Indented JSON that is safe on a terminal: serde escapes only the controls of ASCII.
 #[must_use]
 pub fn printable_json(value: &Value) -> String {
-    let mut text = String::new();
-    for character in format!("{value:#}\n").chars() {
-        if is_unsafe(character) && character != '\n' { _ = write!(text, "{}", JsonEscape(character)) } else { text.push(character) }
-    }
-    text
+    crate::console::characters::json_escaped(&format!("{value:#}\n"), true)
 }
 
 #[cfg(test)]

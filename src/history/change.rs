@@ -2,10 +2,7 @@
 
 use std::borrow::Cow;
 
-use serde_json::{Map, Value, json};
-
-use super::records::{ChangeRecord, Content, Detail, ZnodeData};
-use crate::ids::{SessionId, Zxid};
+use super::records::{ChangeRecord, Detail, ZnodeData};
 use crate::notation;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::data::Acl;
@@ -40,11 +37,6 @@ pub(super) enum ZnodeAction<'a> {
 pub(super) struct Change<'a> {
     pub(super) path: &'a str,
     pub(super) action: ZnodeAction<'a>,
-}
-
-/// Whether a path is `root` or lies below it.
-pub(super) fn is_within(path: &str, root: &str) -> bool {
-    root == "/" || path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 pub(super) fn decode(payload: &[u8]) -> Result<Txn<'_>, String> {

@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::change::{Change, ZnodeAction, changes, decode, is_within};
+use super::change::{Change, ZnodeAction, changes, decode};
 use crate::ids::{SessionId, Zxid};
+use crate::proto::path::is_within;
 use crate::storage::{LogScanner, ScanEnd, StorageError, log_header, put_record, txn_time_ms};
 
 /// Bytes from which a page is full.

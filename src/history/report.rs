@@ -5,14 +5,14 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
-use super::change::{Change, ZnodeAction, acl_texts, changes, decode, is_within};
+use super::change::{Change, ZnodeAction, acl_texts, changes, decode};
 use super::records::{ChangeRecord, Content, DeletionRecord, Entry, Report, ZnodeData, to_json};
 use super::{HistorySource, Moment, Subtree};
 use crate::ids::{SessionId, Zxid};
-use crate::notation;
 use crate::proto::path;
+use crate::proto::path::is_within;
 use crate::proto::txn::{Txn, TxnHeader};
 
 /// Bytes of the txns in a report. Older ones are left out.

@@ -8,9 +8,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
-use super::change::{Change, ZnodeAction, changes, decode, is_within};
+use super::change::{Change, ZnodeAction, changes, decode};
 use crate::ids::Zxid;
 use crate::notation;
+use crate::proto::path::is_within;
 use crate::proto::records::data::{Acl, Id, StatPersisted};
 use crate::proto::txn::TxnHeader;
 use crate::proto::{open_acl, path};

@@ -146,7 +146,7 @@ fn ask(address: &Address, command: &str) -> Result<Value, String> {
 
 /// A client's text with the characters escaped that could steer a terminal.
 pub(super) fn printable(text: &str) -> String {
-    text.chars().map(|character| if is_unsafe(character) { JsonEscape(character).to_string() } else { character.into() }).collect()
+    console::characters::json_escaped(text, false)
 }
 
 fn text_of(value: &Value) -> String {

@@ -12,8 +12,9 @@ use super::failure::{OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
 use super::snapshot_print::{Acls, OPEN};
 use super::verify::zxid_in_name;
-use super::znode_text::{is_within, kind};
+use super::znode_text::kind;
 use crate::notation::add_data;
+use crate::proto::path::is_within;
 use crate::proto::records::data::StatPersisted;
 use crate::storage::{
     Compression, FileSystem, IoContext, RealFileSystem, Sections, SnapshotAclEntry, SnapshotVisitor, SnapshotWriter, compression_of,

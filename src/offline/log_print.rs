@@ -7,10 +7,11 @@ use serde_json::{Map, Value, json};
 use super::args::LogPrint;
 use super::failure::{DAMAGED, OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
-use super::znode_text::{self, is_within};
+use super::znode_text::{self};
 use crate::console;
 use crate::notation::add_data;
 use crate::proto::op_code::OpCode;
+use crate::proto::path::is_within;
 use crate::proto::txn::{Body, Txn};
 use crate::storage::{FileSystem, LogEnd, LogEntry, LogReader};
 use crate::times::Times;
@@ -150,7 +151,7 @@ fn push_change(line: &mut String, op: OpCode, body: &Body<'_>, with_data: bool) 
 
 fn change(op: OpCode, body: &Body<'_>, with_data: bool) -> Map<String, Value> {
     let mut object = Map::new();
-    let mut put = |key: &str, value: Value| object.insert(key.to_owned(), value);
+    let mut put = |key: &str, value: Value| drop(object.insert(key.to_owned(), value));
     put("type", op.name().into());
     if let Some(path) = path_of(body) {
         put("path", path.into());
@@ -162,30 +163,14 @@ fn change(op: OpCode, body: &Body<'_>, with_data: bool) -> Map<String, Value> {
         put("dataLength", data.map_or(0, <[u8]>::len).into());
     }
     match body {
-        Body::Create(txn) if txn.ephemeral => {
-            put("ephemeral", true.into());
-        }
-        Body::CreateTtl(txn) => {
-            put("ttl", txn.ttl.into());
-        }
-        Body::SetData(txn) => {
-            put("version", txn.version.into());
-        }
-        Body::SetAcl(txn) => {
-            put("version", txn.version.into());
-        }
-        Body::CreateSession(txn) => {
-            put("timeout", txn.time_out.into());
-        }
-        Body::Error(txn) => {
-            put("error", txn.err.into());
-        }
-        Body::CloseSession(Some(txn)) => {
-            put("deleted", json!(txn.paths2_delete.iter().flatten().flatten().collect::<Vec<_>>()));
-        }
-        Body::Multi(ops) => {
-            put("ops", ops.iter().map(|(op, body)| Value::Object(change(*op, body, with_data))).collect());
-        }
+        Body::Create(txn) if txn.ephemeral => put("ephemeral", true.into()),
+        Body::CreateTtl(txn) => put("ttl", txn.ttl.into()),
+        Body::SetData(txn) => put("version", txn.version.into()),
+        Body::SetAcl(txn) => put("version", txn.version.into()),
+        Body::CreateSession(txn) => put("timeout", txn.time_out.into()),
+        Body::Error(txn) => put("error", txn.err.into()),
+        Body::CloseSession(Some(txn)) => put("deleted", json!(txn.paths2_delete.iter().flatten().flatten().collect::<Vec<_>>())),
+        Body::Multi(ops) => put("ops", ops.iter().map(|(op, body)| Value::Object(change(*op, body, with_data))).collect()),
         _ => {}
     }
     if let Some(data) = data_of(body).filter(|_| with_data) {

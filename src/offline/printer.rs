@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::io::{self, Write};
 
-use paddock_console::characters::{JsonEscape, is_unsafe};
+use paddock_console::characters::is_unsafe;
 
 /// The output.
 pub struct Printer<'a> {
@@ -46,16 +46,8 @@ impl<'a> Printer<'a> {
 /// A JSON value in one line, in which every character can be seen.
 #[must_use]
 pub fn json_line(value: &serde_json::Value) -> String {
-    let text = value.to_string();
-    if text.chars().all(|c| !is_unsafe(c)) {
-        return text + "\n";
-    }
-    // These characters stand in strings only.
-    let mut shown = String::with_capacity(text.len() + 16);
-    for c in text.chars() {
-        if is_unsafe(c) { shown.push_str(&JsonEscape(c).to_string()) } else { shown.push(c) }
-    }
-    shown + "\n"
+    // Such characters stand in strings only.
+    crate::console::characters::json_escaped(&value.to_string(), false) + "\n"
 }
 
 /// A text in one line, in which every character can be seen: others become escapes as in Rust and JavaScript, `\n` and `\u{1b}`.

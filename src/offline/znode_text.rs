@@ -30,16 +30,10 @@ pub(super) fn kind(owner: i64) -> OwnerKind {
     OwnerRules { extended_types: true, ..OwnerRules::default() }.kind(owner)
 }
 
-/// Whether a path is that of a znode or of one below it. The root has the path "" or "/".
-#[must_use]
-pub(super) fn is_within(path: &str, top: &str) -> bool {
-    let top = top.trim_end_matches('/');
-    path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proto::path::is_within;
 
     #[test]
     fn names_that_begin_alike_are_no_descendants() {

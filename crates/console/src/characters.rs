@@ -25,6 +25,16 @@ impl fmt::Display for JsonEscape {
     }
 }
 
+/// A text with its unsafe characters as JSON escapes them. `keeps_lines`: line feeds stay.
+#[must_use]
+pub fn json_escaped(text: &str, keeps_lines: bool) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if is_unsafe(c) && !(keeps_lines && c == '\n') { escaped += &JsonEscape(c).to_string() } else { escaped.push(c) }
+    }
+    escaped
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -49,6 +49,12 @@ pub fn last_slash(path: &str) -> Option<usize> {
     rest.iter().rposition(|&byte| byte == b'/')
 }
 
+/// Whether a path is `top` or lies below it. The root may be written as "/" or, as in snapshots, as "".
+#[must_use]
+pub fn is_within(path: &str, top: &str) -> bool {
+    path.strip_prefix(top.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 /// The highest bit of each byte that is a slash. No carry leaves a byte.
 #[inline]
 fn slashes(word: u64) -> u64 {

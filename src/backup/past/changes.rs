@@ -64,15 +64,6 @@ fn zxid(value: &Value) -> Option<Zxid> {
     parse_zxid(value.as_str()?).ok()
 }
 
-/// A line of JSON that is safe on a terminal.
-fn line(value: &Value) -> String {
-    let mut line = String::new();
-    for character in value.to_string().chars() {
-        if characters::is_unsafe(character) { line += &characters::JsonEscape(character).to_string() } else { line.push(character) }
-    }
-    line + "\n"
-}
-
 /// Asks until a member has a page. Until one `has_answered`, a failure of all is more likely a wrong address than an election.
 fn next_page(members: &mut FeedMembers, target: &str, has_answered: bool) -> Result<Value> {
     let mut gone_rounds = 0;
@@ -117,7 +108,7 @@ pub(in crate::backup) fn follow(arguments: &ChangesArguments) -> Result<()> {
         let (Some(txns), Some(next), Some(applied)) = (page["txns"].as_array(), zxid(&page["next"]), zxid(&page["applied"])) else {
             return Err(BackupError::new(format!("{} does not answer with changes", members.current().origin())));
         };
-        let mut lines: String = txns.iter().map(line).collect();
+        let mut lines: String = txns.iter().map(|txn| characters::json_escaped(&txn.to_string(), false) + "\n").collect();
         if arguments.progress && txns.last().map_or(told, |txn| zxid(&txn["zxid"])) != Some(next) {
             lines += &format!("{{\"next\":\"{next}\"}}\n");
         }

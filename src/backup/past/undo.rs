@@ -15,6 +15,7 @@ use crate::client::servers::{self, Host};
 use crate::client::session::{self, Session};
 use crate::console;
 use crate::history::{Moment, Subtree};
+use crate::proto::path::is_within;
 use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts, ZnodeKind};
 use crate::times;
 use crate::tree::stat::OwnerKind;
@@ -53,10 +54,6 @@ pub(in crate::backup) struct SubtreeArguments {
     pub(in crate::backup) session: SessionArguments,
 }
 
-fn is_system(path: &str) -> bool {
-    path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
 /// The servers to write to. The environment gives way to `--config`: it may name another ensemble.
 fn servers_of(arguments: &SessionArguments, config: Option<&DataPaths>) -> std::result::Result<(Vec<Host>, session::Options), String> {
     let connect = &arguments.connect;
@@ -82,7 +79,7 @@ fn servers_of(arguments: &SessionArguments, config: Option<&DataPaths>) -> std::
 /// The znodes by their paths below the root, and the number of ephemerals that are left out.
 fn to_restore(subtree: Subtree, root: &str) -> (BTreeMap<String, PastZnode>, usize) {
     let (mut znodes, mut ephemerals) = (BTreeMap::new(), 0);
-    for (path, znode) in subtree.into_znodes().into_iter().filter(|(path, _)| !is_system(path)) {
+    for (path, znode) in subtree.into_znodes().into_iter().filter(|(path, _)| !is_within(path, SYSTEM)) {
         let kind = match znode.kind {
             OwnerKind::None => ZnodeKind::Persistent,
             OwnerKind::Container => ZnodeKind::Container,
@@ -155,7 +152,7 @@ fn notes(counts: RestoreCounts, ephemerals: usize, arguments: &RestoreArguments)
 pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
     let own = &arguments.subtree;
     let target = own.into.as_deref().unwrap_or(path);
-    if is_system(path) || is_system(target) {
+    if is_within(path, SYSTEM) || is_within(target, SYSTEM) {
         return Err(BackupError::Arguments(format!("{SYSTEM} belongs to the servers; use `reconfig` and `setquota` of `paddock cli`")));
     }
     let config = arguments.config.as_deref().map(DataPaths::of_config).transpose()?;
