@@ -40,9 +40,9 @@ pub trait Load {
     /// A request was lost with its connection.
     fn lost(&mut self, connection: &mut LoadConnection, sent: Sent, now: u64);
     /// A watch event has arrived.
-    fn told(&mut self, connection: &mut LoadConnection, now: u64);
+    fn told(&mut self, _connection: &mut LoadConnection, _now: u64) {}
     /// The events of an open connection are handled: it may send.
-    fn refill(&mut self, connection: &mut LoadConnection, now: u64);
+    fn refill(&mut self, _connection: &mut LoadConnection, _now: u64) {}
 }
 
 /// State shared by all connections.

@@ -33,12 +33,6 @@ pub struct RunResult {
 }
 
 impl RunResult {
-    /// The outcome of one run.
-    #[must_use]
-    pub fn new(stats: RunStats, seconds: f64, used: Option<Used>) -> Self {
-        Self { stats, seconds, used }
-    }
-
     /// Adds the counters of the connections.
     pub fn add_counts(&mut self, counts: ConnectionCounts) {
         self.stats.reconnects += counts.reconnects;
@@ -97,7 +91,7 @@ mod tests {
         let run = |operations: u64, seconds: f64, server_cpu: f64| {
             let mut stats = RunStats::default();
             (0..operations).for_each(|_| stats.record(OperationKind::Get, 1_000));
-            RunResult::new(stats, seconds, Some(Used { server_cpu, ..Used::default() }))
+            RunResult { stats, seconds, used: Some(Used { server_cpu, ..Used::default() }) }
         };
         let mut outcome = run(100, 1.0, 0.5);
         outcome.merge(&run(500, 2.0, 1.5));

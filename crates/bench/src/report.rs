@@ -201,7 +201,7 @@ mod tests {
         let mut stats = RunStats::default();
         (0..1_000).for_each(|_| stats.record(OperationKind::Set, latency));
         stats.fail(OperationKind::Set, -101);
-        RunResult::new(stats, 2.0, None)
+        RunResult { stats, seconds: 2.0, used: None }
     }
 
     #[test]

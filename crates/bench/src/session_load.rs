@@ -47,7 +47,7 @@ pub fn run(servers: &Servers, plan: &RunPlan) -> Result<RunResult, BenchError> {
     }
     let seconds = if usage.is_some() { (event_loop.now() - began) as f64 / 1e9 } else { 0.0 };
     let used = usage.map(|usage| usage.end(&plan.pids)).transpose()?;
-    let mut outcome = RunResult::new(load.stats, seconds, used);
+    let mut outcome = RunResult { stats: load.stats, seconds, used };
     outcome.add_counts(event_loop.counts());
     Ok(outcome)
 }
@@ -117,8 +117,4 @@ impl Load for SessionLoad {
     fn lost(&mut self, _link: &mut LoadConnection, sent: Sent, _now: u64) {
         self.stats.fail(sent.kind, CONNECTION_LOSS);
     }
-
-    fn told(&mut self, _link: &mut LoadConnection, _now: u64) {}
-
-    fn refill(&mut self, _link: &mut LoadConnection, _now: u64) {}
 }

@@ -180,7 +180,7 @@ impl<'a> SteadyLoad<'a> {
         event_loop.close_all(&mut self)?;
         self.stats.silence.heard(end);
         let seconds = end.saturating_sub(self.window.measure_from) as f64 / 1e9;
-        let mut outcome = RunResult::new(self.stats, seconds, usage);
+        let mut outcome = RunResult { stats: self.stats, seconds, used: usage };
         outcome.add_counts(event_loop.counts());
         outcome.shift_pauses(self.window.measure_from);
         Ok(outcome)
@@ -307,8 +307,6 @@ impl Load for SteadyLoad<'_> {
             self.stats.fail(sent.kind, CONNECTION_LOSS);
         }
     }
-
-    fn told(&mut self, _link: &mut LoadConnection, _now: u64) {}
 
     fn refill(&mut self, connection: &mut LoadConnection, now: u64) {
         if !self.is_running {

@@ -91,7 +91,7 @@ pub fn run(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<RunResu
     let counts = event_loop.counts();
     load.is_measured = false;
     event_loop.close_all(&mut load)?;
-    let mut outcome = RunResult::new(load.stats, seconds, used);
+    let mut outcome = RunResult { stats: load.stats, seconds, used };
     outcome.add_counts(counts);
     Ok(outcome)
 }
@@ -208,6 +208,4 @@ impl Load for WatchLoad {
             }
         }
     }
-
-    fn refill(&mut self, _link: &mut LoadConnection, _now: u64) {}
 }

@@ -12,7 +12,6 @@ use super::event::Events;
 use super::frames::{self, AUTH_XID, Reply, Request};
 use super::session::SessionError;
 use super::socket::Socket;
-use super::watches::SET_WATCHES_XID;
 
 /// Minimum time for a read: what has arrived is taken even when the deadline has passed.
 const READ_TIMEOUT_MIN: Duration = Duration::from_millis(1);
@@ -100,21 +99,20 @@ impl Connection {
         Ok(Reply::parse(&self.input[frame]).expect("its header was read"))
     }
 
-    /// The answer to credentials.
-    ///
-    /// # Errors
-    /// When it does not come in time.
-    pub fn auth_reply(&mut self, deadline: Instant, events: &mut Events) -> Result<ErrorCode, SessionError> {
-        let frame = self.frame_with(AUTH_XID, deadline, events)?.ok_or_else(|| self.late())?;
-        Ok(Reply::parse(&self.input[frame]).map_or(ErrorCode::MARSHALLING_ERROR, |reply| reply.err))
+    /// Gives credentials to the server.
+    pub fn authenticate(&mut self, scheme: &str, credentials: &str, deadline: Instant, events: &mut Events) -> Result<(), SessionError> {
+        let mut out = Vec::new();
+        Request::Auth(scheme, credentials).encode(AUTH_XID, &mut out);
+        match self.call_aside(&out, AUTH_XID, deadline, events)? {
+            ErrorCode::OK => Ok(()),
+            code => Err(SessionError::AuthFailed { scheme: scheme.to_owned(), code }),
+        }
     }
 
-    /// The answer to a request that leaves watches again.
-    ///
-    /// # Errors
-    /// When it does not come in time.
-    pub fn watches_reply(&mut self, deadline: Instant, events: &mut Events) -> Result<ErrorCode, SessionError> {
-        let frame = self.frame_with(SET_WATCHES_XID, deadline, events)?.ok_or_else(|| self.late())?;
+    /// Sends a request with a fixed xid, and returns the code of its reply.
+    pub fn call_aside(&mut self, request: &[u8], xid: i32, deadline: Instant, events: &mut Events) -> Result<ErrorCode, SessionError> {
+        self.send(request, deadline)?;
+        let frame = self.frame_with(xid, deadline, events)?.ok_or_else(|| self.late())?;
         Ok(Reply::parse(&self.input[frame]).map_or(ErrorCode::MARSHALLING_ERROR, |reply| reply.err))
     }
 

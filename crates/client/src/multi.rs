@@ -55,7 +55,7 @@ impl Multi<'_> {
     }
 }
 
-struct Encoded(Vec<u8>);
+pub(crate) struct Encoded(pub(crate) Vec<u8>);
 
 impl Encode for Encoded {
     fn encode(&self, out: &mut Vec<u8>) {

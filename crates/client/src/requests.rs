@@ -20,6 +20,7 @@ use super::event::below;
 use super::frames;
 use super::session::{ANY_VERSION, Session, SessionError};
 use super::watches::Kind;
+use crate::multi::Encoded;
 
 /// A change of the ensemble's membership. Texts are those of `reconfig` in zkCli; without a text nothing of the kind changes.
 #[derive(Clone, Copy, Default, Debug)]
@@ -30,13 +31,6 @@ pub struct Membership<'a> {
     pub leaving: Option<&'a str>,
     /// The whole new membership, instead of the other two.
     pub members: Option<&'a str>,
-}
-
-/// A request without a body.
-struct Empty;
-
-impl Encode for Empty {
-    fn encode(&self, _: &mut Vec<u8>) {}
 }
 
 impl Session {
@@ -190,7 +184,7 @@ impl Session {
     /// # Errors
     /// As for `call`.
     pub fn who_am_i(&mut self) -> Result<Vec<(String, String)>, SessionError> {
-        let body = self.call("ask for the identities", OpCode::WHO_AM_I, &Empty)?;
+        let body = self.call("ask for the identities", OpCode::WHO_AM_I, &Encoded(Vec::new()))?;
         let response: WhoAmIResponse<'_> = self.decode(&body)?;
         let text = |text: Option<Cow<'_, str>>| text.unwrap_or_default().into_owned();
         Ok(response.client_info.unwrap_or_default().into_iter().map(|info| (text(info.auth_scheme), text(info.user))).collect())

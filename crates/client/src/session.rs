@@ -26,19 +26,20 @@ use paddock_proto::error_code::ErrorCode;
 use paddock_proto::ids::{SessionId, Zxid};
 use paddock_proto::op_code::OpCode;
 use paddock_proto::records::client::{
-    CreateRequest, CreateResponse, DeleteRequest, ExistsRequest, ExistsResponse, GetAclRequest, GetAclResponse, GetChildrenRequest,
-    GetChildrenResponse, GetDataRequest, GetDataResponse, SetDataRequest, SetDataResponse, SyncRequest,
+    CreateRequest, CreateResponse, DeleteRequest, ExistsRequest, ExistsResponse, GetChildrenRequest, GetChildrenResponse, GetDataRequest,
+    GetDataResponse, SetDataRequest, SetDataResponse, SyncRequest,
 };
 use paddock_proto::records::data::{Acl, Stat};
 
 use super::connection::Connection;
 use super::event::{Event, Events, below};
-use super::frames::{self, AUTH_XID, Reply, Request, Ticket};
+use super::frames::{self, Reply, Request, Ticket};
 use super::sasl::Login;
 use super::servers::Host;
 use super::socket::Socket;
 use super::transport::Transport;
 use super::watches::Kind;
+use crate::watches::SET_WATCHES_XID;
 
 /// Time for one server to accept a TCP connection: a host that is down does not refuse, it is silent.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -339,7 +340,7 @@ impl Session {
     pub fn authenticate(&mut self, scheme: &str, credentials: &str) -> Result<(), SessionError> {
         let mut connection = self.connected()?;
         let deadline = self.options.deadline(self.options.request_timeout);
-        self.authenticate_on(&mut connection, scheme, credentials, deadline)?;
+        connection.authenticate(scheme, credentials, deadline, &mut self.events)?;
         self.options.auth.push((scheme.to_owned(), credentials.to_owned()));
         self.connection = Some(connection);
         Ok(())
@@ -398,10 +399,7 @@ impl Session {
     /// # Errors
     /// As for `call`.
     pub fn acl(&mut self, path: &str) -> Result<Vec<Acl<'static>>, SessionError> {
-        let full = self.full_path(path);
-        let body = self.call(&format!("read the ACL of {full}"), OpCode::GET_ACL, &GetAclRequest { path: Some(full.into()) })?;
-        let response: GetAclResponse<'_> = self.decode(&body)?;
-        Ok(response.acl.unwrap_or_default().into_iter().map(Acl::into_owned).collect())
+        self.acl_and_stat(path).map(|(acl, _)| acl)
     }
 
     /// Creates a znode and gives its path, with the number of a sequential one. `mode` is ZooKeeper's: 0 persistent, 1 ephemeral,
@@ -624,36 +622,13 @@ impl Session {
             connection.send(&out, deadline)?;
             login = step.advance(&connection.reply(deadline, &mut self.events)?).map_err(no_login)?;
         }
-        self.authenticate_all(&mut connection, deadline)?;
+        for (scheme, credentials) in &self.options.auth {
+            connection.authenticate(scheme, credentials, deadline, &mut self.events)?;
+        }
         for request in self.events.watches.requests(self.ticket.last_zxid) {
-            connection.send(&request, deadline)?;
-            connection.watches_reply(deadline, &mut self.events)?;
+            connection.call_aside(&request, SET_WATCHES_XID, deadline, &mut self.events)?;
         }
         Ok(connection)
-    }
-
-    /// Authenticates on a new connection.
-    fn authenticate_all(&mut self, connection: &mut Connection, deadline: Instant) -> Result<(), SessionError> {
-        for (scheme, credentials) in self.options.auth.clone() {
-            self.authenticate_on(connection, &scheme, &credentials, deadline)?;
-        }
-        Ok(())
-    }
-
-    fn authenticate_on(
-        &mut self,
-        connection: &mut Connection,
-        scheme: &str,
-        credentials: &str,
-        deadline: Instant,
-    ) -> Result<(), SessionError> {
-        let mut out = Vec::new();
-        Request::Auth(scheme, credentials).encode(AUTH_XID, &mut out);
-        connection.send(&out, deadline)?;
-        match connection.auth_reply(deadline, &mut self.events)? {
-            ErrorCode::OK => Ok(()),
-            code => Err(SessionError::AuthFailed { scheme: scheme.to_owned(), code }),
-        }
     }
 
     pub(super) fn decode<'a, T: Decode<'a>>(&self, body: &'a [u8]) -> Result<T, SessionError> {

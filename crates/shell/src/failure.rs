@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 use super::command::Command;
 
 /// Why a command failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// The server refused a request about a path.
+    #[error(fmt = write_refusal)]
     Refused {
         /// The error code.
         code: ErrorCode,
@@ -19,18 +20,25 @@ pub enum Failure {
         path: String,
     },
     /// The session failed, or its server did.
-    Session(SessionError),
+    #[error(transparent)]
+    Session(#[from] SessionError),
     /// An argument is missing: the usage line is the message.
+    #[error("{}", .0.usage_line())]
     Usage(&'static Command),
     /// There is no such command.
+    #[error("Command not found: Command not found {0}")]
     UnknownCommand(String),
     /// Any other reason, as a text for the user.
+    #[error("{0}")]
     Message(String),
     /// A result that is no error but has an exit code, as the difference that `diff` finds: nothing more is printed.
+    #[error("exit code {0}")]
     Code(u8),
     /// A failure with an exit code of its own.
+    #[error("{1}")]
     WithCode(u8, Box<Failure>),
     /// The user has pressed Ctrl-C, or the reader of standard output has gone: nothing more is printed.
+    #[error("stopped")]
     Stopped,
 }
 
@@ -57,24 +65,9 @@ impl Failure {
     }
 }
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused { code, path } => write_refusal(f, *code, path),
-            Self::Session(error) => error.fmt(f),
-            Self::Usage(command) => f.write_str(&command.usage_line()),
-            Self::UnknownCommand(name) => write!(f, "Command not found: Command not found {name}"),
-            Self::Message(text) => f.write_str(text),
-            Self::WithCode(_, failure) => failure.fmt(f),
-            Self::Code(code) => write!(f, "exit code {code}"),
-            Self::Stopped => f.write_str("stopped"),
-        }
-    }
-}
-
 /// `CliWrapperException.getMessage`.
-fn write_refusal(f: &mut fmt::Formatter<'_>, code: ErrorCode, path: &str) -> fmt::Result {
-    match code {
+fn write_refusal(code: &ErrorCode, path: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match *code {
         ErrorCode::NO_NODE => write!(f, "Node does not exist: {path}"),
         ErrorCode::NO_CHILDREN_FOR_EPHEMERALS => write!(f, "Ephemerals cannot have children: {path}"),
         ErrorCode::NODE_EXISTS => write!(f, "Node already exists: {path}"),
@@ -90,12 +83,6 @@ fn write_refusal(f: &mut fmt::Formatter<'_>, code: ErrorCode, path: &str) -> fmt
             write!(f, "KeeperErrorCode = {code} for {path}: the server requires a login; give the --sasl options or --auth")
         }
         code => write!(f, "KeeperErrorCode = {code} for {path}"),
-    }
-}
-
-impl From<SessionError> for Failure {
-    fn from(error: SessionError) -> Self {
-        Self::Session(error)
     }
 }
 

@@ -2,11 +2,10 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
+use std::sync::atomic::AtomicBool;
 
-use tokio::runtime;
-use tokio::signal::unix::{SignalKind, signal};
+use signal_hook::consts::SIGINT;
+use signal_hook::flag;
 
 /// Exit code after the second Ctrl-C: 128 and the number of SIGINT.
 const INTERRUPTED: i32 = 130;
@@ -17,19 +16,9 @@ const INTERRUPTED: i32 = 130;
 /// # Errors
 /// When the system gives no thread or no signal handler.
 pub fn watch(interrupted: Arc<AtomicBool>, is_interactive: bool) -> io::Result<()> {
-    let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
-    let mut interrupts = {
-        let _inside = runtime.enter();
-        signal(SignalKind::interrupt())?
-    };
-    let wait = move || {
-        runtime.block_on(async {
-            while interrupts.recv().await.is_some() {
-                if interrupted.swap(true, Ordering::Relaxed) && !is_interactive {
-                    std::process::exit(INTERRUPTED);
-                }
-            }
-        });
-    };
-    thread::Builder::new().name("signals".to_owned()).spawn(wait).map(drop)
+    if !is_interactive {
+        // Before the other action, so that it sees the flag as an earlier signal has left it.
+        flag::register_conditional_shutdown(SIGINT, INTERRUPTED, Arc::clone(&interrupted))?;
+    }
+    flag::register(SIGINT, interrupted).map(drop)
 }

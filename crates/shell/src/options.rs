@@ -158,8 +158,7 @@ impl Parser {
     fn word(&mut self, word: &str) -> Result<(), Failure> {
         if let Some(flag) = self.open.filter(|_| self.is_value(word)) {
             self.open = None;
-            self.set(flag, Some(word));
-            return Ok(());
+            return self.set(flag, Some(word));
         }
         match word.strip_prefix('-') {
             None | Some("") => {
@@ -194,14 +193,10 @@ impl Parser {
         let (name, value) = name.split_once('=').map_or((name, None), |(name, value)| (name, Some(value)));
         let flag = self.flag(name).ok_or_else(|| self.unknown(word))?;
         match (value, flag.value) {
-            (Some(_), None) => return Err(self.unknown(word)),
-            (None, Some(_)) => self.open(flag)?,
-            (value, _) => {
-                self.require_value()?;
-                self.set(flag, value);
-            }
+            (Some(_), None) => Err(self.unknown(word)),
+            (None, Some(_)) => self.open(flag),
+            (value, _) => self.set(flag, value),
         }
-        Ok(())
     }
 
     /// Several flags of one letter in one word; what follows a flag with a value is its value.
@@ -210,16 +205,9 @@ impl Parser {
             let flag = self.flag(letter.encode_utf8(&mut [0; 4])).ok_or_else(|| self.unknown(word))?;
             let rest = &letters[at + letter.len_utf8()..];
             match flag.value {
-                None => {
-                    self.require_value()?;
-                    self.set(flag, None);
-                }
+                None => self.set(flag, None)?,
                 Some(_) if rest.is_empty() => self.open(flag)?,
-                Some(_) => {
-                    self.require_value()?;
-                    self.set(flag, Some(rest));
-                    break;
-                }
+                Some(_) => return self.set(flag, Some(rest)),
             }
         }
         Ok(())
@@ -231,8 +219,10 @@ impl Parser {
         Ok(())
     }
 
-    fn set(&mut self, flag: &'static Flag, value: Option<&str>) {
+    fn set(&mut self, flag: &'static Flag, value: Option<&str>) -> Result<(), Failure> {
+        self.require_value()?;
         self.call.flags.push((flag.name, value.map(str::to_owned)));
+        Ok(())
     }
 
     fn require_value(&self) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! `find`: the znodes of a subtree that meet all conditions.
 
 use glob::Pattern;
-use serde_json::{Map, json};
+use serde_json::json;
 
 use super::place::RemoteSubtree;
 use super::walk::{Extent, Znode};
@@ -70,12 +70,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
         if !conditions.met_by(&znode, &path) {
             return Ok(());
         }
-        output.item(|| {
-            let mut object = Map::new();
-            object.insert("path".to_owned(), json!(path));
-            object.insert("stat".to_owned(), stat_json(&znode.stat));
-            object.into()
-        })?;
+        output.item(|| json!({ "path": path, "stat": stat_json(&znode.stat) }))?;
         output.line(path)
     })
 }

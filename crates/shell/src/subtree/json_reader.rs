@@ -122,7 +122,7 @@ impl<'de> Visitor<'de> for FileVisitor<'_> {
                     }
                 }
                 "source" => set(&mut source, "source", || map.next_value::<String>())?,
-                "znodes" => set(&mut znodes, "znodes", || map.next_value_seed(ZnodesVisitor(&mut self)))?,
+                "znodes" => set(&mut znodes, "znodes", || map.next_value_seed(With(ZnodesVisitor(&mut self))))?,
                 other => return Err(A::Error::unknown_field(other, FILE_KEYS)),
             }
         }
@@ -139,16 +139,19 @@ fn set<T, E: Error>(slot: &mut Option<T>, key: &'static str, value: impl FnOnce(
     Ok(())
 }
 
-/// Reader of the list of znodes.
-struct ZnodesVisitor<'a, 'b>(&'a mut FileVisitor<'b>);
+/// Reads the next value with a visitor that has state.
+struct With<V>(V);
 
-impl<'de> DeserializeSeed<'de> for ZnodesVisitor<'_, '_> {
-    type Value = ();
+impl<'de, V: Visitor<'de>> DeserializeSeed<'de> for With<V> {
+    type Value = V::Value;
 
-    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
-        json.deserialize_seq(self)
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<V::Value, D::Error> {
+        json.deserialize_any(self.0)
     }
 }
+
+/// Reader of the list of znodes.
+struct ZnodesVisitor<'a, 'b>(&'a mut FileVisitor<'b>);
 
 impl<'de> Visitor<'de> for ZnodesVisitor<'_, '_> {
     type Value = ();
@@ -158,21 +161,13 @@ impl<'de> Visitor<'de> for ZnodesVisitor<'_, '_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
-        while list.next_element_seed(ZnodeVisitor(&mut *self.0))?.is_some() {}
+        while list.next_element_seed(With(ZnodeVisitor(&mut *self.0)))?.is_some() {}
         Ok(())
     }
 }
 
 /// Reader of one znode. It also hands it on, so that an error of the caller gets the line of the znode.
 struct ZnodeVisitor<'a, 'b>(&'a mut FileVisitor<'b>);
-
-impl<'de> DeserializeSeed<'de> for ZnodeVisitor<'_, '_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
-        json.deserialize_map(self)
-    }
-}
 
 impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
     type Value = ();
@@ -186,12 +181,12 @@ impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
         while let Some(key) = map.next_key::<String>()? {
             match key.as_str() {
                 "path" => {
-                    set(&mut path, "path", || map.next_value_seed(Text(checked_path)))?;
+                    set(&mut path, "path", || map.next_value_seed(With(Text(checked_path))))?;
                     self.0.path.push_str(path.as_deref().unwrap_or_default());
                 }
                 "data" => set(&mut data, "data", || map.next_value::<Option<String>>())?,
-                "base64" => set(&mut base64, "base64", || map.next_value_seed(Text(decoded)))?,
-                "acl" => set(&mut acl, "acl", || map.next_value_seed(AclVisitor(&mut self.0.last_acl)))?,
+                "base64" => set(&mut base64, "base64", || map.next_value_seed(With(Text(decoded))))?,
+                "acl" => set(&mut acl, "acl", || map.next_value_seed(With(AclVisitor(&mut self.0.last_acl))))?,
                 "container" => set(&mut container, "container", || map.next_value::<bool>())?,
                 "ttl" => set(&mut ttl, "ttl", || map.next_value::<i64>())?,
                 other => return Err(A::Error::unknown_field(other, ZNODE_KEYS)),
@@ -219,14 +214,6 @@ impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
 
 /// Reader of a text that has a syntax of its own, so that an error gets its line.
 struct Text<T>(fn(&str) -> Result<T, String>);
-
-impl<'de, T> DeserializeSeed<'de> for Text<T> {
-    type Value = T;
-
-    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<T, D::Error> {
-        json.deserialize_str(self)
-    }
-}
 
 impl<T> Visitor<'_> for Text<T> {
     type Value = T;
@@ -257,14 +244,6 @@ fn decoded(text: &str) -> Result<Vec<u8>, String> {
 /// Reader of an ACL.
 struct AclVisitor<'a>(&'a mut SharedAcl);
 
-impl<'de> DeserializeSeed<'de> for AclVisitor<'_> {
-    type Value = SharedAcl;
-
-    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<SharedAcl, D::Error> {
-        json.deserialize_seq(self)
-    }
-}
-
 impl<'de> Visitor<'de> for AclVisitor<'_> {
     type Value = SharedAcl;
 
@@ -275,7 +254,7 @@ impl<'de> Visitor<'de> for AclVisitor<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<SharedAcl, A::Error> {
         let mut entries = Vec::new();
         let mut bytes = 0;
-        while let Some(entry) = list.next_element_seed(Text(acl_text::parse))? {
+        while let Some(entry) = list.next_element_seed(With(Text(acl_text::parse)))? {
             bytes += entry_bytes(&entry);
             if bytes > PATH_OR_ACL_BYTES_MAX {
                 return Err(A::Error::custom(format!("an ACL has more than {PATH_OR_ACL_BYTES_MAX} bytes")));
