@@ -261,7 +261,7 @@ class Pair:
         self.standby_killed()
         self.master.kill_server()
         self.standby.start_server()
-        self.standby.says("it was not in step")
+        self.standby.says("it was not in sync")
 
     def leader_killed(self):
         before, leader = self.master.metric("demotions_total"), self.network.leader()

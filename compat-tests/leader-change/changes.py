@@ -73,7 +73,7 @@ def beside_another_server(ensemble, refusal_as_leader):
     load.end_closed()
     ensemble.servers[3].start()
     rig.settle(ensemble)
-    rig.expect_refusal(ensemble.servers[1], "server 3 is ZooKeeper or an earlier release", 3)
+    rig.expect_refusal(ensemble.servers[1], "server 3 is ZooKeeper or Paddock before 0.3.0", 3)
     load = Load(ensemble, [1, 2], 20, name="beside", pause="20ms")
     for to in (1, 2, 1):
         rig.transfer(ensemble, to)

@@ -189,7 +189,7 @@ impl HistorySource for Files {
             }
             next = self.log.behind_gap(last).map_err(text)?;
             let until = next.map_or_else(String::new, |start| format!(" and before {}", start.after.next()));
-            notes.push(format!("this log lacks transactions behind {last}{until}; another member may have them"));
+            notes.push(format!("this log lacks transactions after {last}{until}; another member may have them"));
         }
         Ok(notes)
     }

@@ -114,7 +114,7 @@ fn a_purged_beginning_is_refused_with_the_oldest_zxid() {
     assert_eq!(log.page(9, 20, 100), Err(FeedError::Gone(Zxid(19))));
     assert_eq!(
         log.report(false, 1)["notes"],
-        json!(["this log lacks transactions behind 0x9 and before 0x14; another member may have them"])
+        json!(["this log lacks transactions after 0x9 and before 0x14; another member may have them"])
     );
     std::fs::remove_file(log.0.path().join("log.1")).expect("removable");
     assert_eq!(feed::find_time(&mut log.scanner(), 5_000, Zxid(20)), Err(FeedError::Gone(Zxid(19))));

@@ -10,7 +10,6 @@ use serde_json::Value;
 
 use crate::admin::top::{MEASURES, Query, TABLES, printable_json};
 use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
-use crate::console::characters::{JsonEscape, is_unsafe};
 use crate::console::{self, duration};
 use crate::locate::{ADMIN_DEFAULT, AdminArguments, LocateError, ZooCfg};
 
@@ -201,7 +200,7 @@ fn tables(report: &Value) -> String {
                 Some("answered") if rows(&report["servers"]).count() == 1 => load(&server["total"], "this one"),
                 Some("answered") => load(&server["total"], &text_of(&server["id"])),
                 Some("unreachable") => missing("it is down or cut off"),
-                Some("unsupported") => missing("it cannot tell, as ZooKeeper and earlier releases of Paddock cannot"),
+                Some("unsupported") => missing("it cannot tell, as ZooKeeper and Paddock before 0.3.0 cannot"),
                 _ => missing("it did not answer in time"),
             };
         }

@@ -6,7 +6,6 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use paddock_engine::{Budget, EngineError};
-use parking_lot::Mutex;
 
 use super::disk::purge::make_room;
 use super::disk::snapshots::Snapshots;
@@ -21,7 +20,7 @@ use crate::database::{
 use crate::replica::Replica;
 use crate::storage::scrub::is_gone;
 use crate::storage::snapshot_request::SNAPSHOTS;
-use crate::storage::{RealFileSystem, StorageError, snapshot_request};
+use crate::storage::{RealFileSystem, StorageError};
 
 const FLUSH_BYTES: u64 = 64 << 20;
 const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
@@ -162,7 +161,7 @@ fn is_snapshot_due(node: &Node, snapshots: &Snapshots, interval: Duration) -> bo
 fn answer_request(node: &Node, snapshots: &Snapshots) {
     let take = || match snapshots.take(node) {
         Ok(Some((zxid, _))) => zxid.0.to_string(),
-        Ok(None) => "It is not in step with a leader; try again, or stop it first".to_owned(),
+        Ok(None) => "It is not in sync with a leader; try again, or stop it first".to_owned(),
         Err(error) => error.to_string(),
     };
     if let Err(error) = SNAPSHOTS.answer(snapshots.fs.as_ref(), snapshots.directories.snap_dir(), &take) {

@@ -189,7 +189,7 @@ pub enum StorageError {
     /// There is nothing in the directory of the log, though there are snapshots of a run that had a log.
     #[error(
         "log directory {path} is empty, though this server has run with the snapshots in {snap_dir}: if its disk is not mounted, all \
-         transactions behind the last snapshot are missing. Mount it, or restore its files; or, if this server is one of an ensemble whose \
+         transactions after the last snapshot are missing. Mount it, or restore its files; or, if this server is one of an ensemble whose \
          other members are healthy, {}. Only if the log is to begin anew, and nothing is missing, create the empty file {lock}",
         FETCH
     )]

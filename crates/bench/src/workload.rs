@@ -68,7 +68,7 @@ impl FromStr for Workload {
                 .parse()
                 .ok()
                 .filter(|value| (min..=max).contains(value))
-                .ok_or_else(|| format!("{name} takes a number from {min} to {max} behind the colon, not {number:?}")),
+                .ok_or_else(|| format!("{name} takes a number from {min} to {max} after the colon, not {number:?}")),
         };
         let workload = match name {
             "children" => Self::Children(parameter(CHILDREN_DEFAULT, 1, CHILDREN_MAX)?),

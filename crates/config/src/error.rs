@@ -120,7 +120,7 @@ pub enum Reason {
         key: &'static str,
     },
     /// A server that stands alone has no client port.
-    #[error("a server without a client port is of no use: set clientPort, or a client port behind ';' in its server line")]
+    #[error("a server without a client port is of no use: set clientPort, or a client port after ';' in its server line")]
     NoClientPort,
     /// Only a TLS client port, which cannot be opened.
     #[error("is not set, and secureClientPort stays closed, so no client would be served: give it a port and ssl.keyStore.location")]

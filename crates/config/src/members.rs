@@ -80,8 +80,8 @@ pub struct Members {
 /// What is wrong with a member line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
-    /// The part of the key behind the dot.
-    #[error("the part of the key behind the dot must be a whole number")]
+    /// The part of the key after the dot.
+    #[error("the part of the key after the dot must be a whole number")]
     BadId,
     /// The line leaves the grammar.
     #[error(

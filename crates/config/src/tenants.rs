@@ -85,7 +85,7 @@ impl FromStr for TenantMatch {
         }
         match entry.split_once(':') {
             Some(("ip", network)) => Self::network(network).ok_or("is no address or network such as ip:192.0.2.7 or ip:2001:db8::/32"),
-            Some(("sasl" | "x509" | "digest", id)) if id.is_empty() || id != trim(id) => Err("needs a name right behind the colon"),
+            Some(("sasl" | "x509" | "digest", id)) if id.is_empty() || id != trim(id) => Err("needs a name right after the colon"),
             Some(("digest", user)) if user.contains(':') => Err("must name the user alone, as digest:USER"),
             Some(("sasl" | "x509" | "digest", _)) => Ok(Self::Login(entry.to_owned())),
             _ => Err("must be /PATH, ip:NETWORK, sasl:ID, x509:ID or digest:USER; put an entry with commas in double quotes"),

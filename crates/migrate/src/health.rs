@@ -105,10 +105,10 @@ fn judge_pace(survey: &Survey, pace: &Pace, report: &mut Report) {
 fn judge_followers(survey: &Survey, report: &mut Report) {
     let Some(leader) = survey.leader().filter(|leader| leader.mode() == Some("leader")) else { return };
     let Some(synced) = leader.number("synced_followers") else {
-        return report.add(Level::Fact, &leader.name(), "does not tell how many followers are in step: mntr is not allowed");
+        return report.add(Level::Fact, &leader.name(), "does not tell how many followers are in sync: mntr is not allowed");
     };
     let wanted = voter_count(survey).saturating_sub(1);
-    report.expect(synced == wanted as i64, Level::Stop, &leader.name(), format!("counts {synced} of {wanted} followers in step"));
+    report.expect(synced == wanted as i64, Level::Stop, &leader.name(), format!("counts {synced} of {wanted} followers in sync"));
 }
 
 /// Compares the digests of the members at the same zxid, and looks at their counts of mismatches.
@@ -231,7 +231,7 @@ mod tests {
             "ok    ensemble: all 3 members were asked, 3 of them vote\n",
             "ok    ensemble: server 2 (zk2:2181) leads\n",
             "ok    server 1 (zk1:2181): has all that the leader had, zxid 0x100000100\n",
-            "ok    server 2 (zk2:2181): counts 2 of 2 followers in step\n",
+            "ok    server 2 (zk2:2181): counts 2 of 2 followers in sync\n",
             "ok    server 3 (zk3:2181): has the leader's digest at zxid 0x100000100\n",
             "ok    ensemble: 3 of 3 voters serve and 2 are a quorum: one can be stopped\n",
         ] {

@@ -162,7 +162,7 @@ impl Parser<'_> {
             if !self.take('=')? {
                 return Err("expected = behind the name of an option; a value with blanks needs quotes");
             }
-            let value = self.word("expected a value behind =")?;
+            let value = self.word("expected a value after =")?;
             options.insert(name, self.expand(&value)?);
         }
         Ok((class, options))

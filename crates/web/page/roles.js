@@ -36,7 +36,7 @@ function candidateRow(name, report, role) {
   const { state, site, lag_ms: lag, position, reason } = report;
   const isInStep = role.term && Object.hasOwn(role.term.in_step, name);
   const waits = { true: "Commits wait for a standby", false: element("span", { class: "amber" }, "Not lossless now: commits wait for no standby") };
-  const ready = state !== "standby" ? (waits[report.synchronous] ?? "–") : isInStep ? "In step, may succeed" : role.term ? "Not listed as in step" : "Ready";
+  const ready = state !== "standby" ? (waits[report.synchronous] ?? "–") : isInStep ? "In sync, may succeed" : role.term ? "Not listed as in sync" : "Ready";
   return [
     [element("b", {}, name), site ? element("span", { class: "muted" }, ` ${site}`) : []],
     badge(state === "active" && name === role.holder ? "master" : state, state === "standby" && reason ? "warning" : CONDITION_TONES[state]),

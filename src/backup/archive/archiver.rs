@@ -151,13 +151,13 @@ impl Archiver<'_> {
         };
         self.phase = match LineTail::resume(store, &line) {
             Ok(tail) => {
-                log(format_args!("continues {store}/{} behind transaction {}", line.id, tail.cursor.zxid));
+                log(format_args!("continues {store}/{} after transaction {}", line.id, tail.cursor.zxid));
                 self.metrics.gap_ms.store(tail.gap_ms, Relaxed);
                 tail.restorable_ms().into_iter().for_each(|time_ms| self.metrics.complete_ms.store(time_ms, Relaxed));
                 ArchiverPhase::Following(Box::new(tail))
             }
             Err(BackupError::Damaged(why)) => {
-                log(format_args!("{why}. A new line begins"));
+                log(format_args!("{why}. A new timeline begins"));
                 ArchiverPhase::Beginning(LineId(line.id.0 + 1))
             }
             Err(error) => return Err(error),
@@ -316,7 +316,7 @@ impl Archiver<'_> {
             if tail.has_news() {
                 self.write(&mut tail)?;
             }
-            log(format_args!("stopped behind transaction {}", tail.cursor.zxid));
+            log(format_args!("stopped after transaction {}", tail.cursor.zxid));
         }
         Ok(BackupReport { text: String::new(), json: json!({}), notes: Vec::new() })
     }

@@ -111,7 +111,7 @@ fn failure(member: &Address, status: u16, body: &[u8], after: Zxid) -> FeedFailu
     let fault = FeedFault::of_status(status);
     let text = match status {
         409 => format!("{member} is not as far as transaction {after}"),
-        410 => format!("{member} has no log behind transaction {after}"),
+        410 => format!("{member} has no log after transaction {after}"),
         401 | 403 => refused(&format!("It needs admin.changes.enabled=true, and here {AUTHORIZATION}, such as \"digest super:PASSWORD\"")),
         _ if fault == FeedFault::Refused => refused("It must be the AdminServer of a Paddock member with admin.changes.enabled=true"),
         _ => format!("{member} sends no changes: status {status}{message}"),

@@ -139,7 +139,7 @@ impl Archive {
         match moment {
             Moment::End if candidates.iter().any(|(line, end)| line.highest(*end) > newest.0.highest(newest.1)) => {
                 Err(BackupError::new(format!(
-                    "the newest line has lower zxids than an older one, as when the ensemble has lost its data. Choose with --to-time or --to-zxid. {}",
+                    "the newest timeline has lower zxids than an older one, as when the ensemble has lost its data. Choose with --to-time or --to-zxid. {}",
                     self.contents()
                 )))
             }
@@ -228,7 +228,7 @@ impl SegmentChain<'_> {
             let Some(object) = self.store.get(&self.line.id.segment(after))? else {
                 let (store, line, reached) = (self.store, self.line.id, self.reached);
                 return Err(BackupError::Damaged(format!(
-                    "{store}/{line} has a hole: the log behind transaction {reached} is missing, up to {zxid}"
+                    "{store}/{line} has a hole: the log after transaction {reached} is missing, up to {zxid}"
                 )));
             };
             if !self.add(after, &object)? {

@@ -75,7 +75,7 @@ fn verify_period(archive: &Archive, line: (&ArchiveLine, LineEnd), base: &Base, 
     let (store, id, mut target) = (&archive.store, line.0.id, LoadedState::begin());
     base::load(store, id, base, &mut target)?;
     archive.advance(line, base, next.map_or(Moment::End, |next| Moment::Zxid(next.snapshot.zxid)), &mut target)?;
-    let wrong = |why: String| BackupError::Damaged(format!("the log of {store}/{id} behind transaction {} {why}", base.snapshot.zxid));
+    let wrong = |why: String| BackupError::Damaged(format!("the log of {store}/{id} after transaction {} {why}", base.snapshot.zxid));
     let found = LoadedState::finish(target).map_err(|zxid| wrong(format!("gives a wrong digest at transaction {zxid}")))?.summary();
     // A manifest that cannot be read is a finding of its own period.
     let expected = next.map(|next| store.get_json(&id.manifest(next))).transpose()?.filter(Value::is_object);

@@ -5,7 +5,7 @@ pub(super) mod show_history;
 pub(super) mod undo;
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::Deserialize;
@@ -22,9 +22,9 @@ use crate::history::records::{Report, Writers};
 use crate::history::report::{self, ReportQuery};
 use crate::history::{Files, HistorySource, Moment, Subtree, writers};
 use crate::ids::Zxid;
-use crate::storage::directory::{VERSION_DIR, is_in_use};
+use crate::storage::RealFileSystem;
+use crate::storage::directory::VERSION_DIR;
 use crate::storage::snapshot_request::{RequestError, WRITERS};
-use crate::storage::{RealFileSystem, StorageError};
 
 /// A member reads its log before it sends the first byte.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
@@ -83,7 +83,7 @@ fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Re
         }
         // Version 0.2.0 takes the URL for that of a znode. Its refusal has the same status and name, and differs only in this text.
         (_, Some(message)) if head.status != 404 && !message.starts_with("data over HTTP") => message.to_owned(),
-        (status, _) => format!("it answers {status}: it is ZooKeeper or an earlier release, and has no history over HTTP"),
+        (status, _) => format!("it answers {status}: it is ZooKeeper or Paddock before 0.3.0, and has no history over HTTP"),
     };
     Err(failure(FeedFault::of_status(head.status), &why))
 }

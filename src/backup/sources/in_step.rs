@@ -42,7 +42,7 @@ pub(in crate::backup) fn check(source: &DataPaths, access: &Access) -> Result<Cu
             Err(_) if started.elapsed() < PATIENCE => thread::sleep(PAUSE),
             Err(why) => {
                 return Err(BackupError::new(format!(
-                    "this member is not in step with a leader, and may lack acknowledged writes: {why}. Back up another member, or the \
+                    "this member is not in sync with a leader, and may lack acknowledged writes: {why}. Back up another member, or the \
                      ensemble with --server. To save these files as they are, copy version-2 and back up the copy with --data-dir"
                 )));
             }

@@ -192,7 +192,7 @@ impl Restore for StoreLoad<'_> {
             self.apply_waiting();
         }
         if self.txns.is_multiple_of(PROGRESS_STEP) {
-            tracing::info!(txns = self.txns, %zxid, "replaying the log behind the disk store");
+            tracing::info!(txns = self.txns, %zxid, "replaying the log after the disk store");
         }
         Ok(())
     }

@@ -223,7 +223,7 @@ fn whole_record(fs: &dyn FileSystem, path: &Path, offset: u64, last: Zxid, probl
     if record.stored == checksum {
         let end = record.payload_offset + record.payload.len() as u64;
         let is_end_wrong = record.has_end == Some(false);
-        return Ok(if is_end_wrong { step(end, b"B".to_vec(), "the byte behind the record is corrected".to_owned(), None) } else { None });
+        return Ok(if is_end_wrong { step(end, b"B".to_vec(), "the byte after the record is corrected".to_owned(), None) } else { None });
     }
     if record.has_end != Some(true) {
         return Ok(None);
@@ -260,7 +260,7 @@ fn cut(fs: &dyn FileSystem, place: &DataFolders, path: &Path, offset: u64, last:
         (None, Some(end)) => format!("all transactions after {last}; the files hold some up to {end}"),
         (None, None) => format!("transactions after {last}, if there were any"),
     };
-    let remedy = format!("the log is cut off behind {last}, and the server goes on from there");
+    let remedy = format!("the log is cut off after {last}, and the server goes on from there");
     // A file without a record is of no use.
     let kept = usize::from(offset > log_header().len() as u64);
     let later = logs.into_iter().skip(kept).chain(place.mark_files()).collect();

@@ -91,7 +91,7 @@ fn refusal(error: FeedError) -> Response {
         FeedError::Gone(oldest) => {
             let message = format!(
                 "the log of this member does not go on from there: it is purged, has a hole, or is of another history. It has the \
-                 transactions behind {oldest}. Ask another member, or read the tree anew"
+                 transactions after {oldest}. Ask another member, or read the tree anew"
             );
             Response::json(410, &json!({"error": "GONE", "message": message, "oldest": oldest.to_string()}))
         }

@@ -51,7 +51,7 @@ pub(super) async fn of_ensemble(services: Arc<Services>, sessions: Vec<String>) 
         let answer = answer.map(|answer| Writers::deserialize(&answer).unwrap_or_default());
         let why = match &answer {
             Ok(answer) => answer.error.as_deref(),
-            Err(NoAnswer::Unsupported) => Some("it is ZooKeeper or an earlier release, and keeps no such record"),
+            Err(NoAnswer::Unsupported) => Some("it is ZooKeeper or Paddock before 0.3.0, and keeps no such record"),
             Err(NoAnswer::Unreachable | NoAnswer::Late) => Some("it does not answer; run the command again, or on its host"),
         };
         all.notes.extend(why.map(|why| format!("member {id} cannot name its clients: {why}")));

@@ -83,7 +83,7 @@ pub(in crate::server) fn recover(data: &Data, settings: &Settings, started: Inst
 
 /// Names the command that ends a refusal to start.
 fn refusal(damage: StorageError, repairs: &Repairs) -> StorageError {
-    tracing::error!("acknowledged writes may lie behind the damage: `{}` shows what can be saved", repairs.command());
+    tracing::error!("acknowledged writes may lie after the damage: `{}` shows what can be saved", repairs.command());
     damage
 }
 

@@ -272,7 +272,7 @@ impl LogReader {
             return Ok(Err((!is_padding(bytes)).then(|| "a record's header is cut short".to_owned())));
         };
         if header.len == 0 && header.checksum == 0 {
-            return Ok(Err((!self.is_padding_from(at)?).then(|| "bytes follow behind the last record".to_owned())));
+            return Ok(Err((!self.is_padding_from(at)?).then(|| "bytes follow the last record".to_owned())));
         }
         let Some(len) = sound_len(bytes) else { return Ok(Err(Some(format!("a record of {} bytes", header.len)))) };
         if at + (RECORD_OVERHEAD_BYTES + len) as u64 > self.len {
@@ -285,7 +285,7 @@ impl LogReader {
         }
         match self.load(from, len + 1)?.get(len) {
             Some(&END_OF_RECORD) => Ok(Ok(len)),
-            Some(_) => Ok(Err(Some("the byte behind the record is not 'B'".to_owned()))),
+            Some(_) => Ok(Err(Some("the byte after the record is not 'B'".to_owned()))),
             None => Ok(Err(Some(format!("a record of {len} bytes is cut short")))),
         }
     }

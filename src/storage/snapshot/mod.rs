@@ -19,7 +19,7 @@ use super::layout::{
     FILE_HEADER_BYTES, LAST_ZXID_BYTES, MAGIC_SNAPSHOT, SEAL_BYTES, SLASH, STAT_BYTES, digest_section, file_magic, i32_at, i64_at, seal,
     snapshot_header,
 };
-use super::names::{received_snapshot_name, snapshot_name, temporary_snapshot_name};
+use super::names::{snapshot_name, temporary_snapshot_name};
 use super::recovery::Restore;
 use super::replacement::install::ReceivedSnapshot;
 use crate::ids::Zxid;
@@ -412,7 +412,7 @@ impl ChecksummedStream<'_> {
         let mut sections = Sections { digest: None, last_zxid: None };
         let left = self.left(DIGEST + LAST)?;
         if !matches!(left, 0 | DIGEST | LAST) && left != DIGEST + LAST {
-            return Err(format!("{left} bytes behind the first seal"));
+            return Err(format!("{left} bytes after the first seal"));
         }
         if left >= DIGEST {
             sections.digest = Some((Zxid(self.long()?), self.int()?, self.long()?));

@@ -22,11 +22,11 @@ pub(super) enum Obstacle<'a> {
     BeforeEnd(&'a Term),
     #[error("it lags more than max_lag, {0:?}")]
     Lags(Duration),
-    #[error("it was not in step when {holder} was lost; bring {holder} back, or run `paddock agent promote {role} --accept-loss`")]
+    #[error("it was not in sync when {holder} was lost; bring {holder} back, or run `paddock agent promote {role} --accept-loss`")]
     WasNotInStep { holder: &'a str, role: &'a str },
     #[error("it does not replicate from {0}, or is far behind")]
     NotReplicating(&'a str),
-    #[error("it is not in step with {0} yet")]
+    #[error("it is not in sync with {0} yet")]
     NotInStepYet(&'a str),
     #[error("the first term waits for the agent of {0}")]
     PeerMissing(&'a Address),

@@ -146,7 +146,7 @@ fn a_standby_that_was_not_in_step_is_promoted_only_by_an_operator() {
     assert!(pair.world().commit(A));
     pair.world().databases[A].kill();
     pair.run(S * 5);
-    assert_eq!(reason(&pair, B), "it was not in step when a was lost; bring a back, or run `paddock agent promote db --accept-loss`");
+    assert_eq!(reason(&pair, B), "it was not in sync when a was lost; bring a back, or run `paddock agent promote db --accept-loss`");
     assert!(calls(&pair, B, "promote").is_empty());
     pair.world().ask(Action::AcceptLoss, B);
     pair.until(is_master(B));
