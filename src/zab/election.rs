@@ -271,7 +271,11 @@ impl Election {
         }
         self.heard.entry(from).or_insert((ballot.election_epoch, ballot)).1 = ballot;
         match notification.state {
-            ServerState::Looking => self.looking(from, ballot, now_ms, context, outputs),
+            ServerState::Looking => {
+                // Java keeps the earlier vote, and may follow a leader that has said since that it leads no more.
+                self.settled.remove(&from);
+                self.looking(from, ballot, now_ms, context, outputs)
+            }
             ServerState::Observing => None,
             // It may take the place of its sender's last vote, which was the only one missing.
             ServerState::Following | ServerState::Leading => {

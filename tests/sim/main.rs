@@ -161,6 +161,13 @@ fn a_late_report_of_a_difference_loses_no_count() {
     run_with_common_harm(150_510_941_833_457, false);
 }
 
+/// With these seeds a voter hears that the old leader leads, then that it looks, and then of one more follower of it.
+#[test]
+fn a_voter_does_not_miss_the_count_for_a_leader_that_has_stepped_down() {
+    run_with_common_harm(25_730_123_171_505, false);
+    run_with_common_harm(223_010_166_289_125, false);
+}
+
 #[test]
 fn a_hostile_leader_breaks_no_promise() {
     attacks("a_hostile_leader", hostile_leader::run);
