@@ -8,11 +8,13 @@ import sys
 
 import one_server
 import pytest
+from waiting import wait_for
 
 sys.modules["kazoo.testing.common"] = one_server
 
 # Worse wins when set-up, test and tear-down disagree.
 RANK = {"skipped": 1, "passed": 2, "failed": 3}
+DROP_TEST = "test_connection.py::TestConnectionDrop::test_connection_dropped"
 
 outcomes = {}
 
@@ -40,6 +42,31 @@ def pytest_collection_modifyitems(config, items):
 def matches(name, item):
     found = short(item.nodeid)
     return found == name or found.startswith(name + "::")
+
+
+@pytest.fixture(autouse=True)
+def drop_before_the_reply(request, monkeypatch):
+    """Removes the race of DROP_TEST, which queues a write and then a drop of the connection, and expects the write to get no reply.
+
+    kazoo's connection thread looks for replies between the two, so it finds one if it or the test was slower than the server.
+    Here it sends the write and takes the drop in one step.
+    """
+    if short(request.node.nodeid) != DROP_TEST:
+        return
+    from kazoo.protocol.connection import ConnectionHandler
+    from kazoo.protocol.serialization import SetData
+
+    send = ConnectionHandler._send_request
+
+    def send_and_drop(connection, *timeouts):
+        queue = connection.client._queue
+        is_write = bool(queue) and isinstance(queue[0][0], SetData)
+        send(connection, *timeouts)
+        if is_write:
+            wait_for(lambda: queue, "the test's drop")
+            send(connection, *timeouts)
+
+    monkeypatch.setattr(ConnectionHandler, "_send_request", send_and_drop)
 
 
 def pytest_runtest_logreport(report):

@@ -1,0 +1,30 @@
+"""Waiting for a condition, with a limit."""
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+SECONDS = 20
+PAUSE_SECONDS = 0.05
+
+T = TypeVar("T")
+Errors = tuple[type[Exception], ...]
+
+
+def wait_for(question: Callable[[], T], what: str, seconds: float = SECONDS, pause: float = PAUSE_SECONDS, errors: Errors = ()) -> T:
+    """Asks until the answer is true, and returns it. One of `errors` counts as a no, and is shown if it was the last answer."""
+    deadline = time.monotonic() + seconds
+    while True:
+        failure = None
+        try:
+            if answer := question():
+                return answer
+        except errors as error:
+            failure = error
+        if time.monotonic() > deadline:
+            raise AssertionError(f"{what} did not come in {seconds} s") from failure
+        time.sleep(pause)
+
+
+def eventually(check: Callable[[], T], seconds: float = SECONDS, pause: float = PAUSE_SECONDS, errors: Errors = (AssertionError,)) -> T:
+    """Returns the result of the first call that raises none of `errors`."""
+    return wait_for(lambda: [check()], "a call without an error", seconds, pause, errors)[0]
