@@ -5,6 +5,8 @@ import zlib
 import wire
 
 CLOSE_ENOUGH_SECONDS = 600
+# The tree keeps the znodes of earlier sequences, however long ago a busy machine played them.
+RUN_BEGAN = time.time()
 ZXID_FIELDS = ("czxid", "mzxid", "pzxid")
 LONG_HEX = 512
 
@@ -36,10 +38,10 @@ class Normal:
         return f"+{value - self.base}" if value >= self.base else "before"
 
     def time(self, zxid, value):
-        """A time is shown as "t" when it is of now and one and the same for all nodes that the txn touched."""
+        """A time is shown as "t" when it is of this run and one and the same for all nodes that the txn touched."""
         if value == 0:
             return 0
-        if abs(value / 1000 - time.time()) > CLOSE_ENOUGH_SECONDS:
+        if not RUN_BEGAN - CLOSE_ENOUGH_SECONDS <= value / 1000 <= time.time() + CLOSE_ENOUGH_SECONDS:
             return f"far off: {value}"
         return "t" if self.times.setdefault(zxid, value) == value else "differs within its txn"
 

@@ -17,6 +17,8 @@ LONG_REQUESTS = 1_000_000
 # After so many runs the servers are changed for fresh ones, and their data directories are compared.
 RUNS_PER_PAIR = 8
 FLUSH_EVERY = 12
+# Steps that may end a connection. ZooKeeper then drops the events that it has queued for it and not written yet, so they are read first.
+ENDING_STEPS = ("send", "bytes", "frame", "connect", "handshake")
 COUNTS = ("zk_znode_count", "zk_ephemerals_count", "zk_digest_mismatches_count")
 SHRINK_SECONDS = 90
 
@@ -31,6 +33,9 @@ class SequencePlayer(player.Player):
         self.base = base
         since = 0
         for step in self.case.steps:
+            if step.call.name in ENDING_STEPS:
+                self.flush(None)
+                self.record("events up to here")
             getattr(self, f"do_{step.call.name}", self.do_request)(step)
             while self.replaced:
                 self.replaced.pop().drop()
