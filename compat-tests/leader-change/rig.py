@@ -16,6 +16,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 # ZooKeeper's usual time limits. Frequent snapshots keep a restart short.
 SETTINGS = {"tickTime": "2000", "initLimit": "10", "syncLimit": "5", "snapCount": "50000", "preAllocSize": "4096"}
 COMMAND_SECONDS = 60
+REPEATS = 3
 
 
 class TooSlow(AssertionError):
@@ -23,15 +24,21 @@ class TooSlow(AssertionError):
 
 
 def patient(case):
-    """Repeats a case whose only fault may be that of a busy machine."""
+    """Repeats a case whose only fault may be that of a busy machine. The summary counts it."""
     def run(folder):
-        for attempt in range(3):
+        cause = None
+        for attempt in range(REPEATS + 1):
             try:
-                return case(folder / str(attempt))
+                case(folder / str(attempt))
             except TooSlow as slow:
-                print(f"       repeated after {str(slow).splitlines()[0]}")
+                if attempt == REPEATS:
+                    raise
+                cause = str(slow).splitlines()[0]
                 servers.kill_all()
-        return case(folder / "last")
+            else:
+                break
+        if cause:
+            print(f"unsteady: {folder.name}: {cause}", flush=True)
 
     return run
 
