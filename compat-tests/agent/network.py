@@ -9,10 +9,10 @@ import re
 import shutil
 import signal
 import subprocess
-import time
 
 import servers
 import stage
+from waiting import wait_for
 
 ROUTER = "10.0.0.254"
 PATIENCE = 90
@@ -23,11 +23,7 @@ def sh(line):
 
 
 def wait(what, condition, seconds=PATIENCE, pause=0.1):
-    deadline = time.monotonic() + seconds
-    while not (found := condition()):
-        assert time.monotonic() < deadline, f"waited {seconds} s for: {what}"
-        time.sleep(pause)
-    return found
+    return wait_for(condition, what, seconds, pause)
 
 
 def send(pids, sign):

@@ -9,8 +9,8 @@ import shutil
 import subprocess
 import threading
 import time
-import urllib.request
 
+import monitoring
 import servers
 import stage
 import zkwire as zk
@@ -85,8 +85,7 @@ class Archiver:
     def metric(self, name):
         assert self.process.poll() is None, self.log()
         try:
-            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{servers.HOST}:{self.port}/metrics") as page:
-                lines = page.read().decode().splitlines()
+            lines = monitoring.page(self.port).splitlines()
         except OSError:
             return None
         return next(float(line.split()[1]) for line in lines if line.startswith(f"paddock_archive_{name} "))

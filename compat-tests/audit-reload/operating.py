@@ -11,6 +11,7 @@ import signal
 import servers
 import zkwire as zk
 from members import wait_for
+from monitoring import mntr
 
 SECONDS = 60
 SUPER = "super:xyzzy"
@@ -77,8 +78,9 @@ def command(server, name, status=200):
 
 
 def metric(server, name):
-    found = re.search(rf"^(?:zk_)?{name}\t(-?\d+)", servers.four_letter(server, "mntr", SECONDS), re.MULTILINE)
-    return found and int(found[1])
+    """None while the server does not serve."""
+    value = mntr(server).get(name)
+    return value and int(value)
 
 
 def audit_file(server):

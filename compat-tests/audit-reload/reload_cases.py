@@ -49,7 +49,7 @@ def limits_take_effect(folder):
         limited = connect(server)
         assert limited.timeout_ms == 29000 and "maxSessionTimeout=29000" in four_letter(server, "conf")
         assert refused(limited.create, "/large", bytes(300)) == refused(connect, server) == "closed"
-        assert metric(server, r"\w*large_request_bytes_max") == 200
+        assert metric(server, "paddock_large_request_bytes_max") == 200
         client.create("/still-connected")
 
 

@@ -11,7 +11,8 @@ import time
 
 import stage
 import zkwire as zk
-from servers import ServerError, four_letter
+from monitoring import mntr
+from servers import ServerError
 
 ROOT = "/tree"
 # Parents, with their percentage of the keys.
@@ -77,7 +78,7 @@ def fill(servers, keys, report=lambda: None, outstanding=4):
 
 def numbers(server):
     """The whole numbers of `mntr`, by their names without `zk_` and `paddock_`."""
-    return {name: int(value) for name, value in re.findall(r"^zk_(?:paddock_)?(\S+)\t(-?\d+)$", four_letter(server, "mntr", 60), re.M)}
+    return {name.removeprefix("paddock_"): int(value) for name, value in mntr(server).items() if value.removeprefix("-").isdigit()}
 
 
 def peak_resident_bytes(server):

@@ -21,10 +21,11 @@ from xml.etree import ElementTree
 
 import servers
 import stage
+from waiting import wait_for
 
 sys.path.append(str(stage.TESTS / "ensemble"))
 
-from members import Ensemble, wait_for
+from members import Ensemble
 
 __all__ = ["Ensemble", "main", "wait_for"]
 

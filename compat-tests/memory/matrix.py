@@ -16,6 +16,7 @@ import stage
 import zkwire as zk
 from members import Ensemble, sync, wait_for
 from memory_limit import memory_limit
+from monitoring import mntr
 
 sys.path += [str(stage.TESTS / "clients"), str(stage.TESTS / "migration")]
 
@@ -28,8 +29,7 @@ HANDOVERS = 12
 
 def number(server: servers.Server, name: str) -> int:
     """A metric of Paddock; 0 while the server does not serve."""
-    found = re.search(rf"^zk_paddock_{name}\t(\d+)", servers.four_letter(server, "mntr", 30), re.MULTILINE)
-    return int(found[1]) if found else 0
+    return int(mntr(server).get(f"paddock_{name}", 0))
 
 
 def is_full(server: servers.Server) -> bool:

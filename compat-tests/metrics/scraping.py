@@ -4,7 +4,7 @@ import urllib.error
 import urllib.request
 
 import deps
-from servers import HOST, four_letter, free_port
+from servers import HOST, free_port
 
 PROVIDER = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 # The provider only exports what the server registers, so its version need not be the server's.
@@ -48,10 +48,6 @@ def request(port, path, **options):
         response = refusal
     with response:
         return response.status, response.headers, response.read().decode()
-
-
-def mntr(server):
-    return dict(line.removeprefix("zk_").split("\t") for line in four_letter(server, "mntr", SECONDS).splitlines())
 
 
 class Page:

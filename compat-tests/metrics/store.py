@@ -2,7 +2,8 @@
 import stage
 import zkwire as zk
 from members import wait_for
-from scraping import SECONDS, Page, mntr, with_metrics
+from monitoring import mntr
+from scraping import SECONDS, Page, with_metrics
 from servers import HOST, Server
 
 

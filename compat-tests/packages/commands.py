@@ -3,9 +3,9 @@ import os
 import re
 import signal
 import subprocess
-import time
 
 import stage
+import waiting
 
 COMMAND_SECONDS = 300
 WAIT_SECONDS = 120
@@ -37,15 +37,7 @@ def succeeds(*command):
 
 
 def wait_for(what, condition):
-    deadline = time.monotonic() + WAIT_SECONDS
-    while True:
-        try:
-            if answer := condition():
-                return answer
-        except OSError as error:
-            answer = error
-        assert time.monotonic() < deadline, f"waited in vain for {what}: {answer}"
-        time.sleep(0.3)
+    return waiting.wait_for(condition, what, WAIT_SECONDS, pause=0.3, errors=(OSError,))
 
 
 def blocks(page):

@@ -7,6 +7,7 @@ import itertools
 import threading
 
 import jvm
+import waiting
 from members import Ensemble, wait_for
 
 SECONDS = 120
@@ -72,20 +73,7 @@ def load(product):
 
 def eventually(function, *arguments):
     """The result of the first call that raises nothing: a product refuses requests while it renews its session."""
-    failure = None
-
-    def attempt():
-        nonlocal failure
-        try:
-            return [function(*arguments)]
-        except Exception as raised:
-            failure = raised
-            return None
-
-    try:
-        return wait_for(attempt, f"a result of {function.__name__}", SECONDS)[0]
-    except AssertionError as late:
-        raise late from failure
+    return waiting.eventually(lambda: function(*arguments), SECONDS, errors=(Exception,))
 
 
 def kill_all_servers(ensemble):

@@ -6,7 +6,6 @@ import http.client
 import itertools
 import json
 import random
-import re
 import shutil
 import subprocess
 import threading
@@ -15,6 +14,8 @@ import servers
 import stage
 import zkwire as zk
 from members import Ensemble, sync, wait_for
+from monitoring import mntr
+from small_disk import small_disk
 
 SECONDS = 60
 ON_COMMAND = {"paddock.scrub.intervalHours": "0"}
@@ -56,7 +57,7 @@ def expect_after_kill(group, paths):
 
 
 def figure(server, name):
-    return int(re.search(rf"^(?:zk_)?paddock_{name}\t(\d+)", servers.four_letter(server, "mntr", SECONDS), re.MULTILINE)[1])
+    return int(mntr(server)[f"paddock_{name}"])
 
 
 def newest(server, kind):
@@ -255,17 +256,10 @@ def rot_in_a_cached_table_is_found(folder, settings):
 
 
 def a_full_disk_is_purged(folder, settings):
-    stage.need("unshare", "nsenter")
     # With the memory store the log meets the full disk, or a snapshot. A disk store has no snapshots here.
     schedule = {"snapCount": "20"} if settings["paddock.store"] == "memory" else {}
     server = servers.Server("paddock", folder, settings | schedule | {"autopurge.purgeInterval": "1"})
-    server.data_dir.mkdir()
-    script = 'mount -t tmpfs -o size=24m tmpfs "$0" && echo && exec sleep infinity'
-    command = ["unshare", "--map-root-user", "--mount", "sh", "-c", script, server.data_dir]
-    holder = servers.launch(command, folder, server.log_path, stdout=subprocess.PIPE)
-    if not holder.stdout.readline():
-        raise stage.Missing(f"no mount namespace: {server.log_text()}")
-    server.prefix = ["nsenter", f"--target={holder.pid}", "--user", "--mount", "--preserve-credentials"]
+    small_disk(server, server.data_dir, mib=24)
     paths = write(server.start())
     with connect(server) as client:
         client.create("/large")

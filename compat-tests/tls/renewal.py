@@ -1,5 +1,4 @@
 """Certificates that change while the server runs."""
-import http.client
 import itertools
 import re
 import signal
@@ -8,6 +7,7 @@ import subprocess
 import time
 
 import certificates
+import monitoring
 import servers
 import stage
 from secured import PATIENCE, Client, answer, connect, wait_for, wait_for_log
@@ -30,10 +30,7 @@ def presents(site, port, leaf):
 
 
 def metric(port, name, store="client_key"):
-    link = http.client.HTTPConnection(servers.HOST, port, timeout=PATIENCE)
-    link.request("GET", "/metrics")
-    page = link.getresponse().read().decode()
-    link.close()
+    page = monitoring.page(port)
     return float(re.search(rf'^paddock_certificate_{name}{{store="{store}",?}} (\S+)', page, re.MULTILINE)[1])
 
 
@@ -73,7 +70,7 @@ def a_revocation_and_a_new_authority_count_without_a_restart(site):
 
 
 def seconds_left(server, store):
-    return float(re.search(rf"certificate_expiry_seconds_{store}\t(\S+)", servers.four_letter(server, "mntr", PATIENCE))[1])
+    return float(monitoring.mntr(server)[f"paddock_certificate_expiry_seconds_{store}"])
 
 
 def expired_certificates_raise_the_alert_once_they_are_in_use(site):

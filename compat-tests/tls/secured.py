@@ -7,6 +7,7 @@ import certificates
 import members
 import servers
 import zkwire as zk
+from monitoring import mntr
 
 PATIENCE = 120
 WHO_AM_I = 107
@@ -111,7 +112,7 @@ def error_of(request, *arguments, **named):
 
 def number(server, name):
     """A value of `mntr`."""
-    return int(dict(line.split("\t", 1) for line in servers.four_letter(server, "mntr", PATIENCE).splitlines())[f"zk_{name}"])
+    return int(mntr(server)[name])
 
 
 def wait_for_log(server, text):

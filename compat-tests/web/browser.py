@@ -8,11 +8,11 @@ import json
 import os
 import shutil
 import signal
-import time
 
 import debian
 import servers
 import stage
+from waiting import eventually
 
 SECONDS = 60
 ENTER, ESCAPE, CONTROL, RELEASE, LEFT, RIGHT, DOWN = "\ue007", "\ue00c", "\ue009", "\ue000", "\ue012", "\ue014", "\ue015"
@@ -41,14 +41,7 @@ def install():
 
 def retry(action):
     """Repeats an action until it succeeds: the page fills and replaces its elements as answers arrive."""
-    deadline = time.monotonic() + SECONDS
-    while True:
-        try:
-            return action()
-        except (DriverError, AssertionError, ConnectionRefusedError):
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.1)
+    return eventually(action, SECONDS, pause=0.1, errors=(DriverError, AssertionError, ConnectionRefusedError))
 
 
 class Browser:
