@@ -124,32 +124,6 @@ def judged(text, target, is_met):
     return text
 
 
-def verdicts(java, paddock, targets):
-    """The ratios that have a target."""
-    said = []
-    for name, target in targets.items():
-        ratio = paddock[name] / java[name] if java[name] else float("nan")
-        is_rate = name in ("cpu", "ops")
-        met = ratio >= target if is_rate else ratio <= target
-        label = {"cpu": "per CPU-s", "ops": "ops/s"}.get(name, name)
-        said.append(judged(f"{label} {ratio:.2f}", target, met))
-    return "; ".join(said)
-
-
-# The table of steady loads: a row for each.
-LOAD_HEAD = (
-    "| load | ops/s | per CPU-s | p50, µs | p99.9, µs | ZooKeeper: ops/s | per CPU-s | ratio |",
-    "|---|---|---|---|---|---|---|---|",
-)
-
-
-def load_row(name, found, targets):
-    """A row under LOAD_HEAD: both servers' figures, and their ratios."""
-    ours, java = found["paddock"], found["java"]
-    cells = [ours["ops"], ours["cpu"], ours["p50"], ours["p99.9"], java["ops"], java["cpu"]]
-    return row(name, *map(number, cells), verdicts(found["java"], found["paddock"], targets))
-
-
 def keep_znodes(server, count):
     """Leaves `count` znodes in a server: a run of `paddock bench` that is killed as soon as its load is on."""
     command = [str(stage.paddock_binary()), "bench", "get", server.address, "-k", str(count), "-c", "1", "-o", "1", "-d", "1h", "--progress"]
