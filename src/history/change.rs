@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::records::{ChangeRecord, Detail, ZnodeData};
+use super::records::{ChangeDetail, ChangeRecord, ZnodeData};
 use crate::notation;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::data::Acl;
@@ -90,14 +90,14 @@ impl Change<'_> {
             ZnodeAction::Create { acl, kind, .. } => {
                 let kind = match kind {
                     OwnerKind::None => None,
-                    OwnerKind::Container => Some(Detail::Container(true)),
-                    OwnerKind::Ttl(ms) => Some(Detail::Ttl(ms)),
-                    OwnerKind::Ephemeral(_) => Some(Detail::Ephemeral(true)),
+                    OwnerKind::Container => Some(ChangeDetail::Container(true)),
+                    OwnerKind::Ttl(ms) => Some(ChangeDetail::Ttl(ms)),
+                    OwnerKind::Ephemeral(_) => Some(ChangeDetail::Ephemeral(true)),
                 };
                 ("create", Some(acl), kind)
             }
-            ZnodeAction::Set { version, .. } => ("set", None, Some(Detail::Version(version))),
-            ZnodeAction::SetAcl { acl, version } => ("setAcl", Some(acl), Some(Detail::Aversion(version))),
+            ZnodeAction::Set { version, .. } => ("set", None, Some(ChangeDetail::Version(version))),
+            ZnodeAction::SetAcl { acl, version } => ("setAcl", Some(acl), Some(ChangeDetail::Aversion(version))),
             ZnodeAction::Delete { .. } => ("delete", None, None),
             ZnodeAction::CloseSession => return ChangeRecord { op: "closeSession".to_owned(), ..ChangeRecord::default() },
         };

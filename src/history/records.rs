@@ -10,21 +10,21 @@ use serde_json::Value;
 /// The latest changes of a path, and the deletions of many znodes.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
-pub(crate) struct Report {
+pub(crate) struct ReportRecord {
     pub(crate) path: String,
     /// The time of the first txn that was read.
     pub(crate) since: Option<i64>,
     /// The number of earlier changes.
     pub(crate) omitted: usize,
-    pub(crate) changes: Vec<Entry<ChangeRecord>>,
-    pub(crate) deletions: Vec<Entry<DeletionRecord>>,
+    pub(crate) changes: Vec<TxnEntry<ChangeRecord>>,
+    pub(crate) deletions: Vec<TxnEntry<DeletionRecord>>,
     pub(crate) notes: Vec<String>,
 }
 
 /// What has happened, with its txn or the first of its txns.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
-pub(crate) struct Entry<T> {
+pub(crate) struct TxnEntry<T> {
     pub(crate) zxid: String,
     pub(crate) time: i64,
     pub(crate) session: String,
@@ -46,17 +46,17 @@ pub(crate) struct ChangeRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) before: Option<Content>,
+    pub(crate) before: Option<ZnodeContent>,
     #[serde(flatten)]
-    pub(crate) after: Content,
+    pub(crate) after: ZnodeContent,
     #[serde(flatten)]
-    pub(crate) detail: Option<Detail>,
+    pub(crate) detail: Option<ChangeDetail>,
 }
 
 /// The kind of a created znode, or the new version of a changed one.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Detail {
+pub(crate) enum ChangeDetail {
     Container(bool),
     Ephemeral(bool),
     Ttl(i64),
@@ -67,7 +67,7 @@ pub(crate) enum Detail {
 /// The parts of a znode that a change tells of.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
-pub(crate) struct Content {
+pub(crate) struct ZnodeContent {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) acl: Option<Vec<String>>,
     #[serde(flatten)]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use serde_json::Value;
 
 use super::change::{Change, ZnodeAction, acl_texts, changes, decode};
-use super::records::{ChangeRecord, Content, DeletionRecord, Entry, Report, ZnodeData, to_json};
+use super::records::{ChangeRecord, DeletionRecord, ReportRecord, TxnEntry, ZnodeContent, ZnodeData, to_json};
 use super::{HistorySource, Moment, Subtree};
 use crate::ids::{SessionId, Zxid};
 use crate::proto::path;
@@ -67,14 +67,14 @@ impl Deletion {
         self.last = *header;
     }
 
-    fn into_entry(self) -> Entry<DeletionRecord> {
+    fn into_entry(self) -> TxnEntry<DeletionRecord> {
         entry(&self.first, DeletionRecord { last_zxid: Zxid(self.last.zxid).to_string(), last_time: self.last.time, ..self.record })
     }
 }
 
-fn entry<T>(header: &TxnHeader, what: T) -> Entry<T> {
+fn entry<T>(header: &TxnHeader, what: T) -> TxnEntry<T> {
     let (zxid, session) = (Zxid(header.zxid).to_string(), SessionId(header.client_id).to_string());
-    Entry { zxid, time: header.time, session, xid: header.cxid, who: None, what }
+    TxnEntry { zxid, time: header.time, session, xid: header.cxid, who: None, what }
 }
 
 /// What the pass over the log collects.
@@ -157,7 +157,7 @@ pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value
 }
 
 /// The same as a record.
-pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Report, String> {
+pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<ReportRecord, String> {
     let (txns, open, deletions) = (VecDeque::new(), BTreeMap::new(), Vec::new());
     let mut found = Findings { query, first_ms: None, txns, kept_changes: 0, kept_bytes: 0, total: 0, open, open_max: OPEN_MIN, deletions };
     let mut failure = None;
@@ -169,11 +169,18 @@ pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery) -> Re
     let txns = found.txns.iter().map(|(payload, _)| decode(payload)).collect::<Result<Vec<_>, _>>()?;
     let listed = list(source, query, &txns, found.kept_changes.saturating_sub(query.limit));
     let deletions = found.deletions.into_iter().map(Deletion::into_entry).collect();
-    Ok(Report { path: query.path.clone(), since: found.first_ms, omitted: found.total - listed.len(), changes: listed, deletions, notes })
+    Ok(ReportRecord {
+        path: query.path.clone(),
+        since: found.first_ms,
+        omitted: found.total - listed.len(),
+        changes: listed,
+        deletions,
+        notes,
+    })
 }
 
 /// The changes of the txns but the first `skipped`.
-fn list(source: &mut dyn HistorySource, query: &ReportQuery, txns: &[Txn<'_>], skipped: usize) -> Vec<Entry<ChangeRecord>> {
+fn list(source: &mut dyn HistorySource, query: &ReportQuery, txns: &[Txn<'_>], skipped: usize) -> Vec<TxnEntry<ChangeRecord>> {
     let all: Vec<_> = txns
         .iter()
         .flat_map(|txn| changes(txn).into_iter().filter(|change| query.lists(change)).map(|change| (&txn.header, change)))
@@ -187,7 +194,7 @@ fn list(source: &mut dyn HistorySource, query: &ReportQuery, txns: &[Txn<'_>], s
     for (index, (header, change)) in all.iter().enumerate() {
         if index >= skipped {
             let znode = state.get(change.path).filter(|_| !matches!(change.action, ZnodeAction::Create { .. }));
-            let before = znode.map(|znode| Content {
+            let before = znode.map(|znode| ZnodeContent {
                 acl: (!znode.acl.is_empty()).then(|| acl_texts(&znode.acl)),
                 data: Some(ZnodeData::of(znode.data.as_deref())),
             });

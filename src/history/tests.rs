@@ -183,6 +183,6 @@ fn a_report_has_the_documented_keys_and_reads_back_unchanged() {
     let mut report = report.clone();
     report["changes"][0]["data"] = Value::Null;
     report["changes"][0]["ttl"] = 5.into();
-    let record: super::records::Report = serde_json::from_value(report.clone()).expect("a report");
+    let record: super::records::ReportRecord = serde_json::from_value(report.clone()).expect("a report");
     assert_eq!(super::records::to_json(&record), report);
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::records::{Author, Entry, Report, WriterLine, Writers, to_json};
+use super::records::{Author, ReportRecord, TxnEntry, WriterLine, Writers, to_json};
 
 /// The newest file. Older ones end in `.1` and so on.
 pub const FILE_NAME: &str = "paddock.writers";
@@ -27,7 +27,7 @@ const SKEW_MS: i64 = 2_000;
 /// The sessions of a report, as far as one question takes them.
 #[must_use]
 pub fn sessions(report: &Value) -> Vec<String> {
-    Report::deserialize(report).unwrap_or_default().sessions()
+    ReportRecord::deserialize(report).unwrap_or_default().sessions()
 }
 
 /// What the files in a data directory have of these sessions, the newest last.
@@ -102,13 +102,13 @@ pub(crate) fn bounded_lines(lines: Vec<WriterLine>) -> Vec<WriterLine> {
 
 /// Adds `who` to the changes and deletions of a report. `answer` has `lines`, and `notes` on the members that gave none.
 pub fn add_to(report: &mut Value, answer: &Value) {
-    if let Ok(mut record) = Report::deserialize(&*report) {
+    if let Ok(mut record) = ReportRecord::deserialize(&*report) {
         record.add_writers(Writers::deserialize(answer).unwrap_or_default());
         *report = to_json(&record);
     }
 }
 
-impl Report {
+impl ReportRecord {
     /// Its sessions, as far as one question takes them.
     pub(crate) fn sessions(&self) -> Vec<String> {
         let mut seen = BTreeSet::new();
@@ -125,7 +125,7 @@ impl Report {
 }
 
 /// Returns the number of entries whose client stays unknown.
-fn name_authors<T>(entries: &mut [Entry<T>], lines: &[WriterLine]) -> usize {
+fn name_authors<T>(entries: &mut [TxnEntry<T>], lines: &[WriterLine]) -> usize {
     for entry in &mut *entries {
         // A session may have had several connections, and a connection may have logged in between two writes.
         let rank = |line: &&WriterLine| {

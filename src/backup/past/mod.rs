@@ -18,7 +18,7 @@ use super::members::{FeedFailure, FeedFault};
 use super::{BackupError, Result, manifest, restore};
 use crate::client::admin_server::{AUTHORIZATION, Address};
 use crate::client::tls_args::TlsArguments;
-use crate::history::records::{Report, Writers};
+use crate::history::records::{ReportRecord, Writers};
 use crate::history::report::{self, ReportQuery};
 use crate::history::{Files, HistorySource, Moment, Subtree, writers};
 use crate::ids::Zxid;
@@ -143,14 +143,14 @@ impl Past {
     }
 
     /// The history of a path, with who wrote as far as that is known.
-    pub(super) fn report(&mut self, query: &ReportQuery) -> Result<Report> {
+    pub(super) fn report(&mut self, query: &ReportQuery) -> Result<ReportRecord> {
         match self {
             Self::Member(member) => {
                 let since = query.since_ms.map_or_else(String::new, |since_ms| format!("&since={since_ms}"));
                 let target =
                     format!("/v1/history{}?recursive={}&limit={}{since}", url_encoded(&query.path), query.is_recursive, query.limit);
                 let answer = ask(member, &target, SILENCE_MAX).map_err(BackupError::new)?;
-                Report::deserialize(&answer)
+                ReportRecord::deserialize(&answer)
                     .map_err(|error| BackupError::new(format!("{}: the answer is no history: {error}", member.origin())))
             }
             Self::Local { source, data_dir } => {

@@ -13,7 +13,7 @@ use crate::client::admin_server::Address;
 use crate::client::tls_args::TlsArguments;
 use crate::console;
 use crate::history::parse_time;
-use crate::history::records::{ChangeRecord, Content, DeletionRecord, Entry, Report, to_json};
+use crate::history::records::{ChangeRecord, DeletionRecord, ReportRecord, TxnEntry, ZnodeContent, to_json};
 use crate::history::report::ReportQuery;
 use crate::locate::{ADMIN_VARIABLE, first_reachable};
 use crate::shell::subtree::value_diff;
@@ -91,11 +91,11 @@ fn text(text: &str) -> String {
     text.replace('\n', "\u{fffd}")
 }
 
-fn data(content: Option<&Content>) -> Option<Vec<u8>> {
+fn data(content: Option<&ZnodeContent>) -> Option<Vec<u8>> {
     content?.data.as_ref()?.bytes()
 }
 
-fn author<T>(entry: &Entry<T>, cause: Option<&str>) -> String {
+fn author<T>(entry: &TxnEntry<T>, cause: Option<&str>) -> String {
     let by = match cause {
         Some("unused") => return "by the server: an empty container, or the end of a time to live".to_owned(),
         Some("sessionEnded") => "at the end of the session of",
@@ -110,7 +110,7 @@ fn author<T>(entry: &Entry<T>, cause: Option<&str>) -> String {
 }
 
 fn details(change: &ChangeRecord) -> Vec<String> {
-    let acl = |sign, content: Option<&Content>| {
+    let acl = |sign, content: Option<&ZnodeContent>| {
         let entries = content?.acl.as_ref().filter(|entries| !entries.is_empty())?;
         Some(format!("{sign} ACL {}", text(&entries.join(","))))
     };
@@ -129,7 +129,7 @@ fn details(change: &ChangeRecord) -> Vec<String> {
 }
 
 /// `source` is what `paddock restore` needs to read the same history.
-fn render(report: &Report, source: &str) -> String {
+fn render(report: &ReportRecord, source: &str) -> String {
     let (times, mut out) = (Times::local(), String::new());
     if report.omitted > 0 {
         let _ = writeln!(out, "({} earlier changes are left out; -n lists more)", report.omitted);
