@@ -1,6 +1,7 @@
 //! What each release offered is still offered, and what it stored opens. `make` in this folder records a release.
 
 mod agent;
+mod api;
 mod archive;
 mod data;
 mod program;

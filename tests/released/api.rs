@@ -1,0 +1,11 @@
+//! A program that uses the public items of a release still compiles. `make-api` in this folder writes it; nothing of it runs.
+
+// Each line is there only to be checked by the compiler, and some use items that have been deprecated since.
+#![allow(unused, deprecated, irrefutable_let_patterns, clippy::all)]
+
+/// An argument of a type that the program cannot name.
+fn any<T>() -> T {
+    unreachable!("the functions of the program are never called")
+}
+
+include!("511c716/api.rs.in");
