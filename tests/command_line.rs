@@ -65,7 +65,7 @@ fn a_zoo_cfg_names_the_server_and_takes_precedence_over_the_variables() {
     for (line, said) in [
         ("cli --config zoo.cfg -timeout 20000 create /a blue", "Created /a"),
         ("lock --config zoo.cfg /lock -- echo --config", "--config"),
-        ("bench get --config zoo.cfg -c 1 -k 1 -n 1 -w 0", "127.0.0.1"),
+        ("bench get --config zoo.cfg -c 1 -k 1 -n 1 -w 0", "localhost"),
         ("status zoo.cfg", "Mode: standalone"),
         ("status --config zoo.cfg", "Mode: standalone"),
         ("scrub zoo.cfg", "sound"),
@@ -76,11 +76,39 @@ fn a_zoo_cfg_names_the_server_and_takes_precedence_over_the_variables() {
         ("purge --config zoo.cfg -n 3", ""),
         ("changes /a --config zoo.cfg --after 0 --no-follow", "create"),
         ("history /a --config zoo.cfg", "create /a"),
+        ("restore --config zoo.cfg --path /a --to-zxid 2", "nothing to do"),
         ("backup --config zoo.cfg backups", "backups"),
     ] {
         let text = paddock(folder.path(), line, &WRONG_VARIABLES, 0);
         assert!(text.contains(said), "{line}: {text}");
     }
+}
+
+#[test]
+fn a_zoo_cfg_takes_precedence_over_an_admin_server() {
+    let (_server, folder, _) = standalone();
+    for line in ["top", "scrub", "changes --after 0 --no-follow", "history /", "backup backups"] {
+        paddock(folder.path(), &format!("{line} --config zoo.cfg --admin-server {WRONG}"), &[], 0);
+    }
+}
+
+#[test]
+fn a_subtree_is_restored_from_the_admin_server_of_an_option_or_a_variable() {
+    let (server, folder, admin) = standalone();
+    let run = |line: &str, variables: &[(&str, &str)], code| paddock(folder.path(), line, variables, code);
+    run("cli --config zoo.cfg create /a blue", &[], 0);
+    run("cli --config zoo.cfg delete /a", &[], 0);
+    let list = format!("127.0.0.1:{},{admin}", free_port());
+    let restore = format!("restore --server {} --path /a", server.address());
+    run(&format!("{restore} --to-zxid 2 --into /b --admin-server {list}"), &WRONG_VARIABLES, 0);
+    run(&format!("{restore} --to-zxid 2 --into /c"), &[("PADDOCK_ADMIN_SERVER", &list)], 0);
+    for path in ["/b", "/c"] {
+        assert!(run(&format!("cli --config zoo.cfg get {path}"), &[], 0).contains("blue"));
+    }
+    assert!(run(&restore, &[("PADDOCK_ADMIN_SERVER", &list)], 2).contains("give the moment"));
+    assert!(run(&format!("{restore} backups --admin-server {list}"), &[], 2).contains("cannot be used with"));
+    run("backup --config zoo.cfg backups", &[], 0);
+    run("restore backups --data-dir restored", &WRONG_VARIABLES, 0);
 }
 
 #[test]
@@ -146,7 +174,8 @@ fn a_server_of_this_host_is_found_on_ipv6() {
         return;
     }
     let folder = TempDir::new().expect("a temporary folder");
-    let ports = format!("dataDir=data\nclientPort={}\nadmin.serverPort={}\n", free_port(), free_port());
+    let port = free_port();
+    let ports = format!("dataDir=data\nclientPort={port}\nadmin.serverPort={}\n", free_port());
     fs::write(folder.path().join("any.cfg"), &ports).expect("the folder can be written");
     fs::write(folder.path().join("zoo.cfg"), ports + "clientPortAddress=::1\nadmin.serverAddress=::1\n")
         .expect("the folder can be written");
@@ -156,4 +185,5 @@ fn a_server_of_this_host_is_found_on_ipv6() {
     for line in ["status any.cfg", "top any.cfg", "cli --config any.cfg ls /", "bench get --config any.cfg -c 1 -k 1 -n 1 -w 0"] {
         paddock(folder.path(), line, &[], 0);
     }
+    paddock(folder.path(), &format!("bench get --server localhost:{port} -c 2 -k 1 -n 2 -w 0"), &[], 0);
 }
