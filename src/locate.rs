@@ -171,19 +171,15 @@ pub fn with_config_option(program: Command) -> Command {
 /// # Errors
 /// When the file has no client port, or the command line names a server too.
 pub fn server_option(program: &ArgMatches) -> Result<Option<OsString>, LocateError> {
-    let Some((command, matches)) = program.subcommand().filter(|(command, _)| CLIENT_COMMANDS.contains(command)) else { return Ok(None) };
+    let Some((_, matches)) = program.subcommand().filter(|(command, _)| CLIENT_COMMANDS.contains(command)) else { return Ok(None) };
     let Some(file) = matches.get_one::<PathBuf>("config") else { return Ok(None) };
     if matches.value_source("server") == Some(ValueSource::CommandLine) {
         return Err(LocateError::Arguments(GIVEN_TWICE.to_owned()));
     }
     let wants_tls = TlsArguments::from_arg_matches(matches).is_ok_and(|tls| tls.is_on());
-    let Some((mut host, _)) = LocalPorts::of(&settings_in(file)?).choose(wants_tls) else {
+    let Some((host, _)) = LocalPorts::of(&settings_in(file)?).choose(wants_tls) else {
         return Err(LocateError::Config(format!("{} has no client port; name another member with --server", file.display())));
     };
-    // It connects to every address of a name, and the server may listen on only one of them.
-    if command == "bench" && host.name == "localhost" && !wants_tls {
-        host = Host::loopback(host.port);
-    }
     Ok(Some(format!("--server={host}").into()))
 }
 

@@ -51,12 +51,12 @@ Exit codes: 0 done, 1 failed, 2 wrong arguments.";
 /// Backs up a server or an ensemble, Paddock's or ZooKeeper's, while it runs or not.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
-#[command(group = clap::ArgGroup::new("source").args(["config", "data_dir", "quorum", "admin_server"]))]
+#[command(group = clap::ArgGroup::new("source").args(["config", "data_dir", "quorum"]))]
 #[command(mut_arg("server", |arg| arg.value_name("HOST:PORT,…").help(SERVER_HELP)))]
 pub struct Arguments {
     /// The folder that holds the backups. It is created if it does not exist.
     pub folder: PathBuf,
-    /// Source: the data directories in this zoo.cfg.
+    /// Source: the data directories in this zoo.cfg. It takes precedence over --admin-server.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Source: this data directory (dataDir).
@@ -69,7 +69,7 @@ pub struct Arguments {
     #[arg(long, value_name = "HOST:PORT,…")]
     pub quorum: Option<String>,
     /// Source: the AdminServer of Paddock or ZooKeeper 3.9, by its command `snapshot`. Of several, the first that can be reached.
-    #[arg(long, value_name = "URL,…")]
+    #[arg(long, value_name = "URL,…", conflicts_with_all = ["data_dir", "quorum"])]
     pub admin_server: Option<String>,
     /// Removes all but the N newest backups of the folder after a success, but none that has later transactions than these.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]

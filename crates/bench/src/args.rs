@@ -119,7 +119,6 @@ impl Arguments {
     /// The connection string of the first target.
     pub(crate) fn servers(&self) -> Result<String, BenchError> {
         let given = self.session.connect.server_or(self.servers.as_deref()).map_err(|why| bad("connection options", &why))?;
-        // An address, since connections are spread over all addresses of a name.
         Ok(given.map_or_else(|| Host::loopback(DEFAULT_PORT).to_string(), str::to_owned))
     }
 }

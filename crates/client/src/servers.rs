@@ -84,7 +84,7 @@ pub struct Servers {
 }
 
 impl Servers {
-    /// Parses and resolves.
+    /// Parses and resolves. `localhost` gets the one address of [`Host::loopback`], since its server may listen on only one.
     ///
     /// # Errors
     /// When a part is empty, a port is not a number, a name does not resolve, or the chroot is not a path.
@@ -92,7 +92,8 @@ impl Servers {
         let (hosts, chroot) = parse(text)?;
         let (mut addresses, mut names) = (Vec::new(), Vec::new());
         for host in &hosts {
-            addresses.extend(host.resolve().map_err(|why| bad(text, &why))?);
+            let local = (host.name == "localhost").then(|| Host::loopback(host.port));
+            addresses.extend(local.as_ref().unwrap_or(host).resolve().map_err(|why| bad(text, &why))?);
             names.resize(addresses.len(), host.name.clone());
         }
         if addresses.is_empty() {
@@ -159,8 +160,11 @@ mod tests {
 
     #[test]
     fn names_are_resolved() {
-        let servers = Servers::resolve("localhost:2182").expect("every machine knows itself");
-        assert!(servers.addresses.iter().all(|address| address.ip().is_loopback() && address.port() == 2182));
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+        let address = listener.local_addr().expect("it is bound");
+        let servers = Servers::resolve(&format!("localhost:{}", address.port())).expect("every machine knows itself");
+        assert_eq!(servers.addresses, [address]);
+        assert_eq!(servers.names, ["localhost"], "a certificate must have the name");
     }
 
     #[test]

@@ -22,6 +22,7 @@ use crate::history::records::{ReportRecord, Writers};
 use crate::history::report::{self, ReportQuery};
 use crate::history::{Files, HistorySource, Moment, Subtree, writers};
 use crate::ids::Zxid;
+use crate::locate::first_reachable;
 use crate::storage::RealFileSystem;
 use crate::storage::directory::VERSION_DIR;
 use crate::storage::snapshot_request::{RequestError, WRITERS};
@@ -67,6 +68,16 @@ impl HistorySource for Backups {
 fn url_encoded(text: &str) -> PercentEncode<'_> {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_');
     utf8_percent_encode(text, ESCAPED)
+}
+
+/// What `--admin-server` names, as `Past::open` takes it.
+fn place_of(urls: &str, tls: &TlsArguments) -> Result<PathBuf> {
+    let url = first_reachable(urls, tls);
+    // The option still takes all that --from does, of which it was a second name.
+    if url.contains("://") || Path::new(url).exists() {
+        return Ok(url.into());
+    }
+    Ok(Address::parse(url, tls).map_err(BackupError::Arguments)?.origin().into())
 }
 
 /// Asks a member for JSON.

@@ -1,21 +1,19 @@
 //! `paddock history`: the changes of a znode for people, and the command that undoes a deletion.
 
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use base64::Engine as _;
 use clap::Args;
 
-use super::Past;
+use super::{Past, place_of};
 use crate::backup::args::{DataPaths, znode_path};
 use crate::backup::{BackupError, BackupReport, Result, now_ms};
-use crate::client::admin_server::Address;
 use crate::client::tls_args::TlsArguments;
 use crate::console;
 use crate::history::parse_time;
 use crate::history::records::{ChangeRecord, DeletionRecord, ReportRecord, TxnEntry, ZnodeContent, to_json};
 use crate::history::report::ReportQuery;
-use crate::locate::{ADMIN_VARIABLE, first_reachable};
+use crate::locate::ADMIN_VARIABLE;
 use crate::shell::subtree::value_diff;
 use crate::times::Times;
 
@@ -62,23 +60,6 @@ pub struct HistoryArguments {
     pub(in crate::backup) json: bool,
     #[command(flatten)]
     tls: TlsArguments,
-}
-
-impl HistoryArguments {
-    /// What `--from` or `--admin-server` names, as `paddock restore` takes it.
-    fn place(&self) -> Result<PathBuf> {
-        let urls = match (&self.from, &self.admin_server) {
-            (Some(place), _) => return Ok(place.clone()),
-            (None, Some(urls)) => urls,
-            (None, None) => return Err(BackupError::Arguments("give --config, --admin-server or --from".to_owned())),
-        };
-        let url = first_reachable(urls, &self.tls);
-        // The option still takes all that --from does, of which it was a second name.
-        if url.contains("://") || Path::new(url).exists() {
-            return Ok(url.into());
-        }
-        Ok(Address::parse(url, &self.tls).map_err(BackupError::Arguments)?.origin().into())
-    }
 }
 
 /// A word for `sh`.
@@ -168,7 +149,11 @@ pub(in crate::backup) fn show(arguments: &HistoryArguments) -> Result<BackupRepo
     let (mut past, source) = match &arguments.config {
         Some(file) => (Past::of_server(&DataPaths::of_config(file)?)?, format!("--config {}", quoted(&file.to_string_lossy()))),
         None => {
-            let place = arguments.place()?;
+            let place = match (&arguments.from, &arguments.admin_server) {
+                (Some(place), _) => place.clone(),
+                (None, Some(urls)) => place_of(urls, &arguments.tls)?,
+                (None, None) => return Err(BackupError::Arguments("give --config, --admin-server or --from".to_owned())),
+            };
             (Past::open(&place, &arguments.tls)?, format!("{} --server HOSTS", quoted(&place.to_string_lossy())))
         }
     };

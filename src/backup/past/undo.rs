@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use super::Past;
+use super::{Past, place_of};
 use crate::backup::args::{DataPaths, RestoreArguments, znode_path};
 use crate::backup::{BackupError, BackupReport, Result, now_ms, printable};
 use crate::client::connect_args::SessionArguments;
@@ -15,6 +15,7 @@ use crate::client::servers::{self, Host};
 use crate::client::session::{self, Session};
 use crate::console;
 use crate::history::{Moment, Subtree};
+use crate::locate::ADMIN_VARIABLE;
 use crate::proto::path::is_within;
 use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts, ZnodeKind};
 use crate::times;
@@ -32,6 +33,9 @@ pub(in crate::backup) struct SubtreeArguments {
     /// Restores only this subtree, into running servers: those of --server, else the one of --config.
     #[arg(long, value_name = "PATH", value_parser = znode_path, conflicts_with_all = ["data_dir", "data_log_dir"])]
     pub(in crate::backup) path: Option<String>,
+    /// Reads the log of the first of these members that can be reached. Without SOURCE and --config, PADDOCK_ADMIN_SERVER stands for it.
+    #[arg(long, value_name = "URL,…", requires = "path", conflicts_with = "backup")]
+    admin_server: Option<String>,
     /// Puts the subtree at this path instead.
     #[arg(long, value_name = "PATH", value_parser = znode_path, requires = "path")]
     into: Option<String>,
@@ -157,15 +161,15 @@ pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, momen
     }
     let config = arguments.config.as_deref().map(DataPaths::of_config).transpose()?;
     let servers = servers_of(&own.session, config.as_ref()).map_err(BackupError::Arguments)?;
-    let mut past = match (&arguments.backup, &config) {
-        (Some(place), _) => Past::open(place, &own.session.connect.tls)?,
-        (None, Some(_)) if moment == Moment::End => {
-            return Err(BackupError::Arguments(
-                "give the moment: --before-zxid, --to-zxid or --to-time. `paddock history` shows it".to_owned(),
-            ));
-        }
-        (None, Some(paths)) => Past::of_server(paths)?,
-        (None, None) => return Err(BackupError::Arguments("give the history to restore from: SOURCE, or --config".to_owned())),
+    let urls = own.admin_server.clone().or(std::env::var(ADMIN_VARIABLE).ok().filter(|_| config.is_none()));
+    let tls = &own.session.connect.tls;
+    let wrong = |why: &str| Err(BackupError::Arguments(why.to_owned()));
+    let mut past = match (&arguments.backup, &urls, &config) {
+        (Some(place), ..) => Past::open(place, tls)?,
+        (None, None, None) => return wrong("give the history to restore from: SOURCE, --config or --admin-server"),
+        _ if moment == Moment::End => return wrong("give the moment: --before-zxid, --to-zxid or --to-time. `paddock history` shows it"),
+        (None, Some(urls), _) => Past::open(&place_of(urls, tls)?, tls)?,
+        (None, None, Some(paths)) => Past::of_server(paths)?,
     };
     console::status("reading the history");
     let (subtree, last) = past.subtree(path, moment)?;
