@@ -105,7 +105,7 @@ released-debug: ## a debug build of the last release, for the stage upgrade
 	compat-tests/upgrade/program.py
 
 # A stage that cannot run says what is missing and is skipped; in the gate nothing may be skipped.
-compat: programs ## clients, test suites and servers of other projects: compat-tests/README.md
+compat: programs ## the stages, with the cases that make gate leaves out: compat-tests/README.md
 	compat-tests/run
 
 ##@ Measurements
@@ -147,6 +147,10 @@ sim-replicas: ## simulated ensembles of complete replicas with clients, REPLICA_
 
 power-cuts: ## recovery from a million disk images that a power cut could leave
 	POWER_CUT_IMAGES=$(POWER_CUT_IMAGES) $(CARGO) test --release --locked --test recovery power_cuts -- --nocapture
+
+.PHONY: sweeps
+sweeps: ## recovery from damage at every byte and from faults at every change of the files; make test tries each seventh
+	SWEEP_STRIDE=1 $(CARGO) test --release --locked --test recovery -- damage faults
 
 mistakes: ## makes deliberate mistakes in a copy of the code; the tests must catch each
 	tests/mistakes/run

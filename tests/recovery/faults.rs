@@ -14,6 +14,7 @@ use paddock::storage::{Compression, FileSystem, StorageError, TxnLogOptions};
 use super::history::{History, State};
 use super::random::Random;
 use super::server::{Server, Setup};
+use super::stride::places;
 use crate::sim_fs::{Disk, Fault, Faults, SimFileSystem, images};
 
 /// Images that are tried after a fault.
@@ -162,7 +163,7 @@ fn sweep(seed: u64, faults: &[Fault]) {
     untroubled.run().expect("no fault");
     let changes = untroubled.sim.change_count();
     let (mut stopped, mut went_on, mut untouched) = (0, 0, 0);
-    for change in 0..changes {
+    for change in places(0..changes) {
         for &fault in faults {
             match live(seed, change, fault) {
                 End::Stopped => stopped += 1,

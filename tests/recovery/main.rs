@@ -13,4 +13,5 @@ mod power_cuts;
 mod random;
 mod replace;
 mod server;
+mod stride;
 mod workload;
