@@ -2,8 +2,9 @@
 
 A stage is an executable `compat-tests/<stage>/run`. Its last line is `N passed, N failed` (with `, N skipped` when
 something was skipped); it ends with 0 if nothing failed, 1 if something failed, 77 if the whole stage was skipped.
-With CI=true in the environment a skip is a failure.
+With CI=true in the environment a skip is a failure. With QUICK=true the cases that stages.toml leaves to `make long` do not run.
 """
+import fnmatch
 import os
 import pathlib
 import shutil
@@ -11,6 +12,7 @@ import signal
 import sys
 import threading
 import time
+import tomllib
 import traceback
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -32,6 +34,19 @@ def paddock_binary():
     """The server under test: PADDOCK of the environment, else the release build of this repository."""
     chosen = os.environ.get("PADDOCK")
     return pathlib.Path(chosen).resolve() if chosen else ROOT / "target" / "release" / "paddock"
+
+
+def plain_binary():
+    """A server without the feature disk-store: PLAIN of the environment, else the server under test."""
+    chosen = os.environ.get("PLAIN")
+    return pathlib.Path(chosen).resolve() if chosen else paddock_binary()
+
+
+def left_to_long(name):
+    """Patterns for the titles of the cases of a stage that this run leaves out."""
+    if os.environ.get("QUICK") != "true":
+        return []
+    return tomllib.loads((TESTS / "stages.toml").read_text())["left-to-long"].get(name, [])
 
 
 def disk_store_binary():
@@ -57,6 +72,7 @@ class Stage:
         self.work = WORK / name
         self.keep = keep
         self.passed = self.failed = self.skipped = 0
+        self.left_out = left_to_long(name)
         self.lock = threading.RLock()
         # A terminated stage must still run the interpreter's exit handlers, which end the servers.
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -65,6 +81,10 @@ class Stage:
 
     def case(self, title, function, *arguments, **named):
         """Runs one case; an exception is a failure, Missing a skip. Returns what the case returned, or None."""
+        if any(fnmatch.fnmatchcase(title, pattern) for pattern in self.left_out):
+            with self.lock:
+                print(f"long   {title}", flush=True)
+            return None
         began = time.monotonic()
         try:
             answer = function(*arguments, **named)

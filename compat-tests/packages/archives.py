@@ -13,7 +13,7 @@ from commands import WAIT_SECONDS, run
 def build(folder):
     stage.need("dpkg-deb", "objdump", "strip")
     run("env", f"DISK_STORE={stage.disk_store_binary()}",
-        stage.ROOT / "packaging/build", stage.paddock_binary(), folder, "tarball", "deb", "chart")
+        stage.ROOT / "packaging/build", stage.plain_binary(), folder, "tarball", "deb", "chart")
     assert run("sha256sum", "-c", "SHA256SUMS", cwd=folder).count(": OK") == 3
     run("dpkg-deb", "-R", next(folder.glob("*.deb")), folder / "deb")
     run("md5sum", "-c", "DEBIAN/md5sums", cwd=folder / "deb")

@@ -12,6 +12,19 @@ import languages  # noqa: E402  (the path is set up one line above)
 import stage  # noqa: E402
 from released import COMMIT  # noqa: E402
 
+OWN_CRATES = ("paddock", "jute")
+
+
+def copy_dependencies(target: pathlib.Path) -> None:
+    """Copies what the debug build of this repository has compiled of other crates, which saves a third of the time."""
+    def left_out(folder: str, names: list[str]) -> list[str]:
+        tests = [name for name in names if "." not in name] if pathlib.Path(folder).name == "deps" else []
+        return tests + [name for name in names if name.removeprefix("lib").startswith(OWN_CRATES)]
+
+    for part in (".fingerprint", "build", "deps"):
+        if (built := stage.ROOT / "target" / "debug" / part).is_dir():
+            shutil.copytree(built, target / "debug" / part, ignore=left_out)
+
 
 def build(folder: pathlib.Path) -> None:
     """In a build folder of its own: in a shared one, cargo would take crates of this repository for those of the release."""
@@ -19,6 +32,7 @@ def build(folder: pathlib.Path) -> None:
     if subprocess.run(["git", "cat-file", "-e", COMMIT], cwd=stage.ROOT).returncode != 0:
         raise stage.Missing(f"this clone has no commit {COMMIT}: git fetch --unshallow, or set RELEASED")
     target = folder / "target"
+    copy_dependencies(target)
     source = ["--git", stage.ROOT.as_uri(), "--rev", COMMIT, "paddock"]
     subprocess.run(["cargo", "install", "--locked", "--debug", "--root", folder, "--target-dir", target, *source], check=True)
     shutil.rmtree(target)
