@@ -102,6 +102,8 @@ fn check_log(fs: &dyn FileSystem, dir: &Path, base: Zxid, last: Zxid) -> Result<
         let damaged = |reason| Err(StorageError::LogDamaged { path: path.to_path_buf(), offset, last: base, reason });
         match step {
             LogStep::Damage(reason) => damaged(reason.to_owned()),
+            // A start accepts an epoch that begins at 0, although no learner does.
+            LogStep::Gap(before, next) if next.epoch() > before.epoch() && next.counter() == 0 => Ok(true),
             LogStep::Gap(before, next) => damaged(format!("the transactions between {before} and {next} are missing")),
             LogStep::Txn(zxid, _) => {
                 reached = reached.max(zxid);
@@ -162,6 +164,17 @@ mod tests {
         assert_eq!(finding_after(|_| {}), "");
         assert_eq!(finding_after(remove(&["snapshot.0", "log.1"])), "");
         assert_eq!(finding_after(flip("log.9", 200)), "", "a batch is being written there");
+    }
+
+    #[test]
+    fn an_epoch_may_begin_where_a_start_accepts_it() {
+        for (counter, is_finding) in [(0, false), (1, false), (2, true)] {
+            let dir = history();
+            let first = (1 << 32) + counter;
+            write_log(dir.path(), first, first + 1);
+            let checked = check_history(&RealFileSystem, dir.path(), dir.path(), false, Zxid(first + 1));
+            assert_eq!(checked.expect("readable").is_some(), is_finding, "{counter}");
+        }
     }
 
     #[test]
