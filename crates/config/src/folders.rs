@@ -16,7 +16,7 @@ pub(super) fn oddity(path: &str, raw: &str) -> Option<&'static str> {
     Some(if raw.contains('"') || raw.starts_with('\'') {
         "the quotes are part of the name"
     } else if raw.contains(" #") || raw.contains("\t#") || raw.contains(" //") {
-        "a comment behind a value is part of it; give it a line of its own"
+        "a comment after a value is part of it; give it a line of its own"
     } else if raw.contains('$') || raw.starts_with('%') {
         "variables are not replaced"
     } else if raw.starts_with('~') {

@@ -135,7 +135,7 @@ impl Parser<'_> {
             if sections.contains_key(&name) {
                 return Err("an earlier section has the same name; merge the two");
             } else if !self.take('{')? {
-                return Err("expected { behind the name of the section");
+                return Err("expected { after the name of the section");
             }
             let mut modules = Vec::new();
             while !self.take('}')? {
@@ -158,9 +158,9 @@ impl Parser<'_> {
         }
         let mut options = Options::new();
         while !self.take(';')? {
-            let name = self.word("expected an option, or ; behind the last one")?;
+            let name = self.word("expected an option, or ; after the last one")?;
             if !self.take('=')? {
-                return Err("expected = behind the name of an option; a value with blanks needs quotes");
+                return Err("expected = after the name of an option; a value with blanks needs quotes");
             }
             let value = self.word("expected a value after =")?;
             options.insert(name, self.expand(&value)?);
