@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
+use smart_default::SmartDefault;
+
 use super::summary::{Counter, Summary};
 use super::view::{ConnectionSessionView, ConnectionView};
 use crate::ids::{SessionId, Zxid};
@@ -12,17 +14,14 @@ use crate::proto::op_code::OpCode;
 const TRACE_MASK_DEFAULT: i64 = 306;
 
 /// The last, smallest and largest of some sizes in bytes; -1 before the first (`BufferStats`).
-#[derive(Debug)]
+#[derive(Debug, SmartDefault)]
 pub struct SizeStats {
+    #[default((-1).into())]
     last: AtomicI64,
+    #[default((-1).into())]
     min: AtomicI64,
+    #[default((-1).into())]
     max: AtomicI64,
-}
-
-impl Default for SizeStats {
-    fn default() -> Self {
-        Self { last: (-1).into(), min: (-1).into(), max: (-1).into() }
-    }
 }
 
 impl SizeStats {
@@ -62,7 +61,7 @@ impl SizeStats {
 
 /// Statistics of the server that `srvr` shows and `srst` resets (`ServerStats`). A four-letter word counts as one packet received and one
 /// sent.
-#[derive(Debug)]
+#[derive(Debug, SmartDefault)]
 pub struct ResettableStats {
     /// Packets read from clients.
     pub packets_received: Counter,
@@ -73,19 +72,8 @@ pub struct ResettableStats {
     /// Sizes of replies.
     pub client_response_size: SizeStats,
     /// The trace mask, set by `stmk` and shown by `gtmk`.
+    #[default(AtomicI64::new(TRACE_MASK_DEFAULT))]
     pub trace_mask: AtomicI64,
-}
-
-impl Default for ResettableStats {
-    fn default() -> Self {
-        Self {
-            packets_received: Counter::default(),
-            packets_sent: Counter::default(),
-            request_latency: Summary::default(),
-            client_response_size: SizeStats::default(),
-            trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),
-        }
-    }
 }
 
 impl ResettableStats {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
+use smart_default::SmartDefault;
 
 use super::format::average;
 
@@ -77,18 +78,14 @@ pub struct Values {
 }
 
 /// Values collected by one thread, to be merged into a shared summary in one go.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, SmartDefault)]
 pub struct Batch {
+    #[default(i64::MAX)]
     min: i64,
+    #[default(i64::MIN)]
     max: i64,
     count: u64,
     sum: i64,
-}
-
-impl Default for Batch {
-    fn default() -> Self {
-        Self { min: i64::MAX, max: i64::MIN, count: 0, sum: 0 }
-    }
 }
 
 impl Batch {
@@ -144,21 +141,17 @@ impl Runs {
 }
 
 /// Average, minimum, maximum, count and sum of values (`AvgMinMaxCounter`).
-#[derive(Debug)]
+#[derive(Debug, SmartDefault)]
 #[repr(align(64))]
 pub struct Summary {
+    #[default(i64::MAX.into())]
     min: AtomicI64,
+    #[default(i64::MIN.into())]
     max: AtomicI64,
     count: AtomicU64,
     sum: AtomicI64,
     /// For the median of the Prometheus page. Most summaries never get a value, and need none.
     buckets: OnceLock<Box<[AtomicU64]>>,
-}
-
-impl Default for Summary {
-    fn default() -> Self {
-        Self { min: i64::MAX.into(), max: i64::MIN.into(), count: 0.into(), sum: 0.into(), buckets: OnceLock::new() }
-    }
 }
 
 impl Summary {
@@ -238,16 +231,11 @@ const BUCKETS: usize = EXACT as usize + PER_DOUBLING * DOUBLINGS;
 
 /// A summary that also knows percentiles (`AvgMinMaxPercentileCounter`). ZooKeeper keeps a random sample of 4,096 values; this keeps
 /// every value in buckets, exact below 64.
-#[derive(Debug)]
+#[derive(Debug, SmartDefault)]
 pub struct PercentileSummary {
     basic: Summary,
+    #[default(new_buckets())]
     buckets: Box<[AtomicU64]>,
-}
-
-impl Default for PercentileSummary {
-    fn default() -> Self {
-        Self { basic: Summary::default(), buckets: new_buckets() }
-    }
 }
 
 /// The percentiles that `mntr` prints, rounded to whole numbers.

@@ -30,6 +30,7 @@ use paddock_proto::records::client::{
     GetDataResponse, SetDataRequest, SetDataResponse, SyncRequest,
 };
 use paddock_proto::records::data::{Acl, Stat};
+use smart_default::SmartDefault;
 
 use super::connection::Connection;
 use super::event::{Event, Events, below};
@@ -65,17 +66,21 @@ pub(crate) fn create_op(mode: i32) -> OpCode {
 }
 
 /// How a session behaves.
-#[derive(Clone)]
+#[derive(Clone, SmartDefault)]
 pub struct Options {
     /// Session timeout asked for, in ms; the server answers with one within its limits.
+    #[default(30_000)]
     pub session_timeout_ms: i32,
     /// Time to get a connection from any of the servers.
+    #[default(Duration::from_secs(30))]
     pub connect_timeout: Duration,
     /// Time for the reply to one request.
+    #[default(Duration::from_secs(30))]
     pub request_timeout: Duration,
     /// No call waits beyond this time, whatever the other limits say.
     pub deadline: Option<Instant>,
     /// Maximum size of a reply, in bytes.
+    #[default(64 << 20)]
     pub frame_bytes_max: usize,
     /// Schemes and credentials, given to the server on every connection.
     pub auth: Vec<(String, String)>,
@@ -89,24 +94,6 @@ pub struct Options {
     pub interrupted: Option<Arc<AtomicBool>>,
     /// Plain TCP or TLS, and the SASL login.
     pub transport: Transport,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            session_timeout_ms: 30_000,
-            connect_timeout: Duration::from_secs(30),
-            request_timeout: Duration::from_secs(30),
-            deadline: None,
-            frame_bytes_max: 64 << 20,
-            auth: Vec::new(),
-            read_only: false,
-            restore_watches: false,
-            chroot: String::new(),
-            interrupted: None,
-            transport: Transport::default(),
-        }
-    }
 }
 
 impl Options {

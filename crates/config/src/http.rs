@@ -3,21 +3,26 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use smart_default::SmartDefault;
+
 use super::text::trim;
 use super::values::{Remarked, any};
 
 /// The AdminServer.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct HttpSettings {
     /// `admin.enableServer`.
+    #[default(true)]
     pub enabled: bool,
     /// `admin.serverAddress`; loopback without.
     pub address: Option<String>,
     /// `admin.serverPort`; [`Self::DEFAULT_PORT`] without.
     pub port: Option<u16>,
     /// `admin.idleTimeout`.
+    #[default(30_000)]
     pub idle_timeout_ms: u32,
     /// `admin.commandURL`, with a slash at its start and none at its end; empty for the root.
+    #[default("/commands")]
     pub command_url: String,
     /// `admin.portUnification`: HTTP and HTTPS on one port.
     pub port_unification: bool,
@@ -26,16 +31,20 @@ pub struct HttpSettings {
     /// `admin.needClientAuth`.
     pub need_client_auth: bool,
     /// `admin.rateLimiterIntervalInMS`: least time between two snapshots, and between two restores.
+    #[default(300_000)]
     pub rate_limit_interval_ms: u32,
     /// `admin.snapshot.enabled`.
+    #[default(true)]
     pub snapshot_enabled: bool,
     /// `admin.restore.enabled`.
+    #[default(true)]
     pub restore_enabled: bool,
     /// `paddock.admin.openControl`: the control commands need no more than the ACL of `/`.
     pub open_control: bool,
     /// `admin.allowedHosts`: names by which the server may be addressed, besides its own.
     pub allowed_hosts: Vec<String>,
     /// `admin.page.enabled`.
+    #[default(true)]
     pub page_enabled: bool,
     /// `admin.data.enabled`.
     pub data_enabled: bool,
@@ -50,31 +59,6 @@ pub struct HttpSettings {
 impl HttpSettings {
     /// The port without `admin.serverPort`.
     pub const DEFAULT_PORT: u16 = 8080;
-}
-
-impl Default for HttpSettings {
-    fn default() -> Self {
-        Self {
-            enabled: true,
-            address: None,
-            port: None,
-            idle_timeout_ms: 30_000,
-            command_url: "/commands".to_owned(),
-            port_unification: false,
-            force_https: false,
-            need_client_auth: false,
-            rate_limit_interval_ms: 300_000,
-            snapshot_enabled: true,
-            restore_enabled: true,
-            open_control: false,
-            allowed_hosts: Vec::new(),
-            page_enabled: true,
-            data_enabled: false,
-            changes_enabled: false,
-            trusts_forwarded_for: false,
-            written: Written::default(),
-        }
-    }
 }
 
 /// The configuration as it was written, with secrets redacted. It is no setting: settings that differ in it alone are equal.

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use smart_default::SmartDefault;
+
 use super::error::Reason;
 use super::text::as_typed;
 use super::values::{not_empty, parse_long, strict};
@@ -14,7 +16,7 @@ const FILE_BYTES_MIN: i64 = 4096;
 const BACKUPS_MAX: i32 = 1000;
 
 /// The server's log and the audit log.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, SmartDefault)]
 pub struct LogSettings {
     /// `paddock.logLevel`, in the form of `RUST_LOG`, which it overrides.
     pub level: Option<String>,
@@ -25,25 +27,14 @@ pub struct LogSettings {
     /// Whether `paddock.audit.format` is `json`; the default is `text`.
     pub audit_is_json: bool,
     /// `paddock.audit.maxFileBytes`, default 10 MiB; `None` (0) is no rotation.
+    #[default(Some(10 << 20))]
     pub audit_file_bytes_max: Option<u64>,
     /// `paddock.audit.maxBackups`, default 10: rotated files that are kept.
+    #[default(10)]
     pub audit_backups: u32,
     /// `paddock.writersBytes`, default 32 MiB: the size of the record of who wrote. 0 keeps none.
+    #[default(32 << 20)]
     pub writers_bytes_max: u64,
-}
-
-impl Default for LogSettings {
-    fn default() -> Self {
-        Self {
-            level: None,
-            audit_enabled: false,
-            audit_file: None,
-            audit_is_json: false,
-            audit_file_bytes_max: Some(10 << 20),
-            audit_backups: 10,
-            writers_bytes_max: 32 << 20,
-        }
-    }
 }
 
 impl LogSettings {

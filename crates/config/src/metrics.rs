@@ -1,5 +1,7 @@
 //! Settings of the Prometheus page: the `metricsProvider.*` keys.
 
+use smart_default::SmartDefault;
+
 use super::error::Reason;
 use super::tls::{ClientAuth, SslSettings};
 use super::values::{Fault, Remarked, strict};
@@ -14,42 +16,31 @@ const NO_PORT: &str = "-1";
 const PREFIX_BYTES_MAX: usize = 64;
 
 /// The Prometheus page and its port.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, SmartDefault)]
 pub struct MetricsSettings {
     /// Whether `metricsProvider.className` names the Prometheus provider.
     pub has_port: bool,
     /// `metricsProvider.httpHost`; `None`: all addresses.
     pub address: Option<String>,
     /// `metricsProvider.httpPort`, default 7000.
+    #[default(DEFAULT_PORT)]
     pub port: u16,
     /// Whether `port` is served: with `https_port`, only if `metricsProvider.httpPort` is set.
+    #[default(true)]
     pub serves_plain: bool,
     /// `metricsProvider.httpsPort`. If it equals `port`, that port serves both.
     pub https_port: Option<u16>,
     /// The keys behind `metricsProvider.ssl.`. Its `client_auth` follows from the next two fields.
+    #[default(SslSettings::new("metricsProvider.ssl."))]
     pub ssl: SslSettings,
     /// `metricsProvider.ssl.need.client.auth`.
+    #[default(true)]
     pub needs_certificate: bool,
     /// `metricsProvider.ssl.want.client.auth`.
+    #[default(true)]
     pub wants_certificate: bool,
     /// `metricsProvider.prefix`: goes before ZooKeeper's names. Empty, or ends in `_`.
     pub prefix: String,
-}
-
-impl Default for MetricsSettings {
-    fn default() -> Self {
-        Self {
-            has_port: false,
-            address: None,
-            port: DEFAULT_PORT,
-            serves_plain: true,
-            https_port: None,
-            ssl: SslSettings::new("metricsProvider.ssl."),
-            needs_certificate: true,
-            wants_certificate: true,
-            prefix: String::new(),
-        }
-    }
 }
 
 impl MetricsSettings {

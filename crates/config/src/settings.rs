@@ -8,6 +8,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use smart_default::SmartDefault;
+
 use super::http::HttpSettings;
 use super::logs::LogSettings;
 use super::members::Members;
@@ -30,7 +32,7 @@ pub const DEFAULT_TICK_TIME_MS: i32 = 3000;
 pub const MIN_SNAP_RETAIN_COUNT: u32 = 3;
 
 /// Everything that a server is told at its start. Made by [`super::load`], [`super::from_arguments`] or [`Settings::embedded_default`].
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Default)]
 pub struct Settings {
     /// Files: where they are, when they roll, how they are written.
     pub storage: StorageSettings,
@@ -69,44 +71,57 @@ pub struct Settings {
 }
 
 /// Files: where they are, when they roll, how they are written.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct StorageSettings {
     /// `dataDir`, required: snapshots and `myid`. The files are in its `version-2`.
     pub data_dir: PathBuf,
     /// `dataLogDir`, default `dataDir`: the transaction log. The files are in its `version-2`.
     pub data_log_dir: PathBuf,
     /// `datadir.autocreate`, default true: make missing data directories.
+    #[default(true)]
     pub datadir_autocreate: bool,
     /// `db.autocreate`, default true: an empty data directory is a valid empty database.
+    #[default(true)]
     pub db_autocreate: bool,
     /// `paddock.selfRepair`, default true: a member with damaged data repairs it, or gets a leader's. Otherwise it ends.
+    #[default(true)]
     pub self_repair: bool,
     /// `paddock.scrub.intervalHours`, default 24: longest time between the ends of two checks of files and tree. 0: only on command.
+    #[default(24)]
     pub scrub_interval_hours: u32,
     /// `snapCount`, at least 2: transactions between two snapshots, to be randomised between half and whole. `None`: 100000, and no
     /// snapshot before the log has grown by what the snapshot takes.
     pub snap_count: Option<u32>,
     /// `snapSizeLimitInKb`, default 4194304 KB; `None` (0 or less) is off: log bytes that also trigger a snapshot.
+    #[default(Some(4_194_304 * 1024))]
     pub snap_size_limit_bytes: Option<u64>,
     /// `txnLogSizeLimitInKb`, default off (`None`): size at which a log file is rolled.
     pub txn_log_size_limit_bytes: Option<u64>,
     /// `preAllocSize` (KB), default 65536 KB: the block by which a log file grows. 0 is no padding.
+    #[default(65_536 * 1024)]
     pub prealloc_size_bytes: u64,
     /// `forceSync`, default true ("yes"; only "no" turns it off): fsync the log before acknowledging.
+    #[default(true)]
     pub force_sync: bool,
     /// `fsync.warningthresholdms`, default 1000: an fsync longer than this is logged as a warning.
+    #[default(1000)]
     pub fsync_warning_threshold_ms: u64,
     /// `snapshot.compression.method`, default plain.
+    #[default(SnapshotCompression::Plain)]
     pub snapshot_compression: SnapshotCompression,
     /// `snapshot.trust.empty`, default false: start on a log without a snapshot.
     pub trust_empty_snapshot: bool,
     /// `digest.enabled`, default true: keep the incremental digest of the tree.
+    #[default(true)]
     pub digest_enabled: bool,
     /// `serializeLastProcessedZxid.enabled`, default true: put the last zxid in snapshots.
+    #[default(true)]
     pub serialize_last_processed_zxid: bool,
     /// `closeSessionTxn.enabled`, default true: close-session transactions list the deleted paths.
+    #[default(true)]
     pub close_session_txn: bool,
     /// `autopurge.snapRetainCount`, default 3, at least 3: snapshots that the purge keeps.
+    #[default(MIN_SNAP_RETAIN_COUNT)]
     pub autopurge_snap_retain_count: u32,
     /// `autopurge.purgeInterval` if it has no unit: see [`Self::purge_interval`].
     pub autopurge_purge_interval_hours: Option<u32>,
@@ -128,30 +143,34 @@ pub enum SnapshotCompression {
 }
 
 /// The plain client port and what connections to it get.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct NetworkSettings {
     /// `clientPort` (or the client part of the own `server.N` line), required. 0, a port of the system's choice, only without a file.
     pub client_port: u16,
     /// Whether there is a plain client port: a member of an ensemble, or a server with `secureClientPort`, can do without.
+    #[default(true)]
     pub has_client_port: bool,
     /// `clientPortAddress`, default any address (`None`): name or address to bind to, without brackets.
     pub client_port_address: Option<String>,
     /// `clientPortListenBacklog`, default the system's (`None`, -1 or less): length of the accept queue.
     pub client_port_listen_backlog: Option<u32>,
     /// `maxClientCnxns`, default 60 with a file and none without; `None` (0) is no limit: connections of one client address.
+    #[default(Some(60))]
     pub max_client_cnxns: Option<u32>,
     /// `maxCnxns`, default none (`None`, 0): connections in total.
     pub max_cnxns: Option<u32>,
     /// `nio.sessionlessCnxnTimeout`, default 10000: a connection without a session is closed after this time.
+    #[default(10_000)]
     pub sessionless_cnxn_timeout_ms: u64,
     /// `clientTcpKeepAlive`, default false.
     pub client_tcp_keep_alive: bool,
 }
 
 /// Tick and session clamps.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct SessionSettings {
     /// `tickTime`, default 3000, above 0: the base unit of time.
+    #[default(DEFAULT_TICK_TIME_MS)]
     pub tick_time_ms: i32,
     /// `minSessionTimeout` as configured; `None` (-1) follows the tick, see [`Self::min_session_timeout_ms`].
     pub configured_min_session_timeout_ms: Option<i32>,
@@ -174,19 +193,24 @@ impl SessionSettings {
 }
 
 /// Sizes and counts that bound what clients may send.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct LimitSettings {
     /// `jute.maxbuffer`, default 0xfffff: the largest packet and the largest field that is accepted.
+    #[default(DEFAULT_JUTE_MAX_BUFFER_BYTES)]
     pub jute_max_buffer_bytes: u32,
     /// What ZooKeeper's servers take for `jute.maxbuffer`, if they have the same JVM flags: the flag alone, default 0xfffff.
+    #[default(DEFAULT_JUTE_MAX_BUFFER_BYTES)]
     pub java_max_buffer_bytes: u32,
     /// `jute.maxbuffer.extrasize`, default as much as `jute.maxbuffer`, at least 1024: what packets between servers may have beyond that.
     pub jute_max_buffer_extra_bytes: Option<u32>,
     /// `globalOutstandingLimit`, default 1000: queued requests above which clients are not read.
+    #[default(1000)]
     pub global_outstanding_limit: u32,
     /// `largeRequestMaxBytes`, default 104857600: sum of large requests in flight.
+    #[default(100 * 1024 * 1024)]
     pub large_request_max_bytes: u64,
     /// `paddock.maxSocketsBeforeHandshake`, default 4096: sockets that may come after one before it must have begun a session.
+    #[default(4096)]
     pub sockets_before_handshake_max: u32,
     /// `paddock.memory`: the memory that the limits below divide. [`MemoryPlan`](super::MemoryPlan) has the values in force of all these.
     pub configured_memory_bytes: Option<u64>,
@@ -237,34 +261,41 @@ pub struct RequestThrottleSettings {
 }
 
 /// The token bucket in front of new sessions (`connection_throttle_*`, `BlueThrottle`).
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct ConnectionThrottleSettings {
     /// `connection_throttle_tokens`, default off (`None`, 0 or less): size of the bucket.
     pub tokens: Option<u32>,
     /// `connection_throttle_fill_time`, default 1: refill period.
+    #[default(1)]
     pub fill_time_ms: u32,
     /// `connection_throttle_fill_count`, default 1: tokens per refill.
+    #[default(1)]
     pub fill_count: u32,
     /// `connection_throttle_freeze_time`, default off (`None`, negative): how often the drop probability is adjusted.
     pub freeze_time_ms: Option<u32>,
     /// `connection_throttle_drop_increase`, default 0.02: step up of the drop probability, 0 to 1.
+    #[default(0.02)]
     pub drop_increase: f64,
     /// `connection_throttle_drop_decrease`, default 0.002: step down of the drop probability, 0 to 1.
+    #[default(0.002)]
     pub drop_decrease: f64,
     /// `connection_throttle_decrease_ratio`, default 0: share of the bucket that must be full for a step down, 0 to 1.
     pub decrease_ratio: f64,
     /// `connection_throttle_weight_enabled`, default false: sessions cost by their kind, else 1 token each.
     pub weight_enabled: bool,
     /// `connection_throttle_global_session_weight`, default 3: tokens for a new global session.
+    #[default(3)]
     pub global_session_weight: u32,
     /// `connection_throttle_local_session_weight`, default 1: tokens for a new session where new sessions are local.
+    #[default(1)]
     pub local_session_weight: u32,
     /// `connection_throttle_renew_session_weight`, default 2: tokens for a reconnect.
+    #[default(2)]
     pub renew_session_weight: u32,
 }
 
 /// Rules of the tree: node kinds, ACL, quota, containers.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct TreeSettings {
     /// `extendedTypesEnabled`, default false: allow TTL nodes.
     pub extended_types_enabled: bool,
@@ -275,8 +306,10 @@ pub struct TreeSettings {
     /// `skipACL`, default false (only "yes" turns it on): no permission checks at all.
     pub skip_acl: bool,
     /// `znode.container.checkIntervalMs`, default 60000: period of the container and TTL sweep.
+    #[default(60_000)]
     pub container_check_interval_ms: u64,
     /// `znode.container.maxPerMinute`, default 10000, at least 1: deletions per minute by the sweep.
+    #[default(10_000)]
     pub container_max_per_minute: u32,
     /// `znode.container.maxNeverUsedIntervalMs`, default never (`None`, 0 or less): age at which a container that never had a child is deleted.
     pub container_max_never_used_interval_ms: Option<u64>,
@@ -329,11 +362,13 @@ impl fmt::Debug for Secret {
 }
 
 /// Who a client may be.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct AuthSettings {
     /// `DigestAuthenticationProvider.enabled`, default true.
+    #[default(true)]
     pub digest_enabled: bool,
     /// `DigestAuthenticationProvider.digestAlg`, default SHA1.
+    #[default(DigestAlgorithm::Sha1)]
     pub digest_algorithm: DigestAlgorithm,
     /// `DigestAuthenticationProvider.superDigest`, default none: `super:<base64 of the hash of user:password>`.
     pub super_digest: Option<Secret>,
@@ -357,13 +392,14 @@ pub struct AdminSettings {
 const COMMIT_LOG_COUNT_MIN: u32 = 500;
 
 /// Switches that concern the server as a member of an ensemble.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct EnsembleSettings {
     /// The server id that `conf` prints as `serverId`: 0 on a standalone server, whatever `myid` says.
     pub server_id: i64,
     /// Whether this server is a member of an ensemble: there are several servers, or one and `standaloneEnabled=false`.
     pub is_member: bool,
     /// `standaloneEnabled`, default true: a configuration of one voter runs standalone.
+    #[default(true)]
     pub standalone_enabled: bool,
     /// `reconfigEnabled`, default false. On a standalone server reconfig answers UNIMPLEMENTED.
     pub reconfig_enabled: bool,
@@ -372,12 +408,16 @@ pub struct EnsembleSettings {
     /// `localSessionsUpgradingEnabled`, default false: a local session becomes one of the ensemble when it creates an ephemeral.
     pub local_sessions_upgrading_enabled: bool,
     /// `leaderServes`, default true: the leader of an ensemble accepts clients.
+    #[default(true)]
     pub leader_serves: bool,
     /// `paddock.leaderTimeoutMs`, default 400: silence of the leader's host after which it is suspected; 0 turns fast failover off.
+    #[default(400)]
     pub leader_timeout_ms: u32,
     /// `paddock.keepConnections`, default true: connections of clients wait through a change of leader.
+    #[default(true)]
     pub keeps_connections: bool,
     /// `paddock.drainTimeMs`, default 3000: the longest time over which a member that stops closes its client connections.
+    #[default(3000)]
     pub drain_time_ms: u32,
     /// `readonlymode.enabled`, default false: a member without a leader serves reads to clients that put up with it. Adds `isro` to the
     /// whitelist.
@@ -393,47 +433,58 @@ pub struct EnsembleSettings {
     /// `syncLimit`, without a default (0): ticks after which a server that says nothing is given up.
     pub sync_limit_ticks: u32,
     /// `commitLogCount`, default and least 500: committed txns that are kept in memory for learners.
+    #[default(COMMIT_LOG_COUNT_MIN)]
     pub commit_log_count: u32,
     /// `snapshotSizeFactor`, default 0.33; negative is off (`None`): a log longer than this part of a snapshot is not read for a learner.
+    #[default(Some(0.33))]
     pub snapshot_size_factor: Option<f64>,
     /// `forceSnapshotSync`, default false: learners always get a snapshot.
     pub forces_snapshot: bool,
     /// `fastleader.minNotificationInterval`, default 200.
+    #[default(200)]
     pub notification_min_ms: u32,
     /// `fastleader.maxNotificationInterval`, default 60000.
+    #[default(60_000)]
     pub notification_max_ms: u32,
     /// `observer.election.DelayMs`, default 200: an observer that lost its leader waits up to so long before it looks.
+    #[default(200)]
     pub observer_delay_max_ms: u32,
     /// `observer.reconnectDelayMs`, default 0: an observer waits up to so long before it connects to the leader, ms.
     pub observer_reconnect_delay_max_ms: u32,
     /// `leader.maxConcurrentSnapSyncs`, default 10: snapshots being sent at which an observer that needs one is disconnected.
+    #[default(10)]
     pub snap_syncs_max: u32,
     /// `leader.maxConcurrentDiffSyncs`, default 100: the same for learners that are being sent txns.
+    #[default(100)]
     pub diff_syncs_max: u32,
 }
 
 /// The links to other servers.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct PeerLinkSettings {
     /// `quorumListenOnAllIPs`, default false: the quorum and election ports are bound on every address of the machine.
     pub listens_on_all_ips: bool,
     /// `multiAddress.enabled`, default false: a server may have several addresses, and says so on the election port.
     pub multi_address_enabled: bool,
     /// `cnxTimeout`, default 5000: how long connecting to an election port may take.
+    #[default(5000)]
     pub connect_timeout_ms: u64,
     /// `quorumCnxnTimeoutMs`, default syncLimit ticks (`None`, 0 or less): how long the handshake on the election port may take.
     pub handshake_timeout_ms: Option<u64>,
     /// `connectToLearnerMasterLimit`, default `initLimit` (`None`, 0): ticks that connecting to the leader may take.
     pub connect_to_leader_limit_ticks: Option<u32>,
     /// `leaderConnectDelayDuringRetryMs`, default 100: the longest pause between two attempts to connect to the leader.
+    #[default(100)]
     pub leader_connect_pause_ms: u64,
     /// `electionPortBindRetry`, default 3: attempts to bind the election port before the server gives up; 0 is without end.
+    #[default(3)]
     pub election_port_bind_attempts: u32,
     /// `tcpKeepAlive`, default false: keep-alive on sockets of the election port.
     pub tcp_keep_alive: bool,
     /// `observerMasterPort`, default none (0 or less): a follower serves observers there, and an observer connects to followers there.
     pub observer_master_port: Option<u16>,
     /// `observerMaster.sizeLimit`, default 32 MiB: bytes of commits that may wait for one observer of a follower.
+    #[default(32 << 20)]
     pub observer_queue_bytes_max: u32,
 }
 
@@ -442,23 +493,9 @@ impl Settings {
     #[must_use]
     pub fn new(data_dir: &Path, client_port: u16) -> Self {
         Self {
-            storage: StorageSettings::new(data_dir),
-            network: NetworkSettings::new(client_port),
-            session: SessionSettings::default(),
-            limits: LimitSettings::default(),
-            tenants: TenantSettings::default(),
-            request_throttle: RequestThrottleSettings::default(),
-            connection_throttle: ConnectionThrottleSettings::default(),
-            tree: TreeSettings::default(),
-            auth: AuthSettings::default(),
-            admin: AdminSettings::default(),
-            logs: LogSettings::default(),
-            http: HttpSettings::default(),
-            metrics: MetricsSettings::default(),
-            ensemble: EnsembleSettings::default(),
-            peers: PeerLinkSettings::default(),
-            tls: TlsSettings::default(),
-            sasl: paddock_sasl::Settings::default(),
+            storage: StorageSettings { data_dir: data_dir.to_owned(), data_log_dir: data_dir.to_owned(), ..StorageSettings::default() },
+            network: NetworkSettings { client_port, ..NetworkSettings::default() },
+            ..Self::default()
         }
     }
 
@@ -484,138 +521,6 @@ impl StorageSettings {
         let hours = self.autopurge_purge_interval_hours.map(|hours| Duration::from_secs(u64::from(hours) * 3600));
         self.autopurge_purge_interval_ms.map(Duration::from_millis).or(hours)
     }
-
-    fn new(data_dir: &Path) -> Self {
-        Self {
-            data_dir: data_dir.to_owned(),
-            data_log_dir: data_dir.to_owned(),
-            datadir_autocreate: true,
-            db_autocreate: true,
-            self_repair: true,
-            scrub_interval_hours: 24,
-            snap_count: None,
-            snap_size_limit_bytes: Some(4_194_304 * 1024),
-            txn_log_size_limit_bytes: None,
-            prealloc_size_bytes: 65_536 * 1024,
-            force_sync: true,
-            fsync_warning_threshold_ms: 1000,
-            snapshot_compression: SnapshotCompression::Plain,
-            trust_empty_snapshot: false,
-            digest_enabled: true,
-            serialize_last_processed_zxid: true,
-            close_session_txn: true,
-            autopurge_snap_retain_count: MIN_SNAP_RETAIN_COUNT,
-            autopurge_purge_interval_hours: None,
-            autopurge_purge_interval_ms: None,
-            store: ZnodeStoreSettings::default(),
-        }
-    }
-}
-
-impl NetworkSettings {
-    fn new(client_port: u16) -> Self {
-        Self {
-            client_port,
-            has_client_port: true,
-            client_port_address: None,
-            client_port_listen_backlog: None,
-            max_client_cnxns: Some(60),
-            max_cnxns: None,
-            sessionless_cnxn_timeout_ms: 10_000,
-            client_tcp_keep_alive: false,
-        }
-    }
-}
-
-impl Default for SessionSettings {
-    fn default() -> Self {
-        Self { tick_time_ms: DEFAULT_TICK_TIME_MS, configured_min_session_timeout_ms: None, configured_max_session_timeout_ms: None }
-    }
-}
-
-impl Default for LimitSettings {
-    fn default() -> Self {
-        Self {
-            jute_max_buffer_bytes: DEFAULT_JUTE_MAX_BUFFER_BYTES,
-            java_max_buffer_bytes: DEFAULT_JUTE_MAX_BUFFER_BYTES,
-            jute_max_buffer_extra_bytes: None,
-            global_outstanding_limit: 1000,
-            large_request_max_bytes: 100 * 1024 * 1024,
-            sockets_before_handshake_max: 4096,
-            configured_memory_bytes: None,
-            configured_tree_bytes_max: None,
-            configured_sessions_max: None,
-            configured_watches_max: None,
-            configured_watch_bytes_max: None,
-            watch_replay_bytes: 0,
-            configured_input_bytes_max: None,
-            configured_request_bytes_max: None,
-            configured_output_bytes_max: None,
-            large_request_threshold_bytes: None,
-        }
-    }
-}
-
-impl Default for ConnectionThrottleSettings {
-    fn default() -> Self {
-        Self {
-            tokens: None,
-            fill_time_ms: 1,
-            fill_count: 1,
-            freeze_time_ms: None,
-            drop_increase: 0.02,
-            drop_decrease: 0.002,
-            decrease_ratio: 0.0,
-            weight_enabled: false,
-            global_session_weight: 3,
-            local_session_weight: 1,
-            renew_session_weight: 2,
-        }
-    }
-}
-
-impl Default for TreeSettings {
-    fn default() -> Self {
-        Self {
-            extended_types_enabled: false,
-            emulate_353_ttl_nodes: false,
-            enforce_quota: false,
-            skip_acl: false,
-            container_check_interval_ms: 60_000,
-            container_max_per_minute: 10_000,
-            container_max_never_used_interval_ms: None,
-        }
-    }
-}
-
-impl Default for AuthSettings {
-    fn default() -> Self {
-        Self {
-            digest_enabled: true,
-            digest_algorithm: DigestAlgorithm::Sha1,
-            super_digest: None,
-            enforce_schemes: None,
-            ensemble_scheme: false,
-            ensemble_names: None,
-        }
-    }
-}
-
-impl Default for PeerLinkSettings {
-    fn default() -> Self {
-        Self {
-            listens_on_all_ips: false,
-            multi_address_enabled: false,
-            connect_timeout_ms: 5000,
-            handshake_timeout_ms: None,
-            connect_to_leader_limit_ticks: None,
-            leader_connect_pause_ms: 100,
-            election_port_bind_attempts: 3,
-            tcp_keep_alive: false,
-            observer_master_port: None,
-            observer_queue_bytes_max: 32 << 20,
-        }
-    }
 }
 
 impl EnsembleSettings {
@@ -624,37 +529,5 @@ impl EnsembleSettings {
     pub fn own_hosts(&self) -> Vec<String> {
         let own = self.members.servers.iter().filter(|(id, _)| id.0 == self.server_id);
         own.flat_map(|(_, member)| &member.addresses).map(|address| address.host.clone()).collect()
-    }
-}
-
-impl Default for EnsembleSettings {
-    fn default() -> Self {
-        Self {
-            server_id: 0,
-            standalone_enabled: true,
-            reconfig_enabled: false,
-            local_sessions_enabled: false,
-            local_sessions_upgrading_enabled: false,
-            config_version: 0,
-            config_file: None,
-            leader_serves: true,
-            leader_timeout_ms: 400,
-            keeps_connections: true,
-            drain_time_ms: 3000,
-            read_only_mode_enabled: false,
-            members: Members::default(),
-            init_limit_ticks: 0,
-            sync_limit_ticks: 0,
-            commit_log_count: COMMIT_LOG_COUNT_MIN,
-            snapshot_size_factor: Some(0.33),
-            forces_snapshot: false,
-            notification_min_ms: 200,
-            notification_max_ms: 60_000,
-            observer_delay_max_ms: 200,
-            observer_reconnect_delay_max_ms: 0,
-            snap_syncs_max: 10,
-            diff_syncs_max: 100,
-            is_member: false,
-        }
     }
 }

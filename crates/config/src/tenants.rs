@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+use smart_default::SmartDefault;
+
 use super::error::Reason;
 use super::text::{Visible, as_typed, is_invisible, trim};
 use super::values::strict;
@@ -15,18 +17,13 @@ const NAME_BYTES_MAX: usize = 64;
 const TENANTS_MAX: usize = 1_000;
 
 /// The applications that share the server.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct TenantSettings {
     /// `paddock.fairShares`.
+    #[default(true)]
     pub has_fair_shares: bool,
     /// The configured tenants by their names.
     pub named: BTreeMap<String, TenantLimits>,
-}
-
-impl Default for TenantSettings {
-    fn default() -> Self {
-        Self { has_fair_shares: true, named: BTreeMap::new() }
-    }
 }
 
 /// One configured tenant.

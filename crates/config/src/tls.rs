@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use smart_default::SmartDefault;
+
 use super::error::Reason;
 use super::settings::{Secret, Settings};
 use super::text::trim;
@@ -12,7 +14,7 @@ const QUORUM_PREFIX: &str = "ssl.quorum.";
 const HANDSHAKES_MAX_DEFAULT: u32 = 1024;
 
 /// TLS on the ports for clients and for other servers.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct TlsSettings {
     /// `secureClientPort`, default none (also 0): a client port that speaks TLS only.
     pub secure_client_port: Option<u16>,
@@ -27,12 +29,16 @@ pub struct TlsSettings {
     /// `portUnification`, default false: other servers may connect with TLS or without.
     pub quorum_port_unification: bool,
     /// The keys behind `ssl.`.
+    #[default(SslSettings::new(CLIENT_PREFIX))]
     pub client: SslSettings,
     /// The keys behind `ssl.quorum.`.
+    #[default(SslSettings::new(QUORUM_PREFIX))]
     pub quorum: SslSettings,
     /// `netty.server.outstandingHandshake.limit`, default 1024 (also for 0 or less): handshakes of clients at once.
+    #[default(HANDSHAKES_MAX_DEFAULT)]
     pub handshakes_max: u32,
     /// `paddock.certificateCheckIntervalMs`, default 1000: time between two looks for changed stores.
+    #[default(1000)]
     pub check_interval_ms: u32,
     /// Whether an `authProvider.` key names ZooKeeper's provider of the x509 scheme.
     pub has_x509_provider: bool,
@@ -41,6 +47,7 @@ pub struct TlsSettings {
     /// `X509AuthenticationProvider.superUser`: the x509 id that passes every ACL.
     pub super_user: Option<String>,
     /// `X509AuthenticationProvider.identity`, default the subject.
+    #[default(IdentitySource::Subject)]
     pub identity: IdentitySource,
 }
 
@@ -116,27 +123,6 @@ pub enum IdentitySource {
     Email,
     /// An IP address.
     Ip,
-}
-
-impl Default for TlsSettings {
-    fn default() -> Self {
-        Self {
-            secure_client_port: None,
-            secure_client_port_address: None,
-            may_serve_clients_later: false,
-            client_port_unification: false,
-            ssl_quorum: false,
-            quorum_port_unification: false,
-            client: SslSettings::new(CLIENT_PREFIX),
-            quorum: SslSettings::new(QUORUM_PREFIX),
-            handshakes_max: HANDSHAKES_MAX_DEFAULT,
-            check_interval_ms: 1000,
-            has_x509_provider: false,
-            has_custom_provider: false,
-            super_user: None,
-            identity: IdentitySource::Subject,
-        }
-    }
 }
 
 impl TlsSettings {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use smart_default::SmartDefault;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -15,9 +16,10 @@ use crate::{Handler, Https, connection};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// How a port is served.
-#[derive(Clone)]
+#[derive(Clone, SmartDefault)]
 pub struct Options {
     /// Time for a handshake, for the head of a request, for a body that is read whole, and for each step of a streamed one or of a response.
+    #[default(Duration::from_secs(30))]
     pub idle_timeout: Duration,
     /// Names that the operator allows in `Host`: exact, `*.domain` or `*`.
     pub allowed_hosts: Vec<String>,
@@ -26,22 +28,10 @@ pub struct Options {
     /// Paths that programs may ask for under any `Host`, as load balancers do.
     pub probe_paths: &'static [&'static str],
     /// Open connections; one more closes another.
+    #[default(512)]
     pub connections_max: usize,
     /// `None` on a port without TLS.
     pub https: Option<Arc<dyn Https>>,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            idle_timeout: Duration::from_secs(30),
-            allowed_hosts: Vec::new(),
-            own_hosts: Vec::new(),
-            probe_paths: &[],
-            connections_max: 512,
-            https: None,
-        }
-    }
 }
 
 /// What the connections of a port share.

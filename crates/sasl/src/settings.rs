@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use paddock_kerberos::RealmFlags;
+use smart_default::SmartDefault;
 
 use super::ServiceName;
 
@@ -25,13 +26,14 @@ pub fn realm_flags(properties: &BTreeMap<String, String>) -> Option<RealmFlags> 
 }
 
 /// SASL for clients and between servers.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, SmartDefault)]
 pub struct Settings {
     /// [`JAAS_KEY`].
     pub jaas_file: Option<PathBuf>,
     /// [`KRB5_KEY`].
     pub krb5_conf: Option<PathBuf>,
     /// `sasl.serverconfig`.
+    #[default("Server")]
     pub server_section: String,
     /// Whether ACLs may have the sasl scheme: an `authProvider.` key names its provider, or SASL is required.
     pub has_scheme: bool,
@@ -48,6 +50,7 @@ pub struct Settings {
     /// `kerberos.removeRealmFromPrincipal`.
     pub removes_realm: bool,
     /// `security.auth_to_local`.
+    #[default("DEFAULT")]
     pub name_rules: String,
     /// `fips-mode`.
     pub forbids_digest: bool,
@@ -58,10 +61,13 @@ pub struct Settings {
     /// `quorum.auth.serverRequireSasl`.
     pub quorum_required: bool,
     /// `quorum.auth.learner.saslLoginContext`.
+    #[default("QuorumLearner")]
     pub learner_section: String,
     /// `quorum.auth.server.saslLoginContext`.
+    #[default("QuorumServer")]
     pub quorum_section: String,
     /// `quorum.auth.kerberos.servicePrincipal` and `kerberos.canonicalizeHostNames`.
+    #[default(ServiceName { pattern: "zkquorum/localhost".to_owned(), canonicalizes: false })]
     pub quorum_service: ServiceName,
     /// What must not be shown.
     pub secrets: Secrets,
@@ -79,31 +85,5 @@ pub struct Secrets {
 impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("***")
-    }
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            jaas_file: None,
-            krb5_conf: None,
-            server_section: "Server".to_owned(),
-            has_scheme: false,
-            is_required: false,
-            allows_failed_clients: false,
-            super_users: BTreeSet::new(),
-            any_user: None,
-            removes_host: false,
-            removes_realm: false,
-            name_rules: "DEFAULT".to_owned(),
-            forbids_digest: false,
-            quorum_enabled: false,
-            learner_logs_in: false,
-            quorum_required: false,
-            learner_section: "QuorumLearner".to_owned(),
-            quorum_section: "QuorumServer".to_owned(),
-            quorum_service: ServiceName { pattern: "zkquorum/localhost".to_owned(), canonicalizes: false },
-            secrets: Secrets::default(),
-        }
     }
 }

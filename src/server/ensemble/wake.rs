@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use smart_default::SmartDefault;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -13,24 +14,17 @@ const NEVER: i64 = i64::MAX;
 const LATE_MS: i64 = 100;
 
 /// The time at which the core is due, ms of the monotonic clock.
+#[derive(SmartDefault)]
 pub(crate) struct Wake {
+    #[default(AtomicI64::new(NEVER))]
     at_ms: AtomicI64,
     /// The end of a leader's lease.
+    #[default(AtomicI64::new(NEVER))]
     lease_until_ms: AtomicI64,
     /// The earlier of that and the time at which a tick is overdue, so that a read needs one comparison.
+    #[default(AtomicI64::new(NEVER))]
     current_until_ms: AtomicI64,
     changed: Notify,
-}
-
-impl Default for Wake {
-    fn default() -> Self {
-        Self {
-            at_ms: AtomicI64::new(NEVER),
-            lease_until_ms: AtomicI64::new(NEVER),
-            current_until_ms: AtomicI64::new(NEVER),
-            changed: Notify::new(),
-        }
-    }
 }
 
 impl Wake {
