@@ -1,6 +1,5 @@
 //! Ways to open an engine's folder, and what can go wrong with it.
 
-use std::fmt;
 use std::sync::Arc;
 
 /// What the caller does with the folder.
@@ -15,34 +14,24 @@ pub enum Access {
 }
 
 /// Why an engine does not open, or cannot go on.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
     /// The program has no RocksDB.
+    #[error("this program was built without the feature disk-store. Use a package or the image, or build it with `make build-disk-store`")]
     Unavailable,
     /// The folder is missing or holds no store.
+    #[error("the folder holds no store")]
     Missing,
     /// The store is open for writing already.
+    #[error("another server is using the store")]
     Locked,
     /// A file is missing, or its content is wrong.
+    #[error("{0}")]
     Damaged(String),
     /// The system refused an operation, as on a full disk.
+    #[error("{0}")]
     Io(String),
 }
-
-impl fmt::Display for EngineError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Unavailable => {
-                "this program was built without the feature disk-store. Use a package or the image, or build it with `make build-disk-store`"
-            }
-            Self::Missing => "the folder holds no store",
-            Self::Locked => "another server is using the store",
-            Self::Damaged(reason) | Self::Io(reason) => reason,
-        })
-    }
-}
-
-impl std::error::Error for EngineError {}
 
 /// Ends the process when an open engine fails. It runs on the thread that met the failure, which panics if it returns.
 pub type OnFailure = Arc<dyn Fn(&EngineError) + Send + Sync>;

@@ -1,12 +1,11 @@
 //! The error of a login or of its configuration.
 
-use std::fmt;
-
 /// Characters of a message or name that are kept: parts of them come from the other end.
 const CHARACTERS_MAX: usize = 1_000;
 
 /// Cause and remedy, in one line and without secrets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
 pub struct Error {
     text: String,
     user: Option<String>,
@@ -39,14 +38,6 @@ impl Error {
 fn one_line(text: &str) -> String {
     text.chars().take(CHARACTERS_MAX).map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl std::error::Error for Error {}
 
 impl From<paddock_kerberos::Error> for Error {
     fn from(error: paddock_kerberos::Error) -> Self {

@@ -144,7 +144,8 @@ pub(crate) fn one_line(text: &str) -> String {
 }
 
 /// Why options cannot be used: one line with key, file, cause and remedy.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Error {
     message: String,
     /// The same files may work later.
@@ -156,11 +157,3 @@ impl Error {
         Self { is_temporary: true, ..self }
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Error {}

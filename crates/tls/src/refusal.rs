@@ -9,17 +9,22 @@ use crate::certificate::Certificate;
 use crate::signature::{KEY_KINDS, SignatureFault};
 
 /// Its text continues "the certificate …", and has the remedy.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Refusal {
     /// A cause for which TLS has an alert of its own.
+    #[error(fmt = write_standard)]
     Standard(CertificateError),
     /// The chain breaks a rule of RFC 5280.
+    #[error("{0}")]
     Invalid(String),
     /// ZooKeeper may accept the chain, and Paddock does not.
+    #[error("{0}")]
     Unsupported(String),
     /// There is no usable revocation list.
+    #[error("{0}")]
     UnknownStatus(String),
     /// A revocation list is being downloaded.
+    #[error("cannot be checked until its revocation list is downloaded; try again")]
     Pending,
 }
 
@@ -68,34 +73,20 @@ impl From<Refusal> for rustls::Error {
     }
 }
 
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let standard = match self {
-            Self::Standard(error) => error,
-            Self::Invalid(text) | Self::Unsupported(text) | Self::UnknownStatus(text) => return f.write_str(text),
-            Self::Pending => return f.write_str("cannot be checked until its revocation list is downloaded; try again"),
-        };
-        f.write_str(match standard {
-            CertificateError::UnknownIssuer => "is from an unknown CA; add the CA to the trust store, or intermediates to the key store",
-            CertificateError::Expired => "has expired, or one of its chain has; renew it",
-            CertificateError::NotValidYet => "is not valid yet; check the clocks",
-            CertificateError::Revoked => "is revoked; its holder needs a new one",
-            CertificateError::BadSignature => "has a bad signature; look for another CA of the same name",
-            CertificateError::InvalidPurpose => {
-                "is not for this use; it needs digitalSignature, and serverAuth or clientAuth (a member both)"
-            }
-            CertificateError::NotValidForNameContext { expected, presented } => {
-                let host = expected.to_str();
-                let names = presented.join(", ");
-                return write!(
-                    f,
-                    "is for [{names}], not for {host}; use one of these names, or add {host} to its subject alternative names"
-                );
-            }
-            CertificateError::Other(other) => return other.fmt(f),
-            other => return write!(f, "is not valid ({other}); examine it with `openssl verify`"),
-        })
-    }
+fn write_standard(standard: &CertificateError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    f.write_str(match standard {
+        CertificateError::UnknownIssuer => "is from an unknown CA; add the CA to the trust store, or intermediates to the key store",
+        CertificateError::Expired => "has expired, or one of its chain has; renew it",
+        CertificateError::NotValidYet => "is not valid yet; check the clocks",
+        CertificateError::Revoked => "is revoked; its holder needs a new one",
+        CertificateError::BadSignature => "has a bad signature; look for another CA of the same name",
+        CertificateError::InvalidPurpose => "is not for this use; it needs digitalSignature, and serverAuth or clientAuth (a member both)",
+        CertificateError::NotValidForNameContext { expected, presented } => {
+            let host = expected.to_str();
+            let names = presented.join(", ");
+            return write!(f, "is for [{names}], not for {host}; use one of these names, or add {host} to its subject alternative names");
+        }
+        CertificateError::Other(other) => return write!(f, "{other}"),
+        other => return write!(f, "is not valid ({other}); examine it with `openssl verify`"),
+    })
 }
-
-impl std::error::Error for Refusal {}

@@ -1,6 +1,5 @@
 //! The file that a template renders into: a new file beside the old one, `check`, rename, `reload`.
 
-use std::fmt;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
@@ -22,28 +21,16 @@ pub struct Target {
 }
 
 /// Why a file is not as it should be.
+#[derive(Debug, thiserror::Error)]
 pub enum RenderError {
+    #[error("{0}")]
     Data(String),
+    #[error("check {0}")]
     Check(String),
+    #[error("reload {0}")]
     Reload(String),
-    Write(io::Error),
-}
-
-impl fmt::Display for RenderError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Data(why) => write!(f, "{why}"),
-            Self::Check(why) => write!(f, "check {why}"),
-            Self::Reload(why) => write!(f, "reload {why}"),
-            Self::Write(error) => write!(f, "cannot write the file: {error}; its directory must exist and be writable"),
-        }
-    }
-}
-
-impl From<io::Error> for RenderError {
-    fn from(error: io::Error) -> Self {
-        Self::Write(error)
-    }
+    #[error("cannot write the file: {0}; its directory must exist and be writable")]
+    Write(#[from] io::Error),
 }
 
 /// Parses permissions in octal.
