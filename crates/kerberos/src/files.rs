@@ -1,8 +1,10 @@
-//! Bounded reading of Kerberos' files, and a cursor for the big-endian fields of the binary ones.
+//! Bounded reading of Kerberos' files, and the principals in the binary ones.
 
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+
+use paddock_tls::asn1::Cursor;
 
 use crate::principal::Principal;
 use crate::{Error, Result};
@@ -31,29 +33,9 @@ pub fn without_type(name: PathBuf) -> PathBuf {
     }
 }
 
-/// The bytes that are still to be read. Methods return `None` if too few are left.
-pub struct Cursor<'a>(pub &'a [u8]);
-
-impl<'a> Cursor<'a> {
-    pub fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        self.0.split_off(..length)
-    }
-
-    /// A number of `width` bytes, at most 4.
-    pub fn number(&mut self, width: usize) -> Option<u32> {
-        Some(self.take(width)?.iter().fold(0, |sum, digit| sum << 8 | u32::from(*digit)))
-    }
-
-    /// Bytes that follow their length.
-    pub fn counted(&mut self, width: usize) -> Option<&'a [u8]> {
-        let length = self.number(width)?;
-        self.take(length as usize)
-    }
-
-    /// The number of components, the realm, the components.
-    pub fn principal(&mut self, width: usize) -> Option<Principal> {
-        let count = self.number(width).filter(|count| *count < 256)?;
-        let mut text = || Some(String::from_utf8_lossy(self.counted(width)?).into_owned());
-        Some(Principal { realm: text()?, components: (0..count).map(|_| text()).collect::<Option<_>>()? })
-    }
+/// Reads the number of components, the realm and the components.
+pub fn principal(file: &mut Cursor<'_>, width: usize) -> Option<Principal> {
+    let count = file.number(width).filter(|count| *count < 256)?;
+    let mut text = || Some(String::from_utf8_lossy(file.counted(width)?).into_owned());
+    Some(Principal { realm: text()?, components: (0..count).map(|_| text()).collect::<Option<_>>()? })
 }

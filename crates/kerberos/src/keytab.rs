@@ -5,11 +5,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use paddock_tls::asn1::Cursor;
 use parking_lot::Mutex;
 
 use crate::config::Config;
 use crate::crypto::{Enctype, Key, Usage};
-use crate::files::{self, Cursor};
+use crate::files;
 use crate::messages::EncryptedData;
 use crate::principal::Principal;
 use crate::{Error, Options, Result, bail, clock};
@@ -97,7 +98,7 @@ fn decode_entries(bytes: &[u8]) -> Option<Vec<Entry>> {
         let mut record = Cursor(file.take(length.unsigned_abs() as usize)?);
         // A negative length marks a deleted entry.
         if length > 0 {
-            let principal = record.principal(2)?;
+            let principal = files::principal(&mut record, 2)?;
             let _name_type_and_time = record.take(8)?;
             let short_version = record.number(1)?;
             let enctype = record.number(2)?.into();

@@ -2,9 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use paddock_tls::asn1::Cursor;
+
 use crate::config::Config;
 use crate::crypto::Key;
-use crate::files::{self, Cursor};
+use crate::files;
 use crate::messages::Credential;
 use crate::principal::Principal;
 use crate::{Error, Options, Result, bail};
@@ -44,7 +46,7 @@ pub fn decode(bytes: &[u8]) -> Option<(Principal, Vec<Credential>)> {
 
 fn decode_principal(file: &mut Cursor) -> Option<Principal> {
     let _name_type = file.take(4)?;
-    file.principal(4)
+    files::principal(file, 4)
 }
 
 fn decode_credential(file: &mut Cursor, version: u8) -> Option<Result<Credential>> {

@@ -1,4 +1,5 @@
 //! ASN.1 elements (X.690). The reader takes BER, which Bouncy Castle and NSS use for PKCS#12; the writer makes DER.
+//! Kerberos shares them with TLS, as it does the clock and the cursor for other binary files.
 
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
@@ -160,4 +161,35 @@ pub fn hex(bytes: &[u8]) -> String {
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: &u8| char::from(*byte).to_digit(16);
     text.as_bytes().chunks(2).map(|pair| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok()).collect()
+}
+
+/// Unix seconds.
+pub fn now() -> i64 {
+    jiff::Timestamp::now().as_second()
+}
+
+/// As in RFC 3339, in UTC.
+pub fn date(seconds: i64) -> String {
+    jiff::Timestamp::from_second(seconds).map_or_else(|_| seconds.to_string(), |time| time.to_string())
+}
+
+/// The bytes of a JKS file, keytab or ticket cache that are still to be read. Methods return `None` if too few are left.
+pub struct Cursor<'a>(pub &'a [u8]);
+
+impl<'a> Cursor<'a> {
+    /// The next `length` bytes.
+    pub fn take(&mut self, length: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..length)
+    }
+
+    /// A number of `width` bytes, at most 4.
+    pub fn number(&mut self, width: usize) -> Option<u32> {
+        Some(self.take(width)?.iter().fold(0, |sum, digit| sum << 8 | u32::from(*digit)))
+    }
+
+    /// Bytes that follow their length.
+    pub fn counted(&mut self, width: usize) -> Option<&'a [u8]> {
+        let length = self.number(width)?;
+        self.take(length as usize)
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::asn1::{BIT_STRING, BOOLEAN, CONTEXT, INTEGER, OCTET_STRING, Reader, SEQUENCE};
+use crate::asn1::{BIT_STRING, BOOLEAN, CONTEXT, INTEGER, OCTET_STRING, Reader, SEQUENCE, date};
 use crate::name::Name;
 use crate::signature::Signed;
 
@@ -202,15 +202,6 @@ impl<'a> Certificate<'a> {
             Ok(())
         }
     }
-}
-
-/// Unix seconds.
-pub fn now() -> i64 {
-    jiff::Timestamp::now().as_second()
-}
-
-pub fn date(seconds: i64) -> String {
-    jiff::Timestamp::from_second(seconds).map_or_else(|_| seconds.to_string(), |time| time.to_string())
 }
 
 fn address(bytes: &[u8]) -> Option<IpAddr> {

@@ -10,7 +10,8 @@ use rustls::pki_types::ServerName;
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite};
 
-use crate::certificate::{Role, now, parse_address};
+use crate::asn1::now;
+use crate::certificate::{Role, parse_address};
 use crate::files::Files;
 use crate::key::{Keys, OwnKey};
 use crate::options::{ClientAuth, Error, Options, Store};

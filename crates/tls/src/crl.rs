@@ -1,7 +1,7 @@
 //! Certificate revocation lists of versions 1 and 2 (RFC 5280, section 5), and the places that a certificate names for them.
 
-use crate::asn1::{CONTEXT, INTEGER, Reader, SEQUENCE};
-use crate::certificate::{AltName, CRL_SIGNING, Certificate, date, extensions};
+use crate::asn1::{CONTEXT, INTEGER, Reader, SEQUENCE, date};
+use crate::certificate::{AltName, CRL_SIGNING, Certificate, extensions};
 use crate::name::Name;
 use crate::signature::{SignatureFault, Signed};
 

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rustls::CertificateError;
 
-use crate::certificate::{Certificate, now};
+use crate::asn1::now;
+use crate::certificate::Certificate;
 use crate::crl::{Crl, distribution_points};
 use crate::fetch::Url;
 use crate::options::one_line;

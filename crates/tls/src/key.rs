@@ -9,8 +9,8 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, Signer, SigningKey};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 
-use crate::asn1::{OCTET_STRING, Reader};
-use crate::certificate::{Certificate, Role, now};
+use crate::asn1::{OCTET_STRING, Reader, now};
+use crate::certificate::{Certificate, Role};
 use crate::files::File;
 use crate::options::{Error, Options};
 use crate::signature::{HANDSHAKE_SCHEMES, KEY_KINDS, KeyKind, PublicKey};

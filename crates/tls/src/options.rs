@@ -68,19 +68,7 @@ impl Options {
 
     /// ZooKeeper's defaults, without stores.
     pub fn new(prefix: &str) -> Self {
-        Self {
-            prefix: prefix.to_owned(),
-            key_store: None,
-            trust_store: None,
-            key_file: None,
-            crl_file: None,
-            require_crl: false,
-            protocol: None,
-            protocols: Vec::new(),
-            cipher_suites: Vec::new(),
-            client_auth: ClientAuth::Need,
-            verify_server_name: true,
-        }
+        Self::from_properties(prefix, &BTreeMap::new())
     }
 
     /// The options behind `prefix` among Java's `properties`. As in ZooKeeper, an empty value counts as none.

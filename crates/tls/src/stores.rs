@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::asn1::hex;
-use crate::certificate::{Certificate, Role, date, now};
+use crate::asn1::{date, hex, now};
+use crate::certificate::{Certificate, Role};
 use crate::crl::{Crl, distribution_points};
 use crate::files::{File, Files};
 use crate::key::{Keys, OwnKey};

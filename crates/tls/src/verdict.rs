@@ -2,7 +2,8 @@
 
 use rustls::CertificateError;
 
-use crate::certificate::{Certificate, Role, now, parse_address};
+use crate::asn1::now;
+use crate::certificate::{Certificate, Role, parse_address};
 use crate::configs::{Builder, server_name};
 use crate::key::OwnKey;
 use crate::options::{ClientAuth, Error};

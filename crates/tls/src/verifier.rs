@@ -7,7 +7,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved, SignatureScheme};
 
-use crate::certificate::{AltName, Certificate, Role, now};
+use crate::asn1::now;
+use crate::certificate::{AltName, Certificate, Role};
 use crate::path::Purpose;
 use crate::refusal::Refusal;
 use crate::signature::{HANDSHAKE_SCHEMES, KEY_KINDS, PublicKey, Scheme};

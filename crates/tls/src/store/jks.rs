@@ -7,64 +7,46 @@ use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::password::Password;
 use super::{Contents, Fault, Intact, Place};
-use crate::asn1::{OCTET_STRING, Reader};
+use crate::asn1::{Cursor, OCTET_STRING, Reader};
 
-const KEY_ENTRY: usize = 1;
-const CERTIFICATE_ENTRY: usize = 2;
+const KEY_ENTRY: u32 = 1;
+const CERTIFICATE_ENTRY: u32 = 2;
 const DIGEST_BYTES: usize = 20;
 const DIGEST_SALT: &[u8] = b"Mighty Aphrodite";
 const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
 
-struct Input<'a>(&'a [u8]);
-
-impl<'a> Input<'a> {
-    fn bytes(&mut self, count: usize) -> Result<&'a [u8], Fault> {
-        self.0.split_off(..count).intact()
-    }
-
-    fn number(&mut self, width: usize) -> Result<usize, Fault> {
-        Ok(self.bytes(width)?.iter().fold(0, |sum, &digit| sum << 8 | usize::from(digit)))
-    }
-
-    /// Bytes behind a length of `width` bytes.
-    fn counted(&mut self, width: usize) -> Result<&'a [u8], Fault> {
-        let count = self.number(width)?;
-        self.bytes(count)
-    }
-}
-
 pub fn decode(bytes: &[u8], password: &Password<'_>, contents: &mut Contents) -> Result<(), Fault> {
     let password = password.utf16();
-    let mut input = Input(bytes);
-    let (_magic, version) = (input.bytes(4)?, input.number(4)?);
+    let mut input = Cursor(bytes);
+    let (_magic, version) = (input.take(4).intact()?, input.number(4).intact()?);
     if !matches!(version, 1 | 2) {
         return Err(Fault::Unsupported(format!("version {version} of JKS")));
     }
-    for _ in 0..input.number(4)? {
-        let (tag, _alias, _time) = (input.number(4)?, input.counted(2)?, input.bytes(8)?);
+    for _ in 0..input.number(4).intact()? {
+        let (tag, _alias, _time) = (input.number(4).intact()?, input.counted(2).intact()?, input.take(8).intact()?);
         let certificates = match tag {
             KEY_ENTRY => {
-                contents.keys.push(decrypt_key(input.counted(4)?, &password));
-                input.number(4)?
+                contents.keys.push(decrypt_key(input.counted(4).intact()?, &password));
+                input.number(4).intact()?
             }
             CERTIFICATE_ENTRY => 1,
             _ => return None.intact(),
         };
         for index in 0..certificates {
             if version == 2 {
-                let _type = input.counted(2)?;
+                let _type = input.counted(2).intact()?;
             }
             let place = match (tag, index) {
                 (CERTIFICATE_ENTRY, _) => Place::Alone,
                 (_, 0) => Place::WithKey,
                 _ => Place::InChain,
             };
-            contents.add_certificate(input.counted(4)?, place)?;
+            contents.add_certificate(input.counted(4).intact()?, place)?;
         }
     }
     let expected = sha1(&[&password, DIGEST_SALT, &bytes[..bytes.len() - input.0.len()]]);
     // Certificates are not encrypted, and keytool too reads them without a password.
-    if input.bytes(DIGEST_BYTES)? == expected || password.is_empty() { Ok(()) } else { Err(Fault::Password) }
+    if input.take(DIGEST_BYTES).intact()? == expected || password.is_empty() { Ok(()) } else { Err(Fault::Password) }
 }
 
 /// The key lies between a salt and a digest. Each block of the key stream is the digest of the password and the block before.

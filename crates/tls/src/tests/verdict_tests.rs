@@ -14,7 +14,7 @@ fn worst(tls: &Tls) -> String {
 }
 
 fn expired(tls: &Tls) -> Vec<String> {
-    let expired = tls.expiries().into_iter().filter(|expiry| expiry.not_after < certificate::now());
+    let expired = tls.expiries().into_iter().filter(|expiry| expiry.not_after < crate::asn1::now());
     expired.map(|expiry| format!("{} {}", expiry.store, expiry.subject)).collect()
 }
 
