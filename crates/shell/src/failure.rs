@@ -103,3 +103,11 @@ impl<T> At<T> for Result<T, SessionError> {
         })
     }
 }
+
+/// Takes a refusal with this code for an answer without a value.
+pub(crate) fn unless<T>(code: ErrorCode, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match result {
+        Err(Failure::Refused { code: found, .. }) if found == code => Ok(None),
+        other => other.map(Some),
+    }
+}

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::failure::{At, Failure};
 use crate::options::Call;
 use crate::output::Output;
-use crate::text::{print_stat, stat_json};
+use crate::text::stat_json;
 
 /// The znode with the configuration of the ensemble.
 const CONFIGURATION: &str = "/zookeeper/config";
@@ -58,9 +58,7 @@ fn config(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fai
     } else {
         output.line(&text)?;
     }
-    if call.has("s") {
-        print_stat(&stat, output)?;
-    }
+    super::print_asked_stat(call, &stat, output)?;
     output.json(|| json!({ "config": text, "version": version, "clients": clients, "stat": stat_json(&stat) }))
 }
 
@@ -110,9 +108,7 @@ fn reconfig(context: &Context, call: &Call, output: &mut Output) -> Result<(), F
     let (data, stat) = context.session()?.reconfigure(membership, version).at("")?;
     let text = String::from_utf8_lossy(&data);
     output.line(format!("Committed new configuration:\n{text}"))?;
-    if call.has("s") {
-        print_stat(&stat, output)?;
-    }
+    super::print_asked_stat(call, &stat, output)?;
     output.json(|| json!({ "config": text, "stat": stat_json(&stat) }))
 }
 

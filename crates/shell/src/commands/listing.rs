@@ -51,6 +51,16 @@ pub fn visit(context: &Context, path: &str, watch: bool, mut visit: impl FnMut(&
     refused.map_or(Ok(()), Err)
 }
 
+/// All paths that `visit` gives, in its order.
+pub fn paths(context: &Context, path: &str) -> Result<Vec<String>, Failure> {
+    let mut paths = Vec::new();
+    visit(context, path, false, |path| {
+        paths.push(path.to_owned());
+        Ok(())
+    })?;
+    Ok(paths)
+}
+
 fn level(parent: &str, mut names: Vec<String>, visit: &mut impl FnMut(&str) -> Result<(), Failure>) -> Result<Siblings, Failure> {
     names.sort_unstable();
     let parent = if parent == "/" { "" } else { parent };

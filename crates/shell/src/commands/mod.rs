@@ -9,11 +9,15 @@ mod session;
 mod watching;
 mod write;
 
+use paddock_proto::records::data::Stat;
+
 use super::command::{self, Command};
 use super::failure::Failure;
 use super::options::COMMON;
 use super::output::Output;
 use super::subtree;
+use crate::options::Call;
+use crate::text::print_stat;
 
 /// The lists of all commands.
 #[must_use]
@@ -75,4 +79,9 @@ pub fn describe(command: &Command, output: &mut Output) -> Result<(), Failure> {
         output.line(format!("{}  {example}", if index == 0 { "Examples:\n" } else { "" }))?;
     }
     Ok(())
+}
+
+/// Prints the stat if the call has the flag `-s`.
+fn print_asked_stat(call: &Call, stat: &Stat, output: &mut Output) -> Result<(), Failure> {
+    if call.has("s") { print_stat(stat, output) } else { Ok(()) }
 }

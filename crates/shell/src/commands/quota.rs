@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::command::{Command, Kind, flag, flag_with, required};
 use crate::context::Context;
-use crate::failure::{At, Failure};
+use crate::failure::{At, Failure, unless};
 use crate::options::{Call, at_most_one};
 use crate::output::Output;
 use crate::text::parse_acl;
@@ -102,11 +102,8 @@ fn znode(path: &str, name: &str) -> String {
 
 /// The limits or the usage of a path; `None` when there is no such znode.
 fn read(session: &mut Session, path: &str, name: &str) -> Result<Option<Track>, Failure> {
-    match session.get(&znode(path, name), false).at(path) {
-        Ok((data, _)) => Ok(Some(Track::parse(&data.unwrap_or_default()))),
-        Err(Failure::Refused { code: ErrorCode::NO_NODE, .. }) => Ok(None),
-        Err(failure) => Err(failure),
-    }
+    let found = unless(ErrorCode::NO_NODE, session.get(&znode(path, name), false).at(path))?;
+    Ok(found.map(|(data, _)| Track::parse(&data.unwrap_or_default())))
 }
 
 fn set(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
@@ -156,19 +153,13 @@ fn set_limit(session: &mut Session, path: &str, kind: usize, limit: i64) -> Resu
     let acl = parse_acl("world:anyone:cdrwa")?;
     for (at, _) in place.match_indices('/').skip(3).chain([(place.len(), "")]) {
         let data = (at == place.len()).then_some(text.as_bytes());
-        match session.create(&place[..at], data, &acl, create_mode::PERSISTENT).at(&place[..at]) {
-            Err(Failure::Refused { code: ErrorCode::NODE_EXISTS, .. }) if data.is_some() => {
-                session.set(&place, data, ANY_VERSION).at(path)?;
-            }
-            Ok(_) | Err(Failure::Refused { code: ErrorCode::NODE_EXISTS, .. }) => {}
-            Err(failure) => return Err(failure),
+        let created = unless(ErrorCode::NODE_EXISTS, session.create(&place[..at], data, &acl, create_mode::PERSISTENT).at(&place[..at]))?;
+        if created.is_none() && data.is_some() {
+            session.set(&place, data, ANY_VERSION).at(path)?;
         }
     }
     // The server fills it with what is used.
-    match session.create(&znode(path, STATS), Some(b"count=0,bytes=0"), &acl, create_mode::PERSISTENT).at(path) {
-        Ok(_) | Err(Failure::Refused { code: ErrorCode::NODE_EXISTS, .. }) => {}
-        Err(failure) => return Err(failure),
-    }
+    unless(ErrorCode::NODE_EXISTS, session.create(&znode(path, STATS), Some(b"count=0,bytes=0"), &acl, create_mode::PERSISTENT).at(path))?;
     Ok((Track::parse(text.as_bytes()), read(session, path, STATS)?.unwrap_or_default()))
 }
 
@@ -181,10 +172,7 @@ fn refuse_nested(session: &mut Session, path: &str) -> Result<(), Failure> {
     }
     let mut below = vec![path.to_owned()];
     while let Some(parent) = below.pop() {
-        let names = match session.children(&format!("{ROOT}{parent}"), false).at(path) {
-            Err(Failure::Refused { code: ErrorCode::NO_NODE, .. }) => continue,
-            names => names?,
-        };
+        let Some(names) = unless(ErrorCode::NO_NODE, session.children(&format!("{ROOT}{parent}"), false).at(path))? else { continue };
         if names.iter().any(|name| name == LIMITS) {
             return Err(Failure::Message(format!("{path} has a child {parent} which has a quota")));
         }
@@ -236,10 +224,8 @@ fn remove(session: &mut Session, path: &str, kind: Option<usize>) -> Result<bool
     let mut names = vec![znode(path, STATS), place.clone()];
     names.extend(place.rmatch_indices('/').map(|(at, _)| place[..at].to_owned()).take_while(|parent| parent.len() > ROOT.len()));
     for name in names {
-        match session.delete(&name, ANY_VERSION).at(path) {
-            Ok(()) | Err(Failure::Refused { code: ErrorCode::NO_NODE, .. }) => {}
-            Err(Failure::Refused { code: ErrorCode::NOT_EMPTY, .. }) => break,
-            Err(failure) => return Err(failure),
+        if unless(ErrorCode::NOT_EMPTY, unless(ErrorCode::NO_NODE, session.delete(&name, ANY_VERSION).at(path)))?.is_none() {
+            break;
         }
     }
     Ok(true)

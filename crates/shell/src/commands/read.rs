@@ -97,9 +97,7 @@ fn get(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
         Some(data) if call.has("raw") => output.bytes(data)?,
         Some(data) => output.value(data)?,
     }
-    if call.has("s") {
-        print_stat(&stat, output)?;
-    }
+    super::print_asked_stat(call, &stat, output)?;
     output.json(|| {
         let mut object = Map::from_iter([("path".to_owned(), path.into())]);
         match data.as_deref().filter(|_| call.has("b")) {
@@ -118,9 +116,7 @@ fn get_acl(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fa
         let (scheme, id) = (entry.id.scheme.as_deref().unwrap_or_default(), entry.id.id.as_deref().unwrap_or_default());
         output.line(format!("'{scheme},'{id}\n: {}", perms(entry.perms)))?;
     }
-    if call.has("s") {
-        print_stat(&stat, output)?;
-    }
+    super::print_asked_stat(call, &stat, output)?;
     output.json(|| json!({ "path": path, "acl": acl_json(&acl), "stat": stat_json(&stat) }))
 }
 

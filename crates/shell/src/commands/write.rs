@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::listing;
 use crate::command::{Command, Flag, Kind, flag, flag_with, optional, required};
 use crate::context::Context;
-use crate::failure::{At, Failure};
+use crate::failure::{At, Failure, unless};
 use crate::options::Call;
 use crate::output::Output;
 use crate::text::{parse_acl, print_stat, stat_json};
@@ -103,10 +103,7 @@ fn data(context: &Context, call: &Call, argument: Option<&str>) -> Result<Option
 fn create(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let wrong = |why: &str| Err(Failure::Message(why.to_owned()));
     let (sequential, ephemeral, container) = (call.has("s"), call.has("e"), call.has("c"));
-    let ttl: Option<i64> = match call.value("t") {
-        Some(text) => Some(text.parse().map_err(|_| Failure::Message("-t argument must be a long value".to_owned()))?),
-        None => None,
-    };
+    let ttl: Option<i64> = call.number("t").map_err(|_| Failure::Message("-t argument must be a long value".to_owned()))?;
     if container && (sequential || ephemeral) {
         return wrong("-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential.");
     }
@@ -162,10 +159,7 @@ fn create_parents(session: &mut Session, path: &str, acl: &[Acl<'_>]) -> Result<
     for ancestor in ancestors(path) {
         // A create of an existing znode would fail where this session may not create it.
         if matches!(session.exists(ancestor, false), Ok(None)) {
-            match session.create(ancestor, Some(b""), acl, create_mode::PERSISTENT).at(ancestor) {
-                Ok(_) | Err(Failure::Refused { code: ErrorCode::NODE_EXISTS, .. }) => {}
-                Err(failure) => return Err(failure),
-            }
+            unless(ErrorCode::NODE_EXISTS, session.create(ancestor, Some(b""), acl, create_mode::PERSISTENT).at(ancestor))?;
         }
     }
     Ok(())
@@ -186,15 +180,9 @@ fn delete(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fai
 
 fn delete_all(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let path = call.path(0)?;
-    let size = match call.value("b") {
-        Some(text) => text.parse::<i32>().map_err(|_| Failure::Message("-b argument must be an int value".to_owned()))?.max(1) as usize,
-        None => BATCH,
-    };
-    let mut paths = Vec::new();
-    listing::visit(context, path, false, |path| {
-        paths.push(path.to_owned());
-        Ok(())
-    })?;
+    let size = call.number::<i32>("b").map_err(|_| Failure::Message("-b argument must be an int value".to_owned()))?;
+    let size = size.map_or(BATCH, |size| size.max(1) as usize);
+    let mut paths = listing::paths(context, path)?;
     // Parents come first in a listing, so children first when it is read backwards.
     paths.reverse();
     let (mut start, mut deleted, mut refused) = (0, 0, None);
@@ -262,9 +250,7 @@ fn set(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     }
     let version = call.number("v")?.unwrap_or(version);
     let stat = context.session()?.set(path, data.as_deref(), version).at(path)?;
-    if call.has("s") {
-        print_stat(&stat, output)?;
-    }
+    super::print_asked_stat(call, &stat, output)?;
     output.json(|| json!({ "path": path, "stat": stat_json(&stat) }))
 }
 
@@ -274,17 +260,11 @@ fn set_acl(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fa
     let version = call.number("v")?.unwrap_or(ANY_VERSION);
     if !call.has("R") {
         let stat = context.session()?.set_acl(path, &acl, version).at(path)?;
-        if call.has("s") {
-            print_stat(&stat, output)?;
-        }
+        super::print_asked_stat(call, &stat, output)?;
         return output.json(|| json!({ "path": path, "stat": stat_json(&stat) }));
     }
     // Listed first: the new ACL may forbid listing.
-    let mut paths = Vec::new();
-    listing::visit(context, path, false, |path| {
-        paths.push(path.to_owned());
-        Ok(())
-    })?;
+    let paths = listing::paths(context, path)?;
     output.list();
     let mut refused = None;
     for path in paths {

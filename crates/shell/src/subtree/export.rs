@@ -13,7 +13,7 @@ use super::json_writer::JsonWriter;
 use super::place::RemoteSubtree;
 use super::record::ZnodeKind;
 use super::report::Reporter;
-use super::transfer::{TransferListener, ZnodeSource};
+use super::transfer::ZnodeSource;
 use crate::command::{Command, Kind, flag, flag_with, optional, required};
 use crate::context::Context;
 use crate::failure::Failure;
@@ -42,12 +42,6 @@ pub(super) const EXPORT: Command = Command {
     run,
 };
 
-/// How many znodes were read.
-struct Counts {
-    znodes: u64,
-    ephemerals: u64,
-}
-
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let containers = call.value("container").map(Pattern::new).transpose();
     let containers = containers.map_err(|error| Failure::Message(format!("--container: {error}")))?;
@@ -59,18 +53,19 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     let place = RemoteSubtree::open(context, call, 0)?;
     let source = place.name.clone();
     let mut export = Export { subtree: Subtree::new(place), containers, reporter: Reporter::new(context, output) };
-    let counts = match file {
+    let znodes = match file {
         None => export.write(Pipe(output)),
         Some(name) => export.write_file(name, is_forced),
     }?;
-    let left_out = match counts.ephemerals {
+    let ephemerals = export.subtree.ephemerals;
+    let left_out = match ephemerals {
         0 => String::new(),
         count => format!(", {count} ephemeral ones left out"),
     };
-    output.note(format!("{source}: {} znodes written to {}{left_out}", counts.znodes, file.unwrap_or("standard output")));
+    output.note(format!("{source}: {znodes} znodes written to {}{left_out}", file.unwrap_or("standard output")));
     match file {
         None => output.flush(),
-        Some(file) => output.json(|| json!({ "path": source, "file": file, "znodes": counts.znodes, "ephemerals": counts.ephemerals })),
+        Some(file) => output.json(|| json!({ "path": source, "file": file, "znodes": znodes, "ephemerals": ephemerals })),
     }
 }
 
@@ -86,8 +81,8 @@ struct Export {
 }
 
 impl Export {
-    /// Writes the znodes as they are read.
-    fn write(&mut self, output: impl Write) -> Result<Counts, Failure> {
+    /// Writes the znodes as they are read, and gives their number.
+    fn write(&mut self, output: impl Write) -> Result<u64, Failure> {
         let mut json = JsonWriter::new(BufWriter::with_capacity(BUFFER_BYTES, output), self.subtree.name()).map_err(unwritten)?;
         let (containers, reporter) = (&self.containers, &mut self.reporter);
         let (mut znodes, mut failure) = (0_u64, None);
@@ -110,13 +105,13 @@ impl Export {
             (Err(why), None) => Err(Failure::Message(why)),
             (Ok(()), None) => {
                 json.finish().map_err(unwritten)?;
-                Ok(Counts { znodes, ephemerals: self.subtree.ephemerals })
+                Ok(znodes)
             }
         }
     }
 
     /// Writes a file that is there only when it is whole.
-    fn write_file(&mut self, name: &str, is_forced: bool) -> Result<Counts, Failure> {
+    fn write_file(&mut self, name: &str, is_forced: bool) -> Result<u64, Failure> {
         let bad = |error: io::Error| Failure::Message(format!("{name}: {error}"));
         // A pipe or a device is written to, not replaced; the file behind a link is.
         let path = match fs::metadata(name) {
@@ -126,12 +121,12 @@ impl Export {
         };
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let mut file = NamedTempFile::new_in(folder).map_err(bad)?;
-        let counts = self.write(&mut file)?;
+        let znodes = self.write(&mut file)?;
         file.as_file().sync_all().map_err(bad)?;
         let kept = if is_forced { file.persist(&path) } else { file.persist_noclobber(&path) };
         kept.map_err(|error| if error.error.kind() == io::ErrorKind::AlreadyExists { exists(name) } else { bad(error.error) })?;
         File::open(folder).and_then(|folder| folder.sync_all()).map_err(bad)?;
-        Ok(counts)
+        Ok(znodes)
     }
 }
 

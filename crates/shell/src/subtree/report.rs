@@ -9,7 +9,7 @@ use paddock_console as console;
 use serde_json::json;
 
 use super::target::{Existing, WriteCounts};
-use super::transfer::{Rules, TransferListener};
+use super::transfer::Rules;
 use crate::command::{Flag, flag};
 use crate::context::Context;
 use crate::failure::Failure;
@@ -55,14 +55,14 @@ impl Reporter {
         let interrupted = Arc::clone(&context.interrupted);
         Self { interrupted, is_json: output.is_json(), is_terminal: io::stderr().is_terminal(), said_at: Instant::now() }
     }
-}
 
-impl TransferListener for Reporter {
-    fn is_interrupted(&self) -> bool {
+    /// Whether the user wants the command to stop.
+    pub(super) fn is_interrupted(&self) -> bool {
         self.interrupted.load(Ordering::Relaxed)
     }
 
-    fn progress(&mut self, done: u64, all: Option<u64>) {
+    /// So many znodes are done, of all if their number is known.
+    pub(super) fn progress(&mut self, done: u64, all: Option<u64>) {
         if self.is_terminal && self.said_at.elapsed() >= PROGRESS_PAUSE {
             self.said_at = Instant::now();
             let all = all.map_or_else(String::new, |all| format!(" of {all}"));
@@ -70,7 +70,8 @@ impl TransferListener for Reporter {
         }
     }
 
-    fn notice(&mut self, text: &str) {
+    /// Something has happened that is no error yet.
+    pub(super) fn notice(&mut self, text: &str) {
         if !self.is_json {
             console::message(printable(text.as_bytes()));
         }

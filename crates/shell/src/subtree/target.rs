@@ -6,7 +6,6 @@ use std::borrow::Cow;
 
 use jute::{Decode, Encode, Reader};
 use paddock_client::frames::{self, Reply};
-use paddock_client::multi::Multi;
 use paddock_client::session::{ANY_VERSION, Session, SessionError};
 use paddock_proto::create_mode::{CONTAINER, PERSISTENT, PERSISTENT_WITH_TTL};
 use paddock_proto::error_code::ErrorCode;
@@ -18,7 +17,9 @@ use paddock_proto::records::client::{
 use paddock_proto::records::data::{Acl, Id};
 
 use super::acl_text;
-use super::record::{ZnodeKind, ZnodeRecord};
+use super::record::{ZnodeKind, ZnodeRecord, open_acl};
+use super::restore::trial::attempt_at;
+use super::restore::write::Part;
 use super::survey::{SubtreeCheck, Use};
 use super::walk::full_path;
 
@@ -135,7 +136,7 @@ impl Destination {
             done_in_batch: 0,
             has_lost_replies: false,
         };
-        let root = ZnodeRecord { path: "/".to_owned(), data: None, acl: super::record::open_acl(), kind: ZnodeKind::Persistent };
+        let root = ZnodeRecord { path: "/".to_owned(), data: None, acl: open_acl(), kind: ZnodeKind::Persistent };
         target.may_exist = target.look(session, &[root])?[0] != Comparison::Missing;
         Ok(target)
     }
@@ -160,7 +161,7 @@ impl Destination {
     /// # Errors
     /// The reason for which a write would fail.
     pub(super) fn try_out(&self, session: &mut Session, survey: &SubtreeCheck) -> Result<(), String> {
-        let open = Use { acl: super::record::open_acl(), path: "/".to_owned(), is_parent: false };
+        let open = Use { acl: open_acl(), path: "/".to_owned(), is_parent: false };
         let place = if self.may_exist { full_path(&self.base, TRIAL_PATH) } else { self.base.clone() };
         match self.attempt(session, &place, &open, ZnodeKind::Persistent)? {
             ErrorCode::OK => {}
@@ -217,22 +218,9 @@ impl Destination {
 
     /// Sends a multi that creates a znode, perhaps a child, and the znode again, which fails.
     fn attempt(&self, session: &mut Session, place: &str, used: &Use, kind: ZnodeKind) -> Result<ErrorCode, String> {
-        let mut body = Vec::new();
-        Multi::encode(&mut body, |multi| {
-            let mut create = |path: &str, acl: &[Acl<'static>], kind: ZnodeKind| {
-                multi.part(op_of(kind), |out| encode_create(path, None, acl, kind, out));
-            };
-            create(place, &used.acl, kind);
-            if used.is_parent {
-                create(&full_path(place, "/child"), &super::record::open_acl(), ZnodeKind::Persistent);
-            }
-            create(place, &used.acl, kind);
-        });
-        let mut code = ErrorCode::OK;
-        let encode = |_, out: &mut Vec<u8>, xid| frames::encode_request(out, xid, OpCode::MULTI, |out| out.extend_from_slice(&body));
-        let answered = |_, reply: &Reply<'_>| code = if reply.err == ErrorCode::OK { reply.multi_error() } else { reply.err };
-        session.pipeline(1, encode, answered).map_err(|error| error.to_string())?;
-        Ok(if code == ErrorCode::NODE_EXISTS { ErrorCode::OK } else { code })
+        let create = || Part::create(place, None, &used.acl, kind);
+        let child = used.is_parent.then(|| Part::create(&full_path(place, "/child"), None, &open_acl(), ZnodeKind::Persistent));
+        Ok(attempt_at(session, &create, child.into_iter().collect())?.unwrap_or(ErrorCode::OK))
     }
 
     /// The znodes among these that exist and differ, with the difference.

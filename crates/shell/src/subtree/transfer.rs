@@ -8,6 +8,7 @@ use std::time::Duration;
 use paddock_client::session::{Session, SessionError};
 
 use super::record::ZnodeRecord;
+use super::report::Reporter;
 use super::survey::SubtreeCheck;
 use super::target::{BatchError, Destination, Existing, WriteCounts};
 
@@ -39,16 +40,6 @@ pub(super) struct Rules {
     pub(super) dry_run: bool,
 }
 
-/// What the user hears of, and what the user has to say, while a transfer runs.
-pub(super) trait TransferListener {
-    /// Whether the user wants it to stop.
-    fn is_interrupted(&self) -> bool;
-    /// So many znodes are done, of all if their number is known.
-    fn progress(&mut self, done: u64, all: Option<u64>);
-    /// Something has happened that is no error yet.
-    fn notice(&mut self, text: &str);
-}
-
 /// Checks all znodes of the source, then writes them below `path`, a full path.
 ///
 /// # Errors
@@ -58,7 +49,7 @@ pub(super) fn run(
     session: &mut Session,
     path: &str,
     rules: Rules,
-    watcher: &mut dyn TransferListener,
+    reporter: &mut Reporter,
 ) -> Result<WriteCounts, String> {
     let mut survey = SubtreeCheck::default();
     let mut bytes = 0;
@@ -66,7 +57,7 @@ pub(super) fn run(
         bytes += record.bytes();
         if survey.count.is_multiple_of(BATCH_COUNT as u64) || bytes >= BATCH_BYTES {
             bytes = 0;
-            check_interrupt(watcher)?;
+            check_interrupt(reporter)?;
             keep_alive(session)?;
         }
         survey.add(&record)
@@ -77,7 +68,7 @@ pub(super) fn run(
     }
     target.try_out(session, &survey)?;
     if target.exists() && rules.existing == Existing::Refuse {
-        refuse_differences(source, session, &target, watcher)?;
+        refuse_differences(source, session, &target, reporter)?;
     }
     let all = survey.count;
     drop(survey);
@@ -85,9 +76,9 @@ pub(super) fn run(
         return Ok(WriteCounts::default());
     }
     let written = in_batches(source, &mut |batch| {
-        check_interrupt(watcher)?;
-        write(&mut target, session, &batch, watcher)?;
-        watcher.progress(target.done(), Some(all));
+        check_interrupt(reporter)?;
+        write(&mut target, session, &batch, reporter)?;
+        reporter.progress(target.done(), Some(all));
         Ok(())
     });
     written.map(|()| target.tally).map_err(|why| {
@@ -97,12 +88,12 @@ pub(super) fn run(
 }
 
 /// Writes a batch, again after a lost connection.
-fn write(target: &mut Destination, session: &mut Session, batch: &[ZnodeRecord], watcher: &mut dyn TransferListener) -> Result<(), String> {
+fn write(target: &mut Destination, session: &mut Session, batch: &[ZnodeRecord], reporter: &mut Reporter) -> Result<(), String> {
     let mut attempt = 1;
     loop {
         match target.write(session, batch) {
             Err(BatchError::Session(error @ SessionError::ConnectionLost { .. })) if attempt < ATTEMPTS => {
-                watcher.notice(&format!("{error}; connecting again"));
+                reporter.notice(&format!("{error}; connecting again"));
                 attempt += 1;
             }
             outcome => return outcome.map_err(|error| error.to_string()),
@@ -115,11 +106,11 @@ fn refuse_differences(
     source: &mut dyn ZnodeSource,
     session: &mut Session,
     target: &Destination,
-    watcher: &dyn TransferListener,
+    reporter: &Reporter,
 ) -> Result<(), String> {
     let (mut listed, mut count) = (String::new(), 0);
     in_batches(source, &mut |batch| {
-        check_interrupt(watcher)?;
+        check_interrupt(reporter)?;
         for (path, what) in target.differences(session, &batch).map_err(|error| error.to_string())? {
             if count < LISTED_MAX {
                 let _ = write!(listed, "\n  {path} has {what}");
@@ -166,8 +157,8 @@ fn send_batches(source: &mut dyn ZnodeSource, sender: &SyncSender<Vec<ZnodeRecor
     send(batch)
 }
 
-fn check_interrupt(watcher: &dyn TransferListener) -> Result<(), String> {
-    if watcher.is_interrupted() { Err("interrupted".to_owned()) } else { Ok(()) }
+fn check_interrupt(reporter: &Reporter) -> Result<(), String> {
+    if reporter.is_interrupted() { Err("interrupted".to_owned()) } else { Ok(()) }
 }
 
 /// Sends a ping if one is due.

@@ -12,6 +12,7 @@ use paddock_client::session::SessionError;
 use paddock_console::notation::add_data;
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::op_code::OpCode;
+use paddock_proto::path::is_within;
 use paddock_proto::records::client::AddWatchRequest;
 use paddock_proto::records::data::Stat;
 use serde_json::{Map, json};
@@ -28,6 +29,8 @@ use crate::output::{Output, printable};
 const POLL: Duration = Duration::from_millis(200);
 /// Mode of a persistent recursive watch.
 const RECURSIVE: i32 = 1;
+/// The change that has no value to print.
+const DELETED: &str = "deleted";
 
 pub(super) const WATCH: Command = Command {
     name: "watch",
@@ -45,24 +48,6 @@ struct Known {
     version: (i64, i64),
     /// The latest look at the whole subtree that saw it.
     look: u32,
-}
-
-/// What has happened to a znode.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum What {
-    Created,
-    Changed,
-    Deleted,
-}
-
-impl What {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Created => "created",
-            Self::Changed => "changed",
-            Self::Deleted => "deleted",
-        }
-    }
 }
 
 struct Follower<'a> {
@@ -170,20 +155,18 @@ impl Follower<'_> {
         let gone: Vec<String> = self.known.iter().filter(|(_, known)| known.look != self.looks).map(|(path, _)| path.clone()).collect();
         for path in gone.into_iter().rev() {
             self.known.remove(&path);
-            self.print(What::Deleted, &path, None)?;
+            self.print(DELETED, &path, None)?;
         }
         Ok(())
     }
 
     /// Looks at the znode of an event.
     fn look_at(&mut self, change: Change, path: String) -> Result<(), Failure> {
-        let is_inside =
-            path.strip_prefix(self.place.path.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        if !is_inside || !matches!(change, Change::Created | Change::Data | Change::Deleted) {
+        if !is_within(&path, &self.place.path) || !matches!(change, Change::Created | Change::Data | Change::Deleted) {
             return Ok(());
         }
         if change == Change::Deleted {
-            return if self.known.remove(&path).is_some() { self.print(What::Deleted, &path, None) } else { Ok(()) };
+            return if self.known.remove(&path).is_some() { self.print(DELETED, &path, None) } else { Ok(()) };
         }
         let stat = self.place.session.exists(&path, false)?;
         let data = if self.with_values && stat.is_some() { self.place.session.get(&path, false).ok() } else { None };
@@ -202,22 +185,22 @@ impl Follower<'_> {
         let before = self.known.insert(path.clone(), Known { version, look: self.looks }).map(|known| known.version);
         match before {
             _ if self.looks == 1 && self.is_stale => Ok(()),
-            None => self.print(What::Created, &path, data),
+            None => self.print("created", &path, data),
             Some(before) if before == version => Ok(()),
-            Some(before) if before.0 == version.0 => self.print(What::Changed, &path, data),
+            Some(before) if before.0 == version.0 => self.print("changed", &path, data),
             Some(_) => {
-                self.print(What::Deleted, &path, None)?;
-                self.print(What::Created, &path, data)
+                self.print(DELETED, &path, None)?;
+                self.print("created", &path, data)
             }
         }
     }
 
-    fn print(&mut self, what: What, path: &str, data: Option<&[u8]>) -> Result<(), Failure> {
+    fn print(&mut self, what: &str, path: &str, data: Option<&[u8]>) -> Result<(), Failure> {
         if self.left == 0 {
             return Ok(());
         }
         self.left -= 1;
-        let (is_value, what) = (self.with_values && what != What::Deleted, what.name());
+        let is_value = self.with_values && what != DELETED;
         if self.output.is_json() {
             let mut object = Map::from_iter([("change".to_owned(), json!(what)), ("path".to_owned(), json!(path))]);
             if is_value {

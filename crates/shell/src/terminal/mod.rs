@@ -28,7 +28,6 @@ use rustyline::error::ReadlineError;
 use rustyline::history::MemHistory;
 use rustyline::{ColorMode, CompletionType, Config, Editor, ExternalPrinter};
 
-use self::background::Background;
 use self::helper::LineHelper;
 use self::history::HistoryFile;
 use super::output::{Stream, printable};
@@ -63,8 +62,8 @@ pub fn run(shell: &mut Shell) -> Result<(), ReadlineError> {
         editor.add_history_entry(line)?;
     }
     let (has_tried, tried) = mpsc::channel();
-    let background = Background { context: Arc::clone(&shell.context), questions, answers, has_tried };
-    thread::Builder::new().name("background".to_owned()).spawn(move || background.run())?;
+    let context = Arc::clone(&shell.context);
+    thread::Builder::new().name("background".to_owned()).spawn(move || background::run(&context, questions, &answers, &has_tried))?;
     let _ = tried.recv_timeout(FIRST_PROMPT_TIMEOUT);
     while let Some(line) = next_line(&mut editor, shell, &is_editing) {
         if editor.add_history_entry(&line)? {

@@ -4,8 +4,8 @@
 //! the version that was compared, so a concurrent change stops the restore, and a second one goes on where it stopped.
 
 mod plan;
-mod trial;
-mod write;
+pub(super) mod trial;
+pub(super) mod write;
 
 use std::sync::Arc;
 

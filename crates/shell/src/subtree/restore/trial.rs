@@ -34,7 +34,11 @@ fn attempt(session: &mut Session, parts: &[Part], expected: ErrorCode) -> Result
 }
 
 /// Tries parts on a znode that is created for them, and again behind them.
-fn attempt_at(session: &mut Session, create: &dyn Fn() -> Part, parts: Vec<Part>) -> Result<Option<ErrorCode>, String> {
+pub(in crate::subtree) fn attempt_at(
+    session: &mut Session,
+    create: &dyn Fn() -> Part,
+    parts: Vec<Part>,
+) -> Result<Option<ErrorCode>, String> {
     attempt(session, &[create()].into_iter().chain(parts).chain([create()]).collect::<Vec<_>>(), ErrorCode::NODE_EXISTS)
 }
 

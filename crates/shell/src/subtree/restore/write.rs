@@ -26,14 +26,14 @@ const PART_HEADER_BYTES: usize = 9;
 const FILLER: &str = "/paddock-restore-filler";
 
 /// An operation.
-pub(super) struct Part {
+pub(in crate::subtree) struct Part {
     pub(super) path: String,
     op: OpCode,
     record: Vec<u8>,
 }
 
 impl Part {
-    pub(super) fn create(path: &str, data: Option<&[u8]>, acl: &[Acl<'static>], kind: ZnodeKind) -> Self {
+    pub(in crate::subtree) fn create(path: &str, data: Option<&[u8]>, acl: &[Acl<'static>], kind: ZnodeKind) -> Self {
         let mut record = Vec::new();
         encode_create(path, data, acl, kind, &mut record);
         Self { path: path.to_owned(), op: op_of(kind), record }
