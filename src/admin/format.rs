@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use crate::console::times::Times;
 use crate::tree::acl::address_text;
 
 /// Rounds half up to four decimals, as ZooKeeper's averages are (`AvgMinMaxCounter.getAvg`). 0 when nothing was counted.
@@ -41,28 +42,7 @@ pub(crate) fn java_double(value: f64) -> String {
 /// A point in time as Java's `Date.toString` prints it in a process whose time zone is UTC: `Tue Nov 24 00:25:03 UTC 2026`.
 /// `epoch_ms` is in milliseconds since 1970.
 pub(crate) fn java_date(epoch_ms: i64) -> String {
-    const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-    const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let seconds = epoch_ms.div_euclid(1000);
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = civil_date(days);
-    let weekday = WEEKDAYS[days.rem_euclid(7) as usize];
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-    format!("{weekday} {} {day:02} {hour:02}:{minute:02}:{second:02} UTC {year}", MONTHS[month])
-}
-
-/// Year, month (0 is January) and day of the month, `days` after 1 January 1970, in the Gregorian calendar.
-/// Counts from 1 March of year 0, so that the leap day is the last of a year.
-fn civil_date(days: i64) -> (i64, usize, i64) {
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let year = era * 400 + year_of_era + i64::from(month_from_march >= 10);
-    (year, ((month_from_march + 2) % 12) as usize, day)
+    Times::utc().long(epoch_ms)
 }
 
 /// An address as Java's `InetSocketAddress.toString` prints one without a name: `/127.0.0.1:2181`, and since Java 14
@@ -155,7 +135,8 @@ mod tests {
 
         #[test]
         fn dates_never_panic(epoch_ms in any::<i64>()) {
-            prop_assert!(java_date(epoch_ms).contains(" UTC "));
+            let date = java_date(epoch_ms);
+            prop_assert!(date.contains(" UTC ") || date.ends_with(" ms"));
         }
     }
 }

@@ -104,31 +104,16 @@ impl Whitelist {
     /// `read_only_mode_enabled`.
     #[must_use]
     pub fn parse(value: &str, read_only_mode_enabled: bool) -> Self {
-        let mut whitelist = Self { enabled: 0 };
-        for name in value.split(',') {
-            whitelist.enable_named(name.trim_matches(|c| c <= ' '));
-        }
-        if read_only_mode_enabled {
-            whitelist.enable(Word::Isro);
-        }
-        whitelist.enable(Word::Srvr);
-        whitelist
+        let is_named =
+            |word: Word| value.split(',').map(|name| name.trim_matches(|c| c <= ' ')).any(|name| name == "*" || name == word.name());
+        let is_enabled = |word: Word| is_named(word) || word == Word::Srvr || (word == Word::Isro && read_only_mode_enabled);
+        Self { enabled: Word::ALL.iter().filter(|&&word| is_enabled(word)).map(|&word| 1 << word as u32).sum() }
     }
 
     /// May `word` be executed?
     #[must_use]
     pub fn allows(&self, word: Word) -> bool {
         self.enabled & (1 << word as u32) != 0
-    }
-
-    fn enable_named(&mut self, name: &str) {
-        for &word in Word::ALL.iter().filter(|word| name == "*" || name == word.name()) {
-            self.enable(word);
-        }
-    }
-
-    fn enable(&mut self, word: Word) {
-        self.enabled |= 1 << word as u32;
     }
 }
 

@@ -25,6 +25,12 @@ impl Times {
         Self(if zone.is_unknown() { TimeZone::UTC } else { zone })
     }
 
+    /// UTC, whatever the machine has.
+    #[must_use]
+    pub fn utc() -> Self {
+        Self(TimeZone::UTC)
+    }
+
     /// As in the lines of `TxnLogToolkit`.
     #[must_use]
     pub fn short(&self, ms: i64) -> String {
@@ -59,7 +65,7 @@ impl Times {
 /// A time in ms since 1970 in UTC, to the second: `2026-12-21T09:30:00Z`.
 #[must_use]
 pub fn utc(ms: i64) -> String {
-    Times(TimeZone::UTC).format(ms, UTC)
+    Times::utc().format(ms, UTC)
 }
 
 /// The last ms of the minute, second or ms that a text names, since 1970. A `T` or a space stands between date and time. The zone is `Z`,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use paddock_http::Request;
+use paddock_http::{Request, Response};
 
 use super::{Services, steps};
 use crate::config::{ClientAuth, Settings};
@@ -153,6 +153,12 @@ pub(super) async fn require_log_reader(services: &Services, request: &Request) -
 /// Whether [`require_log_reader`] would admit the identities, to show what is possible.
 pub(super) fn may_read_log(services: &Services, identities: &[Identity]) -> bool {
     is_super(identities) || (!root_allows(services, &[]) && root_allows(services, identities))
+}
+
+/// Adds the challenge to a demand for a login. The page gets none: the browser would show a dialog of its own, and keep the password.
+pub(super) fn challenged(response: Response, path: &str) -> Response {
+    let is_due = response.status == 401 && path.starts_with("/v1/");
+    if is_due { response.with_header("WWW-Authenticate", r#"Basic realm="Paddock", charset="UTF-8""#) } else { response }
 }
 
 fn is_super(identities: &[Identity]) -> bool {

@@ -8,6 +8,8 @@ use paddock_web::Error;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::authorization::challenged;
+use super::commands::has_role;
 use super::{Services, authorization, writers};
 use crate::admin::ServerView;
 use crate::admin::view::Mode;
@@ -77,10 +79,7 @@ impl Parameters<'_> {
 /// The last txn that is known to be committed. A member without a leader may have applied txns that are taken back.
 fn applied(services: &Services) -> Result<Zxid, Error> {
     let node = &services.node;
-    let serves = || {
-        let has_role = node.ensemble.as_ref().is_none_or(|ensemble| ensemble.status().serves());
-        has_role && services.view.mode() != Mode::ReadOnly && node.is_current(node.clock.now().monotonic_ms)
-    };
+    let serves = || has_role(services) && services.view.mode() != Mode::ReadOnly && node.is_current(node.clock.now().monotonic_ms);
     let zxid = serves().then(|| node.shared.tree.read().last_zxid()).filter(|_| serves());
     zxid.ok_or_else(|| Error::new(503, "NOT_SERVING", "this member is not synchronized with a leader; ask another one"))
 }
@@ -127,13 +126,7 @@ impl HistoryRoutes {
     }
 
     pub(super) async fn answer(&self, request: Request) -> Response {
-        match self.route(&request).await.unwrap_or_else(Error::response).with_header("Cache-Control", "no-store") {
-            // The page gets no challenge: the browser would show a login dialog of its own.
-            response if response.status == 401 && request.path.starts_with("/v1/") => {
-                response.with_header("WWW-Authenticate", r#"Basic realm="Paddock", charset="UTF-8""#)
-            }
-            response => response,
-        }
+        challenged(self.route(&request).await.unwrap_or_else(Error::response).with_header("Cache-Control", "no-store"), &request.path)
     }
 
     async fn route(&self, request: &Request) -> Result<Response, Error> {

@@ -15,7 +15,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 static WORKED: Mutex<Duration> = Mutex::const_new(Duration::ZERO);
 
 /// Runs one step on another thread, when it is its turn.
-async fn once<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn once<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
     let mut worked = WORKED.lock().await;
     if *worked >= PAUSE_MIN {
         tokio::time::sleep(PAUSE_MAX.min(*worked)).await;

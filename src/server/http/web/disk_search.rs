@@ -88,7 +88,7 @@ impl<'a> DiskSearch<'a> {
 }
 
 /// Counts the work for a name or path, which becomes the place if the step ends with it.
-fn goes_on(units: &mut usize, visited: &str, after: &mut Option<String>) -> bool {
+pub(super) fn goes_on(units: &mut usize, visited: &str, after: &mut Option<String>) -> bool {
     *units += 1 + visited.len() / BYTES_PER_UNIT;
     *after = (*units >= STEP_UNITS).then(|| visited.to_owned());
     after.is_none()

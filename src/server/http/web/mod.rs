@@ -19,6 +19,7 @@ use serde_json::Value;
 
 use self::caller::HttpCaller;
 use self::status::StatusSource;
+use super::authorization::challenged;
 use super::{Services, steps};
 use crate::net::peers::HostCheck;
 
@@ -46,14 +47,9 @@ impl Web {
     }
 
     pub(super) async fn answer(&self, request: Request) -> Response {
-        if !request.path.starts_with("/v1/") {
-            // No challenge: the browser would show a login dialog of its own, and keep the password.
-            return self.page(request).await.unwrap_or_else(Error::response);
-        }
-        match self.data(request).await.unwrap_or_else(Error::response) {
-            response if response.status == 401 => response.with_header("WWW-Authenticate", r#"Basic realm="Paddock", charset="UTF-8""#),
-            response => response,
-        }
+        let path = request.path.clone();
+        let answer = if path.starts_with("/v1/") { self.data(request).await } else { self.page(request).await };
+        challenged(answer.unwrap_or_else(Error::response), &path)
     }
 
     async fn data(&self, request: Request) -> Result<Response, Error> {

@@ -80,9 +80,5 @@ pub(super) async fn view(caller: HttpCaller, root: String) -> Result<Value, Erro
     if root == "/" || !path::is_valid(&root) {
         return Err(Error::new(400, "BAD_REQUEST", "the root is the path of a znode, such as /paddock"));
     }
-    let step = move |all: &mut Value, _| {
-        *all = read(&caller, &root)?;
-        Ok(None)
-    };
-    steps::repeat(Value::Null, Box::new(step)).await
+    steps::once(move || read(&caller, &root)).await
 }

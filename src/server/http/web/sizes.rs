@@ -8,12 +8,12 @@ use paddock_web::Error;
 use serde_json::{Value, json};
 
 use super::caller::HttpCaller;
+use super::disk_search::goes_on;
 use super::steps;
 use super::tree_reader::TreeReader;
 use crate::admin::load::TEXT_BYTES_MAX;
 use crate::admin::top::Query;
 use crate::tree::disk::FrozenTree;
-use crate::tree::scan::{BYTES_PER_UNIT, STEP_UNITS};
 
 /// Subtrees in memory. At this number the smaller half is dropped.
 const SUBTREES_MAX: usize = 8192;
@@ -70,9 +70,7 @@ impl SizeCount {
         tree.level(&top, self.levels + 1, self.after.take().as_deref(), &mut |path, znode| {
             self.add(path, znode.data_len, znode.child_count > 0);
             self.goes_deeper |= znode.child_count > 0;
-            units += 1 + path.len() / BYTES_PER_UNIT;
-            self.after = (units >= STEP_UNITS).then(|| path.to_owned());
-            self.after.is_none()
+            goes_on(&mut units, path, &mut self.after)
         });
         self.levels += u32::from(self.after.is_none());
         self.after.is_some() || std::mem::take(&mut self.goes_deeper)
@@ -142,6 +140,7 @@ mod tests {
     use crate::tree::acl::AclId;
     use crate::tree::data_tree::DataTree;
     use crate::tree::disk::{DiskOptions, Loader};
+    use crate::tree::scan::STEP_UNITS;
     use crate::tree::stat::StatFields;
 
     fn count_below(path: &str) -> SizeCount {

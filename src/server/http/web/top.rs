@@ -73,15 +73,14 @@ async fn report(caller: HttpCaller, parameters: Vec<(String, String)>) -> Result
 }
 
 async fn own_part(caller: HttpCaller, query: Query) -> Result<Value, Error> {
-    let step = move |part: &mut Value, _| {
+    let step = move || {
         // Any load below a guessed path would confirm the guess.
         let visible = if query.path.is_empty() { "" } else { TreeReader::new(&caller).visible(&query.path) };
         if visible != query.path {
             let reason = format!("{visible:?} does not exist, or its ACL does not let you list it; log in with an identity that it names");
             return Err(Error::new(403, "NOAUTH", &reason));
         }
-        *part = members::load(&caller.services, &query);
-        Ok(None)
+        Ok(members::load(&caller.services, &query))
     };
-    steps::repeat(Value::Null, Box::new(step)).await
+    steps::once(step).await
 }
