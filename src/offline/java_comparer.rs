@@ -118,8 +118,7 @@ fn levels(outline: &Outline) -> Vec<Vec<u32>> {
     loop {
         let (mut level, mut next_parents) = (Vec::new(), Vec::new());
         for &parent in &parents {
-            let mut children = outline.children(parent).to_vec();
-            children.sort_by(|&one, &other| java_order(outline.name(one), outline.name(other)));
+            let mut children = java_children(outline, parent);
             level.extend_from_slice(&children);
             let with_slash = |id: u32| outline.name(id).encode_utf16().chain(iter::once(u16::from(b'/')));
             children.sort_by(|&one, &other| with_slash(one).cmp(with_slash(other)));
@@ -131,6 +130,12 @@ fn levels(outline: &Outline) -> Vec<Vec<u32>> {
         levels.push(level);
         parents = next_parents;
     }
+}
+
+fn java_children(outline: &Outline, id: u32) -> Vec<u32> {
+    let mut children = outline.children(id).to_vec();
+    children.sort_by(|&one, &other| java_order(outline.name(one), outline.name(other)));
+    children
 }
 
 /// `String.compareTo`.
@@ -212,13 +217,7 @@ impl Comparison<'_, '_> {
 
     fn compare_subtree(&mut self, path: &str) -> io::Result<()> {
         self.printer.print_as_java(&format!("Analysis for node {path}\n"))?;
-        let children = |tree: &SizedTree| {
-            tree.outline.find(path).map(|id| {
-                let mut children = tree.outline.children(id).to_vec();
-                children.sort_by(|&one, &other| java_order(tree.outline.name(one), tree.outline.name(other)));
-                children
-            })
-        };
+        let children = |tree: &SizedTree| tree.outline.find(path).map(|id| java_children(&tree.outline, id));
         match (children(&self.left), children(&self.right)) {
             (None, None) => self.printer.print_as_java(&format!("Path {path} is neither found in left tree nor right tree.\n")),
             (left, right) => self.compare(&left.unwrap_or_default(), &right.unwrap_or_default()),

@@ -248,12 +248,9 @@ fn chop(log: &mut LogReader, file: &Path, zxid: Zxid, printer: &mut Printer<'_>)
     let (mut count, mut last, mut has_zxid) = (0_u64, None, false);
     let failed = format!("Got exception: Failed to chop {}\n", file.file_name().unwrap_or_default().display());
     loop {
-        let record = match log.read_raw()? {
-            RawEntry::Record(record) => record,
-            RawEntry::End(_) => {
-                printer.print(&format!("EOF reached after {count} txns.\n{failed}"))?;
-                return Ok(DAMAGED);
-            }
+        let RawEntry::Record(record) = log.read_raw()? else {
+            printer.print(&format!("EOF reached after {count} txns.\n{failed}"))?;
+            return Ok(DAMAGED);
         };
         if record.stored != u64::from(record.checksum) {
             printer.print(&format!("Got exception: CRC doesn't match {} vs {}\n", record.stored, record.checksum))?;

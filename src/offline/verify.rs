@@ -193,15 +193,11 @@ pub(super) fn run_logs(fs: &dyn FileSystem, arguments: &Verify, printer: &mut Pr
     let (mut code, mut last): (u8, Option<Zxid>) = (OK, None);
     for file in &arguments.files {
         let mut facts = log(fs, file)?;
-        if let (Some(before), Some((first, end))) = (last, facts.zxids) {
-            if !follows(before, first) {
-                let reason = format!("{first} follows {before} of the file before: transactions are missing, unless a snapshot holds them");
-                facts.faults.insert(0, Fault { offset: 16, reason });
-            }
-            last = Some(end);
-        } else {
-            last = facts.zxids.map(|(_, end)| end).or(last);
+        if let Some((before, (first, _))) = last.zip(facts.zxids).filter(|&(before, (first, _))| !follows(before, first)) {
+            let reason = format!("{first} follows {before} of the file before: transactions are missing, unless a snapshot holds them");
+            facts.faults.insert(0, Fault { offset: 16, reason });
         }
+        last = facts.zxids.map(|(_, end)| end).or(last);
         if !facts.faults.is_empty() {
             code = DAMAGED;
         }

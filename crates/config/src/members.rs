@@ -189,14 +189,8 @@ impl Members {
     /// # Errors
     /// A voter without a group.
     pub fn check_groups(&self) -> Result<(), MemberError> {
-        if !self.is_hierarchical() {
-            return Ok(());
-        }
-        let mut voters = self.servers.iter().filter(|(_, member)| member.role == Role::Participant);
-        match voters.find(|(id, _)| !self.group_of.contains_key(id)) {
-            Some((id, _)) => Err(MemberError::InNoGroup { id: *id }),
-            None => Ok(()),
-        }
+        let stray = self.voters().find(|id| self.is_hierarchical() && !self.group_of.contains_key(id));
+        stray.map_or(Ok(()), |id| Err(MemberError::InNoGroup { id }))
     }
 
     /// Whether quorums are those of groups and weights.
@@ -211,8 +205,11 @@ impl Members {
         if !self.is_hierarchical() {
             return BTreeMap::new();
         }
-        let voters = self.servers.iter().filter(|(_, member)| member.role == Role::Participant);
-        voters.map(|(&id, _)| (id, DEFAULT_WEIGHT)).chain(self.weight_of.iter().map(|(&id, &weight)| (id, weight))).collect()
+        self.voters().map(|id| (id, DEFAULT_WEIGHT)).chain(self.weight_of.iter().map(|(&id, &weight)| (id, weight))).collect()
+    }
+
+    fn voters(&self) -> impl Iterator<Item = ServerId> {
+        self.servers.iter().filter(|(_, member)| member.role == Role::Participant).map(|(&id, _)| id)
     }
 
     /// How many servers have this role.

@@ -145,13 +145,7 @@ pub(super) fn strict(value: &str, min: i32, max: i32) -> Result<i32, Reason> {
 /// # Errors
 /// Any other word.
 pub(super) fn strict_bool(value: &str) -> Result<bool, Reason> {
-    if value.eq_ignore_ascii_case("true") {
-        Ok(true)
-    } else if value.eq_ignore_ascii_case("false") {
-        Ok(false)
-    } else {
-        Err(Reason::NotABoolean)
-    }
+    value.to_ascii_lowercase().parse().map_err(|_| Reason::NotABoolean)
 }
 
 /// A number from a system property (`Integer.getInteger`, `Long.getLong`): also `0x1F`, `#1F` and octal `017`.

@@ -112,7 +112,7 @@ pub fn examine(file: &Path, environment: &[(String, String)]) -> Result<Examined
 /// What is said about a setting that has not the effect here that it has in ZooKeeper; `None` for one that has it.
 #[must_use]
 pub fn remark(key: &str, value: &str) -> Option<String> {
-    let mut builder = Builder::new(Settings::new(Path::new(""), 0), Origin::Arguments);
+    let mut builder = Builder::new(Settings::default(), Origin::Arguments);
     builder.take(key, &Value::new(Origin::Arguments, value.to_owned()));
     let problem = builder.problems.first().map(|problem| problem.reason.to_string());
     problem.or_else(|| builder.notices.first().map(|notice| notice.text.clone()))
@@ -132,7 +132,7 @@ fn take_text(text: &[u8], file: &Path, environment: &[(String, String)]) -> Resu
         let problem = Problem { origin: Origin::line(file, bad.line), key: String::new(), value: None, reason: Reason::BadUnicodeEscape };
         ConfigError::Refused(Refusal { problems: vec![problem], notices: Vec::new() })
     })?;
-    let mut builder = Builder::new(Settings::new(Path::new(""), 0), Origin::File(file.to_owned()));
+    let mut builder = Builder::new(Settings::default(), Origin::File(file.to_owned()));
     let lines = builder.values(file, &entries);
     builder.take_all(lines, environment);
     Ok(builder)
@@ -144,7 +144,7 @@ fn take_text(text: &[u8], file: &Path, environment: &[(String, String)]) -> Resu
 /// When there are too few or too many arguments, or one is not what it must be.
 pub fn from_arguments(arguments: &[String], environment: &[(String, String)]) -> Result<Loaded, ConfigError> {
     const KEYS: [&str; 4] = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];
-    let mut settings = Settings::new(Path::new(""), 0);
+    let mut settings = Settings::default();
     // Without a file ZooKeeper does not limit the connections of an address.
     settings.network.max_client_cnxns = None;
     let mut builder = Builder::new(settings, Origin::Arguments);

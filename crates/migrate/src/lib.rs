@@ -47,13 +47,10 @@ const PAUSE: Duration = Duration::from_millis(250);
 #[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     let common = arguments.action.common();
-    let report = match Plan::new(common) {
-        Ok(plan) => match &arguments.action {
-            Action::Check(_) => Ok(check_all(&plan, common)),
-            Action::Verify { member, .. } => verify_one(&plan, common, member),
-        },
-        Err(why) => Err(why),
-    };
+    let report = Plan::new(common).and_then(|plan| match &arguments.action {
+        Action::Check(_) => Ok(check_all(&plan, common)),
+        Action::Verify { member, .. } => verify_one(&plan, common, member),
+    });
     match report {
         Ok(report) => {
             let code = if report.is_go() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
@@ -103,9 +100,9 @@ fn look_at(plan: &Plan, common: &Common, name: &str, timeout: Duration) -> Resul
         report.add(Level::Stop, name, "no server that answers is this member");
         return Ok(report);
     };
-    let trial = survey::try_out(&plan.hosts[index], &plan.transport, timeout);
+    let problem = survey::try_out(&plan.hosts[index], &plan.transport, timeout).err().map(|error| error.to_string());
     survey.compare(&plan.hosts, &plan.transport, index);
-    verify::judge(&survey, index, &trial, plan.target, &mut report);
+    verify::judge(&survey, index, problem.as_deref(), plan.target, &mut report);
     if let Some(file) = &common.config {
         settings::judge(file, &paddock_config::environment(), survey.membership.as_ref(), &mut report);
     }

@@ -69,13 +69,6 @@ pub struct Survey {
     pub twins: Option<Twins>,
 }
 
-/// Result of using a member as a client.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Trial {
-    /// Why it did not work, if so.
-    pub problem: Option<String>,
-}
-
 /// Asks all servers. The members get `timeout` to reach the zxid of the leader.
 #[must_use]
 pub fn take(hosts: &[Host], transport: &Transport, timeout: Duration) -> Survey {
@@ -116,15 +109,11 @@ fn id_in_session(session: SessionId) -> Option<ServerId> {
 }
 
 /// Opens a session, syncs, reads, and closes it: the ensemble has to commit two txns for that.
-#[must_use]
-pub fn try_out(host: &Host, transport: &Transport, timeout: Duration) -> Trial {
-    let trial = || -> Result<(), SessionError> {
-        let mut session = queries::open(host, transport, timeout.max(SESSION_TIMEOUT))?;
-        session.sync("/")?;
-        session.children("/", false)?;
-        session.close()
-    };
-    Trial { problem: trial().err().map(|error| error.to_string()) }
+pub fn try_out(host: &Host, transport: &Transport, timeout: Duration) -> Result<(), SessionError> {
+    let mut session = queries::open(host, transport, timeout.max(SESSION_TIMEOUT))?;
+    session.sync("/")?;
+    session.children("/", false)?;
+    session.close()
 }
 
 fn status(host: &Host, transport: &Transport) -> Option<Status> {
@@ -240,6 +229,6 @@ mod tests {
         let host = Host { name: "127.0.0.1".to_owned(), port: 1 };
         let survey = take(std::slice::from_ref(&host), &Transport::default(), Duration::ZERO);
         assert!(survey.members[0].silence.is_some() && survey.pace.is_none() && survey.membership.is_none());
-        assert!(try_out(&host, &Transport::default(), Duration::ZERO).problem.is_some());
+        assert!(try_out(&host, &Transport::default(), Duration::ZERO).is_err());
     }
 }

@@ -5,10 +5,10 @@ use super::check::{describe, is};
 use super::finding::{Level, Report};
 use super::health;
 use super::release::Kind;
-use super::survey::{Survey, Trial};
+use super::survey::Survey;
 
-/// Reports on the member with this index, and on the ensemble.
-pub fn judge(survey: &Survey, index: usize, trial: &Trial, target: Target, report: &mut Report) {
+/// Reports on the member with this index, and on the ensemble. `problem` says why it has not served a client.
+pub fn judge(survey: &Survey, index: usize, problem: Option<&str>, target: Target, report: &mut Report) {
     let member = &survey.members[index];
     let name = member.name();
     describe(member, report);
@@ -18,7 +18,7 @@ pub fn judge(survey: &Survey, index: usize, trial: &Trial, target: Target, repor
             kind => report.expect(is(member, target), Level::Stop, &name, format!("runs {kind}")),
         }
     }
-    match &trial.problem {
+    match problem {
         None => report.add(Level::Good, &name, "opened a session, synced it, read, and closed it"),
         Some(problem) => report.add(Level::Stop, &name, format!("does not serve a client: {problem}")),
     }
@@ -41,7 +41,7 @@ mod tests {
 
     fn judged(survey: &Survey, problem: Option<&str>, target: Target) -> Report {
         let mut report = Report::default();
-        judge(survey, 0, &Trial { problem: problem.map(str::to_owned) }, target, &mut report);
+        judge(survey, 0, problem, target, &mut report);
         report
     }
 
