@@ -204,8 +204,7 @@ fn serve(arguments: &[String]) -> ExitCode {
         Ok(loaded) => loaded,
         Err(error) => {
             server::finish_log();
-            console::message(format_args!("paddock: invalid configuration\n{error}"));
-            return ExitCode::from(INVALID_INVOCATION);
+            return console::fail(format_args!("invalid configuration\n{error}"), INVALID_INVOCATION);
         }
     };
     for notice in &loaded.notices {

@@ -89,15 +89,14 @@ pub fn pages(command: Command, arguments: &Pages) -> ExitCode {
     if let Some(directory) = &arguments.directory {
         return match write_all(command, directory) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error) => {
-                console::message(format_args!("paddock: cannot write man pages into {}: {error}", directory.display()));
-                ExitCode::FAILURE
-            }
+            Err(error) => console::fail(format_args!("cannot write man pages into {}: {error}", directory.display()), ExitCode::FAILURE),
         };
     }
     let Some(page) = page(command, &arguments.command) else {
-        console::message(format_args!("paddock: there is no command {:?}; paddock --help lists them", arguments.command.join(" ")));
-        return ExitCode::from(INVALID_INVOCATION);
+        return console::fail(
+            format_args!("there is no command {:?}; paddock --help lists them", arguments.command.join(" ")),
+            INVALID_INVOCATION,
+        );
     };
     console::finish(String::from_utf8_lossy(&page), ExitCode::SUCCESS)
 }

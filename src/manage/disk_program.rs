@@ -26,7 +26,6 @@ impl DiskProgram {
     pub fn exec(&self) -> ExitCode {
         let mut arguments = std::env::args_os();
         let error = Command::new(&self.0).arg0(arguments.next().unwrap_or_default()).args(arguments).exec();
-        console::message(format_args!("paddock: cannot run {}: {error}; install the package again", self.0.display()));
-        ExitCode::FAILURE
+        console::fail(format_args!("cannot run {}: {error}; install the package again", self.0.display()), ExitCode::FAILURE)
     }
 }

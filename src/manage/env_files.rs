@@ -45,8 +45,7 @@ impl EnvFiles {
     #[must_use]
     pub fn exec(&self) -> ExitCode {
         let error = self.check_owners().err().unwrap_or_else(|| self.exec_shell());
-        console::message(format_args!("paddock: cannot read {} in {}: {error}", NAMES.join(" and "), self.folder.display()));
-        ExitCode::from(super::INVALID_INVOCATION)
+        console::fail(format_args!("cannot read {} in {}: {error}", NAMES.join(" and "), self.folder.display()), super::INVALID_INVOCATION)
     }
 
     /// Anybody can put a file beside `/tmp/zoo.cfg`, and it would run with the rights of this user.

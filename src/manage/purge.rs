@@ -71,10 +71,7 @@ pub fn purge(arguments: &Purge) -> ExitCode {
     };
     match remove(&log_dir, &data_dir, arguments.count) {
         Ok(removed) => console::finish(removed, ExitCode::SUCCESS),
-        Err(why) => {
-            console::message(format_args!("paddock: {why}"));
-            ExitCode::FAILURE
-        }
+        Err(why) => console::fail(why, ExitCode::FAILURE),
     }
 }
 

@@ -79,8 +79,7 @@ fn run(prints: bool, tool: impl FnOnce(&dyn FileSystem, &mut Printer<'_>) -> Res
         Err(failure) => {
             // What was printed before belongs to the result.
             let _ = output.flush();
-            console::message(format_args!("paddock: {}", one_line(&failure.to_string())));
-            ExitCode::from(failure.exit_code())
+            console::fail(one_line(&failure.to_string()), failure.exit_code())
         }
     }
 }

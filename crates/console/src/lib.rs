@@ -59,6 +59,13 @@ pub fn message(text: impl Display) {
     let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
 }
 
+/// Says on standard error why a command has failed, and gives its exit code.
+#[must_use]
+pub fn fail(why: impl Display, code: impl Into<ExitCode>) -> ExitCode {
+    message(format_args!("paddock: {why}"));
+    code.into()
+}
+
 /// Shows the state of a long command on the terminal of standard error, in a line that the next call replaces; an empty text removes it.
 /// Does nothing where standard error is no terminal.
 pub fn status(text: impl Display) {

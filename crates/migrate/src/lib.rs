@@ -56,10 +56,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
             let code = if report.is_go() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
             if common.json { console::finish(format_args!("{:#}\n", report.to_json()), code) } else { console::finish(&report, code) }
         }
-        Err(why) => {
-            console::message(format_args!("paddock: {why}"));
-            ExitCode::from(INVALID_INVOCATION)
-        }
+        Err(why) => console::fail(why, INVALID_INVOCATION),
     }
 }
 

@@ -70,10 +70,7 @@ pub struct Shell {
 pub fn run(arguments: &Arguments) -> ExitCode {
     let context = match Context::new(arguments) {
         Ok(context) => context,
-        Err(why) => {
-            console::message(format_args!("paddock: {why}"));
-            return ExitCode::from(INVALID_INVOCATION);
-        }
+        Err(why) => return console::fail(why, INVALID_INVOCATION),
     };
     let is_interactive = arguments.command.is_empty() && io::stdin().is_terminal() && io::stdout().is_terminal() && terminal::is_capable();
     if let Err(error) = interrupt::watch(Arc::clone(&context.interrupted), is_interactive) {
