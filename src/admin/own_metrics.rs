@@ -3,7 +3,6 @@
 use std::time::UNIX_EPOCH;
 
 use super::gauges::Number;
-use super::metrics::CertificateMetrics;
 use super::view::{LearnerView, Mode, QueueView, ServerView, TenantView, WaitingView};
 use crate::replica::CloseCause;
 
@@ -50,6 +49,13 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     all
 }
 
+type Text = &'static str;
+
+/// A family with a sample for each item that has a value.
+fn labelled<T>(name: Text, help: Text, label: Text, items: &[T], key: fn(&T) -> String, value: fn(&T) -> Option<Number>) -> Family {
+    Family { name, help, label: Some(label), samples: items.iter().filter_map(|item| Some((key(item), value(item)?))).collect() }
+}
+
 /// The name of the server's mode, or `looking`.
 pub(super) fn role_name(view: &dyn ServerView) -> &'static str {
     match view.mode() {
@@ -88,21 +94,15 @@ fn of_queues(view: &dyn ServerView, holdings: &[(&str, u64)]) -> [Family; 2] {
         QueueView { name: "client_output_bytes", length: held("output_bytes"), limit: held("output_bytes_max") },
     ];
     queues.extend(view.queues());
-    let family = |name, help, value: fn(&QueueView) -> u64| {
-        let samples = queues.iter().map(|queue| (queue.name.to_owned(), value(queue).into())).collect();
-        Family { name, help, label: Some("queue"), samples }
-    };
+    let family = |name, help, value| labelled(name, help, "queue", &queues, |queue| queue.name.to_owned(), value);
     [
-        family("queue_length", "Length of a queue, in the unit that its name ends in.", |queue| queue.length),
-        family("queue_limit", "Length at which a queue is full.", |queue| queue.limit),
+        family("queue_length", "Length of a queue, in the unit that its name ends in.", |queue| Some(queue.length.into())),
+        family("queue_limit", "Length at which a queue is full.", |queue| Some(queue.limit.into())),
     ]
 }
 
 fn of_learners(learners: &[LearnerView]) -> [Family; 5] {
-    let family = |name, help, value: fn(&LearnerView) -> Option<Number>| {
-        let samples = learners.iter().filter_map(|learner| Some((learner.id.to_string(), value(learner)?))).collect();
-        Family { name, help, label: Some("learner"), samples }
-    };
+    let family = |name, help, value| labelled(name, help, "learner", learners, |learner| learner.id.to_string(), value);
     [
         family("learner_synced", "Whether a learner has synchronized.", |learner| Some(u64::from(learner.is_synced).into())),
         family("learner_lag_txns", "Proposals that a follower has not acknowledged.", |learner| learner.lag_txns.map(Number::from)),
@@ -115,10 +115,7 @@ fn of_learners(learners: &[LearnerView]) -> [Family; 5] {
 }
 
 fn of_tenants(tenants: &[TenantView]) -> [Family; 8] {
-    let family = |name, help, value: fn(&TenantView) -> Option<Number>| {
-        let samples = tenants.iter().filter_map(|tenant| Some((tenant.name.clone(), value(tenant)?))).collect();
-        Family { name, help, label: Some(TENANT_LABEL), samples }
-    };
+    let family = |name, help, value| labelled(name, help, TENANT_LABEL, tenants, |tenant| tenant.name.clone(), value);
     [
         family("tenant_requests_total", "Requests of a tenant.", |tenant| Some(tenant.requests.into())),
         family("tenant_cost_total", "Cost of a tenant's requests.", |tenant| Some(tenant.cost.into())),
@@ -135,17 +132,14 @@ fn of_tenants(tenants: &[TenantView]) -> [Family; 8] {
 
 fn of_certificates(view: &dyn ServerView) -> [Family; 4] {
     let stores = view.metrics().certificates.all();
-    let family = |name, help, value: fn(&CertificateMetrics) -> Option<Number>| {
-        let samples = stores.iter().filter_map(|(label, store)| Some((label.to_string(), value(store)?))).collect();
-        Family { name, help, label: Some("store"), samples }
-    };
+    let family = |name, help, value| labelled(name, help, "store", &stores, |(label, _)| label.to_string(), value);
     [
-        family("certificate_expiry_seconds", "Time until the first certificate of a store expires.", |store| {
+        family("certificate_expiry_seconds", "Time until the first certificate of a store expires.", |(_, store)| {
             let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as i64;
             store.not_after.lock().map(|not_after| not_after.saturating_sub(now).into())
         }),
-        family("certificate_reloads_total", "Changed files that were loaded.", |store| Some(store.reloads.value().into())),
-        family("certificate_reload_failures_total", "Changed files that were refused.", |store| Some(store.failures.value().into())),
-        family("certificate_reload_failing", "Whether the latest files were refused.", |store| Some(store.failing.value().into())),
+        family("certificate_reloads_total", "Changed files that were loaded.", |(_, store)| Some(store.reloads.value().into())),
+        family("certificate_reload_failures_total", "Changed files that were refused.", |(_, store)| Some(store.failures.value().into())),
+        family("certificate_reload_failing", "Whether the latest files were refused.", |(_, store)| Some(store.failing.value().into())),
     ]
 }
