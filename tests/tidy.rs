@@ -34,6 +34,8 @@ const BANNED_IN_PURE_MODULES: [(&str, &str); 11] = [
 const FILE_LINES_MAX: usize = 1_000;
 const FUNCTION_LINES_MAX: usize = 70;
 const FOLDER_FILES_MAX: usize = 20;
+/// Assignments of a tuple to a tuple outside tests. Each hides several statements, so this number may only fall.
+const TUPLE_ASSIGNMENTS_MAX: usize = 673;
 
 /// The parts that are divided into folders by their design.
 const DIVIDED: [&str; 7] = ["src/backup", "src/database", "src/net/clients", "src/replica", "src/server", "src/storage", "src/zab"];
@@ -239,6 +241,25 @@ fn functions_are_short() {
         }
     }
     assert_none(&complaints);
+}
+
+/// How often a statement such as `let (a, b) = (1, 2);` begins a line. Taking apart the result of a call does not count.
+fn tuple_assignments(text: &str) -> usize {
+    let text = text.replace(" =\n", " = ");
+    let sides = text.lines().filter_map(|line| line.trim_start().trim_start_matches("let ").split_once(" = "));
+    sides.filter(|(left, right)| left.starts_with('(') && left.contains(',') && right.trim_start().starts_with('(')).count()
+}
+
+#[test]
+fn tuples_hide_no_more_statements() {
+    for hiding in ["let (a, b) = (1, 2);", "    (self.a, b) = (1, 2);", "let (a, b): (u8, u8) =\n    (1, 2);"] {
+        assert_eq!(tuple_assignments(hiding), 1, "{hiding}");
+    }
+    assert_eq!(tuple_assignments("let (a, b) = pair();\nlet pair = (1, 2);\nif let (Some(a), 1) = (a, b) {"), 0);
+    let sources = all_sources(&["src", "crates"]);
+    let product = sources.iter().filter(|source| !source.is_test() && !source.path.iter().any(|folder| folder == "tests"));
+    let count: usize = product.map(|source| tuple_assignments(&reading::product(&source.text))).sum();
+    assert!(count <= TUPLE_ASSIGNMENTS_MAX, "{count} assignments of a tuple to a tuple; give each statement of the new ones a line");
 }
 
 #[test]
