@@ -16,6 +16,7 @@ pub(in crate::server) struct Unapplied {
 impl Unapplied {
     pub(in crate::server) fn extend<'a>(&mut self, batch: impl Iterator<Item = (Zxid, &'a Bytes)>) {
         for (zxid, payload) in batch {
+            debug_assert!(self.txns.back().is_none_or(|(last, _)| *last < zxid), "a repair writes these txns as a log, in their order");
             self.added_bytes += payload.len();
             self.txns.push_back((zxid, payload.clone()));
         }

@@ -23,6 +23,14 @@ const QUIET_WAITS_MAX: usize = 20;
 /// Attempts of one repair, if its files are removed too.
 const ATTEMPTS: usize = 5;
 
+/// The files that a repair writes again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MendScope {
+    SmallFiles,
+    /// Also a snapshot and the log.
+    History,
+}
+
 /// What the log thread keeps for repairs.
 #[derive(Default)]
 pub(in crate::server) struct Care {
@@ -67,9 +75,9 @@ impl LogThread {
             return Ok(None);
         };
         match (self.waits(), fault) {
-            (false, FilesFault::History(text)) => self.mend(&text, true).map(|()| Some(text)),
-            (false, FilesFault::Lock(text)) => self.mend(&text, false).map(|()| Some(text)),
-            (false, FilesFault::Small(text)) => match self.mend(&text, false) {
+            (false, FilesFault::History(text)) => self.mend(&text, MendScope::History).map(|()| Some(text)),
+            (false, FilesFault::Lock(text)) => self.mend(&text, MendScope::SmallFiles).map(|()| Some(text)),
+            (false, FilesFault::Small(text)) => match self.mend(&text, MendScope::SmallFiles) {
                 // The log is whole, and may have room for a while.
                 Err(error) if error.is_full() => Ok(None),
                 mended => mended.map(|()| Some(text)),
@@ -108,7 +116,7 @@ impl LogThread {
         if self.care.holds_replica || self.waits() {
             self.mark_and_restart(&fault);
         }
-        self.mend(&fault.to_string(), true)
+        self.mend(&fault.to_string(), MendScope::History)
     }
 
     /// Leaves the repair to a start, which must not take what is left for the whole history.
@@ -132,17 +140,18 @@ impl LogThread {
         }
     }
 
-    fn mend(&mut self, fault: &str, mut with_history: bool) -> Result<(), StorageError> {
+    fn mend(&mut self, fault: &str, mut scope: MendScope) -> Result<(), StorageError> {
+        debug_assert!(!self.care.holds_replica, "a snapshot needs the replica");
         tracing::error!(fault, "files are damaged or gone: writing them again from memory");
         self.node.repairs.finding_count.fetch_add(1, Relaxed);
         let snapshots = self.snapshots.clone();
         let mut attempt = || {
             self.await_quiet();
             // A removal may have gone on since the look.
-            with_history = with_history
-                || self.journal.lost_log().is_some()
-                || (snapshots.directories.lost().is_some() && !self.journal.has_history());
-            snapshots.with_room(|| self.write_again(with_history))
+            if self.journal.lost_log().is_some() || (snapshots.directories.lost().is_some() && !self.journal.has_history()) {
+                scope = MendScope::History;
+            }
+            snapshots.with_room(|| self.write_again(scope))
         };
         let last = (1..ATTEMPTS).map(|_| attempt()).find(|mended| !mended.as_ref().is_err_and(is_gone));
         last.unwrap_or_else(attempt)?;
@@ -157,7 +166,9 @@ impl LogThread {
         Ok(())
     }
 
-    fn write_again(&mut self, with_history: bool) -> Result<(), StorageError> {
+    fn write_again(&mut self, scope: MendScope) -> Result<(), StorageError> {
+        let with_history = scope == MendScope::History;
+        let logged = self.journal.last_zxid();
         let _paused = with_history.then(|| self.snapshots.pause());
         self.care.history += u64::from(with_history);
         self.mend_small_files(false)?;
@@ -173,6 +184,7 @@ impl LogThread {
         };
         self.journal.mend_history(self.care.unapplied.txns(), &begin)?;
         self.journal.lost_log().map_or(Ok(()), Err)?;
+        debug_assert_eq!(self.journal.last_zxid(), logged, "a repair neither adds nor loses a txn");
         self.care.owed = None;
         Ok(())
     }
@@ -188,8 +200,9 @@ impl LogThread {
                     let _ = answer.send((!self.waits()).then_some(state));
                 }
                 Question::Repair { history, fault, answer } => {
+                    debug_assert!(history <= self.care.history, "a finding is of this history or of an earlier one");
                     let is_current = history == self.care.history && !self.waits();
-                    let mended = if is_current { self.mend(&fault, true) } else { Ok(()) };
+                    let mended = if is_current { self.mend(&fault, MendScope::History) } else { Ok(()) };
                     // After a failure the log goes on in a new file, and the next pass tries again.
                     let _ = answer.send(mended.map(|()| is_current));
                 }

@@ -135,10 +135,15 @@ fn component_of(path: &[u8]) -> &[u8] {
     below.split(|&byte| byte == b'/').next().unwrap_or_default()
 }
 
+/// The places of a tenant's counters: its cost, its writes through this member, and those through others.
+const LOCAL_COST: usize = 0;
+const LOCAL_WRITES: usize = 1;
+const FOREIGN_WRITES: usize = 2;
+
 /// A tenant with what the reviews know of it.
 struct Reviewed {
     tenant: Arc<Tenant>,
-    /// Its cost, its writes through this member, and those through others, at the last review.
+    /// Its counters at the last review.
     seen: [u64; 3],
     /// The same, with less weight the older they are.
     recent: [f64; 3],
@@ -159,11 +164,13 @@ impl Reviewed {
         let counters = self.counters();
         let recent: [f64; 3] = std::array::from_fn(|at| self.recent[at] + (counters[at] - self.seen[at]) as f64);
         if counters != self.seen {
-            self.active_until_ms = since_ms + if recent[0] + recent[2] < FLOOD_COST { ACTIVE_MS } else { ACTIVE_AFTER_FLOOD_MS };
+            let is_flood = recent[LOCAL_COST] + recent[FOREIGN_WRITES] >= FLOOD_COST;
+            self.active_until_ms = since_ms + if is_flood { ACTIVE_AFTER_FLOOD_MS } else { ACTIVE_MS };
         }
         self.recent = recent.map(|cost| cost * weight);
         self.seen = counters;
-        self.tenant.forgotten_writes.store((counters[1] + counters[2]).saturating_sub(self.writes() as u64), Relaxed);
+        let writes = counters[LOCAL_WRITES] + counters[FOREIGN_WRITES];
+        self.tenant.forgotten_writes.store(writes.saturating_sub(self.writes() as u64), Relaxed);
     }
 
     fn is_active(&self, now_ms: i64) -> bool {
@@ -171,7 +178,7 @@ impl Reviewed {
     }
 
     fn writes(&self) -> f64 {
-        self.recent[1] + self.recent[2]
+        self.recent[LOCAL_WRITES] + self.recent[FOREIGN_WRITES]
     }
 
     fn lane(&self) -> Lane {
@@ -196,11 +203,11 @@ struct Table {
 
 impl Table {
     /// Gives the heaviest tenants a lane each, and further heavy ones a lane together.
-    fn assign_lanes(&self, may_be_heavy: impl Fn(usize) -> bool) {
+    fn assign_lanes(&self, may_be_heavy: impl Fn(&Tenant) -> bool) {
         let (mut heavy, has_own) = (Vec::new(), |entry: &Reviewed| OWN_LANES.contains(&entry.lane()));
-        for (index, entry) in self.entries.iter().enumerate() {
-            if may_be_heavy(index) && defended(entry.recent[0], entry.lane() != COMMON_LANE) >= HEAVY_COST {
-                heavy.push((defended(entry.recent[0], has_own(entry)), entry));
+        for entry in &self.entries {
+            if may_be_heavy(&entry.tenant) && defended(entry.recent[LOCAL_COST], entry.lane() != COMMON_LANE) >= HEAVY_COST {
+                heavy.push((defended(entry.recent[LOCAL_COST], has_own(entry)), entry));
             } else {
                 entry.tenant.lane.store(COMMON_LANE, Relaxed);
             }
@@ -225,7 +232,7 @@ impl Table {
             has_others |= !is_heavy && entry.is_active(now_ms);
             if is_heavy {
                 count += 1.0;
-                local_parts += (entry.recent[1] / entry.writes()).max(LOCAL_PART_MIN);
+                local_parts += (entry.recent[LOCAL_WRITES] / entry.writes()).max(LOCAL_PART_MIN);
             }
         }
         (count > 0.0).then(|| local_parts / count * if has_others { 1.0 } else { WIDE_WINDOW_FACTOR })
@@ -354,7 +361,7 @@ impl Tenants {
         table.entries.iter_mut().for_each(|entry| entry.update(since_ms, weight));
         // Every application opens sessions, so those make nobody else heavy.
         let active = table.entries[1..].iter().filter(|entry| table.is_fair && entry.is_active(now_ms)).count();
-        table.assign_lanes(|index| active > usize::from(index > 0));
+        table.assign_lanes(|tenant| active >= if std::ptr::eq(tenant, &*self.sessions) { 1 } else { 2 });
         let whole = WINDOW_COST + WINDOW_COST_PER_MS * self.commit_time.ms(now_ms);
         let part = table.find_heavy_writers(active > 1, now_ms);
         // Of several heavy writers, one may overdraw the window by its size.
