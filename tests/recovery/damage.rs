@@ -12,7 +12,7 @@ use paddock::storage::{Compression, FileSystem, StorageError, TxnLogOptions};
 use super::history::{History, State};
 use super::random::Random;
 use super::server::{Server, Setup, inspect_and_recover};
-use super::stride::places;
+use super::stride::stride;
 use crate::sim_fs::{Disk, Faults, Image, SimFileSystem, images};
 
 /// A data directory of a stopped server, and its expected state.
@@ -115,7 +115,7 @@ fn every_flipped_bit() {
         let rest = rest_of(is_member, compression, is_clean);
         let (mut served, mut refused) = (0, 0);
         for (path, bytes) in &rest.image.files {
-            for at in places(0..bytes.len()).filter(|&at| is_of_interest(bytes, at)).map(|at| at as u64) {
+            for at in (0..bytes.len()).step_by(stride()).filter(|&at| is_of_interest(bytes, at)).map(|at| at as u64) {
                 let bits: &[u8] = if compression == Compression::None && is_clean { &[0x01, 0x80] } else { &[0x04] };
                 for &bit in bits {
                     let sim = SimFileSystem::from_image(&rest.image);
@@ -176,7 +176,7 @@ fn every_file_missing_or_cut_short() {
             let mut image = rest.image.clone();
             let bytes = image.files.remove(&path).expect("listed");
             rest.judge(&SimFileSystem::from_image(&image), &format!("without {}", path.display()));
-            for len in places(0..bytes.len()) {
+            for len in (0..bytes.len()).step_by(stride()) {
                 image.files.insert(path.clone(), Arc::new(bytes[..len].to_vec()));
                 rest.judge(&SimFileSystem::from_image(&image), &format!("{} cut to {len}", path.display()));
             }

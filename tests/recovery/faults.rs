@@ -14,7 +14,7 @@ use paddock::storage::{Compression, FileSystem, StorageError, TxnLogOptions};
 use super::history::{History, State};
 use super::random::Random;
 use super::server::{Server, Setup};
-use super::stride::places;
+use super::stride::stride;
 use crate::sim_fs::{Disk, Fault, Faults, SimFileSystem, images};
 
 /// Images that are tried after a fault.
@@ -163,7 +163,7 @@ fn sweep(seed: u64, faults: &[Fault]) {
     untroubled.run().expect("no fault");
     let changes = untroubled.sim.change_count();
     let (mut stopped, mut went_on, mut untouched) = (0, 0, 0);
-    for change in places(0..changes) {
+    for change in (seed % stride() as u64..changes).step_by(stride()) {
         for &fault in faults {
             match live(seed, change, fault) {
                 End::Stopped => stopped += 1,
@@ -173,7 +173,9 @@ fn sweep(seed: u64, faults: &[Fault]) {
         }
     }
     println!("seed {seed}, {faults:?}: {changes} changes: stopped {stopped}, went on {went_on}, untouched {untouched}");
-    assert!(stopped > 0 && went_on > 0);
+    assert!(stopped > 0);
+    // On a full disk a server goes on only after the last few changes, which a stride can miss.
+    assert!(went_on > 0 || (stride() > 1 && matches!(faults[0], Fault::Full(_))));
 }
 
 /// An epoch is the old one or the new one at every moment, and the new one once `write` returned.

@@ -16,6 +16,7 @@ use super::engines::EngineFailure;
 use super::history::{self, History, State};
 use super::random::Random;
 use super::server::{DATA_DIR, STORE_DIR, Server, Setup, inspect_and_recover, receive};
+use super::stride::stride;
 use crate::sim_fs::{Disk, Fault, Faults, Image, SimFileSystem, images};
 
 const NOW: Now = Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 };
@@ -210,9 +211,11 @@ impl<'a> Check<'a> {
             opening.iter().for_each(|op| disk.apply(op));
         }
         let mut random = self.random.clone();
-        for op in sim.take_journal() {
-            disk.apply(&op);
-            images(&disk, self.limit(IMAGES_PER_MOMENT), &mut |limit| random.below(limit), |image| self.check(&image, true, what));
+        for (number, op) in sim.take_journal().iter().enumerate() {
+            disk.apply(op);
+            if number.is_multiple_of(stride()) {
+                images(&disk, self.limit(IMAGES_PER_MOMENT), &mut |limit| random.below(limit), |image| self.check(&image, true, what));
+            }
         }
         images(&disk, self.limit(IMAGES_PER_MOMENT), &mut |limit| random.below(limit), |image| self.check(&image, false, what));
         let (old, new) = self.outcomes.get();

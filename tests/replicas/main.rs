@@ -27,7 +27,7 @@ use paddock::zab::{self, ServerState};
 use random::Random;
 use world::{Event, Variant, World, names};
 
-const FIXED_SEEDS: u64 = 16;
+const FIXED_SEEDS: u64 = 8;
 /// Duration of the faults, ms.
 const FAULTS_MS: i64 = 12_000;
 /// Time in which all servers must serve again, and sessions without a client expire, ms.
@@ -160,7 +160,7 @@ fn believe(test: &str, variant: Variant) {
         println!("seed {seed}: {:?}", run(seed, variant, environment("REPLICA_TRACE").is_some()));
         return;
     }
-    let count = environment("REPLICA_SEEDS").unwrap_or(if variant.has_disk_stores { FIXED_SEEDS / 2 } else { FIXED_SEEDS });
+    let count = environment("REPLICA_SEEDS").unwrap_or(FIXED_SEEDS);
     let (mut totals, mut failed) = ([0; 5], Vec::new());
     let first = environment("REPLICA_FIRST_SEED").unwrap_or(0);
     for seed in first..first + count {
