@@ -94,19 +94,12 @@ engine: ## clippy and tests of the code that only the feature disk-store compile
 	tools/with-rocksdb $(CARGO) clippy -p paddock-engine --features disk-store --all-targets --locked -- -D warnings || [ $$? -eq 77 ]
 	tools/with-rocksdb $(CARGO) test -p paddock-engine --features disk-store --locked || [ $$? -eq 77 ]
 
-docs: ## the documentation of the code builds without warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked
-
 # Exit code 77: RocksDB cannot be fetched here.
 programs: build ## the server without and with the disk store
 	tools/build-disk-store || [ $$? -eq 77 ]
 
 released-debug: ## a debug build of the last release, for the stage upgrade
 	compat-tests/upgrade/program.py
-
-# A stage that cannot run says what is missing and is skipped; in the gate nothing may be skipped.
-compat: programs ## the stages, with the cases that make gate leaves out: compat-tests/README.md
-	compat-tests/run
 
 ##@ Measurements
 
@@ -139,6 +132,9 @@ instructions: build ## instructions per get, set and create (callgrind); INSTRUC
 
 ##@ Long tests of the code
 
+docs: ## the documentation of the code builds without warnings
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked
+
 sim: ## simulated ensembles of ordering cores, SEEDS (20000)
 	SIM_SEEDS=$(SEEDS) $(CARGO) test --release --locked --test sim -- --nocapture
 
@@ -149,8 +145,8 @@ power-cuts: ## recovery from a million disk images that a power cut could leave
 	POWER_CUT_IMAGES=$(POWER_CUT_IMAGES) $(CARGO) test --release --locked --test recovery power_cuts -- --nocapture
 
 .PHONY: sweeps
-sweeps: ## recovery from damage at every byte and from faults at every change of the files; make test tries each seventh
-	SWEEP_STRIDE=1 $(CARGO) test --release --locked --test recovery -- damage faults
+sweeps: ## recovery from damage at every byte, and from faults and power cuts at every change of the files; make test tries each seventh
+	SWEEP_STRIDE=1 $(CARGO) test --release --locked --test recovery -- damage faults replace
 
 mistakes: ## makes deliberate mistakes in a copy of the code; the tests must catch each
 	tests/mistakes/run
@@ -165,6 +161,10 @@ fuzz-corpus: ## writes the generated part of the fuzzing corpus again
 	$(CARGO) run --locked -p paddock-fuzz --example corpus
 
 ##@ Long tests of whole servers
+
+# A stage that cannot run says what is missing and is skipped; in the gate nothing may be skipped.
+compat: programs ## the stages, with the cases that make gate leaves out: compat-tests/README.md
+	compat-tests/run
 
 kills: build ## kills a server under load KILLS (300) times and checks every history; 20 minutes
 	compat-tests/chaos/run --kills $(KILLS)

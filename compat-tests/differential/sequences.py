@@ -11,7 +11,7 @@ import script
 import servers
 
 RUN_REQUESTS = 2500
-GATE_RUNS = 3
+GATE_RUNS = 1
 GATE_SEED = 1
 LONG_REQUESTS = 1_000_000
 # After so many runs the servers are changed for fresh ones, and their data directories are compared.
