@@ -69,6 +69,25 @@ def drop_before_the_reply(request, monkeypatch):
     monkeypatch.setattr(ConnectionHandler, "_send_request", send_and_drop)
 
 
+@pytest.fixture(autouse=True)
+def log_in_after_the_start(request, monkeypatch):
+    """Removes the race of the tests that expect `start` to report a wrong login.
+
+    It reports a timeout instead if the login has failed before its thread wakes. Here the login waits for the request that `start` sends.
+    """
+    if not (short(request.node.nodeid).startswith("test_sasl.py") and request.node.name.startswith("test_invalid_")):
+        return
+    from kazoo.protocol.connection import ConnectionHandler
+
+    log_in = ConnectionHandler._authenticate_with_sasl
+
+    def wait_and_log_in(connection, *arguments):
+        wait_for(lambda: connection.client._queue, "the request of the start")
+        log_in(connection, *arguments)
+
+    monkeypatch.setattr(ConnectionHandler, "_authenticate_with_sasl", wait_and_log_in)
+
+
 def pytest_runtest_logreport(report):
     name = short(report.nodeid)
     if report.when == "call" or report.outcome != "passed":
