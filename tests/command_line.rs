@@ -64,7 +64,8 @@ fn a_zoo_cfg_names_the_server_and_takes_precedence_over_the_variables() {
     let (_server, folder, _) = standalone();
     for (line, said) in [
         ("cli --config zoo.cfg -timeout 20000 create /a blue", "Created /a"),
-        ("lock --config zoo.cfg /lock -- echo --config", "--config"),
+        // The shell prints its first argument, and needs no program on the PATH for that.
+        ("lock --config zoo.cfg /lock -- /bin/sh -c echo${IFS}$0 --config", "--config"),
         ("bench get --config zoo.cfg -c 1 -k 1 -n 1 -w 0", "127.0.0.1"),
         ("status zoo.cfg", "Mode: standalone"),
         ("status --config zoo.cfg", "Mode: standalone"),
