@@ -11,6 +11,7 @@ import deps
 import disks
 import writes
 from machines import JVM
+from waiting import wait_for
 
 OLD_SECONDS = 10 * 24 * 3600
 HOLE_BYTES = 512
@@ -161,3 +162,12 @@ def has_any(machine, paths):
     """Whether a log or a snapshot in or below its directories has one of these writes."""
     files = [file for directory in machine.directories.values() for kind in ("log", "snapshot") for file in directory.rglob(f"{kind}.*")]
     return any(path.encode() in content for content in map(lambda file: file.read_bytes(), files) for path in paths)
+
+
+def await_write(machines, path):
+    """Waits until the files of these members have a write.
+
+    In ZooKeeper and in Paddock a member may apply what a quorum of others has logged before it logs it itself. A kill in between, and a
+    step that erases the others, would lose the write in one play and not in its control.
+    """
+    wait_for(lambda: all(has_any(machine, [path]) for machine in machines), f"{path} in all files", writes.SECONDS, errors=(OSError,))

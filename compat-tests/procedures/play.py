@@ -71,6 +71,7 @@ class Player:
         paths = set()
         try:
             writes.write(self.watcher.serving, batch, count, paths)
+            directories.await_write(self.watcher.serving, writes.path(batch, count - 1))
         except AssertionError as error:
             self.watcher.fault("writes fail", str(error))
         self.acknowledge(paths)
