@@ -115,6 +115,7 @@ fn assert_sound(result: &Value, kinds: &[&str]) {
     }
 }
 
+/// A number of operations ends each run, since a busy machine may complete none in a given time.
 #[test]
 fn every_workload_measures_and_leaves_nothing_behind() {
     let server = Server::start();
@@ -134,7 +135,7 @@ fn every_workload_measures_and_leaves_nothing_behind() {
     ];
     thread::scope(|scope| {
         for (workload, kinds) in cases {
-            let common = ["-d", "1s", "-w", "100ms", "--json"];
+            let common = ["-n", "400", "-d", "2m", "-w", "100ms", "--json"];
             let arguments: Vec<&str> = workload.iter().copied().chain([address.as_str()]).chain(common).collect();
             scope.spawn(move || assert_sound(&json(&bench(&arguments)), kinds));
         }
@@ -146,7 +147,7 @@ fn every_workload_measures_and_leaves_nothing_behind() {
 fn a_fixed_rate_and_a_number_of_operations_are_kept() {
     let server = Server::start();
     let pid = server.process.id().to_string();
-    let arguments = ["set", &server.address(), "-c", "4", "-r", "2000", "-n", "1000", "-w", "0s", "--json", "--pids", &pid];
+    let arguments = ["set", &server.address(), "-c", "4", "-r", "2000", "-n", "1000", "-d", "2m", "-w", "0s", "--json", "--pids", &pid];
     let result = json(&bench(&arguments));
     assert_sound(&result, &["set"]);
     assert_eq!(result["operations"], 1_000);
@@ -158,8 +159,8 @@ fn a_fixed_rate_and_a_number_of_operations_are_kept() {
 #[test]
 fn two_targets_are_compared_in_turns() {
     let (one, two) = (Server::start(), Server::start());
-    let result =
-        json(&bench(&["get", &one.address(), "--compare", &two.address(), "--rounds", "2", "-d", "200ms", "-w", "50ms", "--json"]));
+    let arguments = ["get", &one.address(), "--compare", &two.address(), "--rounds", "2", "-n", "400", "-d", "2m", "-w", "50ms", "--json"];
+    let result = json(&bench(&arguments));
     assert_sound(&result["a"], &["get"]);
     assert_sound(&result["b"], &["get"]);
     assert_eq!((&result["rounds"], &result["b"]["target"]), (&2.into(), &two.address().into()));
@@ -168,14 +169,14 @@ fn two_targets_are_compared_in_turns() {
     assert!((ratio - rate("b") / rate("a")).abs() < 1e-6, "{result:#}");
 }
 
-/// Starts a long run and waits until its first progress line says that the load is on.
+/// Starts a long run and waits until a progress line says that the load is on.
 fn start_long(address: &str, workload: &str) -> (Child, BufReader<std::process::ChildStderr>) {
     let mut command = Command::new(PADDOCK);
     command.args(["bench", workload, address, "-d", "1h", "-w", "0s", "--json", "--progress"]);
     let mut process = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
     let mut lines = BufReader::new(process.stderr.take().expect("stderr is a pipe"));
     let mut line = String::new();
-    while !line.contains("ops/s") {
+    while !line.contains("ops/s") || line.contains(" 0 ops/s") {
         line.clear();
         assert!(lines.read_line(&mut line).expect("stderr is text") > 0, "the run goes on");
     }
