@@ -273,7 +273,7 @@ def a_refusal_writes_nothing(folder):
         (("/top", "--before-zxid", "0x7000000001"), 1, "the log goes from 0x1 ("),
         (("/top", "--to-time", "2 days ago"), 1, "/top did not exist"),
         (("/top", "--to-time", "2999-01-01 00:00"), 1, "the history has no state"),
-        (("/top", "--to-time", "yesterday"), 2, '"10 minutes ago"'),
+        (("/top", "--to-time", "at noon"), 2, '"10 minutes ago"'),
         (("/top",), 2, "give the moment"),
         (("/top/", "--to-zxid", zxid), 2, "not the path of a znode"),
         (("/zookeeper/config", "--to-zxid", zxid), 2, "belongs to the servers"),

@@ -15,11 +15,12 @@ use crate::client::connect_args::ConnectArguments;
 use crate::client::servers;
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
-use crate::history::{Moment, parse_time, parse_zxid};
+use crate::history::{Moment, parse_zxid};
 use crate::locate::{ADMIN_VARIABLE, LocalPorts, first_reachable};
 use crate::storage::RecoveryOptions;
 use crate::storage::directory::is_of_member;
-use crate::{config, proto, times};
+use crate::times::Times;
+use crate::{config, console, proto};
 
 /// Snapshots of the server whose log a backup includes: as many as a server keeps by default.
 const HISTORY_DEFAULT: usize = 3;
@@ -125,8 +126,8 @@ pub struct RestoreArguments {
     /// Leaves out this transaction, and every one after it.
     #[arg(long, value_name = "ZXID", conflicts_with_all = ["to_time", "to_zxid"])]
     pub before_zxid: Option<String>,
-    /// Leaves out every transaction after this time: 2026-12-21T09:30:00Z, as `log print` shows it, or "10 minutes ago". A time without a
-    /// zone is UTC.
+    /// Leaves out every transaction after this time: 2026-12-21T09:30:00Z, any time that Paddock prints, 09:25, or "10 minutes ago". Date
+    /// and time without a zone are UTC.
     #[arg(long, value_name = "TIME")]
     pub to_time: Option<String>,
     /// Prints the result as JSON.
@@ -140,6 +141,16 @@ pub struct RestoreArguments {
 pub(super) fn znode_path(text: &str) -> std::result::Result<String, &'static str> {
     let why = "not the path of a znode: it begins with a slash, does not end with one, and has no empty name";
     proto::path::is_valid(text).then(|| text.to_owned()).ok_or(why)
+}
+
+/// The first and the last ms of the time that an option names. It warns at once of a time that may be meant as a local one.
+pub(super) fn time_option(option: &str, text: &str) -> Result<(i64, i64)> {
+    let times = Times::local();
+    let span = times.read(text, now_ms()).map_err(|why| BackupError::Arguments(format!("{option} {text}: {why}")))?;
+    if let Some(warning) = times.zone_warning(text) {
+        console::message(format_args!("paddock: warning: {option} {warning}"));
+    }
+    Ok(span)
 }
 
 /// The data directories of a server.
@@ -293,17 +304,9 @@ impl RestoreArguments {
         match (&self.to_zxid, &self.before_zxid, &self.to_time) {
             (Some(text), ..) => parse_zxid(text.trim()).map(Moment::Zxid).map_err(|why| wrong("--to-zxid", text, why)),
             (_, Some(text), _) => parse_zxid(text.trim()).map(Moment::Before).map_err(|why| wrong("--before-zxid", text, why)),
-            (.., Some(text)) => {
-                parse_time(text, now_ms()).map(|(_, last_ms)| Moment::Time(last_ms)).map_err(|why| wrong("--to-time", text, why))
-            }
+            (.., Some(text)) => time_option("--to-time", text).map(|(_, last_ms)| Moment::Time(last_ms)),
             (None, None, None) => Ok(Moment::End),
         }
-    }
-
-    /// A warning about a time that may be meant as a local one.
-    pub(super) fn zone_note(&self) -> Option<String> {
-        let text = self.to_time.as_deref().filter(|text| times::parse(text).is_some() && !times::has_zone(text))?;
-        Some(format!("--to-time {text} names no zone and was taken as UTC; for a local time add its offset, such as +01:00"))
     }
 
     pub(super) fn target(&self) -> Result<DataPaths> {

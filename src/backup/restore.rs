@@ -87,7 +87,6 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     let mut notes = notes(&target, summary.last);
     notes.push(epoch_note(new.epoch, is_member, new.record()));
     notes.extend(remarks);
-    notes.extend(arguments.zone_note());
     let moment = match limit {
         Moment::Time(time_ms) => format!(", as of {}", times::Times::local().own(time_ms)),
         Moment::End | Moment::Zxid(_) | Moment::Before(_) => String::new(),

@@ -2,12 +2,8 @@
 
 use std::fmt;
 
-use crate::console::duration;
 use crate::ids::Zxid;
 use crate::times;
-
-/// Units as they are spoken, each with its short form.
-const UNITS: [(&str, &str); 4] = [("second", "s"), ("minute", "m"), ("hour", "h"), ("day", "d")];
 
 /// Up to where the history counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,20 +54,12 @@ pub fn parse_zxid(text: &str) -> Result<Zxid, &'static str> {
     number.filter(|number| *number >= 0).map(Zxid).ok_or("not a zxid. It looks like 0x1000000ab, or is a decimal number")
 }
 
-/// The first and the last ms of a time as [`times::parse`] takes it, or of one such as `10 minutes ago` and `90s ago`.
+/// The first and the last ms of a time as people type it: see [`times::Times::read`].
 ///
 /// # Errors
 /// The forms that it may have.
 pub fn parse_time(text: &str, now_ms: i64) -> Result<(i64, i64), &'static str> {
-    let ago = |span: &str| {
-        let span = span.trim_end();
-        let spoken =
-            UNITS.iter().find_map(|(word, unit)| Some(span.strip_suffix('s').unwrap_or(span).strip_suffix(word)?.to_owned() + unit));
-        let time_ms = now_ms - duration::parse(spoken.as_deref().unwrap_or(span)).ok()?.as_millis() as i64;
-        Some((time_ms, time_ms))
-    };
-    let found = text.trim().to_ascii_lowercase().strip_suffix(" ago").map_or_else(|| times::parse_span(text), ago);
-    found.ok_or("not a time. It looks like 2026-12-21T09:30:00Z, like \"2026-12-21 10:30:00+01:00\", or like \"10 minutes ago\"")
+    times::Times::local().read(text, now_ms)
 }
 
 #[cfg(test)]
@@ -94,7 +82,7 @@ mod tests {
             assert_eq!(parse_time(text, 0), Ok((-seconds * 1000, -seconds * 1000)), "{text}");
         }
         assert_eq!(parse_time("1970-01-01 00:01", 0), Ok((60_000, 119_999)));
-        for wrong in ["ago", "10 ago", "10 minutes", "-1 minute ago", "ten minutes ago", "1e99 days ago"] {
+        for wrong in ["ago", "10 ago", "1M ago", "-1 minute ago", "ten minutes ago", "1e99 days ago"] {
             assert!(parse_time(wrong, 0).is_err(), "{wrong}");
         }
     }

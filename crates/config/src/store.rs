@@ -103,7 +103,7 @@ pub(crate) mod tests {
             assert_eq!(interval_ms(text), Ok(5_400_000), "{text}");
         }
         assert_eq!(["0", "0.0", "0s", "1000d"].map(interval_ms), [0, 0, 0, 86_400_000_000].map(Ok));
-        for text in ["", "6", "-1h", "h", "1w", "999999999999d"] {
+        for text in ["", "6", "-1h", "h", "1M", "999999999999d"] {
             assert!(interval_ms(text).is_err(), "{text}");
         }
     }

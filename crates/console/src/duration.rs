@@ -1,13 +1,24 @@
-//! The grammar of durations in options and configuration files: a number, which may have a fraction, and a unit.
+//! The grammar of durations in options and configuration files: a number, which may have a fraction, and a unit; or several such.
 
 use std::time::Duration;
 
-/// The units with their length in seconds. Case does not matter.
-const UNITS: [(&str, f64); 6] = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("min", 60.0), ("h", 3_600.0), ("d", 86_400.0)];
+const DAY: f64 = 86_400.0;
+/// The names of each unit, and its length in seconds. Month and year are the longest of the calendar, so what is kept for one is there.
+const UNITS: [(&[&str], f64); 8] = [
+    (&["ms", "msec", "millisecond", "milliseconds"], 0.001),
+    (&["s", "sec", "secs", "second", "seconds"], 1.0),
+    (&["m", "min", "mins", "minute", "minutes"], 60.0),
+    (&["h", "hr", "hrs", "hour", "hours"], 3_600.0),
+    (&["d", "day", "days"], DAY),
+    (&["w", "week", "weeks"], 7.0 * DAY),
+    (&["mo", "month", "months"], MONTH),
+    (&["y", "year", "years"], 366.0 * DAY),
+];
+const MONTH: f64 = 31.0 * DAY;
 /// The usual maximum. It can be added to any clock.
 const YEAR: Duration = Duration::from_secs(366 * 86_400);
 
-/// Parses a duration such as `500ms`, `1.5s`, `2m`, `6 h` or `7d`, of a year at most. Only 0 needs no unit.
+/// Parses a duration such as `500ms`, `1.5s`, `2m`, `1h30m` or `30 days`, of a year at most. Only 0 needs no unit.
 ///
 /// # Errors
 /// A message with the text and the expected form.
@@ -15,29 +26,70 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     parse_with(text, None, YEAR)
 }
 
-/// The same up to `max`. A number without a unit counts in `bare_unit`, if there is one.
+/// The same up to `max`. A number without a unit counts in `bare_unit`, if there is one. Case does not matter, but `M` is a month for
+/// systemd and rclone: it is refused where `max` allows one.
 ///
 /// # Errors
 /// A message with the text, and the expected form or the maximum.
 pub fn parse_with(text: &str, bare_unit: Option<Duration>, max: Duration) -> Result<Duration, String> {
-    let seconds = seconds(text.trim(), bare_unit).filter(|seconds| *seconds >= 0.0);
-    let seconds = seconds.ok_or_else(|| format!("{text:?} is not a time; write a number and a unit, such as 500ms, 6s or 2m"))?;
+    if max.as_secs_f64() >= MONTH {
+        refuse_unit(text, "M")?;
+    }
+    let seconds = seconds(text.trim(), bare_unit);
+    let seconds = seconds.ok_or_else(|| format!("{text:?} is not a time; write a number and a unit, such as 500ms, 6s, 2min or 30d"))?;
     let duration = Duration::try_from_secs_f64(seconds).ok().filter(|duration| *duration <= max);
     duration.ok_or_else(|| format!("{text:?} is too long: at most {} seconds", max.as_secs()))
 }
 
-fn seconds(text: &str, bare_unit: Option<Duration>) -> Option<f64> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = &text[digits.len()..];
-    let number: f64 = digits.trim_end().parse().ok()?;
-    let unit_seconds = match unit {
+/// Parses the time for which data is kept. People think of months there, so `m` is refused as well.
+///
+/// # Errors
+/// As for [`parse_with`].
+pub fn parse_retention(text: &str, max: Duration) -> Result<Duration, String> {
+    refuse_unit(text, "m")?;
+    parse_with(text, None, max)
+}
+
+/// Whether a text has the unit `M`, which may mean minutes or months.
+#[must_use]
+pub fn is_ambiguous(text: &str) -> bool {
+    refuse_unit(text, "M").is_err()
+}
+
+fn refuse_unit(text: &str, refused: &str) -> Result<(), String> {
+    match terms(text).into_iter().flatten().find(|(_, unit)| *unit == refused) {
+        Some((number, _)) => Err(format!("{text:?} may mean minutes or months; write {number}min or {number}mo")),
+        None => Ok(()),
+    }
+}
+
+/// Each number with its unit, which may be empty.
+fn terms(text: &str) -> Option<Vec<(f64, &str)>> {
+    let (mut rest, mut terms) = (text.trim(), Vec::new());
+    while !rest.is_empty() {
+        // No unit begins with the `e` of an exponent.
+        let (number, behind) = rest.split_at(rest.find(|c: char| c.is_ascii_alphabetic() && !matches!(c, 'e' | 'E')).unwrap_or(rest.len()));
+        let (unit, behind) = behind.split_at(behind.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(behind.len()));
         // The exponent of `1e3` looks like a mistyped unit.
-        "" if digits.contains(['e', 'E']) => return None,
-        "" if number == 0.0 => 0.0,
-        "" => bare_unit?.as_secs_f64(),
-        _ => UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?.1,
-    };
-    Some(number * unit_seconds)
+        if unit.is_empty() && number.contains(['e', 'E']) {
+            return None;
+        }
+        terms.push((number.trim().parse().ok().filter(|number| *number >= 0.0)?, unit));
+        rest = behind;
+    }
+    Some(terms)
+}
+
+fn seconds(text: &str, bare_unit: Option<Duration>) -> Option<f64> {
+    let length = |unit: &str| Some(UNITS.iter().find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(unit)))?.1);
+    match terms(text)?[..] {
+        [] => None,
+        [(0.0, "")] => Some(0.0),
+        [(number, "")] => Some(number * bare_unit?.as_secs_f64()),
+        // The `m` of `1y6m` would be minutes.
+        [(_, first), .., (_, "m")] if length(first)? > DAY => None,
+        ref terms => terms.iter().map(|(number, unit)| Some(number * length(unit)?)).sum(),
+    }
 }
 
 #[cfg(test)]
@@ -46,14 +98,34 @@ mod tests {
 
     #[test]
     fn a_number_and_a_unit() {
-        let minutes = [("2m", 2), ("2min", 2), ("2M", 2), ("6 h", 360), (" 1d ", 1_440), ("366d", 527_040), ("0", 0), ("0.0", 0)];
+        let minutes = [("2m", 2), ("2min", 2), ("1h30m", 90), ("6 h", 360), (" 1d ", 1_440), ("366d", 527_040), ("0", 0), ("0.0", 0)];
         let others = [("500ms", 500), ("1.5s", 1_500), (".29m", 17_400), ("+3s", 3_000), ("1e3ms", 1_000)];
         for (text, ms) in minutes.map(|(text, minutes)| (text, minutes * 60_000)).into_iter().chain(others) {
             assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text}");
         }
-        for text in ["", "s", "6", "-1s", "1,5s", "1.2.3s", "1h30m", "6 weeks", "nan", "infs", "inf s", "NaN s", "4é", "367d", "1e400s"] {
+        for text in
+            ["", "s", "6", "-1s", "1,5s", "1.2.3s", "1h30", "1h-5m", "6 moons", "nan", "infs", "inf s", "NaN s", "4é", "367d", "1e400s"]
+        {
             assert!(parse(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn units_may_be_spoken() {
+        for (text, days) in
+            [("2 weeks", 14), ("4w", 28), ("30 Days", 30), ("6mo", 186), ("1 month", 31), ("1y", 366), ("1 day 24 hours", 2)]
+        {
+            assert_eq!(parse(text), Ok(Duration::from_secs(days * 86_400)), "{text}");
+        }
+    }
+
+    #[test]
+    fn what_may_be_minutes_or_months_is_refused() {
+        assert_eq!(parse("1M"), Err("\"1M\" may mean minutes or months; write 1min or 1mo".to_owned()));
+        assert!(parse_retention("6m", YEAR).is_err_and(|why| why.contains("6min or 6mo")));
+        assert!(parse_with("1y6m", None, Duration::MAX).is_err());
+        let short = parse_with("6M", None, Duration::from_secs(3_600));
+        assert_eq!([parse("6m"), parse("6 MIN"), parse_retention("6min", YEAR), short], [(); 4].map(|()| Ok(Duration::from_secs(360))));
     }
 
     #[test]

@@ -10,6 +10,7 @@ pub mod size;
 pub mod switch;
 pub mod systemd;
 pub mod times;
+mod typed_time;
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};

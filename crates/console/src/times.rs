@@ -8,13 +8,13 @@ use jiff::tz::TimeZone;
 const SHORT: &str = "%-m/%-d/%y, %-I:%M:%S %p %Z";
 /// `Date.toString`.
 const LONG: &str = "%a %b %d %H:%M:%S %Z %Y";
-/// `DateFormat.getDateTimeInstance()` in English.
-const MEDIUM: &str = "%b %-d, %Y, %-I:%M:%S %p";
+/// `DateFormat.getDateTimeInstance()` in English, and the zone.
+const MEDIUM: &str = "%b %-d, %Y, %-I:%M:%S %p %Z";
 const OWN: &str = "%Y-%m-%d %H:%M:%S%:z";
 const UTC: &str = "%Y-%m-%dT%H:%M:%SZ";
 
 /// The time zone, looked up once.
-pub struct Times(TimeZone);
+pub struct Times(pub(crate) TimeZone);
 
 impl Times {
     /// That of this machine, or of the environment variable TZ.
@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(times.short(ms), "12/21/26, 9:27:02 AM UTC");
         assert_eq!(times.long(ms), "Mon Dec 21 09:27:02 UTC 2026");
         assert_eq!(times.long(0), "Thu Jan 01 00:00:00 UTC 1970");
-        assert_eq!(times.medium(ms), "Dec 21, 2026, 9:27:02 AM");
+        assert_eq!(times.medium(ms), "Dec 21, 2026, 9:27:02 AM UTC");
         assert_eq!(times.own(ms), "2026-12-21 09:27:02+00:00");
         assert_eq!(times.long(i64::MAX), "9223372036854775807 ms");
     }

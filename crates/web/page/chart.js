@@ -64,11 +64,11 @@ class Chart {
     const times = [0, 1, 2, 3, 4]
       .map((back) => (Math.floor(this.end / step) - back) * step)
       .filter((time) => this.x(time) >= PLOT.left && this.x(time) < right - 14)
-      .map((time) => shape("text", { x: this.x(time), y: PLOT.bottom + 17, "text-anchor": "middle" }, clockTime(time, "short")));
+      .map((time) => shape("text", { x: this.x(time), y: PLOT.bottom + 17, "text-anchor": "middle" }, clockTime(time)));
     const lines = this.series.map(([key], index) => shape("g", { class: SERIES_COLORS[index] }, this.#line(key, current)));
     const hasCursor = this.#cursor && current;
     show(this.plot, levels, times, lines, hasCursor ? shape("path", { class: "cursor", d: `M${this.x(current.time)} ${PLOT.top}V${PLOT.bottom}` }) : []);
-    show(this.#time, hasCursor ? clockTime(current.time) : this.unit);
+    show(this.#time, hasCursor ? zonedTime(current.time) : this.unit);
     const value = (key) => element("b", {}, Number.isFinite(current?.[key]) ? number(current[key]) : "–");
     show(this.#legend, this.series.map(([key, label], index) => element("span", { class: SERIES_COLORS[index] }, `${label} `, value(key))));
   }

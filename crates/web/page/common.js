@@ -65,8 +65,17 @@ const listLink = (view, search, text = search) => element("a", { href: listHash(
 const number = new Intl.NumberFormat("en", { maximumFractionDigits: 2 }).format;
 const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 }).format;
 const counted = (count, one, many = `${one}s`) => `${number(count)} ${count === 1 ? one : many}`;
-const dateTime = (ms) => new Date(ms).toLocaleString([], { dateStyle: "medium", timeStyle: "medium" });
-const clockTime = (ms, timeStyle = "medium") => new Date(ms).toLocaleTimeString([], { timeStyle, hourCycle: "h23" });
+/** As the commands print and take it: 2026-12-21 09:27:02+01:00. */
+function dateTime(ms) {
+  const east = -new Date(ms).getTimezoneOffset();
+  const local = new Date(ms + east * 60000);
+  if (Number.isNaN(local.getTime())) return `${ms} ms`;
+  const offset = new Date(Math.abs(east) * 60000).toISOString().slice(11, 16);
+  return `${local.toISOString().slice(0, -5).replace("T", " ")}${east < 0 ? "-" : "+"}${offset}`;
+}
+const zonedTime = (ms) => dateTime(ms).slice(11);
+/** For the ticks of an axis. */
+const clockTime = (ms) => zonedTime(ms).slice(0, 5);
 
 function size(bytes) {
   const power = Math.min(Math.floor(Math.log2(bytes || 1) / 10), 3);

@@ -81,7 +81,7 @@ function loadSizes() {
       show(byId("sizes"), rows.map((row) => element("tr", {}, keyCell(row, "path", row.bytes / bytes), cells(row))));
       const doubt = !isComplete ? " The count ran out of time." : isExact ? "" : " There are very many subtrees, so sizes may be too low.";
       const sum = znodes ? `${counted(znodes, "znode")} with ${size(bytes)} of paths and values` : "No znode below this path";
-      show(byId("size-note"), `${sum}, at ${clockTime(Date.now())}.${doubt}`);
+      show(byId("size-note"), `${sum}, at ${zonedTime(Date.now())}.${doubt}`);
     },
     (error) => show(byId("size-note"), error.message),
   );

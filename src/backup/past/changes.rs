@@ -6,11 +6,11 @@ use clap::Args;
 use serde_json::Value;
 
 use super::{ask, url_encoded};
-use crate::backup::args::znode_path;
+use crate::backup::args::{time_option, znode_path};
 use crate::backup::members::{FeedFault, FeedMembers};
-use crate::backup::{BackupError, Result, now_ms, printable};
+use crate::backup::{BackupError, Result, printable};
 use crate::console::{self, characters};
-use crate::history::{parse_time, parse_zxid};
+use crate::history::parse_zxid;
 use crate::ids::Zxid;
 use crate::locate::{AdminArguments, ConfigOption};
 
@@ -94,9 +94,7 @@ pub(in crate::backup) fn follow(arguments: &ChangesArguments) -> Result<()> {
     let mut members = FeedMembers::new(arguments.admin.addresses(arguments.config.path())?);
     let mut position = match (arguments.after, &arguments.since) {
         (Some(after), _) => format!("after={after}&timeout={}", if arguments.no_follow { 0 } else { WAIT_SECONDS }),
-        (None, Some(text)) => {
-            format!("since={}", parse_time(text, now_ms()).map_err(|why| BackupError::Arguments(format!("--since {text}: {why}")))?.0)
-        }
+        (None, Some(text)) => format!("since={}", time_option("--since", text)?.0),
         (None, None) => String::new(),
     };
     let mut end = None;

@@ -6,11 +6,10 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{Past, place_of};
-use crate::backup::args::{DataPaths, znode_path};
-use crate::backup::{BackupError, BackupReport, Result, now_ms};
+use crate::backup::args::{DataPaths, time_option, znode_path};
+use crate::backup::{BackupError, BackupReport, Result};
 use crate::client::tls_args::TlsArguments;
 use crate::console;
-use crate::history::parse_time;
 use crate::history::records::{ChangeRecord, DeletionRecord, ReportRecord, TxnEntry, ZnodeContent, to_json};
 use crate::history::report::ReportQuery;
 use crate::locate::ADMIN_VARIABLE;
@@ -143,8 +142,7 @@ fn render(report: &ReportRecord, source: &str) -> String {
 }
 
 pub(in crate::backup) fn show(arguments: &HistoryArguments) -> Result<BackupReport> {
-    let since = arguments.since.as_deref().map(|text| parse_time(text, now_ms()).map_err(|why| format!("--since {text}: {why}")));
-    let since_ms = since.transpose().map_err(BackupError::Arguments)?.map(|(first_ms, _)| first_ms);
+    let since_ms = arguments.since.as_deref().map(|text| time_option("--since", text)).transpose()?.map(|(first_ms, _)| first_ms);
     let query = ReportQuery { path: arguments.path.clone(), is_recursive: arguments.recursive, since_ms, limit: arguments.limit.into() };
     let (mut past, source) = match &arguments.config {
         Some(file) => (Past::of_server(&DataPaths::of_config(file)?)?, format!("--config {}", quoted(&file.to_string_lossy()))),

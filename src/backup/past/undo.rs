@@ -150,7 +150,7 @@ fn notes(counts: RestoreCounts, ephemerals: usize, arguments: &RestoreArguments)
         false => format!("{} newer znodes stay; --prune deletes them", counts.kept),
     };
     let left_out = format!("{ephemerals} ephemeral znodes are left out: the programs that had them must create them");
-    [(counts.kept > 0).then_some(kept), (ephemerals > 0).then_some(left_out), arguments.zone_note()].into_iter().flatten().collect()
+    [(counts.kept > 0).then_some(kept), (ephemerals > 0).then_some(left_out)].into_iter().flatten().collect()
 }
 
 pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
