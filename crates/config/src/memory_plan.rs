@@ -15,7 +15,7 @@ const MIB: u64 = 1 << 20;
 
 /// Memory that the budget leaves to the program's code, the kernel and the page cache, besides a 64th of all.
 const SYSTEM_BYTES: u64 = 16 * MIB;
-/// Memory that a full tree leaves, besides a 16th of all. A JVM needs more beside its heap.
+/// Memory that a full tree leaves, besides a 32nd of all. A JVM needs more beside its heap.
 const BESIDE_TREE_BYTES: u64 = 64 * MIB;
 /// Less memory than this was probably meant in another unit.
 const MEMORY_BYTES_MIN: u64 = 32 * MIB;
@@ -76,7 +76,7 @@ impl MemoryPlan {
         let budget_bytes = (memory - memory / 64).saturating_sub(SYSTEM_BYTES).max(memory / 2);
         let buffer_bytes_min = (memory / 12).clamp(6 * MIB, 16 * MIB + memory / 128);
         let cache_bytes = if store.on_disk { store.cache_bytes_within(memory_bytes) } else { 0 };
-        let beside_tree = BESIDE_TREE_BYTES + memory / 16 + limits.watch_replay_bytes + cache_bytes;
+        let beside_tree = BESIDE_TREE_BYTES + memory / 32 + limits.watch_replay_bytes + cache_bytes;
         let tree_bytes = memory_bytes.map(|memory| memory.saturating_sub(beside_tree).max(memory / 4).max(MIB));
         let sessions = |bytes: u64| (bytes / SESSION_BYTES).clamp(1000, DEFAULT_SESSIONS_MAX.into()) as u32;
         let frame = u64::from(limits.jute_max_buffer_bytes.max(limits.java_max_buffer_bytes));
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn the_tree_gets_most_of_the_memory_and_leaves_room_for_the_rest() {
-        for (mib, tree_percent_min) in [(64, 25), (128, 40), (192, 60), (512, 80), (4096, 90), (1 << 20, 93)] {
+        for (mib, tree_percent_min) in [(64, 25), (128, 40), (192, 60), (512, 84), (4096, 95), (1 << 20, 96)] {
             let plan = plan(&format!("paddock.memory={mib}MiB"));
             let tree = plan.tree_bytes_max.unwrap();
             assert!(tree * 100 >= tree_percent_min * mib * MIB, "{plan:?}");

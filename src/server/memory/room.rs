@@ -111,7 +111,7 @@ impl Allotment {
 mod tests {
     use super::*;
 
-    /// A server with 512 MiB, whose full ceiling is 416 MiB. Sizes are MiB, and a minute passes between two measurements.
+    /// A server with 512 MiB, whose full ceiling is 432 MiB. Sizes are MiB, and a minute passes between two measurements.
     struct Server(Allotment, i64);
 
     impl Server {
@@ -137,25 +137,25 @@ mod tests {
     #[test]
     fn the_ceiling_falls_only_when_memory_is_short() {
         let mut server = Server::new(None);
-        assert_eq!(server.ceiling([300, 380, 0, 0]), 416);
-        assert_eq!(server.ceiling([300, 485, 105, 0]), 416, "buffers come and go");
+        assert_eq!(server.ceiling([300, 380, 0, 0]), 432);
+        assert_eq!(server.ceiling([300, 485, 105, 0]), 432, "buffers come and go");
         assert_eq!(server.ceiling([360, 450, 0, 0]), 360, "the allocator wastes a quarter");
         assert_eq!(server.ceiling([300, 451, 0, 0]), 360, "deletes make room although the allocator keeps their memory");
         assert_eq!(server.ceiling([330, 480, 0, 0]), 330, "it could not use that memory again");
-        assert_eq!(server.ceiling([200, 220, 0, 0]), 416);
+        assert_eq!(server.ceiling([200, 220, 0, 0]), 432);
         assert_eq!(Server::new(Some(400)).ceiling([360, 480, 0, 0]), 400, "a key keeps its meaning");
     }
 
     #[test]
     fn of_tree_and_watches_the_larger_gives_way() {
-        assert_eq!(Server::new(None).ceiling([50, 488, 0, 430]), 416);
+        assert_eq!(Server::new(None).ceiling([50, 488, 0, 430]), 432);
         assert_eq!(Server::new(None).ceiling([300, 455, 0, 150]), 300);
     }
 
     #[test]
     fn links_snapshots_and_sessions_get_what_is_left() {
         let empty = Server::new(None).grants([0, 8, 0, 0]);
-        let full = Server::new(None).grants([416, 480, 0, 0]);
+        let full = Server::new(None).grants([432, 480, 0, 0]);
         assert_eq!(
             [empty.link_bytes, empty.snapshot_bytes, full.link_bytes, full.snapshot_bytes].map(|bytes| bytes / MIB),
             [240, 460, 20, 10]
