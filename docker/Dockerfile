@@ -7,7 +7,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends maven unzip lib
 COPY . .
 RUN tools/build-disk-store dist && apt-get update && docker/image-files target/disk-store/paddock /image
 
-FROM scratch
+FROM scratch AS paddock
 COPY --from=build /image/system/ /
 COPY --from=build --chown=1000:1000 /image/writable/ /
 LABEL org.opencontainers.image.title=Paddock org.opencontainers.image.licenses=Apache-2.0
@@ -24,3 +24,10 @@ EXPOSE 2181 2888 3888 8080
 HEALTHCHECK --interval=10s --timeout=10s --start-period=5m CMD ["/docker-healthcheck.sh"]
 ENTRYPOINT ["/docker-entrypoint.sh"]
 CMD ["zkServer.sh", "start-foreground"]
+
+# Compose gives the anonymous volumes of the old container to the new one only if the new image declares them too.
+FROM paddock AS confluent
+VOLUME /var/lib/zookeeper/data /var/lib/zookeeper/log /etc/zookeeper/secrets
+
+# The last stage is what a build without --target makes.
+FROM paddock

@@ -56,6 +56,12 @@ def bare_debian(*packages: str) -> pathlib.Path:
     return cached(name, lambda folder: install("debootstrap", *options, "bookworm", folder / "root")) / "root"
 
 
+def conda(*packages: str) -> pathlib.Path:
+    stage.need("micromamba")
+    name = "-".join(packages).replace("=", "-")
+    return cached(name, lambda folder: install("micromamba", "create", "-y", "-c", "conda-forge", "--no-deps", "-p", folder, *packages))
+
+
 def helm() -> pathlib.Path:
     if found := shutil.which("helm"):
         return pathlib.Path(found)

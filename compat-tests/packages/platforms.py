@@ -26,13 +26,6 @@ STORES = ("memory", "disk")
 PROGRAMS = {"memory": "bin/paddock", "disk": "lib/paddock/paddock"}
 
 
-def conda(*packages: str) -> pathlib.Path:
-    stage.need("micromamba")
-    options = ["-y", "-c", "conda-forge", "--no-deps"]
-    name = "-".join(packages).replace("=", "-")
-    return pathlib.Path(installs.cached(name, lambda folder: installs.install("micromamba", "create", *options, "-p", folder, *packages)))
-
-
 def script(path: pathlib.Path, *command: object) -> pathlib.Path:
     path.write_text(f'#!/bin/sh\nexec {shlex.join(map(str, command))} "$@"\n')
     path.chmod(0o755)
@@ -55,12 +48,12 @@ class Platforms:
         if platform.machine() != "x86_64":
             raise stage.Missing("the platforms are tested on x86-64")
         self.work, self.packages = work, packages
-        self.old_glibc = conda("sysroot_linux-64=2.17") / "x86_64-conda-linux-gnu/sysroot"
-        self.new_libstdcxx = conda("libstdcxx=15.2.0", "libgcc=15.2.0") / "lib"
+        self.old_glibc = installs.conda("sysroot_linux-64=2.17") / "x86_64-conda-linux-gnu/sysroot"
+        self.new_libstdcxx = installs.conda("libstdcxx=15.2.0", "libgcc=15.2.0") / "lib"
         self.qemu = debian.unpacked("qemu", "qemu-user-static") / "usr/bin/qemu-aarch64-static"
         debian_arm64 = debian.unpacked("arm64", "libc6-arm64-cross", "libstdc++6-arm64-cross", "libgcc-s1-arm64-cross")
         # The C++ library that can be had for arm64 needs Debian's glibc.
-        self.arm64_libraries = {"memory": conda("sysroot_linux-aarch64=2.17") / "aarch64-conda-linux-gnu/sysroot",
+        self.arm64_libraries = {"memory": installs.conda("sysroot_linux-aarch64=2.17") / "aarch64-conda-linux-gnu/sysroot",
                                 "disk": debian_arm64 / "usr/aarch64-linux-gnu"}
         runpy.run_path(str(KAZOO))["install"]()
         for arch, folder in (("x86_64", packages), ("aarch64", packages / "aarch64")):

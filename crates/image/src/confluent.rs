@@ -121,8 +121,8 @@ pub fn check_mount_points(container: &Container) -> Result<(), Stop> {
         return Ok(());
     }
     Err(Stop::data(format!(
-        "{} and {} are empty folders in a volume, where Confluent's image has mounted anonymous volumes with its data: mount those at the \
-         same paths. To begin with an empty tree, remove both folders",
+        "{} and {} are empty folders in a volume, where Confluent's image has mounted anonymous volumes with its data: take the image \
+         paddock:confluent, or mount those at the same paths. To begin with an empty tree, remove both folders",
         data.display(),
         log.display()
     )))
