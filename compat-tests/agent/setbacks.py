@@ -31,7 +31,10 @@ def restored(network: Network) -> None:
     active([old])
     wait("a standby", new.is_ready)
     backup = network.back_up(network.members[0])
+    # Otherwise the old master could see the next term while it stops.
+    new.agent.send_signal(signal.SIGSTOP)
     old.end_agent(signal.SIGTERM)
+    new.agent.send_signal(signal.SIGCONT)
     move(active([new]), 5)
     new.end_agent()
     network.set_back(backup)
