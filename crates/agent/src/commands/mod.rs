@@ -21,6 +21,7 @@ use crate::output::dns::powerdns;
 use crate::records::names;
 use crate::role::guard;
 use crate::service::database::{self, Database};
+use crate::service::{Call, Service};
 use crate::session::ensemble;
 use crate::system::clock::parse_duration;
 use requests::Operator;
@@ -56,16 +57,19 @@ struct RoleArgument {
 enum Command {
     /// Shows all roles and hosts.
     Status,
-    /// Hands a role to a standby, without loss.
+    /// Hands a role to a standby, without loss. It first waits for long writes, backups and lag.
     Switch {
         #[command(flatten)]
         target: RoleArgument,
         /// The new holder [default: the standby that lags least].
         #[arg(long, value_name = "HOST", value_parser = names::name)]
         to: Option<String>,
-        /// How long to wait for the result.
+        /// How long to wait for what holds it up, and then for the result.
         #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
         wait: Duration,
+        /// Only says what it would wait for, and exits with 1 then.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Gives a free role to this host although it may lack transactions.
     Promote {
@@ -75,6 +79,8 @@ enum Command {
         #[arg(long, required = true)]
         accept_loss: bool,
     },
+    /// Ends this host's divergence without a copy, if its own transactions have changed no data.
+    Mend(RoleArgument),
     /// Replaces this host's data with the holder's.
     Rebuild(RoleArgument),
     /// Keeps other hosts from taking a role. Its holder still turns off without a quorum.
@@ -92,6 +98,8 @@ enum Command {
         /// The file [default: that of --config].
         file: Option<PathBuf>,
     },
+    /// Reads both databases of a running pair, and prints the steps that are left until the agents manage it. It changes nothing.
+    Adopt(RoleArgument),
     /// Prepares this host's MariaDB or MySQL. Run it first where the data is.
     Setup {
         #[command(flatten)]
@@ -166,24 +174,34 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
         Command::Hooks { recipe } => return Ok(database::statements(Flavor::of(recipe))),
         Command::Guard { role, id } => guard::run(file, role, *id).map(|()| String::new())?,
         Command::Fence => guard::run_once(file).map(|()| String::new())?,
-        Command::Switch { target, to, wait } => Operator::open(config()?, &target.role)?.switch(to.as_deref(), *wait)?,
+        Command::Switch { target, to, wait, dry_run } => Operator::open(config()?, &target.role)?.switch(to.as_deref(), *wait, *dry_run)?,
         Command::Promote { target, .. } => Operator::open(config()?, &target.role)?.accept_loss()?,
         Command::Rebuild(target) => Operator::open(config()?, &target.role)?.rebuild()?,
         Command::Pause(target) => Operator::open(config()?, &target.role)?.pause(true)?,
         Command::Resume(target) => Operator::open(config()?, &target.role)?.pause(false)?,
         Command::MayServe { name } => answers::load(&run_dir(file).map_err(Failure::Invalid)?, name).map(|_| String::new())?,
         Command::Check { file: given } => check::run(given.as_ref().unwrap_or(file)).map_err(Failure::Invalid)?,
+        Command::Adopt(target) => open_database(file, &target.role)?.adoption_steps()?,
         Command::Setup { target, replace_data } => {
-            let config = config()?;
-            let role = config
-                .roles
-                .get(&target.role)
-                .ok_or_else(|| Failure::Invalid(format!("{} has no [role.{}]", file.display(), target.role)))?;
-            Database::new(role, &config.dir, &config.run_dir).map_err(Failure::Invalid)?.setup(*replace_data)?
+            let holder = || Operator::open(config().ok()?, &target.role).ok()?.active();
+            open_database(file, &target.role)?.setup(*replace_data, &holder)?
+        }
+        Command::Mend(target) => {
+            let mut database = open_database(file, &target.role)?;
+            let name = config()?.name;
+            let term = Operator::open(config()?, &target.role)?.active().filter(|term| term.host != name);
+            let term = term.ok_or_else(|| "run this on the diverged host, while another host is the active holder".to_owned())?;
+            database.mend(&Call { term: Some(&term), ..Call::PLAIN })?
         }
     };
     let text = if arguments.json { json!({ "ok": true, "result": result }).to_string() } else { result };
     Ok(if text.is_empty() { text } else { text + "\n" })
+}
+
+fn open_database(file: &Path, name: &str) -> Result<Database, Failure> {
+    let config = Config::load(file).map_err(Failure::Invalid)?;
+    let role = config.roles.get(name).ok_or_else(|| Failure::Invalid(format!("{} has no [role.{name}]", file.display())))?;
+    Database::new(role, &config.dir, &config.run_dir).map_err(Failure::Invalid)
 }
 
 /// Reads no other key and no secret, so that any user can ask.

@@ -10,7 +10,7 @@ use super::Failure;
 use crate::config::Config;
 use crate::config::role::Recipe;
 use crate::records::view::RoleView;
-use crate::records::{Action, Candidate, Condition, Request, json};
+use crate::records::{Action, Candidate, Condition, Request, Term, json};
 use crate::session::ensemble::unless;
 use crate::session::reader::Reader;
 use crate::system::clock::Moment;
@@ -86,7 +86,8 @@ impl Operator {
 
     fn failure(&self, what: &str) -> Failure {
         let line = |(host, report): (&String, &Candidate)| {
-            format!("\n  {host} is {}{}", report.state.word(), report.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default())
+            let why = report.reason.as_ref().or(report.busy.as_ref()).map(|why| format!(": {why}"));
+            format!("\n  {host} is {}{}", report.state.word(), why.unwrap_or_default())
         };
         format!("role {}: {what}{}", self.name, self.role.candidates.iter().map(line).collect::<String>()).into()
     }
@@ -101,7 +102,13 @@ impl Operator {
         }
     }
 
-    pub fn switch(&mut self, to: Option<&str>, limit: Duration) -> Result<String, Failure> {
+    /// The term of the active holder, if there is one.
+    pub fn active(&self) -> Option<Term> {
+        self.role.active().cloned()
+    }
+
+    pub fn switch(&mut self, to: Option<&str>, limit: Duration, is_dry_run: bool) -> Result<String, Failure> {
+        let began = Moment::now();
         match self.role.active() {
             None => return Err(self.failure("it has no active holder")),
             Some(term) if Some(term.host.as_str()) == to => return Ok(format!("{} holds role {} already", term.host, self.name)),
@@ -120,7 +127,16 @@ impl Operator {
         // Just after a switch the old holder is not in step yet.
         self.wait(limit.min(self.config.ensemble.timeout), &|role| best(role).is_some())?;
         let host = best(&self.role).ok_or_else(|| self.failure("no such standby is ready"))?;
-        self.hand_to(Action::Switch, &host, limit)
+        let hindrance = |role: &RoleView| role.switch_hindrance(role.candidates.get(&role.active()?.host)?, &host);
+        if let Some(what) = hindrance(&self.role).filter(|_| !is_dry_run) {
+            paddock_console::message(format_args!("waiting: {what}"));
+            self.wait(limit.saturating_sub(Moment::now().since(began)), &|role| hindrance(role).is_none())?;
+        }
+        match hindrance(&self.role) {
+            Some(what) => Err(format!("role {}: nothing was changed, since {what}; let that end, or kill the session", self.name).into()),
+            None if is_dry_run => Ok(format!("nothing holds up a switch of role {} to {host}", self.name)),
+            None => self.hand_to(Action::Switch, &host, limit),
+        }
     }
 
     pub fn accept_loss(&mut self) -> Result<String, Failure> {

@@ -8,8 +8,8 @@ use paddock_console::times::Times;
 use super::Failure;
 use crate::config;
 use crate::config::section::Section;
-use crate::records::Candidate;
 use crate::records::view::{RoleView, View};
+use crate::records::{Candidate, Condition};
 use crate::session::reader::Reader;
 
 /// It takes what it can from a broken file, since it must show that a reload has failed.
@@ -51,6 +51,7 @@ fn details(report: &Candidate) -> String {
         Some(report.position.as_str()).filter(|text| !text.is_empty()).map(|text| format!("position {text}")),
         report.lag.map(|lag| format!("{:.1} s behind", lag.as_secs_f64())),
         report.is_synchronous.map(|waits| format!("commits {} for a standby", if waits { "wait" } else { "do not wait" })),
+        report.busy.as_ref().map(|what| format!("a switch would wait: {what}")),
         report.reason.as_ref().map(|why| format!("not ready: {why}")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("  ")
@@ -63,6 +64,11 @@ fn lines(view: &View) -> Vec<String> {
         let width = role.candidates.keys().map(String::len).max().unwrap_or(0);
         for (host, report) in &role.candidates {
             lines.push(format!("  {host:width$}  {:10}  {}", report.state.word(), details(report)).trim_end().to_owned());
+        }
+        for (host, _) in role.candidates.iter().filter(|(_, report)| report.state == Condition::Diverged) {
+            lines.push(format!(
+                "  on {host}, `paddock agent mend {name}` tries it without a copy; `paddock agent rebuild {name}` makes one"
+            ));
         }
     }
     let hosts = || view.hosts.iter().filter_map(|(name, report)| Some((name.as_str(), report.as_ref().ok()?)));

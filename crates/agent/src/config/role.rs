@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::config::section::Section;
 use crate::records::names::{self, Address};
 use crate::system::process::Program;
@@ -12,6 +14,7 @@ const COMMON_KEYS: &[&str] =
     &["recipe", "path", "address", "peers", "prefer", "failback", "max_lag", "rebuild", "hook_timeout", "rebuild_timeout", "last_resort"];
 const DATABASE_KEYS: &[&str] =
     &["lossless", "socket", "defaults_file", "password_file", "client", "statements", "stop", "start", "copy_dir"];
+const TLS_KEYS: &[&str] = &["tls_ca", "tls_cert", "tls_key", "tls_verify"];
 const MARIADB_KEYS: &[&str] = &["dump", "copy_port"];
 /// The port on which Galera receives its copies, so it is open between many database hosts.
 const COPY_PORT: u16 = 4444;
@@ -32,6 +35,25 @@ impl Flavor {
     }
 }
 
+/// What a host checks of the peer from which it replicates or copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Verify {
+    /// Its certificate, and that it has the peer's name or address.
+    Name,
+    Certificate,
+    Nothing,
+}
+
+/// TLS towards a peer's database. A path that is not used is empty.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Tls {
+    pub ca: String,
+    pub cert: String,
+    pub key: String,
+    pub verify: Verify,
+}
+
 /// The settings of the recipes `mariadb` and `mysql`.
 #[derive(Clone, Debug)]
 pub(crate) struct DatabaseSettings {
@@ -47,6 +69,8 @@ pub(crate) struct DatabaseSettings {
     pub control: Option<(Program, Program)>,
     pub copy_dir: Option<PathBuf>,
     pub copy_port: u16,
+    /// `None` keeps what the pair had when it was adopted.
+    pub tls: Option<Tls>,
 }
 
 #[derive(Clone, Debug)]
@@ -147,7 +171,7 @@ impl Role {
 
 fn database(section: &Section<'_>, recipe: &str) -> Result<DatabaseSettings, String> {
     let flavor = Flavor::of(recipe);
-    section.allow(&[COMMON_KEYS, DATABASE_KEYS, if flavor == Flavor::MariaDb { MARIADB_KEYS } else { &[] }].concat())?;
+    section.allow(&[COMMON_KEYS, DATABASE_KEYS, TLS_KEYS, if flavor == Flavor::MariaDb { MARIADB_KEYS } else { &[] }].concat())?;
     if section.has("stop") != section.has("start") {
         return Err(section.error(if section.has("stop") { "start" } else { "stop" }, "missing; a copy needs both stop and start"));
     }
@@ -163,7 +187,33 @@ fn database(section: &Section<'_>, recipe: &str) -> Result<DatabaseSettings, Str
         control: section.program("stop")?.zip(section.program("start")?),
         copy_dir: section.path("copy_dir")?,
         copy_port: port.ok_or_else(|| section.error("copy_port", "must be a port from 1 to 65535"))?,
+        tls: tls(section, flavor)?,
     })
+}
+
+fn tls(section: &Section<'_>, flavor: Flavor) -> Result<Option<Tls>, String> {
+    if !TLS_KEYS.iter().any(|key| section.has(key)) {
+        return Ok(None);
+    }
+    // The server reads these files too, in another working directory.
+    let path = |key| match section.path(key)? {
+        Some(path) => std::path::absolute(path).map(|path| path.to_string_lossy().into_owned()).map_err(|why| section.error(key, why)),
+        None => Ok(String::new()),
+    };
+    let verify = match section.choice("tls_verify", &["name", "certificate", "nothing"])? {
+        Some("certificate") => Verify::Certificate,
+        Some("nothing") => Verify::Nothing,
+        _ => Verify::Name,
+    };
+    let ca = if verify == Verify::Nothing { String::new() } else { path("tls_ca")? };
+    let tls = Tls { ca, cert: path("tls_cert")?, key: path("tls_key")?, verify };
+    let faults = [
+        (tls.ca.is_empty() && verify != Verify::Nothing, "tls_ca", "missing; name the authority that has signed the peer's certificate"),
+        (tls.cert.is_empty() && !tls.key.is_empty(), "tls_cert", "missing; tls_key needs it"),
+        (tls.key.is_empty() && !tls.cert.is_empty(), "tls_key", "missing; tls_cert needs it"),
+        (flavor == Flavor::MariaDb && verify == Verify::Certificate, "tls_verify", "MariaDB checks the name too, or nothing"),
+    ];
+    faults.into_iter().find(|fault| fault.0).map_or(Ok(Some(tls)), |(_, key, why)| Err(section.error(key, why)))
 }
 
 fn recipe(section: &Section<'_>) -> Result<Recipe, String> {

@@ -205,6 +205,9 @@ pub struct Candidate {
     /// Whether commits wait for a standby now. Only an active holder with `lossless` tells.
     #[serde(rename = "synchronous", default, skip_serializing_if = "Option::is_none")]
     pub is_synchronous: Option<bool>,
+    /// The session that a planned switch waits for, such as a long write or a backup. Agents before 0.4.0 do not tell.
+    #[serde(default, deserialize_with = "json::optional_line", skip_serializing_if = "Option::is_none")]
+    pub busy: Option<String>,
 }
 
 impl Candidate {

@@ -61,7 +61,10 @@ impl GtidSet {
                 }
             }
         }
-        all.0.values_mut().for_each(|ranges| ranges.sort_unstable());
+        for ranges in all.0.values_mut() {
+            ranges.sort_unstable();
+            ranges.dedup_by(|next, range| (next.0 <= range.1 + 1).then(|| range.1 = range.1.max(next.1)).is_some());
+        }
         Some(all)
     }
 
@@ -146,8 +149,35 @@ impl Position {
         }
     }
 
-    /// Names the transactions that are not in the history of a term which the server `origin` began at `start`. For MySQL, `origin` is the
-    /// CRC-32 of the server's UUID.
+    /// The GTIDs of both. Other kinds of position cannot be joined, and stay this one.
+    pub(crate) fn with(&self, other: &Self) -> Self {
+        match GtidSet::parse(&format!("{self},{other}")) {
+            Some(set) => Self(set.to_string()),
+            None => Self::from_gtids(&format!("{self},{other}")).unwrap_or_else(|_| self.clone()),
+        }
+    }
+
+    /// MariaDB: the GTIDs that the applier has passed when it is at `applied`, without those of the server `own`.
+    pub(crate) fn applied_part(&self, applied: &Self, own: u64) -> Self {
+        let applied = gtids(&applied.0).unwrap_or_default();
+        let is_passed = |domain, sequence| applied.iter().any(|(key, last)| key.0 == domain && *last >= sequence);
+        self.map_gtids(|(domain, server), sequence| (server != own && is_passed(domain, sequence)).then_some(sequence))
+    }
+
+    /// MariaDB: this position without what `other` lacks.
+    pub(crate) fn shared_with(&self, other: &Self) -> Self {
+        let other = gtids(&other.0).unwrap_or_default();
+        self.map_gtids(|key, sequence| other.get(&key).map(|last| sequence.min(*last)))
+    }
+
+    fn map_gtids(&self, change: impl Fn((u64, u64), u64) -> Option<u64>) -> Self {
+        let all = gtids(&self.0).unwrap_or_default().into_iter();
+        let list: Vec<_> = all.filter_map(|(key, sequence)| Some(format!("{}-{}-{}", key.0, key.1, change(key, sequence)?))).collect();
+        Self::from_gtids(&list.join(",")).unwrap_or_default()
+    }
+
+    /// Names the transactions that are neither in `start` nor made by the server `origin`. For MySQL, `origin` is the CRC-32 of the
+    /// server's UUID.
     pub(crate) fn beyond(&self, start: &Self, origin: u64) -> Option<String> {
         if let Some(own) = GtidSet::parse(&self.0) {
             let mut extra = own.without(&GtidSet::parse(&start.0).unwrap_or_default());
@@ -207,6 +237,14 @@ mod tests {
         let origin = crc32fast::hash(B.as_bytes()).into();
         assert_eq!(set("A:1-5,B:1-90").beyond(&set("A:1-5,B:1"), origin), None);
         assert_eq!(set("A:1-9:fix:1,B:1-90").beyond(&set("A:1-3:5-7"), origin).unwrap(), set("A:4:8-9,A:fix:1").as_str());
+    }
+
+    #[test]
+    fn positions_are_joined_and_cut() {
+        assert_eq!(set("A:1-5:9").with(&set("A:3-7,B:1")), set("A:1-7:9,B:1"));
+        assert_eq!(at("0-1-5").with(&at("0-1-3,0-7-6")), at("0-1-5,0-7-6"));
+        assert_eq!(at("0-7-6,0-2-8,0-9-10").applied_part(&at("0-1-9"), 2), at("0-7-6"));
+        assert_eq!(at("0-1-5,0-2-8,0-3-9").shared_with(&at("0-2-4,0-1-20")), at("0-2-4,0-1-5"));
     }
 
     #[test]

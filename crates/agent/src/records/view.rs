@@ -40,6 +40,16 @@ impl RoleView {
         self.request.as_ref().filter(|request| request.action == action && request.term == self.number())
     }
 
+    /// What a planned switch to `host` has to wait for. `holder` is the holder's newest report.
+    pub(crate) fn switch_hindrance(&self, holder: &Candidate, host: &str) -> Option<String> {
+        let term = self.term.as_ref()?;
+        let standby = self.candidates.get(host)?;
+        // Nobody can write while the successor catches up.
+        let lag = standby.lag.filter(|lag| *lag > term.timeout / 3).map(|lag| format!("{host} is {:.0} s behind", lag.as_secs_f64()));
+        let busy = |name: &str, report: &Candidate| report.busy.as_ref().map(|what| format!("on {name}, {what}"));
+        busy(&term.host, holder).or_else(|| busy(host, standby)).or(lag)
+    }
+
     /// Whether more differs than positions and lags, which change all the time.
     pub(crate) fn differs(&self, old: &Self) -> bool {
         let head = |role: &Self| (role.token, role.number(), role.active().is_some(), role.is_paused);

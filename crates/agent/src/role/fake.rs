@@ -42,6 +42,12 @@ pub struct Database {
     pub began_synchronous: bool,
     pub follows_peer: bool,
     pub instance: u64,
+    pub busy: Option<String>,
+    /// Whether the next demotion is left out, and whether the last one was.
+    pub is_marked_writer: bool,
+    is_left_on: bool,
+    /// How many of its rows are applied, if the applier is held up.
+    pub applies_up_to: Option<usize>,
     /// The calls that fail.
     pub failing: Vec<&'static str>,
     /// The calls that take time. Both sessions go on meanwhile, but the other host's worker does not.
@@ -56,7 +62,8 @@ pub struct Database {
 
 impl Database {
     fn position(&self) -> Position {
-        let last = |host| self.rows.iter().rposition(|row| row.0 == host).map(|at| format!("0-{}-{}", host + 1, at + 1));
+        let applied = &self.rows[..self.applies_up_to.unwrap_or(self.rows.len())];
+        let last = |host| applied.iter().rposition(|row| row.0 == host).map(|at| format!("0-{}-{}", host + 1, at + 1));
         Position::from_gtids(&[0, 1].map(|host| last(host).unwrap_or_default()).join(",")).unwrap()
     }
 
@@ -358,6 +365,8 @@ impl FakeService {
             origin: self.host as u64 + 1,
             is_synchronous: database.is_synchronous,
             acknowledgers: world.replicates(1 - self.host).into(),
+            busy: database.busy.clone(),
+            is_adopted_writer: database.is_left_on,
             ..Probe::default()
         }
     }
@@ -371,6 +380,7 @@ impl Service for FakeService {
     fn prepare(&mut self, call: &Call<'_>, _: bool) -> Result<Probe, String> {
         let mut world = self.enter("prepare", call)?;
         world.databases[self.host].follows_peer = false;
+        world.databases[self.host].applies_up_to = None;
         Ok(self.probe_of(&world))
     }
 
@@ -383,7 +393,12 @@ impl Service for FakeService {
         world.databases[self.host].began_synchronous = is_synchronous;
         world.promotions.push((self.network.agents[self.host].seat.state.lock().draft.number, orders.token));
         world.databases[self.host].is_writable = true;
+        world.databases[self.host].is_left_on = false;
         Ok(())
+    }
+
+    fn has_stayed_off(&self) -> bool {
+        self.network.world.lock().databases[self.host].is_down
     }
 
     fn renew(&mut self, call: &Call<'_>, _: Lease, is_synchronous: bool) -> Result<(), String> {
@@ -392,7 +407,9 @@ impl Service for FakeService {
     }
 
     fn demote(&mut self, call: &Call<'_>) -> Result<(), String> {
-        self.enter("demote", call)?.databases[self.host].is_writable = false;
+        let database = &mut self.enter("demote", call)?.databases[self.host];
+        database.is_left_on = std::mem::take(&mut database.is_marked_writer);
+        database.is_writable &= database.is_left_on;
         Ok(())
     }
 

@@ -128,6 +128,8 @@ impl Seat {
 }
 
 #[cfg(test)]
+mod everyday_tests;
+#[cfg(test)]
 mod fake;
 #[cfg(test)]
 mod recovery_tests;

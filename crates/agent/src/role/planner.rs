@@ -37,6 +37,7 @@ const REBUILD_PAUSE_MAX: Duration = Duration::from_secs(600);
 const HURRIED_INTERVAL: Duration = Duration::from_millis(60);
 /// The term numbers that are left out after a recovery if a host that was not heard may have used some.
 const TERMS_SKIPPED: u64 = 1000;
+const FUTILE: &str = "; a rebuild has not helped, so it is not repeated: find what writes here, and then run `paddock agent rebuild`";
 const PASSED_OVER: &str =
     "; the holder's term began without regard to this data, which may be the better copy, so only an operator rebuilds it";
 
@@ -105,7 +106,10 @@ pub(super) struct Grant {
 /// What brings a standby in line with the holder.
 #[derive(Clone, Copy)]
 pub(super) enum Repair {
-    Rebuild,
+    /// A rebuild that no operator has asked for is left out if the divergence can be mended.
+    Rebuild {
+        is_asked: bool,
+    },
     Follow,
 }
 
@@ -146,6 +150,12 @@ pub(super) struct Planner<'a> {
     rebuild_request: Option<u64>,
     rebuild_at: Moment,
     rebuild_pause: Duration,
+    /// The term of the last copy, and until when a new need for one shows that it has not helped.
+    probation: Option<(u64, Moment)>,
+    /// The term that this host has claimed, while its service is certain not to have been on in it.
+    unused_term: Option<u64>,
+    /// Whether the service takes writes from before the first term.
+    is_adopted_writer: bool,
     /// Until when something is expected of the service at any moment.
     hurry_until: Moment,
     notices: Vec<Notice>,
@@ -167,6 +177,9 @@ impl<'a> Planner<'a> {
             rebuild_request: None,
             rebuild_at: Moment(0),
             rebuild_pause: role.timeout,
+            probation: None,
+            unused_term: None,
+            is_adopted_writer: false,
             hurry_until: Moment(0),
             notices: Vec::new(),
         }
@@ -202,11 +215,18 @@ impl<'a> Planner<'a> {
     /// Takes this round's probe, which is `None` if it has failed. `step` is what `look` gave.
     pub fn choose(&mut self, state: &mut State, at: Situation, step: Step, probe: Option<&Probe>) -> Task {
         let is_on = state.machine.phase() == Phase::On;
+        let may_stay_on = self.view.term.is_none() || (state.machine.token().is_some() && step != Step::Release);
+        if probe.is_none() && self.is_adopted_writer && !may_stay_on {
+            state.machine.doubt();
+            return Task::Rest;
+        }
         if let Some(probe) = probe {
+            self.is_adopted_writer = probe.is_adopted_writer;
+            self.report.busy = probe.busy.clone();
             self.report.position = probe.position.clone();
             self.report.instance = probe.instance;
             self.report.term = self.view.number();
-            if probe.is_writable.is_some_and(|is_writable| is_writable != is_on) {
+            if probe.is_writable.is_some_and(|is_writable| is_writable != is_on) && !(self.is_adopted_writer && may_stay_on) {
                 state.machine.doubt();
                 return Task::Rest;
             }
@@ -228,6 +248,13 @@ impl<'a> Planner<'a> {
         Some(format!("lossless is set on {with} but not on {without}, so no failover is lossless; set it on both"))
     }
 
+    /// Names a peer of the holder that has no agent.
+    pub fn missing_peer(&self) -> Option<String> {
+        let is_there = |peer| self.view.candidates.values().any(|other| other.address.as_ref() == Some(peer));
+        let peer = self.role.peers.iter().find(|peer| self.report.state == Condition::Active && !is_there(peer))?;
+        Some(format!("no agent of {peer} is connected, so it cannot take over; start it, or correct peers and run `paddock agent setup`"))
+    }
+
     pub fn fail(&mut self, state: &mut State, error: &RoundError) {
         self.set(Condition::Failed, Some(&error.to_string()));
         self.report.lag = None;
@@ -236,8 +263,14 @@ impl<'a> Planner<'a> {
 
     /// Makes the report visible.
     pub fn publish(&mut self, state: &mut State) {
-        let old = std::mem::replace(&mut state.report, self.report.clone());
-        if self.report.differs(&old) {
+        let mut report = self.report.clone();
+        // The first term waits until all peers are standbys, so this keeps it from the other hosts, whatever their version.
+        if self.is_adopted_writer && report.state == Condition::Standby {
+            report.state = Condition::Starting;
+            report.reason = Some(format!("it takes writes as before; {}", report.reason.as_deref().unwrap_or("the first term is its own")));
+        }
+        let old = std::mem::replace(&mut state.report, report);
+        if state.report.differs(&old) {
             self.notices.push(Notice::WakeSession);
         }
     }
@@ -299,6 +332,11 @@ impl Planner<'_> {
         Ok(Some(Grant { token, lease, is_synchronous }))
     }
 
+    /// After each attempt to promote.
+    pub fn end_promote(&mut self, has_stayed_off: bool) {
+        self.unused_term.take_if(|_| !has_stayed_off);
+    }
+
     pub fn promoted(&mut self, state: &mut State, token: i64) {
         assert!(state.is_armed, "the guard was armed before the promotion");
         state.machine.promoted();
@@ -306,6 +344,7 @@ impl Planner<'_> {
         state.known.is_passed_over = false;
         self.log(format!("promoted in term {} with token {token}", self.view.number()));
         self.failures = 0;
+        self.is_adopted_writer = false;
         self.divergence = None;
         self.report.lag = None;
         self.set(Condition::Active, None);
@@ -348,7 +387,8 @@ impl Planner<'_> {
         let failback = succession::failback_target(self.role, &self.view, &self.report);
         self.memory.failback_since = failback.as_ref().and(self.memory.failback_since.or(Some(now)));
         let is_settled = self.memory.failback_since.is_some_and(|since| now.since(since) >= self.role.timeout);
-        succession::switch_target(&self.view, self.name).or(failback.filter(|_| is_settled))
+        let target = succession::switch_target(&self.view, self.name).or(failback.filter(|_| is_settled));
+        target.filter(|host| self.view.switch_hindrance(&self.report, host).is_none())
     }
 
     /// `fenced` is the proof of the last lease after which the guard has fenced.
@@ -374,22 +414,24 @@ impl Planner<'_> {
         state.fences += 1;
     }
 
-    pub fn end_demote(&self, state: &mut State, is_off: bool) {
+    pub fn end_demote(&mut self, state: &mut State, is_off: bool) {
         assert!(state.is_demoting, "a demotion has begun");
         state.is_demoting = false;
         if is_off {
             state.machine.demoted();
+            self.is_adopted_writer = false;
             state.is_armed = false;
         }
     }
 
-    /// Prepares the goodbye. Its position is final only if the service has answered and has lost nothing.
+    /// Prepares the goodbye. Its position is final only if the service has answered and has lost nothing, or was never on.
     pub fn release(&mut self, state: &mut State, probe: Option<&Probe>) {
         assert!(!state.is_armed, "the service is off before the goodbye");
         if let Some(probe) = probe.filter(|probe| !probe.position.lacks(&state.draft.position)) {
             state.draft.position = probe.position.clone();
             state.draft.is_final = true;
         }
+        state.draft.is_final |= self.unused_term == Some(state.draft.number);
         state.draft.is_released = true;
         self.notices.push(Notice::WakeSession);
     }
@@ -422,7 +464,9 @@ impl Planner<'_> {
         assert!(self.view.active().is_some_and(|term| term.host != self.name), "data comes only from another host that is active");
         let asked = self.view.asked(Action::Rebuild).filter(|request| request.host == self.name).map(|request| request.id);
         let is_asked = asked.is_some() && asked != self.rebuild_request;
-        let is_due = self.divergence.is_some() && self.role.rebuilds_itself && !self.view.is_paused && now >= self.rebuild_at;
+        let needs_copy = self.divergence.is_some() || probe.needs_copy;
+        self.probation.take_if(|(term, until)| *term != self.view.number() || (!needs_copy && now >= *until));
+        let is_due = needs_copy && self.role.rebuilds_itself && !self.view.is_paused && now >= self.rebuild_at && self.probation.is_none();
         // The session's thread may have learned more during this round.
         let is_current = state.known.is_shown_by(&self.view) && state.view.unknown.is_none();
         if is_current && (is_asked || self.divergence.is_none()) {
@@ -433,7 +477,7 @@ impl Planner<'_> {
             self.report.lag = None;
             self.set(Condition::Rebuilding, self.divergence.clone().as_deref());
             self.publish(state);
-            Some(Repair::Rebuild)
+            Some(Repair::Rebuild { is_asked })
         } else if self.divergence.is_some() {
             None
         } else if self.must_follow(now, probe) {
@@ -454,10 +498,15 @@ impl Planner<'_> {
         }
     }
 
+    /// A rebuild has made a copy.
+    pub fn copied(&mut self, now: Moment) {
+        self.probation = Some((self.view.number(), now + REBUILD_PAUSE_MAX));
+    }
+
     /// After a repair that has succeeded, the next round begins at once.
     pub fn end_repair(&mut self, state: &mut State, now: Moment, repair: Repair, has_succeeded: bool) {
         match repair {
-            Repair::Rebuild => {
+            Repair::Rebuild { .. } => {
                 self.report.reason = None;
                 self.report.rebuilt = self.rebuild_request.unwrap_or_default();
                 self.rebuild_pause = if has_succeeded { self.role.timeout } else { (2 * self.rebuild_pause).min(REBUILD_PAUSE_MAX) };
@@ -486,6 +535,9 @@ impl Planner<'_> {
         let obstacle = succession::obstacle(self.role, &self.view, self.name, &self.report).map(|why| format!("{why}{}", probe.remark));
         match (self.divergence.clone(), self.backoff.clone()) {
             (Some(what), _) if state.known.is_passed_over => self.set(Condition::Diverged, Some(&(what + PASSED_OVER))),
+            (Some(what), _) if self.role.rebuilds_itself && self.probation.is_some() => {
+                self.set(Condition::Diverged, Some(&(what + FUTILE)));
+            }
             (Some(what), _) => self.set(Condition::Diverged, Some(&what)),
             (_, Some((_, why))) => self.set(Condition::Failed, Some(&why)),
             _ if at.is_leaving => self.set(Condition::Standby, Some("its agent stops")),
@@ -532,6 +584,7 @@ impl Planner<'_> {
         }
         term.changes.push(term.as_change(Some(self.cause(bid))));
         term.changes.drain(..term.changes.len().saturating_sub(CHANGES_MAX));
+        self.unused_term = Some(term.number).filter(|_| !self.is_adopted_writer);
         state.claim = Some((self.stamp, term));
         self.notices.push(Notice::WakeSession);
     }

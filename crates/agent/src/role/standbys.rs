@@ -21,19 +21,22 @@ impl Standbys {
     /// Updates the list, and gives whether commits should wait for a standby. `probe` must be newer than `view`: a standby is not
     /// struck for having lost a holder that is dead.
     pub fn update(&mut self, now: Moment, role: &Role, view: &RoleView, probe: &Probe, list: &mut BTreeMap<String, u64>) -> bool {
-        let is_well = |report: &Candidate| {
-            let replicates = report.state == Condition::Standby && report.lag.is_some_and(|lag| lag <= role.max_lag);
-            replicates && report.term == view.number() && (!role.lossless || probe.acknowledgers == 1)
+        let replicates = |report: &Candidate| {
+            let is_connected = report.state == Condition::Standby && report.lag.is_some();
+            is_connected && report.term == view.number() && (!role.lossless || probe.acknowledgers == 1)
         };
+        let is_well = |report: &Candidate| replicates(report) && report.lag.is_some_and(|lag| lag <= role.max_lag);
+        // While commits wait for it, a listed standby has received them all, however long it takes to apply them.
+        let may_stay = |report: &Candidate| if role.lossless { replicates(report) } else { is_well(report) };
         if role.lossless && (!probe.is_synchronous || probe.acknowledgers > 1) {
             list.clear();
             self.threshold = None;
         }
         list.retain(|name, _| {
             let Some(report) = view.candidates.get(name) else { return false };
-            is_well(report) || now.since(*self.unwell.entry(name.clone()).or_insert(now)) < role.timeout / 3
+            may_stay(report) || now.since(*self.unwell.entry(name.clone()).or_insert(now)) < role.timeout / 3
         });
-        self.unwell.retain(|name, _| list.contains_key(name) && !view.candidates.get(name).is_some_and(is_well));
+        self.unwell.retain(|name, _| list.contains_key(name) && !view.candidates.get(name).is_some_and(may_stay));
         list.retain(|name, instance| view.candidates[name].state != Condition::Standby || view.candidates[name].instance == *instance);
         for (name, report) in view.candidates.iter().filter(|(_, report)| is_well(report)) {
             // A standby that restarts drops what it had acknowledged but not applied, so it must catch up anew.

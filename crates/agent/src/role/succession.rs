@@ -30,6 +30,8 @@ pub(super) enum Obstacle<'a> {
     NotInStepYet(&'a str),
     #[error("the first term waits for the agent of {0}")]
     PeerMissing(&'a Address),
+    #[error("the first term waits for {0}, which is {word}", word = .1.word())]
+    PeerUnready(&'a str, Condition),
     #[error("{0} has data that this host lacks")]
     PeerAhead(&'a str),
     #[error(
@@ -84,7 +86,8 @@ pub(super) fn obstacle<'a>(role: &'a Role, view: &'a RoleView, name: &str, own: 
 fn first_obstacle<'a>(role: &'a Role, view: &'a RoleView, name: &str, own: &Candidate) -> Option<Obstacle<'a>> {
     let is_there = |peer| view.candidates.values().any(|other| other.address.as_ref() == Some(peer) && other.state == Condition::Standby);
     if let Some(peer) = role.peers.iter().find(|peer| !is_there(peer)) {
-        return Some(Obstacle::PeerMissing(peer));
+        let report = view.candidates.iter().find(|(_, other)| other.address.as_ref() == Some(peer));
+        return Some(report.map_or(Obstacle::PeerMissing(peer), |(host, other)| Obstacle::PeerUnready(host, other.state)));
     }
     let ahead = view.candidates.iter().find(|(host, other)| *host != name && own.position.lacks(&other.position));
     ahead.map(|(host, _)| Obstacle::PeerAhead(host))

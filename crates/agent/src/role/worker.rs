@@ -190,6 +190,7 @@ impl<'a> Worker<'a> {
             self.agent.set_problem(&format!("service of {}", self.seat.role.name), probe.warning.clone());
         }
         self.agent.set_problem(&format!("configuration of {}", self.seat.role.name), self.planner.disagreement());
+        self.agent.set_problem(&format!("standby of {}", self.seat.role.name), self.planner.missing_peer());
         match self.decide(|planner, state, at| planner.choose(state, at, step, answer)) {
             Task::Rest => probe.map(drop),
             Task::Release => {
@@ -210,6 +211,7 @@ impl<'a> Worker<'a> {
         });
         let Some((grant, saved)) = begun? else { return Ok(()) };
         let result = saved.and_then(|()| self.call(|service, call| service.promote(call, grant.lease, grant.is_synchronous)));
+        self.planner.end_promote(result.is_err() && self.service.has_stayed_off());
         match &result {
             Ok(()) => self.decide_and_save(|planner, state| planner.promoted(state, grant.token)),
             Err(error) => self.decide(|planner, state, at| planner.promotion_failed(state, at.now, error)),
@@ -238,11 +240,21 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
+    /// Gives whether the divergence is gone without a copy.
+    fn mend(&mut self) -> bool {
+        let done = self.call(|service, call| service.mend(call));
+        done.inspect(|text| self.agent.log(&format!("role {}: {text}", self.seat.role.name))).is_ok()
+    }
+
     fn repair(&mut self, repair: Repair) -> Result<(), RoundError> {
         let result = match repair {
             Repair::Follow => self.call(|service, call| service.follow(call)),
-            Repair::Rebuild => {
+            Repair::Rebuild { is_asked: false } if self.mend() => Ok(()),
+            Repair::Rebuild { .. } => {
                 let result = self.call(|service, call| service.rebuild(call));
+                if result.is_ok() {
+                    self.decide(|planner, _, at| planner.copied(at.now));
+                }
                 self.agent.set_problem(&format!("rebuild of {}", self.seat.role.name), result.as_ref().err().map(ToString::to_string));
                 result
             }

@@ -58,6 +58,12 @@ pub(crate) struct Probe {
     pub is_synchronous: bool,
     /// Connected standbys that acknowledge commits.
     pub acknowledgers: u64,
+    /// The session that a planned switch waits for.
+    pub busy: Option<String>,
+    /// Whether its source no longer has the log that it needs.
+    pub needs_copy: bool,
+    /// Whether it is the writer of a pair that has had no term yet, and was left on for that reason.
+    pub is_adopted_writer: bool,
 }
 
 pub(crate) trait Service: Send {
@@ -66,6 +72,10 @@ pub(crate) trait Service: Send {
     /// Gives the position at which a term of this host would begin.
     fn prepare(&mut self, call: &Call<'_>, accepts_loss: bool) -> Result<Probe, String>;
     fn promote(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String>;
+    /// Whether the last `promote` has failed before it could have turned the service on.
+    fn has_stayed_off(&self) -> bool {
+        false
+    }
     /// Passes a new lease to a service that ends it by itself.
     fn renew(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String>;
     /// Succeeds only if the service is off.
@@ -77,6 +87,10 @@ pub(crate) trait Service: Send {
     /// Names what the service has and the term's holder has not.
     fn divergence(&mut self, call: &Call<'_>, probe: &Probe) -> Result<Option<String>, String>;
     fn follow(&mut self, call: &Call<'_>) -> Result<(), String>;
+    /// Ends a divergence without a copy, and gives what was done.
+    fn mend(&mut self, _call: &Call<'_>) -> Result<String, String> {
+        Err("only the recipes for databases can mend".to_owned())
+    }
     fn rebuild(&mut self, call: &Call<'_>) -> Result<(), String>;
 }
 

@@ -16,6 +16,15 @@ pub(super) struct Audit {
     running: Option<Client>,
     found: Vec<String>,
     options: Option<Options>,
+    /// Why the server could not be made to start read-only, and when that is tried again.
+    start_problem: Option<String>,
+    persist_at: Moment,
+}
+
+/// The settings that weaken a guarantee. `row` is the result of the section `check`.
+pub(super) fn weak_settings(row: &Row) -> Option<String> {
+    let names = Some(row.text("weak")).filter(|names| !names.is_empty());
+    names.map(|names| format!("set these in the running server and in my.cnf, or a crash or a mistake can cost rows: {names}"))
 }
 
 /// Why a standby may lack transactions although its position has them. `row` is the result of the section `audit`.
@@ -45,7 +54,7 @@ impl Database {
         let Some(options) = options else { return Vec::new() };
         let (product, read_only) = (self.dialect.product, self.dialect.read_only_option);
         let all = [
-            (!options.is_on(read_only))
+            (self.is_mariadb() && !options.is_on(read_only))
                 .then(|| format!("add {read_only}=1 to my.cnf: after a restart {product} would be writable without the role")),
             (self.is_mariadb() && has_events && options.is_on("event-scheduler"))
                 .then(|| "remove event-scheduler from my.cnf: after a crash, events would run before the agent can stop them".to_owned()),
@@ -56,8 +65,46 @@ impl Database {
     pub(super) fn warnings(&self) -> Vec<String> {
         let has_events = self.status.count("enabled_events") + self.status.count("parked_events") > 0;
         let mut all = self.option_findings(self.audit.options.as_ref(), has_events);
-        all.extend(self.audit.found.iter().chain(&self.events.problem).cloned());
+        all.extend(self.audit.found.iter().chain(&self.events.problem).chain(&self.audit.start_problem).cloned());
+        all.extend(weak_settings(&self.status).into_iter().chain(self.tls_finding()));
+        if self.role.lossless && self.status.text("writable") == "1" && self.status.count("acknowledgers") > 1 {
+            let variable = if self.is_mariadb() { "rpl_semi_sync_slave_enabled" } else { "rpl_semi_sync_replica_enabled" };
+            all.push(format!(
+                "several replicas acknowledge commits, so none is known to have them all, and there is no failover; on each replica without \
+                 an agent, turn off {variable} and restart its replication"
+            ));
+        }
         all
+    }
+
+    /// Whether MySQL would start writable. `row` is the result of the section `persisted`, whose settings win over the option files.
+    pub(super) fn would_start_writable(&self, row: &Row, by_options: Option<bool>) -> bool {
+        !self.is_mariadb() && (row.count("persists_writable") > 0 || (row.count("persists_read_only") == 0 && by_options == Some(false)))
+    }
+
+    /// Makes MySQL start read-only, whatever an administrator has persisted or has taken out of `my.cnf`.
+    pub(super) fn persist_read_only(&self) -> Result<(), String> {
+        let row = self.connect_plainly(&[])?.query(&self.sql("persist", &[]), self.role.timeout / 6, &|| false);
+        let is_loaded = row.map_err(|why| format!("it would start writable, and SET PERSIST has failed: {why}"))?.text("is_loaded") == "1";
+        if is_loaded {
+            Ok(())
+        } else {
+            Err("add super-read-only=1 to my.cnf: after a restart it would be writable without the role".to_owned())
+        }
+    }
+
+    /// With each probe.
+    pub(super) fn tend_start_options(&mut self) {
+        let by_options = self.audit.options.as_ref().map(|options| options.is_on(self.dialect.read_only_option));
+        if !self.would_start_writable(&self.status, by_options) {
+            self.audit.start_problem = None;
+        } else if Moment::now() >= self.audit.persist_at {
+            self.audit.start_problem = self.persist_read_only().err();
+            match self.audit.start_problem {
+                Some(_) => self.audit.persist_at = Moment::now() + INTERVAL,
+                None => self.log("it would have started writable, so super_read_only is persisted now"),
+            }
+        }
     }
 
     pub(super) fn tend_audit(&mut self, is_new: bool, call: &Call<'_>) {

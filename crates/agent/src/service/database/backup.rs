@@ -3,6 +3,8 @@
 //! The receiver listens only while it waits. It asks by a statement that sleeps in the source's process list, so the database checks its
 //! password, and the source connects only to hosts among its `peers`. The stream is the secret of that request, and then frames: a length of
 //! four bytes and that many bytes. After an empty frame comes `ok`, or the reason of a failure.
+//!
+//! With TLS the request also has a key, which only the two databases see. Each frame and the last words are then sealed by it.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
@@ -16,6 +18,7 @@ use parking_lot::Mutex;
 use rustix::process::Signal;
 
 use super::copy::{CopyError, Order, Progress};
+use super::seal::{self, Seal};
 use super::{Call, Database};
 use crate::agent::log;
 use crate::records::position::Position;
@@ -68,7 +71,7 @@ impl Donation {
         state.queued_bytes < if Moment::now() < state.urgent_until { URGENT_QUEUE_BYTES } else { QUEUE_BYTES }
     }
 
-    fn pump(&self, output: &mut impl Read, stream: &mut TcpStream) -> io::Result<()> {
+    fn pump(&self, output: &mut impl Read, stream: &mut TcpStream, seal: &mut Seal) -> io::Result<()> {
         std::thread::scope(|scope| {
             let (queue, frames) = mpsc::channel::<Vec<u8>>();
             let mut write = move |frame: Vec<u8>| stream.write_all(&frame).map(|()| self.state.lock().queued_bytes -= frame.len());
@@ -80,33 +83,41 @@ impl Donation {
                     continue;
                 }
                 let count @ 1.. = output.read(&mut buffer)? else { break };
-                self.state.lock().queued_bytes += 4 + count;
-                let _ = queue.send([&(count as u32).to_be_bytes(), &buffer[..count]].concat());
+                let frame = seal.close(&buffer[..count])?;
+                self.state.lock().queued_bytes += 4 + frame.len();
+                let _ = queue.send([&(frame.len() as u32).to_be_bytes()[..], &frame].concat());
             }
             drop(queue);
             writer.join().unwrap_or_else(|_| Err(ErrorKind::Other.into()))
         })
     }
 
-    fn send(&self, receiver: (&str, u16), secret: &str, backup: Command, log_file: &Path) -> io::Result<Result<(), String>> {
+    fn send(
+        &self,
+        receiver: (&str, u16),
+        secret: &str,
+        seal: &mut Seal,
+        backup: Command,
+        log_file: &Path,
+    ) -> io::Result<Result<(), String>> {
         let mut addresses = receiver.to_socket_addrs()?;
         let mut stream =
             addresses.find_map(|address| TcpStream::connect_timeout(&address, CONNECT_LIMIT).ok()).ok_or(ErrorKind::HostUnreachable)?;
         stream.set_write_timeout(Some(SILENCE_MAX))?;
         stream.write_all(secret.as_bytes())?;
-        let result = self.send_frames(&mut stream, backup, log_file).inspect_err(|_| self.abort("the receiver is gone"))?;
-        stream.write_all(&[&[0; 4], result.as_ref().map_or_else(|why| why.as_bytes(), |()| b"ok")].concat())?;
+        let result = self.send_frames(&mut stream, seal, backup, log_file).inspect_err(|_| self.abort("the receiver is gone"))?;
+        stream.write_all(&[&[0; 4][..], &seal.close(result.as_ref().map_or_else(|why| why.as_bytes(), |()| b"ok"))?].concat())?;
         Ok(result)
     }
 
-    fn send_frames(&self, stream: &mut TcpStream, mut backup: Command, log_file: &Path) -> io::Result<Result<(), String>> {
+    fn send_frames(&self, stream: &mut TcpStream, seal: &mut Seal, mut backup: Command, log_file: &Path) -> io::Result<Result<(), String>> {
         let mut group = match Group::spawn(backup.stdout(Stdio::piped()).stderr(File::create(log_file)?)) {
             Ok(group) => group,
             Err(why) => return Ok(Err(why)),
         };
         let mut output = group.child().stdout.take().expect("piped");
         self.state.lock().backup = Some(group);
-        self.pump(&mut output, stream)?;
+        self.pump(&mut output, stream, seal)?;
         while self.state.lock().backup.as_ref().is_some_and(|backup| !backup.has_ended()) {
             std::thread::sleep(POLL);
         }
@@ -119,12 +130,11 @@ impl Donation {
     }
 }
 
-/// Host, port and secret of a request.
-fn parse_request(statement: &str) -> Option<(&str, u16, &str)> {
-    let [host, port, secret] = statement.split_once("'paddock_copy ")?.1.strip_suffix('\'')?.split(' ').collect::<Vec<_>>()[..] else {
-        return None;
-    };
-    Some((host, port.parse().ok()?, secret))
+/// Host, port, secret and key of a request. An agent before 0.4.0 passes over one with a key, and so sends nothing in the clear.
+fn parse_request(statement: &str) -> Option<(&str, u16, &str, Option<&str>)> {
+    let words: Vec<_> = statement.split_once("'paddock_copy ")?.1.strip_suffix('\'')?.split(' ').collect();
+    let [host, port, secret, ref key @ ..] = words[..] else { return None };
+    Some((host, port.parse().ok()?, secret, key.first().copied()))
 }
 
 fn new_secret() -> io::Result<String> {
@@ -154,17 +164,19 @@ impl Read for Incoming<'_> {
 }
 
 /// Passes the frames on. Gives the last words of the source.
-fn receive_frames(input: &mut impl Read, output: &mut impl Write) -> io::Result<String> {
-    let mut frame = vec![0; FRAME_BYTES_MAX];
+fn receive_frames(input: &mut impl Read, output: &mut impl Write, seal: &mut Seal) -> io::Result<String> {
+    let mut frame = vec![0; FRAME_BYTES_MAX + seal::TAG_BYTES];
     loop {
         let mut length = [0; 4];
         input.read_exact(&mut length)?;
         let frame = frame.get_mut(..u32::from_be_bytes(length) as usize).ok_or(ErrorKind::InvalidData)?;
         if frame.is_empty() {
-            return io::read_to_string(input.take(FRAME_BYTES_MAX as u64));
+            let mut words = Vec::new();
+            input.take(FRAME_BYTES_MAX as u64).read_to_end(&mut words)?;
+            return Ok(String::from_utf8_lossy(seal.open(&mut words)?).into_owned());
         }
         input.read_exact(frame)?;
-        output.write_all(frame)?;
+        output.write_all(seal.open(frame)?)?;
     }
 }
 
@@ -195,8 +207,9 @@ impl Database {
         let role = self.role.name.clone();
         let _ = fs::create_dir_all(&self.dir);
         let _ = std::thread::Builder::new().spawn(move || {
-            let Some((host, port, secret)) = parse_request(&donation.request) else { return };
-            match donation.send((host, port), secret, backup, &log_file).unwrap_or_else(|error| Err(error.to_string())) {
+            let Some((host, port, secret, key)) = parse_request(&donation.request) else { return };
+            let sent = Seal::new(key).and_then(|mut seal| donation.send((host, port), secret, &mut seal, backup, &log_file));
+            match sent.unwrap_or_else(|error| Err(error.to_string())) {
                 Ok(()) => log(format_args!("role {role}: sent a physical copy to {host}")),
                 Err(why) => log(format_args!("role {role}: cannot send a physical copy to port {port} of {host}: {why}")),
             }
@@ -204,7 +217,7 @@ impl Database {
     }
 
     /// Asks the source's agent for a copy, and waits until it connects.
-    fn await_source(&self, order: &Order<'_>, call: &Call<'_>) -> Result<TcpStream, String> {
+    fn await_source(&self, order: &Order<'_>, key: Option<&str>, call: &Call<'_>) -> Result<TcpStream, String> {
         let port = self.settings.copy_port;
         let host = &self.role.address.as_ref().ok_or("the role has no address")?.host;
         let any: SocketAddr = if host.contains(':') { (Ipv6Addr::UNSPECIFIED, port).into() } else { (Ipv4Addr::UNSPECIFIED, port).into() };
@@ -215,7 +228,8 @@ impl Database {
         let patience = self.role.timeout * 2;
         let deadline = Moment::now() + patience;
         let mut client = self.connect_to(order.source)?;
-        client.send(&format!("DO SLEEP({}), 'paddock_copy {host} {port} {secret}';;", patience.as_secs()));
+        let key = key.map(|key| format!(" {key}")).unwrap_or_default();
+        client.send(&format!("DO SLEEP({}), 'paddock_copy {host} {port} {secret}{key}';;", patience.as_secs()));
         while Moment::now() < deadline && !(call.cancelled)() {
             client.receive()?;
             if wait_readable(&[&listener], POLL)
@@ -235,13 +249,15 @@ impl Database {
     pub(super) fn fetch_backup(&self, order: &Order<'_>, dir: &Path, call: &Call<'_>) -> Result<Position, CopyError> {
         let version = process::run(Command::new(PROGRAM).arg("--version").stdin(Stdio::null()), self.role.hook_timeout, call.cancelled);
         version.map_err(|_| CopyError::Unavailable(format!("{PROGRAM} is not installed here")))?;
-        let stream = self.await_source(order, call).map_err(CopyError::Unavailable)?;
+        let key = self.tls().map(|_| new_secret()).transpose().map_err(|error| error.to_string())?;
+        let mut seal = Seal::new(key.as_deref()).map_err(|error| error.to_string())?;
+        let stream = self.await_source(order, key.as_deref(), call).map_err(CopyError::Unavailable)?;
         let log_file = self.own_file("backup.log");
         let new_log = || File::create(&log_file).map_err(|error| format!("cannot write {}: {error}", log_file.display()));
         let progress = Progress::new(call, format!("copying the files of {}", order.source), order.peer.count("bytes"));
         let mut incoming = Incoming { stream, bytes: 0, deadline: Moment::now() + self.role.rebuild_timeout, progress: &progress };
         let mut unpacker = Group::spawn(Command::new("mbstream").args(["-x", "-C"]).arg(dir).stdin(Stdio::piped()).stderr(new_log()?))?;
-        let verdict = receive_frames(&mut incoming, &mut unpacker.child().stdin.take().expect("piped"));
+        let verdict = receive_frames(&mut incoming, &mut unpacker.child().stdin.take().expect("piped"), &mut seal);
         match verdict.map_err(|error| format!("the copy from {} broke off: {error}. {}", order.source, last_words(&log_file)))? {
             verdict if verdict == "ok" => self.finish_step(unpacker, &log_file, call)?,
             why => return Err(CopyError::Unavailable(format!("on {}, {why}", order.source.host))),
@@ -278,6 +294,7 @@ mod tests {
     fn a_stream_counts_only_with_its_end() {
         let stream = b"\0\0\0\x02ab\0\0\0\x01c\0\0\0\0ok";
         let mut output = Vec::new();
+        let receive_frames = |input: &mut &[u8], mut output: &mut dyn Write| receive_frames(input, &mut output, &mut Seal::new(None)?);
         assert_eq!((receive_frames(&mut &stream[..], &mut output).unwrap().as_str(), &output[..]), ("ok", &b"abc"[..]));
         for length in 0..stream.len() {
             assert!(!receive_frames(&mut &stream[..length], &mut io::sink()).is_ok_and(|verdict| verdict == "ok"), "{length}");
@@ -286,8 +303,9 @@ mod tests {
     }
 
     #[test]
-    fn a_request_has_three_words() {
-        assert_eq!(parse_request("DO SLEEP(12), 'paddock_copy db2 4444 ab'"), Some(("db2", 4444, "ab")));
+    fn a_request_has_three_words_and_may_have_a_key() {
+        assert_eq!(parse_request("DO SLEEP(12), 'paddock_copy db2 4444 ab'"), Some(("db2", 4444, "ab", None)));
+        assert_eq!(parse_request("DO SLEEP(12), 'paddock_copy db2 4444 ab cd'"), Some(("db2", 4444, "ab", Some("cd"))));
         assert_eq!(parse_request("DO SLEEP(12), 'paddock_copy db2 70000 ab'").or(parse_request("")), None);
     }
 }

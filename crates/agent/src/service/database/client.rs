@@ -14,6 +14,8 @@ const END: &[u8] = b"paddock_end\npaddock_end\n";
 /// Enough for the checksums of 100,000 tables.
 const RESULT_BYTES_MAX: usize = 16 << 20;
 
+pub(super) const TLS_REMEDY: &str = "; check tls_ca, and that the peer's certificate has its name or address";
+
 /// The columns of all results of a batch.
 #[derive(Debug, Default)]
 pub(super) struct Row(pub BTreeMap<String, String>);
@@ -143,6 +145,7 @@ pub(super) fn classify(product: &str, text: &str) -> QueryError {
             "; run as root, or put an administrator's user and password into defaults_file"
         }
         Some("1049" | "1146" | "1193" | "1305") => "; run `paddock agent setup`",
+        Some("2026") => TLS_REMEDY,
         Some("2002" | "2003") => "; start the database, or correct socket and peers",
         _ => "",
     };

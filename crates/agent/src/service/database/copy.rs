@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::client::Row;
-use super::dialect::series;
+use super::dialect::{escaped, series};
 use super::swap::{self, Swap};
 use super::{Call, Database};
 use crate::records::names::Address;
@@ -16,6 +16,8 @@ use crate::records::position::Position;
 use crate::system::clock::Moment;
 use crate::system::process::{self, Program};
 
+/// The part of the server's disk that old data must leave free.
+const SPARE_DIVISOR: u64 = 5;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why a physical copy was not made. The old data is untouched in either case.
@@ -102,6 +104,7 @@ impl Database {
         let facts = self.sql("facts", &[]);
         let peer = self.connect_to(source)?.query(&facts, limit, call.cancelled).map_err(|why| format!("cannot ask {source}: {why}"))?;
         let order = Order { source, history, own: self.query(&facts, limit, call)?, peer };
+        self.spare_disk(Path::new(order.own.text("data_dir")), order.peer.count("bytes"))?;
         let (method, kept) = match self.copy_files(&order, call) {
             Ok(kept) => ("a physical copy".to_owned(), kept),
             Err(CopyError::Unavailable(why)) if self.is_mariadb() => {
@@ -164,6 +167,21 @@ impl Database {
         Ok(self.swap_in(&swap, call)?)
     }
 
+    /// Old data is never deleted by the agent. So while some lies on the server's disk, a further copy must leave a part of that disk free.
+    fn spare_disk(&self, data_dir: &Path, bytes: u64) -> Result<(), String> {
+        let device = |path: &Path| fs::metadata(path).map(|file| file.dev()).ok();
+        let prefix = format!("{}-before-rebuild-", self.role.name);
+        let entries = fs::read_dir(self.copy_dir()).into_iter().flatten().flatten();
+        let count = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix)).count();
+        let Ok(disk) = rustix::fs::statvfs(data_dir) else { return Ok(()) };
+        let spare = disk.f_blocks.saturating_mul(disk.f_frsize) / SPARE_DIVISOR;
+        if count == 0 || device(self.copy_dir()) != device(data_dir) || free_bytes(data_dir) >= Some(bytes + spare) {
+            return Ok(());
+        }
+        let old = self.copy_dir().join(prefix);
+        Err(format!("a further copy would leave less than a fifth of the disk free; move or delete the old data in {}*", old.display()))
+    }
+
     /// A new name for the data that a copy replaces.
     pub(super) fn kept_path(&self, extension: &str) -> PathBuf {
         self.copy_dir().join(format!("{}-before-rebuild-{}{extension}", self.role.name, Moment::now().unix_ms()))
@@ -193,12 +211,18 @@ impl Database {
         swap::give_to_server(&parent, Path::new(order.own.text("data_dir")))?;
         let total = order.peer.count("bytes");
         need_room(&parent, total).map_err(|why| format!("{why}, or set copy_dir"))?;
-        let directory = target.to_string_lossy().replace('\\', "\\\\").replace('\'', "''");
-        let values: [(&str, &dyn ToString); 4] =
-            [("host", &order.source.host), ("port", &order.source.port), ("password", &self.password()?), ("directory", &directory)];
+        let directory = escaped(&target.to_string_lossy());
+        let (tls_files, tls) = self.clone_tls();
+        let values: [(&str, &dyn ToString); 5] = [
+            ("host", &order.source.host),
+            ("port", &order.source.port),
+            ("password", &self.password()?),
+            ("directory", &directory),
+            ("tls", &tls),
+        ];
         let progress = Progress::new(call, format!("cloning {}", order.source), total);
         let watching = Call { cancelled: &|| progress.tell(&|| used_bytes(&target)), ..*call };
-        let cloned = self.query(&self.sql("clone", &values), self.role.rebuild_timeout, &watching);
+        let cloned = self.query(&(tls_files + &self.sql("clone", &values)), self.role.rebuild_timeout, &watching);
         let result = cloned
             .inspect_err(|_| drop(self.end_clones()))
             .and_then(|_| self.run_long(Command::new("mv").arg("-T").args([&target, incoming]), call.cancelled));

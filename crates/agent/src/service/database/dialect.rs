@@ -35,6 +35,8 @@ pub(super) struct Dialect {
     pub received: &'static str,
     /// A column and its value, if the replica asks its source by GTIDs.
     pub uses_gtids: (&'static str, &'static str),
+    /// The word for the source in columns and options.
+    pub source_word: &'static str,
 }
 
 const MARIADB: Dialect = Dialect {
@@ -54,6 +56,7 @@ const MARIADB: Dialect = Dialect {
     applier: "Slave_SQL_Running",
     received: "Gtid_IO_Pos",
     uses_gtids: ("Using_Gtid", "Slave_Pos"),
+    source_word: "Master",
 };
 
 const MYSQL: Dialect = Dialect {
@@ -74,6 +77,7 @@ const MYSQL: Dialect = Dialect {
     applier: "Replica_SQL_Running",
     received: "Retrieved_Gtid_Set",
     uses_gtids: ("Auto_Position", "1"),
+    source_word: "Source",
 };
 
 impl Dialect {
@@ -109,6 +113,15 @@ impl Dialect {
         let remark = || format!("{product} {version} is not tested, only {}; try a failover before you rely on it", self.tested.join(", "));
         Ok((!self.tested.contains(&series(version))).then(remark))
     }
+}
+
+/// Text for the inside of a string in a statement. The agent's session has no `NO_BACKSLASH_ESCAPES`.
+pub(super) fn escaped(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('\'', "''")
+}
+
+pub(super) fn literal(text: &str) -> String {
+    format!("'{}'", escaped(text))
 }
 
 /// The first two numbers of a version.

@@ -28,7 +28,7 @@ impl Events {
     }
 }
 
-fn from_hex(hex: &str) -> Option<String> {
+pub(super) fn from_hex(hex: &str) -> Option<String> {
     let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok());
     String::from_utf8(bytes.collect::<Option<_>>()?).ok()
 }

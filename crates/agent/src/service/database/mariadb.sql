@@ -13,9 +13,13 @@ CREATE TABLE IF NOT EXISTS paddock_agent.unfinished_rebuild (id INT PRIMARY KEY)
 -- [user]
 SET sql_log_bin = 1;;
 CREATE OR REPLACE USER paddock_replication@'{host}' IDENTIFIED BY '{password}';;
-GRANT REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, EVENT, TRIGGER ON *.* TO paddock_replication@'{host}';;
 -- Nobody can log in as this user. Its refusal tells a peer with a wrong password that this database is set up.
 CREATE OR REPLACE USER paddock_marker@'{host}' IDENTIFIED BY '{marker}' ACCOUNT LOCK;;
+SET sql_log_bin = 0;;
+
+-- [grants]
+SET sql_log_bin = 1;;
+GRANT REPLICATION SLAVE, BINLOG MONITOR, SLAVE MONITOR, RELOAD, SELECT, SHOW VIEW, EVENT, TRIGGER ON *.* TO paddock_replication@'{host}';;
 SET sql_log_bin = 0;;
 
 -- [writable]
@@ -147,7 +151,7 @@ SELECT CONCAT(@@gtid_binlog_state, ',', @@gtid_slave_pos) AS position, {writable
   instance, ticks, FLOOR(UNIX_TIMESTAMP(SYSDATE(3)) * 1000) AS clock_ms, @@datadir AS data_dir, @@log_bin_basename AS binlog,
   EXISTS (SELECT 1 FROM unfinished_rebuild) AS unfinished_rebuild,
   EXISTS (SELECT 1 FROM mysql.event WHERE db = 'paddock_agent' AND status = 'ENABLED') AS has_event,
-  @@rpl_semi_sync_slave_enabled + 0 AS acknowledges, @@pid_file AS pid_file
+  @@rpl_semi_sync_slave_enabled + 0 AS acknowledges, @@pid_file AS pid_file, @@log_bin_index AS binlog_index, @@gtid_slave_pos AS applied
 FROM lease;;
 SELECT SUM(variable_name LIKE '%STATUS' AND variable_value = 'ON') AS synchronous,
   MAX(IF(variable_name LIKE '%CLIENTS', variable_value, '')) AS acknowledgers
@@ -159,11 +163,44 @@ SELECT @@event_scheduler AS scheduler_state, MAX(info) AS copy_request FROM info
 WHERE user = 'paddock_replication' AND info LIKE 'DO SLEEP(%paddock_copy %';;
 
 -- [check]
--- Lines that my.cnf lacks. Without sync-binlog a master could come back from a power cut with less than its standby has.
+-- The recipe cannot work without the lines in `missing`. Without those in `weak`, a power cut or a write on a standby can cost rows.
 SELECT CONCAT_WS(' ', IF(@@log_bin, NULL, 'log-bin'), IF(@@log_slave_updates, NULL, 'log-slave-updates=1'),
-  IF(@@gtid_strict_mode, NULL, 'gtid-strict-mode=1'), IF(@@event_scheduler = 'DISABLED', 'event-scheduler=OFF', NULL),
+  IF(@@event_scheduler = 'DISABLED', 'event-scheduler=OFF', NULL)
+) AS missing, CONCAT_WS(' ', IF(@@gtid_strict_mode, NULL, 'gtid-strict-mode=1'),
   IF(@@sync_binlog = 1, NULL, 'sync-binlog=1'), IF(@@innodb_flush_log_at_trx_commit IN (1, 3), NULL, 'innodb-flush-log-at-trx-commit=1')
-) AS missing;;
+) AS weak;;
+
+-- [busy]
+-- With each probe: the sessions that a planned switch waits for. Without a plugin, MariaDB does not tell who holds a lock, so a statement
+-- that changes nothing tries whether one is held.
+BEGIN NOT ATOMIC
+  DECLARE EXIT HANDLER FOR 1205 SELECT 'a session holds a backup lock or the global read lock' AS locker;
+  SET STATEMENT lock_wait_timeout = 0 FOR DROP VIEW IF EXISTS paddock_agent.no_view;
+END;;
+{long_write};;
+
+-- [committing]
+state IN ('Commit', 'Commit_implicit', 'Writing to binlog')
+
+-- [end_sessions]
+-- On a standby that is about to be promoted, if its clients hold that up.
+{kill_clients};;
+
+-- [pause]
+-- Before the binary log is searched for errant transactions.
+STOP SLAVE;;
+
+-- [forget]
+-- Drops errant transactions that have changed no data. The host counts as diverged until `proven`.
+REPLACE INTO unfinished_rebuild VALUES (1);;
+FOR reader IN (SELECT id FROM information_schema.processlist WHERE command = 'Binlog Dump') DO KILL CONNECTION reader.id; END FOR;;
+RESET MASTER;;
+SET GLOBAL gtid_binlog_state = '{position}';;
+
+-- [adoption]
+-- A peer is asked for this too.
+SELECT {writable} AS writable,
+  CONCAT_WS(' ', IF(@@log_bin, NULL, 'log-bin'), IF(@@log_slave_updates, NULL, 'log-slave-updates=1')) AS needs_restart;;
 
 -- [audit]
 -- Each minute. `filters` are the options by which a standby can miss a transaction, and `accounts` those that read_only does not stop.
@@ -187,6 +224,7 @@ SELECT @@version AS version, @@server_id AS server_id, @@gtid_domain_id AS domai
   CONCAT(@@gtid_binlog_state, ',', @@gtid_slave_pos) AS position, {writable} AS writable, @@datadir AS data_dir, @@pid_file AS pid_file,
   @@log_bin_index AS binlog_index, @@relay_log_index AS relay_index,
   (SELECT COUNT(*) FROM mysql.user WHERE user = 'paddock_replication') AS users,
+  (SELECT GROUP_CONCAT(host) FROM mysql.user WHERE user = 'paddock_replication') AS user_hosts,
   (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'paddock_agent') AS own_tables,
   (SELECT IF(global_value_origin = 'SQL', 'unknown', global_value) FROM information_schema.system_variables
    WHERE variable_name = 'READ_ONLY') AS starts_read_only,
@@ -237,7 +275,7 @@ STOP SLAVE;;
 SET GLOBAL rpl_semi_sync_master_enabled = 0, GLOBAL rpl_semi_sync_slave_enabled = {lossless},
   GLOBAL rpl_semi_sync_slave_kill_conn_timeout = 1, GLOBAL slave_net_timeout = 3;;
 CHANGE MASTER TO MASTER_HOST = '{host}', MASTER_PORT = {port}, MASTER_USER = 'paddock_replication', MASTER_PASSWORD = '{password}',
-  MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1, MASTER_USE_GTID = slave_pos, MASTER_DEMOTE_TO_SLAVE = 1;;
+  MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1, MASTER_USE_GTID = slave_pos, MASTER_DEMOTE_TO_SLAVE = 1{tls};;
 START SLAVE;;
 
 -- [restored]

@@ -1,5 +1,6 @@
 //! The recipes `mariadb` and `mysql`: runs the sections of their `.sql` files through the client program.
 
+mod adoption;
 mod audit;
 mod backup;
 mod client;
@@ -7,25 +8,32 @@ mod copy;
 mod dialect;
 mod dump;
 mod events;
+mod mend;
 mod process;
+mod replication;
+mod seal;
 mod setup;
+mod stall;
 mod swap;
+mod tls;
 
+use std::cell::Cell;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::{Call, Probe, Replication, Service};
+use super::{Call, Probe, Service};
 use crate::agent::log;
 use crate::config::read_text;
 use crate::config::role::{DatabaseSettings, Flavor, Recipe, Role};
-use crate::records::names::Address;
+use crate::records::names::{Address, one_line};
 use crate::role::guard::Orders;
 use crate::role::rule::Lease;
 use crate::system::clock::Moment;
 use crate::system::process::POLL;
+use adoption::Adoption;
 use client::{Client, Row};
 use dialect::{Dialect, Sections};
 use process::ServerProcess;
@@ -75,6 +83,12 @@ pub(crate) struct Database {
     donation: Option<backup::Donation>,
     /// Since when every attempt to turn it off has failed.
     stuck_since: Option<Moment>,
+    stall: stall::Stall,
+    adoption: Adoption,
+    /// Whether a peer has told if it replicates with TLS.
+    knows_peer_tls: bool,
+    /// Whether the last promotion has come to the statements that make the server writable.
+    was_opened: bool,
 }
 
 /// Connections.
@@ -97,6 +111,10 @@ impl Database {
             events: events::Events::default(),
             donation: None,
             stuck_since: None,
+            stall: stall::Stall::default(),
+            adoption: Adoption::NotLookedAt,
+            knows_peer_tls: false,
+            was_opened: true,
         })
     }
 
@@ -126,6 +144,7 @@ impl Database {
         let mut command = Command::new(program);
         command.args(["--no-defaults", "--protocol=tcp", "--user", user, "--host", &peer.host]).arg(format!("--port={}", peer.port));
         command.args((!self.is_mariadb()).then_some("--get-server-public-key")).env("MYSQL_PWD", password).stdin(Stdio::null());
+        command.args(self.tls_options());
         command
     }
 
@@ -165,6 +184,30 @@ impl Database {
         let row = client.query(statements, limit, &cancelled)?;
         self.client = Some(client);
         Ok(row)
+    }
+
+    /// For a server that is read-only and about to be promoted. Its clients give way if they hold up the statements.
+    fn query_before_clients(&mut self, statements: &str, call: &Call<'_>) -> Result<Row, String> {
+        let limit = self.role.timeout / 2;
+        let due = Cell::new(Moment::now() + self.role.timeout / 8);
+        let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
+        let cancelled = || {
+            if Moment::now() >= due.get() {
+                self.end_sessions(call);
+                due.set(Moment::now() + COMMIT_GRACE);
+            }
+            (call.cancelled)()
+        };
+        let row = client.query(statements, limit, &cancelled)?;
+        self.client = Some(client);
+        Ok(row)
+    }
+
+    /// Ends the sessions of a standby's clients, such as a backup. A failure shows in what they hold up.
+    fn end_sessions(&self, call: &Call<'_>) {
+        if self.status.text("writable") == "0" {
+            let _ = self.connect().map(|mut client| client.query(&self.sql("end_sessions", &[]), self.role.timeout / 8, call.cancelled));
+        }
     }
 
     fn password(&self) -> Result<String, String> {
@@ -217,9 +260,10 @@ impl Database {
     }
 }
 
-/// The lease and replication.
+/// The lease.
 impl Database {
-    fn make_read_only(&mut self, is_over: &dyn Fn() -> bool) -> Result<(), String> {
+    /// `has_answered` is called whenever the server shows that it is alive.
+    fn make_read_only(&mut self, is_over: &dyn Fn() -> bool, has_answered: &dyn Fn()) -> Result<(), String> {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
         let mut second = None;
         let kill_at = Moment::now() + COMMIT_GRACE;
@@ -230,6 +274,7 @@ impl Database {
             } else if Moment::now() >= kill_at {
                 second = second.or_else(|| self.connect().ok());
                 second.take_if(|second| second.query(&self.sql("stop_clients", &[]), self.role.timeout, is_over).is_err());
+                second.iter().for_each(|_| has_answered());
             }
         }
         // Only now, since it undoes a part of stop_clients.
@@ -238,50 +283,27 @@ impl Database {
         Ok(())
     }
 
-    fn turn_off(&mut self, limit: Duration, call: &Call<'_>) -> Result<(), String> {
-        let deadline = Moment::now() + limit;
-        let is_over = || (call.cancelled)() || Moment::now() >= deadline;
+    /// It gives up when the server has not answered for `silence`, and after `limit`.
+    fn turn_off(&mut self, silence: Duration, limit: Duration, call: &Call<'_>) -> Result<(), String> {
+        let began = Moment::now();
+        let answered = Cell::new(began);
+        let is_over = || (call.cancelled)() || Moment::now() >= (began + limit).min(answered.get() + silence);
         // The locks of a backup would hold up read_only.
         self.donation.iter().for_each(|donation| donation.abort("its database was demoted"));
         // The first attempt may meet the connection to a server that has restarted.
-        let mut attempt = || if self.is_down() { Ok(()) } else { self.make_read_only(&is_over) };
+        let mut attempt = || if self.is_down() { Ok(()) } else { self.make_read_only(&is_over, &|| answered.set(Moment::now())) };
         let result = attempt().or_else(|why| if is_over() { Err(why) } else { attempt() });
         self.stuck_since = result.is_err().then(|| self.stuck_since.unwrap_or_else(Moment::now));
         result
-    }
-
-    /// Where it is set to replicate from.
-    fn source(&self) -> Address {
-        let port = self.status.text(self.dialect.source_port).parse().unwrap_or(0);
-        Address { host: self.status.text(self.dialect.source_host).to_owned(), port }
-    }
-
-    fn is_applying(&self) -> bool {
-        self.status.text(self.dialect.applier) == "Yes"
     }
 
     fn is_unfinished(&self) -> bool {
         self.status.text("unfinished_rebuild") == "1"
     }
 
-    fn replication(&self) -> Replication {
-        let row = &self.status;
-        let (column, wanted) = self.dialect.uses_gtids;
-        let is_set_up = row.text(column) == wanted && (row.text("acknowledges") == "1") == self.role.lossless;
-        match (row.text(self.dialect.receiver), is_set_up && self.is_applying()) {
-            ("Yes", true) => Replication::From(self.source()),
-            // After a wrong password the file is read again.
-            ("Connecting" | "Preparing", true) if row.text("Last_IO_Errno") != "1045" => Replication::Connecting(self.source()),
-            _ => Replication::Stopped,
-        }
-    }
-
-    /// An error of replication, without the statement: that may hold the application's data, and the report is public.
-    fn remark(&self) -> String {
-        let error = [self.status.text("Last_SQL_Error"), self.status.text("Last_IO_Error")].into_iter().find(|error| !error.is_empty());
-        // MySQL counts its attempts, and each new text would be a line in the log.
-        let error = error.and_then(|error| error.split("Query:").next()?.split(" This was attempt ").next());
-        error.map(|error| format!(" ({error})")).unwrap_or_default()
+    /// The session that a planned switch waits for.
+    fn busy(&self) -> Option<String> {
+        ["locker", "long_write"].into_iter().map(|column| self.status.text(column)).find(|text| !text.is_empty()).map(one_line)
     }
 
     fn check(&self) -> Result<(), String> {
@@ -297,7 +319,7 @@ impl Database {
     fn read_status(&mut self, call: &Call<'_>) -> Result<Row, String> {
         let limit = self.role.timeout / 2;
         let was_connected = self.client.is_some();
-        let statements = self.sql("position check events copy_request uptime", &[("instance", &fastrand::u32(1..))]);
+        let statements = self.sql("position check events copy_request uptime persisted busy commits", &[("instance", &fastrand::u32(1..))]);
         let began = Moment::now();
         self.query(&statements, limit, call).or_else(|why| {
             // An operator may have killed only the connection.
@@ -309,45 +331,51 @@ impl Database {
         })
     }
 
+    fn write_lease(
+        &mut self,
+        lease: Lease,
+        is_synchronous: bool,
+        run: &dyn Fn(&mut Self, &str) -> Result<Row, String>,
+    ) -> Result<(), String> {
+        let Reading { at, clock_ms, ticks, scheduler, uptime_ms, instance } = self.reading;
+        let [until_ms, until_uptime_ms] = [clock_ms, uptime_ms].map(|read| read + lease.off_at().since(at).as_millis() as u64);
+        let idle_seconds = lease.off_at().remaining().as_millis().div_ceil(1000).max(1);
+        let until_tick = ticks + lease.fence_at().since(at + EVENT_MARGIN).as_secs();
+        let values: [(&str, &dyn ToString); 8] = [
+            ("idle_seconds", &idle_seconds),
+            ("scheduler", &scheduler),
+            ("until_uptime_ms", &until_uptime_ms),
+            ("until_tick", &until_tick),
+            ("from_ms", &clock_ms),
+            ("until_ms", &until_ms),
+            ("instance", &instance),
+            ("synchronous", &is_synchronous),
+        ];
+        for sections in ["arm renew", "watchdog arm"] {
+            let statements = self.sql(sections, &values);
+            if run(self, &statements)?.text("watched") == "1" {
+                return Ok(());
+            }
+        }
+        Err(format!("the event paddock_agent.watchdog does not run; see {}'s error log", self.dialect.product))
+    }
+
     /// Makes MariaDB's event anew whenever its next run may lie in the future: after the clock was set back, after a restart, and after a
     /// rebuild, which brings the event of a host with another clock. Only its count proves that it runs.
-    fn tend_lease_event(&mut self, old: Reading, call: &Call<'_>) -> Result<(), String> {
+    fn tend_lease_event(&mut self, old: Reading, is_writable: bool, call: &Call<'_>) -> Result<(), String> {
         let reading = self.reading;
         let is_new = reading.instance != old.instance;
         if is_new || reading.ticks != old.ticks || self.status.text("scheduler_state") != "ON" {
             self.ticked_at = reading.at;
         }
         let silence = reading.at.since(self.ticked_at);
-        if is_new || reading.clock_ms < old.clock_ms || silence > EVENT_SILENCE_MAX || self.status.text("has_event") != "1" {
+        // On a standby nothing depends on the count, and the locks of a backup may hold it up.
+        let is_late = is_writable && silence > EVENT_SILENCE_MAX;
+        if is_new || reading.clock_ms < old.clock_ms || is_late || self.status.text("has_event") != "1" {
             self.query(&self.sql("event", &[]), self.role.timeout / 2, call).inspect_err(|_| self.reading = old)?;
         }
-        let was_silent = old.at.since(self.ticked_at) > self.role.timeout;
+        let was_silent = is_writable && old.at.since(self.ticked_at) > self.role.timeout;
         if was_silent { Err("the event paddock_agent.end_lease does not run; see MariaDB's error log".to_owned()) } else { Ok(()) }
-    }
-
-    fn follow_statements(&self, source: &Address, acknowledges: bool) -> Result<String, String> {
-        let values: [(&str, &dyn ToString); 5] = [
-            ("instance", &fastrand::u32(1..)),
-            ("lossless", &acknowledges),
-            ("host", &source.host),
-            ("port", &source.port),
-            ("password", &self.password()?),
-        ];
-        Ok(self.sql("follow", &values))
-    }
-
-    fn follow_address(&mut self, source: &Address, call: &Call<'_>) -> Result<(), String> {
-        self.query(&self.follow_statements(source, self.role.lossless)?, self.role.hook_timeout, call).map(drop)
-    }
-
-    /// The holder's address. The password is sent there and data is taken from there, so a znode's word is not enough.
-    fn holder(&self, call: &Call<'_>) -> Result<Address, String> {
-        let address = call.term.and_then(|term| term.address.clone()).ok_or("the holder has no address")?;
-        if self.role.peers.contains(&address) {
-            Ok(address)
-        } else {
-            Err(format!("the holder's address {address} is not in peers; add it"))
-        }
     }
 }
 
@@ -367,20 +395,31 @@ impl Service for Database {
         // A section `position` in a file of `statements` may give the other column.
         let is_writable = row.number("writable").or_else(|_| row.number("read_only").map(|read_only| u64::from(read_only == 0)))? == 1;
         self.check()?;
+        let position = row.position("position")?;
+        let is_standby_stalled = self.stall.observe(reading.at, row, &position, self.role.timeout)?;
+        if self.adoption == Adoption::LeftOn && !is_writable {
+            self.end_adoption()?;
+        }
+        let is_adopted_writer = self.adoption == Adoption::LeftOn;
         let is_new = reading.instance != self.reading.instance;
         if is_new && let Some(process) = self.server_process(&self.status) {
             process.save(&self.process_file())?;
         }
         let old = std::mem::replace(&mut self.reading, reading);
-        if self.is_mariadb() {
-            self.tend_lease_event(old, call)?;
-            self.donate();
+        if is_adopted_writer {
+            // Without a lease, MariaDB's event would make it read-only.
+            self.ticked_at = reading.at;
+        } else if self.is_mariadb() {
+            self.tend_lease_event(old, is_writable, call)?;
         }
+        self.donate();
         self.tend_events(is_writable, call)?;
         self.tend_audit(is_new, call);
+        self.tend_start_options();
+        self.keep_tls(call);
         let row = &self.status;
         Ok(Probe {
-            position: row.position("position")?,
+            position,
             replication: self.replication(),
             remark: self.remark(),
             warning: Some(self.warnings().join("; ")).filter(|text| !text.is_empty()),
@@ -388,12 +427,19 @@ impl Service for Database {
             instance: reading.instance,
             origin: row.number("server_id")?,
             is_synchronous: row.number("synchronous")? == 1,
-            acknowledgers: row.number("acknowledgers")?,
+            acknowledgers: if is_standby_stalled { 0 } else { row.number("acknowledgers")? },
+            busy: self.busy(),
+            needs_copy: self.needs_copy(),
+            is_adopted_writer,
         })
     }
 
     fn prepare(&mut self, call: &Call<'_>, accepts_loss: bool) -> Result<Probe, String> {
         let deadline = Moment::now() + self.role.hook_timeout;
+        let mut patience_end = Moment::now() + self.role.timeout / 6;
+        if self.busy().is_some() {
+            self.end_sessions(call);
+        }
         self.query(&self.sql("detach", &[]), self.role.hook_timeout, call)?;
         self.events.ask_again();
         loop {
@@ -404,47 +450,46 @@ impl Service for Database {
                 return Ok(probe);
             } else if !self.is_applying() || Moment::now() >= deadline || (call.cancelled)() {
                 return Err(format!("its relay log is not applied to the end{}", probe.remark));
+            } else if Moment::now() >= patience_end {
+                // An open transaction of a reader can hold up the applier.
+                self.end_sessions(call);
+                patience_end = Moment::now() + self.role.timeout / 6;
             }
             std::thread::sleep(POLL);
         }
     }
 
     fn promote(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String> {
-        self.query(&self.sql("unlock", &[]), self.role.timeout / 2, call)?;
-        self.renew(call, lease, is_synchronous)?;
+        self.was_opened = false;
+        self.end_adoption()?;
+        self.query_before_clients(&self.sql("unlock", &[]), call)?;
+        self.write_lease(lease, is_synchronous, &|this, statements| this.query_before_clients(statements, call))?;
+        self.was_opened = true;
+        self.ticked_at = Moment::now();
         let row = self.query(&self.sql("promote", &[]), self.role.hook_timeout, call)?;
         if row.number("read_only")? == 0 { Ok(()) } else { Err(format!("the lease ended before {} was promoted", self.dialect.product)) }
     }
 
+    fn has_stayed_off(&self) -> bool {
+        !self.was_opened
+    }
+
     fn renew(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String> {
-        let Reading { at, clock_ms, ticks, scheduler, uptime_ms, instance } = self.reading;
-        let [until_ms, until_uptime_ms] = [clock_ms, uptime_ms].map(|read| read + lease.off_at().since(at).as_millis() as u64);
-        let idle_seconds = lease.off_at().remaining().as_millis().div_ceil(1000).max(1);
-        let until_tick = ticks + lease.fence_at().since(at + EVENT_MARGIN).as_secs();
-        let values: [(&str, &dyn ToString); 8] = [
-            ("idle_seconds", &idle_seconds),
-            ("scheduler", &scheduler),
-            ("until_uptime_ms", &until_uptime_ms),
-            ("until_tick", &until_tick),
-            ("from_ms", &clock_ms),
-            ("until_ms", &until_ms),
-            ("instance", &instance),
-            ("synchronous", &is_synchronous),
-        ];
-        for sections in ["arm renew", "watchdog arm"] {
-            if self.query(&self.sql(sections, &values), self.role.timeout / 2, call)?.text("watched") == "1" {
-                return Ok(());
-            }
-        }
-        Err(format!("the event paddock_agent.watchdog does not run; see {}'s error log", self.dialect.product))
+        self.write_lease(lease, is_synchronous, &|this, statements| this.query(statements, this.role.timeout / 2, call))
     }
 
     fn demote(&mut self, call: &Call<'_>) -> Result<(), String> {
-        self.turn_off(self.role.timeout / 2, call)
+        if self.leaves_writer_on() {
+            return Ok(());
+        }
+        // A write that was killed may take long to roll back. The call is cancelled when the lease does not allow that.
+        let silence = self.role.timeout / 2;
+        self.turn_off(silence, if self.stall.has_failed() { silence } else { self.role.hook_timeout.max(silence) }, call)?;
+        self.end_adoption()
     }
 
     fn fence(&mut self, call: &Call<'_>) -> Result<(), String> {
-        let Err(why) = self.turn_off(self.role.timeout / 8, call) else { return Ok(()) };
+        let Err(why) = self.turn_off(self.role.timeout / 8, self.role.timeout / 8, call) else { return Ok(()) };
         let server = self.dialect.group;
         // A shutdown may take `hook_timeout`, if the lease is renewed for that long.
         let orders = Orders::read(&Orders::path(&self.run_dir, &self.role.name));
@@ -469,15 +514,21 @@ impl Service for Database {
         if self.is_unfinished() {
             return Ok(Some("its rebuild was not finished".to_owned()));
         }
-        Ok(call.term.and_then(|term| probe.position.beyond(&term.start, term.origin)).map(|list| format!("only this host has: {list}")))
+        let Some(term) = call.term.filter(|term| term.origin != probe.origin) else { return Ok(None) };
+        let known = term.start.with(&term.position).with(&self.received_from(term.address.as_ref(), probe)?);
+        Ok(probe.position.beyond(&known, term.origin).map(|list| format!("only this host has: {list}")))
     }
 
     fn follow(&mut self, call: &Call<'_>) -> Result<(), String> {
         self.follow_address(&self.holder(call)?, call)
     }
 
+    fn mend(&mut self, call: &Call<'_>) -> Result<String, String> {
+        self.drop_errant(&self.holder(call)?, call)
+    }
+
     fn rebuild(&mut self, call: &Call<'_>) -> Result<(), String> {
         let source = self.holder(call)?;
-        self.fill(&source, &call.term.map(|term| term.start.clone()).unwrap_or_default(), call).map(|done| self.log(done))
+        self.fill(&source, &call.term.map(|term| term.start.with(&term.position)).unwrap_or_default(), call).map(|done| self.log(done))
     }
 }

@@ -67,9 +67,14 @@ END;;
 SET sql_log_bin = 1;;
 DROP USER IF EXISTS paddock_replication@'{host}', paddock_marker@'{host}';;
 CREATE USER paddock_replication@'{host}' IDENTIFIED BY '{password}' PASSWORD EXPIRE NEVER;;
-GRANT REPLICATION SLAVE, REPLICATION CLIENT, BACKUP_ADMIN, SELECT, EVENT ON *.* TO paddock_replication@'{host}';;
 -- Nobody can log in as this user. Its refusal tells a peer with a wrong password that this database is set up.
 CREATE USER paddock_marker@'{host}' IDENTIFIED BY '{marker}' ACCOUNT LOCK;;
+SET sql_log_bin = 0;;
+
+-- [grants]
+-- SESSION_VARIABLES_ADMIN is for the section `inject`.
+SET sql_log_bin = 1;;
+GRANT REPLICATION SLAVE, REPLICATION CLIENT, BACKUP_ADMIN, SESSION_VARIABLES_ADMIN, SELECT, EVENT ON *.* TO paddock_replication@'{host}';;
 SET sql_log_bin = 0;;
 
 -- [leased]
@@ -129,24 +134,75 @@ SELECT @@gtid_executed AS position, NOT @@read_only AS writable, CRC32(@@server_
     SELECT MIN(thread_id) FROM performance_schema.replication_applier_status_by_worker WHERE channel_name = ''
   ))) AS instance,
   FLOOR(UNIX_TIMESTAMP(SYSDATE(3)) * 1000) AS clock_ms, @@datadir AS data_dir, @@log_bin_basename AS binlog,
-  @@rpl_semi_sync_replica_enabled AS acknowledges, @@pid_file AS pid_file
+  @@rpl_semi_sync_replica_enabled AS acknowledges, @@pid_file AS pid_file, @@log_bin_index AS binlog_index
 FROM performance_schema.global_status WHERE variable_name = 'Uptime';;
 SELECT SUM(variable_name LIKE '%status' AND variable_value = 'ON') AS synchronous,
   MAX(IF(variable_name LIKE '%clients', variable_value, '')) AS acknowledgers
 FROM performance_schema.global_status WHERE variable_name IN ('Rpl_semi_sync_source_status', 'Rpl_semi_sync_source_clients');;
 
 -- [check]
--- Lines that my.cnf lacks. Without sync-binlog a master could come back from a power cut with less than its standby has.
+-- The recipe cannot work without the lines in `missing`. Without those in `weak`, a power cut can take rows that were acknowledged.
 SELECT CONCAT_WS(' ', IF(@@log_bin, NULL, 'log-bin'), IF(@@log_replica_updates, NULL, 'log-replica-updates=1'),
   IF(@@gtid_mode = 'ON', NULL, 'gtid-mode=ON enforce-gtid-consistency=ON'), IF(@@event_scheduler = 'DISABLED', 'event-scheduler=ON', NULL),
-  IF(@@sync_binlog = 1, NULL, 'sync-binlog=1'), IF(@@innodb_flush_log_at_trx_commit = 1, NULL, 'innodb-flush-log-at-trx-commit=1'),
   IF(@@performance_schema, NULL, 'performance-schema=ON'),
   IF(SUM(plugin_name = 'rpl_semi_sync_source'), NULL, 'plugin-load-add=semisync_source.so'),
   IF(SUM(plugin_name = 'rpl_semi_sync_replica'), NULL, 'plugin-load-add=semisync_replica.so'),
   IF(SUM(plugin_name = 'clone'), NULL, 'plugin-load-add=mysql_clone.so')
 ) AS missing,
+CONCAT_WS(' ', IF(@@sync_binlog = 1, NULL, 'sync-binlog=1'),
+  IF(@@innodb_flush_log_at_trx_commit = 1, NULL, 'innodb-flush-log-at-trx-commit=1')) AS weak,
 GROUP_CONCAT(IF(plugin_name IN ('rpl_semi_sync_master', 'rpl_semi_sync_slave'), plugin_name, NULL)) AS old_plugins
 FROM information_schema.plugins WHERE plugin_status = 'ACTIVE';;
+
+-- [persisted]
+-- With each probe. What SET PERSIST has written wins over my.cnf at the next start.
+SELECT IFNULL(SUM(variable_value NOT IN ('ON', '1')), 0) * @@persisted_globals_load AS persists_writable,
+  IFNULL(SUM(variable_name = 'super_read_only' AND variable_value IN ('ON', '1')), 0) * @@persisted_globals_load AS persists_read_only
+FROM performance_schema.persisted_variables WHERE variable_name IN ('read_only', 'super_read_only');;
+
+-- [persist]
+SET PERSIST_ONLY super_read_only = ON;;
+RESET PERSIST IF EXISTS read_only;;
+SELECT @@persisted_globals_load AS is_loaded;;
+
+-- [busy]
+-- With each probe: the sessions that a planned switch waits for.
+SELECT MIN(CONCAT('session ', processlist_id, ' of ', processlist_user, '@', processlist_host, ' holds ',
+  ELT(FIELD(object_type, 'BACKUP LOCK', 'GLOBAL', 'TABLE'), 'a backup lock', 'the global read lock', 'a table lock'))) AS locker
+FROM performance_schema.metadata_locks JOIN performance_schema.threads ON thread_id = owner_thread_id
+WHERE lock_status = 'GRANTED' AND NOT processlist_db <=> 'paddock_agent' AND processlist_user NOT IN ('system user', 'event_scheduler')
+  AND name = 'thread/sql/one_connection' AND (object_type IN ('BACKUP LOCK', 'GLOBAL') AND lock_type = 'SHARED'
+    OR object_type = 'TABLE' AND lock_type IN ('SHARED_READ_ONLY', 'SHARED_NO_READ_WRITE'));;
+{long_write};;
+
+-- [committing]
+state = 'waiting for handler commit'
+
+-- [end_sessions]
+-- On a standby that is about to be promoted, if its clients hold that up.
+CALL kill_clients();;
+
+-- [pause]
+-- Before the binary log is searched for errant transactions.
+STOP REPLICA FOR CHANNEL '';;
+
+-- [inject]
+-- On the holder, for each errant transaction of a standby that has changed no data.
+SET gtid_next = '{gtid}';;
+BEGIN;;
+COMMIT;;
+
+-- [adoption]
+-- A peer is asked for this too, as any user.
+SELECT NOT @@read_only AS writable, @@super_read_only AS super_read_only, @@gtid_mode AS gtid_mode,
+  @@enforce_gtid_consistency AS enforce_gtid_consistency, GROUP_CONCAT(plugin_name) AS plugins,
+  CONCAT_WS(' ', IF(@@log_bin, NULL, 'log-bin'), IF(@@log_replica_updates, NULL, 'log-replica-updates=1'),
+    IF(@@performance_schema, NULL, 'performance-schema=ON')) AS needs_restart
+FROM information_schema.plugins WHERE plugin_status = 'ACTIVE' AND (plugin_name LIKE 'rpl_semi%' OR plugin_name = 'clone');;
+
+-- [source_login]
+SELECT host AS source_host, HEX(user_name) AS source_user, HEX(user_password) AS source_password FROM mysql.slave_master_info
+WHERE channel_name = '';;
 
 -- [audit]
 -- Each minute. `filters` are the options by which a standby can miss a transaction. super_read_only stops all accounts.
@@ -168,6 +224,7 @@ SELECT @@version AS version, @@server_id AS server_id, @@bind_address AS bind_ad
   NOT @@read_only AS writable, @@datadir AS data_dir, @@pid_file AS pid_file, @@log_bin_index AS binlog_index,
   @@relay_log_index AS relay_index, @@secure_file_priv AS files_dir,
   (SELECT COUNT(*) FROM mysql.user WHERE user = 'paddock_replication') AS users,
+  (SELECT GROUP_CONCAT(host) FROM mysql.user WHERE user = 'paddock_replication') AS user_hosts,
   (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'paddock_agent') AS own_tables,
   (SELECT IF(variable_source = 'DYNAMIC', 'unknown', IF(@@super_read_only, 'ON', 'OFF')) FROM performance_schema.variables_info
    WHERE variable_name = 'super_read_only') AS starts_read_only,
@@ -210,13 +267,13 @@ STOP REPLICA FOR CHANNEL '';;
 SET GLOBAL rpl_semi_sync_source_enabled = OFF, GLOBAL rpl_semi_sync_replica_enabled = {lossless}, GLOBAL replica_net_timeout = 3;;
 CHANGE REPLICATION SOURCE TO SOURCE_HOST = '{host}', SOURCE_PORT = {port}, SOURCE_USER = 'paddock_replication',
   SOURCE_PASSWORD = '{password}', SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1000000000, SOURCE_HEARTBEAT_PERIOD = 1,
-  SOURCE_AUTO_POSITION = 1, GET_SOURCE_PUBLIC_KEY = 1 FOR CHANNEL '';;
+  SOURCE_AUTO_POSITION = 1, GET_SOURCE_PUBLIC_KEY = 1{tls} FOR CHANNEL '';;
 START REPLICA FOR CHANNEL '';;
 
 -- [clone]
 -- Into a directory of its own. Without one, CLONE would drop the old data first.
 SET GLOBAL clone_valid_donor_list = '{host}:{port}';;
-CLONE INSTANCE FROM paddock_replication@'{host}':{port} IDENTIFIED BY '{password}' DATA DIRECTORY = '{directory}';;
+CLONE INSTANCE FROM paddock_replication@'{host}':{port} IDENTIFIED BY '{password}' DATA DIRECTORY = '{directory}'{tls};;
 
 -- [clones]
 -- A clone goes on when its client is gone, so the agent kills it.

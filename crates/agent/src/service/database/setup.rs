@@ -1,10 +1,13 @@
 //! `paddock agent setup`, and the part of `paddock agent check` that looks at the database.
 
+use std::net::{IpAddr, TcpListener};
 use std::time::Duration;
 
 use super::client::{Client, QueryError, Row};
 use super::{Call, Database, audit};
+use crate::records::Term;
 use crate::records::names::Address;
+use crate::system::clock::Moment;
 
 /// A locked account that each database has after its set-up. The password is no secret: it passes the servers' rules for passwords.
 const MARKER_USER: &str = "paddock_marker";
@@ -23,18 +26,20 @@ enum Peers {
 }
 
 /// What `setup` and `check` have found out about this host's database.
-struct Survey {
-    /// The sections `facts`, `check`, `audit`, `events` and `event_names`.
-    own: Row,
+pub(super) struct Survey {
+    /// The sections `facts`, `check`, `audit`, `events`, `event_names`, `persisted` and `source`.
+    pub own: Row,
     peers: Result<Peers, String>,
     /// What `my.cnf` lacks.
-    lines: Vec<String>,
-    warnings: Vec<String>,
+    pub lines: Vec<String>,
+    pub warnings: Vec<String>,
+    /// Whether MySQL would start writable.
+    starts_writable: bool,
 }
 
 /// Whether a server with this `bind_address` takes no connection from other hosts.
 fn is_loopback(bind_address: &str) -> bool {
-    bind_address.split(',').all(|address| address == "localhost" || address.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback()))
+    bind_address.split(',').all(|address| address == "localhost" || address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()))
 }
 
 impl Database {
@@ -55,11 +60,9 @@ impl Database {
         Ok(found)
     }
 
-    fn missing_lines(&self, own: &Row, starts_read_only: Option<bool>, peers: Option<&Peers>) -> Vec<String> {
+    fn missing_lines(&self, own: &Row, starts_read_only: bool, peers: Option<&Peers>) -> Vec<String> {
         let mut lines: Vec<String> = own.text("missing").split_whitespace().map(String::from).collect();
-        // Once a statement has set read_only, the server does not tell how it started.
-        let is_told = own.text("starts_read_only") != "unknown";
-        if !starts_read_only.unwrap_or(if is_told { own.text("starts_read_only") != "OFF" } else { own.count("own_tables") > 0 }) {
+        if self.is_mariadb() && !starts_read_only {
             lines.push(format!("{}=1", self.dialect.read_only_option));
         }
         if is_loopback(own.text("bind_address")) && self.role.address.as_ref().is_some_and(|address| !is_loopback(&address.host)) {
@@ -72,17 +75,23 @@ impl Database {
         lines
     }
 
-    fn survey(&self, limit: Duration) -> Result<Survey, String> {
+    pub(super) fn survey(&self, limit: Duration) -> Result<Survey, String> {
         // Without the options of the session, which the other product does not know.
         let mut plain = Client::start(self.local(&self.settings.client), self.dialect.product)?;
         let untested = self.dialect.judge_version(plain.query("SELECT @@version AS version;;", limit, &|| false)?.text("version"))?;
         let mut client = self.connect_plainly(&[])?;
-        let own = client.query(&self.sql("facts check audit events event_names", &[]), limit, &|| false)?;
+        let own = client.query(&self.sql("facts check audit events event_names persisted source", &[]), limit, &|| false)?;
         let peers = self.ask_peers(limit);
         let options = self.server_process(&own).and_then(|process| process.options(self.dialect, &|| false));
-        let starts_read_only = options.as_ref().map(|options| options.is_on(self.dialect.read_only_option));
+        // Once a statement has set read_only, the server does not tell how it started.
+        let has_started_so = match own.text("starts_read_only") {
+            "unknown" => own.count("own_tables") > 0,
+            told => told != "OFF",
+        };
+        let starts_read_only = options.as_ref().map_or(has_started_so, |options| options.is_on(self.dialect.read_only_option));
+        let starts_writable = self.would_start_writable(&own, Some(starts_read_only));
         let lines = self.missing_lines(&own, starts_read_only, peers.as_ref().ok());
-        let mut warnings: Vec<String> = untested.into_iter().chain(self.findings(&own)).collect();
+        let mut warnings: Vec<String> = untested.into_iter().chain(self.findings(&own)).chain(audit::weak_settings(&own)).collect();
         warnings.extend(self.option_findings(options.as_ref().filter(|_| lines.is_empty()), !own.text("event_names").is_empty()));
         let uncopied = Some(own.text("uncopied")).filter(|names| !names.is_empty());
         warnings.extend(uncopied.map(|names| format!("no copy can be made while these tables are not InnoDB: {names}")));
@@ -92,7 +101,20 @@ impl Database {
         };
         warnings
             .extend(address.filter(is_closed).map(|address| format!("no database answers at address {address}, as seen from this host")));
-        Ok(Survey { own, peers, lines, warnings })
+        Ok(Survey { own, peers, lines, warnings, starts_writable })
+    }
+
+    /// The user that a peer's `setup` has just created may still be on its way by replication.
+    fn settled_survey(&self) -> Result<Survey, String> {
+        let deadline = Moment::now() + self.role.timeout;
+        loop {
+            let survey = self.survey(self.role.hook_timeout)?;
+            let is_awaited = survey.own.count("users") == 0 && survey.own.text(self.dialect.applier) == "Yes";
+            if !is_awaited || !matches!(survey.peers, Ok(Peers::Accepted(..))) || Moment::now() >= deadline {
+                return Ok(survey);
+            }
+            std::thread::sleep(self.role.timeout / 12);
+        }
     }
 
     fn other_password(&self, peer: &Address) -> String {
@@ -101,11 +123,13 @@ impl Database {
 
     /// For `paddock agent check`: all that speaks against this database, which need not be ready yet.
     pub fn inspect(&self) -> Vec<String> {
-        let Survey { own, peers, lines, mut warnings } = match self.survey(CHECK_LIMIT) {
+        let Survey { own, peers, lines, mut warnings, starts_writable } = match self.survey(CHECK_LIMIT) {
             Ok(survey) => survey,
             Err(why) => return vec![why],
         };
         warnings.extend((!lines.is_empty()).then(|| format!("my.cnf lacks {}", lines.join(" "))));
+        let persists = "it would start writable; `setup` and the agent correct that by SET PERSIST_ONLY super_read_only";
+        warnings.extend(starts_writable.then(|| persists.to_owned()).into_iter().chain(self.tls_finding()));
         warnings.extend(match peers {
             Err(why) => Some(why),
             Ok(Peers::OtherPassword(peer)) => Some(self.other_password(&peer)),
@@ -116,28 +140,91 @@ impl Database {
         warnings
     }
 
-    /// `paddock agent setup`. Gives what was done.
-    pub fn setup(&mut self, replaces_data: bool) -> Result<String, String> {
+    /// `paddock agent setup`. Gives what was done. `holder` asks the ensemble for the term of an active holder.
+    pub fn setup(&mut self, replaces_data: bool, holder: &dyn Fn() -> Option<Term>) -> Result<String, String> {
         let call = Call { progress: &|text| paddock_console::message(text), ..Call::PLAIN };
         self.resume_swap(&call)?;
-        let Survey { own, peers, lines, warnings } = self.survey(self.role.hook_timeout)?;
+        let Survey { own, peers, lines, mut warnings, starts_writable } = self.settled_survey()?;
         let (product, group) = (self.dialect.product, self.dialect.group);
         if !own.text("old_plugins").is_empty() {
             return Err(format!("unload {}, which the plugins of today replace, and run this again", own.text("old_plugins")));
         } else if !lines.is_empty() {
-            return Err(format!("add these lines to my.cnf, restart {product} and run this again:\n[{group}]\n{}", lines.join("\n")));
+            let is_online = lines.iter().all(|line| self.is_online(line));
+            let other_way = if is_online {
+                format!("\n`paddock agent adopt {}` prints a way without a restart.", self.role.name)
+            } else {
+                String::new()
+            };
+            return Err(format!(
+                "add these lines to my.cnf, restart {product} and run this again:\n[{group}]\n{}{other_way}",
+                lines.join("\n")
+            ));
         } else if let Some(why) = audit::filters(&own).filter(|_| self.role.lossless) {
             return Err(format!("lossless cannot hold; {why}"));
         }
-        let done = match peers? {
-            Peers::Accepted(peer, facts) => self.join(&own, &peer, &facts, replaces_data, &call)?,
-            Peers::OtherPassword(peer) => return Err(format!("{}; it must be the same on all hosts", self.other_password(&peer))),
-            Peers::Refused => self.begin(&own)?,
+        self.keep_tls_of(&own)?;
+        let is_writable = own.text("writable") == "1";
+        let is_managed = self.process_file().exists() && own.count("users") > 0 && own.count("own_tables") > 0;
+        let has_other_writer = matches!(&peers, Ok(Peers::Accepted(_, facts)) if facts.text("writable") == "1");
+        // Before the schema is there, since an agent that runs already would demote the server at once.
+        let is_empty_beside_peer = own.count("user_tables") == 0 && matches!(peers, Ok(Peers::Accepted(..)));
+        let stays_writer = is_writable && !is_managed && !has_other_writer && !replaces_data && !is_empty_beside_peer;
+        if stays_writer {
+            self.mark_writer()?;
+        }
+        let done = match peers {
+            // A new peer need not run yet.
+            _ if is_writable && is_managed => self.admit_peers(&own),
+            Err(why) => Err(why),
+            Ok(Peers::Accepted(peer, facts)) => self.join(&own, &peer, &facts, replaces_data, &call),
+            Ok(refused) => match (holder(), refused) {
+                (Some(term), _) => Err(self.not_admitted(&term)),
+                (None, Peers::OtherPassword(peer)) => Err(format!("{}; it must be the same on all hosts", self.other_password(&peer))),
+                (None, _) => self.begin(&own),
+            },
         };
+        let mut done = done.or_else(|why| self.end_adoption().and(Err(why)))?;
+        if starts_writable {
+            self.persist_read_only()?;
+            done += " It now starts read-only, by SET PERSIST_ONLY super_read_only.";
+        }
+        if stays_writer {
+            done += " It goes on taking writes, and will be the first master.";
+        }
+        warnings.extend(self.tls_finding());
         let events = Some(own.text("event_names")).filter(|names| !names.is_empty());
         let events =
             events.map(|names| format!("\nThese events will run on the master, and only there; disable any that must not: {names}"));
         Ok(done + &events.unwrap_or_default() + &warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect::<String>())
+    }
+
+    fn not_admitted(&self, term: &Term) -> String {
+        let (host, role) = (&term.host, &self.role.name);
+        format!(
+            "{host} is the master, but does not accept the password in {} from this host; correct that, or add this host to peers there, \
+             and run `paddock agent setup {role}` there first",
+            self.settings.password_file.display()
+        )
+    }
+
+    fn user_statements(&self, address: &Address) -> Result<String, String> {
+        Ok(self.sql("user grants", &[("host", &address.host), ("password", &self.password()?), ("marker", &MARKER_PASSWORD)]) + "\n")
+    }
+
+    /// On the master: creates the users of new peers, and gives the others what a later version needs.
+    fn admit_peers(&self, own: &Row) -> Result<String, String> {
+        let exists = |address: &&Address| own.text("user_hosts").split(',').any(|host| host.eq_ignore_ascii_case(&address.host));
+        let (known, new): (Vec<_>, Vec<_>) = self.role.address.iter().chain(&self.role.peers).partition(exists);
+        if let Some(address) = &self.role.address
+            && let Err(QueryError::LoginRefused(_)) = self.connect_to(address)?.query("", self.role.hook_timeout, &|| false)
+            && address.host.parse::<IpAddr>().is_ok_and(|ip| !ip.is_loopback() && TcpListener::bind((ip, 0)).is_ok())
+        {
+            return Err(format!("{} does not have the replication user's password", self.settings.password_file.display()));
+        }
+        let grants: String = known.iter().map(|address| self.sql("grants", &[("host", &address.host)]) + "\n").collect();
+        self.install(&(grants + &new.iter().map(|address| self.user_statements(address)).collect::<Result<String, _>>()?))?;
+        let admitted: String = new.iter().map(|address| format!(" {address} may replicate from it now: run this there.")).collect();
+        Ok(format!("This database is set up.{admitted}"))
     }
 
     /// Runs statements that write.
@@ -149,16 +236,12 @@ impl Database {
 
     /// Sets up the first database. Run again, it takes a corrected password or address.
     fn begin(&mut self, own: &Row) -> Result<String, String> {
-        if own.count("users") > 0 {
-            // A write here would make a standby diverge.
-            let status = self.connect_plainly(&[])?.query(&self.sql("source", &[]), self.role.hook_timeout, &|| false)?;
-            if !status.text(self.dialect.source_host).is_empty() || own.text("writable") == "1" && self.process_file().exists() {
-                return Err("this database is in use, but no peer accepts the replication user; correct password_file or peers".to_owned());
-            }
+        // A write here would make a standby diverge.
+        if own.count("users") > 0 && !own.text(self.dialect.source_host).is_empty() && own.text("writable") != "1" {
+            return Err("this database is in use, but no peer accepts the replication user; correct password_file or peers".to_owned());
         }
-        let password = self.password()?;
-        let user = |address: &Address| self.sql("user", &[("host", &address.host), ("password", &password), ("marker", &MARKER_PASSWORD)]);
-        self.install(&self.role.address.iter().chain(&self.role.peers).map(user).collect::<Vec<_>>().join("\n"))?;
+        let users = self.role.address.iter().chain(&self.role.peers).map(|address| self.user_statements(address));
+        self.install(&users.collect::<Result<String, _>>()?)?;
         let remark = if own.count("user_tables") > 0 { "" } else { " It has no tables: if a peer has the data, run this there first." };
         Ok(format!(
             "Created the replication user, since no peer is set up: this is the first database.{remark} Now run this on the others."
@@ -180,6 +263,10 @@ impl Database {
         } else if has_data && !peer_has_data {
             // Its set-up will find that it is not related, and take the data.
             return self.begin(own).map(|_| format!("This database is set up, and {peer} is empty. Run this there again."));
+        } else if has_data && !replaces_data && own.text(self.dialect.source_host) == peer.host {
+            self.status = Row(own.0.clone());
+            let state = format!("receiver {}, applier {}", own.text(self.dialect.receiver), own.text(self.dialect.applier));
+            return Err(format!("the replication user has not come from {peer} yet; let replication catch up ({state}){}", self.remark()));
         } else if has_data && !replaces_data {
             return Err(format!(
                 "this database has tables and does not replicate from {peer}; --replace-data replaces them with the peer's"

@@ -4,6 +4,23 @@
 -- [own_schemas]
 ('mysql', 'sys', 'information_schema', 'performance_schema', 'paddock_agent')
 
+-- [long_write]
+-- A transaction with changes, or a change of a definition, that has run for two seconds.
+SELECT MIN(CONCAT('session ', id, ' of ', user, '@', SUBSTRING_INDEX(host, ':', 1), ' has a long write')) AS long_write
+FROM information_schema.processlist
+WHERE NOT db <=> 'paddock_agent' AND user NOT IN ('system user', 'event_scheduler') AND command NOT LIKE 'Slave%' AND (
+  id IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx
+    WHERE trx_rows_modified > 0 AND trx_started <= CONVERT_TZ(NOW(), '+00:00', 'SYSTEM') - INTERVAL 2 SECOND)
+  OR command IN ('Query', 'Execute') AND time >= 2
+    AND CONVERT(LEFT(info, 20) USING utf8mb4) RLIKE '^[[:space:]]*(ALTER|CREATE|DROP|OPTIMIZE|REPAIR|LOAD|INSERT|REPLACE|UPDATE|DELETE)'
+)
+
+-- [commits]
+-- With each probe: the oldest session that is in a commit, and how many wait for the standby.
+SELECT MIN(id) AS committing, SUM(state LIKE '%semi-sync ACK%') AS awaiting_standby FROM information_schema.processlist
+WHERE command IN ('Query', 'Execute', 'Killed') AND time >= 1 AND NOT db <=> 'paddock_agent' AND user <> 'system user'
+  AND ({committing} OR state LIKE '%semi-sync ACK%');;
+
 -- [event_key]
 LEFT(SHA2(CONCAT(HEX(event_schema), '.', HEX(event_name)), 256), 16)
 

@@ -1,0 +1,117 @@
+//! Tests of an administrator's everyday work and of adoption, on the two hosts of `fake`.
+
+use super::fake::{Pair, S};
+use super::worker_tests::{A, B, LOSSLESS, calls, is_in, is_in_step, is_master, reason, settled};
+use crate::records::{Action, Condition};
+
+fn with_writer(host: usize) -> Pair {
+    let pair = Pair::new(LOSSLESS);
+    pair.world().databases[host].is_writable = true;
+    pair.world().databases[host].is_marked_writer = true;
+    pair
+}
+
+#[test]
+fn the_writer_of_an_adopted_pair_never_stops_and_gets_the_first_term() {
+    let mut pair = with_writer(B);
+    // With equal data the name of `a` would win.
+    pair.until(|world| {
+        assert!(world.databases[B].is_writable);
+        is_in_step(A)(world)
+    });
+    assert!(calls(&pair, A, "promote").is_empty());
+    pair.world().connections[B].is_cut = true;
+    pair.until(is_master(A));
+}
+
+#[test]
+fn an_adopted_writer_stays_on_without_its_peer_and_without_the_ensemble() {
+    for cut in [A, B] {
+        let mut pair = with_writer(B);
+        pair.world().connections[cut].is_cut = true;
+        pair.run(S * 5);
+        assert!(pair.world().commit(B) && pair.world().view.term.is_none());
+    }
+}
+
+#[test]
+fn an_adopted_writer_is_demoted_when_another_host_has_a_term() {
+    let mut pair = with_writer(B);
+    pair.world().connections[B].is_cut = true;
+    pair.world().databases[A].failing.push("promote");
+    pair.world().ask(Action::AcceptLoss, A);
+    pair.until(|world| world.view.term.is_some());
+    pair.world().connections[B].is_cut = false;
+    assert!(pair.until(|world| !world.databases[B].is_writable) < S / 6);
+}
+
+#[test]
+fn a_switch_waits_for_a_long_write_a_backup_and_lag() {
+    for hindrance in 0..3 {
+        let mut pair = settled(LOSSLESS);
+        match hindrance {
+            A | B => pair.world().databases[hindrance].busy = Some("session 7 has a long write".to_owned()),
+            _ => pair.world().databases[B].applies_up_to = Some(1),
+        }
+        assert!(pair.world().commit(A));
+        pair.run(S);
+        pair.world().ask(Action::Switch, B);
+        pair.run(S);
+        assert!(calls(&pair, A, "demote").is_empty(), "{hindrance}");
+        for database in &mut pair.world().databases {
+            database.busy = None;
+            database.applies_up_to = None;
+        }
+        pair.until(is_master(B));
+    }
+}
+
+#[test]
+fn the_old_master_goes_on_if_its_successor_dies_before_it_is_on() {
+    let mut pair = settled(LOSSLESS);
+    pair.world().ask(Action::Switch, B);
+    pair.until(|world| world.view.number() == 2);
+    pair.world().databases[B].kill();
+    pair.until(is_master(A));
+}
+
+#[test]
+fn what_a_lossless_standby_has_received_counts() {
+    for (keys, stays) in [(LOSSLESS, true), ("", false)] {
+        let mut pair = settled(keys);
+        pair.world().databases[B].applies_up_to = Some(1);
+        assert!(pair.world().commit(A));
+        pair.run(S * 5);
+        assert_eq!(is_in_step(B)(&pair.world()), stays);
+        pair.world().databases[A].kill();
+        pair.run(S * 3);
+        assert_eq!(is_master(B)(&pair.world()), stays);
+    }
+}
+
+#[test]
+fn a_rebuild_that_does_not_help_is_not_repeated() {
+    let mut pair = settled("rebuild = 'auto'");
+    for row in [90, 91] {
+        pair.world().databases[B].rows.push((B, row));
+        pair.run(S * 4);
+    }
+    pair.run(S * 200);
+    assert_eq!(calls(&pair, B, "rebuild").len(), 1);
+    assert!(reason(&pair, B).contains("has not helped"));
+    pair.world().ask(Action::Rebuild, B);
+    pair.until(is_in(B, Condition::Standby));
+    pair.run(S * 200);
+    pair.world().databases[B].rows.push((B, 92));
+    pair.run(S * 2);
+    assert_eq!(calls(&pair, B, "rebuild").len(), 3, "a later divergence is a new case");
+}
+
+#[test]
+fn the_master_names_a_peer_without_an_agent() {
+    let mut pair = settled("");
+    assert_eq!(pair.agent(A).problems.lock()["standby of db"], None);
+    pair.world().connections[B].is_cut = true;
+    pair.run(S * 2);
+    assert!(pair.agent(A).problems.lock()["standby of db"].as_ref().unwrap().starts_with("no agent of b:1"));
+}

@@ -1,0 +1,112 @@
+//! The side of a standby: what its status says of replication, and how it is set to follow the holder.
+
+use super::client::TLS_REMEDY;
+use super::{Call, Database};
+use crate::records::names::Address;
+use crate::records::position::Position;
+use crate::service::{Probe, Replication};
+
+impl Database {
+    /// Where it is set to replicate from.
+    pub(super) fn source(&self) -> Address {
+        let port = self.status.text(self.dialect.source_port).parse().unwrap_or(0);
+        Address { host: self.status.text(self.dialect.source_host).to_owned(), port }
+    }
+
+    pub(super) fn is_applying(&self) -> bool {
+        self.status.text(self.dialect.applier) == "Yes"
+    }
+
+    pub(super) fn replication(&self) -> Replication {
+        let row = &self.status;
+        let (column, wanted) = self.dialect.uses_gtids;
+        let has_tls = self.settings.tls.as_ref().is_none_or(|wanted| self.tls_of(row).is_some_and(|tls| tls == *wanted));
+        let is_set_up = row.text(column) == wanted && (row.text("acknowledges") == "1") == self.role.lossless && has_tls;
+        match (row.text(self.dialect.receiver), is_set_up && self.is_applying()) {
+            ("Yes", true) => Replication::From(self.source()),
+            // After a wrong password the file is read again.
+            ("Connecting" | "Preparing", true) if row.text("Last_IO_Errno") != "1045" => Replication::Connecting(self.source()),
+            _ => Replication::Stopped,
+        }
+    }
+
+    /// Whether the source has purged the binary logs that this server needs.
+    pub(super) fn needs_copy(&self) -> bool {
+        ["1236", "13114"].contains(&self.status.text("Last_IO_Errno")) && self.status.text("Last_IO_Error").contains("purged")
+    }
+
+    /// An error of replication and its remedy, without the statement: that may hold the application's data, and the report is public.
+    pub(super) fn remark(&self) -> String {
+        let rebuild = format!("`paddock agent rebuild {}`", self.role.name);
+        let (error, remedy) = match [self.status.text("Last_SQL_Error"), self.status.text("Last_IO_Error")] {
+            ["", ""] => return String::new(),
+            ["", error] if self.needs_copy() => (error, format!("; run {rebuild} here")),
+            ["", error] if self.status.text("Last_IO_Errno") == "1045" => {
+                (error, format!("; correct password_file, or run `paddock agent setup {}` on the master", self.role.name))
+            }
+            ["", error] if self.status.text("Last_IO_Errno") == "2026" => (error, TLS_REMEDY.to_owned()),
+            ["", error] => (error, String::new()),
+            [error, _] => (error, format!("; correct that, or run {rebuild} here")),
+        };
+        format!("{remedy} ({})", without_details(error))
+    }
+
+    /// What has come by replication from `holder`. The holder's record tells of it only a moment later, or never if the holder dies.
+    pub(super) fn received_from(&self, holder: Option<&Address>, probe: &Probe) -> Result<Position, String> {
+        if holder != Some(&self.source()) {
+            Ok(Position::default())
+        } else if self.is_mariadb() {
+            Ok(probe.position.applied_part(&self.status.position("applied")?, probe.origin))
+        } else {
+            self.status.position(self.dialect.received)
+        }
+    }
+
+    pub(super) fn follow_statements(&self, source: &Address, acknowledges: bool) -> Result<String, String> {
+        let values: [(&str, &dyn ToString); 6] = [
+            ("instance", &fastrand::u32(1..)),
+            ("lossless", &acknowledges),
+            ("host", &source.host),
+            ("port", &source.port),
+            ("password", &self.password()?),
+            ("tls", &self.tls_clause()),
+        ];
+        Ok(self.sql("follow", &values))
+    }
+
+    pub(super) fn follow_address(&mut self, source: &Address, call: &Call<'_>) -> Result<(), String> {
+        self.query(&self.follow_statements(source, self.role.lossless)?, self.role.hook_timeout, call).map(drop)
+    }
+
+    /// The holder's address. The password is sent there and data is taken from there, so a znode's word is not enough.
+    pub(super) fn holder(&self, call: &Call<'_>) -> Result<Address, String> {
+        let address = call.term.and_then(|term| term.address.clone()).ok_or("the holder has no address")?;
+        if self.role.peers.contains(&address) {
+            Ok(address)
+        } else {
+            Err(format!("the holder's address {address} is not in peers; add it"))
+        }
+    }
+}
+
+/// Leaves out the statement, and MySQL's count of its attempts: each new text would be a line in the log.
+fn without_details(error: &str) -> String {
+    let error = error.split("Query:").next().unwrap_or(error);
+    match error.split_once(" This was attempt ") {
+        Some((head, rest)) => format!("{head}{}", rest.split_once("Message:").map_or("", |(_, cause)| cause)),
+        None => error.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_details;
+
+    #[test]
+    fn an_error_keeps_its_cause() {
+        let error =
+            "Error connecting to source 'u@db1:3306'. This was attempt 7/99, with a delay of 1 seconds between attempts. Message: No TLS";
+        assert_eq!(without_details(error), "Error connecting to source 'u@db1:3306'. No TLS");
+        assert_eq!(without_details("Error 'Duplicate entry' on query. Query: 'INSERT secret'"), "Error 'Duplicate entry' on query. ");
+    }
+}

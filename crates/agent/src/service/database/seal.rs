@@ -1,0 +1,64 @@
+//! Encrypts and authenticates the frames of one physical copy with AES-GCM. Its key is used for no other copy, so a count is the nonce.
+
+use std::io::{self, ErrorKind};
+
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+
+pub(super) const TAG_BYTES: usize = 16;
+
+/// Without a key, frames pass as they are.
+pub(super) struct Seal {
+    key: Option<LessSafeKey>,
+    count: u64,
+}
+
+fn invalid<T>(_: T) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, "the stream was changed on its way")
+}
+
+impl Seal {
+    /// `key` has 32 characters.
+    pub fn new(key: Option<&str>) -> io::Result<Self> {
+        let key = key.map(|key| UnboundKey::new(&AES_256_GCM, key.as_bytes())).transpose().map_err(|_| ErrorKind::InvalidInput)?;
+        Ok(Self { key: key.map(LessSafeKey::new), count: 0 })
+    }
+
+    fn next_nonce(&mut self) -> Nonce {
+        self.count += 1;
+        let mut bytes = [0; 12];
+        bytes[4..].copy_from_slice(&self.count.to_be_bytes());
+        Nonce::assume_unique_for_key(bytes)
+    }
+
+    pub fn close(&mut self, plain: &[u8]) -> io::Result<Vec<u8>> {
+        let nonce = self.next_nonce();
+        let mut frame = plain.to_vec();
+        if let Some(key) = &self.key {
+            key.seal_in_place_append_tag(nonce, Aad::empty(), &mut frame).map_err(invalid)?;
+        }
+        Ok(frame)
+    }
+
+    pub fn open<'a>(&mut self, frame: &'a mut [u8]) -> io::Result<&'a [u8]> {
+        let nonce = self.next_nonce();
+        match &self.key {
+            Some(key) => Ok(key.open_in_place(nonce, Aad::empty(), frame).map_err(invalid)?),
+            None => Ok(frame),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frame_opens_only_unchanged_and_in_its_place() {
+        let seal = || Seal::new(Some(&"k".repeat(32))).unwrap();
+        let mut sender = seal();
+        let [first, second] = [b"a row", b"other"].map(|plain| sender.close(plain).unwrap());
+        assert!(!first.starts_with(b"a row"));
+        assert_eq!(seal().open(&mut first.clone()).unwrap(), b"a row");
+        assert!(seal().open(&mut second.clone()).is_err() && seal().open(&mut first[1..].to_vec()).is_err());
+    }
+}
