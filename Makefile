@@ -220,6 +220,13 @@ agent-recipes: build ## exact and interrupted copies, events, adoption and mista
 	for database in mariadb mariadb-11.8 mysql-8.0 mysql-8.4 mysql-9; do compat-tests/agent/run \
 		exact interrupted adoption mistakes waiting_commits crashed_events tutorials --databases $$database || exit; done
 
+.PHONY: agent-everyday
+agent-everyday: build ## 150 steps of administrators and faults on MariaDB and MySQL 8.4; TLS, new hosts, hung logs, adoption; as root, 30 minutes
+	for database in mariadb mysql-8.4; do compat-tests/agent/run tls hosts_come_and_go hung_log --databases $$database || exit; \
+		compat-tests/agent/run everyday --faults 150 --setups 3 --databases $$database || exit; done
+	compat-tests/agent/run live_pair --databases mysql-8.4
+	compat-tests/agent/run --beside $(or $(RELEASED),$$(compat-tests/upgrade/program.py)) --databases mariadb mysql-8.4
+
 agent-times: build ## seconds without a write after a switch, a dead database and a dead host, MySQL beside MariaDB; as root, 3 minutes
 	compat-tests/agent/run faults --databases mariadb mysql-8.4 --kinds switch master_killed host_dies --setups 1 --java 0 --faults 12
 

@@ -218,7 +218,12 @@ class Pair:
         cnf, spans = self.master.cnf.read_text(), sum(len(watcher.spans) for watcher in self.watchers)
         self.master.cnf.write_text(re.sub(r".*read-only=1", "", cnf))
         self.master.end_agent(signal.SIGUSR2)
-        self.master.start_agent().says("read-only=1")
+        self.master.start_agent()
+        if self.master.recipe == "mysql":
+            persisted = "SELECT variable_value FROM performance_schema.persisted_variables WHERE variable_name = 'super_read_only'"
+            wait("the correction", lambda: self.master.sql(persisted) == "ON" and self.master.is_active())
+        else:
+            self.master.says("read-only=1")
         self.master.cnf.write_text(cnf)
         wait("the problem is gone", lambda: "read-only=1" not in self.master.get("/state")[1])
         self.figures["interruptions"] = sum(len(watcher.spans) for watcher in self.watchers) - spans

@@ -17,14 +17,14 @@ def execute(host, script):
     said = host.run("sh", "-ec", functions + script)
     if "systemctl restart m" in said:
         lacking = host.command("setup", "db", code=1)
-        lines = ["gtid-strict-mode=1"] if host.recipe == "mariadb" else ["plugin-load-add=mysql_clone.so"]
+        lines = ["log-slave-updates=1"] if host.recipe == "mariadb" else ["plugin-load-add=mysql_clone.so"]
         # MySQL 9 has GTIDs on by default.
         if host.recipe == "mysql" and host.sql("SELECT @@gtid_mode") != "ON":
             lines.append("gtid-mode=ON")
         assert "add these lines" in lacking and all(f"\n{line}\n" in lacking for line in lines), lacking
         host.kill_server()
         host.start_server()
-    if "systemctl enable --now paddock-agent" in said:
+    if "systemctl enable --now paddock-agent" in said.splitlines():
         host.start_agent()
     print(f"{host.name}: {said}", flush=True)
     return said
