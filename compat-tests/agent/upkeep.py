@@ -78,6 +78,9 @@ def live_pair(network: Network, kind: str) -> None:
     assert [host.server for host in hosts.values()] == processes and "demoted" not in db2.log()
     written(writer)
     print(f"the longest pause of the writer: {writer.longest_gap(began):.2f} s", flush=True)
+    assert "warning" not in db1.command("check")
+    db1.sql("RESET PERSIST gtid_mode")
+    assert "GTIDs would be off after a restart" in db1.command("check")
     watchers = [Watcher(host) for host in hosts.values()]
     with network.cut(db2, network.members[1].machine):
         active([db1])

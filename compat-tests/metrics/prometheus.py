@@ -68,7 +68,8 @@ def rules_pass_their_tests():
     done = promtool("test", "rules", *RULE_TESTS)
     assert done.returncode == 0, done.stdout
     tested = [name for file in RULE_TESTS for name in re.findall(r"alertname: (\w+)", file.read_text())]
-    assert sorted(re.findall(r"alert: (\w+)", RULES.read_text())) == sorted(tested)
+    rules = "".join(file.read_text() for file in RULES.parent.glob("*alerts.yml"))
+    assert sorted(re.findall(r"alert: (\w+)", rules)) == sorted(tested)
 
 
 def page_is_valid(server):

@@ -37,12 +37,15 @@ pub(super) fn filters(row: &Row) -> Option<String> {
 
 impl Database {
     /// `row` is the result of the section `audit`.
-    pub(super) fn findings(&self, row: &Row) -> Vec<String> {
+    pub(super) fn findings(&self, row: &Row, options: Option<&Options>) -> Vec<String> {
+        let loses_gtids = row.text("has_unsaved_gtid_mode") == "1" && options.is_some_and(|options| !options.is_on("gtid-mode"));
         let named = |column, text: &str| Some(row.text(column)).filter(|names| !names.is_empty()).map(|names| format!("{text}: {names}"));
         let interrupts = self.role.lossless && row.text("interrupts") == "1";
         let all = [
             filters(row),
             interrupts.then(|| "remove max-statement-time: a commit that it interrupts does not wait for the standby".to_owned()),
+            loses_gtids
+                .then(|| "GTIDs would be off after a restart; run SET PERSIST enforce_gtid_consistency = ON, gtid_mode = ON".to_owned()),
             named("channels", "the agent does not stop or move these replication channels"),
             named("accounts", "revoke READ_ONLY ADMIN from these accounts, which can write to a standby"),
         ];
@@ -112,7 +115,7 @@ impl Database {
             match client.receive() {
                 Ok(None) => self.audit.running = Some(client),
                 Ok(Some(row)) => {
-                    self.audit.found = self.findings(&row);
+                    self.audit.found = self.findings(&row, self.audit.options.as_ref());
                     // An operator who corrects it wants to see that soon.
                     self.audit.due =
                         self.audit.due.min(Moment::now() + if self.audit.found.is_empty() { INTERVAL } else { self.role.timeout });

@@ -217,6 +217,9 @@ SELECT CONCAT_WS(' ',
   IF(@@replica_skip_errors = 'OFF', NULL, 'replica-skip-errors')
 ) AS filters,
 (SELECT GROUP_CONCAT(channel_name) FROM performance_schema.replication_connection_configuration WHERE channel_name <> '') AS channels;;
+SELECT variable_source = 'DYNAMIC' AND NOT EXISTS (
+  SELECT 1 FROM performance_schema.persisted_variables WHERE variable_name = 'gtid_mode' AND variable_value = 'ON'
+) AS has_unsaved_gtid_mode FROM performance_schema.variables_info WHERE variable_name = 'gtid_mode';;
 
 -- [facts]
 -- What `setup` and a copy need to know. A peer is asked for them too, as paddock_replication.

@@ -91,7 +91,8 @@ impl Database {
         let starts_read_only = options.as_ref().map_or(has_started_so, |options| options.is_on(self.dialect.read_only_option));
         let starts_writable = self.would_start_writable(&own, Some(starts_read_only));
         let lines = self.missing_lines(&own, starts_read_only, peers.as_ref().ok());
-        let mut warnings: Vec<String> = untested.into_iter().chain(self.findings(&own)).chain(audit::weak_settings(&own)).collect();
+        let mut warnings: Vec<String> =
+            untested.into_iter().chain(self.findings(&own, options.as_ref())).chain(audit::weak_settings(&own)).collect();
         warnings.extend(self.option_findings(options.as_ref().filter(|_| lines.is_empty()), !own.text("event_names").is_empty()));
         let uncopied = Some(own.text("uncopied")).filter(|names| !names.is_empty());
         warnings.extend(uncopied.map(|names| format!("no copy can be made while these tables are not InnoDB: {names}")));
