@@ -107,7 +107,11 @@ class AdministeredPair(Pair):
     def persisted_setting(self) -> None:
         """MariaDB has no such statement. There the setting is taken out of my.cnf, which the agent cannot correct."""
         if not self.is_mysql:
-            self.agent_restarted()
+            options = self.master.cnf.read_text()
+            self.master.cnf.write_text(options.replace("read-only=1", ""))
+            self.master.says("add read-only=1")
+            self.master.cnf.write_text(options)
+            self.until_clear(self.master, "add read-only=1")
             return
         self.master.sql("SET PERSIST super_read_only = OFF; SET PERSIST read_only = OFF")
         persisted = "SELECT variable_name, variable_value FROM performance_schema.persisted_variables WHERE variable_name LIKE '%read_only'"

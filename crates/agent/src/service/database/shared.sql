@@ -16,10 +16,10 @@ WHERE NOT db <=> 'paddock_agent' AND user NOT IN ('system user', 'event_schedule
 )
 
 -- [commits]
--- With each probe: the oldest session that is in a commit, and how many wait for the standby.
+-- With each probe: the oldest session that is in a commit, and how many wait for the standby. Any thread may wait for a whole group.
 SELECT MIN(id) AS committing, SUM(state LIKE '%semi-sync ACK%') AS awaiting_standby FROM information_schema.processlist
-WHERE command IN ('Query', 'Execute', 'Killed') AND time >= 1 AND NOT db <=> 'paddock_agent' AND user <> 'system user'
-  AND ({committing} OR state LIKE '%semi-sync ACK%');;
+WHERE state LIKE '%semi-sync ACK%'
+  OR {committing} AND time >= 1 AND command IN ('Query', 'Execute', 'Killed') AND NOT db <=> 'paddock_agent' AND user <> 'system user';;
 
 -- [event_key]
 LEFT(SHA2(CONCAT(HEX(event_schema), '.', HEX(event_name)), 256), 16)

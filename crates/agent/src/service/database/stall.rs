@@ -16,22 +16,23 @@ const BYTES_PER_SECOND: u64 = 5 << 20;
 /// How many session timeouts a commit may take where the agent cannot see the binary log grow, as in a container.
 const BLIND_TIMEOUTS: u32 = 10;
 
-/// The oldest commit that waits.
-struct Waiting {
+/// What a probe shows of the commits.
+#[derive(Default, PartialEq)]
+struct Commits {
+    /// The oldest session that waits, or 0.
     session: u64,
-    position: Position,
-    since: Moment,
-    log_bytes: Option<u64>,
-    /// What the binary log has grown by since the probe before this commit.
-    written_bytes: u64,
     is_for_standby: bool,
+    position: Position,
+    log_bytes: Option<u64>,
 }
 
 #[derive(Default)]
 pub(super) struct Stall {
-    waiting: Option<Waiting>,
-    log_bytes: Option<u64>,
-    has_failed: bool,
+    last: Commits,
+    /// Since when each probe has shown the same.
+    since: Moment,
+    /// What the binary log has grown by since the probe before the position last changed.
+    written_bytes: u64,
 }
 
 /// The size of the newest binary log.
@@ -41,37 +42,25 @@ fn log_bytes(row: &Row) -> Option<u64> {
 }
 
 impl Stall {
-    /// Whether the last probe has found that no commit can end.
-    pub fn has_failed(&self) -> bool {
-        self.has_failed
-    }
-
     /// Takes a probe. Fails if the server's own disk holds up the commits, and gives whether its standby does.
     pub fn observe(&mut self, now: Moment, row: &Row, position: &Position, timeout: Duration) -> Result<bool, String> {
         self.follow(now, row, position, log_bytes(row), timeout)
     }
 
     fn follow(&mut self, now: Moment, row: &Row, position: &Position, log_bytes: Option<u64>, timeout: Duration) -> Result<bool, String> {
-        let grown = log_bytes.unwrap_or(0).saturating_sub(std::mem::replace(&mut self.log_bytes, log_bytes).unwrap_or(u64::MAX));
-        let session = row.count("committing");
         let is_for_standby = row.count("awaiting_standby") > 0;
-        self.has_failed = false;
-        let is_same = |old: &Waiting| old.session == session && old.position == *position && old.is_for_standby == is_for_standby;
-        let old = self.waiting.take().filter(is_same);
-        if session == 0 {
-            return Ok(false);
+        let commits = Commits { session: row.count("committing"), is_for_standby, position: position.clone(), log_bytes };
+        let grown = log_bytes.zip(self.last.log_bytes).map_or(0, |(new, old)| new.saturating_sub(old));
+        self.written_bytes = grown + if commits.position == self.last.position { self.written_bytes } else { 0 };
+        if commits != self.last || commits.session == 0 {
+            self.since = now;
         }
-        let written_bytes = grown + old.as_ref().map_or(0, |old| old.written_bytes);
-        let since = old.filter(|old| old.log_bytes == log_bytes).map_or(now, |old| old.since);
-        self.waiting = Some(Waiting { session, position: position.clone(), since, log_bytes, written_bytes, is_for_standby });
-        let limit =
-            if log_bytes.is_some() { timeout + Duration::from_secs(written_bytes / BYTES_PER_SECOND) } else { timeout * BLIND_TIMEOUTS };
-        let is_stalled = now.since(since) >= limit;
-        self.has_failed = is_stalled && !is_for_standby;
-        if self.has_failed {
-            Err(format!("no commit has ended for {} s; check the disk of the binary log", limit.as_secs()))
-        } else {
-            Ok(is_stalled)
+        self.last = commits;
+        let for_sync = Duration::from_secs(self.written_bytes / BYTES_PER_SECOND);
+        let limit = if log_bytes.is_some() { timeout + for_sync } else { timeout * BLIND_TIMEOUTS };
+        match now.since(self.since) >= limit {
+            true if !is_for_standby => Err(format!("no commit has ended for {} s; check the disk of the binary log", limit.as_secs())),
+            is_stalled => Ok(is_stalled),
         }
     }
 }
@@ -105,5 +94,6 @@ mod tests {
         assert_eq!(verdict(0, |second| (7, second, 1)), None);
         assert_eq!(verdict(0, |second| (7 + second / 3, 1, 1)), None);
         assert_eq!(verdict(0, |second| (7, 1, second.min(20) * 10)), Some((66, true)), "200 MiB may take 40 s to sync");
+        assert_eq!(verdict(0, |second| (if second < 25 { 7 } else { 3 }, 1, second.min(20) * 10)), Some((71, true)), "whoever waits");
     }
 }

@@ -1,0 +1,119 @@
+//! The look at the server in each round: whether it is well, and what is to be put right in it.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::adoption::Adoption;
+use super::client::Row;
+use super::{Call, Database, Reading, copy};
+use crate::records::names::one_line;
+use crate::service::Probe;
+use crate::system::clock::Moment;
+
+/// With less, commits are about to hang.
+const FREE_BYTES_MIN: u64 = 1 << 20;
+const EVENT_SILENCE_MAX: Duration = Duration::from_millis(2500);
+
+impl Database {
+    pub(super) fn examine(&mut self, call: &Call<'_>) -> Result<Probe, String> {
+        self.resume_swap(call)?;
+        self.status = self.read_status(call)?;
+        let row = &self.status;
+        let reading = Reading {
+            at: Moment::now(),
+            clock_ms: row.number("clock_ms")?,
+            ticks: row.count("ticks"),
+            scheduler: row.count("scheduler"),
+            uptime_ms: row.count("uptime_ms"),
+            instance: row.number("instance")?,
+        };
+        // A section `position` in a file of `statements` may give the other column.
+        let is_writable = row.number("writable").or_else(|_| row.number("read_only").map(|read_only| u64::from(read_only == 0)))? == 1;
+        self.check()?;
+        let position = row.position("position")?;
+        let is_standby_stalled = self.stall.observe(reading.at, row, &position, self.role.timeout)?;
+        if self.adoption == Adoption::LeftOn && !is_writable {
+            self.end_adoption()?;
+        }
+        let is_adopted_writer = self.adoption == Adoption::LeftOn;
+        let is_new = reading.instance != self.reading.instance;
+        if is_new && let Some(process) = self.server_process(&self.status) {
+            process.save(&self.process_file())?;
+        }
+        let old = std::mem::replace(&mut self.reading, reading);
+        if is_adopted_writer {
+            // Without a lease, MariaDB's event would make it read-only.
+            self.ticked_at = reading.at;
+        } else if self.is_mariadb() {
+            self.tend_lease_event(old, is_writable, call)?;
+        }
+        self.donate();
+        self.tend_events(is_writable, call)?;
+        self.tend_audit(is_new, call);
+        self.tend_start_options();
+        self.keep_tls(call);
+        let row = &self.status;
+        Ok(Probe {
+            position,
+            replication: self.replication(),
+            remark: self.remark(),
+            warning: Some(self.warnings().join("; ")).filter(|text| !text.is_empty()),
+            is_writable: Some(is_writable),
+            instance: reading.instance,
+            origin: row.number("server_id")?,
+            is_synchronous: row.number("synchronous")? == 1,
+            acknowledgers: if is_standby_stalled { 0 } else { row.number("acknowledgers")? },
+            busy: self.busy(),
+            needs_copy: self.needs_copy(),
+            is_adopted_writer,
+        })
+    }
+
+    /// The session that a planned switch waits for.
+    pub(super) fn busy(&self) -> Option<String> {
+        ["locker", "long_write"].into_iter().map(|column| self.status.text(column)).find(|text| !text.is_empty()).map(one_line)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let row = &self.status;
+        if !row.text("missing").is_empty() && !self.is_unfinished() {
+            return Err(format!("add to my.cnf and restart {}: {}", self.dialect.product, row.text("missing")));
+        }
+        let dirs = [Some(Path::new(row.text("data_dir"))), Path::new(row.text("binlog")).parent()];
+        let is_full = |dir: &&Path| copy::free_bytes(dir).is_some_and(|free| free < FREE_BYTES_MIN);
+        dirs.into_iter().flatten().find(is_full).map_or(Ok(()), |dir| Err(format!("the disk of {} is full", dir.display())))
+    }
+
+    pub(super) fn read_status(&mut self, call: &Call<'_>) -> Result<Row, String> {
+        let limit = self.role.timeout / 2;
+        let was_connected = self.client.is_some();
+        let statements = self.sql("position check events copy_request uptime persisted busy commits", &[("instance", &fastrand::u32(1..))]);
+        let began = Moment::now();
+        self.query(&statements, limit, call).or_else(|why| {
+            // An operator may have killed only the connection.
+            if was_connected && Moment::now() < began + limit / 3 && !(call.cancelled)() {
+                self.query(&statements, limit, call)
+            } else {
+                Err(why)
+            }
+        })
+    }
+
+    /// Makes MariaDB's event anew whenever its next run may lie in the future: after the clock was set back, after a restart, and after a
+    /// rebuild, which brings the event of a host with another clock. Only its count proves that it runs.
+    fn tend_lease_event(&mut self, old: Reading, is_writable: bool, call: &Call<'_>) -> Result<(), String> {
+        let reading = self.reading;
+        let is_new = reading.instance != old.instance;
+        if is_new || reading.ticks != old.ticks || self.status.text("scheduler_state") != "ON" {
+            self.ticked_at = reading.at;
+        }
+        let silence = reading.at.since(self.ticked_at);
+        // On a standby nothing depends on the count, and the locks of a backup may hold it up.
+        let is_late = is_writable && silence > EVENT_SILENCE_MAX;
+        if is_new || reading.clock_ms < old.clock_ms || is_late || self.status.text("has_event") != "1" {
+            self.query(&self.sql("event", &[]), self.role.timeout / 2, call).inspect_err(|_| self.reading = old)?;
+        }
+        let was_silent = is_writable && old.at.since(self.ticked_at) > self.role.timeout;
+        if was_silent { Err("the event paddock_agent.end_lease does not run; see MariaDB's error log".to_owned()) } else { Ok(()) }
+    }
+}
