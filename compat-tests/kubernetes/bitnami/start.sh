@@ -40,6 +40,7 @@ read -r -a servers <<<"$ZOO_SERVERS"
 } >/tmp/zoo.cfg
 
 flags=(-Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dzookeeper.electionPortBindRetry=0 ${JVMFLAGS:+"$JVMFLAGS"})
-[ ! -s /tmp/jaas.conf ] || flags+=(-Djava.security.auth.login.config=/tmp/jaas.conf)
+# In FIPS mode, which is its default, this ZooKeeper refuses logins with a password.
+[ ! -s /tmp/jaas.conf ] || flags+=(-Djava.security.auth.login.config=/tmp/jaas.conf -Dzookeeper.fips-mode=false)
 LD_LIBRARY_PATH=/java/lib exec /java/bin/java "${flags[@]}" -Dlogback.configurationFile=/java/zookeeper/logback.xml -Dcompat.log=INFO \
   -cp "/java/zookeeper/$ZOOKEEPER/*" org.apache.zookeeper.server.quorum.QuorumPeerMain /tmp/zoo.cfg
