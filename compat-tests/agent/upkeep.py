@@ -213,8 +213,10 @@ def hung_log(network: Network, kind: str) -> None:
     (network.folder / "logs2/stalled").unlink()
     lead(db1, db2)
     (network.folder / "logs1/stalled").touch()
+    # New commits still reach the log, which must not count as progress.
+    wait("the verdict", lambda: Writer(lambda: [db1.ip], patience=60) and "no commit has ended" in db1.log(), pause=2)
     active([db2])
-    assert "no commit has ended" in db1.log() and db2.insert(1) and {row for row, _ in writer.acknowledged} <= db2.rows()
+    assert db2.insert(1) and {row for row, _ in writer.acknowledged} <= db2.rows()
 
 
 def beside_released(network: Network, kind: str, program: str) -> None:

@@ -13,6 +13,8 @@ use crate::system::clock::Moment;
 
 /// A disk is given the time to sync what the waiting commit has written at this rate.
 const BYTES_PER_SECOND: u64 = 5 << 20;
+/// Less growth between two probes is no progress: new commits are still written to the log while the sync of an earlier one hangs.
+const PROGRESS_BYTES: u64 = 64 << 10;
 /// How many session timeouts a commit may take where the agent cannot see the binary log grow, as in a container.
 const BLIND_TIMEOUTS: u32 = 10;
 
@@ -23,12 +25,12 @@ struct Commits {
     session: u64,
     is_for_standby: bool,
     position: Position,
-    log_bytes: Option<u64>,
 }
 
 #[derive(Default)]
 pub(super) struct Stall {
     last: Commits,
+    log_bytes: Option<u64>,
     /// Since when each probe has shown the same.
     since: Moment,
     /// What the binary log has grown by since the probe before the position last changed.
@@ -49,13 +51,14 @@ impl Stall {
 
     fn follow(&mut self, now: Moment, row: &Row, position: &Position, log_bytes: Option<u64>, timeout: Duration) -> Result<bool, String> {
         let is_for_standby = row.count("awaiting_standby") > 0;
-        let commits = Commits { session: row.count("committing"), is_for_standby, position: position.clone(), log_bytes };
-        let grown = log_bytes.zip(self.last.log_bytes).map_or(0, |(new, old)| new.saturating_sub(old));
+        let commits = Commits { session: row.count("committing"), is_for_standby, position: position.clone() };
+        let grown = log_bytes.zip(self.log_bytes).map_or(0, |(new, old)| new.saturating_sub(old));
         self.written_bytes = grown + if commits.position == self.last.position { self.written_bytes } else { 0 };
-        if commits != self.last || commits.session == 0 {
+        if commits != self.last || commits.session == 0 || grown >= PROGRESS_BYTES {
             self.since = now;
         }
         self.last = commits;
+        self.log_bytes = log_bytes;
         let for_sync = Duration::from_secs(self.written_bytes / BYTES_PER_SECOND);
         let limit = if log_bytes.is_some() { timeout + for_sync } else { timeout * BLIND_TIMEOUTS };
         match now.since(self.since) >= limit {
@@ -69,15 +72,15 @@ impl Stall {
 mod tests {
     use super::*;
 
-    /// The first second with a verdict, and the verdict. `at` gives the waiting session, the position and the log's MiB for each second.
+    /// The first second with a verdict, and the verdict. `at` gives the waiting session, the position and the log's KiB for each second.
     fn verdict(for_standby: u64, at: impl Fn(u64) -> (u64, u64, u64)) -> Option<(u64, bool)> {
         let mut stall = Stall::default();
         (0..100).find_map(|second| {
-            let (session, position, mib) = at(second);
+            let (session, position, kib) = at(second);
             let row =
                 Row([("committing", session), ("awaiting_standby", for_standby)].map(|(name, n)| (name.into(), n.to_string())).into());
             let position = Position::parse(&position.to_string()).unwrap();
-            let result = stall.follow(Moment(second * 1000), &row, &position, Some(mib << 20), Duration::from_secs(6));
+            let result = stall.follow(Moment(second * 1000), &row, &position, Some(kib << 10), Duration::from_secs(6));
             (result != Ok(false)).then(|| (second, result.is_err()))
         })
     }
@@ -85,6 +88,7 @@ mod tests {
     #[test]
     fn a_commit_that_stands_still_is_found() {
         assert_eq!(verdict(0, |_| (7, 1, 1)), Some((6, true)));
+        assert_eq!(verdict(0, |second| (7, 1, second)), Some((6, true)), "clients try again in new sessions");
         assert_eq!(verdict(1, |_| (7, 1, 1)), Some((6, false)), "the standby is given up, not the master");
     }
 
@@ -93,7 +97,7 @@ mod tests {
         assert_eq!(verdict(0, |_| (0, 1, 1)), None);
         assert_eq!(verdict(0, |second| (7, second, 1)), None);
         assert_eq!(verdict(0, |second| (7 + second / 3, 1, 1)), None);
-        assert_eq!(verdict(0, |second| (7, 1, second.min(20) * 10)), Some((66, true)), "200 MiB may take 40 s to sync");
-        assert_eq!(verdict(0, |second| (if second < 25 { 7 } else { 3 }, 1, second.min(20) * 10)), Some((71, true)), "whoever waits");
+        assert_eq!(verdict(0, |second| (7, 1, second.min(20) * 10_240)), Some((66, true)), "200 MiB may take 40 s to sync");
+        assert_eq!(verdict(0, |second| (if second < 25 { 7 } else { 3 }, 1, second.min(20) * 10_240)), Some((71, true)), "whoever waits");
     }
 }
