@@ -180,6 +180,8 @@ def after_uninstall(space: Space) -> None:
     install_bitnami(space, "3.9.3", replicaCount=3, dataLogDir="/datalog")
     with writer.writing(space, NAME) as client:
         space.run("helm", "uninstall", "zk", "--wait", "--cascade=foreground")
+        # Helm may return while the StatefulSet still waits for its pods.
+        space.wait("the end of the StatefulSet", lambda: not space.run("kubectl", "get", "statefulsets", "--output=name").strip())
         assert_refused(space, "install", {
             f"data-{NAME}-0": [],
             "add -f from-bitnami.yaml": [f"--set=fullnameOverride={NAME}"],
