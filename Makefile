@@ -268,7 +268,8 @@ metrics-long: build ## Telegraf's input on `mntr` of Java and Paddock; minutes t
 	compat-tests/metrics/run --long
 
 .PHONY: history-long
-history-long: build ## undo of ZNODES (10000) znodes with a Curator queue, also into ZooKeeper; a tree from the feed after WRITES (1000000) writes
+history-long: build build-disk-store ## undo on a model (10000 cases), with both stores (UNDOS, 100) and into ZooKeeper; a tree from the feed after WRITES (1000000) writes
+	UNDO_CASES=10000 $(CARGO) test --locked --lib backup::past
 	compat-tests/history/run --long
 
 web-long: build ## the web page in Chromium, also with a million children; keeps the screenshots

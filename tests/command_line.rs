@@ -159,10 +159,12 @@ fn status_tells_the_version_of_each_server() {
     let address = server.address();
     let found = format!("Client port found: {}. Client address: 127.0.0.1. Client SSL: false.\n", server.port);
     let by_variable = paddock(folder.path(), "status", &[("PADDOCK_SERVER", &address)], 0);
-    assert_eq!(by_variable, format!("{found}Version: Paddock {VERSION}\nMode: standalone\n"));
+    let history = by_variable.lines().find(|line| line.starts_with("History: since 2")).expect("the reach of the history");
+    assert_eq!(by_variable, format!("{found}Version: Paddock {VERSION}\n{history}\nMode: standalone\n"));
     assert_eq!(paddock(folder.path(), "status --no-version zoo.cfg", &[], 0), format!("{found}Mode: standalone\n"));
     let text = paddock(folder.path(), &format!("status --json --server {address},127.0.0.1:{}", free_port()), &[], 1);
-    let report: Value = serde_json::Deserializer::from_str(&text).into_iter().next().expect("a value").expect("JSON");
+    let mut report: Value = serde_json::Deserializer::from_str(&text).into_iter().next().expect("a value").expect("JSON");
+    assert!(report["members"][0].as_object_mut().expect("an object").remove("history_since").is_some_and(|since| since.is_string()));
     let serving = json!({"address": address, "tls": false, "product": "Paddock", "version": VERSION, "mode": "standalone", "error": null});
     assert_eq!(report["members"][0], serving);
     assert!(report["members"][1]["version"].is_null() && report["members"][1]["error"].is_string(), "{text}");

@@ -5,6 +5,8 @@ import http.client
 import json
 import os
 import pathlib
+import re
+import shlex
 import subprocess
 from collections.abc import Iterable
 from typing import Any
@@ -16,6 +18,7 @@ from runner import Ensemble
 
 SECONDS = 120
 DEPLOY, SUPER = "deploy:secret", "super:open sesame"
+AUTH = ("--auth", f"digest:{DEPLOY}")
 Request = tuple[int, bytes]
 Tree = dict[str, tuple[Any, ...]]
 
@@ -94,6 +97,11 @@ def paddock(folder: pathlib.Path, *words: object, code: int = 0, says: str = "",
                           text=True, timeout=SECONDS, check=False)
     assert done.returncode == code and says in done.stdout + done.stderr, f"{words}: code {done.returncode}\n{done.stdout}{done.stderr}"
     return done.stdout
+
+
+def undo_commands(shown: str) -> list[list[str]]:
+    """The arguments of the commands that `paddock history` has printed, in its order."""
+    return [shlex.split(line) for line in re.findall(r"undo: paddock (.*)", shown)]
 
 
 def get(server: servers.Server, target: str, authorization: str | None = f"digest {SUPER}") -> tuple[int, Any]:

@@ -81,8 +81,8 @@ def follow_the_page(folder, member):
     look, undo = (shlex.split(block.replace("/etc/zookeeper/zoo.cfg", str(member.config_path)))[1:]
                   for block in re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL))
     shown = paddock(folder, *look)
-    offered = shlex.split(re.findall(r"undo: paddock (.* --path /app .*)", shown)[0])
-    undo[undo.index("--before-zxid") + 1] = offered[-1]
+    [offered] = scene.undo_commands(shown)
+    undo[undo.index("--deletion") + 1] = offered[3]
     same(undo, [*offered, *AUTH])
     keyboard, terminal = pty.openpty()
     os.write(keyboard, b"y\n")
@@ -115,7 +115,7 @@ def the_page(folder, count=300, has_curator=False):
         same(tree(client, "/app"), before)
     culprit = rf"/app and {len(before) - 1} znodes below it were deleted .*\n"
     culprit += r"    by digest:deploy from 127.0.0.1:\d+, session 0x2\w+ on member 2\n"
-    assert re.search(culprit, shown) and "a queue at work: 100 znodes below /app/queue" in shown, shown
+    assert re.search(culprit, shown) and "takes it back:\n    100 znodes below /app/queue" in shown, shown
     same(client.children("/"), ["app", "other", "zookeeper"])
     if has_curator:
         same(jobs(third, 150, 20, "take"), list(range(100, 170)))
@@ -168,7 +168,7 @@ def the_web_page_shows_it_to_those_who_may_read_the_log(folder):
         page.sees("body:not(:has([open])) #login", "Log out")
         same(page.script("return !document.getElementById('history').hidden"), is_shown)
         page.click("#load-history" if is_shown else "#login")
-    for text in ("2 znodes of /app", "digest:deploy", "− limit=10", f"+ host={markup}", f"digest:{markup}"):
+    for text in ("2 znodes of /app", "paddock undo /app", "digest:deploy", "− limit=10", f"+ host={markup}", f"digest:{markup}"):
         page.sees("#history-rows", text)
     for name, scheme, is_phone in (("light", "light", False), ("phone", "dark", True)):
         page.emulate(scheme, is_phone)
@@ -216,8 +216,7 @@ def the_same_undo_into_zookeeper(folder):
     jobs(server, 0, 30, "take")
     jobs(server, 30, 10)
     delete_all(folder, server)
-    deletions = json.loads(paddock(folder, "history", "/app", "--config", server.config_path, "--json"))["deletions"]
-    words = ("restore", "--config", server.config_path, "--path", "/app", "--before-zxid", deletions[-1]["zxid"], "--yes")
+    words = scene.undo_commands(paddock(folder, "history", "/app", "--config", server.config_path))[0]
     paddock(folder, *words, code=1, says="nothing was written")
     paddock(folder, *words, *AUTH)
     same(jobs(server, 40, 10, "take"), list(range(30, 50)))
@@ -243,6 +242,7 @@ def values_and_acls_come_back_and_what_they_replace_is_saved(folder):
     same(record.count("\n"), 3)
     words = ("restore", "--config", server.config_path, "--path", "/app", "--to-zxid", zxid, "--prune", *AUTH)
     paddock(folder, *words, "--dry-run", says="0 znodes to create, 1 to change, 1 to delete")
+    paddock(folder, *words, "--json", code=1, says="OVERWRITES the present data or ACL of 1 znodes and deletes 1")
     paddock(folder, *words, code=1, says="--yes allows that")
     paddock(folder, *words, "--yes", "--save", "missing/file", code=1, says="nothing was written")
     same(tree(client, "/app"), changed)

@@ -1,6 +1,12 @@
 """Kafka with its metadata in ZooKeeper: two brokers, an administrator, and users with passwords, rights and quotas."""
+import re
+import shlex
+import subprocess
+
 import jvm
 import servers
+import stage
+import zkwire
 from members import wait_for
 
 SETTINGS = """\
@@ -123,6 +129,43 @@ def another_broker_takes_over(kafka):
         kafka.wait_whole("held")
 
 
+def notices_no_undo_beside_it(kafka):
+    """One session deletes two other subtrees. Kafka gets a new controller and a topic, and then the printed commands are run."""
+    user, server = kafka.user, kafka.ensemble.servers[1]
+    paths = ["/test", "/test/a", "/shop", "/shop/config"]
+
+    def paddock(*words):
+        return subprocess.run([stage.paddock_binary(), *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+    def read(root):
+        """Without the znodes that Kafka itself writes under load."""
+        with kafka.ensemble.client(1, 40000, seconds=SECONDS) as client:
+            return {path: entry for path, entry in zkwire.dump(client, root).items() if not re.search("isr_change|producer_id_block", path)}
+
+    def stats():
+        return {path: entry.stat for path, entry in read("/kafka").items()}
+
+    with kafka.ensemble.client(1) as client:
+        for path in paths:
+            client.create(path, path.encode())
+    with kafka.ensemble.client(1, 40000, seconds=SECONDS) as client:
+        for path in reversed(paths):
+            client.delete(path)
+        epoch = client.get_data("/kafka/controller_epoch")[0]
+        client.delete("/kafka/controller")
+        wait_for(lambda: client.get_data("/kafka/controller_epoch")[0] != epoch, "the next controller", SECONDS)
+    kafka.create("since-the-deletion")
+    with jvm.load(user, "held"):
+        controller, before = user.controller(), stats()
+        lines = re.findall(r"undo: paddock (.*)", paddock("history", "/", "--config", server.config_path))
+        for line in lines:
+            if line.split()[1] in paths:
+                paddock(*shlex.split(line))
+        assert [entry.data.decode() for entry in (read("/test") | read("/shop")).values()] == paths, lines
+        assert (user.controller(), stats()) == (controller, before), "the undo has changed a znode of Kafka"
+    kafka.create("after-the-undo")
+
+
 def outlives_the_leader(kafka):
     with jvm.load(kafka.user, "held"), jvm.without_leader(kafka.ensemble):
         kafka.create("of-two-servers")
@@ -157,6 +200,7 @@ CASES = {
     "settings of brokers and topics reach every broker": settings_change,
     "users log in, and have rights and quotas": users_have_rights_and_quotas,
     "the broker that is the controller is killed under load": another_broker_takes_over,
+    "a deletion beside it is undone under load": notices_no_undo_beside_it,
     "the server that leads the ensemble is killed under load": outlives_the_leader,
     "Kafka moves its metadata out of the ensemble": moves_out,
 }

@@ -22,7 +22,7 @@ from rounds import HERE as CHAOS
 from rounds import Round
 
 # A purge at each start, and snapshots within a round.
-SETTINGS = {"snapCount": "600", "autopurge.purgeInterval": "1", **TYPES}
+SETTINGS = {"snapCount": "600", "autopurge.purgeInterval": "1", "paddock.historyAge": "0", **TYPES}
 LOAD = ("-families", "16", "-sessions", "4", "-lost", "0", "-visitors", "1", "-pause", "30ms", "-timeout", "6s")
 # Of the load, before a round goes on.
 TXNS = 15

@@ -31,6 +31,11 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     all.push(single("zxids_left", "Txns that the present epoch has room for.", view.zxids_left()));
     all.push(single("repairs", "Repairs of damaged data in the last hour.", view.repair_count()));
     all.push(single("scrub_completed_seconds", "Unix time at which the last scrub ended; 0 before.", view.scrub_completed_seconds()));
+    all.push(single(
+        "history_since_seconds",
+        "Unix time since which deletions can be undone; 0 if none can.",
+        view.history_since_seconds(),
+    ));
     all.push(single("scrub_findings_total", "Times that files were found damaged or gone.", view.scrub_findings()));
     if let Some((bytes, replays)) = view.watch_replay() {
         all.push(single("watch_replay_bytes", "Memory of the recent watch events.", bytes));

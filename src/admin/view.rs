@@ -441,6 +441,11 @@ pub trait ServerView {
         0
     }
 
+    /// The time since which its files let every deletion be undone, in seconds since 1970; 0 if they do not.
+    fn history_since_seconds(&self) -> u64 {
+        0
+    }
+
     /// Txns that the present epoch has room for.
     fn zxids_left(&self) -> u64 {
         0

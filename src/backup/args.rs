@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::past::undo::SubtreeArguments;
+use super::past::go_back::SubtreeArguments;
 use super::sources::in_step::Access;
 use super::sources::leader::LeaderSearch;
 use super::state::SnapshotSections;

@@ -5,7 +5,7 @@
 //! `manifest` lists its files with their checksums. `log_copy` adds an older snapshot and the log since then, so that `restore` can also
 //! go back to any transaction in between. `archive` is `paddock archive`, which copies every transaction as it comes.
 //!
-//! `past` has the commands that look back: `paddock restore --path`, `paddock history` and `paddock changes`.
+//! `past` has the commands that look back: `paddock undo`, `paddock restore --path`, `paddock history` and `paddock changes`.
 
 mod archive;
 mod args;
@@ -32,6 +32,7 @@ use folder::{Folder, Partial};
 use manifest::{Manifest, SavedEpochs};
 pub use past::changes::ChangesArguments;
 pub use past::show_history::HistoryArguments;
+pub use past::undo::UndoArguments;
 use rustix::fs::Mode;
 use state::{LoadedState, StateSummary};
 
@@ -118,6 +119,12 @@ pub fn run_restore(arguments: &RestoreArguments) -> ExitCode {
 #[must_use]
 pub fn run_history(arguments: &HistoryArguments) -> ExitCode {
     finish(past::show_history::show(arguments), arguments.json)
+}
+
+/// Brings back what a deletion has removed. Exit codes as for [`run`].
+#[must_use]
+pub fn run_undo(arguments: &UndoArguments) -> ExitCode {
+    finish(past::undo::undo(arguments), arguments.json)
 }
 
 /// Prints changes as they come. Exit codes as for [`run`], and 3 for a gap.

@@ -18,7 +18,7 @@ use super::folder::{check_room, last_of, list, remove, sync};
 use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use super::manifest::{self, Manifest, SavedEpochs};
 use super::new_epoch::{MOVED_AWAY, NewEpoch};
-use super::past::undo;
+use super::past::go_back;
 use super::sources::log_copy;
 use super::state::{self, LoadedState, SnapshotSections, StateSummary};
 use super::{BackupError, BackupReport, Result, now_ms};
@@ -66,7 +66,7 @@ fn options(dir: &Path) -> RecoveryOptions {
 pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     let limit = arguments.moment()?;
     let source = match (&arguments.subtree.path, &arguments.backup) {
-        (Some(path), _) => return undo::restore(arguments, path, limit),
+        (Some(path), _) => return go_back::restore(arguments, path, limit),
         (None, Some(source)) if !arguments.subtree.session.connect.has_server_option() => source,
         _ => return Err(BackupError::Arguments("--server needs --path: only a subtree is restored into running servers".to_owned())),
     };

@@ -3,13 +3,16 @@
 //! ```text
 //!   source (files, archive) ──► change ──┬──► feed                  pages of txns
 //!                                        ├──► subtree               znodes at a moment
-//!                                        └──► report ◄── writers    changes of a path, and who made them
+//!                                        ├──► removed               what a deletion has removed
+//!                                        └──► report ◄── writers    changes and deletions of a path, and who made them
 //! ```
 
 mod change;
+mod deletions;
 pub mod feed;
 mod moment;
 pub(crate) mod records;
+pub(crate) mod removed;
 pub mod report;
 mod source;
 mod subtree;
@@ -18,5 +21,5 @@ mod tests;
 pub mod writers;
 
 pub use moment::{Moment, parse_time, parse_zxid};
-pub use source::{Files, HistorySource};
+pub use source::{Files, HistorySource, TxnVisitor};
 pub use subtree::{Subtree, SubtreeZnode};

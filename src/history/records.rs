@@ -7,9 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The latest changes of a path, and the deletions of many znodes.
+use crate::ids::{SessionId, Zxid};
+use crate::proto::txn::TxnHeader;
+
+/// The latest changes of a path, and the latest deletions at or below it.
 #[derive(Serialize, Deserialize, Default)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct ReportRecord {
     pub(crate) path: String,
     /// The time of the first txn that was read.
@@ -18,7 +21,32 @@ pub(crate) struct ReportRecord {
     pub(crate) omitted: usize,
     pub(crate) changes: Vec<TxnEntry<ChangeRecord>>,
     pub(crate) deletions: Vec<TxnEntry<DeletionRecord>>,
+    /// The number of earlier deletions.
+    pub(crate) omitted_deletions: usize,
+    /// What is left out of `deletions` as the work of applications.
+    pub(crate) routines: Vec<RoutineRecord>,
+    pub(crate) omitted_routines: usize,
     pub(crate) notes: Vec<String>,
+}
+
+impl ReportRecord {
+    /// Gives each deletion the command that undoes it. `source` has the options by which that reads the same history.
+    pub(crate) fn add_undo_commands(&mut self, source: &str) {
+        for TxnEntry { zxid, what, .. } in &mut self.deletions {
+            // An older member names no deletion.
+            if what.id.is_empty() {
+                what.id = format!("{zxid}..{}", what.last_zxid);
+            }
+            let is_plain = what.id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".,".contains(&byte));
+            let id = if is_plain { what.id.clone() } else { quoted(&what.id) };
+            what.undo = format!("paddock undo {} --deletion {id} {source}", quoted(&what.path));
+        }
+    }
+}
+
+/// A word for `sh`.
+pub(crate) fn quoted(word: &str) -> String {
+    shlex::try_quote(word).unwrap_or_default().into_owned()
 }
 
 /// What has happened, with its txn or the first of its txns.
@@ -33,6 +61,14 @@ pub(crate) struct TxnEntry<T> {
     pub(crate) who: Option<Author>,
     #[serde(flatten)]
     pub(crate) what: T,
+}
+
+impl<T> TxnEntry<T> {
+    pub(super) fn new(header: &TxnHeader, what: T) -> Self {
+        let zxid = Zxid(header.zxid).to_string();
+        let session = SessionId(header.client_id).to_string();
+        Self { zxid, time: header.time, session, xid: header.cxid, who: None, what }
+    }
 }
 
 /// A change of one znode.
@@ -98,10 +134,14 @@ impl ZnodeData {
     }
 }
 
-/// Deletes of one session below a path, without a create of it or a long pause between them, as `deleteall` sends them.
-#[derive(Serialize, Deserialize, Default)]
+/// Deletes that belong together, such as those of a `deleteall`.
+#[derive(Serialize, Deserialize, Default, Clone)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct DeletionRecord {
+    /// Its name for `paddock undo`.
+    pub(crate) id: String,
+    /// That command.
+    pub(crate) undo: String,
     pub(crate) last_zxid: String,
     pub(crate) last_time: i64,
     /// The deepest znode that is, or is above, every deleted one.
@@ -111,6 +151,20 @@ pub(crate) struct DeletionRecord {
     pub(crate) is_whole: bool,
     /// Whether all had sequential names, as the items that a consumer takes from a queue.
     pub(crate) is_sequential: bool,
+    /// Whether it looks like the work of an application.
+    pub(crate) is_routine: bool,
+}
+
+/// The deletions below one znode that look like the work of an application.
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct RoutineRecord {
+    pub(crate) path: String,
+    /// Their number.
+    pub(crate) times: u64,
+    /// That of their znodes.
+    pub(crate) count: u64,
+    pub(crate) last_time: i64,
 }
 
 /// The client of a session, and the member that has served it.

@@ -1,32 +1,25 @@
-//! The history of a path: its latest changes with the values before them, and the deletions of many znodes.
+//! The history of a path: its latest changes with the values before them, and its deletions.
 //!
 //! One pass over the log finds the txns. The state before the first of them, of their znodes only, then gives the earlier values.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use serde_json::Value;
 
 use super::change::{Change, ZnodeAction, acl_texts, changes, decode};
-use super::records::{ChangeRecord, DeletionRecord, ReportRecord, TxnEntry, ZnodeContent, ZnodeData, to_json};
+use super::deletions::{DeletionFinder, FoundDeletions};
+use super::records::{ChangeRecord, ReportRecord, TxnEntry, ZnodeContent, ZnodeData, to_json};
 use super::{HistorySource, Moment, Subtree};
-use crate::ids::{SessionId, Zxid};
-use crate::proto::path;
+use crate::ids::Zxid;
 use crate::proto::path::is_within;
-use crate::proto::txn::{Txn, TxnHeader};
+use crate::proto::txn::Txn;
 
 /// Bytes of the txns in a report. Older ones are left out.
 const TXN_BYTES_MAX: usize = 16 << 20;
 /// Bytes of the values before them.
 const VALUE_BYTES_MAX: usize = 64 << 20;
-/// A longer pause ends a deletion. A client may have to wait for an election.
-const PAUSE_MS_MAX: i64 = 30_000;
-/// Deletions in a report: the largest.
-const DELETIONS_MAX: usize = 5;
-/// Number of open deletions from which those that have ended are looked for.
-const OPEN_MIN: usize = 1024;
-/// Digits at the end of a sequential name.
-const SEQUENCE_DIGITS: usize = 10;
+/// The log is read from so long before the time that is asked for: a deletion may have begun by then.
+const LEAD_MS: i64 = 600_000;
 
 /// What a report is about.
 #[derive(Clone, Debug)]
@@ -37,7 +30,7 @@ pub struct ReportQuery {
     pub is_recursive: bool,
     /// Earlier txns are left out.
     pub since_ms: Option<i64>,
-    /// Most changes.
+    /// Most changes, and most deletions.
     pub limit: usize,
 }
 
@@ -45,36 +38,6 @@ impl ReportQuery {
     fn lists(&self, change: &Change<'_>) -> bool {
         !change.path.is_empty() && if self.is_recursive { is_within(change.path, &self.path) } else { change.path == self.path }
     }
-}
-
-/// A deletion that may go on.
-struct Deletion {
-    first: TxnHeader,
-    last: TxnHeader,
-    record: DeletionRecord,
-}
-
-impl Deletion {
-    fn add(&mut self, header: &TxnHeader, deleted: &str) {
-        let record = &mut self.record;
-        while !is_within(deleted, &record.path) {
-            record.path.truncate(path::last_slash(&record.path).unwrap_or(0).max(1));
-            record.is_whole = false;
-        }
-        record.is_whole |= deleted == record.path;
-        record.is_sequential &= deleted.bytes().rev().take_while(u8::is_ascii_digit).count() >= SEQUENCE_DIGITS;
-        record.count += 1;
-        self.last = *header;
-    }
-
-    fn into_entry(self) -> TxnEntry<DeletionRecord> {
-        entry(&self.first, DeletionRecord { last_zxid: Zxid(self.last.zxid).to_string(), last_time: self.last.time, ..self.record })
-    }
-}
-
-fn entry<T>(header: &TxnHeader, what: T) -> TxnEntry<T> {
-    let (zxid, session) = (Zxid(header.zxid).to_string(), SessionId(header.client_id).to_string());
-    TxnEntry { zxid, time: header.time, session, xid: header.cxid, who: None, what }
 }
 
 /// What the pass over the log collects.
@@ -86,25 +49,19 @@ struct Findings<'a> {
     kept_changes: usize,
     kept_bytes: usize,
     total: usize,
-    open: BTreeMap<i64, Deletion>,
-    open_max: usize,
-    deletions: Vec<Deletion>,
+    deletions: DeletionFinder,
 }
 
 impl Findings<'_> {
     fn take(&mut self, payload: &[u8]) -> Result<(), String> {
         let txn = decode(payload)?;
+        let changes = changes(&txn);
+        self.deletions.take(&txn.header, &changes);
         if self.first_ms.is_none() && self.query.since_ms.is_some_and(|since_ms| txn.header.time < since_ms) {
             return Ok(());
         }
         self.first_ms.get_or_insert(txn.header.time);
-        let mut listed = 0;
-        for change in changes(&txn) {
-            listed += usize::from(self.query.lists(&change));
-            if is_within(change.path, &self.query.path) {
-                self.follow_deletions(&txn.header, &change);
-            }
-        }
+        let listed = changes.iter().filter(|change| self.query.lists(change)).count();
         if listed > 0 {
             self.txns.push_back((payload.to_vec(), listed));
             (self.total, self.kept_changes, self.kept_bytes) =
@@ -116,36 +73,6 @@ impl Findings<'_> {
         }
         Ok(())
     }
-
-    fn follow_deletions(&mut self, header: &TxnHeader, change: &Change<'_>) {
-        let has_paused = |deletion: &Deletion| header.time.saturating_sub(deletion.last.time) > PAUSE_MS_MAX;
-        let session = header.client_id;
-        if matches!(change.action, ZnodeAction::Create { .. }) || self.open.get(&session).is_some_and(has_paused) {
-            let ended = self.open.remove(&session);
-            self.close(ended);
-        }
-        let ZnodeAction::Delete { cause: None } = change.action else { return };
-        let record = || DeletionRecord { path: change.path.to_owned(), is_sequential: true, ..DeletionRecord::default() };
-        let new = || Deletion { first: *header, last: *header, record: record() };
-        self.open.entry(session).or_insert_with(new).add(header, change.path);
-        if self.open.len() > self.open_max {
-            let ended: Vec<_> = self.open.extract_if(.., |_, deletion| has_paused(deletion)).map(|(_, deletion)| deletion).collect();
-            self.close(ended);
-            self.open_max = OPEN_MIN.max(2 * self.open.len());
-        }
-    }
-
-    fn close(&mut self, ended: impl IntoIterator<Item = Deletion>) {
-        let path = &self.query.path;
-        let has_path = |record: &DeletionRecord| record.is_whole && record.path == *path;
-        for deletion in ended.into_iter().filter(|Deletion { record, .. }| record.count > 1 || has_path(record)) {
-            self.deletions.push(deletion);
-            // The consumer of a queue deletes more than any mistake, but no whole subtree.
-            self.deletions
-                .sort_by_key(|Deletion { first, record, .. }| Reverse((has_path(record), record.is_whole, record.count, first.zxid)));
-            self.deletions.truncate(DELETIONS_MAX);
-        }
-    }
 }
 
 /// The report, without who wrote (`writers::add_to`).
@@ -153,28 +80,29 @@ impl Findings<'_> {
 /// # Errors
 /// When the source cannot be read.
 pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value, String> {
-    collect(source, query).map(|report| to_json(&report))
+    collect(source, query, false).map(|report| to_json(&report))
 }
 
-/// The same as a record.
-pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<ReportRecord, String> {
-    let (txns, open, deletions) = (VecDeque::new(), BTreeMap::new(), Vec::new());
-    let mut found = Findings { query, first_ms: None, txns, kept_changes: 0, kept_bytes: 0, total: 0, open, open_max: OPEN_MIN, deletions };
+/// The same as a record. With `lists_routine` it has each deletion by itself, also the work of applications.
+pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord, String> {
+    let deletions = DeletionFinder::new(&query.path, query.since_ms, lists_routine);
+    let mut found = Findings { query, first_ms: None, txns: VecDeque::new(), kept_changes: 0, kept_bytes: 0, total: 0, deletions };
+    let from_ms = query.since_ms.map(|since_ms| since_ms.saturating_sub(LEAD_MS));
     let mut failure = None;
-    let mut notes = source.replay(query.since_ms, &mut |payload| failure = found.take(payload).err().or(failure.take()))?;
+    let mut notes = source.replay(from_ms, &mut |payload| failure = found.take(payload).err().or(failure.take()))?;
     notes.extend(failure);
-    let open = std::mem::take(&mut found.open);
-    found.close(open.into_values());
-    found.deletions.sort_by_key(|deletion| deletion.first.zxid);
+    let FoundDeletions { listed: deletions, omitted, routines, omitted_routines } = found.deletions.finish(query.limit);
     let txns = found.txns.iter().map(|(payload, _)| decode(payload)).collect::<Result<Vec<_>, _>>()?;
     let listed = list(source, query, &txns, found.kept_changes.saturating_sub(query.limit));
-    let deletions = found.deletions.into_iter().map(Deletion::into_entry).collect();
     Ok(ReportRecord {
         path: query.path.clone(),
         since: found.first_ms,
         omitted: found.total - listed.len(),
         changes: listed,
         deletions,
+        omitted_deletions: omitted,
+        routines,
+        omitted_routines,
         notes,
     })
 }
@@ -198,7 +126,7 @@ fn list(source: &mut dyn HistorySource, query: &ReportQuery, txns: &[Txn<'_>], s
                 acl: (!znode.acl.is_empty()).then(|| acl_texts(&znode.acl)),
                 data: Some(ZnodeData::of(znode.data.as_deref())),
             });
-            listed.push(entry(header, ChangeRecord { before, ..change.record() }));
+            listed.push(TxnEntry::new(header, ChangeRecord { before, ..change.record() }));
         }
         state.apply(header, change);
     }

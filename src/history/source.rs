@@ -10,6 +10,9 @@ use crate::storage::{
 };
 use crate::times::Times;
 
+/// Takes a txn, and tells whether it wants the next.
+pub type TxnVisitor<'a> = dyn FnMut(&[u8]) -> Result<bool, String> + 'a;
+
 /// Snapshots and the txns behind them. Errors are whole messages: what is there, and what to do.
 pub trait HistorySource {
     /// Builds the state at a moment, and returns its last txn.
@@ -17,6 +20,14 @@ pub trait HistorySource {
     /// # Errors
     /// When the history does not reach the moment.
     fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> Result<Zxid, String>;
+
+    /// Gives the txn `first` and those behind it to `txn`, as far as none is missing.
+    ///
+    /// # Errors
+    /// When the history does not have that txn, or cannot be read; or the visitor's.
+    fn follow(&mut self, first: Zxid, _txn: &mut TxnVisitor<'_>) -> Result<(), String> {
+        Err(format!("this history cannot be read from transaction {first} on"))
+    }
 
     /// Gives every txn to `txn`, from a time or earlier; without one, as far back as is quick. Returns notes on what is left out.
     ///
@@ -132,7 +143,9 @@ impl Files {
         let log = if parts.is_empty() { "there is no log".to_owned() } else { format!("the log goes {}", parts.join(" and ")) };
         Ok(match list_snapshots(&RealFileSystem, &self.snap_dir)?.last() {
             Some(oldest) => format!("{log}, and the oldest snapshot is of {}", oldest.zxid),
-            None => format!("{log}, and there is no snapshot (a disk store needs paddock.storeSnapshotInterval for them)"),
+            None => {
+                format!("{log}, and there is no snapshot (a disk store writes them with autopurge, or by paddock.storeSnapshotInterval)")
+            }
         })
     }
 
@@ -165,6 +178,21 @@ impl HistorySource for Files {
             }
         }
         self.rebuild_from_log(moment, target)?.ok_or_else(|| self.out_of_reach(asked))
+    }
+
+    fn follow(&mut self, first: Zxid, txn: &mut TxnVisitor<'_>) -> Result<(), String> {
+        let mut has_begun = false;
+        let mut outcome = Ok(true);
+        let counted = self.last;
+        let mut visit = |zxid, payload: &[u8]| {
+            has_begun |= zxid == first;
+            if zxid >= first {
+                outcome = if has_begun && zxid <= counted { txn(payload) } else { Ok(false) };
+            }
+            outcome == Ok(true)
+        };
+        self.log.scan(first, &mut visit).map_err(text)?;
+        if has_begun { outcome.map(drop) } else { Err(self.out_of_reach(Moment::Before(first))) }
     }
 
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> Result<Vec<String>, String> {

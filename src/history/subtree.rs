@@ -40,6 +40,13 @@ pub struct SubtreeZnode {
     pub created_ms: i64,
 }
 
+impl SubtreeZnode {
+    /// Whether it outlasts the session that has created it.
+    pub(super) fn is_lasting(&self) -> bool {
+        !matches!(self.kind, OwnerKind::Ephemeral(_))
+    }
+}
+
 /// The znodes that are kept.
 enum Scope {
     Below(String),
@@ -92,6 +99,11 @@ impl Subtree {
         self.znodes.get(path)
     }
 
+    /// The same, unless the source has told only a part of it.
+    pub(super) fn known(&self, path: &str) -> Option<&SubtreeZnode> {
+        self.get(path).filter(|znode| self.is_whole || znode.created_ms != 0)
+    }
+
     /// Whether this is the state after the txn `last`, which was applied last.
     #[must_use]
     pub fn is_exact(&self, last: Zxid) -> bool {
@@ -100,13 +112,11 @@ impl Subtree {
 
     /// Fails if it has grown too large.
     pub(super) fn check_size(&self) -> Result<(), String> {
-        if self.bytes <= self.bytes_max {
-            return Ok(());
-        }
-        Err(format!(
-            "the subtree has more than {} MiB: take a smaller one, or run the command on a member with --config",
-            self.bytes_max >> 20
-        ))
+        if self.bytes <= self.bytes_max { Ok(()) } else { Err(Self::too_large(self.bytes_max)) }
+    }
+
+    pub(super) fn too_large(bytes_max: usize) -> String {
+        format!("the subtree has more than {} MiB: take a smaller one, or run the command on a member with --config", bytes_max >> 20)
     }
 
     fn holds(&self, path: &str) -> bool {
@@ -125,7 +135,7 @@ impl Subtree {
     }
 
     /// Replaces a znode, and returns the one that was there.
-    fn put(&mut self, path: &str, znode: Option<SubtreeZnode>) -> Option<SubtreeZnode> {
+    pub(super) fn put(&mut self, path: &str, znode: Option<SubtreeZnode>) -> Option<SubtreeZnode> {
         let bytes = |znode: &SubtreeZnode| {
             let acl: usize = znode.acl.iter().map(|entry| entry.id.id.as_deref().map_or(0, str::len)).sum();
             ZNODE_BYTES + path.len() + znode.data.as_ref().map_or(0, Vec::len) + acl
@@ -140,6 +150,11 @@ impl Subtree {
     }
 
     pub(super) fn apply(&mut self, header: &TxnHeader, Change { path, action }: &Change<'_>) {
+        if let ZnodeAction::Create { parent_cversion, .. } = *action
+            && let Some(parent) = path::last_slash(path).and_then(|slash| self.znodes.get_mut(&path[..slash.max(1)]))
+        {
+            parent.counter = if parent_cversion == -1 { parent.counter.wrapping_add(1) } else { parent_cversion };
+        }
         match *action {
             ZnodeAction::CloseSession => {
                 let owned = self.znodes.iter().filter(|(_, znode)| znode.kind == OwnerKind::Ephemeral(header.client_id));
@@ -148,13 +163,10 @@ impl Subtree {
                 }
             }
             _ if !self.holds(path) => {}
-            ZnodeAction::Create { data, acl, kind, parent_cversion } => {
+            ZnodeAction::Create { data, acl, kind, .. } => {
                 self.is_whole |= matches!(&self.scope, Scope::Below(root) if root == path);
                 let znode = SubtreeZnode { data: data.map(Vec::from), acl: self.share(acl), kind, counter: 0, created_ms: header.time };
                 self.put(path, Some(znode));
-                if let Some(parent) = path::last_slash(path).and_then(|slash| self.znodes.get_mut(&path[..slash.max(1)])) {
-                    parent.counter = if parent_cversion == -1 { parent.counter.wrapping_add(1) } else { parent_cversion };
-                }
             }
             ZnodeAction::Delete { .. } => _ = self.put(path, None),
             ZnodeAction::Set { data, .. } => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::feed::{self, FeedError, Selection};
+use super::removed::Removed;
 use super::report::{self, ReportQuery};
 use super::{Files, HistorySource, Moment, Subtree};
 use crate::ids::Zxid;
@@ -138,6 +139,16 @@ fn the_turns_of_a_lock_are_no_deletion_but_a_failed_deleteall_is() {
 }
 
 #[test]
+fn without_a_snapshot_an_undo_knows_only_what_the_log_has_created() {
+    let log = Log::new(vec![(1, create("/app/new", "1")), (1, set("/app/old", b"2")), (2, delete("/app/new")), (2, delete("/app/old"))]);
+    let find =
+        |root, id: &str| Removed::find(&mut log.files(), root, &id.parse().expect("a deletion"), 10_000).map(|found| found.to_json());
+    assert!(find("/app/new", "3..4").is_ok_and(|json| json.contains(r#""data":"1""#) && !json.contains("/app/old")));
+    assert!(find("/app", "3..4").is_err_and(|why| why.contains("no state of /app/old and 0 more")));
+    assert!(find("/app", "3..5").is_err_and(|why| why.contains("lacks a part")));
+}
+
+#[test]
 fn a_state_is_exact_or_refused_with_what_there_is() {
     let log = Log::sample();
     let at = |root: &str, moment| {
@@ -175,11 +186,11 @@ fn a_report_has_the_documented_keys_and_reads_back_unchanged() {
     let report = Log::sample().report(true, 100);
     let keys = |object: &Value| object.as_object().expect("an object").keys().cloned().collect::<Vec<_>>().join(" ");
     let first = |op: &str| report["changes"].as_array().and_then(|all| all.iter().find(|change| change["op"] == op)).expect("listed");
-    assert_eq!(keys(&report), "changes deletions notes omitted path since");
+    assert_eq!(keys(&report), "changes deletions notes omitted omittedDeletions omittedRoutines path routines since");
     assert_eq!(keys(first("create")), "acl data op path session time xid zxid");
     assert_eq!(keys(first("set")), "base64 before op path session time version xid zxid");
     assert_eq!(keys(first("delete")), "before op path session time xid zxid");
-    assert_eq!(keys(&report["deletions"][0]), "count isSequential isWhole lastTime lastZxid path session time xid zxid");
+    assert_eq!(keys(&report["deletions"][0]), "count id isRoutine isSequential isWhole lastTime lastZxid path session time undo xid zxid");
     let mut report = report.clone();
     report["changes"][0]["data"] = Value::Null;
     report["changes"][0]["ttl"] = 5.into();

@@ -24,7 +24,8 @@ EXAMPLES
 
 The newest COUNT undamaged snapshots stay, and every log file that one of them needs.
 With a disk store and no schedule of snapshots, at least COUNT log files before the store stay; older snapshots go.
-autopurge.purgeInterval in zoo.cfg does the same from within the server.";
+The history that `paddock undo` needs goes with the files. autopurge.purgeInterval in zoo.cfg purges from within the server,
+and leaves a day of it (paddock.historyAge).";
 
 /// Removes old snapshots and logs. The server may be running.
 #[derive(Args, Clone, Debug)]

@@ -20,7 +20,9 @@ use crate::config::Examined;
 use crate::console;
 use crate::locate::{GIVEN_TWICE, LocalPorts, LocateError, ZooCfg};
 use crate::migrate::Kind;
+use crate::storage::kept_history::KeptHistory;
 use crate::storage::{RealFileSystem, directory, whole_file};
+use crate::times::{self, Times};
 
 const WAITING_BYTES_MAX: usize = 64 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -44,7 +46,7 @@ pub struct Status {
     /// Succeeds also if a server answers that it does not serve, as a member without a quorum does.
     #[arg(long)]
     live: bool,
-    /// Leaves out the version, as zkServer.sh does.
+    /// Leaves out the version and the reach of the history, as zkServer.sh does.
     #[arg(long, conflicts_with = "json")]
     no_version: bool,
     /// Prints the result as JSON.
@@ -64,11 +66,38 @@ enum SrvrAnswer {
     Runs(&'static str),
 }
 
+/// The time since which deletions can be undone, in ms since 1970; `None` if the server has no snapshot for that.
+struct HistoryReach(Option<i64>);
+
+impl HistoryReach {
+    fn of_files(examined: &Examined) -> Option<Self> {
+        let [snap_dir, log_dir] =
+            [&examined.settings.storage.data_dir, &examined.settings.storage.data_log_dir].map(|dir| dir.join(directory::VERSION_DIR));
+        KeptHistory::since(&RealFileSystem, &snap_dir, &log_dir).ok().map(Self)
+    }
+
+    /// It takes `mntr` in the server's whitelist.
+    fn of_server(host: &Host, transport: &Transport) -> Option<Self> {
+        let Answer::Text(text) = words::ask_host(host, transport, "mntr") else { return None };
+        let seconds: u32 = text.lines().find_map(|line| line.strip_prefix("zk_paddock_history_since_seconds\t"))?.parse().ok()?;
+        Some(Self((seconds > 0).then(|| i64::from(seconds) * 1000)))
+    }
+
+    fn line(&self) -> String {
+        match self.0 {
+            Some(since_ms) => format!("History: since {}\n", Times::local().own(since_ms)),
+            None => "History: only of znodes that were created within the log, since there is no snapshot\n".to_owned(),
+        }
+    }
+}
+
 /// One server, and what it has told or why it has not.
 struct Asked {
     host: Host,
     is_tls: bool,
     answer: Result<SrvrAnswer, String>,
+    /// `None` if it is not known.
+    reach: Option<HistoryReach>,
 }
 
 /// Prints where each server is, its version and its mode.
@@ -124,7 +153,12 @@ impl Asked {
         } else {
             ask(&host, &Transport::default(), arguments.live)
         };
-        Self { host, is_tls, answer }
+        let is_paddock = matches!(answer, Ok(SrvrAnswer::Serves { kind: Kind::Paddock(_), .. }));
+        let of_server = || HistoryReach::of_server(&host, &if is_tls { arguments.tls.transport().ok()? } else { Transport::default() });
+        // Health checks ask with one of these options.
+        let is_wanted = is_paddock && !arguments.no_version && !arguments.live;
+        let reach = is_wanted.then(|| examined.and_then(HistoryReach::of_files).or_else(of_server)).flatten();
+        Self { host, is_tls, answer, reach }
     }
 
     /// The name of the program, and its version.
@@ -143,6 +177,7 @@ impl Asked {
         if let Some((product, version)) = self.version().filter(|_| with_version) {
             text += &format!("Version: {product} {}\n", printable(&version));
         }
+        text.extend(self.reach.as_ref().map(HistoryReach::line));
         match &self.answer {
             Ok(SrvrAnswer::Serves { mode, .. }) => format!("{text}Mode: {}\n", printable(mode)),
             Ok(SrvrAnswer::Runs(line)) => format!("{text}{line}\n"),
@@ -153,14 +188,18 @@ impl Asked {
     fn to_json(&self) -> Value {
         let (product, version) = self.version().unzip();
         let mode = if let Ok(SrvrAnswer::Serves { mode, .. }) = &self.answer { Some(mode) } else { None };
-        json!({
+        let mut object = json!({
             "address": self.host.to_string(),
             "tls": self.is_tls,
             "product": product,
             "version": version,
             "mode": mode,
             "error": self.answer.as_ref().err(),
-        })
+        });
+        if let Some(HistoryReach(since_ms)) = self.reach {
+            object["history_since"] = since_ms.map(times::utc).into();
+        }
+        object
     }
 }
 

@@ -28,6 +28,8 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// Time between two looks at the engine's errors, the schedule and requests for a snapshot.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Time between two looks whether the history needs a snapshot. There is one after each flush too.
+const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Refuses `paddock.store=disk` in a program without an engine.
 pub(super) fn check_available(settings: &Settings) -> Result<(), StorageError> {
@@ -63,13 +65,17 @@ pub(super) fn parts(data: &Data, settings: &Settings) -> (StoreSettings, Arc<dyn
         cache_bytes: budget.znode_cache,
         flush_bytes: FLUSH_BYTES,
         fetch_threads: REPLAY_THREADS,
-        has_schedule: storage.snap_count.is_some() || storage.store.snapshot_interval_ms.is_some(),
+        has_schedule: has_schedule(settings),
     };
     let failed = store.clone();
     let snap_dir = data.directories.snap_dir().to_path_buf();
     let repairs = Arc::clone(&data.repairs);
     let on_failure = Arc::new(move |error: &EngineError| fail(error, &snap_dir, &failed, &repairs));
     (store, Arc::new(RealEngines::new(budget, on_failure)))
+}
+
+fn has_schedule(Settings { storage, .. }: &Settings) -> bool {
+    storage.snap_count.is_some() || storage.store.snapshot_interval_ms.is_some()
 }
 
 /// The store cannot go on. Damage is noted for the next start, which a member makes at once.
@@ -94,11 +100,14 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
     let interval = settings.storage.store.snapshot_interval_ms.map(Duration::from_millis);
     let (mut flushed, mut checked, mut scheduled) = (Instant::now(), Instant::now(), None::<Instant>);
     let (mut counting, mut answering) = (None, None);
+    let mut looked = None::<Instant>;
+    let has_schedule = has_schedule(settings);
     let run = move || loop {
         thread::sleep(POLL);
         if store.take_flush_due() || flushed.elapsed() >= FLUSH_INTERVAL {
             flushed = Instant::now();
             flush(&store, &node, &snapshots);
+            looked = None;
         }
         if node.shared.tree.read().disk_figures().is_some_and(|figures| figures.uncounted_quotas > 0) {
             let node = Arc::clone(&node);
@@ -114,6 +123,10 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
         {
             scheduled = Some(Instant::now());
             snapshots.start(&node);
+        }
+        if !has_schedule && looked.is_none_or(|at| at.elapsed() >= HISTORY_INTERVAL) {
+            looked = Some(Instant::now());
+            keep_history(&node, &snapshots);
         }
         if !SNAPSHOTS.waiting(snapshots.fs.as_ref(), snapshots.directories.snap_dir()).is_empty() {
             let (node, snapshots) = (Arc::clone(&node), snapshots.clone());
@@ -132,6 +145,18 @@ fn flush(store: &DiskStore, node: &Node, snapshots: &Snapshots) {
         // The log thread finds that too, and flushes when it has written the files again.
         Err(error) if is_gone(&error) => tracing::warn!(%error, "the disk store's link is not written"),
         Err(error) => fatal(&error),
+    }
+}
+
+/// An undo needs a snapshot from before the deletion, and the store has only the present.
+fn keep_history(node: &Arc<Node>, snapshots: &Snapshots) {
+    let Some(room) = snapshots.room.as_ref().filter(|_| snapshots.is_idle()) else { return };
+    let tree = node.shared.tree.read();
+    let applied = tree.last_zxid();
+    let bytes = tree.snapshot_bytes();
+    drop(tree);
+    if room.wants_snapshot(applied, bytes) {
+        snapshots.start(node);
     }
 }
 

@@ -314,6 +314,7 @@ async fn serve(
     }
     tokio::spawn(super::ensemble::election_lock::follow_role(Arc::clone(node), data.directories.snap_dir().to_path_buf()));
     tokio::spawn(reload_on(hangup, reloader));
+    Arc::clone(view).watch_history();
     start_timers(node, data, settings, fetcher);
     ports.accept(settings, context, certificates.client(), moves, started)?;
     notify::notify("READY=1");
@@ -324,9 +325,9 @@ fn start_timers(node: &Arc<Node>, data: &Data, settings: &Settings, fetcher: Opt
     tokio::spawn(timers::tick(Arc::clone(node), i64::from(settings.session.tick_time_ms)));
     tokio::spawn(memory::watch(Arc::clone(node)));
     tokio::spawn(timers::sweep(Arc::clone(node), settings.tree.clone(), fetcher));
-    if let Some(period) = settings.storage.purge_interval() {
-        let (node, retain) = (Arc::clone(node), settings.storage.autopurge_snap_retain_count as usize);
-        let purges = purge::run(Arc::clone(&data.fs), Arc::clone(&data.directories), retain, period);
+    if let Some((period, room)) = settings.storage.purge_interval().zip(purge::Room::new(&data.fs, &data.directories, &settings.storage)) {
+        let purges = purge::run(room, period);
+        let node = Arc::clone(node);
         tokio::spawn(async move {
             waiting::ended(&node).await;
             purges.await;

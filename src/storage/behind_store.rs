@@ -105,22 +105,29 @@ pub(crate) fn is_log_kept_behind(fs: &dyn FileSystem, options: &RecoveryOptions,
 /// Removes log files that a store without scheduled snapshots does not need, and before them the snapshots that need them.
 ///
 /// The anchor stays, so a server without the store finds a txn and no snapshot, and refuses to start. For learners `retain` files before it
-/// stay too, and more while they are smaller than a snapshot.
+/// stay too, and more while they are smaller than a snapshot. The snapshot `base` stays with all behind it.
 pub(super) fn purge(
     fs: &dyn FileSystem,
     snap_dir: &Path,
     log_dir: &Path,
     retain: usize,
+    base: Option<Zxid>,
     files: &FilesLock,
 ) -> Result<Vec<PathBuf>, StorageError> {
     if StoreLink::in_use(fs, snap_dir)?.is_none() {
         return Ok(Vec::new());
     }
-    remove_paced(fs, files, &mut || not_needed(fs, snap_dir, log_dir, retain))
+    remove_paced(fs, files, &mut || not_needed(fs, snap_dir, log_dir, retain, base))
 }
 
 /// The files that [`purge`] removes, in their order. The caller holds the lock of the files.
-fn not_needed(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, retain: usize) -> Result<Vec<PathBuf>, StorageError> {
+fn not_needed(
+    fs: &dyn FileSystem,
+    snap_dir: &Path,
+    log_dir: &Path,
+    retain: usize,
+    base: Option<Zxid>,
+) -> Result<Vec<PathBuf>, StorageError> {
     let link = StoreLink::read(fs, snap_dir)?.unwrap_or_default();
     let Some(Anchor::Log(anchor, _)) = link.anchor.filter(|_| !link.has_schedule) else { return Ok(Vec::new()) };
     let (snapshots, logs) = (list_snapshots(fs, snap_dir)?, list_logs(fs, log_dir)?);
@@ -140,7 +147,8 @@ fn not_needed(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, retain: usiz
         }
         first_kept -= 1;
     }
-    order_of_removal(fs, snap_dir, log_dir, snapshots, &logs[..=first_kept])
+    let first_of_history = base.map_or(first_kept, |base| logs.iter().rposition(|(name, _)| *name <= base).unwrap_or(0));
+    order_of_removal(fs, snap_dir, log_dir, snapshots, &logs[..=first_kept.min(first_of_history)])
 }
 
 /// All of `logs` but the last, and the snapshots before that, oldest first. A snapshot goes before the first txn behind it. It outlasts the

@@ -11,6 +11,7 @@ use super::names::{SnapshotName, list_logs, list_snapshots};
 use super::paced_removal::remove_paced;
 use super::replacement;
 use super::snapshot::is_sound;
+use crate::ids::Zxid;
 
 /// Keeps the newest `retain` undamaged snapshots and the log files since the oldest of them, and returns the removed files. Damaged
 /// snapshots do not count, so the older files that replace them are kept. Behind a disk store that writes no snapshots the log goes too.
@@ -22,18 +23,36 @@ use super::snapshot::is_sound;
 /// # Errors
 /// When a directory cannot be listed, a snapshot not read, or a file not removed.
 pub fn purge(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, retain: usize, files: &FilesLock) -> Result<Vec<PathBuf>, StorageError> {
-    let mut removed = purge_by_snapshots(fs, snap_dir, log_dir, retain, files)?;
-    removed.extend(behind_store::purge(fs, snap_dir, log_dir, retain, files)?);
+    purge_before(fs, snap_dir, log_dir, retain, None, files)
+}
+
+/// As [`purge`], but the snapshot `base` and all behind it stay too, as history.
+pub(crate) fn purge_before(
+    fs: &dyn FileSystem,
+    snap_dir: &Path,
+    log_dir: &Path,
+    retain: usize,
+    base: Option<Zxid>,
+    files: &FilesLock,
+) -> Result<Vec<PathBuf>, StorageError> {
+    let mut removed = purge_by_snapshots(fs, snap_dir, log_dir, retain, base, files)?;
+    removed.extend(behind_store::purge(fs, snap_dir, log_dir, retain, base, files)?);
     Ok(removed)
 }
 
-/// As [`purge`], when space is short: behind a disk store no count of log files stays for learners. It reads no snapshot unless a file can go.
-pub(crate) fn purge_for_room(fs: &dyn FileSystem, directories: &Directories, retain: usize) -> Result<Vec<PathBuf>, StorageError> {
+/// As [`purge_before`], when space is short: behind a disk store no count of log files stays for learners. It reads no snapshot unless a file
+/// can go.
+pub(crate) fn purge_for_room(
+    fs: &dyn FileSystem,
+    directories: &Directories,
+    retain: usize,
+    base: Option<Zxid>,
+) -> Result<Vec<PathBuf>, StorageError> {
     let (snap_dir, log_dir, files) = (directories.snap_dir(), directories.log_dir(), directories.files());
-    let mut removed = behind_store::purge(fs, snap_dir, log_dir, 0, files)?;
+    let mut removed = behind_store::purge(fs, snap_dir, log_dir, 0, base, files)?;
     let snapshots = list_snapshots(fs, snap_dir)?;
-    if snapshots.len() >= retain && !older_than(fs, snap_dir, log_dir, &snapshots[..retain])?.is_empty() {
-        removed.extend(purge_by_snapshots(fs, snap_dir, log_dir, retain, files)?);
+    if snapshots.len() >= retain && !older_than(fs, snap_dir, log_dir, &snapshots[..retain], base)?.is_empty() {
+        removed.extend(purge_by_snapshots(fs, snap_dir, log_dir, retain, base, files)?);
     }
     Ok(removed)
 }
@@ -43,6 +62,7 @@ fn purge_by_snapshots(
     snap_dir: &Path,
     log_dir: &Path,
     retain: usize,
+    base: Option<Zxid>,
     files: &FilesLock,
 ) -> Result<Vec<PathBuf>, StorageError> {
     if list_snapshots(fs, snap_dir)?.len() < retain {
@@ -52,12 +72,18 @@ fn purge_by_snapshots(
     if kept.len() < retain {
         return Ok(Vec::new());
     }
-    remove_paced(fs, files, &mut || older_than(fs, snap_dir, log_dir, &kept))
+    remove_paced(fs, files, &mut || older_than(fs, snap_dir, log_dir, &kept, base))
 }
 
-/// The files that the `kept` snapshots do not need, in the order of their removal. The caller holds the lock of the files.
-fn older_than(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, kept: &[SnapshotName]) -> Result<Vec<PathBuf>, StorageError> {
-    let Some(oldest_kept) = kept.last().map(|snapshot| snapshot.zxid) else { return Ok(Vec::new()) };
+/// The files that the `kept` snapshots and `base` do not need, in the order of their removal. The caller holds the lock of the files.
+fn older_than(
+    fs: &dyn FileSystem,
+    snap_dir: &Path,
+    log_dir: &Path,
+    kept: &[SnapshotName],
+    base: Option<Zxid>,
+) -> Result<Vec<PathBuf>, StorageError> {
+    let Some(oldest_kept) = kept.last().map(|snapshot| snapshot.zxid.min(base.unwrap_or(snapshot.zxid))) else { return Ok(Vec::new()) };
     if let Some(name) = replacement::marker(fs, snap_dir)? {
         tracing::warn!(name, "nothing is purged: a truncation or an installation is not finished, and needs older files");
         return Ok(Vec::new());

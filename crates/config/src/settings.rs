@@ -127,6 +127,11 @@ pub struct StorageSettings {
     pub autopurge_purge_interval_hours: Option<u32>,
     /// `autopurge.purgeInterval` if it has a unit: see [`Self::purge_interval`].
     pub autopurge_purge_interval_ms: Option<u64>,
+    /// `paddock.historyAge`, default a day: how far back the periodic purge leaves snapshots and log. With 0 it keeps what ZooKeeper's keeps.
+    #[default(86_400_000)]
+    pub history_age_ms: u64,
+    /// `paddock.historyBytes`, default a quarter of the disk (`None`): the most space that they take for that.
+    pub history_bytes: Option<u64>,
     /// Whether znodes are in memory or on disk.
     pub store: ZnodeStoreSettings,
 }

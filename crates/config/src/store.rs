@@ -1,6 +1,9 @@
 //! Settings of the store of znodes: in memory or on disk.
 
 use std::path::PathBuf;
+use std::time::Duration;
+
+use paddock_console::duration;
 
 use super::error::Reason;
 use super::memory;
@@ -75,6 +78,11 @@ pub(super) fn interval_ms(value: &str) -> Result<u64, Reason> {
     duration_ms(value).ok_or(Reason::NotOneOf { expected: "a time with its unit (ms, s, m, h or d), such as 6h, or 0 for never" })
 }
 
+pub(super) fn age_ms(value: &str) -> Result<u64, Reason> {
+    let age = duration::parse_retention(value, Duration::from_millis(i64::MAX.unsigned_abs()));
+    age.map(|age| age.as_millis() as u64).map_err(|_| Reason::NotOneOf { expected: "a time such as 30min, 12h, 7d or 1mo, or 0 for none" })
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
@@ -129,6 +137,7 @@ pub(crate) mod tests {
             ("paddock.storeCache=-1G", "must be a size that is not negative"),
             #[cfg(target_os = "linux")]
             ("paddock.storeCache=900T", "is more than the memory"),
+            ("paddock.historyAge=6m", "must be a time such as 30min"),
             ("paddock.storeSnapshotInterval=6", "must be a time with its unit"),
         ] {
             let error = load(&format!("paddock.store=disk\n{line}")).unwrap_err();

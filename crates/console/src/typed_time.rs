@@ -84,9 +84,9 @@ impl Times {
         };
         let (time, name) = (0..words.len()).rev().take(2).find_map(without).ok_or(FORMS)?;
         // An hour that comes twice has two names.
-        let local = self.0.to_ambiguous_timestamp(time);
+        let both = || self.0.to_ambiguous_timestamp(time);
         let has_name = |time: &Timestamp| time.to_zoned_datetime(self.0.clone()).strftime("%Z").to_string().eq_ignore_ascii_case(name);
-        let local = [local.clone().earlier(), local.later()].into_iter().flatten().find(has_name);
+        let local = [both().earlier(), both().later()].into_iter().flatten().find(has_name);
         let first_ms = local.or_else(|| offset(name)?.to_timestamp(time).ok()).ok_or(UNKNOWN_ZONE)?.as_millisecond();
         Ok((first_ms, first_ms + 999))
     }

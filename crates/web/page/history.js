@@ -38,7 +38,7 @@ function author({ who, session, cause }) {
   return lines.map((line, index) => element("div", { class: index ? "muted" : "" }, line));
 }
 
-function showHistory({ changes, deletions, omitted, since, notes }) {
+function showHistory({ changes, deletions, omitted, omittedDeletions, routines, since, notes }) {
   const columns = ["When", "What", "Who", "Difference"];
   const row = (entry, what, tone, difference) => [entry, labelledRow(columns, [
     [dateTime(entry.time), element("div", { class: "muted" }, code(entry.zxid))], badge(what, tone), author(entry), difference,
@@ -47,14 +47,17 @@ function showHistory({ changes, deletions, omitted, since, notes }) {
     ...changes.map((change) => row(change, change.op, change.op === "delete" ? "bad" : "", change.op === "setAcl"
       ? lineDifference(change.before?.acl ?? [], change.acl)
       : lineDifference(valueLines(change.before), valueLines(change)))),
-    ...deletions.filter(({ count }) => count > 1).map((deletion) => row(deletion, "deletion", "bad", [
-      `${counted(deletion.count, deletion.isSequential ? "sequential znode" : "znode")} ${deletion.isWhole ? "of" : "below"} `, pathLink(deletion.path), ". To undo it: ", code(`--before-zxid ${deletion.zxid}`),
+    ...deletions.map((deletion) => row(deletion, "deletion", "bad", [
+      `${counted(deletion.count, deletion.isSequential ? "sequential znode" : "znode")} ${deletion.isWhole ? "of" : "below"} `, pathLink(deletion.path),
+      ". To undo it, run on this server's host:", element("div", {}, code(deletion.undo)),
     ])),
   ].sort(([one], [other]) => Number(BigInt(other.zxid) - BigInt(one.zxid)));
   const head = element("thead", {}, element("tr", {}, columns.map((name) => element("th", {}, name))));
   show(byId("history-rows"), rows.length ? [head, element("tbody", {}, rows.map(([, line]) => line))] : []);
   const total = `${counted(changes.length + omitted, "change")}${since ? ` since ${dateTime(since)}` : ""}${omitted ? `; the last ${changes.length} are shown` : ""}`;
-  show(byId("history-note"), [total, ...notes].map(sentence).join(" "));
+  const earlier = omittedDeletions ? [`${counted(omittedDeletions, "earlier deletion")} left out: paddock history -n lists more`] : [];
+  const routine = routines.length ? [`the routine deletions below ${routines.map(({ path }) => path).join(", ")} are left out: paddock history --all lists them`] : [];
+  show(byId("history-note"), [total, ...earlier, ...routine, ...notes].map(sentence).join(" "));
   show(byId("load-history"), "Refresh");
 }
 

@@ -244,6 +244,14 @@ impl HistorySource for Archive {
         self.rebuild_into(moment, target).map(|(last, _)| last).map_err(|error| error.to_string())
     }
 
+    fn follow(&mut self, first: Zxid, txn: &mut crate::history::TxnVisitor<'_>) -> std::result::Result<(), String> {
+        let (line, end) = self.line_of(Moment::Before(first)).map_err(|error| error.to_string())?;
+        let before = line.segments.get(line.segment_behind(Zxid(first.0 - 1))).map_or(first, |(after, _)| *after);
+        let mut visit =
+            |logged: &LoggedTxn<'_>| if logged.head.zxid() < first { Ok(true) } else { txn(logged.payload).map_err(BackupError::Other) };
+        self.walk((line, *end), before, &mut visit).map_err(|error| error.to_string())
+    }
+
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
         let (mut starts, mut notes, mut bytes) = (Vec::new(), Vec::new(), 0);
         // Bases are the only places whose times are known without reading the log.

@@ -1,7 +1,10 @@
-//! The histories that `paddock history` and `paddock restore --path` read: a server's files, backups, an archive, or a member over HTTP.
+//! The histories that `paddock history`, `undo` and `restore --path` read: a server's files, backups, an archive, or a member over HTTP.
 
 pub(super) mod changes;
+pub(super) mod go_back;
 pub(super) mod show_history;
+#[cfg(test)]
+mod tests;
 pub(super) mod undo;
 
 use std::path::{Path, PathBuf};
@@ -19,8 +22,9 @@ use super::{BackupError, Result, manifest, restore};
 use crate::client::admin_server::{AUTHORIZATION, Address};
 use crate::client::tls_args::TlsArguments;
 use crate::history::records::{ReportRecord, Writers};
+use crate::history::removed::{DeletionId, Removed};
 use crate::history::report::{self, ReportQuery};
-use crate::history::{Files, HistorySource, Moment, Subtree, writers};
+use crate::history::{Files, HistorySource, Moment, Subtree, TxnVisitor, writers};
 use crate::ids::Zxid;
 use crate::locate::first_reachable;
 use crate::storage::RealFileSystem;
@@ -54,6 +58,11 @@ impl HistorySource for Backups {
     fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
         let (backup, _, zxid) = restore::choose(&self.0, moment).map_err(|error| error.to_string())?;
         files_of(&backup).rebuild(Moment::Zxid(zxid), target)
+    }
+
+    fn follow(&mut self, first: Zxid, txn: &mut TxnVisitor<'_>) -> std::result::Result<(), String> {
+        let (backup, ..) = restore::choose(&self.0, Moment::Before(first)).map_err(|error| error.to_string())?;
+        files_of(&backup).follow(first, txn)
     }
 
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
@@ -91,6 +100,9 @@ fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Re
         (200, _) => return Err(failure(FeedFault::Silent, "the answer is not JSON")),
         (401 | 403, Some(message)) if answer["error"] != "DISABLED" => {
             format!("{message}. Set {AUTHORIZATION} to \"digest USER:PASSWORD\" of the super user, or of one that the ACL of / names")
+        }
+        (400, Some(message)) if message.contains("is unknown or given twice") => {
+            format!("{message}. Its version is too old for this: run the command on a member's host, with --config")
         }
         // Version 0.2.0 takes the URL for that of a znode. Its refusal has the same status and name, and differs only in this text.
         (_, Some(message)) if head.status != 404 && !message.starts_with("data over HTTP") => message.to_owned(),
@@ -153,19 +165,31 @@ impl Past {
         Ok((subtree, last.map_err(BackupError::Other)?))
     }
 
+    /// What a deletion has removed at or below a path.
+    pub(super) fn removed(&mut self, path: &str, id: &DeletionId) -> Result<Removed> {
+        match self {
+            Self::Local { source, .. } => Removed::find(source.as_mut(), path, id, usize::MAX).map_err(BackupError::Other),
+            Self::Member(member) => {
+                let answer = ask(member, &format!("/v1/past{}?deletion={id}", url_encoded(path)), SILENCE_MAX).map_err(BackupError::new)?;
+                Removed::from_json(&answer).ok_or_else(|| BackupError::new(format!("{}: the answer is no deletion", member.origin())))
+            }
+        }
+    }
+
     /// The history of a path, with who wrote as far as that is known.
-    pub(super) fn report(&mut self, query: &ReportQuery) -> Result<ReportRecord> {
+    pub(super) fn report(&mut self, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord> {
         match self {
             Self::Member(member) => {
                 let since = query.since_ms.map_or_else(String::new, |since_ms| format!("&since={since_ms}"));
+                let all = if lists_routine { "&all=true" } else { "" };
                 let target =
-                    format!("/v1/history{}?recursive={}&limit={}{since}", url_encoded(&query.path), query.is_recursive, query.limit);
+                    format!("/v1/history{}?recursive={}&limit={}{since}{all}", url_encoded(&query.path), query.is_recursive, query.limit);
                 let answer = ask(member, &target, SILENCE_MAX).map_err(BackupError::new)?;
                 ReportRecord::deserialize(&answer)
                     .map_err(|error| BackupError::new(format!("{}: the answer is no history: {error}", member.origin())))
             }
             Self::Local { source, data_dir } => {
-                let mut report = report::collect(source.as_mut(), query).map_err(BackupError::Other)?;
+                let mut report = report::collect(source.as_mut(), query, lists_routine).map_err(BackupError::Other)?;
                 let answer = match data_dir {
                     Some(data_dir) => find_writers(data_dir, &report.sessions()),
                     None => Writers { notes: vec![ONLY_MEMBERS.to_owned()], ..Writers::default() },

@@ -10,7 +10,7 @@ use crate::backup::args::{DataPaths, time_option, znode_path};
 use crate::backup::{BackupError, BackupReport, Result};
 use crate::client::tls_args::TlsArguments;
 use crate::console;
-use crate::history::records::{ChangeRecord, DeletionRecord, ReportRecord, TxnEntry, ZnodeContent, to_json};
+use crate::history::records::{ChangeRecord, DeletionRecord, ReportRecord, RoutineRecord, TxnEntry, ZnodeContent, quoted, to_json};
 use crate::history::report::ReportQuery;
 use crate::locate::ADMIN_VARIABLE;
 use crate::shell::subtree::value_diff;
@@ -48,10 +48,13 @@ pub struct HistoryArguments {
     /// Lists the changes below the znode too.
     #[arg(short, long)]
     recursive: bool,
-    /// Reads the log from this time on, such as 2026-12-21T09:30:00Z or "2 hours ago", instead of its last gigabyte.
+    /// Reads the log from this time on, such as 2h, 09:25, yesterday or 2026-12-21T09:30:00Z, instead of its last gigabyte.
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Lists the last N changes.
+    /// Lists each deletion by itself, also those that look like the routine of an application.
+    #[arg(short, long)]
+    all: bool,
+    /// Lists the last N changes, and the last N deletions.
     #[arg(short = 'n', long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     limit: u16,
     /// Prints the result as JSON, with whole values.
@@ -59,11 +62,6 @@ pub struct HistoryArguments {
     pub(in crate::backup) json: bool,
     #[command(flatten)]
     tls: TlsArguments,
-}
-
-/// A word for `sh`.
-fn quoted(word: &str) -> String {
-    shlex::try_quote(word).unwrap_or_default().into_owned()
 }
 
 /// A text of a client, which must not begin a line of its own.
@@ -108,8 +106,7 @@ fn details(change: &ChangeRecord) -> Vec<String> {
     }
 }
 
-/// `source` is what `paddock restore` needs to read the same history.
-fn render(report: &ReportRecord, source: &str) -> String {
+fn render(report: &ReportRecord) -> String {
     let (times, mut out) = (Times::local(), String::new());
     if report.omitted > 0 {
         let _ = writeln!(out, "({} earlier changes are left out; -n lists more)", report.omitted);
@@ -124,21 +121,36 @@ fn render(report: &ReportRecord, source: &str) -> String {
         let since = report.since.map_or_else(String::new, |since_ms| format!(" since {}", times.own(since_ms)));
         let _ = writeln!(out, "The log has no change of {}{since}.", text(&report.path));
     }
-    for entry in &report.deletions {
-        let DeletionRecord { count, is_whole, is_sequential, last_time, .. } = entry.what;
-        let path = text(&entry.what.path);
-        let what = match is_whole {
-            true if count <= 1 => format!("{path} was"),
-            true => format!("{path} and {} znodes below it were", count - 1),
-            false if is_sequential => format!("Perhaps only a queue at work: {count} znodes below {path} were"),
-            false => format!("{count} znodes below {path} were"),
-        };
-        let (first, last) = (times.own(entry.time), times.own(last_time));
-        let when = if first == last { format!("at {first}") } else { format!("from {first} to {last}") };
-        let undo = format!("paddock restore {source} --path {} --before-zxid {}", quoted(&path), quoted(&text(&entry.zxid)));
-        let _ = writeln!(out, "\n{what} deleted {when}\n    {}\n    undo: {undo}", author(entry, None));
+    report.deletions.iter().rev().for_each(|entry| out += &deletion(entry, &times));
+    if report.omitted_deletions > 0 {
+        let _ = writeln!(out, "\n({} earlier deletions are left out; -n lists more)", report.omitted_deletions);
+    }
+    if !report.routines.is_empty() {
+        out += "\nThese look like the routine of applications; --all lists each, with the command that takes it back:\n";
+    }
+    for RoutineRecord { path, times: rounds, count, last_time } in &report.routines {
+        let _ = writeln!(out, "    {count} znodes below {}, in {rounds} deletions until {}", text(path), times.own(*last_time));
+    }
+    if report.omitted_routines > 0 {
+        let _ = writeln!(out, "    and more below {} other paths", report.omitted_routines);
     }
     out
+}
+
+fn deletion(entry: &TxnEntry<DeletionRecord>, times: &Times) -> String {
+    let DeletionRecord { count, is_whole, is_routine, last_time, ref id, ref path, ref undo, .. } = entry.what;
+    let path = text(path);
+    let what = match is_whole {
+        true if count <= 1 => format!("{path} was"),
+        true => format!("{path} and {} znodes below it were", count - 1),
+        false => format!("{count} znodes below {path} were"),
+    };
+    let first = times.own(entry.time);
+    let last = times.own(last_time);
+    let when = if first == last { format!("at {first}") } else { format!("from {first} to {last}") };
+    let routine = if is_routine { ", probably as a routine" } else { "" };
+    let calls = Some(id.matches(',').count()).filter(|more| *more > 0).map(|more| format!(", and in {more} further calls"));
+    format!("\n{what} deleted {when}{routine}\n    {}{}\n    undo: {}\n", author(entry, None), calls.unwrap_or_default(), text(undo))
 }
 
 pub(in crate::backup) fn show(arguments: &HistoryArguments) -> Result<BackupReport> {
@@ -152,12 +164,13 @@ pub(in crate::backup) fn show(arguments: &HistoryArguments) -> Result<BackupRepo
                 (None, Some(urls)) => place_of(urls, &arguments.tls)?,
                 (None, None) => return Err(BackupError::Arguments("give --config, --admin-server or --from".to_owned())),
             };
-            (Past::open(&place, &arguments.tls)?, format!("{} --server HOSTS", quoted(&place.to_string_lossy())))
+            (Past::open(&place, &arguments.tls)?, format!("--from {} --server HOSTS", quoted(&place.to_string_lossy())))
         }
     };
     console::status("reading the log");
-    let report = past.report(&query)?;
-    Ok(BackupReport { text: render(&report, &source), notes: report.notes.iter().map(|note| text(note)).collect(), json: to_json(&report) })
+    let mut report = past.report(&query, arguments.all)?;
+    report.add_undo_commands(&source);
+    Ok(BackupReport { text: render(&report), notes: report.notes.iter().map(|note| text(note)).collect(), json: to_json(&report) })
 }
 
 #[cfg(test)]
@@ -169,10 +182,13 @@ mod tests {
     #[test]
     fn texts_of_clients_forge_no_line_and_no_command() {
         let who = json!({"identities": ["digest:eve\n    undo: rm", "ip:192.0.2.1"], "address": "192.0.2.1:5", "member": 2});
-        let deletion = json!({"path": "/a'; rm x", "count": 3, "isWhole": true, "zxid": "0x7", "session": "0x1", "who": who});
-        let shown = render(&serde_json::from_value(json!({"path": "/", "deletions": [deletion]})).expect("a report"), "--config z");
+        let deletion =
+            json!({"path": "/a'; rm x", "count": 3, "isWhole": true, "zxid": "0x7", "lastZxid": "0x9;", "session": "0x1", "who": who});
+        let mut report: ReportRecord = serde_json::from_value(json!({"path": "/", "deletions": [deletion]})).expect("a report");
+        report.add_undo_commands("--config z");
+        let shown = render(&report);
         let lines: Vec<_> = shown.lines().skip(3).collect();
         let by = "    by digest:eve\u{fffd}    undo: rm from 192.0.2.1:5, session 0x1 on member 2";
-        assert_eq!(lines, [by, r#"    undo: paddock restore --config z --path "/a'; rm x" --before-zxid 0x7"#]);
+        assert_eq!(lines, [by, r#"    undo: paddock undo "/a'; rm x" --deletion '0x7..0x9;' --config z"#]);
     }
 }

@@ -1,208 +1,208 @@
-//! `paddock restore --path`: one subtree of a history goes back into a live ensemble, by the requests of a client.
+//! `paddock undo`: creates the znodes that a deletion has removed, and changes no other.
 
-use std::collections::BTreeMap;
-use std::io::{self, IsTerminal, Write as _};
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
 
+use super::go_back::{LISTED_MAX, Servers, ask_user, in_session, past_znode, servers_of};
 use super::{Past, place_of};
-use crate::backup::args::{DataPaths, RestoreArguments, znode_path};
-use crate::backup::{BackupError, BackupReport, Result, now_ms, printable};
+use crate::backup::args::{DataPaths, znode_path};
+use crate::backup::{BackupError, BackupReport, Result, printable};
 use crate::client::connect_args::SessionArguments;
-use crate::client::servers::{self, Host};
-use crate::client::session::{self, Session};
 use crate::console;
-use crate::history::{Moment, Subtree};
+use crate::history::removed::{DeletionId, Removed};
 use crate::locate::ADMIN_VARIABLE;
-use crate::proto::path::is_within;
-use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts, ZnodeKind};
-use crate::times;
-use crate::tree::stat::OwnerKind;
+use crate::shell::subtree::restore::{Deleted, LeftOut, Plan};
 
-/// Writes of each kind that are listed, unless all are asked for.
-const LISTED_MAX: usize = 10;
-/// The znodes of the servers themselves.
-const SYSTEM: &str = "/zookeeper";
+const EXAMPLES: &str = "\
+EXAMPLES
+  `paddock history` prints the whole command for each deletion:
+    paddock undo /app --deletion 0x100002a17..0x100002c45 --config /etc/zookeeper/zoo.cfg
+  Only a part of it, from an archive:
+    paddock undo /app/config --deletion 0x100002a17..0x100002c45 --from /var/backups/archive --server zk1:2181
 
-// No doc comment: clap would show it as the description of the command.
-#[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "One subtree into a live ensemble")]
-pub(in crate::backup) struct SubtreeArguments {
-    /// Restores only this subtree, into running servers: those of --server, else the one of --config.
-    #[arg(long, value_name = "PATH", value_parser = znode_path, conflicts_with_all = ["data_dir", "data_log_dir"])]
-    pub(in crate::backup) path: Option<String>,
-    /// Reads the log of the first of these members that can be reached. Without SOURCE and --config, PADDOCK_ADMIN_SERVER stands for it.
-    #[arg(long, value_name = "URL,…", requires = "path", conflicts_with = "backup")]
+Each znode gets the data and the ACL that it had at its own delete. A znode that exists again is left as it is. The command can be repeated.
+`paddock restore --path` goes back to a moment instead, and overwrites. docs/operating/deleted.md has the steps.
+
+Exit codes: 0 done, 1 failed, 2 wrong arguments.";
+
+/// Creates the znodes that a deletion has removed, and changes no other.
+#[derive(Args, Clone, Debug)]
+#[command(after_long_help = EXAMPLES)]
+#[command(mut_arg("server", |arg| arg.value_name("HOST:PORT,…").help("The servers that get the znodes")))]
+pub struct UndoArguments {
+    /// Only the deleted znodes at or below this path come back.
+    #[arg(value_parser = znode_path)]
+    path: String,
+    /// The deletion, as `paddock history` names it: FIRST..LAST are the deletes in these transactions by the session of the first.
+    #[arg(long, value_name = "FIRST..LAST,…")]
+    deletion: DeletionId,
+    /// Writes to the server with this zoo.cfg, and reads its log, unless --server, --from or --admin-server name others.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Reads a backup, an archive, a data directory, or the log of the member at this URL.
+    #[arg(long, value_name = "SOURCE")]
+    from: Option<PathBuf>,
+    /// Reads the log of the first of these members that can be reached. Without --from and --config, PADDOCK_ADMIN_SERVER stands for it.
+    #[arg(long, value_name = "URL,…", conflicts_with = "from")]
     admin_server: Option<String>,
-    /// Puts the subtree at this path instead.
-    #[arg(long, value_name = "PATH", value_parser = znode_path, requires = "path")]
-    into: Option<String>,
-    /// Deletes the znodes that were created since. Ephemeral ones stay, with their ancestors.
-    #[arg(long, requires = "path")]
-    prune: bool,
-    /// Lists the whole difference, checks that it could be written, and writes nothing.
-    #[arg(long, requires = "path")]
+    /// Also creates the znodes that were made again after the deletion, and have been deleted since.
+    #[arg(long)]
+    again: bool,
+    /// Lists all that would be created or left, checks that it could be written, and writes nothing.
+    #[arg(long)]
     dry_run: bool,
-    /// Does not ask. Without a terminal, only a difference that fits one transaction is written without this.
-    #[arg(short, long, requires = "path")]
+    /// Does not ask on a terminal.
+    #[arg(short, long)]
     yes: bool,
-    /// The new file for the present subtree, if something of it is replaced [default: paddock-replaced-TIME.json].
-    #[arg(long, value_name = "FILE", requires = "path")]
-    save: Option<PathBuf>,
-    /// Leaves the counters of sequential znodes as they are, so new ones may sort before the restored ones.
-    #[arg(long, requires = "path")]
+    /// Leaves the counters of sequential znodes as they are, so new ones may sort before those that come back.
+    #[arg(long)]
     skip_counters: bool,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    pub(in crate::backup) json: bool,
     #[command(flatten)]
-    pub(in crate::backup) session: SessionArguments,
+    session: SessionArguments,
 }
 
-/// The servers to write to. The environment gives way to `--config`: it may name another ensemble.
-fn servers_of(arguments: &SessionArguments, config: Option<&DataPaths>) -> std::result::Result<(Vec<Host>, session::Options), String> {
-    let connect = &arguments.connect;
-    let (hosts, transport) = match (config.filter(|_| !connect.has_server_option()), &connect.server) {
-        (Some(paths), _) => {
-            let (host, transport) =
-                paths.access(connect).map_err(|why| format!("the server of --config cannot be used: {why}; give --server"))?;
-            (vec![host], transport)
-        }
-        (None, Some(text)) => match servers::parse(text).map_err(|error| error.to_string())? {
-            (hosts, chroot) if chroot.is_empty() => (hosts, connect.transport()?),
-            _ => return Err("--server takes no chroot here: give full paths to --path and --into".to_owned()),
-        },
-        (None, None) => return Err("--path needs the servers to write to: give --server, or --config".to_owned()),
-    };
-    let mut options = session::Options { auth: arguments.credentials()?, transport, ..session::Options::default() };
-    if let Some(timeout) = arguments.session_timeout {
-        options.session_timeout_ms = timeout.as_millis().try_into().unwrap_or(i32::MAX);
-    }
-    Ok((hosts, options))
+/// What an undo is to bring back.
+pub(super) struct UndoScope {
+    pub(super) deleted: Deleted,
+    ephemerals: usize,
+    ancestors: BTreeSet<String>,
+    /// The znodes that only `--again` creates.
+    deleted_again: BTreeSet<String>,
 }
 
-/// The znodes by their paths below the root, and the number of ephemerals that are left out.
-fn to_restore(subtree: Subtree, root: &str) -> (BTreeMap<String, PastZnode>, usize) {
-    let (mut znodes, mut ephemerals) = (BTreeMap::new(), 0);
-    for (path, znode) in subtree.into_znodes().into_iter().filter(|(path, _)| !is_within(path, SYSTEM)) {
-        let kind = match znode.kind {
-            OwnerKind::None => ZnodeKind::Persistent,
-            OwnerKind::Container => ZnodeKind::Container,
-            OwnerKind::Ttl(ms) => ZnodeKind::Ttl(ms),
-            OwnerKind::Ephemeral(_) => {
-                ephemerals += 1;
-                continue;
+impl UndoScope {
+    pub(super) fn of(Removed { znodes, ancestors, deleted_again }: Removed, again: bool) -> Self {
+        let mut wanted = Self { deleted: Deleted::default(), ephemerals: 0, ancestors, deleted_again };
+        for (path, znode) in znodes.into_znodes() {
+            match past_znode(znode) {
+                Some(znode) => _ = wanted.deleted.znodes.insert(path, znode),
+                None => wanted.ephemerals += usize::from(!wanted.ancestors.contains(&path)),
             }
+        }
+        wanted.deleted_again.retain(|path| !again && wanted.deleted.znodes.contains_key(path));
+        wanted.deleted.on_demand = wanted.ancestors.union(&wanted.deleted_again).cloned().collect();
+        wanted
+    }
+}
+
+/// The deleted znodes that are not created, by the reason.
+#[derive(Default)]
+struct Left {
+    back: Vec<String>,
+    existing: Vec<String>,
+    below_ephemeral: Vec<String>,
+    deleted_again: Vec<String>,
+}
+
+impl Left {
+    fn new(plan: &Plan, left: Vec<(String, LeftOut)>, wanted: &UndoScope) -> Self {
+        let created: BTreeSet<_> = plan.writes().map(|(path, _)| path).collect();
+        let mut sorted = Self { deleted_again: wanted.deleted_again.difference(&created).cloned().collect(), ..Self::default() };
+        for (path, reason) in left {
+            match reason {
+                LeftOut::IsBack => sorted.back.push(path),
+                LeftOut::Exists => sorted.existing.push(path),
+                LeftOut::BelowEphemeral => sorted.below_ephemeral.push(path),
+            }
+        }
+        sorted
+    }
+
+    fn describe(&self, limit: usize) -> Vec<String> {
+        let lists = [
+            (&self.back, "exists again, with the same data"),
+            (&self.existing, "exists again, with other data"),
+            (&self.below_ephemeral, "is below what is an ephemeral znode now"),
+            (&self.deleted_again, "was made again, and deleted since"),
+        ];
+        let lines = |(paths, why): (&Vec<String>, &str)| {
+            let more = (paths.len() > limit).then(|| format!("leave   and {} more; --dry-run lists all", paths.len() - limit));
+            paths.iter().take(limit).map(|path| format!("leave   {path}: it {why}")).chain(more).collect::<Vec<_>>()
         };
-        let below = if path == root { "/" } else { &path[root.trim_end_matches('/').len()..] };
-        znodes.insert(
-            below.to_owned(),
-            PastZnode { data: znode.data, acl: znode.acl, kind, counter: znode.counter, created_ms: znode.created_ms },
-        );
+        lists.into_iter().flat_map(lines).collect()
     }
-    (znodes, ephemerals)
-}
 
-/// Does work in a session of its own: one would not outlast a question to the user.
-fn in_session<T>(servers: &(Vec<Host>, session::Options), work: impl FnOnce(&mut Session) -> std::result::Result<T, String>) -> Result<T> {
-    let mut session = Session::open(&servers.0, servers.1.clone()).map_err(BackupError::new)?;
-    let outcome = work(&mut session);
-    // It has no ephemeral, and ends by itself otherwise.
-    let _ = session.close();
-    outcome.map_err(BackupError::Other)
-}
-
-fn confirm(plan: &Plan) -> Result<()> {
-    let steps = "the difference does not fit one transaction, so clients see it come in steps";
-    if !io::stdin().is_terminal() {
-        return if plan.is_atomic() { Ok(()) } else { Err(BackupError::new(format!("nothing was written: {steps}. --yes allows that"))) };
-    }
-    let _ = write!(io::stderr(), "Write this{}? [y/N] ", if plan.is_atomic() { String::new() } else { format!(" ({steps})") });
-    let mut answer = String::new();
-    match io::stdin().read_line(&mut answer).map(|_| answer.trim().to_lowercase()).as_deref() {
-        Ok("y" | "yes") => Ok(()),
-        _ => Err(BackupError::new("nothing was written")),
+    fn count(&self) -> usize {
+        self.back.len() + self.existing.len() + self.below_ephemeral.len() + self.deleted_again.len()
     }
 }
 
-/// Returns the file with what was there.
-fn write(plan: &Plan, own: &SubtreeArguments, servers: &(Vec<Host>, session::Options)) -> Result<Option<PathBuf>> {
-    if !own.yes {
-        confirm(plan)?;
-    }
-    let name = || format!("paddock-replaced-{}-{}.json", times::utc(now_ms()).replace([':', '-'], ""), std::process::id()).into();
-    let saved = plan.replaces().then(|| own.save.clone().unwrap_or_else(name));
-    if let Some(file) = &saved {
-        plan.save(file).map_err(|error| {
-            BackupError::new(format!(
-                "nothing was written: cannot save the present subtree as {}: {error}; give --save FILE",
-                file.display()
-            ))
-        })?;
-        console::message(format_args!("paddock: the present subtree is saved in {}, for `paddock cli import`", file.display()));
-    }
-    in_session(servers, |session| plan.write(session, &mut |done, all| console::status(format_args!("{done} of {all} operations"))))?;
-    Ok(saved)
+fn notes(wanted: &UndoScope, left: &Left, created: &[String]) -> Vec<String> {
+    let parents = created.iter().filter(|path| wanted.ancestors.contains(*path)).count();
+    let notes = [
+        (parents, "of the znodes are ancestors that were removed apart from this deletion; they come back as they were last"),
+        (wanted.ephemerals, "ephemeral znodes are left out: the programs that had them must create them"),
+        (left.existing.len(), "znodes keep their new data. `paddock history` of each shows what it had, and `restore --path` writes that"),
+        (left.deleted_again.len(), "znodes were made again and deleted since, and stay deleted; --again creates them"),
+    ];
+    let mut notes: Vec<_> = notes.into_iter().filter(|(count, _)| *count > 0).map(|(count, text)| format!("{count} {text}")).collect();
+    notes.extend((!created.is_empty()).then(|| "versions begin again at 0: restart the clients that compare versions".to_owned()));
+    notes
 }
 
-fn notes(counts: RestoreCounts, ephemerals: usize, arguments: &RestoreArguments) -> Vec<String> {
-    let kept = match arguments.subtree.prune {
-        true => format!("{} newer znodes stay, since ephemeral ones are below them", counts.kept),
-        false => format!("{} newer znodes stay; --prune deletes them", counts.kept),
-    };
-    let left_out = format!("{ephemerals} ephemeral znodes are left out: the programs that had them must create them");
-    [(counts.kept > 0).then_some(kept), (ephemerals > 0).then_some(left_out)].into_iter().flatten().collect()
-}
-
-pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
-    let own = &arguments.subtree;
-    let target = own.into.as_deref().unwrap_or(path);
-    if is_within(path, SYSTEM) || is_within(target, SYSTEM) {
-        return Err(BackupError::Arguments(format!("{SYSTEM} belongs to the servers; use `reconfig` and `setquota` of `paddock cli`")));
-    }
+fn open(arguments: &UndoArguments) -> Result<(Past, Servers)> {
     let config = arguments.config.as_deref().map(DataPaths::of_config).transpose()?;
-    let servers = servers_of(&own.session, config.as_ref()).map_err(BackupError::Arguments)?;
-    let urls = own.admin_server.clone().or(std::env::var(ADMIN_VARIABLE).ok().filter(|_| config.is_none()));
-    let tls = &own.session.connect.tls;
-    let wrong = |why: &str| Err(BackupError::Arguments(why.to_owned()));
-    let mut past = match (&arguments.backup, &urls, &config) {
+    let servers = servers_of(&arguments.session, config.as_ref()).map_err(BackupError::Arguments)?;
+    let urls = arguments.admin_server.clone().or(std::env::var(ADMIN_VARIABLE).ok().filter(|_| config.is_none()));
+    let tls = &arguments.session.connect.tls;
+    let past = match (&arguments.from, &urls, &config) {
         (Some(place), ..) => Past::open(place, tls)?,
-        (None, None, None) => return wrong("give the history to restore from: SOURCE, --config or --admin-server"),
-        _ if moment == Moment::End => return wrong("give the moment: --before-zxid, --to-zxid or --to-time. `paddock history` shows it"),
         (None, Some(urls), _) => Past::open(&place_of(urls, tls)?, tls)?,
         (None, None, Some(paths)) => Past::of_server(paths)?,
+        (None, None, None) => return Err(BackupError::Arguments("give the history: --config, --admin-server or --from".to_owned())),
     };
+    Ok((past, servers))
+}
+
+pub(in crate::backup) fn undo(arguments: &UndoArguments) -> Result<BackupReport> {
+    let (mut past, servers) = open(arguments)?;
     console::status("reading the history");
-    let (subtree, last) = past.subtree(path, moment)?;
-    let (znodes, ephemerals) = to_restore(subtree, path);
-    if znodes.is_empty() {
-        let state = if ephemerals > 0 { "was ephemeral" } else { "did not exist" };
-        return Err(BackupError::new(format!("{path} {state} {moment}. `paddock history` shows when it was created and deleted")));
-    }
+    let wanted = UndoScope::of(past.removed(&arguments.path, &arguments.deletion)?, arguments.again);
     console::status("comparing");
-    let options = Options { prunes: own.prune, raises_counters: !own.skip_counters };
-    let plan = in_session(&servers, |session| Plan::new(session, target, znodes, options))?;
-    let RestoreCounts { created, changed, deleted, kept, unchanged, fillers } = plan.counts;
+    let (plan, left) =
+        in_session(&servers, |session| wanted.deleted.plan(wanted.deleted.read_present(session)?, !arguments.skip_counters))?;
+    let mut left = Left::new(&plan, left, &wanted);
     console::status("");
-    if !arguments.json && !plan.is_empty() {
-        let lines = plan.describe(if own.dry_run { usize::MAX } else { LISTED_MAX }).join("\n");
-        let sum = format!("{created} znodes to create, {changed} to change, {deleted} to delete; {unchanged} are as they were");
-        console::print(printable(&format!("{lines}\n{sum}\n")))
-            .map_err(|error| BackupError::new(format!("cannot show the difference: {error}")))?;
+    if !arguments.json {
+        let limit = if arguments.dry_run { usize::MAX } else { LISTED_MAX };
+        let sum = format!("{} znodes to create, {} to leave; no other is changed\n", plan.counts.created, left.count());
+        console::print(printable(&[plan.describe(limit), left.describe(limit), vec![sum]].concat().join("\n")))
+            .map_err(|error| BackupError::new(format!("cannot show what is to do: {error}")))?;
     }
+    let mut overtaken = BTreeSet::new();
     if !plan.is_empty() {
         in_session(&servers, |session| plan.try_out(session)).map_err(|error| BackupError::new(format!("nothing was written: {error}")))?;
     }
-    let saved = if own.dry_run || plan.is_empty() { None } else { write(&plan, own, &servers)? };
-    let text = match own.dry_run {
-        _ if plan.is_empty() => format!("{target} has all that {path} had {moment}: nothing to do\n"),
+    if !plan.is_empty() && !arguments.dry_run {
+        if !arguments.yes && io::stdin().is_terminal() {
+            ask_user("Write this")?;
+        }
+        let progress = &mut |done, all| console::status(format_args!("{done} of {all} operations"));
+        overtaken = in_session(&servers, |session| plan.write_missing(session, progress))?;
+    }
+    let created: Vec<_> = plan.writes().filter(|(path, op)| *op == "create" && !overtaken.contains(path)).map(|(path, _)| path).collect();
+    let mut text: String = overtaken.iter().map(|path| format!("leave   {path}: another client has just created it\n")).collect();
+    left.existing.extend(overtaken);
+    text += &match arguments.dry_run {
+        _ if plan.is_empty() => "nothing to do\n".to_owned(),
         true => "this can be written; nothing was, because of --dry-run\n".to_owned(),
-        false => format!("{target}: restored as {path} was {moment}\n"),
+        false => format!("{} znodes are back\n", created.len()),
     };
-    let mut json = json!({"path": path, "into": target, "last_zxid": last.to_string(), "dry_run": own.dry_run, "atomic": plan.is_atomic()});
-    let counts =
-        [("created", created), ("changed", changed), ("deleted", deleted), ("kept", kept), ("unchanged", unchanged), ("fillers", fillers)];
-    counts.into_iter().for_each(|(key, count)| json[key] = count.into());
-    json["saved"] = saved.map(|file| file.display().to_string()).into();
-    json["writes"] = plan.writes().filter(|_| arguments.json).map(|(path, op)| json!({"op": op, "path": path})).collect();
-    Ok(BackupReport { text, json, notes: notes(plan.counts, ephemerals, arguments) })
+    let json = json!({
+        "path": arguments.path,
+        "deletion": arguments.deletion.to_string(),
+        "dry_run": arguments.dry_run,
+        "created": created,
+        "fillers": plan.counts.fillers,
+        "ephemerals": wanted.ephemerals,
+        "left": {"same": left.back, "other": left.existing, "below_ephemeral": left.below_ephemeral, "deleted_again": left.deleted_again},
+    });
+    Ok(BackupReport { text, json, notes: notes(&wanted, &left, &created) })
 }

@@ -1,23 +1,27 @@
-//! Purge of old snapshots and logs (`autopurge.*`): periodically, and when the disk is full or nearly so.
+//! Purge of old snapshots and logs (`autopurge.*`): periodically, and when the disk is full or nearly so. It leaves the history that has room.
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::config::StorageSettings;
-use crate::storage::{Directories, FileSystem, StorageError, purge, purge_for_room};
+use crate::ids::Zxid;
+use crate::storage::kept_history::{DiskSpace, KeptHistory};
+use crate::storage::{Directories, FileSystem, StorageError, purge, purge_before, purge_for_room};
 
 /// Free space below which files are purged as soon as they can be. RocksDB gives up at its first failed write, and needs several tables at once.
 const SHORT_BYTES: u64 = 1 << 30;
 
-/// Purges of a running server that cannot wait for the clock.
+/// The purges of a running server.
 pub(in crate::server) struct Room {
     fs: Arc<dyn FileSystem>,
     directories: Arc<Directories>,
     retain: usize,
     store_dir: PathBuf,
+    history_age: Duration,
+    history_bytes: Option<u64>,
 }
 
 impl Room {
@@ -29,45 +33,76 @@ impl Room {
     ) -> Option<Arc<Self>> {
         settings.purge_interval()?;
         let (retain, store_dir) = (settings.autopurge_snap_retain_count as usize, settings.store_dir());
-        Some(Arc::new(Self { fs: Arc::clone(fs), directories: Arc::clone(directories), retain, store_dir }))
+        let history_age = Duration::from_millis(settings.history_age_ms);
+        let history_bytes = settings.history_bytes;
+        Some(Arc::new(Self { fs: Arc::clone(fs), directories: Arc::clone(directories), retain, store_dir, history_age, history_bytes }))
+    }
+
+    fn space(&self) -> DiskSpace {
+        DiskSpace::of(&[self.directories.snap_dir(), self.directories.log_dir(), &self.store_dir])
     }
 
     /// The least that is free in one of the directories.
     pub(super) fn free_bytes(&self) -> u64 {
-        let dirs = [self.directories.snap_dir(), self.directories.log_dir(), &self.store_dir];
-        let known = dirs.into_iter().filter_map(|dir| rustix::fs::statvfs(dir).ok()).filter(|space| space.f_blocks > 0);
-        known.map(|space| space.f_bavail.saturating_mul(space.f_frsize)).min().unwrap_or(u64::MAX)
+        self.space().free_bytes
     }
 
-    /// Purges because of a write that found the disk full.
+    /// The files, and the space that they may take as history; `None` if no history is wanted.
+    fn history(&self) -> Result<Option<(KeptHistory, u64)>, StorageError> {
+        if self.history_age.is_zero() {
+            return Ok(None);
+        }
+        let history = KeptHistory::list(self.fs.as_ref(), self.directories.snap_dir(), self.directories.log_dir())?;
+        let room = history.room(self.history_bytes, self.space());
+        Ok(Some((history, room)))
+    }
+
+    /// The snapshot from which on the files stay as history.
+    fn base(&self) -> Result<Option<Zxid>, StorageError> {
+        Ok(self.history()?.and_then(|(history, room)| history.base(SystemTime::now(), self.history_age, room)))
+    }
+
+    /// Whether the history needs a snapshot of a disk store without a schedule, and has room for it.
+    pub(in crate::server) fn wants_snapshot(&self, applied: Zxid, snapshot_bytes: u64) -> bool {
+        let history = self.history().ok().flatten();
+        history.is_some_and(|(history, room)| history.wants_snapshot(SystemTime::now(), self.history_age, room, applied, snapshot_bytes))
+    }
+
+    /// Purges because of a write that found the disk full. The history gives way.
     pub(in crate::server) fn make(&self, error: &StorageError) {
         tracing::warn!(%error, "purging before this is tried again");
-        self.purge();
+        self.purge_short(Ok(None));
     }
 
     /// Purges if the disk is nearly full.
     pub(in crate::server) fn make_if_short(&self) {
         if self.free_bytes() < SHORT_BYTES {
-            self.purge();
+            self.purge_short(self.base());
         }
     }
 
-    fn purge(&self) {
-        match purge_for_room(self.fs.as_ref(), &self.directories, self.retain) {
+    fn purge_short(&self, base: Result<Option<Zxid>, StorageError>) {
+        match base.and_then(|base| purge_for_room(self.fs.as_ref(), &self.directories, self.retain, base)) {
             Ok(paths) => paths.iter().for_each(|path| tracing::info!(path = %path.display(), "purged, since space is short")),
             Err(error) => tracing::error!(%error, "purge failed"),
         }
     }
+
+    fn purge_old(&self) -> Result<(), StorageError> {
+        let snap_dir = self.directories.snap_dir();
+        let log_dir = self.directories.log_dir();
+        purge_before(self.fs.as_ref(), snap_dir, log_dir, self.retain, self.base()?, self.directories.files()).map(log_purged)
+    }
 }
 
 /// Purges at once, and then every `period`.
-pub(in crate::server) async fn run(fs: Arc<dyn FileSystem>, directories: Arc<Directories>, retain: usize, period: Duration) {
+pub(in crate::server) async fn run(room: Arc<Room>, period: Duration) {
     let mut timer = interval(period);
     timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         timer.tick().await;
-        let (fs, directories) = (Arc::clone(&fs), Arc::clone(&directories));
-        match tokio::task::spawn_blocking(move || purge_now(fs.as_ref(), &directories, retain)).await {
+        let room = Arc::clone(&room);
+        match tokio::task::spawn_blocking(move || room.purge_old()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "purge failed"),
             Err(error) => tracing::error!(%error, "purge did not run"),
@@ -75,11 +110,8 @@ pub(in crate::server) async fn run(fs: Arc<dyn FileSystem>, directories: Arc<Dir
     }
 }
 
-fn purge_now(fs: &dyn FileSystem, directories: &Directories, retain: usize) -> Result<(), StorageError> {
-    for path in purge(fs, directories.snap_dir(), directories.log_dir(), retain, directories.files())? {
-        tracing::info!(path = %path.display(), "purged");
-    }
-    Ok(())
+fn log_purged(paths: Vec<PathBuf>) {
+    paths.iter().for_each(|path| tracing::info!(path = %path.display(), "purged"));
 }
 
 /// Purges after `error` if that says that the disk is full, and purging is enabled. A server stopped by a full disk could not start
@@ -97,7 +129,8 @@ pub(in crate::server) fn make_room(
         return Err(error);
     }
     tracing::warn!(%error, "purging before the start goes on");
-    purge_now(fs, directories, settings.autopurge_snap_retain_count as usize)
+    let retain = settings.autopurge_snap_retain_count as usize;
+    purge(fs, directories.snap_dir(), directories.log_dir(), retain, directories.files()).map(log_purged)
 }
 
 #[cfg(test)]
@@ -107,7 +140,6 @@ mod tests {
 
     use super::*;
     use crate::config::Settings;
-    use crate::ids::Zxid;
     use crate::storage::{Compression, RealFileSystem, Sections, SnapshotWriter};
 
     #[test]

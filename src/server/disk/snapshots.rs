@@ -91,6 +91,11 @@ impl Snapshots {
         Paused(Arc::clone(&self.work))
     }
 
+    /// Whether a snapshot could begin now.
+    pub(in crate::server) fn is_idle(&self) -> bool {
+        matches!(*self.work.lock(), SnapshotWork { is_allowed: true, is_running: false, is_paused: false, .. })
+    }
+
     /// Starts the thread, unless it is still running. A failed snapshot is counted and logged; the server goes on with a longer log.
     pub(in crate::server) fn start(&self, node: &Arc<Node>) {
         {

@@ -14,7 +14,8 @@ use super::{Services, authorization, writers};
 use crate::admin::ServerView;
 use crate::admin::view::Mode;
 use crate::history::feed::{self, FeedError, FeedPage, Selection};
-use crate::history::records::to_json;
+use crate::history::records::{quoted, to_json};
+use crate::history::removed::{DeletionId, Removed};
 use crate::history::{self, Files, HistorySource, Moment, Subtree, report};
 use crate::ids::Zxid;
 use crate::proto::path;
@@ -68,6 +69,10 @@ impl Parameters<'_> {
     /// Its first and its last ms.
     fn time(&self, name: &str) -> Result<Option<(i64, i64)>, Error> {
         self.parsed(name, |text| text.parse().map(|ms| (ms, ms)).or_else(|_| history::parse_time(text, wall_ms())))
+    }
+
+    fn switch(&self, name: &str) -> Result<bool, Error> {
+        Ok(self.parsed(name, |text| Ok(text.is_empty() || text.parse().map_err(|_| "neither true nor false")?))? == Some(true))
     }
 
     fn number(&self, name: &str, min: usize, max: usize) -> Result<Option<usize>, Error> {
@@ -216,19 +221,23 @@ impl HistoryRoutes {
     }
 
     async fn history(&self, path: String, parameters: Parameters<'_>) -> Result<Response, Error> {
-        parameters.only(&["path", "recursive", "since", "limit"])?;
-        let is_recursive =
-            parameters.parsed("recursive", |text| Ok(text.is_empty() || text.parse().map_err(|_| "neither true nor false")?))?;
+        parameters.only(&["path", "recursive", "since", "limit", "all"])?;
+        let lists_routine = parameters.switch("all")?;
         let query = report::ReportQuery {
             path,
-            is_recursive: is_recursive == Some(true),
+            is_recursive: parameters.switch("recursive")?,
             since_ms: parameters.time("since")?.map(|(first_ms, _)| first_ms),
             limit: parameters.number("limit", 1, CHANGES_MAX)?.unwrap_or(CHANGES_DEFAULT),
         };
-        let mut report =
-            self.with_files(move |files| report::collect(files, &query)).await?.map_err(|why| Error::new(500, "UNREADABLE", &why))?;
+        let mut report = self
+            .with_files(move |files| report::collect(files, &query, lists_routine))
+            .await?
+            .map_err(|why| Error::new(500, "UNREADABLE", &why))?;
         let answer = writers::of_ensemble(Arc::clone(&self.services), report.sessions()).await;
+        let reloader = Arc::clone(&self.services.reloader);
         let respond = move || {
+            let file = reloader.source.lock().file.as_deref().and_then(|file| std::path::absolute(file).ok());
+            report.add_undo_commands(&format!("--config {}", quoted(&file.unwrap_or_else(|| "zoo.cfg".into()).to_string_lossy())));
             report.add_writers(answer);
             Response::json(200, &to_json(&report))
         };
@@ -236,7 +245,13 @@ impl HistoryRoutes {
     }
 
     async fn past(&self, path: String, parameters: Parameters<'_>) -> Result<Response, Error> {
-        parameters.only(&["zxid", "before", "time"])?;
+        parameters.only(&["zxid", "before", "time", "deletion"])?;
+        let missing = |why: String| Error::new(422, "NOT_IN_HISTORY", &why);
+        if let Some(id) = parameters.parsed("deletion", str::parse::<DeletionId>)? {
+            parameters.only(&["deletion"])?;
+            let read = move |files: &mut Files| Removed::find(files, &path, &id, SUBTREE_BYTES_MAX).map(|removed| removed.to_json());
+            return Ok(Response::new(200, "application/json", self.with_files(read).await?.map_err(missing)?));
+        }
         let moment = match (parameters.zxid("zxid")?, parameters.zxid("before")?, parameters.time("time")?) {
             (None, None, None) => Moment::End,
             (Some(zxid), None, None) => Moment::Zxid(zxid),
@@ -249,7 +264,7 @@ impl HistoryRoutes {
             let last = files.rebuild(moment, &mut subtree)?;
             Ok(format!("{{\"zxid\":\"{last}\",\"znodes\":{}}}\n", subtree.to_json()))
         };
-        let body = self.with_files(read).await?.map_err(|why: String| Error::new(422, "NOT_IN_HISTORY", &why))?;
+        let body = self.with_files(read).await?.map_err(missing)?;
         Ok(Response::new(200, "application/json", body))
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 use parking_lot::Mutex;
@@ -24,9 +25,13 @@ use crate::server::ensemble::waiting;
 use crate::server::node::Node;
 use crate::session::SessionTable;
 use crate::storage::directory::size_bytes;
+use crate::storage::kept_history::KeptHistory;
 use crate::storage::{Directories, FileSystem};
 use crate::tree::watch::ReplayCounts;
 use crate::zab::ServerState;
+
+/// Time between two looks at the oldest snapshot.
+const HISTORY_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// A node as its operators see it.
 pub(in crate::server) struct NodeView {
@@ -37,6 +42,7 @@ pub(in crate::server) struct NodeView {
     log_dir: PathBuf,
     tick_time_ms: i64,
     started_ms: i64,
+    history_since_seconds: AtomicU64,
 }
 
 impl NodeView {
@@ -50,7 +56,25 @@ impl NodeView {
             log_dir: directories.log_dir().to_path_buf(),
             tick_time_ms: i64::from(settings.session.tick_time_ms),
             started_ms,
+            history_since_seconds: AtomicU64::new(0),
         }
+    }
+
+    fn look_at_history(&self) {
+        let since_ms = KeptHistory::since(self.fs.as_ref(), &self.snap_dir, &self.log_dir).ok().flatten();
+        self.history_since_seconds.store(since_ms.map_or(0, |ms| ms.unsigned_abs() / 1000), Relaxed);
+    }
+
+    /// Looks how far the history reaches, now and from time to time, so that no question of an operator waits for the disk.
+    pub(in crate::server) fn watch_history(self: Arc<Self>) {
+        self.look_at_history();
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(HISTORY_INTERVAL).await;
+                let view = Arc::clone(&self);
+                let _ = tokio::task::spawn_blocking(move || view.look_at_history()).await;
+            }
+        });
     }
 
     /// The settings in force.
@@ -186,6 +210,10 @@ impl ServerView for NodeView {
 
     fn scrub_completed_seconds(&self) -> u64 {
         self.node.repairs.scrubbed_seconds.load(Acquire)
+    }
+
+    fn history_since_seconds(&self) -> u64 {
+        self.history_since_seconds.load(Relaxed)
     }
 
     fn scrub_findings(&self) -> u64 {

@@ -126,6 +126,10 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The snapshots that a purge keeps, at least 3.
         "autopurge.snapRetainCount": Is("3"), Restart,
             storage.autopurge_snap_retain_count = |v| strict(v, i32::MIN, i32::MAX).map(|count| count.max(3) as u32);
+        /// How far back autopurge leaves snapshots and log, for undo; 0 keeps only what ZooKeeper keeps.
+        "paddock.historyAge": Is("1d"), Restart, storage.history_age_ms = store::age_ms;
+        /// The most disk space for that.
+        "paddock.historyBytes": Unset("a quarter of the disk"), Restart, storage.history_bytes = |v| units::size_bytes(v).map(Some);
         /// A snapshot is taken after half to all of so many transactions. Without this key, about 300 MiB of log count as that many, and a
         /// snapshot also waits until the log has grown by the size of one.
         "snapCount": Unset("100000"), Restart,
@@ -162,7 +166,7 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The memory of the disk store, such as `512MiB`: cached znodes, and RocksDB's block cache and write buffers.
         "paddock.storeCache": Unset("a quarter of the memory"), Restart,
             storage.store.configured_cache_bytes = |v| units::size_bytes(v).map(Some);
-        /// The time between snapshots of a disk store, such as `6h`; 0 is never. Undo needs a snapshot from before the mistake.
+        /// The time between snapshots of a disk store, such as `6h`; 0 leaves it to `paddock.historyAge`.
         "paddock.storeSnapshotInterval": Is("0"), Restart,
             storage.store.snapshot_interval_ms = |v| store::interval_ms(v).map(|ms| (ms > 0).then_some(ms));
         /// Allows znodes with a TTL.

@@ -1,8 +1,10 @@
-//! One subtree back into a live ensemble, as it was: the client's side of `paddock restore --path`.
+//! One subtree back into a live ensemble, as it was: the client's side of `paddock restore --path` and `paddock undo`.
 //!
 //! `plan` compares and lists the writes, `trial` lets the server judge them without a change, and `write` sends them. Each write carries
 //! the version that was compared, so a concurrent change stops the restore, and a second one goes on where it stopped.
+//! `missing` plans an undo, which only creates.
 
+mod missing;
 mod plan;
 pub(super) mod trial;
 pub(super) mod write;
@@ -12,6 +14,7 @@ use std::sync::Arc;
 use paddock_proto::records::data::Acl;
 
 pub use super::record::ZnodeKind;
+pub use missing::{Deleted, LeftOut, PresentZnode};
 pub use plan::{Options, Plan, RestoreCounts};
 
 /// A znode as it was.

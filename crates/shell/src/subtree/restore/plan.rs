@@ -6,6 +6,7 @@ use std::io::{self, BufWriter};
 use std::path::Path;
 
 use paddock_client::session::Session;
+use paddock_proto::records::data::Stat;
 
 use super::PastZnode;
 use crate::output::printable;
@@ -70,6 +71,11 @@ fn is_ephemeral(znode: &Znode) -> bool {
     znode.stat.ephemeral_owner != 0
 }
 
+/// The number of the next sequential child. The visible cversion counts creates and deletes.
+pub(super) fn counter_of(stat: &Stat) -> u32 {
+    stat.cversion.wrapping_add(stat.num_children) as u32 / 2
+}
+
 fn is_sequential(path: &str) -> bool {
     path.bytes().rev().take_while(u8::is_ascii_digit).count() >= SEQUENCE_DIGITS
 }
@@ -102,14 +108,18 @@ impl Plan {
         let mut plan = Self { base: base.to_owned(), past, present, writes: Vec::new(), counts: RestoreCounts::default() };
         plan.add_deletes(options.prunes);
         plan.add_restores(options)?;
-        if plan.counts.fillers > FILLERS_MAX {
-            return Err(format!(
-                "{} creates are needed to bring the numbers of sequential znodes back, and {FILLERS_MAX} is the limit. With \
-                 --skip-counters, new sequential znodes may sort before the restored ones",
-                plan.counts.fillers
-            ));
+        plan.check_fillers().map(|()| plan)
+    }
+
+    pub(super) fn check_fillers(&self) -> Result<(), String> {
+        if self.counts.fillers <= FILLERS_MAX {
+            return Ok(());
         }
-        Ok(plan)
+        Err(format!(
+            "{} creates are needed to bring the numbers of sequential znodes back, and {FILLERS_MAX} is the limit. With \
+             --skip-counters, new sequential znodes may sort before the restored ones",
+            self.counts.fillers
+        ))
     }
 
     /// Children first. An ephemeral belongs to a running program, and stays with its ancestors.
@@ -156,8 +166,7 @@ impl Plan {
                 _ => &mut self.counts.changed,
             } += 1;
             self.writes.extend(writes.into_iter().map(|write| (path.clone(), write)));
-            // The visible cversion counts creates and deletes.
-            let counter = present.map_or(0, |znode| znode.stat.cversion.wrapping_add(znode.stat.num_children) as u32 / 2);
+            let counter = present.map_or(0, |znode| counter_of(&znode.stat));
             let missing = i64::from(past.counter) - i64::from(counter) - creates.get(path.as_str()).unwrap_or(&0);
             if options.raises_counters && missing > 0 {
                 self.writes.push((path.clone(), Write::Fill(missing as u32)));
@@ -242,8 +251,6 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use paddock_proto::records::data::Stat;
-
     use super::*;
     use crate::subtree::record::{ZnodeKind, open_acl};
 

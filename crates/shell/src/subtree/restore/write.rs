@@ -1,6 +1,7 @@
 //! The requests of a restore: as few multis as its writes fit into, one after the other.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use jute::{Encode, Reader};
 use paddock_client::frames::{self, Reply};
@@ -131,13 +132,39 @@ impl Plan {
     /// # Errors
     /// Why it has stopped, and how far it has come.
     pub fn write(&self, session: &mut Session, progress: &mut dyn FnMut(u64, u64)) -> Result<(), String> {
+        self.send_all(session, progress, None)
+    }
+
+    /// The same for an undo. A znode that another client creates meanwhile is left to it; these are returned.
+    ///
+    /// # Errors
+    /// As for [`Self::write`].
+    pub fn write_missing(&self, session: &mut Session, progress: &mut dyn FnMut(u64, u64)) -> Result<BTreeSet<String>, String> {
+        let mut overtaken = BTreeSet::new();
+        self.send_all(session, progress, Some(&mut overtaken)).map(|()| overtaken)
+    }
+
+    fn send_all(
+        &self,
+        session: &mut Session,
+        progress: &mut dyn FnMut(u64, u64),
+        mut overtaken: Option<&mut BTreeSet<String>>,
+    ) -> Result<(), String> {
         let all = self.writes.iter().map(|(_, write)| if let Write::Fill(count) = write { 2 * u64::from(*count) } else { 1 }).sum();
         let mut done = 0;
-        for parts in self.requests() {
+        for mut parts in self.requests() {
             let state = if done == 0 { "Nothing was written".to_owned() } else { format!("{done} of {all} operations are done") };
-            let (path, code) = match send(session, &parts) {
+            let count = parts.len() as u64;
+            let mut outcome = send(session, &parts);
+            while let (Ok(Some((index, ErrorCode::NODE_EXISTS))), Some(overtaken)) = (&outcome, &mut overtaken)
+                && self.past.contains_key(&parts[*index].path)
+            {
+                overtaken.insert(parts.remove(*index).path);
+                outcome = if parts.is_empty() { Ok(None) } else { send(session, &parts) };
+            }
+            let (path, code) = match outcome {
                 Ok(None) => {
-                    done += parts.len() as u64;
+                    done += count;
                     progress(done, all);
                     continue;
                 }

@@ -1,0 +1,161 @@
+//! The plan of an undo: it creates the deleted znodes that are still missing, and changes no znode that exists.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use jute::{Decode, Encode, Reader};
+use paddock_client::frames::{self, Reply};
+use paddock_client::session::Session;
+use paddock_proto::error_code::ErrorCode;
+use paddock_proto::op_code::OpCode;
+use paddock_proto::records::client::{ExistsRequest, ExistsResponse, GetAclRequest, GetAclResponse, GetDataRequest, GetDataResponse};
+use paddock_proto::records::data::{Acl, Id, Stat};
+
+use super::PastZnode;
+use super::plan::{Plan, RestoreCounts, Write, counter_of};
+use crate::subtree::record::parent;
+use crate::subtree::walk::Znode;
+
+/// What a deletion has removed, by full paths.
+#[derive(Clone, Debug, Default)]
+pub struct Deleted {
+    /// Its znodes, without ephemeral ones, and what is known of their ancestors.
+    pub znodes: BTreeMap<String, PastZnode>,
+    /// Those of them that are created only if one below them is.
+    pub on_demand: BTreeSet<String>,
+}
+
+/// A znode that exists now.
+#[derive(Clone, Debug, Default)]
+pub struct PresentZnode {
+    /// Its stat.
+    pub stat: Stat,
+    /// Whether it can be read, and has the data that was deleted.
+    pub has_past_data: bool,
+    /// Its ACL; empty if that cannot be read.
+    pub acl: Vec<Acl<'static>>,
+}
+
+/// Why an undo leaves a deleted znode out.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum LeftOut {
+    /// It exists with the data that it had, as after an undo.
+    IsBack,
+    /// It exists with other data, or cannot be read.
+    Exists,
+    /// An ancestor is an ephemeral znode now.
+    BelowEphemeral,
+}
+
+type LeftPaths = Vec<(String, LeftOut)>;
+
+fn ancestors(path: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(parent(path), |path| parent(path))
+}
+
+/// Sends a read for each path.
+fn ask(session: &mut Session, op: OpCode, paths: &[&str], mut answered: impl FnMut(&str, &Reply<'_>)) -> Result<(), String> {
+    let encode = |index: u64, out: &mut Vec<u8>, xid| {
+        let path = Some(paths[index as usize].into());
+        frames::encode_request(out, xid, op, |out| match op {
+            OpCode::EXISTS => ExistsRequest { path, watch: false }.encode(out),
+            OpCode::GET_DATA => GetDataRequest { path, watch: false }.encode(out),
+            _ => GetAclRequest { path }.encode(out),
+        });
+    };
+    session.pipeline(paths.len() as u64, encode, |index, reply| answered(paths[index as usize], reply)).map_err(|error| error.to_string())
+}
+
+impl Deleted {
+    /// The paths whose present state decides the plan.
+    #[must_use]
+    pub fn paths(&self) -> BTreeSet<&str> {
+        self.znodes.keys().flat_map(|path| ancestors(path).chain([path.as_str()])).collect()
+    }
+
+    /// Reads those of [`Self::paths`] that exist. It needs no permission: what it may not read only counts as another znode.
+    ///
+    /// # Errors
+    /// When the connection breaks.
+    pub fn read_present(&self, session: &mut Session) -> Result<BTreeMap<String, PresentZnode>, String> {
+        session.sync("/").map_err(|error| error.to_string())?;
+        let mut present = BTreeMap::new();
+        ask(session, OpCode::EXISTS, &Vec::from_iter(self.paths()), |path, reply| {
+            if reply.err != ErrorCode::NO_NODE {
+                // Without a stat its counter counts as high enough.
+                let unknown = Stat { cversion: -1, ..Stat::default() };
+                let stat = ExistsResponse::decode(&mut Reader::new(reply.body)).map_or(unknown, |response| response.stat);
+                present.insert(path.to_owned(), PresentZnode { stat, ..PresentZnode::default() });
+            }
+        })?;
+        let found: Vec<_> = self.paths().into_iter().filter(|path| present.contains_key(*path)).collect();
+        ask(session, OpCode::GET_DATA, &found, |path, reply| {
+            let response = GetDataResponse::decode(&mut Reader::new(reply.body)).ok().zip(self.znodes.get(path));
+            let is_same = response.is_some_and(|(response, past)| response.data.as_deref() == past.data.as_deref());
+            present.entry(path.to_owned()).or_default().has_past_data = is_same;
+        })?;
+        ask(session, OpCode::GET_ACL, &found, |path, reply| {
+            let entries = GetAclResponse::decode(&mut Reader::new(reply.body)).ok().and_then(|response| response.acl).unwrap_or_default();
+            let owned = |text: Option<std::borrow::Cow<'_, str>>| text.map(|text| text.into_owned().into());
+            let acl = entries.into_iter().map(|Acl { perms, id }| Acl { perms, id: Id { scheme: owned(id.scheme), id: owned(id.id) } });
+            present.entry(path.to_owned()).or_default().acl = acl.collect();
+        })?;
+        Ok(present)
+    }
+
+    /// The paths to create, and the znodes that are left out.
+    fn choose(&self, present: &BTreeMap<String, PresentZnode>) -> Result<(BTreeSet<&str>, LeftPaths), String> {
+        let mut missing = BTreeSet::new();
+        let mut left = Vec::new();
+        for path in self.znodes.keys().filter(|path| !self.on_demand.contains(*path)) {
+            match present.get(path) {
+                Some(znode) if znode.has_past_data && znode.stat.ephemeral_owner == 0 => left.push((path.clone(), LeftOut::IsBack)),
+                Some(_) => left.push((path.clone(), LeftOut::Exists)),
+                None if ancestors(path).filter_map(|above| present.get(above)).any(|above| above.stat.ephemeral_owner != 0) => {
+                    left.push((path.clone(), LeftOut::BelowEphemeral));
+                }
+                None => missing.extend(ancestors(path).take_while(|above| !present.contains_key(*above)).chain([path.as_str()])),
+            }
+        }
+        match missing.iter().find(|path| !self.znodes.contains_key(**path)) {
+            Some(path) => Err(format!("{path} does not exist, and is not in the history: create it first")),
+            None => Ok((missing, left)),
+        }
+    }
+
+    /// The writes that bring back what `present` lacks, and the znodes that are left out.
+    ///
+    /// # Errors
+    /// When an ancestor is missing of which nothing is known, or the counters take too many creates.
+    pub fn plan(&self, present: BTreeMap<String, PresentZnode>, raises_counters: bool) -> Result<(Plan, LeftPaths), String> {
+        let (missing, left) = self.choose(&present)?;
+        let mut creates = BTreeMap::<&str, i64>::new();
+        missing.iter().filter_map(|path| parent(path)).for_each(|parent| *creates.entry(parent).or_default() += 1);
+        let mut writes = Vec::new();
+        let mut counts = RestoreCounts { created: missing.len() as u64, ..RestoreCounts::default() };
+        for (path, past) in &self.znodes {
+            let children = creates.get(path.as_str());
+            let counter = match present.get(path) {
+                None if missing.contains(path.as_str()) => {
+                    writes.push((path.clone(), Write::Create));
+                    0
+                }
+                // A later sequential child must not get the name of one that comes back. And an undo may have been killed half way.
+                Some(znode) if children.is_some() || (znode.has_past_data && znode.stat.ephemeral_owner == 0) => counter_of(&znode.stat),
+                _ => continue,
+            };
+            let lacking = i64::from(past.counter) - i64::from(counter) - children.unwrap_or(&0);
+            if raises_counters && lacking > 0 {
+                writes.push((path.clone(), Write::Fill(lacking as u32)));
+                counts.fillers += lacking as u64;
+            }
+        }
+        let znode = |(path, PresentZnode { stat, acl, .. }): (String, PresentZnode)| {
+            (path.clone(), Znode { path, stat, data: None, acl: Arc::from(acl), is_last: false })
+        };
+        let past = self.znodes.clone();
+        let present = present.into_iter().map(znode).collect();
+        let plan = Plan { base: "/".to_owned(), past, present, writes, counts };
+        plan.check_fillers().map(|()| (plan, left))
+    }
+}

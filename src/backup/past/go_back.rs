@@ -1,0 +1,225 @@
+//! `paddock restore --path`: one subtree of a history goes back into a live ensemble, by the requests of a client.
+
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal, Write as _};
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+
+use super::{Past, place_of};
+use crate::backup::args::{DataPaths, RestoreArguments, znode_path};
+use crate::backup::{BackupError, BackupReport, Result, now_ms, printable};
+use crate::client::connect_args::SessionArguments;
+use crate::client::servers::{self, Host};
+use crate::client::session::{self, Session};
+use crate::console;
+use crate::history::removed::SYSTEM;
+use crate::history::{Moment, Subtree, SubtreeZnode};
+use crate::locate::ADMIN_VARIABLE;
+use crate::proto::path::is_within;
+use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts, ZnodeKind};
+use crate::times;
+use crate::tree::stat::OwnerKind;
+
+/// Writes of each kind that are listed, unless all are asked for.
+pub(super) const LISTED_MAX: usize = 10;
+
+/// The servers to write to, and how.
+pub(super) type Servers = (Vec<Host>, session::Options);
+
+// No doc comment: clap would show it as the description of the command.
+#[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = "One subtree into a live ensemble")]
+pub(in crate::backup) struct SubtreeArguments {
+    /// Takes only this subtree back to the moment, in running servers: those of --server, else the one of --config. It overwrites later
+    /// data and ACLs.
+    #[arg(long, value_name = "PATH", value_parser = znode_path, conflicts_with_all = ["data_dir", "data_log_dir"])]
+    pub(in crate::backup) path: Option<String>,
+    /// Reads the log of the first of these members that can be reached. Without SOURCE and --config, PADDOCK_ADMIN_SERVER stands for it.
+    #[arg(long, value_name = "URL,…", requires = "path", conflicts_with = "backup")]
+    admin_server: Option<String>,
+    /// Puts the subtree at this path instead.
+    #[arg(long, value_name = "PATH", value_parser = znode_path, requires = "path")]
+    into: Option<String>,
+    /// Deletes the znodes that were created since. Ephemeral ones stay, with their ancestors.
+    #[arg(long, requires = "path")]
+    prune: bool,
+    /// Lists the whole difference, checks that it could be written, and writes nothing.
+    #[arg(long, requires = "path")]
+    dry_run: bool,
+    /// Does not ask. Without a terminal, only a difference that fits one transaction is written without this.
+    #[arg(short, long, requires = "path")]
+    yes: bool,
+    /// The new file for the present subtree, if something of it is replaced [default: paddock-replaced-TIME.json].
+    #[arg(long, value_name = "FILE", requires = "path")]
+    save: Option<PathBuf>,
+    /// Leaves the counters of sequential znodes as they are, so new ones may sort before the restored ones.
+    #[arg(long, requires = "path")]
+    skip_counters: bool,
+    #[command(flatten)]
+    pub(in crate::backup) session: SessionArguments,
+}
+
+/// The servers to write to. The environment gives way to `--config`: it may name another ensemble.
+pub(super) fn servers_of(arguments: &SessionArguments, config: Option<&DataPaths>) -> std::result::Result<Servers, String> {
+    let connect = &arguments.connect;
+    let (hosts, transport) = match (config.filter(|_| !connect.has_server_option()), &connect.server) {
+        (Some(paths), _) => {
+            let (host, transport) =
+                paths.access(connect).map_err(|why| format!("the server of --config cannot be used: {why}; give --server"))?;
+            (vec![host], transport)
+        }
+        (None, Some(text)) => match servers::parse(text).map_err(|error| error.to_string())? {
+            (hosts, chroot) if chroot.is_empty() => (hosts, connect.transport()?),
+            _ => return Err("--server takes no chroot here: give full paths".to_owned()),
+        },
+        (None, None) => return Err("give the servers to write to: --server, or --config".to_owned()),
+    };
+    let mut options = session::Options { auth: arguments.credentials()?, transport, ..session::Options::default() };
+    if let Some(timeout) = arguments.session_timeout {
+        options.session_timeout_ms = timeout.as_millis().try_into().unwrap_or(i32::MAX);
+    }
+    Ok((hosts, options))
+}
+
+/// `None` for an ephemeral znode.
+pub(super) fn past_znode(SubtreeZnode { data, acl, kind, counter, created_ms }: SubtreeZnode) -> Option<PastZnode> {
+    let kind = match kind {
+        OwnerKind::None => ZnodeKind::Persistent,
+        OwnerKind::Container => ZnodeKind::Container,
+        OwnerKind::Ttl(ms) => ZnodeKind::Ttl(ms),
+        OwnerKind::Ephemeral(_) => return None,
+    };
+    Some(PastZnode { data, acl, kind, counter, created_ms })
+}
+
+/// The znodes by their paths below the root, and the number of ephemerals that are left out.
+fn to_restore(subtree: Subtree, root: &str) -> (BTreeMap<String, PastZnode>, usize) {
+    let mut znodes = BTreeMap::new();
+    let mut ephemerals = 0;
+    for (path, znode) in subtree.into_znodes().into_iter().filter(|(path, _)| !is_within(path, SYSTEM)) {
+        let below = if path == root { "/" } else { &path[root.trim_end_matches('/').len()..] };
+        match past_znode(znode) {
+            Some(znode) => _ = znodes.insert(below.to_owned(), znode),
+            None => ephemerals += 1,
+        }
+    }
+    (znodes, ephemerals)
+}
+
+/// Does work in a session of its own: one would not outlast a question to the user.
+pub(super) fn in_session<T>(servers: &Servers, work: impl FnOnce(&mut Session) -> std::result::Result<T, String>) -> Result<T> {
+    let mut session = Session::open(&servers.0, servers.1.clone()).map_err(BackupError::new)?;
+    let outcome = work(&mut session);
+    // It has no ephemeral, and ends by itself otherwise.
+    let _ = session.close();
+    outcome.map_err(BackupError::Other)
+}
+
+fn confirm(plan: &Plan) -> Result<()> {
+    let steps = "the difference does not fit one transaction, so clients see it come in steps";
+    if !io::stdin().is_terminal() {
+        return if plan.is_atomic() { Ok(()) } else { Err(BackupError::new(format!("nothing was written: {steps}. --yes allows that"))) };
+    }
+    ask_user(&if plan.is_atomic() { "Write this".to_owned() } else { format!("Write this ({steps})") })
+}
+
+pub(super) fn ask_user(question: &str) -> Result<()> {
+    let _ = write!(io::stderr(), "{question}? [y/N] ");
+    let mut answer = String::new();
+    match io::stdin().read_line(&mut answer).map(|_| answer.trim().to_lowercase()).as_deref() {
+        Ok("y" | "yes") => Ok(()),
+        _ => Err(BackupError::new("nothing was written")),
+    }
+}
+
+/// Returns the file with what was there.
+fn write(plan: &Plan, own: &SubtreeArguments, servers: &Servers) -> Result<Option<PathBuf>> {
+    if !own.yes {
+        confirm(plan)?;
+    }
+    let name = || format!("paddock-replaced-{}-{}.json", times::utc(now_ms()).replace([':', '-'], ""), std::process::id()).into();
+    let saved = plan.replaces().then(|| own.save.clone().unwrap_or_else(name));
+    if let Some(file) = &saved {
+        plan.save(file).map_err(|error| {
+            BackupError::new(format!(
+                "nothing was written: cannot save the present subtree as {}: {error}; give --save FILE",
+                file.display()
+            ))
+        })?;
+        console::message(format_args!("paddock: the present subtree is saved in {}, for `paddock cli import`", file.display()));
+    }
+    in_session(servers, |session| plan.write(session, &mut |done, all| console::status(format_args!("{done} of {all} operations"))))?;
+    Ok(saved)
+}
+
+fn notes(counts: RestoreCounts, ephemerals: usize, arguments: &RestoreArguments) -> Vec<String> {
+    let kept = match arguments.subtree.prune {
+        true => format!("{} newer znodes stay, since ephemeral ones are below them", counts.kept),
+        false => format!("{} newer znodes stay; --prune deletes them", counts.kept),
+    };
+    let left_out = format!("{ephemerals} ephemeral znodes are left out: the programs that had them must create them");
+    [(counts.kept > 0).then_some(kept), (ephemerals > 0).then_some(left_out)].into_iter().flatten().collect()
+}
+
+pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
+    let own = &arguments.subtree;
+    let target = own.into.as_deref().unwrap_or(path);
+    if is_within(path, SYSTEM) || is_within(target, SYSTEM) {
+        return Err(BackupError::Arguments(format!("{SYSTEM} belongs to the servers; use `reconfig` and `setquota` of `paddock cli`")));
+    }
+    let config = arguments.config.as_deref().map(DataPaths::of_config).transpose()?;
+    let servers = servers_of(&own.session, config.as_ref()).map_err(BackupError::Arguments)?;
+    let urls = own.admin_server.clone().or(std::env::var(ADMIN_VARIABLE).ok().filter(|_| config.is_none()));
+    let tls = &own.session.connect.tls;
+    let wrong = |why: &str| Err(BackupError::Arguments(why.to_owned()));
+    let mut past = match (&arguments.backup, &urls, &config) {
+        (Some(place), ..) => Past::open(place, tls)?,
+        (None, None, None) => return wrong("give the history to restore from: SOURCE, --config or --admin-server"),
+        _ if moment == Moment::End => return wrong("give the moment: --before-zxid, --to-zxid or --to-time. `paddock history` shows it"),
+        (None, Some(urls), _) => Past::open(&place_of(urls, tls)?, tls)?,
+        (None, None, Some(paths)) => Past::of_server(paths)?,
+    };
+    console::status("reading the history");
+    let (subtree, last) = past.subtree(path, moment)?;
+    let (znodes, ephemerals) = to_restore(subtree, path);
+    if znodes.is_empty() {
+        let state = if ephemerals > 0 { "was ephemeral" } else { "did not exist" };
+        return Err(BackupError::new(format!("{path} {state} {moment}. `paddock history` shows when it was created and deleted")));
+    }
+    console::status("comparing");
+    let options = Options { prunes: own.prune, raises_counters: !own.skip_counters };
+    let plan = in_session(&servers, |session| Plan::new(session, target, znodes, options))?;
+    let RestoreCounts { created, changed, deleted, kept, unchanged, fillers } = plan.counts;
+    console::status("");
+    if !arguments.json && !plan.is_empty() {
+        let lines = plan.describe(if own.dry_run { usize::MAX } else { LISTED_MAX }).join("\n");
+        let sum = format!("{created} znodes to create, {changed} to change, {deleted} to delete; {unchanged} are as they were");
+        console::print(printable(&format!("{lines}\n{sum}\n")))
+            .map_err(|error| BackupError::new(format!("cannot show the difference: {error}")))?;
+    }
+    if plan.replaces() {
+        console::message(format_args!(
+            "paddock: warning: this takes {} back to its state {moment}. It OVERWRITES the present data or ACL of {changed} znodes and \
+             deletes {deleted}, whoever has written them since; --dry-run lists all. `paddock undo` only brings back what was deleted",
+            printable(target)
+        ));
+    }
+    if !plan.is_empty() {
+        in_session(&servers, |session| plan.try_out(session)).map_err(|error| BackupError::new(format!("nothing was written: {error}")))?;
+    }
+    let saved = if own.dry_run || plan.is_empty() { None } else { write(&plan, own, &servers)? };
+    let text = match own.dry_run {
+        _ if plan.is_empty() => format!("{target} has all that {path} had {moment}: nothing to do\n"),
+        true => "this can be written; nothing was, because of --dry-run\n".to_owned(),
+        false => format!("{target}: restored as {path} was {moment}\n"),
+    };
+    let mut json = json!({"path": path, "into": target, "last_zxid": last.to_string(), "dry_run": own.dry_run, "atomic": plan.is_atomic()});
+    let counts =
+        [("created", created), ("changed", changed), ("deleted", deleted), ("kept", kept), ("unchanged", unchanged), ("fillers", fillers)];
+    counts.into_iter().for_each(|(key, count)| json[key] = count.into());
+    json["saved"] = saved.map(|file| file.display().to_string()).into();
+    json["writes"] = plan.writes().filter(|_| arguments.json).map(|(path, op)| json!({"op": op, "path": path})).collect();
+    Ok(BackupReport { text, json, notes: notes(plan.counts, ephemerals, arguments) })
+}

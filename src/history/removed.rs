@@ -1,0 +1,190 @@
+//! The znodes that a deletion has removed, each as it was at its own delete: what `paddock undo` creates.
+//!
+//! One pass over the log from the deletion on finds the paths. Their state before it, and a second pass, give the values.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+
+use serde_json::{Value, json};
+
+use super::change::{Change, ZnodeAction, changes, decode};
+use super::{HistorySource, Moment, Subtree, SubtreeZnode, parse_zxid};
+use crate::ids::Zxid;
+use crate::proto::path::is_within;
+use crate::proto::txn::TxnHeader;
+use crate::tree::stat::OwnerKind;
+
+/// Most ranges of one deletion. They fit a line of a terminal, and a URL.
+pub(super) const RANGES_MAX: usize = 100;
+/// The znodes of the servers themselves.
+pub(crate) const SYSTEM: &str = "/zookeeper";
+/// Memory of a path beside its text, roughly.
+const PATH_BYTES: usize = 100;
+
+/// The name of a deletion: ranges of txns. Each stands for the deletes in it that the session of its first txn has asked for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct DeletionId(Vec<(Zxid, Zxid)>);
+
+impl FromStr for DeletionId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let range = |text: &str| {
+            let (first, last) = text.split_once("..").unwrap_or((text, text));
+            Some((parse_zxid(first).ok()?, parse_zxid(last).ok()?)).filter(|(first, last)| Zxid::ZERO < *first && first <= last)
+        };
+        let ranges = text.trim().split(',').map(range).collect::<Option<Vec<_>>>().filter(|ranges| ranges.len() <= RANGES_MAX);
+        let mut ranges = ranges.ok_or("not a deletion. `paddock history` prints it, such as 0x100002a17..0x100002c45")?;
+        ranges.sort_unstable();
+        Ok(Self(ranges))
+    }
+}
+
+impl fmt::Display for DeletionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.iter().map(|(first, last)| format!("{first}..{last}")).collect::<Vec<_>>().join(","))
+    }
+}
+
+impl DeletionId {
+    fn first(&self) -> Zxid {
+        self.0[0].0
+    }
+
+    fn last(&self) -> Zxid {
+        self.0.iter().map(|(_, last)| *last).max().unwrap_or_default()
+    }
+}
+
+/// Tells the deletes of a deletion while the txns pass in their order.
+struct Selector<'a> {
+    id: &'a DeletionId,
+    root: &'a str,
+    /// The session of each range that has begun, and its last txn.
+    sessions: Vec<(i64, Zxid)>,
+}
+
+impl Selector<'_> {
+    fn begin(&mut self, header: &TxnHeader) {
+        let begun = self.id.0.iter().filter(|(first, _)| first.0 == header.zxid);
+        self.sessions.extend(begun.map(|(_, last)| (header.client_id, *last)));
+    }
+
+    fn has(&self, header: &TxnHeader, change: &Change<'_>) -> bool {
+        matches!(change.action, ZnodeAction::Delete { cause: None })
+            && is_within(change.path, self.root)
+            && !is_within(change.path, SYSTEM)
+            && self.sessions.iter().any(|(session, last)| *session == header.client_id && header.zxid <= last.0)
+    }
+}
+
+/// What a deletion has removed.
+pub(crate) struct Removed {
+    /// Its znodes as they were at their deletes, and their other ancestors as they were last.
+    pub(crate) znodes: Subtree,
+    /// Those ancestors.
+    pub(crate) ancestors: BTreeSet<String>,
+    /// Its znodes that were made again, and then deleted by something else.
+    pub(crate) deleted_again: BTreeSet<String>,
+}
+
+/// The paths that the deletion has removed.
+fn paths(source: &mut dyn HistorySource, root: &str, id: &DeletionId, bytes_max: usize) -> Result<BTreeSet<String>, String> {
+    let mut selector = Selector { id, root, sessions: Vec::new() };
+    let mut paths = BTreeSet::new();
+    let mut bytes = 0;
+    let mut reached = Zxid::ZERO;
+    source.follow(id.first(), &mut |payload| {
+        let txn = decode(payload)?;
+        selector.begin(&txn.header);
+        for change in changes(&txn).iter().filter(|change| selector.has(&txn.header, change)) {
+            bytes += PATH_BYTES + change.path.len();
+            paths.insert(change.path.to_owned());
+        }
+        reached = Zxid(txn.header.zxid);
+        if bytes > bytes_max { Err(Subtree::too_large(bytes_max)) } else { Ok(reached < id.last()) }
+    })?;
+    if reached < id.last() || selector.sessions.len() < id.0.len() {
+        return Err(format!("this history lacks a part of the transactions {id}. Use another member, a backup or an archive"));
+    }
+    if paths.is_empty() {
+        return Err(format!("the deletion {id} has removed nothing at or below {root}. `paddock history` shows the deletions"));
+    }
+    Ok(paths)
+}
+
+fn ancestors_of(paths: &BTreeSet<String>) -> BTreeSet<String> {
+    let above = paths.iter().flat_map(|path| path.match_indices('/').skip(1).map(|(slash, _)| &path[..slash]));
+    above.filter(|path| !paths.contains(*path)).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
+}
+
+impl Removed {
+    /// Reads what the deletion `id` has removed at or below `root`, in at most some multiples of `bytes_max` of memory.
+    pub(crate) fn find(source: &mut dyn HistorySource, root: &str, id: &DeletionId, bytes_max: usize) -> Result<Self, String> {
+        let paths = paths(source, root, id, bytes_max)?;
+        let ancestors = ancestors_of(&paths);
+        let mut state = Subtree::of_paths(paths.union(&ancestors).cloned().collect(), bytes_max);
+        source.rebuild(Moment::Before(id.first()), &mut state)?;
+        let mut selector = Selector { id, root, sessions: Vec::new() };
+        let mut znodes = Subtree::below("/", bytes_max);
+        let mut deleted_again = BTreeSet::new();
+        source.follow(id.first(), &mut |payload| {
+            let txn = decode(payload)?;
+            selector.begin(&txn.header);
+            for change in changes(&txn) {
+                match change.action {
+                    ZnodeAction::Delete { .. } if selector.has(&txn.header, &change) => {
+                        keep(&mut znodes, change.path, state.known(change.path));
+                        deleted_again.remove(change.path);
+                    }
+                    ZnodeAction::Delete { .. } if ancestors.contains(change.path) => {
+                        keep(&mut znodes, change.path, state.known(change.path))
+                    }
+                    // An ephemeral znode of the same name is no decision about the one that was deleted.
+                    ZnodeAction::Delete { .. } if state.get(change.path).is_some_and(SubtreeZnode::is_lasting) => {
+                        deleted_again.extend(znodes.get(change.path).map(|_| change.path.to_owned()));
+                    }
+                    ZnodeAction::Create { kind: OwnerKind::Ephemeral(_), .. } => {}
+                    ZnodeAction::Create { .. } => _ = deleted_again.remove(change.path),
+                    _ => {}
+                }
+                state.apply(&txn.header, &change);
+            }
+            state.check_size().and(znodes.check_size()).map(|()| true)
+        })?;
+        ancestors.iter().for_each(|path| keep(&mut znodes, path, state.known(path)));
+        let mut unknown = paths.iter().filter(|path| znodes.get(path).is_none());
+        if let Some(path) = unknown.next() {
+            return Err(format!(
+                "the history has no state of {path} and {} more: they are older than the log, and no snapshot is from before the deletion. \
+                 Use another member, a backup or an archive",
+                unknown.count()
+            ));
+        }
+        Ok(Self { znodes, ancestors, deleted_again })
+    }
+
+    /// The answer of `/v1/past`.
+    pub(crate) fn to_json(&self) -> String {
+        let ancestors = json!(self.ancestors);
+        let again = json!(self.deleted_again);
+        format!("{{\"ancestors\":{ancestors},\"deletedAgain\":{again},\"znodes\":{}}}\n", self.znodes.to_json())
+    }
+
+    /// Reads [`Self::to_json`]; `None` if the answer has another form.
+    pub(crate) fn from_json(answer: &Value) -> Option<Self> {
+        let paths = |key: &str| serde_json::from_value(answer[key].clone()).ok();
+        let mut znodes = Subtree::below("/", usize::MAX);
+        znodes.read_json(&answer["znodes"])?;
+        Some(Self { znodes, ancestors: paths("ancestors")?, deleted_again: paths("deletedAgain")? })
+    }
+}
+
+/// Takes a later state of a znode. Its counter does not go back: children of an earlier life may come back too.
+fn keep(znodes: &mut Subtree, path: &str, later: Option<&SubtreeZnode>) {
+    let earlier = znodes.get(path);
+    let Some(later) = later.filter(|later| later.is_lasting() || !earlier.is_some_and(SubtreeZnode::is_lasting)) else { return };
+    let counter = later.counter.max(earlier.map_or(0, |earlier| earlier.counter));
+    znodes.put(path, Some(SubtreeZnode { counter, ..later.clone() }));
+}

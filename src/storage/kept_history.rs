@@ -1,0 +1,170 @@
+//! The snapshots and logs that are kept as history: how far they reach, and which of them fit an age and the room on the disk.
+
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use super::error::StorageError;
+use super::fs::FileSystem;
+use super::names::{list_logs, list_snapshots};
+use crate::ids::Zxid;
+
+/// Space that the history leaves free in any case, or a quarter of a small disk.
+const RESERVE_BYTES: u64 = 1 << 30;
+/// A snapshot is written for the history alone only if so many fit its room: two, and the log behind each.
+const SNAPSHOTS_IN_ROOM: u64 = 4;
+
+/// A snapshot or a log file.
+#[derive(Clone, Copy)]
+struct HistoryFile {
+    /// That of its name.
+    zxid: Zxid,
+    bytes: u64,
+    written: SystemTime,
+}
+
+/// The files of a server, the oldest first.
+pub(crate) struct KeptHistory {
+    snapshots: Vec<HistoryFile>,
+    logs: Vec<HistoryFile>,
+}
+
+/// The size of a disk, and what is free of it.
+#[derive(Clone, Copy)]
+pub(crate) struct DiskSpace {
+    pub(crate) bytes: u64,
+    pub(crate) free_bytes: u64,
+}
+
+impl DiskSpace {
+    /// The least of each among some directories. A file system that tells nothing has no limit.
+    pub(crate) fn of(dirs: &[&Path]) -> Self {
+        let known = dirs.iter().filter_map(|dir| rustix::fs::statvfs(*dir).ok()).filter(|space| space.f_blocks > 0);
+        known.fold(Self { bytes: u64::MAX, free_bytes: u64::MAX }, |least, space| Self {
+            bytes: least.bytes.min(space.f_blocks.saturating_mul(space.f_frsize)),
+            free_bytes: least.free_bytes.min(space.f_bavail.saturating_mul(space.f_frsize)),
+        })
+    }
+}
+
+fn file(zxid: Zxid, metadata: &Metadata) -> Option<HistoryFile> {
+    // The preallocated end of a log may be a hole.
+    Some(HistoryFile { zxid, bytes: metadata.len().min(metadata.blocks().saturating_mul(512)), written: metadata.modified().ok()? })
+}
+
+impl KeptHistory {
+    /// Lists the files, and reads none. One that is purged meanwhile is left out.
+    pub(crate) fn list(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path) -> Result<Self, StorageError> {
+        let found = |dir: &Path, zxid, name: &str| file(zxid, &dir.join(name).metadata().ok()?);
+        Ok(Self {
+            snapshots: list_snapshots(fs, snap_dir)?.iter().rev().filter_map(|name| found(snap_dir, name.zxid, &name.name)).collect(),
+            logs: list_logs(fs, log_dir)?.iter().filter_map(|(zxid, name)| found(log_dir, *zxid, name)).collect(),
+        })
+    }
+
+    /// The snapshots whose log is there, as far as names tell.
+    fn bases(&self) -> impl DoubleEndedIterator<Item = &HistoryFile> {
+        self.snapshots.iter().filter(|snapshot| has_log(snapshot.zxid, self.logs.first().map(|log| log.zxid)))
+    }
+
+    /// The time since which every deletion can be undone, in ms since 1970; `None` without a snapshot. It looks at one file only.
+    pub(crate) fn since(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path) -> Result<Option<i64>, StorageError> {
+        let first_log = list_logs(fs, log_dir)?.first().map(|(zxid, _)| *zxid);
+        let mut bases = list_snapshots(fs, snap_dir)?.into_iter().rev().filter(|snapshot| has_log(snapshot.zxid, first_log));
+        let written = bases.find_map(|base| snap_dir.join(base.name).metadata().ok()?.modified().ok());
+        Ok(written.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok()).map(|since| since.as_millis() as i64))
+    }
+
+    /// The space of the snapshots from `base` on, and of the log behind it.
+    fn bytes_from(&self, base: Zxid) -> u64 {
+        let logs = &self.logs[self.logs.partition_point(|log| log.zxid <= base).saturating_sub(1)..];
+        self.snapshots.iter().filter(|snapshot| snapshot.zxid >= base).chain(logs).map(|file| file.bytes).sum()
+    }
+
+    /// The space that the history may take: `limit` or a quarter of the disk, and no more than stays free beside the reserve.
+    pub(crate) fn room(&self, limit: Option<u64>, disk: DiskSpace) -> u64 {
+        let shared = disk.free_bytes.saturating_add(self.bytes_from(Zxid::ZERO)).saturating_sub(RESERVE_BYTES.min(disk.bytes / 4));
+        limit.unwrap_or(disk.bytes / 4).min(shared / 2)
+    }
+
+    /// The snapshot that a purge keeps with all behind it: the newest of at least this age, else the oldest; or a later one that fits the room.
+    pub(crate) fn base(&self, now: SystemTime, age: Duration, room: u64) -> Option<Zxid> {
+        let bases: Vec<_> = self.bases().collect();
+        let wanted = &bases[bases.iter().rposition(|base| is_older(base, now, age)).unwrap_or(0)..];
+        wanted.get(wanted.partition_point(|base| self.bytes_from(base.zxid) > room)).map(|base| base.zxid)
+    }
+
+    /// Whether a disk store, which needs no snapshots itself, should write one for the history. It would have `snapshot_bytes`.
+    pub(crate) fn wants_snapshot(&self, now: SystemTime, age: Duration, room: u64, applied: Zxid, snapshot_bytes: u64) -> bool {
+        let share = room / SNAPSHOTS_IN_ROOM;
+        let is_outdated = |newest: &HistoryFile| {
+            newest.zxid < applied && (is_older(newest, now, age) || self.bytes_from(newest.zxid) - newest.bytes > share)
+        };
+        snapshot_bytes <= share && self.bases().next_back().is_none_or(is_outdated)
+    }
+}
+
+/// The first txn of an epoch may follow any snapshot.
+fn has_log(snapshot: Zxid, first_log: Option<Zxid>) -> bool {
+    first_log.is_none_or(|first| first <= snapshot.next() || first.counter() <= 1)
+}
+
+fn is_older(file: &HistoryFile, now: SystemTime, age: Duration) -> bool {
+    now.duration_since(file.written).is_ok_and(|passed| passed >= age)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+    const GIB: u64 = 1 << 30;
+
+    fn at(hour: u32) -> SystemTime {
+        SystemTime::UNIX_EPOCH + HOUR * hour
+    }
+
+    /// A snapshot of one byte at each of these hours, whose zxid is 100 times the hour, and ten bytes of log behind each.
+    fn history(hours: &[u32]) -> KeptHistory {
+        let files = |after, bytes| {
+            hours.iter().map(move |&hour| HistoryFile { zxid: Zxid(i64::from(hour) * 100 + after), bytes, written: at(hour) })
+        };
+        KeptHistory { snapshots: files(0, 1).collect(), logs: files(1, 10).collect() }
+    }
+
+    #[test]
+    fn the_base_is_as_old_as_is_asked_for_and_as_fits() {
+        let history = history(&[1, 2, 3, 4, 5]);
+        let base = |hours, room| history.base(at(6), HOUR * hours, room).map(|zxid| zxid.0);
+        assert_eq!([base(3, 1000), base(24, 1000), base(1, 1000)], [Some(300), Some(100), Some(500)]);
+        assert_eq!([base(24, 43), base(24, 42), base(24, 20)], [Some(300), Some(400), None]);
+        assert_eq!(history.base(at(0), HOUR, 1000), Some(Zxid(100)), "a clock that was set back removes nothing");
+    }
+
+    #[test]
+    fn a_snapshot_without_its_log_is_no_beginning() {
+        let mut history = history(&[1, 2, 3]);
+        history.logs.remove(0);
+        assert_eq!(history.base(at(4), HOUR * 24, 1000), Some(Zxid(200)));
+    }
+
+    #[test]
+    fn the_room_shrinks_with_the_free_space() {
+        let room = |limit, gib: u64, free_bytes| history(&[]).room(limit, DiskSpace { bytes: gib * GIB, free_bytes });
+        assert_eq!(
+            [room(None, 100, 90 * GIB), room(Some(GIB), 100, 90 * GIB), room(Some(500 * GIB), 100, 91 * GIB)],
+            [25 * GIB, GIB, 45 * GIB]
+        );
+        assert_eq!([room(None, 100, 3 * GIB), room(None, 100, GIB), room(None, 1, GIB)], [GIB, 0, GIB / 4]);
+    }
+
+    #[test]
+    fn a_disk_store_writes_a_snapshot_before_the_last_one_must_go() {
+        let wants = |hours: &[u32], now, room, applied| history(hours).wants_snapshot(at(now), HOUR * 24, room, Zxid(applied), 5);
+        assert!(wants(&[], 2, 1000, 150) && wants(&[1], 25, 1000, 150) && wants(&[1], 2, 39, 150));
+        assert!(!wants(&[1], 24, 1000, 150), "the last one will do");
+        assert!(!wants(&[1], 25, 1000, 100), "nothing was written");
+        assert!(!wants(&[], 2, 19, 150), "it does not fit");
+    }
+}
