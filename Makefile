@@ -225,6 +225,7 @@ agent-everyday: build ## 150 steps of administrators and faults on MariaDB and M
 	for database in mariadb mysql-8.4; do compat-tests/agent/run tls hosts_come_and_go hung_log --databases $$database || exit; \
 		compat-tests/agent/run everyday --faults 150 --setups 3 --databases $$database || exit; done
 	compat-tests/agent/run live_pair --databases mysql-8.4
+	compat-tests/agent/run replayed_last --databases mariadb mariadb-11.8
 	compat-tests/agent/run --beside $(or $(RELEASED),$$(compat-tests/upgrade/program.py)) --databases mariadb mysql-8.4
 
 agent-times: build ## seconds without a write after a switch, a dead database and a dead host, MySQL beside MariaDB; as root, 3 minutes

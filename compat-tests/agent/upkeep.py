@@ -219,6 +219,18 @@ def hung_log(network: Network, kind: str) -> None:
     assert db2.insert(1) and {row for row, _ in writer.acknowledged} <= db2.rows()
 
 
+def replayed_last(network: Network, kind: str) -> None:
+    """A MariaDB master whose last transaction has another server's id follows its successor."""
+    db1, db2 = servers(network, kind)
+    set_up(db1, db2)
+    for number, (master, standby) in enumerate(((db1, db2), (db2, db1)), 1):
+        master.sql(f"SET server_id = 77; CREATE TABLE shop.replayed{number} (n INT)")
+        master.sql(f"SET server_id = 77, gtid_domain_id = 5; INSERT INTO shop.replayed{number} VALUES (1)")
+        lead(standby, master)
+        assert standby.insert(number)
+        wait("the row", lambda master=master, number=number: number in master.rows())
+
+
 def beside_released(network: Network, kind: str, program: str) -> None:
     """A pair that the released program has set up switches both ways with one agent of each version."""
     db1, db2 = servers(network, kind)

@@ -274,8 +274,18 @@ UPDATE lease SET instance = {instance};;
 STOP SLAVE;;
 SET GLOBAL rpl_semi_sync_master_enabled = 0, GLOBAL rpl_semi_sync_slave_enabled = {lossless},
   GLOBAL rpl_semi_sync_slave_kill_conn_timeout = 1, GLOBAL slave_net_timeout = 3;;
+-- It goes on from its newest GTID in each domain. MASTER_DEMOTE_TO_SLAVE passes over one with another server id, as a replay leaves it.
+SET @newest = (
+  SELECT IFNULL(GROUP_CONCAT(gtid), '') FROM (
+    SELECT gtid, ROW_NUMBER() OVER (
+      PARTITION BY SUBSTRING_INDEX(gtid, '-', 1) ORDER BY CAST(SUBSTRING_INDEX(gtid, '-', -1) AS UNSIGNED) DESC, number) AS place
+    FROM JSON_TABLE(CONCAT('["', REPLACE(CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos), ',', '","'), '"]'), '$[*]'
+      COLUMNS (number FOR ORDINALITY, gtid VARCHAR(64) PATH '$')) AS gtids
+    WHERE gtid <> '') AS ranked
+  WHERE place = 1);;
+SET GLOBAL gtid_slave_pos = @newest;;
 CHANGE MASTER TO MASTER_HOST = '{host}', MASTER_PORT = {port}, MASTER_USER = 'paddock_replication', MASTER_PASSWORD = '{password}',
-  MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1, MASTER_USE_GTID = slave_pos, MASTER_DEMOTE_TO_SLAVE = 1{tls};;
+  MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1, MASTER_USE_GTID = slave_pos{tls};;
 START SLAVE;;
 
 -- [restored]
