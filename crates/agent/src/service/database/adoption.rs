@@ -22,12 +22,12 @@ pub(super) enum Adoption {
 }
 
 /// A server of the pair, with the result of the section `adoption`.
-struct Server {
+struct PairMember {
     name: String,
     row: Row,
 }
 
-impl Server {
+impl PairMember {
     fn gtid_step(&self) -> usize {
         GTID_MODES.iter().position(|mode| *mode == self.row.text("gtid_mode")).unwrap_or(GTID_MODES.len() - 1)
     }
@@ -50,12 +50,12 @@ impl Server {
 }
 
 /// What MySQL changes while it runs, in an order that keeps replication going.
-fn online_steps(servers: &[Server]) -> Vec<String> {
+fn online_steps(servers: &[PairMember]) -> Vec<String> {
     let mut steps = Vec::new();
-    let mut on = |which: &dyn Fn(&Server) -> bool, text: &str| {
+    let mut on = |which: &dyn Fn(&PairMember) -> bool, text: &str| {
         steps.extend(servers.iter().filter(|server| which(server)).map(|server| format!("on {}: {text}", server.name)));
     };
-    let enforces = |server: &Server| server.row.text("enforce_gtid_consistency") == "ON";
+    let enforces = |server: &PairMember| server.row.text("enforce_gtid_consistency") == "ON";
     on(&|server| server.row.text("enforce_gtid_consistency") == "OFF", "SET PERSIST enforce_gtid_consistency = WARN;");
     on(&|server| !enforces(server), "wait until its error log shows no warning of GTID consistency under the usual load");
     on(&|server| !enforces(server), "SET PERSIST enforce_gtid_consistency = ON;");
@@ -118,13 +118,13 @@ impl Database {
         let mut servers = Vec::new();
         for peer in &self.role.peers {
             match self.read_peer(peer, &own) {
-                Some(row) => servers.push(Server { name: peer.to_string(), row }),
+                Some(row) => servers.push(PairMember { name: peer.to_string(), row }),
                 None => {
                     lines.push(format!("{peer} cannot be read from here. Run this there too, and take each step on both before the next."))
                 }
             }
         }
-        servers.insert(0, Server { name: self.role.address.as_ref().map(ToString::to_string).unwrap_or_default(), row: own });
+        servers.insert(0, PairMember { name: self.role.address.as_ref().map(ToString::to_string).unwrap_or_default(), row: own });
         let (writers, others): (Vec<_>, Vec<_>) = servers.iter().partition(|server| server.row.text("writable") == "1");
         let mut steps = Vec::new();
         if writers.len() > 1 {
@@ -138,7 +138,7 @@ impl Database {
             steps.extend((!restart.is_empty()).then(|| format!("on {}: add {} to my.cnf, and restart it", server.name, restart.join(" "))));
         }
         steps.extend(if self.is_mariadb() { Vec::new() } else { online_steps(&servers) });
-        let names = |servers: &[&Server]| servers.iter().map(|server| server.name.clone()).collect::<Vec<_>>().join(" and ");
+        let names = |servers: &[&PairMember]| servers.iter().map(|server| server.name.clone()).collect::<Vec<_>>().join(" and ");
         let is_managed = self.process_file().exists() && survey.own.count("own_tables") > 0;
         if !is_managed {
             let order = if writers.len() == 1 && !others.is_empty() {
@@ -166,9 +166,9 @@ impl Database {
 mod tests {
     use super::*;
 
-    fn server(name: &str, mode: &str, plugins: &str) -> Server {
+    fn server(name: &str, mode: &str, plugins: &str) -> PairMember {
         let columns = [("gtid_mode", mode), ("enforce_gtid_consistency", "ON"), ("plugins", plugins), ("super_read_only", "1")];
-        Server { name: name.to_owned(), row: Row(columns.map(|(name, value)| (name.to_owned(), value.to_owned())).into()) }
+        PairMember { name: name.to_owned(), row: Row(columns.map(|(name, value)| (name.to_owned(), value.to_owned())).into()) }
     }
 
     #[test]
