@@ -34,6 +34,9 @@ pub(super) enum Role {
 impl Replica {
     /// Takes a change of role. Everything that was delivered before it is applied.
     pub(super) fn role_changed(&mut self, change: RoleChange, shared: &Shared, now: Now, effects: &mut impl Effects) {
+        if !matches!(change, RoleChange::Looking { .. } | RoleChange::Stopped) {
+            self.kept.note_progress(now);
+        }
         match change {
             RoleChange::Serving { state, epoch, .. } => {
                 self.start_serving(state, now);

@@ -27,8 +27,10 @@ use crate::session::SessionCell;
 use crate::tree::apply::Applied;
 use crate::zab::{Reason, ServerState};
 
-/// Longest time for which a connection waits, ms. Its client is better off at another server then.
+/// Longest time for which a connection waits until a leader is known, ms. Its client is better off at another server then.
 pub(super) const WAIT_MS_MAX: i64 = 1000;
+/// Longest time from each step towards that leader to the next, ms. A step takes up to three round trips and two syncs.
+const STEP_MS_MAX: i64 = 2000;
 /// It waits for this part of its session's timeout at most. An idle client pings after a third, and gives up after two thirds.
 const TIMEOUT_SHARE: i64 = 4;
 
@@ -41,6 +43,8 @@ struct KeptConnection {
     epoch: Epoch,
     /// When it is closed, ms of the monotonic clock.
     until_ms: i64,
+    /// No progress defers that beyond this time.
+    limit_ms: i64,
     /// Requests that no leader has got, in their order. They come behind the unanswered ones.
     waiting: Vec<Request>,
     /// The client has closed its session, and the reply to that is ready.
@@ -72,6 +76,13 @@ impl KeptConnections {
     /// When the next connection may have to be closed.
     pub(in crate::replica) fn due_ms(&self) -> Option<i64> {
         (!self.is_empty()).then_some(self.due_ms)
+    }
+
+    /// This server has come a step closer to serving under the next leader. A member that is cut off makes none.
+    pub(in crate::replica) fn note_progress(&mut self, now: Now) {
+        for kept in self.connections.values_mut() {
+            kept.until_ms = kept.limit_ms.min(now.monotonic_ms + STEP_MS_MAX);
+        }
     }
 
     /// What must hold between turns.
@@ -153,7 +164,7 @@ impl Replica {
         let requests = unanswered.iter().map(|(request, _)| request).chain(&waiting);
         let closing: BTreeSet<_> =
             requests.filter(|request| request.op == OpCode::CLOSE_SESSION).map(|request| request.connection).collect();
-        for (cell, connection, until_ms) in candidates {
+        for (cell, connection, limit_ms) in candidates {
             // The requests of a session whose end was proposed are dropped without a reply, and the end may never be committed.
             let is_intact = (!cell.is_closing() || closing.contains(&connection)) && !handshakes.contains(&connection);
             match self.kept.recorded_epoch {
@@ -161,7 +172,9 @@ impl Replica {
                 _ if self.common.sessions.has_moved_on(cell.id()) => step.effects.give_up(connection, CloseCause::SessionMoved),
                 None => step.effects.give_up(connection, CloseCause::Uncertain),
                 Some(epoch) => {
-                    self.suspend(cell.id(), KeptConnection { connection, epoch, until_ms, waiting: Vec::new(), has_closed: false }, step)
+                    let until_ms = limit_ms.min(step.now.monotonic_ms + WAIT_MS_MAX);
+                    let kept = KeptConnection { connection, epoch, until_ms, limit_ms, waiting: Vec::new(), has_closed: false };
+                    self.suspend(cell.id(), kept, step);
                 }
             }
         }
@@ -176,19 +189,16 @@ impl Replica {
         assert!(keeps || self.kept.is_empty(), "no connection outlives a state that is in doubt");
     }
 
-    /// The connections of the role that ends, each with the time until which it may wait.
+    /// The connections of the role that ends, each with the time until which it may wait at most.
     fn candidates(&self, now: Now) -> Vec<(Arc<SessionCell>, ConnectionId, i64)> {
         let tables = [&self.common.sessions, self.common.local_sessions.table()].into_iter().filter(|_| self.is_serving());
         let connected = tables.flat_map(|table| table.connected().filter_map(|cell| Some((cell, table.connection(cell.id())?))));
         let is_new =
             |cell: &SessionCell, connection| self.kept.connections.get(&cell.id()).is_none_or(|kept| kept.connection != connection);
-        let until_ms = |cell: &SessionCell| {
-            let wait_ms = WAIT_MS_MAX.min(i64::from(cell.timeout_ms()) / TIMEOUT_SHARE);
-            (now.monotonic_ms + wait_ms).min(self.safe_until_ms(cell))
-        };
+        let limit_ms = |cell: &SessionCell| (now.monotonic_ms + i64::from(cell.timeout_ms()) / TIMEOUT_SHARE).min(self.safe_until_ms(cell));
         connected
             .filter(|(cell, connection)| is_new(cell, *connection))
-            .map(|(cell, connection)| (Arc::clone(cell), connection, until_ms(cell)))
+            .map(|(cell, connection)| (Arc::clone(cell), connection, limit_ms(cell)))
             .collect()
     }
 

@@ -208,6 +208,23 @@ fn a_connection_waits_for_a_short_time_only() {
 }
 
 #[test]
+fn a_connection_waits_longer_while_its_member_comes_closer_to_a_leader() {
+    // A step takes more than a second; more than two; more than a quarter of the timeout.
+    for (timeout_ms, step_ms, causes) in
+        [(20_000, 1500, &[][..]), (20_000, 2500, &[CloseCause::NoLeader]), (4000, 1500, &[CloseCause::NoLeader])]
+    {
+        let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
+        ensemble.nodes.iter_mut().for_each(|node| node.replica.set_timing(Timing::new(TICK_MS, 100, 100)));
+        ensemble.open(1, 1, timeout_ms);
+        ensemble.held.insert(1);
+        ensemble.cut_off(1);
+        ensemble.advance(step_ms);
+        ensemble.release();
+        assert!(ensemble.causes(1) == causes && ensemble.goes_on(1, 1) == causes.is_empty(), "{timeout_ms}, {step_ms}");
+    }
+}
+
+#[test]
 fn a_session_that_ended_meanwhile_is_found_out() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
     let session = ensemble.open(1, 1, TIMEOUT_MS).id();
