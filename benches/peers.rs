@@ -88,6 +88,7 @@ fn join(learner: &(Arc<Peers>, Arc<Counter>), sid: i64, leader: &Counter) -> Lin
         is_paddock: true,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     peers.carry_out(&NetworkOp::ToLeader(LinkId(1), Packet::FollowerInfo(info)));
     peers.flush();

@@ -167,6 +167,7 @@ fn packets_of_a_learner() -> Vec<Packet> {
         is_paddock: true,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     let session_packet = |kind| SessionPacket {
         kind,

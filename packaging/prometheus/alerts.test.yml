@@ -73,6 +73,78 @@ tests:
               description: Its clients read old data, and it is dropped at syncLimit. Check its disk and its link.
   - interval: 1m
     input_series:
+      - {series: 'paddock_disk_wait_seconds{job="zk",instance="bad"}', values: '60x30'}
+      - {series: 'paddock_disk_wait_seconds{job="zk",instance="good"}', values: '2x30'}
+    alert_rule_test:
+      - alertname: PaddockDiskHangs
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zk, instance: bad}
+            exp_annotations:
+              summary: The disk of bad does not answer.
+              description: It acknowledges no write, so the ensemble tolerates fewer failures. Check the volume of dataLogDir.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_ailing{job="zk",instance="bad",cause="cpu"}', values: '1x30'}
+      - {series: 'paddock_ailing{job="zk",instance="good",cause="cpu"}', values: '0x30'}
+    alert_rule_test:
+      - alertname: PaddockMemberLacksCpu
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad, cause: cpu}
+            exp_annotations:
+              summary: bad waits for a processor most of the time.
+              description: Its clients wait too. Raise its limit on the CPU, or move other work off its host.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_ailing{job="zk",instance="bad",cause="distance"}', values: '1x30'}
+      - {series: 'paddock_ailing{job="zk",instance="good",cause="distance"}', values: '0x30'}
+    alert_rule_test:
+      - alertname: PaddockLeaderFarAway
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad, cause: distance}
+            exp_annotations:
+              summary: The leader bad is much farther from a quorum than another member.
+              description: Every write pays for that. Look at paddock_peer_round_trip_seconds, and move the leader with paddock transfer-leader.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_peer_link_down{job="zk",instance="bad",peer="2"}', values: '1x30'}
+      - {series: 'paddock_peer_link_down{job="zk",instance="good",peer="2"}', values: '0x30'}
+    alert_rule_test:
+      - alertname: PaddockLinkDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad, peer: 2}
+            exp_annotations:
+              summary: The link between bad and server 2 carries nothing.
+              description: If that member runs, check firewalls and the MTU between the two, for the quorum port and the election port.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_peer_damaged_total{job="zk",instance="bad",peer="2"}', values: '0x5 1x25'}
+      - {series: 'paddock_peer_damaged_total{job="zk",instance="good",peer="2"}', values: '3x30'}
+    alert_rule_test:
+      - alertname: PaddockLinkDamagesBytes
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad, peer: 2}
+            exp_annotations:
+              summary: Bytes from server 2 to bad have changed on their way.
+              description: They were dropped. Check the cards, switches and tunnels between the two, which may damage the traffic of clients too.
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_leader_moves_total{job="zk",instance="bad",reason="links"}', values: '0x5 1x25'}
+      - {series: 'paddock_leader_moves_total{job="zk",instance="good",reason="links"}', values: '3x30'}
+    alert_rule_test:
+      - alertname: PaddockLeaderWasUnfit
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad, reason: links}
+            exp_annotations:
+              summary: bad has given up the lead within the last hour (links).
+              description: The fault may show only while it leads. Its log has the cause.
+  - interval: 1m
+    input_series:
       - {series: 'paddock_fsync_duration_seconds_bucket{le="0.5",job="zk",instance="bad"}', values: '0+90x30'}
       - {series: 'paddock_fsync_duration_seconds_bucket{le="0.5",job="zk",instance="good"}', values: '0+100x30'}
       - {series: 'paddock_fsync_duration_seconds_bucket{le="1",job="zk",instance="bad"}', values: '0+100x30'}

@@ -37,6 +37,45 @@ groups:
         annotations:
           summary: 'Server {{ $labels.learner }} is more than a second behind {{ $labels.instance }}.'
           description: Its clients read old data, and it is dropped at syncLimit. Check its disk and its link.
+      - alert: PaddockDiskHangs
+        expr: 'paddock_disk_wait_seconds > 10'
+        labels: {severity: critical}
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} does not answer.'
+          description: It acknowledges no write, so the ensemble tolerates fewer failures. Check the volume of dataLogDir.
+      - alert: PaddockMemberLacksCpu
+        expr: 'paddock_ailing{cause="cpu"} == 1'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} waits for a processor most of the time.'
+          description: Its clients wait too. Raise its limit on the CPU, or move other work off its host.
+      - alert: PaddockLeaderFarAway
+        expr: 'paddock_ailing{cause="distance"} == 1'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The leader {{ $labels.instance }} is much farther from a quorum than another member.'
+          description: Every write pays for that. Look at paddock_peer_round_trip_seconds, and move the leader with paddock transfer-leader.
+      - alert: PaddockLinkDown
+        expr: 'paddock_peer_link_down == 1'
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The link between {{ $labels.instance }} and server {{ $labels.peer }} carries nothing.'
+          description: If that member runs, check firewalls and the MTU between the two, for the quorum port and the election port.
+      - alert: PaddockLinkDamagesBytes
+        expr: 'increase(paddock_peer_damaged_total[1h]) > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: 'Bytes from server {{ $labels.peer }} to {{ $labels.instance }} have changed on their way.'
+          description: They were dropped. Check the cards, switches and tunnels between the two, which may damage the traffic of clients too.
+      - alert: PaddockLeaderWasUnfit
+        expr: 'increase(paddock_leader_moves_total{reason=~"disk|links|cpu"}[1h]) > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has given up the lead within the last hour ({{ $labels.reason }}).'
+          description: The fault may show only while it leads. Its log has the cause.
       - alert: PaddockSlowFsync
         expr: 'histogram_quantile(0.99, rate(paddock_fsync_duration_seconds_bucket[5m])) > 0.5'
         for: 10m

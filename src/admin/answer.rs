@@ -14,7 +14,7 @@ use super::dump::write_dump;
 use super::environment::write_environment;
 use super::format::java_double;
 use super::mntr::write_mntr;
-use super::view::{ConfView, Mode, ServerView};
+use super::view::{ConfView, HealthView, Mode, ServerView};
 use super::word::{Whitelist, Word};
 
 /// Answer of most words while the server does not serve.
@@ -73,6 +73,7 @@ pub fn answer(word: Word, view: &dyn ServerView, whitelist: &Whitelist, trace_ma
         Word::Envi => write_environment(&mut out, &view.version(), &view.environment()),
         Word::Gtmk => write!(out, "{}", view.stats().trace_mask.load(Relaxed)),
         Word::Stmk => set_trace_mask(&mut out, view, trace_mask),
+        Word::Hlth => write_findings(&mut out, view),
         Word::TelnetClose => Ok(()),
         Word::Hash if !view.is_serving() => out.write_str(NOT_SERVING),
         _ if !view.is_serving() => writeln!(out, "{NOT_SERVING}"),
@@ -105,8 +106,14 @@ fn write_serving(out: &mut String, word: Word, view: &dyn ServerView) -> fmt::Re
         Word::Wchp => write_groups(out, &view.watches_by_path()),
         Word::Wchs => write_watch_summary(out, view),
         // Answered by the caller, also while the server does not serve.
-        Word::Ruok | Word::Isro | Word::Envi | Word::Gtmk | Word::Stmk | Word::TelnetClose => Ok(()),
+        Word::Ruok | Word::Isro | Word::Envi | Word::Gtmk | Word::Stmk | Word::Hlth | Word::TelnetClose => Ok(()),
     }
+}
+
+fn write_findings(out: &mut String, view: &dyn ServerView) -> fmt::Result {
+    let findings = view.health().map(HealthView::into_findings).unwrap_or_default();
+    writeln!(out, "Findings: {}", findings.len())?;
+    findings.iter().try_for_each(|finding| writeln!(out, "Finding: {finding}"))
 }
 
 fn read_only(view: &dyn ServerView) -> &'static str {

@@ -3,7 +3,7 @@
 use std::time::UNIX_EPOCH;
 
 use super::gauges::Number;
-use super::view::{LearnerView, Mode, QueueView, ServerView, TenantView, WaitingView};
+use super::view::{HealthView, LearnerView, Mode, QueueView, ServerView, TenantView, WaitingView};
 use crate::replica::CloseCause;
 
 pub(super) const TENANT_LABEL: &str = "tenant";
@@ -43,6 +43,8 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     }
     all.extend(of_queues(view, &holdings));
     all.extend(of_learners(learners));
+    all.push(plain("disk_wait_seconds", "Age of the log's call that the disk has not answered.", Some(seconds(view.disk_wait_ms()))));
+    all.extend(view.health().iter().flat_map(of_health));
     all.extend(of_certificates(view));
     all.extend(of_tenants(&view.tenants()));
     all.extend(view.store().into_iter().flat_map(|store| store.values).map(|(name, help, value)| single(name, help, value)));
@@ -54,6 +56,32 @@ type Text = &'static str;
 /// A family with a sample for each item that has a value.
 fn labelled<T>(name: Text, help: Text, label: Text, items: &[T], key: fn(&T) -> String, value: fn(&T) -> Option<Number>) -> Family {
     Family { name, help, label: Some(label), samples: items.iter().filter_map(|item| Some((key(item), value(item)?))).collect() }
+}
+
+/// A family with one sample, or none.
+fn plain(name: Text, help: Text, value: Option<Number>) -> Family {
+    Family { name, help, label: None, samples: value.into_iter().map(|value| (String::new(), value)).collect() }
+}
+
+fn seconds(ms: i64) -> Number {
+    Number::Double(ms as f64 / 1000.0)
+}
+
+fn of_health(health: &HealthView) -> [Family; 8] {
+    let of_peers = |name, help, value| labelled(name, help, "peer", &health.peers, |peer| peer.id.to_string(), value);
+    let causes = HealthView::CAUSES.map(|cause| (cause, u64::from(health.own_causes.contains(&cause))));
+    let of_words =
+        |name, help, label, counts: &[(Text, u64)]| labelled(name, help, label, counts, |c| c.0.to_owned(), |c| Some(c.1.into()));
+    [
+        plain("cpu_wait_seconds", "Usual time for which this member waits for a processor.", Some(seconds(health.cpu_wait_ms))),
+        plain("quorum_round_trip_seconds", "Round trip from this member to its nearest quorum.", health.quorum_round_trip_ms.map(seconds)),
+        plain("leader_priority", "The setting paddock.leaderPriority.", Some(u64::from(health.priority).into())),
+        of_words("ailing", "1 for what is wrong with this member, 0 for the other causes.", "cause", &causes),
+        of_words("leader_moves_total", "Times that this member has given up the lead.", "reason", &health.moves),
+        of_peers("peer_round_trip_seconds", "Round trip to another member.", |peer| peer.round_trip_ms.map(seconds)),
+        of_peers("peer_link_down", "Whether a link to another member carries nothing.", |peer| Some(u64::from(peer.is_link_down).into())),
+        of_peers("peer_damaged_total", "Links closed because bytes of another member had changed.", |peer| Some(peer.damaged_count.into())),
+    ]
 }
 
 /// The name of the server's mode, or `looking`.

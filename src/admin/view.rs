@@ -73,6 +73,51 @@ impl WaitingView {
     pub const REASONS: [&'static str; 5] = ["empty", "lost", "damaged", "differs", "other_history"];
 }
 
+/// The health of a member, and of the others as it sees them. Times are ms.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HealthView {
+    /// The usual time for which it waits for a processor.
+    pub cpu_wait_ms: i64,
+    /// The round trip to its nearest quorum, if it knows that.
+    pub quorum_round_trip_ms: Option<i64>,
+    /// `paddock.leaderPriority`.
+    pub priority: u8,
+    /// Those of [`Self::CAUSES`] that it has.
+    pub own_causes: Vec<&'static str>,
+    /// The other members.
+    pub peers: Vec<PeerView>,
+    /// How often it has given up the lead, for each reason.
+    pub moves: Vec<(&'static str, u64)>,
+    /// A sentence for each fault of a member. All members that hear it know those.
+    pub member_findings: Vec<String>,
+    /// A sentence for each fault of a link of this member.
+    pub link_findings: Vec<String>,
+}
+
+impl HealthView {
+    /// All sentences.
+    #[must_use]
+    pub fn into_findings(self) -> Vec<String> {
+        [self.member_findings, self.link_findings].concat()
+    }
+
+    /// The values of the label `cause`.
+    pub const CAUSES: [&'static str; 3] = ["disk", "cpu", "distance"];
+}
+
+/// The links to another member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PeerView {
+    /// Its id.
+    pub id: i64,
+    /// The round trip, ms; `None` unless it sends pulses.
+    pub round_trip_ms: Option<i64>,
+    /// Its pulses have stopped, or its quorum link stands still.
+    pub is_link_down: bool,
+    /// Links that were closed because its bytes had changed on their way.
+    pub damaged_count: u64,
+}
+
 /// Numbers about the tree.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct TreeStats {
@@ -424,6 +469,16 @@ pub trait ServerView {
     /// `None` unless the znodes are on disk.
     fn store(&self) -> Option<StoreView<'_>> {
         None
+    }
+
+    /// `None` unless this is a member.
+    fn health(&self) -> Option<HealthView> {
+        None
+    }
+
+    /// The age of the log's call that the disk has not answered, ms; 0 if there is none.
+    fn disk_wait_ms(&self) -> i64 {
+        0
     }
 
     /// `None` unless this is a member without a vote.

@@ -47,6 +47,8 @@ words! {
     Gtmk = b"gtmk", "gtmk";
     /// Recent digests of the tree.
     Hash = b"hash", "hash";
+    /// Paddock's own: what is wrong with the members of the ensemble.
+    Hlth = b"hlth", "hlth";
     /// Is this server read-only?
     Isro = b"isro", "isro";
     /// Everything that can be counted, for monitoring agents.
@@ -81,7 +83,7 @@ impl Word {
     /// Whether it lists or counts what there may be many of.
     #[must_use]
     pub fn may_take_long(self) -> bool {
-        matches!(self, Self::Cons | Self::Dump | Self::Mntr | Self::Stat | Self::Wchc | Self::Wchp | Self::Wchs)
+        matches!(self, Self::Cons | Self::Dump | Self::Hlth | Self::Mntr | Self::Stat | Self::Wchc | Self::Wchp | Self::Wchs)
     }
 }
 
@@ -100,13 +102,15 @@ pub struct Whitelist {
 
 impl Whitelist {
     /// Reads the value of `4lw.commands.whitelist`: names between commas, blanks around them ignored, `*` for all.
-    /// Names that are no words are ignored, as ZooKeeper does. `srvr` is always on, since `zkServer.sh status` needs it; `isro` also when
+    /// Names that are no words are ignored, as ZooKeeper does. `srvr` is always on, since `zkServer.sh status` needs it, and so is `hlth` for
+    /// `paddock status`; `isro` also when
     /// `read_only_mode_enabled`.
     #[must_use]
     pub fn parse(value: &str, read_only_mode_enabled: bool) -> Self {
         let is_named =
             |word: Word| value.split(',').map(|name| name.trim_matches(|c| c <= ' ')).any(|name| name == "*" || name == word.name());
-        let is_enabled = |word: Word| is_named(word) || word == Word::Srvr || (word == Word::Isro && read_only_mode_enabled);
+        let is_enabled =
+            |word: Word| is_named(word) || matches!(word, Word::Srvr | Word::Hlth) || (word == Word::Isro && read_only_mode_enabled);
         Self { enabled: Word::ALL.iter().filter(|&&word| is_enabled(word)).map(|&word| 1 << word as u32).sum() }
     }
 
@@ -134,18 +138,18 @@ mod tests {
             upper[0] ^= 0x20;
             assert_eq!(recognise(upper), None, "{}", word.name());
         }
-        assert_eq!(Word::ALL.len(), 19);
+        assert_eq!(Word::ALL.len(), 20);
     }
 
     #[test]
-    fn the_default_is_srvr_only() {
-        assert_eq!(allowed(&Whitelist::parse("", false)), ["srvr"]);
-        assert_eq!(allowed(&Whitelist::parse("", true)), ["isro", "srvr"]);
+    fn the_default_is_what_status_needs() {
+        assert_eq!(allowed(&Whitelist::parse("", false)), ["hlth", "srvr"]);
+        assert_eq!(allowed(&Whitelist::parse("", true)), ["hlth", "isro", "srvr"]);
     }
 
     #[test]
     fn lists_are_trimmed_and_unknown_names_are_ignored() {
-        assert_eq!(allowed(&Whitelist::parse(" ruok,\tmntr ,,nope,RUOK", false)), ["mntr", "ruok", "srvr"]);
+        assert_eq!(allowed(&Whitelist::parse(" ruok,\tmntr ,,nope,RUOK", false)), ["hlth", "mntr", "ruok", "srvr"]);
     }
 
     #[test]
@@ -153,7 +157,7 @@ mod tests {
         for text in ["*", "ruok, * ", "*,nope"] {
             assert_eq!(allowed(&Whitelist::parse(text, false)).len(), Word::ALL.len(), "{text}");
         }
-        assert_eq!(allowed(&Whitelist::parse("r*", false)), ["srvr"]);
+        assert_eq!(allowed(&Whitelist::parse("r*", false)), ["hlth", "srvr"]);
     }
 
     #[test]

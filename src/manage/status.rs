@@ -1,4 +1,4 @@
-//! `paddock status`: asks servers for its mode and version.
+//! `paddock status`: asks servers for their mode and version, and what is wrong with their ensemble.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -32,7 +32,8 @@ EXAMPLES
 
 Exit codes: 0 all serve, 1 one does not, 2 wrong arguments.";
 
-/// Prints the version of running servers, and their mode: standalone, leader, follower or observer.
+/// Prints the version of running servers, and their mode: standalone, leader, follower or observer. A member also names
+/// each disk, CPU and link of its ensemble that it finds at fault.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct Status {
@@ -44,7 +45,7 @@ pub struct Status {
     /// Succeeds also if a server answers that it does not serve, as a member without a quorum does.
     #[arg(long)]
     live: bool,
-    /// Leaves out the version, as zkServer.sh does.
+    /// Leaves out version and findings, as zkServer.sh does.
     #[arg(long, conflicts_with = "json")]
     no_version: bool,
     /// Prints the result as JSON.
@@ -59,6 +60,7 @@ enum SrvrAnswer {
     Serves {
         mode: String,
         kind: Kind,
+        findings: Vec<String>,
     },
     /// This line stands in place of the mode.
     Runs(&'static str),
@@ -122,7 +124,7 @@ impl Asked {
                 if is_live { Ok(SrvrAnswer::Runs("Running; its mode is unknown.")) } else { Err(why) }
             })
         } else {
-            ask(&host, &Transport::default(), arguments.live)
+            ask(&host, &Transport::default(), arguments)
         };
         Self { host, is_tls, answer }
     }
@@ -144,7 +146,10 @@ impl Asked {
             text += &format!("Version: {product} {}\n", printable(&version));
         }
         match &self.answer {
-            Ok(SrvrAnswer::Serves { mode, .. }) => format!("{text}Mode: {}\n", printable(mode)),
+            Ok(SrvrAnswer::Serves { mode, findings, .. }) => {
+                text.extend(findings.iter().map(|finding| format!("Finding: {finding}\n")));
+                format!("{text}Mode: {}\n", printable(mode))
+            }
             Ok(SrvrAnswer::Runs(line)) => format!("{text}{line}\n"),
             Err(_) => text + "Error contacting service. It is probably not running.\n",
         }
@@ -152,13 +157,15 @@ impl Asked {
 
     fn to_json(&self) -> Value {
         let (product, version) = self.version().unzip();
-        let mode = if let Ok(SrvrAnswer::Serves { mode, .. }) = &self.answer { Some(mode) } else { None };
+        let served = if let Ok(SrvrAnswer::Serves { mode, findings, .. }) = &self.answer { Some((mode, findings)) } else { None };
+        let (mode, findings) = served.unzip();
         json!({
             "address": self.host.to_string(),
             "tls": self.is_tls,
             "product": product,
             "version": version,
             "mode": mode,
+            "findings": findings,
             "error": self.answer.as_ref().err(),
         })
     }
@@ -187,23 +194,35 @@ fn ask_with_tls(host: &Host, arguments: &Status, examined: Option<&Examined>) ->
     let tls = TlsArguments { tls: Some(true), tls_any_host: true, ..arguments.tls.clone() };
     let has_stores =
         tls.tls_ca.is_some() || tls.tls_cert.is_some() || Options::from_properties("zookeeper.ssl.", &properties).trust_store.is_some();
-    let Some(examined) = examined.filter(|_| !has_stores) else { return ask(host, &tls.transport_with(&properties)?, arguments.live) };
+    let Some(examined) = examined.filter(|_| !has_stores) else { return ask(host, &tls.transport_with(&properties)?, arguments) };
     let own = Options { verify_server_name: false, require_crl: false, ..Options::from_properties("ssl.", &examined.values) };
-    let attempt = |options: &Options| ask(host, &Transport::tls(options).map_err(|error| error.to_string())?, arguments.live);
+    let attempt = |options: &Options| ask(host, &Transport::tls(options).map_err(|error| error.to_string())?, arguments);
     // The trust store is for clients, and need not have the CA of the server.
     attempt(&own).or_else(|why| attempt(&Options { trust_store: own.key_store.clone(), ..own }).map_err(|_| why))
 }
 
-fn ask(host: &Host, transport: &Transport, is_live_enough: bool) -> Result<SrvrAnswer, String> {
+fn ask(host: &Host, transport: &Transport, arguments: &Status) -> Result<SrvrAnswer, String> {
+    let findings = || if arguments.no_version { Vec::new() } else { findings(host, transport) };
     match words::ask_host(host, transport, "srvr") {
         Answer::Text(text) => {
             let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key));
             let mode = value("Mode: ").ok_or("its answer to srvr has no mode: no ZooKeeper-compatible server")?;
-            Ok(SrvrAnswer::Serves { mode: mode.to_owned(), kind: Kind::parse(value("Zookeeper version: ").unwrap_or_default()) })
+            let kind = Kind::parse(value("Zookeeper version: ").unwrap_or_default());
+            let findings = if matches!(kind, Kind::Paddock(_)) && mode != "standalone" { findings() } else { Vec::new() };
+            Ok(SrvrAnswer::Serves { mode: mode.to_owned(), kind, findings })
         }
-        Answer::NotServing if is_live_enough => Ok(SrvrAnswer::Runs("Running, but not serving.")),
-        Answer::NotServing => Err("it runs, but does not serve: a member without a quorum, or one that is starting".to_owned()),
+        Answer::NotServing if arguments.live => Ok(SrvrAnswer::Runs("Running, but not serving.")),
+        Answer::NotServing => {
+            let why = "it runs, but does not serve: a member without a quorum, or one that is starting".to_owned();
+            Err(findings().iter().fold(why, |why, finding| format!("{why}; {finding}")))
+        }
         Answer::NotAllowed => Err("it runs, but its 4lw.commands.whitelist does not allow srvr".to_owned()),
         Answer::None(why) => Err(why),
     }
+}
+
+/// What a member finds wrong. ZooKeeper and earlier releases close the connection at this word.
+fn findings(host: &Host, transport: &Transport) -> Vec<String> {
+    let Answer::Text(text) = words::ask_host(host, transport, "hlth") else { return Vec::new() };
+    text.lines().filter_map(|line| line.strip_prefix("Finding: ")).map(|finding| printable(finding).to_string()).collect()
 }

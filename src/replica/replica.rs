@@ -179,6 +179,11 @@ impl Replica {
         self.common.zab.set_timing(timing);
     }
 
+    /// See [`Zab::set_placement`].
+    pub fn set_placement(&mut self, placement: crate::zab::Placement) {
+        self.common.zab.set_placement(placement);
+    }
+
     /// See [`Zab::limit_syncs`].
     pub fn limit_syncs(&mut self, snap_syncs_max: u32, diff_syncs_max: u32) {
         self.common.zab.limit_syncs(snap_syncs_max, diff_syncs_max);

@@ -12,6 +12,7 @@ use super::audit::Audit;
 use super::clock::Clock;
 use super::disk::command::Command;
 use super::disk::restore_job::Prepared;
+use super::disk::watch::DiskWatch;
 use super::ensemble::catch_up::leader_bytes;
 use super::ensemble::{Ensemble, LearnerSnapshot};
 use super::event_writer::EventWriter;
@@ -106,6 +107,7 @@ pub(super) struct Node {
     pub(super) clock: Clock,
     pub(super) log: Mutex<LogQueue>,
     pub(super) log_wakes: Condvar,
+    pub(super) disk: Arc<DiskWatch>,
     /// Bytes written per namespace. Locked during a turn.
     pub(super) written: Mutex<Namespaces>,
     /// `None` on a standalone server.
@@ -146,6 +148,7 @@ impl Node {
             clock,
             log: Mutex::default(),
             log_wakes: Condvar::new(),
+            disk: DiskWatch::new(clock.monotonic()),
             written: Mutex::new(Namespaces::new(Direction::Write)),
             ensemble,
             client_ports: watch::Sender::default(),

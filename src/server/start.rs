@@ -21,10 +21,11 @@ use super::clock::Clock;
 use super::disk::log_thread::LogThread;
 use super::disk::purge;
 use super::disk::snapshots::Snapshots;
+use super::disk::watch::Probe;
 use super::ensemble::drain::drain;
 use super::ensemble::join::{self, server_id};
 use super::ensemble::received_snapshots::ReceivedSnapshots;
-use super::ensemble::{ConfigFiles, Ensemble, waiting};
+use super::ensemble::{ConfigFiles, Ensemble, vitals, waiting};
 use super::error::StartError;
 use super::event_writer::EventWriter;
 use super::node::Node;
@@ -97,7 +98,7 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
     }
     join::leave(&server.node);
     runtime.shutdown_background();
-    server.stop();
+    server.stop(join::timing(&settings).stall_limit_ms());
     served
 }
 
@@ -152,7 +153,7 @@ fn assemble(
     }
     node.stats.add_start(started.elapsed().as_millis() as u64, report.txn_count);
     take_first_snapshot(&node, &data, &snapshots, settings, &report, is_missing)?;
-    let mut journal = Journal::new(Arc::clone(&data.fs), &data.directories, &data.settings, report.last_zxid, seed);
+    let mut journal = Journal::new(node.disk.over(&data.fs), &data.directories, &data.settings, report.last_zxid, seed);
     if let Some(store) = store {
         if report.snapshot.is_none() {
             store.flush()?;
@@ -174,6 +175,7 @@ fn assemble(
         config_files,
         care: Care::default(),
         group: None,
+        probe: (node.ensemble.is_some() && data.settings.log.force_sync).then(|| Probe::new(data.directories.log_dir())),
         warning_threshold_ms: settings.storage.fsync_warning_threshold_ms,
     })?;
     scrub::start(&node, &snapshots, settings.storage.scrub_interval_hours)?;
@@ -206,6 +208,7 @@ fn new_node(
         replica.keep_connections();
     }
     replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
+    replica.set_placement(join::placement(settings));
     let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush())?;
     let node = Node::new(replica, shared, clock, event_writer, ensemble, Arc::clone(&data.repairs), MemoryPlan::of(settings));
     memory::begin(&node, settings);
@@ -309,6 +312,7 @@ async fn serve(
             fetcher.clone(),
         )
         .await?;
+        vitals::start(Arc::clone(node), join::timing(settings).pulse_ms)?;
         tokio::spawn(timers::wake(Arc::clone(node)));
         tokio::spawn(waiting::watch(Arc::clone(node), settings.storage.data_dir.clone()));
     }
@@ -335,10 +339,19 @@ fn start_timers(node: &Arc<Node>, data: &Data, settings: &Settings, fetcher: Opt
 }
 
 impl Server {
-    /// Writes what is queued for the log, ends the log thread, and flushes a disk store.
-    fn stop(self) {
+    /// Writes what is queued for the log, ends the log thread, and flushes a disk store. A call that the disk has not answered for
+    /// `stall_limit_ms` ends the process: everything that was acknowledged is durable.
+    fn stop(self, stall_limit_ms: i64) {
         self.node.log.lock().is_stopping = true;
         self.node.log_wakes.notify_one();
+        while !self.log_thread.is_finished() {
+            if let wait_ms = self.node.disk.wait_ms()
+                && wait_ms >= stall_limit_ms
+            {
+                fatal(&format_args!("the disk of the transaction log has not answered for {wait_ms} ms: stopping without it"));
+            }
+            thread::sleep(Duration::from_millis(1));
+        }
         if self.log_thread.join().is_err() {
             tracing::error!("the log thread ended in a panic");
         }

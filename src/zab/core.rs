@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::ceilings::Ceilings;
 use super::election::ElectionContext;
+use super::health::Health;
 use super::history::History;
 use super::input::{Input, LinkId};
 use super::learner::master_rotation::MasterRotation;
@@ -98,6 +99,7 @@ pub(super) struct Core {
     pub(super) origin: Option<Zxid>,
     pub(super) ceilings: Ceilings,
     pub(super) move_records: MoveRecords,
+    pub(super) health: Health,
     /// Connections of clients wait for the next role.
     pub(super) keeps_connections: bool,
     /// Writes in flight, beside appends.
@@ -154,6 +156,7 @@ impl Core {
             origin: None,
             ceilings: Ceilings::default(),
             move_records: MoveRecords::default(),
+            health: Health::default(),
             keeps_connections: false,
             superseded_by: Epoch(0),
             writing_accepted: None,
@@ -339,12 +342,17 @@ impl Core {
             Input::PeerReachable(peer) => drop(self.unreachable.remove(&peer)),
             Input::PeerUnreachable(peer) => {
                 self.unreachable.insert(peer);
+                self.health.unlinked(peer);
                 if self.unreachable.len() > UNREACHABLE_MAX {
                     // An unknown peer may connect with any id, and disconnect.
                     self.unreachable.retain(|peer| self.membership.is_participant(*peer));
                 }
             }
-            Input::Notification { from, .. } => drop(self.unreachable.remove(&from)),
+            Input::Notification { from, .. } => {
+                self.unreachable.remove(&from);
+                self.health.heard(from, true);
+            }
+            Input::Signal { from, .. } => self.health.heard(from, false),
             Input::Leaving => self.is_leaving = true,
             _ => {}
         }

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use super::health::Vitals;
 use super::trust::Difference;
 use super::wire::notification::Notification;
 use super::wire::packet::{Packet, SessionPacket};
@@ -83,6 +84,10 @@ pub enum Input {
     /// A session packet for the leader. Ignored when there is none.
     ToLeader(SessionPacket),
 
+    /// Bytes arrive on this link to a learner or to the leader and are no packet yet, or the driver does not read the link for want of
+    /// room. Repeated ten times in a pulse while that lasts.
+    LinkBusy(LinkId),
+
     // Storage: answers to outputs of the same name, in their order.
     /// The log is durable up to here.
     Persisted(Zxid),
@@ -122,6 +127,8 @@ pub enum Input {
     /// An operator wants this server as the leader, or any other than the present one. Any member may get it. Either the role ends with
     /// `Reason::HandedOver`, or `FailoverEvent::TransferRefused` tells why not; a learner may also get no answer.
     TransferLeader(Option<ServerId>),
+    /// The driver has measured the server.
+    Vitals(Vitals),
     /// The server will stop soon: no transfer is to choose it.
     Leaving,
     /// The server is stopping: give up the role at once, so that the others need not wait for a timeout.

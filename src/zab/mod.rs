@@ -16,6 +16,7 @@
 //! * Packets of one link arrive in order, each at most once. When a link breaks, packets in flight are lost. The driver closes a link whose
 //!   queue of unsent bytes exceeds its limit.
 //! * When [`Zab::accepted_copy`] names a txn, the driver cuts the files there and starts the server again.
+//! * [`Input::Vitals`] come once in `Timing::pulse_ms`, and [`Input::LinkBusy`] as it says. Without vitals nothing is judged by health.
 //! * On the election port only the newest notification to each peer counts. A peer that is connected has received the newest.
 
 mod ceilings;
@@ -23,6 +24,7 @@ mod core;
 mod election;
 #[cfg(test)]
 mod fixture;
+mod health;
 mod history;
 mod input;
 mod leader;
@@ -41,6 +43,9 @@ mod zab;
 
 pub use ceilings::Ceiling;
 pub use core::{Recovered, Settings};
+pub use health::placement::Placement;
+pub use health::report::{Ailment, HealthReport, MemberHealth};
+pub use health::{MoveCause, Vitals};
 pub use history::{History, HistoryLimits, follows};
 pub use input::{HistorySlice, Input, LinkId, SyncId};
 pub use leader::LearnerCounts;
@@ -61,5 +66,6 @@ pub use trust::{Difference, Doubt, Holding, Objection, ReadableCopy, Stake, Star
 pub use wire::authinfo::AuthInfo;
 pub use wire::notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notification, NotificationError, ServerState, Vote};
 pub use wire::packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
+pub use wire::pulse::Pulse;
 pub use wire::signal::{Signal, SignalKind};
 pub use zab::Zab;

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use super::health::MoveCause;
 use super::input::{LinkId, SyncId};
 use super::leader::transfer::TransferRefusal;
 use super::membership::Configuration;
@@ -70,6 +71,10 @@ pub enum Reason {
         /// The next leader.
         successor: ServerId,
     },
+    /// This leader cannot serve, and the others are a quorum without it.
+    Resigned(MoveCause),
+    /// The leader has said so.
+    LeaderResigned,
 }
 
 /// A change of role, for the replica and for the log. Durations in ms.
@@ -230,7 +235,7 @@ pub enum ConfigurationChange {
     Activated(Box<Configuration>),
 }
 
-/// Work of fast failover. While `Timing::leader_timeout_ms` is 0 there is only what transfers and disputes about digests need.
+/// Work of fast failover. While `Timing::leader_timeout_ms` is 0 there is only what transfers, health and disputes need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailoverOp {
     /// Send a signal to a peer's election port, or drop it if that is not possible now.
@@ -246,6 +251,11 @@ pub enum FailoverOp {
         stamp_ms: i64,
         /// The time for it.
         limit_ms: i64,
+    },
+    /// Close the connection to this peer's election port, which carries nothing, and make a new one.
+    Redial {
+        /// The peer.
+        peer: ServerId,
     },
     /// From now on reads wait while the clock is past this time.
     Lease {
@@ -279,6 +289,13 @@ pub enum FailoverEvent {
     Confirmed,
     /// The answer to `Input::TransferLeader` if the leader stays.
     TransferRefused(TransferRefusal),
+    /// This leader gives up the lead.
+    LeadMoves {
+        /// Why.
+        cause: MoveCause,
+        /// The next leader; `None` if the others elect one.
+        successor: Option<ServerId>,
+    },
 }
 
 /// One effect. The first four groups are for the disk, the network and the server; the others are for the replica.

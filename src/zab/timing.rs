@@ -26,6 +26,8 @@ pub struct Timing {
     /// `paddock.leaderTimeoutMs`: silence of the leader's host, beside some round trips, after which it is suspected. 0, as from
     /// [`Timing::new`], turns fast failover off.
     pub leader_timeout_ms: i64,
+    /// The time between two pulses, ms: the unit of all limits on health.
+    pub pulse_ms: i64,
 }
 
 impl Timing {
@@ -45,6 +47,7 @@ impl Timing {
             connect_limit_ms: tick_ms.saturating_mul(init_limit_ticks),
             connect_retry_ms: 20,
             leader_timeout_ms: 0,
+            pulse_ms: 1000,
         }
     }
 
@@ -64,6 +67,12 @@ impl Timing {
     #[must_use]
     pub fn count_limit_ms(&self) -> i64 {
         self.sync_limit_ms().min(self.init_limit_ms() / 2)
+    }
+
+    /// The time without an answer after which a disk is given up, ms: syncLimit, but no less than a busy disk may take.
+    #[must_use]
+    pub fn stall_limit_ms(&self) -> i64 {
+        self.sync_limit_ms().max(10 * self.pulse_ms)
     }
 
     /// How long a member holds back its vote so that one with better data can lead, ms.

@@ -7,6 +7,9 @@
 //! ```
 //! While it pauses it tells nothing of its history: a vote must tell only what is durable.
 
+#[path = "health/roles.rs"]
+mod health;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -102,11 +105,13 @@ impl Zab {
             Input::Signal { from, signal } => self.signalled(from, signal, now_ms, outputs),
             Input::PeerReachable(peer) => {
                 self.greet(peer, outputs);
+                self.core.greet_with_pulse(peer, now_ms, outputs);
                 Ok(())
             }
             Input::DigestDiffers(own) => self.digest_differs(own, now_ms, outputs),
             Input::GiveUp if self.core.trust.give_up() => self.vote_changed(now_ms),
             Input::TransferLeader(to) => self.transfer(to, now_ms, outputs),
+            Input::Vitals(vitals) => self.measured(vitals, now_ms, outputs),
             input => self.dispatch(input, now_ms, outputs),
         };
         if let Err(reason) = result {
@@ -116,6 +121,9 @@ impl Zab {
             self.pass_on_ceilings(outputs);
         }
         self.advance(now_ms, outputs);
+        if !self.is_serving() {
+            self.tell_stance(now_ms, outputs);
+        }
         self.check();
     }
 
@@ -155,6 +163,7 @@ impl Zab {
         match &self.role {
             // While the disk is at work its answer is what counts.
             ZabRole::Pausing { .. } if self.accepted_copy().is_some() => None,
+            ZabRole::Pausing { .. } if self.core.health.aside_until_ms.is_some() => self.core.health.aside_until_ms,
             ZabRole::Pausing { until_ms, .. } => self.core.is_quiet().then_some(self.resting_until_ms.max(*until_ms)),
             ZabRole::Looking(election) => Some(election.wake_ms()),
             ZabRole::Leading(leader) => leader.wake_ms(&self.core),
@@ -515,7 +524,10 @@ impl Zab {
     /// A signal came over the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        use SignalKind::{Differs, Holds, OtherHistory, SoleVoter, Upheld};
+        use SignalKind::{Check, Checked, Differs, Holds, OtherHistory, Pulse, Resigns, SoleVoter, Upheld};
+        if let Pulse(_) | Resigns | Check { .. } | Checked(_) = signal.kind {
+            return self.hears_of_health(from, signal, now_ms, outputs);
+        }
         if let Holds(_) | SoleVoter | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
             return if self.core.membership.is_participant(from) { self.hears_of_data(from, signal, now_ms, outputs) } else { Ok(()) };
         }
@@ -582,6 +594,7 @@ impl Zab {
         self.core.trust.elected(false);
         let granted_until_ms = self.end_monitoring(reason, outputs);
         self.leave(outputs);
+        self.judge_role(reason, now_ms, outputs);
         self.core.state = ServerState::Looking;
         let had_lease = self.lease_until_ms() != UNLIMITED;
         self.missed.retain(|_, (came_ms, _)| now_ms - *came_ms <= MISSED_MS);
@@ -622,8 +635,9 @@ impl Zab {
             self.core.unreachable.insert(learner.leader());
             outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::Confirmed)));
         }
-        // A leader that closes the link, hands over or commits another role for this server has stopped counting the grant.
-        let is_released = matches!(reason, Reason::LeaderLost | Reason::HandedOver { .. } | Reason::Reconfigured { .. });
+        // A leader that closes the link, resigns, hands over or commits another role for this server has stopped counting the grant.
+        let is_released =
+            matches!(reason, Reason::LeaderLost | Reason::LeaderResigned | Reason::HandedOver { .. } | Reason::Reconfigured { .. });
         if is_released { i64::MIN } else { learner.monitor.granted_until_ms }
     }
 
@@ -653,7 +667,11 @@ impl Zab {
     /// Begins an election as soon as nothing is being written.
     fn advance(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         let ZabRole::Pausing { until_ms, designated } = self.role else { return };
-        if self.accepted_copy().is_some() || !self.core.is_quiet() || now_ms < until_ms.max(self.resting_until_ms) {
+        if self.stands_aside(now_ms, outputs)
+            || self.accepted_copy().is_some()
+            || !self.core.is_quiet()
+            || now_ms < until_ms.max(self.resting_until_ms)
+        {
             return;
         }
         if self.core.adopts_logged_epoch(outputs) {

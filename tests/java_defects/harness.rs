@@ -202,6 +202,7 @@ impl Server {
             is_paddock: false,
             serves_observers: false,
             reads_secure_ports: false,
+            reads_checksums: false,
         };
         self.says(link, Packet::FollowerInfo(info));
     }

@@ -36,6 +36,8 @@ pub struct Inbox {
     inputs: Mutex<Vec<Input>>,
     news: Notify,
     pub is_full: AtomicBool,
+    /// Whether `Input::LinkBusy` is kept. It depends on the speed of the machine.
+    pub keeps_busy: AtomicBool,
     /// A learner's non-blocking socket, and whether it was open when the end of a link was reported.
     pub watched: Mutex<Option<(std::net::TcpStream, bool)>>,
 }
@@ -47,6 +49,7 @@ impl PeerInbox for Inbox {
         {
             *was_open = socket.peek(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
         }
+        inputs.retain(|input| self.keeps_busy.load(SeqCst) || !matches!(input, Input::LinkBusy(_)));
         self.inputs.lock().append(&mut inputs);
         self.news.notify_waiters();
     }
@@ -244,11 +247,15 @@ pub const LINK: LinkId = LinkId(1);
 
 /// Connects a learner to a leader and sends its first packet.
 pub async fn join(learner: &Server, leader: &Server, leader_sid: i64) -> LinkId {
+    join_as(introduction(), learner, leader, leader_sid).await
+}
+
+pub async fn join_as(first: Packet, learner: &Server, leader: &Server, leader_sid: i64) -> LinkId {
     // If the election port of the leader is unreachable, only one attempt is made, and the quorum port may open a moment later.
     learner.reachable(leader_sid).await;
     learner.peers.carry_out(&NetworkOp::ConnectLeader { link: LINK, leader: ServerId(leader_sid) });
     learner.inbox.expect(Input::LeaderConnected(LINK)).await;
-    learner.send_to_leader(introduction());
+    learner.send_to_leader(first);
     learner.peers.flush();
     leader.learner().await
 }
@@ -261,8 +268,15 @@ pub fn introduction() -> Packet {
         is_paddock: true,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     Packet::FollowerInfo(info)
+}
+
+/// The introduction of a learner that reads checksums.
+pub fn offer() -> Packet {
+    let Packet::FollowerInfo(info) = introduction() else { unreachable!("that of a follower") };
+    Packet::FollowerInfo(Introduction { reads_checksums: true, ..info })
 }
 
 pub fn proposal(counter: u32) -> Packet {

@@ -1,5 +1,6 @@
 //! Tests of the links between servers over real sockets: several servers in one process, and peers that break the protocol.
 
+mod checksums;
 mod election;
 mod harness;
 mod hostile;

@@ -39,3 +39,18 @@ async fn a_probe_fails_only_if_the_kernel_accepts_no_connection() {
     follower.inbox.expect(Input::ProbeFailed(2)).await;
     assert!(!follower.inbox.all().contains(&Input::ProbeFailed(1)));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn either_end_replaces_a_link_that_carries_nothing() {
+    let members = members(1..=2);
+    let servers = [start(1, &members).await, start(2, &members).await];
+    for (own, other) in [(1, 2), (2, 1)] {
+        let (server, peer) = (&servers[own as usize - 1], &servers[other as usize - 1]);
+        server.notify(other, own);
+        peer.vote_from(own, own).await;
+        peer.inbox.clear();
+        server.peers.redial(ServerId(other));
+        // A new connection begins with the last vote.
+        peer.vote_from(own, own).await;
+    }
+}

@@ -37,10 +37,15 @@ fn snap(length: usize) -> Packet {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_stands_between_the_packets_before_and_behind_it() {
+    send_snapshots(introduction()).await;
+    send_snapshots(offer()).await;
+}
+
+async fn send_snapshots(first: Packet) {
     let members = members(1..=2);
     let (learner, leader) = (start(1, &members).await, start(2, &members).await);
     leader.peers.carry_out(&NetworkOp::OpenQuorumPort);
-    let link = join(&learner, &leader, 2).await;
+    let link = join_as(first, &learner, &leader, 2).await;
     for length in [1, 3 * SLICE_BYTES, 20 << 20] {
         learner.inbox.clear();
         leader.inbox.clear();

@@ -1,5 +1,7 @@
 //! Fast failover in the simulated world: signals, probes, the check of the lease, and scenarios with the default time limits.
 
+#[path = "gray_tests.rs"]
+mod gray_tests;
 #[path = "transfer.rs"]
 mod transfer;
 
@@ -34,16 +36,17 @@ impl World {
     }
 
     pub(super) fn failover(&mut self, node: usize, op: FailoverOp) {
+        use FailoverEvent::{LeadMoves, TransferRefused};
         use SignalKind::{Agree, PreVote};
-        let is_other_work = matches!(op, FailoverOp::Event(FailoverEvent::TransferRefused(_)))
+        let is_other_work = matches!(op, FailoverOp::Event(TransferRefused(_) | LeadMoves { .. }) | FailoverOp::Redial { .. })
             || matches!(op, FailoverOp::Signal { signal, .. } if !matches!(signal.kind, PreVote(_) | Agree));
         assert!(is_other_work || self.timing_of(node).leader_timeout_ms > 0, "fast failover is off: {op:?}");
         match op {
             FailoverOp::Signal { to, signal } => {
                 let (from, to) = (self.nodes[node].id, to.0 as usize - 1);
                 let late = if self.random.chance(self.network.late_percent) { self.random.between(20, 250) } else { 0 };
-                let delay = self.network.latency(&mut self.random) + late;
-                if !self.network.is_cut(node, to) {
+                let delay = self.network.latency(&mut self.random) + late + self.network.distance(node, to);
+                if !self.network.drops_votes(node, to) {
                     self.after(delay, Event::Answer { node: to, run: self.nodes[to].run, input: Input::Signal { from, signal } });
                 }
             }
@@ -57,6 +60,7 @@ impl World {
                     self.after(delay, Event::Answer { node, run: self.nodes[node].run, input: Input::ProbeFailed(stamp_ms) });
                 }
             }
+            FailoverOp::Redial { peer } => self.redial(node, peer),
             FailoverOp::Lease { until_ms } => {
                 self.nodes[node].failover.lease_until_ms = (until_ms != i64::MAX).then_some(until_ms);
                 self.check_leases();
@@ -92,8 +96,12 @@ struct Scene {
 }
 
 impl Scene {
-    fn each(prepare: fn(&mut World), scenario: fn(&mut Self)) {
-        for seed in 0..crate::environment("SIM_SEEDS").map_or(8, |seeds| seeds / 100) {
+    fn each(prepare: fn(&mut World), scenario: impl Fn(&mut Self)) {
+        Self::each_of(crate::environment("SIM_SEEDS").map_or(8, |seeds| seeds / 100), prepare, scenario);
+    }
+
+    fn each_of(seeds: u64, prepare: fn(&mut World), scenario: impl Fn(&mut Self)) {
+        for seed in crate::environment("SIM_SEED").map_or(0..seeds, |seed| seed..seed + 1) {
             println!("seed {seed}");
             let mut world = World::new(seed, false, crate::environment("SIM_TRACE").is_some());
             let voters = [3, 5][seed as usize % 2];

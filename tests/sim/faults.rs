@@ -109,6 +109,7 @@ impl Faults {
         }
         world.stop_one_of(&[one, leader]);
         world.harm_one_of(&[one, leader]);
+        world.infect_one_of(&[one, leader]);
         let pause = world.random.between(1, self.pause_max_ms);
         world.after(pause, Event::Fault);
     }
@@ -128,6 +129,7 @@ impl Faults {
 /// Every path works again, and the last notifications over the cut ones are sent again.
 pub fn heal(world: &mut World) {
     world.network.heal();
+    world.cure();
     let count = world.nodes.len();
     for (from, to) in (0..count).flat_map(|from| (0..count).map(move |to| (from, to))).filter(|(from, to)| from != to) {
         world.repeat_mail(from, to);

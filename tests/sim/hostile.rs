@@ -67,6 +67,7 @@ impl Knowledge {
             is_paddock: random.chance(50),
             serves_observers: zxid.0 & 1 == 1,
             reads_secure_ports: false,
+            reads_checksums: false,
         };
         match random.between(0, 17) {
             0 => Packet::FollowerInfo(info),

@@ -43,6 +43,7 @@ impl Follower {
             is_paddock: false,
             serves_observers: false,
             reads_secure_ports: false,
+            reads_checksums: false,
         })
     }
 

@@ -56,6 +56,10 @@ fn run_with_common_harm(seed: u64, trace: bool) -> (u64, usize, usize) {
     if seed % 17 < 5 {
         world.turn_on_failover(100);
     }
+    harm_all_and_recover(world)
+}
+
+fn harm_all_and_recover(mut world: World) -> (u64, usize, usize) {
     strike(&mut world);
     recover(&mut world);
     world.after(0, Event::Workload);
@@ -63,6 +67,22 @@ fn run_with_common_harm(seed: u64, trace: bool) -> (u64, usize, usize) {
     recover(&mut world);
     assert!(!is_right_tree_due || world.has_only_right_trees(), "the tree of the largest group wins");
     (world.event_count, world.checkers.committed().len(), world.change_count)
+}
+
+/// The same with members that are half alive, and cores that judge them. A pulse is a tenth of syncLimit.
+fn run_with_sickness(seed: u64, trace: bool) -> (u64, usize, usize) {
+    let has_common_harm = seed % 19 < 4;
+    let mut world = World::new(seed, !has_common_harm && seed % 13 < 3, trace);
+    if has_common_harm {
+        world.turn_on_common_harm(seed);
+    } else if seed % 19 < 8 {
+        world.turn_on_harm(seed);
+    }
+    if seed % 17 < 12 {
+        world.turn_on_failover(100);
+    }
+    world.turn_on_health(50);
+    if has_common_harm { harm_all_and_recover(world) } else { strike_and_recover(world) }
 }
 
 fn strike_and_recover(mut world: World) -> (u64, usize, usize) {
@@ -153,6 +173,11 @@ fn invariants_hold_when_disks_and_trees_are_harmed() {
 #[test]
 fn invariants_hold_when_harm_strikes_all_members() {
     hold(run_with_common_harm);
+}
+
+#[test]
+fn invariants_hold_while_members_are_half_alive() {
+    hold(run_with_sickness);
 }
 
 /// With this seed the leader with the wrong tree is elected again before any report on the election port reaches it.

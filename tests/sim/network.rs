@@ -1,12 +1,16 @@
 //! Simulated network: ordered streams between a learner and its leader, which may break; and the newest notification between each two
 //! servers, which may be late. A path may be cut in one direction only.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use paddock::zab::{LinkId, Notification, Packet};
 
 use crate::disk::State;
 use crate::random::Random;
+
+/// A narrow path drops packets with more content than this, and the proposals of every so many txns.
+const SMALL_BYTES_MAX: usize = 1400;
+const LARGE_TXN_PERIOD: u32 = 16;
 
 /// What travels on a stream.
 #[derive(Clone, Debug)]
@@ -55,6 +59,16 @@ pub struct Network {
     pub latency_max_ms: i64,
     /// How many notifications of a hundred come late.
     pub late_percent: i64,
+    /// What each server adds to each way, ms.
+    pub distance_ms: Vec<i64>,
+    /// Servers whose quorum port passes nothing.
+    pub filtered: Vec<usize>,
+    /// Servers whose streams pass no large packet.
+    pub narrow: Vec<usize>,
+    /// The streams and ends to which nothing comes any more.
+    pub blocked: BTreeSet<(usize, usize)>,
+    /// Connections between election ports that carry nothing until they are made again.
+    pub forgotten: Vec<[usize; 2]>,
 }
 
 impl Network {
@@ -66,6 +80,11 @@ impl Network {
             mailboxes: vec![vec![Mailbox::default(); count]; count],
             latency_max_ms,
             late_percent,
+            distance_ms: vec![0; count],
+            filtered: Vec::new(),
+            narrow: Vec::new(),
+            blocked: BTreeSet::new(),
+            forgotten: Vec::new(),
         }
     }
 
@@ -75,6 +94,30 @@ impl Network {
 
     pub fn is_cut(&self, from: usize, to: usize) -> bool {
         self.cut[from][to]
+    }
+
+    pub fn distance(&self, from: usize, to: usize) -> i64 {
+        self.distance_ms[from] + self.distance_ms[to]
+    }
+
+    /// Whether the election link passes nothing.
+    pub fn drops_votes(&self, from: usize, to: usize) -> bool {
+        self.is_cut(from, to) || self.forgotten.contains(&[from, to])
+    }
+
+    /// Whether the next message to this end cannot pass, and with it all behind it.
+    pub fn blocks(&mut self, stream: usize, end: usize) -> bool {
+        let Stream { ends, queues } = &self.streams[stream];
+        let is_large = match queues[end].front() {
+            Some((_, Message::Packet(Packet::Proposal { zxid, .. }))) => zxid.counter() % LARGE_TXN_PERIOD == 0,
+            Some((_, Message::Packet(packet))) => packet.content_bytes() > SMALL_BYTES_MAX,
+            Some((_, Message::Snapshot(_))) => true,
+            Some((_, Message::Closed)) | None => false,
+        };
+        if self.filtered.contains(&ends[1].node) || (is_large && ends.iter().any(|end| self.narrow.contains(&end.node))) {
+            self.blocked.insert((stream, end));
+        }
+        self.blocked.contains(&(stream, end))
     }
 
     pub fn heal(&mut self) {
@@ -88,9 +131,19 @@ impl Network {
         }
     }
 
+    /// Cuts a path that is never healed. What waits on it is not looked at again.
+    pub fn cut_for_good(&mut self, from: usize, to: usize) {
+        self.cut[from][to] = true;
+        for (index, stream) in self.streams.iter().enumerate() {
+            self.blocked
+                .extend((0..2).filter(|&end| stream.ends[end].node == to && stream.ends[1 - end].node == from).map(|end| (index, end)));
+        }
+    }
+
     /// Puts a message on a stream; gives the time at which it arrives.
     pub fn send(&mut self, stream: usize, to_end: usize, message: Message, now: i64, random: &mut Random) -> i64 {
-        let arrival = now + random.between(0, self.latency_max_ms);
+        let [learner, leader] = self.streams[stream].ends;
+        let arrival = now + random.between(0, self.latency_max_ms) + self.distance(learner.node, leader.node);
         let queue = &mut self.streams[stream].queues[to_end];
         let arrival = queue.back().map_or(arrival, |(last, _)| arrival.max(*last));
         queue.push_back((arrival, message));

@@ -2,8 +2,12 @@
 
 #[path = "failover.rs"]
 mod failover;
+#[path = "gray.rs"]
+mod gray;
 #[path = "harm.rs"]
 mod harm;
+#[path = "mail.rs"]
+mod mail;
 #[path = "trees.rs"]
 mod trees;
 
@@ -12,8 +16,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, ConfigurationChange, HistoryLimits, Input, LearnerOp, LinkId, Membership, NetworkOp, Notification, Output, Packet,
-    RoleChange, ServerState, SessionPacketKind, Settings, StorageOp, SyncId, Timing, Zab, answer_ping,
+    Configuration, ConfigurationChange, HistoryLimits, Input, LearnerOp, LinkId, Membership, NetworkOp, Output, Packet, RoleChange,
+    ServerState, SessionPacketKind, Settings, StorageOp, SyncId, Timing, Zab, answer_ping,
 };
 
 use crate::checkers::Checkers;
@@ -72,6 +76,11 @@ pub enum Event {
     RunAgain {
         node: usize,
         run: u64,
+    },
+    Vitals {
+        node: usize,
+        run: u64,
+        planned: i64,
     },
     Fault,
     Workload,
@@ -142,6 +151,9 @@ pub struct World {
     pub losses: Option<Random>,
     harms: harm::Harms,
     trees: trees::Trees,
+    /// One for each server, if their health is measured.
+    hosts: Vec<gray::Host>,
+    workload_pause_max_ms: i64,
     next_id: u64,
     next_sync: u64,
     trace: bool,
@@ -183,6 +195,8 @@ impl World {
             changes,
             harms: harm::Harms::default(),
             trees: trees::Trees::default(),
+            hosts: Vec::new(),
+            workload_pause_max_ms: 60,
             next_id: 0,
             next_sync: 0,
             random,
@@ -245,6 +259,7 @@ impl World {
     }
 
     fn handle(&mut self, event: Event) {
+        self.place_of(&event).into_iter().for_each(|node| self.throttle(node));
         if let Some(node) = self.place_of(&event)
             && let Some(until) = self.nodes[node].stopped_until
         {
@@ -263,8 +278,13 @@ impl World {
                 }
             }
             Event::Disk { node, run } => {
-                if self.is_run(node, run) {
+                if self.is_run(node, run) && self.disk_answers(node) {
                     self.disk_done(node);
+                }
+            }
+            Event::Vitals { node, run, planned } => {
+                if self.is_run(node, run) {
+                    self.measure(node, planned);
                 }
             }
             Event::Stream { stream, end } => self.deliver(stream, end),
@@ -301,7 +321,7 @@ impl World {
                 Some(*node)
             }
             Event::Stream { stream, end } => Some(self.network.streams[*stream].ends[*end].node),
-            Event::Mail { to, .. } => Some(*to),
+            Event::Mail { to: node, .. } | Event::Vitals { node, .. } => Some(*node),
             Event::Connect { learner, leader, .. } => {
                 let both = [*learner, *leader];
                 both.into_iter().find(|&node| self.nodes[node].stopped_until.is_some())
@@ -366,6 +386,7 @@ impl World {
         let tree = trees::Tree::of(&disk);
         *old = Node { zab: Some(zab), run, state, disk, file, keeps_file, tree, ..Node::new(old.id, old.is_java, old.rate) };
         self.execute(node, outputs);
+        self.start_vitals(node);
         // Every running server connects, and sends its last vote again.
         for peer in (0..self.nodes.len()).filter(|&peer| peer != node) {
             self.repeat_mail(peer, node);
@@ -593,6 +614,7 @@ impl World {
         if self.nodes[node].zab.is_none() || self.nodes[node].disk.is_busy() || !self.nodes[node].disk.begin() {
             return;
         }
+        self.note_disk_call(node);
         let (delay, run) = (self.random.between(0, busy_max), self.nodes[node].run);
         self.after(delay, Event::Disk { node, run });
     }
@@ -634,73 +656,18 @@ impl World {
         self.start_disk(node);
     }
 
-    // The election port.
-
-    fn notify(&mut self, from: usize, to: ServerId, notification: Notification) {
-        self.check_vote(from, &notification);
-        let to = to.0 as usize - 1;
-        self.network.mailboxes[from][to].last = Some(notification.clone());
-        self.post(from, to, notification);
-    }
-
-    /// A vote for oneself tells nothing that is not durable. Who had lost its database may be told by others what it voted for before, and
-    /// repeat it: the histories themselves are compared when it leads.
-    fn check_vote(&self, node: usize, notification: &Notification) {
-        let Node { id, disk, .. } = &self.nodes[node];
-        if notification.state == ServerState::Looking && notification.vote.leader == *id && !disk.was_lost {
-            assert!(
-                notification.vote.zxid <= disk.last_zxid(),
-                "a vote's zxid is durable: {} of {}",
-                notification.vote.zxid,
-                disk.last_zxid()
-            );
-            // With the zxid -1 a server abstains, and nobody adopts that vote. Its epoch 1 only tells blank servers that there is a history.
-            let only_tells_of_history = notification.vote.zxid == Zxid(-1) && notification.vote.peer_epoch == Epoch(1);
-            assert!(only_tells_of_history || Some(notification.vote.peer_epoch) <= disk.current_epoch, "a vote's epoch is durable");
-            assert!(notification.vote.peer_epoch >= notification.vote.zxid.epoch(), "a server with a txn of an epoch has adopted it");
-        }
-    }
-
-    fn post(&mut self, from: usize, to: usize, notification: Notification) {
-        let late = if self.random.chance(self.network.late_percent) { self.random.between(20, 100) } else { 0 };
-        let arrival = self.now + self.network.latency(&mut self.random) + late;
-        let mailbox = &mut self.network.mailboxes[from][to];
-        // The newest takes the place of the one that is waiting, and comes no later.
-        let arrival = mailbox.due.as_ref().map_or(arrival, |(due, _)| arrival.min(*due).max(self.now));
-        mailbox.due = Some((arrival, notification));
-        self.at(arrival, Event::Mail { from, to });
-    }
-
-    fn mail(&mut self, from: usize, to: usize) {
-        let mailbox = &mut self.network.mailboxes[from][to];
-        if mailbox.due.as_ref().is_none_or(|(due, _)| *due > self.now) {
-            return;
-        }
-        let Some((_, notification)) = mailbox.due.take() else { return };
-        if self.network.is_cut(from, to) {
-            return;
-        }
-        if self.nodes[to].zab.is_some() {
-            let from = self.nodes[from].id;
-            self.input(to, Input::Notification { from, notification });
-        } else if self.nodes[from].zab.is_some() {
-            let peer = self.nodes[to].id;
-            self.input(from, Input::PeerUnreachable(peer));
-        }
-    }
-
     // The quorum port.
 
     fn dial(&mut self, node: usize, link: LinkId, leader: ServerId, is_master: bool) {
         let before = self.nodes[node].leader_link.replace(link);
         assert_eq!(before, None, "server {node} has one link to a leader at a time");
         let (run, leader) = (self.nodes[node].run, leader.0 as usize - 1);
-        let latency = self.network.latency(&mut self.random);
+        let latency = self.network.latency(&mut self.random) + 2 * self.network.distance(node, leader);
         self.after(latency, Event::Connect { learner: node, run, link, leader, is_master });
     }
 
     fn connect(&mut self, (learner, run, link): (usize, u64, LinkId), leader: usize, is_master: bool) {
-        if !self.is_run(learner, run) {
+        if !self.is_run(learner, run) || self.network.filtered.contains(&leader) {
             return;
         }
         let failed = Event::Answer { node: learner, run, input: Input::LeaderDisconnected(link) };
@@ -767,6 +734,9 @@ impl World {
     fn deliver(&mut self, stream: usize, end: usize) {
         let End { node, run, link, is_open } = self.network.streams[stream].ends[end];
         let from = self.network.streams[stream].ends[1 - end].node;
+        if self.network.blocks(stream, end) {
+            return;
+        }
         let queue = &mut self.network.streams[stream].queues[end];
         if queue.front().is_none_or(|(arrival, _)| *arrival > self.now) {
             return;
@@ -843,7 +813,7 @@ impl World {
                 self.input(node, Input::Sync { sync, from: None });
             }
         }
-        let pause = self.random.between(1, 60);
+        let pause = self.random.between(1, self.workload_pause_max_ms);
         self.after(pause, Event::Workload);
     }
 

@@ -386,7 +386,8 @@ pub struct AuthSettings {
 /// What operators may ask.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AdminSettings {
-    /// `4lw.commands.whitelist`, default empty: the four-letter words that are answered beside `srvr`. `admin::Whitelist` reads it.
+    /// `4lw.commands.whitelist`, default empty: the four-letter words that are answered beside `srvr` and `hlth`.
+    /// `admin::Whitelist` reads it.
     pub four_letter_whitelist: String,
 }
 
@@ -415,6 +416,12 @@ pub struct EnsembleSettings {
     /// `paddock.leaderTimeoutMs`, default 400: silence of the leader's host after which it is suspected; 0 turns fast failover off.
     #[default(400)]
     pub leader_timeout_ms: u32,
+    /// `paddock.leaderPriority`, default 1: the lead moves to a member with a higher one.
+    #[default(1)]
+    pub leader_priority: u8,
+    /// `paddock.leaderPlacement`, default true: as the leader it hands over to a member that is much quicker or nearer, or has a higher priority.
+    #[default(true)]
+    pub places_leader: bool,
     /// `paddock.keepConnections`, default true: connections of clients wait through a change of leader.
     #[default(true)]
     pub keeps_connections: bool,

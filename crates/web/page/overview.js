@@ -88,6 +88,9 @@ function showEnsemble(status) {
       element("h3", {}, `Server ${member.id}`), badge(role, tone), element("p", { class: "muted" }, code(member.address)), element("p", {}, state),
       version ? element("p", { class: "muted" }, `Paddock ${version}`) : [], element("p", {}, memberPage(member.id)));
   }));
+  // Only the leader knows of a quorum link that stands still, and only the receiver of bytes that have changed.
+  const findings = new Set([status, ...Object.values(overview.others)].flatMap((said) => said.findings ?? []));
+  show(byId("findings"), [...findings].map((finding) => badge(finding, "warning")));
 }
 
 function showOverview() {

@@ -170,6 +170,7 @@ impl LeaderConnection {
             is_paddock: false,
             serves_observers: false,
             reads_secure_ports: false,
+            reads_checksums: false,
         };
         link.send(&Packet::ObserverInfo(info))?;
         let Packet::LeaderInfo { epoch, is_paddock, .. } = link.packet()? else { return Err(io::Error::other("it sent no LEADERINFO")) };

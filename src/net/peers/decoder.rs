@@ -1,8 +1,9 @@
 //! Decoder for the packets of a quorum link. Their contents share the memory of the read buffer.
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 
-use super::limits::{PACKET_BYTES_BEYOND_DATA, READ_BYTES};
+use super::checksums;
+use super::limits::{OUTBOX_BYTES_MAX, PACKET_BYTES_BEYOND_DATA, READ_BYTES};
 use crate::zab::{Packet, PacketError, packet_length};
 
 /// Received bytes of one link, up to an incomplete packet.
@@ -10,13 +11,15 @@ use crate::zab::{Packet, PacketError, packet_length};
 pub struct PacketDecoder {
     buffer: BytesMut,
     data_bytes_max: usize,
+    /// Once frames have begun: the bytes at the front of the buffer that are the rest of a checked frame.
+    checked_bytes: Option<usize>,
 }
 
 impl PacketDecoder {
     /// An empty decoder that refuses packets with more than `data_bytes_max` of content.
     #[must_use]
     pub fn new(data_bytes_max: usize) -> Self {
-        Self { buffer: BytesMut::new(), data_bytes_max }
+        Self { buffer: BytesMut::new(), data_bytes_max, checked_bytes: None }
     }
 
     /// Changes the limit on the content of a packet.
@@ -37,13 +40,37 @@ impl PacketDecoder {
         self.buffer.len()
     }
 
+    /// The bytes that follow are frames with checksums.
+    pub(super) fn begin_frames(&mut self) {
+        self.checked_bytes.get_or_insert(0);
+    }
+
+    /// The number of bytes at the front of the buffer that may be used: all, or those of a frame that is whole and right.
+    pub(super) fn usable_bytes(&mut self) -> Result<usize, PacketError> {
+        let bytes_max = self.data_bytes_max + PACKET_BYTES_BEYOND_DATA + OUTBOX_BYTES_MAX;
+        while self.checked_bytes == Some(0)
+            && let Some(length) = checksums::checked_length(&self.buffer, bytes_max)?
+        {
+            self.buffer.advance(checksums::HEAD_BYTES);
+            self.checked_bytes = Some(length);
+        }
+        Ok(self.checked_bytes.unwrap_or(self.buffer.len()))
+    }
+
     /// Decodes the next packet; `None` when more bytes are needed.
     ///
     /// # Errors
     /// When the bytes are not a packet, or the packet is too large: the caller closes the link.
     pub fn packet(&mut self) -> Result<Option<Packet>, PacketError> {
-        match packet_length(&self.buffer, self.data_bytes_max)? {
-            Some(length) => Packet::decode(self.buffer.split_to(length).freeze()).map(Some),
+        let usable = self.usable_bytes()?;
+        match packet_length(&self.buffer[..usable], self.data_bytes_max)? {
+            Some(length) => {
+                self.checked_bytes = self.checked_bytes.map(|checked| checked - length);
+                Packet::decode(self.buffer.split_to(length).freeze()).map(Some)
+            }
+            None if self.checked_bytes == Some(0) => Ok(None),
+            // A frame holds whole packets.
+            None if self.checked_bytes.is_some() => Err(PacketError::Damaged),
             None if self.buffer.len() > self.data_bytes_max + PACKET_BYTES_BEYOND_DATA => {
                 Err(PacketError::AuthInfo { size: self.buffer.len() as i64 })
             }
@@ -51,14 +78,17 @@ impl PacketDecoder {
         }
     }
 
-    /// Takes all received bytes: those of a snapshot.
+    /// Takes all received bytes, or the rest of a checked frame: those of a snapshot.
     pub fn take(&mut self) -> BytesMut {
-        self.buffer.split()
+        let length = self.checked_bytes.as_mut().map_or(self.buffer.len(), std::mem::take);
+        self.buffer.split_to(length)
     }
 
     /// Puts back the bytes behind a snapshot, before any more are received.
-    pub fn give_back(&mut self, rest: BytesMut) {
-        debug_assert!(self.buffer.is_empty(), "bytes keep their order");
+    pub fn give_back(&mut self, mut rest: BytesMut) {
+        debug_assert_eq!(self.checked_bytes.unwrap_or(self.buffer.len()), 0, "bytes keep their order");
+        self.checked_bytes = self.checked_bytes.map(|_| rest.len());
+        rest.unsplit(self.buffer.split());
         self.buffer = rest;
     }
 }
@@ -127,6 +157,64 @@ mod tests {
         });
         assert!(matches!(result, Some(PacketError::AuthInfo { .. })));
         assert!(decoder.buffer.len() < 2 * PACKET_BYTES_BEYOND_DATA);
+    }
+
+    fn framed(contents: &[&[u8]]) -> Vec<u8> {
+        let mut stream = Vec::new();
+        contents.iter().for_each(|content| checksums::put_frame(content, &mut stream));
+        stream
+    }
+
+    /// The packets that come out of a stream of frames, and the error that ends it.
+    fn unframe(stream: &[u8], step: usize) -> (Vec<Packet>, Option<PacketError>) {
+        let (mut decoder, mut found) = (PacketDecoder::new(100), Vec::new());
+        decoder.begin_frames();
+        for part in stream.chunks(step) {
+            decoder.buffer().extend_from_slice(part);
+            loop {
+                match decoder.packet() {
+                    Ok(Some(packet)) => found.push(packet),
+                    Ok(None) => break,
+                    Err(error) => return (found, Some(error)),
+                }
+            }
+        }
+        (found, None)
+    }
+
+    #[test]
+    fn no_packet_comes_out_of_a_frame_in_which_any_bit_has_changed() {
+        let packets = [proposal(1, b"balance=1000"), Packet::Commit { zxid: Zxid(1) }, proposal(2, b"def")];
+        let stream = framed(&[&bytes(&packets[..2]), &[], &bytes(&packets[2..])]);
+        for step in [1, stream.len()] {
+            assert_eq!(unframe(&stream, step), (packets.to_vec(), None));
+            for bit in 0..8 * stream.len() {
+                let mut changed = stream.clone();
+                changed[bit / 8] ^= 1 << (bit % 8);
+                let before = if bit / 8 < framed(&[&bytes(&packets[..2])]).len() { 0 } else { 2 };
+                assert_eq!(unframe(&changed, step), (packets[..before].to_vec(), Some(PacketError::Damaged)), "bit {bit}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_frame_is_bounded_and_holds_whole_packets() {
+        let long = framed(&[&vec![0; 2 << 20]]);
+        assert!(matches!(unframe(&long[..12], 12).1, Some(PacketError::TooLarge { .. })));
+        assert_eq!(unframe(&framed(&[&bytes(&[Packet::UpToDate])[..19]]), 1).1, Some(PacketError::Damaged));
+    }
+
+    #[test]
+    fn a_snapshot_is_taken_frame_by_frame() {
+        let mut decoder = PacketDecoder::new(100);
+        decoder.begin_frames();
+        let (first, second) = (bytes(&[proposal(5, b"x")]), bytes(&[proposal(6, b"y")]));
+        decoder.buffer().extend_from_slice(&framed(&[b"snap", &[b"shot", &first[..]].concat(), &second]));
+        assert_eq!((decoder.usable_bytes(), &decoder.take()[..]), (Ok(4), &b"snap"[..]));
+        assert_eq!(decoder.usable_bytes(), Ok(4 + first.len()));
+        let rest = decoder.take().split_off(4);
+        decoder.give_back(rest);
+        assert_eq!([decoder.packet(), decoder.packet()], [Ok(Some(proposal(5, b"x"))), Ok(Some(proposal(6, b"y")))]);
     }
 
     #[test]

@@ -125,6 +125,15 @@ impl ElectionLinks {
         peer.signal(&signal);
     }
 
+    /// Replaces a connection that carries nothing. The peer counts as unreachable only if the attempt fails: it may just be paused.
+    pub(super) fn redial(&self, sid: ServerId) {
+        let Some(peer) = self.peer(sid) else { return };
+        tracing::info!(%sid, "nothing comes over the election link: connecting again");
+        peer.state.lock().is_silent = true;
+        peer.unlink();
+        peer.request_connection();
+    }
+
     /// Sends the last heartbeat again to each peer that has had no new one for `age`.
     pub(super) fn repeat_heartbeats(&self, age: Duration) {
         let peers: Vec<Arc<Peer>> = self.peers.lock().by_sid.values().cloned().collect();
@@ -277,7 +286,10 @@ impl ElectionLinks {
     /// Passes inputs to the replica, unless their connection was replaced.
     pub(super) fn deliver(&self, peer: &Peer, link: &ElectionLink, inputs: Vec<Input>) {
         let _order = peer.reporting.lock();
-        if !inputs.is_empty() && peer.state.lock().is_link(link.number) {
+        let mut state = peer.state.lock();
+        if !inputs.is_empty() && state.is_link(link.number) {
+            state.is_silent = false;
+            drop(state);
             self.inbox.submit(inputs);
         }
     }

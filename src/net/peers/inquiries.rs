@@ -115,6 +115,7 @@ impl Inquiries {
             answer.ok().and_then(Result::ok).ok_or_else(|| {
                 let state = peer.state.lock();
                 match state.inquired {
+                    _ if state.is_silent && !state.has_failed => NoAnswer::Late,
                     _ if state.link.is_none() => NoAnswer::Unreachable,
                     Inquired::UnansweredSince(_) => NoAnswer::Unsupported,
                     Inquired::Never | Inquired::Answers => NoAnswer::Late,
@@ -126,6 +127,7 @@ impl Inquiries {
     fn send(&self, peer: &Peer, body: Bytes) -> Result<oneshot::Receiver<Bytes>, NoAnswer> {
         let mut state = peer.state.lock();
         match state.inquired {
+            _ if state.is_silent && !state.has_failed => return Err(NoAnswer::Late),
             _ if state.link.is_none() => return Err(NoAnswer::Unreachable),
             Inquired::UnansweredSince(asked) if asked.elapsed() >= ANSWER_TIME => return Err(NoAnswer::Unsupported),
             Inquired::Never => state.inquired = Inquired::UnansweredSince(Instant::now()),

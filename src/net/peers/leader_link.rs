@@ -11,7 +11,7 @@ use super::decoder::PacketDecoder;
 use super::endpoints::dial;
 use super::history_steps::HistorySteps;
 use super::limits::{LEADER_DIAL_PAUSE, LEADER_DIALS, RESOURCE_PAUSE};
-use super::packet_reader::{PacketReader, ReadStop, inbox_room};
+use super::packet_reader::{PacketReader, ReadStop};
 use super::quorum_link::Link;
 use super::quorum_links::QuorumLinks;
 use super::sasl::Channel;
@@ -69,6 +69,7 @@ async fn serve(quorum: Arc<QuorumLinks>, link: Arc<Link>, leader: ServerId, mut 
     quorum.inbox.submit(vec![Input::LeaderConnected(link.id)]);
     if let Err(error) = exchange(&quorum, &link, &mut reading).await {
         tracing::info!(%leader, link = link.id.0, %error, "the link to the leader has ended");
+        quorum.count_damage(leader, &error);
     }
     link.close();
     quorum.lost_leader(link.id);
@@ -78,7 +79,7 @@ async fn exchange(quorum: &QuorumLinks, link: &Link, reading: &mut PacketReader)
     let mut steps = HistorySteps::default();
     loop {
         loop {
-            let mut inputs = reading.inputs(|packet| Input::LeaderPacket(link.id, packet))?;
+            let mut inputs = reading.inputs(link, |packet| Input::LeaderPacket(link.id, packet))?;
             steps.add_commit(&mut inputs);
             let Some(last) = inputs.last() else { break };
             let snapshot = if let Input::LeaderPacket(_, Packet::Snap { zxid }) = last { Some(*zxid) } else { None };
@@ -88,12 +89,16 @@ async fn exchange(quorum: &QuorumLinks, link: &Link, reading: &mut PacketReader)
                 quorum.inbox.submit(vec![Input::SnapshotReceived(link.id)]);
             }
         }
-        inbox_room(&*quorum.inbox).await;
+        if reading.decoder.len() > 0 {
+            reading.note_busy(link, &*quorum.inbox);
+        }
+        reading.inbox_room(link, &*quorum.inbox).await;
         while let asked = Instant::now()
             && !quorum.inbox.make_room_for_leader()
         {
             // A batch that the store refuses was built in vain: its compaction gets most of the time.
             sleep((asked.elapsed() * 4).clamp(RESOURCE_PAUSE, ROOM_PAUSE_MAX)).await;
+            reading.note_busy(link, &*quorum.inbox);
         }
         if let ReadStop::Sent = reading.read(link).await? {
             return Ok(());

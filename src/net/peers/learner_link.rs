@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::decoder::PacketDecoder;
 use super::limits::FIRST_PACKET_DATA_BYTES_MAX;
-use super::packet_reader::{PacketReader, ReadStop, inbox_room};
+use super::packet_reader::{PacketReader, ReadStop, invalid};
 use super::pending_handshakes::PendingHandshake;
 use super::quorum_link::Link;
 use super::quorum_links::{LearnerPort, QuorumLinks};
@@ -54,8 +54,16 @@ pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: T
     });
     let Some((link, mut reading)) = added else { return };
     tracing::info!(%address, ?port, link = link.id.0, tls, "a learner connected");
+    let info = if let Packet::FollowerInfo(info) | Packet::ObserverInfo(info) = first { Some(info) } else { None };
+    if info.is_some_and(|info| info.reads_checksums) {
+        reading.expects_frames = true;
+        link.begin_frames();
+    }
     quorum.inbox.submit(vec![Input::LearnerConnected(link.id), Input::LearnerPacket(link.id, first)]);
     let result = exchange(&quorum, &link, &mut reading).await;
+    if let (Some(sid), Err(error)) = (info.and_then(|info| info.sid), &result) {
+        quorum.count_damage(sid, error);
+    }
     // Before the close, which frees the learner from its grant.
     quorum.lost_learner(link.id);
     if let Err(error) = &result {
@@ -69,7 +77,7 @@ pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: T
 /// Reads the first packet.
 async fn first_packet(reader: &mut SocketReader, decoder: &mut PacketDecoder) -> io::Result<Packet> {
     loop {
-        if let Some(first) = decoder.packet().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))? {
+        if let Some(first) = decoder.packet().map_err(invalid)? {
             return Ok(first);
         }
         if reader.read_buf(decoder.buffer()).await? == 0 {
@@ -82,13 +90,16 @@ async fn first_packet(reader: &mut SocketReader, decoder: &mut PacketDecoder) ->
 async fn exchange(quorum: &QuorumLinks, link: &Link, reading: &mut PacketReader) -> io::Result<()> {
     loop {
         loop {
-            let inputs = reading.inputs(|packet| Input::LearnerPacket(link.id, packet))?;
+            let inputs = reading.inputs(link, |packet| Input::LearnerPacket(link.id, packet))?;
             if inputs.is_empty() {
                 break;
             }
             quorum.inbox.submit(inputs);
         }
-        inbox_room(&*quorum.inbox).await;
+        if reading.decoder.len() > 0 {
+            reading.note_busy(link, &*quorum.inbox);
+        }
+        reading.inbox_room(link, &*quorum.inbox).await;
         if let ReadStop::Sent = reading.read(link).await? {
             return Ok(());
         }

@@ -12,6 +12,7 @@
 //! [`Peers::flush`] after the last for now, under no lock: it writes the packets of each link with one call. Packets may be collected in an
 //! [`Outbox`] instead, which is posted before anything else is carried out.
 
+mod checksums;
 mod decoder;
 mod dialer;
 mod driver;
@@ -42,6 +43,7 @@ mod settings;
 mod snapshot;
 mod tls;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -192,6 +194,17 @@ impl Peers {
     /// Waits for a question of another member.
     pub async fn next_question(&self) -> Option<MemberQuestion> {
         self.election.inquiries.questions.lock().await.recv().await
+    }
+
+    /// Carries out `FailoverOp::Redial`.
+    pub fn redial(&self, peer: ServerId) {
+        self.election.redial(peer);
+    }
+
+    /// For each member: how often a quorum link to it was closed because bytes had changed on their way here.
+    #[must_use]
+    pub fn damaged_links(&self) -> BTreeMap<ServerId, u64> {
+        self.quorum.damaged()
     }
 
     /// Carries out `FailoverOp::Probe`.

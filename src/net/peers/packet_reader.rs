@@ -8,15 +8,19 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::checksums;
 use super::decoder::PacketDecoder;
 use super::driver::PeerInbox;
 use super::limits::RESOURCE_PAUSE;
 use super::quorum_link::{Link, LinkPhase};
 use crate::net::socket::SocketReader;
-use crate::zab::{Input, Packet};
+use crate::zab::{Input, Packet, PacketError};
 
 /// Most further inputs for which memory is reserved at the first one.
 const INPUTS_AT_ONCE: usize = 255;
+
+/// Time without a packet after which the replica is told again that the link is busy.
+const BUSY_REPORT: Duration = Duration::from_millis(100);
 
 /// Reader of a quorum link.
 #[derive(Debug)]
@@ -26,6 +30,10 @@ pub(super) struct PacketReader {
     /// The longest silence. A reload changes it.
     limit_ms: Arc<AtomicU64>,
     heard: Instant,
+    /// Since when it is busy without a packet, or when it last said so.
+    busy: Option<Instant>,
+    /// The other end has promised frames, so any other packet than their beginning has changed on its way.
+    pub(super) expects_frames: bool,
 }
 
 /// Why reading stopped.
@@ -39,7 +47,24 @@ pub(super) enum ReadStop {
 
 impl PacketReader {
     pub(super) fn new(reader: SocketReader, decoder: PacketDecoder, limit_ms: Arc<AtomicU64>) -> Self {
-        Self { reader, decoder, limit_ms, heard: Instant::now() }
+        Self { reader, decoder, limit_ms, heard: Instant::now(), busy: None, expects_frames: false }
+    }
+
+    /// Bytes come that are no packet yet, or the link is not read: it does not stand still, though the replica hears nothing.
+    pub(super) fn note_busy(&mut self, link: &Link, inbox: &dyn PeerInbox) {
+        let now = Instant::now();
+        if now - *self.busy.get_or_insert(now) >= BUSY_REPORT {
+            self.busy = Some(now);
+            inbox.submit(vec![Input::LinkBusy(link.id)]);
+        }
+    }
+
+    /// Waits until the inbox has space.
+    pub(super) async fn inbox_room(&mut self, link: &Link, inbox: &dyn PeerInbox) {
+        while inbox.is_full() {
+            sleep(RESOURCE_PAUSE).await;
+            self.note_busy(link, inbox);
+        }
     }
 
     fn limit(&self) -> Duration {
@@ -84,14 +109,21 @@ impl PacketReader {
     }
 
     /// Inputs for the complete packets in the decoder, up to the first SNAP.
-    pub(super) fn inputs(&mut self, input: impl Fn(Packet) -> Input) -> io::Result<Vec<Input>> {
+    pub(super) fn inputs(&mut self, link: &Link, input: impl Fn(Packet) -> Input) -> io::Result<Vec<Input>> {
         let mut inputs = Vec::new();
         loop {
             let waiting = self.decoder.len();
             match self.decoder.packet() {
+                Ok(Some(packet)) if checksums::is_begin(&packet) => {
+                    self.expects_frames = false;
+                    self.decoder.begin_frames();
+                    link.begin_frames();
+                }
+                Ok(Some(_)) if self.expects_frames => return Err(invalid(PacketError::Damaged)),
                 Ok(Some(packet)) => {
                     let is_last = matches!(packet, Packet::Snap { .. });
                     if inputs.is_empty() {
+                        self.busy = None;
                         // Packets received together have similar sizes.
                         let left = self.decoder.len();
                         inputs.reserve(1 + (left / (waiting - left)).min(INPUTS_AT_ONCE));
@@ -104,15 +136,17 @@ impl PacketReader {
                 Ok(None) => return Ok(inputs),
                 // Packets before the invalid one are valid. The next call returns the error.
                 Err(_) if !inputs.is_empty() => return Ok(inputs),
-                Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
+                Err(error) => return Err(invalid(error)),
             }
         }
     }
 }
 
-/// Waits until the inbox has space.
-pub(super) async fn inbox_room(inbox: &dyn PeerInbox) {
-    while inbox.is_full() {
-        sleep(RESOURCE_PAUSE).await;
-    }
+pub(super) fn invalid(error: PacketError) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
+/// Whether a link has ended because bytes had changed.
+pub(super) fn is_damage(error: &io::Error) -> bool {
+    error.get_ref().and_then(|inner| inner.downcast_ref()) == Some(&PacketError::Damaged)
 }

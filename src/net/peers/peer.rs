@@ -70,6 +70,8 @@ pub(super) struct PeerState {
     pub(super) last: Option<Bytes>,
     pub(super) reported: Reported,
     pub(super) inquired: Inquired,
+    /// A connection was given up for its silence, and nothing has come since.
+    pub(super) is_silent: bool,
     /// The last attempt to connect failed.
     pub(super) has_failed: bool,
     /// A connection is needed now: there is a vote to send, or the peer has asked for it.
@@ -92,6 +94,7 @@ impl Peer {
             last: None,
             reported: Reported::Nothing,
             inquired: Inquired::Never,
+            is_silent: false,
             has_failed: false,
             is_urgent: false,
             has_dialer: false,

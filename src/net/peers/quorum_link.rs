@@ -10,7 +10,8 @@ use socket2::SockRef;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::limits::{CLOSE_WAIT, LINK_BUFFER_BYTES_KEPT, LINK_QUEUE_BYTES_ROOM};
+use super::checksums;
+use super::limits::{CLOSE_WAIT, LINK_BUFFER_BYTES_KEPT, LINK_QUEUE_BYTES_ROOM, OUTBOX_BYTES_MAX};
 use crate::net::output::OutputQueue;
 use crate::net::socket::{Socket, SocketReader};
 use crate::zab::LinkId;
@@ -30,6 +31,8 @@ struct LinkState {
     output: OutputQueue,
     /// Packets behind a snapshot, while that is being sent.
     behind: Option<Vec<u8>>,
+    /// What is queued from here on gets checksums.
+    has_frames: bool,
     /// Packets were queued since the last flush.
     is_dirty: bool,
     /// Since when the socket is full.
@@ -70,11 +73,20 @@ impl Link {
             phase: LinkPhase::Open,
             output: OutputQueue::keeping(LINK_BUFFER_BYTES_KEPT),
             behind: None,
+            has_frames: false,
             is_dirty: false,
             blocked: None,
             close_by: None,
         };
         Self { id, queue_bytes_max, socket, wake: Notify::new(), has_room: Notify::new(), state: Mutex::new(state) }
+    }
+
+    /// From here on everything is sent in frames with checksums. The link's task writes the packet that says so.
+    pub(super) fn begin_frames(&self) {
+        let mut state = self.state.lock();
+        if !std::mem::replace(&mut state.has_frames, true) {
+            checksums::begin().encode(state.output.queue());
+        }
     }
 
     /// Queues complete packets, and may exchange their buffer for another. True for the first packets since the last flush.
@@ -83,9 +95,11 @@ impl Link {
         if state.phase != LinkPhase::Open {
             return false;
         }
-        let LinkState { output, behind, .. } = &mut *state;
+        let LinkState { output, behind, has_frames, .. } = &mut *state;
         let queue = behind.as_mut().unwrap_or(output.queue());
-        if queue.is_empty() {
+        if *has_frames {
+            checksums::put_frame(packets, queue);
+        } else if queue.is_empty() {
             std::mem::swap(queue, packets);
         } else {
             queue.extend_from_slice(packets);
@@ -168,7 +182,11 @@ impl Link {
     }
 
     /// Queues the next part of the snapshot.
-    pub(super) fn send_slice(&self, slice: Vec<u8>) {
+    pub(super) fn send_slice(&self, mut slice: Vec<u8>) {
+        if self.state.lock().has_frames {
+            let plain = std::mem::take(&mut slice);
+            plain.chunks(OUTBOX_BYTES_MAX).for_each(|part| checksums::put_frame(part, &mut slice));
+        }
         append(self.state.lock().output.queue(), slice);
     }
 

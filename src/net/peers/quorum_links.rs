@@ -1,6 +1,7 @@
 //! Links to learners, while this server leads or serves observers, and the link to its leader (docs/protocol/quorum.md §4.1).
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -15,6 +16,7 @@ use super::driver::{PeerInbox, SnapshotFactory, SnapshotSource};
 use super::election_links::ElectionLinks;
 use super::limits::{LEARNERS_MAX, LEARNERS_QUEUE_BYTES_MAX, LINK_QUEUE_BYTES_MAX, QUORUM_BIND_PAUSE};
 use super::outbox::Outbox;
+use super::packet_reader::is_damage;
 use super::pending_handshakes::PendingHandshakes;
 use super::port::{Port, PortRules};
 use super::quorum_link::Link;
@@ -55,6 +57,8 @@ struct QuorumLinkTable {
     learners: BTreeMap<LinkId, Arc<Link>>,
     learner_count: u64,
     leader: Option<(LinkId, LeaderSlot)>,
+    /// For each member: the links that have ended because its bytes had changed.
+    damaged: BTreeMap<ServerId, u64>,
     /// Links with packets that are queued and not written.
     dirty: Vec<Arc<Link>>,
 }
@@ -206,6 +210,23 @@ impl QuorumLinks {
     pub(super) fn flush(&self) {
         let dirty = std::mem::take(&mut self.table.lock().dirty);
         dirty.iter().for_each(|link| link.flush());
+    }
+
+    /// A link to this server has ended in an error.
+    pub(super) fn count_damage(&self, sid: ServerId, error: &io::Error) {
+        if is_damage(error) {
+            tracing::warn!(%sid, "bytes from a server have changed on their way, and were dropped: check the network between the two");
+            let mut table = self.table.lock();
+            if table.members.contains_key(&sid) {
+                *table.damaged.entry(sid).or_default() += 1;
+            }
+        }
+    }
+
+    pub(super) fn damaged(&self) -> BTreeMap<ServerId, u64> {
+        let table = self.table.lock();
+        let others = table.members.keys().filter(|sid| **sid != self.settings.server_id);
+        others.map(|sid| (*sid, table.damaged.get(sid).copied().unwrap_or(0))).collect()
     }
 
     // Learners.

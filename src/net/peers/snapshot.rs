@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Buf;
 
 use super::driver::SnapshotSource;
-use super::packet_reader::{PacketReader, ReadStop};
+use super::packet_reader::{PacketReader, ReadStop, invalid};
 use super::quorum_link::Link;
 use super::quorum_links::QuorumLinks;
 use crate::ids::Zxid;
@@ -45,8 +45,8 @@ pub(super) async fn receive(quorum: &QuorumLinks, link: &Link, reading: &mut Pac
     let factory = Arc::clone(&quorum.snapshots);
     let mut sink = blocking(move || factory.receive(zxid)).await?;
     loop {
-        let mut bytes = reading.decoder.take();
-        if !bytes.is_empty() {
+        while reading.decoder.usable_bytes().map_err(invalid)? > 0 {
+            let mut bytes = reading.decoder.take();
             let length = bytes.len();
             let (returned_sink, returned, received) = blocking(move || {
                 let received = sink.write(&bytes)?;

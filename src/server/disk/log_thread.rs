@@ -8,6 +8,7 @@ use super::command::Command;
 use super::group_commit::Group;
 use super::restore_job::Prepared;
 use super::snapshots::Snapshots;
+use super::watch::Probe;
 use crate::database::{Journal, Keeping, Landmarks, REPLAY_THREADS, Truncated, Written, read_ahead};
 use crate::ids::Zxid;
 use crate::replica::{Input, Replica};
@@ -39,6 +40,8 @@ pub(in crate::server) struct LogThread {
     pub(in crate::server) care: Care,
     /// The txns that the next batch waits for.
     pub(in crate::server) group: Option<Group>,
+    /// `None` on a standalone server, and with `forceSync=no`.
+    pub(in crate::server) probe: Option<Probe>,
     /// `fsync.warningthresholdms`.
     pub(in crate::server) warning_threshold_ms: u64,
 }
@@ -64,6 +67,9 @@ impl LogThread {
                 self.journal.sync_mark()?;
                 self.look_after_files()?;
                 mark_synced = Instant::now();
+            }
+            if let Some(probe) = self.probe.as_mut().filter(|_| commands.is_empty()) {
+                probe.sync(&self.node.disk);
             }
             if let Some(group) = self.group.take() {
                 group.wait(&self.node);

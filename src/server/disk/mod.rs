@@ -8,3 +8,4 @@ pub(super) mod restore;
 pub(super) mod restore_job;
 pub(super) mod snapshots;
 pub(super) mod unapplied;
+pub(super) mod watch;

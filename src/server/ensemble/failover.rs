@@ -2,7 +2,7 @@
 
 use super::Ensemble;
 use crate::admin::Metrics;
-use crate::zab::{FailoverEvent, FailoverOp};
+use crate::zab::{FailoverEvent, FailoverOp, MoveCause};
 
 impl Ensemble {
     /// Carries out an operation. The caller is in a turn.
@@ -12,6 +12,7 @@ impl Ensemble {
         match op {
             FailoverOp::Signal { to, signal } => peers.signal(to, signal),
             FailoverOp::Probe { stamp_ms, limit_ms } => peers.probe_leader(stamp_ms, limit_ms),
+            FailoverOp::Redial { peer } => peers.redial(peer),
             FailoverOp::Lease { until_ms } => self.wake.set_lease(until_ms),
             FailoverOp::Event(event) => self.report(metrics, event),
         }
@@ -38,6 +39,23 @@ impl Ensemble {
             }
             FailoverEvent::TransferRefused(refusal) => *self.transfer_refusal.lock() = Some(refusal),
             FailoverEvent::Confirmed => counters.paddock_leader_suspicions_confirmed.inc(),
+            FailoverEvent::LeadMoves { cause, successor } => {
+                self.moves[cause as usize - 1].inc();
+                let successor = successor.map_or_else(|| "elected".to_owned(), |sid| sid.to_string());
+                tracing::info!(reason = cause.name(), successor, "giving up the lead: {}", explain(cause));
+            }
         }
+    }
+}
+
+fn explain(cause: MoveCause) -> &'static str {
+    match cause {
+        MoveCause::Operator => "an operator has asked for it",
+        MoveCause::Stop => "this server is about to stop",
+        MoveCause::Disk => "the disk of this server does not answer, and those of the others do",
+        MoveCause::Links => "the followers are alive, but no quorum has a working link to the quorum port of this server",
+        MoveCause::Cpu => "this server waits for a processor much longer than the successor",
+        MoveCause::Distance => "this server is much farther from a quorum than the successor",
+        MoveCause::Priority => "the successor has a higher paddock.leaderPriority",
     }
 }

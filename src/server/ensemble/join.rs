@@ -15,7 +15,7 @@ use crate::server::node::Node;
 use crate::server::settings::kept_history;
 use crate::storage::epoch_file::Epochs;
 use crate::storage::{Directories, FileSystem, HistoryReader, HistoryReaderSettings, StorageError, read_txn};
-use crate::zab::{self, Configuration, Membership, Recovered, Timing};
+use crate::zab::{self, Configuration, Membership, Placement, Recovered, Timing};
 
 /// Payload bytes read from the log at once for a learner.
 const HISTORY_SLICE_BYTES: usize = 1 << 20;
@@ -69,6 +69,10 @@ pub(crate) fn timing(settings: &Settings) -> Timing {
         leader_timeout_ms: i64::from(ensemble.leader_timeout_ms),
         ..Timing::new(i64::from(settings.session.tick_time_ms), i64::from(ensemble.init_limit_ticks), i64::from(ensemble.sync_limit_ticks))
     }
+}
+
+pub(crate) fn placement(settings: &Settings) -> Placement {
+    Placement { priority: settings.ensemble.leader_priority, is_on: settings.ensemble.places_leader }
 }
 
 /// Whether the configuration file has no other voter than this server.

@@ -7,6 +7,7 @@ mod config_files;
 pub(super) mod drain;
 pub(super) mod election_lock;
 mod failover;
+pub(super) mod findings;
 pub(crate) mod join;
 pub(super) mod leader_transfer;
 mod learner_snapshot;
@@ -15,6 +16,7 @@ mod metrics;
 pub(crate) mod received_snapshots;
 mod server_lines;
 mod status;
+pub(super) mod vitals;
 pub(crate) mod waiting;
 mod wake;
 
@@ -34,13 +36,14 @@ use self::wake::Wake;
 use super::disk::snapshots::Snapshots;
 use super::node::Node;
 use crate::admin::stats::SizeStats;
+use crate::admin::summary::Counter;
 use crate::admin::view::ProposalSizes;
 use crate::config::EnsembleSettings;
 use crate::ids::{Epoch, Zxid};
 use crate::net::peers::{Outbox, Peers};
 use crate::replica::Input;
 use crate::storage::HistoryReader;
-use crate::zab::{self, ConfigurationChange, HistorySlice, LinkId, NetworkOp, RoleChange, ServerState};
+use crate::zab::{self, ConfigurationChange, HistorySlice, LinkId, MoveCause, NetworkOp, RoleChange, ServerState};
 
 /// The member's side of a node.
 pub(crate) struct Ensemble {
@@ -59,6 +62,8 @@ pub(crate) struct Ensemble {
     /// Whether it serves observers while it is a follower.
     serves_observers: AtomicBool,
     pub(crate) wake: Wake,
+    /// How often it has given up the lead, by cause.
+    pub(crate) moves: [Counter; MoveCause::ALL.len()],
     /// The answer to the last request for a transfer of the leadership.
     pub(super) transfer_refusal: Mutex<Option<zab::TransferRefusal>>,
 }
@@ -78,6 +83,7 @@ impl Ensemble {
             outbox: Mutex::default(),
             serves_observers: AtomicBool::new(false),
             wake: Wake::default(),
+            moves: Default::default(),
             transfer_refusal: Mutex::default(),
         }
     }

@@ -5,6 +5,7 @@ use paddock_http::{Method, Request, Response};
 use super::Services;
 use crate::admin::ServerView;
 use crate::admin::view::Mode;
+use crate::server::node::Node;
 
 /// Age up to which a quorum's confirmation counts. With pings every half tick, that of a healthy leader is at most one tick old.
 const CONFIRMED_TICKS: i64 = 2;
@@ -30,11 +31,17 @@ fn ready(Services { node, view, .. }: &Services, takes_read_only: bool) -> Resul
     let conf = view.config();
     match view.mode() {
         _ if conf.client_port < 0 && conf.secure_client_port < 0 => Err("not ready: this server has no client port"),
+        _ if is_unfit(node) => Err("not ready: the disk of this server does not answer, and those of the other members do"),
         Mode::ReadOnly if !takes_read_only => Err("not ready: there is no leader, and only read-only clients are served"),
         _ if is_current && view.is_serving() => Ok("ready"),
         Mode::Leader if is_current => Err("not ready: this server leads, and leaderServes=no"),
         _ => Err("not ready: this server is not synchronized with a leader"),
     }
+}
+
+/// The replica is asked only if the disk is slow: a probe must not wait for a long turn.
+fn is_unfit(node: &Node) -> bool {
+    node.disk.wait_ms() >= 1000 && node.view_replica(|replica| replica.ordering().is_unfit(node.clock.monotonic().now_ms()))
 }
 
 fn leader(Services { node, view, settings, .. }: &Services) -> Result<&'static str, &'static str> {

@@ -135,6 +135,7 @@ fn state(services: &Services, port: Option<SocketAddr>) -> Value {
         "mode": mode(services),
         "connections": services.view.connection_count(),
         "learners": learners(services),
+        "findings": services.view.health().map(|health| health.link_findings).unwrap_or_default(),
         "page": page,
     })
 }

@@ -96,6 +96,7 @@ impl Reloader {
             replica.set_limits(MemoryPlan::of(settings).sessions_max as usize, settings.tree.enforce_quota);
             if settings.ensemble.is_member {
                 replica.set_timing(join::timing(settings));
+                replica.set_placement(join::placement(settings));
                 replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
             }
         });

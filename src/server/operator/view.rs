@@ -11,16 +11,16 @@ use super::backlog;
 use super::limits;
 use super::store_metrics;
 use crate::admin::view::{
-    ConfView, ConnectionExpiryView, ConnectionView, DirectorySizes, EnsembleView, ExpiryBucket, GlobalSessionsView, LeadershipView,
-    LearnerView, Mode, ProposalSizes, QueueView, QuotaView, SessionCounts, SessionsView, StoreView, TenantView, TreeStats, WaitingView,
-    WatchSummary,
+    ConfView, ConnectionExpiryView, ConnectionView, DirectorySizes, EnsembleView, ExpiryBucket, GlobalSessionsView, HealthView,
+    LeadershipView, LearnerView, Mode, ProposalSizes, QueueView, QuotaView, SessionCounts, SessionsView, StoreView, TenantView, TreeStats,
+    WaitingView, WatchSummary,
 };
 use crate::admin::{Metrics, ResettableStats, ServerView};
 use crate::config::Settings;
 use crate::ids::{SessionId, Zxid};
 use crate::net::{Connection, Inbox};
 use crate::server::clock::wall_ms;
-use crate::server::ensemble::waiting;
+use crate::server::ensemble::{findings, waiting};
 use crate::server::node::Node;
 use crate::session::SessionTable;
 use crate::storage::directory::size_bytes;
@@ -174,6 +174,14 @@ impl ServerView for NodeView {
 
     fn queues(&self) -> Vec<QueueView> {
         backlog::queues(&self.node)
+    }
+
+    fn health(&self) -> Option<HealthView> {
+        findings::view(&self.node)
+    }
+
+    fn disk_wait_ms(&self) -> i64 {
+        self.node.disk.wait_ms()
     }
 
     fn waiting(&self) -> Option<WaitingView> {

@@ -59,7 +59,7 @@ impl LogThread {
 
     /// Repairs what a quick look finds.
     pub(in crate::server) fn look_after_files(&mut self) -> Result<(), StorageError> {
-        let fs = Arc::clone(&self.snapshots.fs);
+        let fs = self.node.disk.over(&self.snapshots.fs);
         self.look_through(fs.as_ref()).map(drop)
     }
 

@@ -41,10 +41,14 @@ pub(in crate::zab) struct Heartbeats {
 }
 
 impl Heartbeats {
-    fn window_ms(&self, timing: &Timing) -> i64 {
+    pub(super) fn usual_round_trip_ms(&self) -> i64 {
         let mut sorted = Vec::from(self.round_trips_ms.clone());
         sorted.sort_unstable();
-        timing.leader_timeout_ms + WINDOW_ROUND_TRIPS * sorted.get(sorted.len().saturating_sub(1) / 2).unwrap_or(&0)
+        sorted.get(sorted.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+    }
+
+    fn window_ms(&self, timing: &Timing) -> i64 {
+        timing.leader_timeout_ms + WINDOW_ROUND_TRIPS * self.usual_round_trip_ms()
     }
 
     /// A heartbeat leaves. False if the one before it is not answered.
@@ -157,6 +161,9 @@ impl Leader {
             if !was_answered {
                 handler.send(signal.packet(), outputs);
             }
+        }
+        if is_on {
+            self.check_links(core, outputs);
         }
     }
 

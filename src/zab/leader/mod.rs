@@ -12,7 +12,9 @@ mod acks;
 mod broadcast;
 mod discovery;
 mod epoch_count;
+mod fitness;
 pub(super) mod lease;
+pub(super) mod link_check;
 pub(super) mod restore_point;
 mod sync_confirmation;
 pub(super) mod transfer;
@@ -20,6 +22,7 @@ pub(super) mod transfer;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::core::Core;
+use super::health::MoveCause;
 use super::input::{Input, LinkId};
 use super::learner::REFUSAL_LIMIT_MS;
 use super::master::handler::{LearnerHandler, Stage};
@@ -62,6 +65,7 @@ pub struct LearnerCounts {
 #[derive(Debug)]
 pub(super) struct Leader {
     pub(super) phase: LeaderPhase,
+    pub(super) elected_ms: i64,
     phase_began_ms: i64,
     pub(super) now_ms: i64,
     discovery: Option<Discovery>,
@@ -89,6 +93,10 @@ pub(super) struct Leader {
     /// A reconfiguration ends this leadership.
     pub(super) dismissed: Option<Reason>,
     transfer: Option<Box<Transfer>>,
+    /// Why it has handed over.
+    pub(super) move_cause: Option<MoveCause>,
+    /// It has begun a transfer because of its disk.
+    has_tried_to_leave: bool,
     /// The leader before it has named it, and there was no election.
     pub(super) is_designated: bool,
     pub(super) count: DigestCount,
@@ -110,6 +118,7 @@ impl Leader {
     fn new(core: &Core, now_ms: i64) -> Self {
         Self {
             phase: LeaderPhase::Collecting,
+            elected_ms: now_ms,
             phase_began_ms: now_ms,
             now_ms,
             discovery: None,
@@ -129,6 +138,8 @@ impl Leader {
             activated: Vec::new(),
             dismissed: None,
             transfer: None,
+            move_cause: None,
+            has_tried_to_leave: false,
             is_designated: false,
             count: DigestCount::NotNeeded,
             linked_ms: BTreeMap::new(),
@@ -293,6 +304,10 @@ impl Leader {
                 if let Some(handler) = self.learners.get_mut(&link).filter(|handler| handler.stage == Stage::Synced) {
                     handler.answer(packet, outputs);
                 }
+                Ok(())
+            }
+            Input::LinkBusy(link) => {
+                self.learners.entry(link).and_modify(|handler| handler.busy_ms = self.now_ms);
                 Ok(())
             }
             Input::Persisted(_) => {

@@ -36,6 +36,7 @@ fn establishes() -> [Input; 6] {
         is_paddock: false,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     [
         Input::LearnerConnected(LINK),
@@ -53,8 +54,15 @@ fn a_leader_knows_who_may_not_read_secure_ports() {
     let unaware = |is_paddock, reads_secure_ports, in_use, members: &[i64]| {
         let mut zab = leader();
         let sid = Some(ServerId(2));
-        let info =
-            Introduction { accepted_epoch: Epoch(1), sid, config_version: 0, is_paddock, serves_observers: false, reads_secure_ports };
+        let info = Introduction {
+            accepted_epoch: Epoch(1),
+            sid,
+            config_version: 0,
+            is_paddock,
+            serves_observers: false,
+            reads_secure_ports,
+            reads_checksums: false,
+        };
         for input in [Input::LearnerConnected(LinkId(99)), Input::LearnerPacket(LinkId(99), Packet::FollowerInfo(info))] {
             zab.handle(input, 0, &mut Vec::new());
         }
@@ -98,6 +106,7 @@ fn observers_beyond_a_limit_on_synchronizations_are_disconnected() {
             is_paddock: true,
             serves_observers: false,
             reads_secure_ports: false,
+            reads_checksums: false,
         };
         zab.handle(Input::LearnerConnected(link), 0, &mut outputs);
         for packet in [Packet::ObserverInfo(info), Packet::AckEpoch { last_zxid, current_epoch: Some(Epoch(1)) }] {
@@ -130,6 +139,7 @@ fn whose_voters_change_their_minds_does_not_wait_for_them() {
         is_paddock: true,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     for follows in [false, true] {
         let mut zab = Zab::start(Settings { server_id: ServerId(2), ..settings() }, recovered(), 0, &mut Vec::new());
@@ -169,6 +179,7 @@ fn a_follower_without_weight_that_is_ahead_ends_no_leadership() {
             is_paddock: true,
             serves_observers: false,
             reads_secure_ports: false,
+            reads_checksums: false,
         };
         let ahead = [
             Input::LearnerConnected(link),
@@ -200,6 +211,7 @@ fn who_lost_its_database_leads_nobody() {
             is_paddock: true,
             serves_observers: false,
             reads_secure_ports: false,
+            reads_checksums: false,
         };
         [Input::LearnerConnected(LinkId(sid as u64)), Input::LearnerPacket(LinkId(sid as u64), Packet::FollowerInfo(info))]
     };
@@ -224,6 +236,7 @@ fn a_history_of_a_later_epoch_than_the_leaders_stays_outside() {
         is_paddock: false,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     for (current, expected) in [(5, ServerState::Leading), (2, ServerState::Looking)] {
         let mut zab = leader();
@@ -250,6 +263,7 @@ fn an_ack_of_newleader_does_not_show_that_its_sender_follows() {
         is_paddock: true,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     let ack = Input::LearnerPacket(link, Packet::Ack { zxid: zxid(2, 0) });
     for (answers_up_to_date, expected) in [(false, ServerState::Looking), (true, ServerState::Leading)] {
@@ -303,6 +317,7 @@ fn u23_a_proposed_configuration_comes_behind_newleader() {
         is_paddock: false,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     let promise = Packet::AckEpoch { last_zxid: zxid(1, 9), current_epoch: Some(Epoch(1)) };
     let mut outputs = Vec::new();
@@ -399,6 +414,7 @@ fn who_has_promised_the_last_epoch_is_left_out() {
         is_paddock: false,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     let mut outputs = Vec::new();
     for input in [Input::LearnerConnected(LinkId(8)), Input::LearnerPacket(LinkId(8), Packet::FollowerInfo(info))] {

@@ -8,9 +8,12 @@
 //! Proposals go on until the role ends. HANDOVER follows the last of them on each link, so the successor has the whole history, and no log is
 //! truncated. Discovery compares the histories as always: a lost signal costs an election, and no write.
 
+use std::collections::BTreeSet;
+
 use super::{Leader, LeaderPhase};
 use crate::ids::{ServerId, Zxid};
 use crate::zab::core::Core;
+use crate::zab::health::MoveCause;
 use crate::zab::learner::Learner;
 use crate::zab::master::handler::{LearnerHandler, Stage};
 use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
@@ -69,7 +72,9 @@ impl TransferRefusal {
 pub(in crate::zab) struct Transfer {
     /// `None`: the first follower that is ready.
     to: Option<ServerId>,
-    asker: ServerId,
+    /// `None`: the leader itself has decided on it.
+    asker: Option<ServerId>,
+    cause: MoveCause,
     began_ms: i64,
     /// The newest proposal at the beginning.
     until: Zxid,
@@ -102,13 +107,24 @@ impl Leader {
         core: &Core,
         outputs: &mut Vec<Output>,
     ) -> Result<(), Reason> {
+        self.begin_transfer(to, Some(asker), if core.is_leaving { MoveCause::Stop } else { MoveCause::Operator }, core, outputs)
+    }
+
+    pub(super) fn begin_transfer(
+        &mut self,
+        to: Option<ServerId>,
+        asker: Option<ServerId>,
+        cause: MoveCause,
+        core: &Core,
+        outputs: &mut Vec<Output>,
+    ) -> Result<(), Reason> {
         let checked = if self.transfer.is_some() { Err(TransferRefusal::Busy) } else { self.candidates_for(to, core) };
         if let Err(refusal) = checked {
             self.refuse_transfer(refusal, asker, core, outputs);
             return Ok(());
         }
         let pings = self.aware_followers().map(|(sid, handler)| (sid, handler.ping_count + 1)).collect();
-        self.transfer = Some(Box::new(Transfer { to, asker, began_ms: self.now_ms, until: self.last_proposed, pings }));
+        self.transfer = Some(Box::new(Transfer { to, asker, cause, began_ms: self.now_ms, until: self.last_proposed, pings }));
         self.ping(outputs);
         self.pursue_transfer(core, outputs)
     }
@@ -118,7 +134,7 @@ impl Leader {
     pub(super) fn pursue_transfer(&mut self, core: &Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         let Some(transfer) = self.transfer.take() else { return Ok(()) };
         match self.candidates_for(transfer.to, core).map(|candidates| self.ready(&candidates, &transfer, core)) {
-            Ok(Some(successor)) => return Err(self.hand_over(successor, core, outputs)),
+            Ok(Some(successor)) => return Err(self.hand_over(successor, transfer.cause, core, outputs)),
             Ok(None) if self.now_ms < transfer.ends_ms() => self.transfer = Some(transfer),
             Ok(None) => self.refuse_transfer(TransferRefusal::Behind, transfer.asker, core, outputs),
             Err(refusal) => self.refuse_transfer(refusal, transfer.asker, core, outputs),
@@ -129,6 +145,11 @@ impl Leader {
     fn aware_followers(&self) -> impl Iterator<Item = (ServerId, &LearnerHandler)> {
         let aware = self.learners.values().filter(|handler| handler.is_in_sync() && handler.is_willing.is_some());
         aware.filter_map(|handler| Some((handler.sid?, handler)))
+    }
+
+    /// The followers to which a transfer could begin now.
+    pub(super) fn possible_successors(&self, core: &Core) -> BTreeSet<ServerId> {
+        self.candidates_for(None, core).into_iter().flatten().collect()
     }
 
     /// The servers that may become the successor.
@@ -176,22 +197,28 @@ impl Leader {
         }
         let ready = self.aware_followers().filter(|(_, handler)| transfer.has_caught_up(handler));
         let ready = ready.map(|(sid, handler)| (handler.acked, sid)).chain([(Zxid::ZERO, core.own)]);
-        ready.filter(|(_, sid)| candidates.contains(sid)).max().map(|(_, sid)| sid)
+        // A follower that has had nothing to write has caught up, whatever its disk does.
+        ready.filter(|(_, sid)| candidates.contains(sid) && !core.has_stalled_disk(*sid, self.now_ms)).max().map(|(_, sid)| sid)
     }
 
-    fn hand_over(&mut self, successor: ServerId, core: &Core, outputs: &mut Vec<Output>) -> Reason {
+    fn hand_over(&mut self, successor: ServerId, cause: MoveCause, core: &Core, outputs: &mut Vec<Output>) -> Reason {
         assert!(self.phase == LeaderPhase::Broadcasting, "only an established leader names its successor");
         assert!(!core.membership.is_changing(), "all members know the voters among which the successor leads");
         assert!(core.membership.is_participant(successor), "the successor has a vote");
         // First, since the signal frees a follower from its grant.
         self.lease.give_up(outputs);
-        for handler in self.learners.values().filter(|handler| handler.stage == Stage::Synced && handler.is_willing.is_some()) {
-            handler.signal(SignalKind::HandOver(successor), self.epoch, outputs);
+        self.move_cause = Some(cause);
+        let signal = Signal { kind: SignalKind::HandOver(successor), epoch: self.epoch, stamp_ms: cause as i64 };
+        for handler in
+            self.learners.values().filter(|handler| handler.stage == Stage::Synced && handler.is_paddock && handler.is_willing.is_some())
+        {
+            handler.send(signal.packet(), outputs);
         }
         Reason::HandedOver { successor }
     }
 
-    fn refuse_transfer(&self, refusal: TransferRefusal, asker: ServerId, core: &Core, outputs: &mut Vec<Output>) {
+    fn refuse_transfer(&self, refusal: TransferRefusal, asker: Option<ServerId>, core: &Core, outputs: &mut Vec<Output>) {
+        let Some(asker) = asker else { return };
         if asker == core.own {
             refusal.report(outputs);
         } else {

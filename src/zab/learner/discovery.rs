@@ -59,6 +59,7 @@ impl Learner {
             is_paddock: true,
             serves_observers: core.has_observer_masters && !self.is_observer,
             reads_secure_ports: true,
+            reads_checksums: true,
         };
         let packet = if self.is_observer { Packet::ObserverInfo(info) } else { Packet::FollowerInfo(info) };
         self.send(packet, outputs);

@@ -22,6 +22,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::core::Core;
+use super::health::MoveCause;
 use super::input::{Input, LinkId};
 use super::leader::LearnerCounts;
 use super::master::observer_master::ObserverMaster;
@@ -104,6 +105,10 @@ pub(super) struct Learner {
     pub(super) began_ms: i64,
     pub(super) now_ms: i64,
     pub(super) heard_ms: i64,
+    /// When the driver was last busy with the link, without a packet to show for it.
+    pub(super) busy_ms: i64,
+    /// Why the leader has handed over, if it has told.
+    pub(super) move_cause: Option<MoveCause>,
     ping_answers: PingAnswers,
     pub(super) monitor: LeaderMonitor,
 }
@@ -136,6 +141,8 @@ impl Learner {
             began_ms: now_ms,
             now_ms,
             heard_ms: now_ms,
+            busy_ms: now_ms,
+            move_cause: None,
             ping_answers: PingAnswers::default(),
             monitor: LeaderMonitor::new(),
         };
@@ -251,6 +258,10 @@ impl Learner {
             Input::LeaderPacket(link, packet) if link == self.link => {
                 self.heard_ms = now_ms;
                 self.packet(packet, core, outputs)
+            }
+            Input::LinkBusy(link) if link == self.link => {
+                self.busy_ms = now_ms;
+                Ok(())
             }
             Input::SnapshotReceived(link) if link == self.link => self.snapshot_received(core, outputs),
             Input::ToLeader(packet) => {
@@ -391,6 +402,7 @@ impl Learner {
                 let Some(signal) = Signal::of_packet(type_code, data) else { return Ok(()) };
                 core.ceiling_from_leader(signal.kind);
                 if let SignalKind::HandOver(successor) = signal.kind {
+                    self.move_cause = MoveCause::of_number(signal.stamp_ms);
                     return Err(Reason::HandedOver { successor });
                 }
                 if let Some(grant) = self.heartbeat(signal, core, outputs) {

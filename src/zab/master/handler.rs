@@ -21,6 +21,7 @@ use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::history::History;
 use crate::zab::input::LinkId;
 use crate::zab::leader::lease::Heartbeats;
+use crate::zab::leader::link_check::LinkCheck;
 use crate::zab::output::{CloseReason, NetworkOp, Output};
 use crate::zab::reconfiguration::inform_and_activate;
 use crate::zab::trust::Objection;
@@ -93,11 +94,14 @@ pub(in crate::zab) struct LearnerHandler {
     /// A proposal whose ack is watched, and since when that is due: the sign of a slow disk.
     pub(in crate::zab) due: Option<(Zxid, i64)>,
     pub(in crate::zab) heard_ms: i64,
+    /// When the driver was last busy with the link, without a packet to show for it.
+    pub(in crate::zab) busy_ms: i64,
+    pub(in crate::zab) check: LinkCheck,
     /// PINGs since UPTODATE: each is answered, in order.
     pub(in crate::zab) ping_count: u64,
     pub(in crate::zab) pong_count: u64,
     /// Some of the PINGs that are not answered: the number of each, and when it was sent.
-    pub(super) unanswered: VecDeque<(u64, i64)>,
+    unanswered: VecDeque<(u64, i64)>,
     /// The time from which it may serve.
     pub(in crate::zab) serves_since_ms: i64,
     /// It followed this leader at this time or later: when the UPTODATE or PING that it answered last was sent. The time at which an answer
@@ -136,6 +140,8 @@ impl LearnerHandler {
             held: VecDeque::new(),
             due: None,
             heard_ms: now_ms,
+            busy_ms: now_ms,
+            check: LinkCheck::default(),
             ping_count: 0,
             pong_count: 0,
             unanswered: VecDeque::new(),
@@ -224,6 +230,11 @@ impl LearnerHandler {
             self.unanswered.push_back((self.ping_count, now_ms));
         }
         self.ping_count
+    }
+
+    /// When the oldest PING was sent that is not answered.
+    pub(in crate::zab) fn oldest_ping_ms(&self) -> Option<i64> {
+        self.unanswered.front().map(|&(_, sent_ms)| sent_ms)
     }
 
     /// A PING was answered. Returns its number.

@@ -88,6 +88,7 @@ impl Follower {
             is_paddock,
             serves_observers: false,
             reads_secure_ports: false,
+            reads_checksums: false,
         };
         self.give(Input::LearnerConnected(OBSERVER));
         self.observer(Packet::ObserverInfo(info));
@@ -202,6 +203,7 @@ fn only_observers_are_served() {
         is_paddock: false,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     for (first, reason) in [
         (Packet::FollowerInfo(info(2, 0)), CloseReason::Misbehaved),
@@ -281,6 +283,7 @@ fn an_observer_that_connects_again_takes_the_place_of_its_old_connection() {
         is_paddock: true,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     follower.give(Input::LearnerConnected(again));
     follower.give(Input::LearnerPacket(again, Packet::ObserverInfo(info)));

@@ -33,14 +33,13 @@ impl LearnerHandler {
             let has = if counter(self.acked) > 0 { counter(self.acked) } else { counter(watched).saturating_sub(1) };
             self.sent.counter().saturating_sub(has)
         });
-        let ping_ms = self.unanswered.front().map(|&(_, sent_ms)| sent_ms);
         Some(LearnerProgress {
             sid: self.sid?,
             link: self.link,
             is_observer: self.is_observer,
             is_synced: self.stage == Stage::Synced,
             unacked: self.is_in_sync().then_some(unacked),
-            due_since_ms: due.map(|(_, since_ms)| since_ms).into_iter().chain(ping_ms).min(),
+            due_since_ms: due.map(|(_, since_ms)| since_ms).into_iter().chain(self.oldest_ping_ms()).min(),
             heard_ms: self.heard_ms,
         })
     }

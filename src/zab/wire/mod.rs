@@ -3,4 +3,5 @@
 pub(super) mod authinfo;
 pub(super) mod notification;
 pub(super) mod packet;
+pub(super) mod pulse;
 pub(super) mod signal;

@@ -26,6 +26,9 @@ const SERVES_OBSERVERS_MARK: &[u8; 8] = b"OBSERVED";
 /// Follows the other marks in LEARNERINFO of a server that can read a secure client port in a server line.
 const SECURE_PORTS_MARK: &[u8; 8] = b"SECPORTS";
 
+/// Follows the other marks in LEARNERINFO of a server that reads checksummed frames, and is followed by a checksum of what precedes it.
+const CHECKSUM_MARK: &[u8; 8] = b"CHECKSUM";
+
 /// Bytes of a packet before its data: type, zxid, length of the data.
 const HEAD_BYTES: usize = 16;
 /// Bytes of the sid, the protocol version and the configuration version in LearnerInfo.
@@ -72,6 +75,8 @@ pub struct Introduction {
     pub serves_observers: bool,
     /// Of a Paddock server: it can read a configuration with secure client ports. Earlier releases take such a one for an ordinary write.
     pub reads_secure_ports: bool,
+    /// Of a Paddock server: it reads and writes the packets of this link in frames with checksums, if the leader begins with that.
+    pub reads_checksums: bool,
 }
 
 /// A packet of the quorum port that concerns sessions, not the order of txns. Its content is opaque to this module.
@@ -226,6 +231,9 @@ pub enum PacketError {
         /// The bytes needed.
         needed: usize,
     },
+    /// Bytes have changed on their way.
+    #[error("a checksum is wrong: bytes have changed between the two servers")]
+    Damaged,
     /// More authentication ids, or longer ones, than allowed.
     #[error("authentication info of a size not allowed: {size}")]
     AuthInfo {
@@ -376,22 +384,40 @@ impl Introduction {
         if self.is_paddock && self.reads_secure_ports {
             data.extend_from_slice(SECURE_PORTS_MARK);
         }
+        if self.is_paddock && self.reads_checksums {
+            let checksum = Self::checksum(self.accepted_epoch.zxid(), &data);
+            data.extend_from_slice(CHECKSUM_MARK);
+            data.extend_from_slice(&checksum);
+        }
         Cow::Owned(data)
     }
 
+    /// As long as a mark, so that earlier releases find theirs.
+    fn checksum(zxid: Zxid, data: &[u8]) -> [u8; 8] {
+        u64::from(crc32fast::hash(&[&zxid.0.to_be_bytes(), data].concat())).to_be_bytes()
+    }
+
+    /// Whether the data ends in a checksum. Either half shows that, so that no changed bit can turn the checks off.
+    fn has_checksum(zxid: Zxid, data: &[u8]) -> Result<bool, PacketError> {
+        let Some((before, end)) = data.split_last_chunk::<16>() else { return Ok(false) };
+        let (has_mark, is_right) = (end.starts_with(CHECKSUM_MARK), end.ends_with(&Self::checksum(zxid, before)));
+        if has_mark == is_right { Ok(has_mark) } else { Err(PacketError::Damaged) }
+    }
+
     /// The leader reads as much as there is: releases differ (docs/protocol/quorum.md §5.3).
-    fn parse(zxid: Zxid, data: &[u8]) -> Self {
+    fn parse(zxid: Zxid, data: &[u8]) -> Result<Self, PacketError> {
         let long_at =
             |position: usize| data.get(position..).and_then(|rest| rest.first_chunk::<8>()).map(|bytes| i64::from_be_bytes(*bytes));
         let mark = data.get(LEARNER_INFO_BYTES..).and_then(|rest| rest.strip_prefix(PADDOCK_MARK));
-        Self {
+        Ok(Self {
             accepted_epoch: zxid.epoch(),
             sid: long_at(0).map(ServerId),
             config_version: long_at(LEARNER_INFO_BYTES - 8).unwrap_or(0),
             is_paddock: mark.is_some(),
             serves_observers: mark.is_some_and(|rest| rest.starts_with(SERVES_OBSERVERS_MARK)),
             reads_secure_ports: mark.is_some_and(|rest| rest.as_chunks().0.contains(SECURE_PORTS_MARK)),
-        }
+            reads_checksums: Self::has_checksum(zxid, data)? && mark.is_some(),
+        })
     }
 }
 
@@ -414,8 +440,8 @@ impl Fields {
     fn packet(self) -> Result<Packet, PacketError> {
         let zxid = self.zxid;
         Ok(match self.type_code {
-            code::FOLLOWERINFO => Packet::FollowerInfo(Introduction::parse(zxid, self.data.as_deref().unwrap_or_default())),
-            code::OBSERVERINFO => Packet::ObserverInfo(Introduction::parse(zxid, self.data.as_deref().unwrap_or_default())),
+            code::FOLLOWERINFO => Packet::FollowerInfo(Introduction::parse(zxid, self.data.as_deref().unwrap_or_default())?),
+            code::OBSERVERINFO => Packet::ObserverInfo(Introduction::parse(zxid, self.data.as_deref().unwrap_or_default())?),
             code::LEADERINFO => {
                 let version = i32::from_be_bytes(*self.at_least::<4>()?);
                 let is_paddock = self.data.is_some_and(|data| data[4..].starts_with(PADDOCK_MARK));

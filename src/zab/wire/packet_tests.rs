@@ -20,6 +20,7 @@ fn introduction(is_paddock: bool) -> Introduction {
         is_paddock,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     }
 }
 
@@ -96,6 +97,21 @@ fn a_follower_that_serves_observers_says_so_behind_all_else() {
     assert_eq!(bytes.len(), 40, "a mark behind no mark is none");
 }
 
+/// An introduction with a changed bit must not pass for one of a server without checksums.
+#[test]
+fn no_changed_bit_of_an_introduction_goes_unnoticed() {
+    let info = Introduction { reads_secure_ports: true, reads_checksums: true, ..introduction(true) };
+    let mut bytes = Vec::new();
+    Packet::FollowerInfo(info).encode(&mut bytes);
+    assert_eq!(Packet::decode(bytes.clone().into()), Ok(Packet::FollowerInfo(info)));
+    // The epoch, and the data.
+    for bit in (4 * 8..8 * 8).chain(16 * 8..8 * (bytes.len() - 4)) {
+        let mut changed = bytes.clone();
+        changed[bit / 8] ^= 1 << (bit % 8);
+        assert_eq!(Packet::decode(changed.into()), Err(PacketError::Damaged), "bit {bit}");
+    }
+}
+
 /// An older Paddock leader looks for `OBSERVED` right behind the first mark.
 #[test]
 fn the_mark_for_secure_ports_comes_last() {
@@ -129,6 +145,7 @@ fn a_short_introduction_is_read_as_far_as_it_goes() {
         is_paddock: false,
         serves_observers: false,
         reads_secure_ports: false,
+        reads_checksums: false,
     };
     assert_eq!(Packet::decode(sid_only), Ok(Packet::FollowerInfo(expected)));
     let nothing = hex("0000000b 0000000200000000 ffffffff ffffffff");

@@ -1,4 +1,4 @@
-//! Signals, which only Paddock servers exchange, and their encoding (docs/protocol/quorum.md §7.5, §7.6, §17).
+//! Signals, which only Paddock servers exchange, and their encoding (docs/protocol/quorum.md §7.5 to §7.8, §17).
 //!
 //! Each names the epoch that it concerns. Any may be lost, repeated or late. A stamp is a time of the asking server's clock, which the answer
 //! repeats: no server compares the clocks of two hosts.
@@ -6,6 +6,7 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use super::packet::Packet;
+use super::pulse::Pulse;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::ceilings::Ceiling;
 use crate::zab::leader::transfer::TransferRefusal;
@@ -16,6 +17,8 @@ use crate::zab::trust::{Difference, Holding, Objection, TreeDigest};
 const MARK: i32 = i32::from_be_bytes(*b"PDK1");
 /// The size of a notification without a configuration, which every release reads without an error.
 const SIGNAL_BYTES: usize = 40;
+/// The size of a packet that fills a frame of any network, jumbo frames too.
+const LARGE_BYTES: usize = 10_000;
 
 /// One signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +80,7 @@ pub enum SignalKind {
     Transfer(Option<ServerId>),
     /// The answer if the leader stays.
     Refused(TransferRefusal),
-    /// The last packet of a leader: it has given up its lease, and this server leads next.
+    /// The last packet of a leader: it has given up its lease, and this server leads next. The stamp is the number of the cause.
     HandOver(ServerId),
     /// A learner tells its leader that it keeps connections of clients, which a snapshot would end.
     KeepsConnections,
@@ -92,6 +95,17 @@ pub enum SignalKind {
     Counts,
     /// The learner has adopted the epoch, and its tree is not the leader's.
     Objects(Objection),
+    /// The health of the sender. The epoch is its current one.
+    Pulse(Pulse),
+    /// The sender has given up the lead and its lease.
+    Resigns,
+    /// The leader has written to a follower's quorum link, and asks it to do the same. On that link it means nothing.
+    Check {
+        /// Whether the packet is to be large.
+        is_large: bool,
+    },
+    /// The answer: it has done so, and has waited for bytes on that link for so many ms.
+    Checked(u32),
 }
 
 /// Bit of a value that says that its low half is a fingerprint.
@@ -143,6 +157,10 @@ impl Signal {
             23 => SignalKind::SoleVoter,
             24 => SignalKind::Counts,
             25 | 26 => SignalKind::Objects(Objection { digest, is_suspect: code == 26 }),
+            27 => SignalKind::Pulse(Pulse::decode(value, zxid.0)),
+            28 => SignalKind::Resigns,
+            29 => SignalKind::Check { is_large: value != 0 },
+            30 => SignalKind::Checked(value.try_into().ok()?),
             _ => return None,
         };
         Some(Self { kind, epoch, stamp_ms })
@@ -175,6 +193,13 @@ impl Signal {
             SignalKind::SoleVoter => (23, 0, Zxid::ZERO),
             SignalKind::Counts => (24, 0, Zxid::ZERO),
             SignalKind::Objects(Objection { digest, is_suspect }) => (25 + i32::from(is_suspect), digest.value as i64, digest.zxid),
+            SignalKind::Pulse(pulse) => {
+                let [value, times] = pulse.encode();
+                (27, value, Zxid(times))
+            }
+            SignalKind::Resigns => (28, 0, Zxid::ZERO),
+            SignalKind::Check { is_large } => (29, is_large.into(), Zxid::ZERO),
+            SignalKind::Checked(silence_ms) => (30, silence_ms.into(), Zxid::ZERO),
         };
         let mut bytes = [0; SIGNAL_BYTES];
         let mut out = bytes.as_mut_slice();
@@ -187,6 +212,13 @@ impl Signal {
     /// The same as a packet of the quorum port.
     pub(crate) fn packet(&self) -> Packet {
         Packet::Unknown { type_code: MARK, zxid: Zxid::ZERO, data: Some(Bytes::copy_from_slice(&self.encode())) }
+    }
+
+    /// The same, with zeros behind it if it `is_large`.
+    pub(in crate::zab) fn filler(&self, is_large: bool) -> Packet {
+        let mut data = self.encode().to_vec();
+        data.resize(if is_large { LARGE_BYTES } else { SIGNAL_BYTES }, 0);
+        Packet::Unknown { type_code: MARK, zxid: Zxid::ZERO, data: Some(data.into()) }
     }
 
     /// Reads a packet of a type that ZooKeeper does not have.
@@ -213,7 +245,8 @@ mod tests {
     #[test]
     fn a_signal_comes_back_and_is_no_notification() {
         let (zxid, digest) = (Zxid(0x2_0000_0009), TreeDigest { zxid: Zxid(5), value: u64::MAX });
-        let of_failover = [Hello, Heartbeat(400), Grant(u32::MAX), PreVote(ServerId(3)), Agree];
+        let of_failover =
+            [Hello, Heartbeat(400), Grant(u32::MAX), PreVote(ServerId(3)), Agree, Resigns, Check { is_large: true }, Checked(9)];
         let of_histories = [
             Ends { floor: zxid, fingerprint: Some(0) },
             Common { zxid, fingerprint: Some(u32::MAX), is_established: false },

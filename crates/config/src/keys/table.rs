@@ -49,7 +49,7 @@ pub(super) const TABLE: &[Section] = sections! {
         "clientTcpKeepAlive": Is("false"), Restart, network.client_tcp_keep_alive = property_bool;
         /// Turns on TCP keep-alive on the election port.
         "tcpKeepAlive": Is("false"), Restart, peers.tcp_keep_alive = property_bool;
-        /// The four-letter words that are answered besides `srvr`, with commas between them, or `*`.
+        /// The four-letter words that are answered besides `srvr` and `hlth`, with commas between them, or `*`.
         "4lw.commands.whitelist": Unset("none"), Reload, admin.four_letter_whitelist = |v| any(v.to_owned());
         /// The largest request in bytes. In an ensemble with ZooKeeper servers, only the JVM flag counts.
         "jute.maxbuffer": Is("1048575"), Restart, limits.jute_max_buffer_bytes = |v| decode_u32(v, 1);
@@ -216,6 +216,10 @@ pub(super) const TABLE: &[Section] = sections! {
             peers.connect_to_leader_limit_ticks = |v| strict(v, 0, i32::MAX).map(positive);
         /// The silence of the leader's host after which members suspect it, at least 100; 0 turns fast failover off.
         "paddock.leaderTimeoutMs": Is("400"), Restart, ensemble.leader_timeout_ms = words::leader_timeout;
+        /// From 0 to 255. The lead moves to a member with a higher priority, unless that one is much slower or farther than another.
+        "paddock.leaderPriority": Is("1"), Reload, ensemble.leader_priority = |v| strict(v, 0, 255).map(|priority| priority as u8);
+        /// The leader hands over to a member that is much quicker or nearer, or has a higher priority. With `false` a leader that works stays.
+        "paddock.leaderPlacement": Is("true"), Reload, ensemble.places_leader = units::is_on;
         /// The longest time over which a member that stops closes its client connections; with 0 it stops at once, and does not hand over.
         "paddock.drainTimeMs": Is("3000"), Reload, ensemble.drain_time_ms = |v| units::milliseconds(v, 0);
         /// A member keeps the connections of its clients through a change of leader. With `false` it closes them, as ZooKeeper does.

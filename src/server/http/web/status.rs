@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::Services;
 use crate::admin::ServerView;
 use crate::admin::summary::{Distribution, Values};
+use crate::admin::view::HealthView;
 use crate::config::{HostPort, Role};
 use crate::server::clock::wall_ms;
 use crate::server::ensemble::Ensemble;
@@ -87,6 +88,7 @@ impl StatusSource {
             "version": env!("CARGO_PKG_VERSION"),
             "mode": members::mode(&self.services),
             "whyNoVote": view.waiting().map(|waiting| waiting.text),
+            "findings": view.health().map(HealthView::into_findings).unwrap_or_default(),
             "repairs": view.repair_count(),
             "scrub": {"completedMs": view.scrub_completed_seconds() * 1000, "findings": view.scrub_findings()},
             "startedMs": self.started_ms,

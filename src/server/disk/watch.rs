@@ -1,0 +1,204 @@
+//! The disk as the log thread uses it, seen from outside that thread: a call that hangs cannot report itself.
+//!
+//! Each call is timed by itself, so long work made of many, such as the installation of a snapshot, is no stall.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+
+use rustix::fs::{Mode, OFlags};
+
+use crate::net::Uptime;
+use crate::storage::{DirectoryLock, File, FileFacts, FileSystem};
+
+const NEVER: i64 = i64::MIN;
+/// Name of the probe's file for a moment, on a file system that has no files without a name.
+const PROBE_NAME: &str = "paddock.probe.tmp";
+
+/// When the log thread's calls began, ms of the monotonic clock.
+pub(in crate::server) struct DiskWatch {
+    clock: Uptime,
+    call_ms: AtomicI64,
+    synced_ms: AtomicI64,
+}
+
+impl DiskWatch {
+    pub(in crate::server) fn new(clock: Uptime) -> Arc<Self> {
+        Arc::new(Self { clock, call_ms: NEVER.into(), synced_ms: NEVER.into() })
+    }
+
+    /// The beginning of the call that the disk has not answered.
+    pub(in crate::server) fn call_ms(&self) -> Option<i64> {
+        Some(self.call_ms.load(Relaxed)).filter(|ms| *ms != NEVER)
+    }
+
+    /// The age of that call; 0 if there is none.
+    pub(in crate::server) fn wait_ms(&self) -> i64 {
+        self.call_ms().map_or(0, |call_ms| self.clock.now_ms() - call_ms)
+    }
+
+    /// The beginning of the last sync that has succeeded.
+    pub(in crate::server) fn synced_ms(&self) -> Option<i64> {
+        Some(self.synced_ms.load(Relaxed)).filter(|ms| *ms != NEVER)
+    }
+
+    fn call<T>(&self, call: impl FnOnce() -> T) -> T {
+        self.call_ms.store(self.clock.now_ms(), Relaxed);
+        let result = call();
+        self.call_ms.store(NEVER, Relaxed);
+        result
+    }
+
+    fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.call(|| sync().inspect(|()| self.synced_ms.store(self.call_ms.load(Relaxed), Relaxed)))
+    }
+
+    /// A view of a file system whose calls are timed. One thread at a time uses it.
+    pub(in crate::server) fn over(self: &Arc<Self>, fs: &Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
+        Arc::new(Timed { inner: Arc::clone(fs), watch: Arc::clone(self) })
+    }
+}
+
+/// A file without a name beside the log, which an idle member syncs: otherwise a hung disk would show only when it is needed.
+pub(in crate::server) struct Probe {
+    dir: PathBuf,
+    file: Option<fs::File>,
+}
+
+impl Probe {
+    pub(in crate::server) fn new(dir: &Path) -> Self {
+        Self { dir: dir.to_path_buf(), file: None }
+    }
+
+    /// Writes and syncs a byte. An error is an answer of the disk, and the log finds out for itself what it means.
+    pub(super) fn sync(&mut self, watch: &DiskWatch) {
+        let synced = watch.sync(|| {
+            let file = self.file.take().map_or_else(|| self.open(), Ok)?;
+            file.write_all_at(&[0], 0)?;
+            file.sync_data()?;
+            self.file = Some(file);
+            Ok(())
+        });
+        synced.unwrap_or_else(|error| tracing::debug!(%error, "the disk is not probed"));
+    }
+
+    fn open(&self) -> io::Result<fs::File> {
+        let nameless = rustix::fs::open(&self.dir, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR);
+        nameless.map(fs::File::from).or_else(|_| {
+            let path = self.dir.join(PROBE_NAME);
+            fs::File::create(&path).and_then(|file| fs::remove_file(&path).map(|()| file))
+        })
+    }
+}
+
+/// A file system or a file.
+struct Timed<T> {
+    inner: T,
+    watch: Arc<DiskWatch>,
+}
+
+impl Timed<Arc<dyn FileSystem>> {
+    fn file(&self, open: impl FnOnce() -> io::Result<Box<dyn File>>) -> io::Result<Box<dyn File>> {
+        Ok(Box::new(Timed { inner: self.watch.call(open)?, watch: Arc::clone(&self.watch) }))
+    }
+}
+
+/// Methods that are passed on, each as one call.
+macro_rules! timed {
+    ($(fn $name:ident(&self $(, $argument:ident: $type:ty)*) -> $result:ty;)*) => {
+        $(fn $name(&self $(, $argument: $type)*) -> $result {
+            self.watch.call(|| self.inner.$name($($argument),*))
+        })*
+    };
+}
+
+impl FileSystem for Timed<Arc<dyn FileSystem>> {
+    fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.file(|| self.inner.open(path))
+    }
+
+    fn open_write(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.file(|| self.inner.open_write(path))
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.file(|| self.inner.create(path))
+    }
+
+    timed! {
+        fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
+        fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+        fn link(&self, from: &Path, to: &Path) -> io::Result<()>;
+        fn remove(&self, path: &Path) -> io::Result<()>;
+        fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+        fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
+        fn exists(&self, path: &Path) -> io::Result<bool>;
+        fn len(&self, path: &Path) -> io::Result<u64>;
+        fn copy_access(&self, from: &Path, to: &Path) -> io::Result<()>;
+        fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn File>>>;
+        fn lock_dir(&self, dir: &Path) -> io::Result<Option<DirectoryLock>>;
+        fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>>;
+    }
+}
+
+impl File for Timed<Box<dyn File>> {
+    fn write_all_at(&mut self, buf: &[u8], offset: u64) -> io::Result<()> {
+        self.watch.call(|| self.inner.write_all_at(buf, offset))
+    }
+
+    fn allocate(&mut self, len: u64) -> io::Result<()> {
+        self.watch.call(|| self.inner.allocate(len))
+    }
+
+    fn sync_data(&mut self) -> io::Result<()> {
+        self.watch.sync(|| self.inner.sync_data())
+    }
+
+    fn set_len(&mut self, len: u64) -> io::Result<()> {
+        self.watch.call(|| self.inner.set_len(len))
+    }
+
+    timed! {
+        fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
+        fn len(&self) -> io::Result<u64>;
+        fn next_data(&self, offset: u64) -> io::Result<Option<u64>>;
+        fn facts(&self) -> io::Result<FileFacts>;
+        fn is_at(&self, path: &Path) -> bool;
+        fn drop_cached(&self, len: u64) -> ();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::RealFileSystem;
+
+    #[test]
+    fn a_call_shows_while_it_lasts_and_a_sync_when_it_has_succeeded() {
+        let watch = DiskWatch::new(Uptime::start(true));
+        let failed = watch.sync(|| {
+            assert!(watch.call_ms().is_some());
+            Err(io::ErrorKind::StorageFull.into())
+        });
+        assert!(failed.is_err() && watch.call_ms().is_none() && watch.synced_ms().is_none());
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut file = watch.over(&(Arc::new(RealFileSystem) as _)).create(&dir.path().join("log")).expect("writable");
+        file.write_all_at(b"txn", 0).expect("room");
+        assert!(watch.synced_ms().is_none());
+        file.sync_data().expect("a disk");
+        assert!(watch.synced_ms().is_some() && watch.wait_ms() == 0);
+    }
+
+    #[test]
+    fn the_probe_leaves_no_name_and_survives_a_missing_directory() {
+        let (watch, dir) = (DiskWatch::new(Uptime::start(true)), tempfile::tempdir().expect("a directory"));
+        Probe::new(&dir.path().join("gone")).sync(&watch);
+        assert!(watch.synced_ms().is_none());
+        let mut probe = Probe::new(dir.path());
+        probe.sync(&watch);
+        assert!(watch.synced_ms().is_some() && fs::read_dir(dir.path()).expect("readable").next().is_none());
+    }
+}

@@ -1,0 +1,93 @@
+//! The thread `vitals`: measures the disk and the wait for a processor, and gives both to the ordering core once in a pulse.
+//!
+//! It waits for nothing but its sleep, so how late it wakes up tells of the host, and not of this server's load.
+
+use std::io;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use crate::replica::Input;
+use crate::server::node::{LOG_QUEUE_BYTES_MAX, Node};
+use crate::zab::{self, Vitals};
+
+/// The age of a call to the disk from which the log tells of it, ms.
+const STALL_MS: i64 = 3000;
+
+/// Follows the calls of the log thread from one look to the next.
+#[derive(Default)]
+struct DiskWait {
+    /// The beginning of the call, and its age without the time in which this process did not run.
+    call: Option<(i64, i64)>,
+}
+
+impl DiskWait {
+    /// `slept_ms` is the time that was to pass since the last look.
+    fn look(&mut self, call_ms: Option<i64>, now_ms: i64, slept_ms: i64) -> i64 {
+        let before_ms = self.call.filter(|(began_ms, _)| Some(*began_ms) == call_ms).map_or(0, |(_, wait_ms)| wait_ms);
+        self.call = call_ms.map(|began_ms| (began_ms, (now_ms - began_ms).clamp(0, before_ms + slept_ms)));
+        self.call.map_or(0, |(_, wait_ms)| wait_ms)
+    }
+}
+
+/// Starts it, on a member that has its links.
+///
+/// # Errors
+/// When there is no thread.
+pub(in crate::server) fn start(node: Arc<Node>, pulse_ms: i64) -> io::Result<()> {
+    thread::Builder::new().name("vitals".to_owned()).spawn(move || run(&node, pulse_ms)).map(drop)
+}
+
+fn run(node: &Node, pulse_ms: i64) {
+    let clock = node.clock.monotonic();
+    let (mut disk, mut pulse_at_ms, mut slept_ms, mut is_stalled) = (DiskWait::default(), clock.now_ms(), 0, false);
+    let mut wake_at_ms = pulse_at_ms;
+    loop {
+        let (now_ms, log) = (clock.now_ms(), node.log.lock());
+        if log.is_stopping {
+            return;
+        }
+        let is_log_backlogged = log.size().1 >= LOG_QUEUE_BYTES_MAX / 2;
+        drop(log);
+        let disk_wait_ms = disk.look(node.disk.call_ms(), now_ms, slept_ms);
+        if is_stalled != (disk_wait_ms >= STALL_MS) {
+            is_stalled = !is_stalled;
+            log_stall(is_stalled, disk_wait_ms);
+        }
+        let cpu_wait_ms = (wake_at_ms >= pulse_at_ms).then_some((now_ms - wake_at_ms).max(0));
+        let synced_ago_ms = node.disk.synced_ms().map(|synced_ms| (now_ms - synced_ms).max(0));
+        node.submit(vec![Input::Zab(zab::Input::Vitals(Vitals { disk_wait_ms, synced_ago_ms, is_log_backlogged, cpu_wait_ms }))]);
+        let now_ms = clock.now_ms();
+        if cpu_wait_ms.is_some() {
+            // Counted from the plan and at random: a throttle with a fixed period would otherwise be met in the same phase each time.
+            pulse_at_ms = pulse_at_ms.max(now_ms - pulse_ms / 2) + fastrand::i64(pulse_ms * 4 / 5..=pulse_ms * 6 / 5);
+        }
+        let look_at_ms = if disk_wait_ms >= pulse_ms / 2 { now_ms + pulse_ms / 10 } else { i64::MAX };
+        wake_at_ms = pulse_at_ms.min(look_at_ms).max(now_ms);
+        slept_ms = wake_at_ms - now_ms;
+        thread::sleep(Duration::from_millis(slept_ms as u64));
+    }
+}
+
+fn log_stall(is_stalled: bool, wait_ms: i64) {
+    if is_stalled {
+        tracing::warn!(wait_ms, "the disk of the transaction log does not answer: this member acknowledges no write until it does");
+    } else {
+        tracing::info!("the disk of the transaction log answers again");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_of_the_process_is_no_stall_of_the_disk() {
+        let mut disk = DiskWait::default();
+        assert_eq!(disk.look(Some(400), 1000, 1000), 600);
+        assert_eq!(disk.look(Some(400), 1100, 100), 700);
+        assert_eq!(disk.look(Some(400), 60_000, 100), 800);
+        assert_eq!(disk.look(Some(60_050), 90_000, 100), 100);
+        assert_eq!(disk.look(None, 90_100, 100), 0);
+    }
+}

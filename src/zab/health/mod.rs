@@ -1,0 +1,312 @@
+//! Health of the members: what each measures of itself, what they tell one another in pulses, and the verdicts on it
+//! (docs/protocol/quorum.md §7.8).
+//!
+//! A verdict only makes a leader give up, or a voter late. To the others that is a crash or a delay, so a wrong one costs time and no data.
+//! Each verdict compares: it needs other voters that are a quorum without this one, and that do not share its fault.
+//!
+//! All of this is off until the first [`Vitals`]. Times are counted in pulses, of `Timing::pulse_ms` each.
+
+mod contact;
+pub(super) mod placement;
+pub(super) mod report;
+mod setbacks;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::core::Core;
+use super::output::{FailoverOp, Output};
+use super::wire::pulse::Pulse;
+use super::wire::signal::{Signal, SignalKind};
+use crate::ids::ServerId;
+use contact::Contact;
+use placement::{Placement, Tenure};
+use setbacks::Setbacks;
+
+/// Pulses for which one slow call makes a disk count as slow.
+const SLOW_DISK_PULSES: i64 = 10;
+/// Number of waits for a processor whose median counts: pauses that fill less than half of the time do not.
+const CPU_WAITS_KEPT: usize = 15;
+
+/// What the driver measures of its own server, from a thread that waits for nothing else. Times are ms.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Vitals {
+    /// The age of the log's call that the disk has not answered; 0 if there is none.
+    pub disk_wait_ms: i64,
+    /// The time since the last completed sync began.
+    pub synced_ago_ms: Option<i64>,
+    /// Whether the queue of the log is half full.
+    pub is_log_backlogged: bool,
+    /// Once in a pulse: how late that thread woke up. `None` between two pulses, while the disk is looked at more often.
+    pub cpu_wait_ms: Option<i64>,
+}
+
+/// Why a leader gives up the lead. The numbers are those of the signal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MoveCause {
+    /// An operator has asked for it.
+    Operator = 1,
+    /// It is about to stop.
+    Stop = 2,
+    /// Its disk does not answer.
+    Disk = 3,
+    /// Its quorum links stand still, or no quorum could connect, though the followers are alive.
+    Links = 4,
+    /// It waits for a processor much longer than another voter.
+    Cpu = 5,
+    /// It is much farther from a quorum than another voter.
+    Distance = 6,
+    /// Another voter has a higher priority.
+    Priority = 7,
+}
+
+impl MoveCause {
+    /// All causes, in the order of their numbers.
+    pub const ALL: [Self; 7] = [Self::Operator, Self::Stop, Self::Disk, Self::Links, Self::Cpu, Self::Distance, Self::Priority];
+
+    /// Its word in logs and metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        ["operator", "stop", "disk", "links", "cpu", "distance", "priority"][self as usize - 1]
+    }
+
+    pub(super) fn of_number(number: i64) -> Option<Self> {
+        Self::ALL.into_iter().find(|cause| *cause as i64 == number)
+    }
+
+    /// Whether the leader itself is at fault.
+    pub(super) fn is_fault(self) -> bool {
+        matches!(self, Self::Disk | Self::Links | Self::Cpu | Self::Distance)
+    }
+}
+
+/// What the others are told at once when it changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Stance {
+    would_vote: bool,
+    has_epoch: bool,
+    /// Whole pulses for which the disk has not answered, up to 2.
+    stalled_pulses: i64,
+}
+
+/// The health of this server, and of the others as it has heard.
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    pub(super) is_on: bool,
+    pub(super) placement: Placement,
+    vitals: Vitals,
+    vitals_ms: i64,
+    /// When a call to the disk was last seen to be older than a pulse.
+    slow_disk_ms: Option<i64>,
+    cpu_waits_ms: VecDeque<i64>,
+    contacts: BTreeMap<ServerId, Contact>,
+    told: Stance,
+    /// Until this time it takes part in no election, unless it is needed.
+    pub(super) aside_until_ms: Option<i64>,
+    /// It has lost its quorum, and stands aside. That is a setback only if the others turn out to be there.
+    pub(super) is_on_trial: bool,
+    pub(super) setbacks: Setbacks,
+    pub(super) tenure: Tenure,
+}
+
+impl Health {
+    fn cpu_wait_ms(&self) -> i64 {
+        let mut sorted = Vec::from(self.cpu_waits_ms.clone());
+        sorted.sort_unstable();
+        sorted.get(sorted.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+    }
+
+    /// Whether this member has sent pulses, as only this and later releases do.
+    pub(super) fn speaks(&self, sid: ServerId) -> bool {
+        self.contacts.get(&sid).is_some_and(Contact::speaks)
+    }
+
+    /// Something has come from this server over the election port.
+    pub(super) fn heard(&mut self, sid: ServerId, is_vote: bool) {
+        if let Some(contact) = self.contacts.get_mut(&sid) {
+            contact.heard(is_vote);
+        }
+    }
+
+    pub(super) fn unlinked(&mut self, sid: ServerId) {
+        if let Some(contact) = self.contacts.get_mut(&sid) {
+            contact.unlinked();
+        }
+    }
+
+    /// A leader has resigned, or this server has lost it: its last pulse may be outdated.
+    pub(super) fn forget_leader(&mut self, sid: ServerId, has_resigned: bool) {
+        if let Some(last) = self.contacts.get_mut(&sid).and_then(|contact| contact.last.as_mut()) {
+            last.pulse.has_epoch = false;
+            last.pulse.would_vote &= !has_resigned;
+        }
+    }
+}
+
+fn short(ms: i64) -> u16 {
+    ms.clamp(0, i64::from(u16::MAX) - 1) as u16
+}
+
+// Pulses.
+impl Core {
+    /// Takes the driver's measurements. Once in a pulse it tells all members, and gives up links that carry nothing.
+    pub(super) fn note_vitals(&mut self, vitals: Vitals, has_epoch: bool, now_ms: i64, outputs: &mut Vec<Output>) {
+        let health = &mut self.health;
+        (health.is_on, health.vitals, health.vitals_ms) = (true, vitals, now_ms);
+        if vitals.disk_wait_ms >= self.timing.pulse_ms {
+            health.slow_disk_ms = Some(now_ms);
+        }
+        let Some(cpu_wait_ms) = vitals.cpu_wait_ms else { return self.tell_changes(has_epoch, now_ms, outputs) };
+        if health.cpu_waits_ms.len() == CPU_WAITS_KEPT {
+            health.cpu_waits_ms.pop_front();
+        }
+        health.cpu_waits_ms.push_back(cpu_wait_ms);
+        health.contacts.retain(|&sid, _| self.membership.is_member(sid));
+        for (&peer, contact) in &mut health.contacts {
+            if contact.misses_pulse() {
+                outputs.push(Output::Failover(FailoverOp::Redial { peer }));
+            }
+        }
+        self.health.told = self.stance(has_epoch);
+        self.send_pulses(None, now_ms, outputs);
+    }
+
+    /// Sends pulses out of turn, if there is news that others act on.
+    pub(super) fn tell_changes(&mut self, has_epoch: bool, now_ms: i64, outputs: &mut Vec<Output>) {
+        let stance = self.stance(has_epoch);
+        if std::mem::replace(&mut self.health.told, stance) != stance {
+            self.send_pulses(None, now_ms, outputs);
+        }
+    }
+
+    fn stance(&self, has_epoch: bool) -> Stance {
+        let has_vote = self.is_participant() && self.trust.doubt().is_none() && !self.dispute.is_open();
+        let would_vote = has_vote && !self.is_leaving && self.health.aside_until_ms.is_none();
+        Stance { would_vote, has_epoch, stalled_pulses: (self.health.vitals.disk_wait_ms / self.timing.pulse_ms).min(2) }
+    }
+
+    /// There is a new connection to a peer. Its first pulse asks whether the peer knows pulses.
+    pub(super) fn greet_with_pulse(&mut self, peer: ServerId, now_ms: i64, outputs: &mut Vec<Output>) {
+        // Two observers need nothing of each other.
+        if self.membership.is_member(peer) && (self.is_participant() || self.membership.is_participant(peer)) {
+            self.health.contacts.entry(peer).or_default().linked();
+            self.send_pulses(Some(peer), now_ms, outputs);
+        }
+    }
+
+    /// A pulse came.
+    pub(super) fn note_pulse(&mut self, from: ServerId, pulse: Pulse, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) {
+        if !self.membership.is_member(from) || from == self.own {
+            return;
+        }
+        let contact = self.health.contacts.entry(from).or_default();
+        // A member that stands aside waits for word of a leader.
+        let waits = self.health.told.has_epoch && !pulse.would_vote && contact.last.is_some_and(|last| last.pulse.would_vote);
+        if contact.pulsed(pulse, signal, now_ms, self.timing.pulse_ms) || waits {
+            self.send_pulses(Some(from), now_ms, outputs);
+        }
+    }
+
+    /// Sends a pulse to one member, or to all.
+    fn send_pulses(&mut self, only: Option<ServerId>, now_ms: i64, outputs: &mut Vec<Output>) {
+        if !self.health.is_on {
+            return;
+        }
+        let (own, mut voters) = (self.own_pulse(now_ms), self.ready_voters(now_ms));
+        let is_ready = own.would_vote && self.health.told.stalled_pulses == 0;
+        voters.insert(self.own);
+        for (&to, contact) in self.health.contacts.iter_mut().filter(|(sid, _)| only.is_none_or(|only| only == **sid)) {
+            if contact.takes_pulse() {
+                let was_there = voters.remove(&to);
+                let spares_receiver = is_ready && self.membership.contains_quorum(&voters);
+                voters.extend(was_there.then_some(to));
+                let kind = SignalKind::Pulse(Pulse { echo: contact.echo(now_ms), spares_receiver, ..own });
+                outputs.push(Output::Failover(FailoverOp::Signal {
+                    to,
+                    signal: Signal { kind, epoch: self.current_epoch, stamp_ms: now_ms },
+                }));
+            }
+        }
+    }
+
+    fn own_pulse(&self, now_ms: i64) -> Pulse {
+        let health = &self.health;
+        Pulse {
+            echo: 0,
+            quorum_round_trip_ms: self.quorum_round_trip_ms(now_ms).map(short),
+            cpu_wait_ms: short(health.cpu_wait_ms()),
+            disk_wait_ms: short(health.vitals.disk_wait_ms),
+            synced_ago_ms: health.vitals.synced_ago_ms.map(|ago_ms| short(ago_ms + now_ms - health.vitals_ms)),
+            priority: health.placement.priority,
+            would_vote: health.told.would_vote,
+            has_slow_disk: health.slow_disk_ms.is_some_and(|seen_ms| now_ms - seen_ms <= SLOW_DISK_PULSES * self.timing.pulse_ms),
+            is_barred: health.setbacks.is_barred(now_ms),
+            has_epoch: health.told.has_epoch,
+            spares_receiver: false,
+        }
+    }
+}
+
+// Verdicts.
+impl Core {
+    /// The members whose last pulse is recent, with that pulse.
+    fn heard_members(&self, now_ms: i64) -> impl Iterator<Item = (ServerId, &Contact, Pulse)> {
+        let reachable = self.health.contacts.iter().filter(|(sid, _)| !self.unreachable.contains(sid));
+        reachable.filter_map(move |(&sid, contact)| Some((sid, contact, contact.recent(now_ms, self.timing.pulse_ms)?.pulse)))
+    }
+
+    /// The other voters that could elect a leader now. Blank ones do not stand in for a server that has a history.
+    fn ready_voters(&self, now_ms: i64) -> BTreeSet<ServerId> {
+        let is_ready = |contact: &Contact, pulse: Pulse| {
+            pulse.would_vote && i64::from(pulse.disk_wait_ms) < self.timing.pulse_ms && (contact.has_history() || self.current_epoch.0 == 0)
+        };
+        self.heard_members(now_ms).filter(|(_, contact, pulse)| is_ready(contact, *pulse)).map(|(sid, ..)| sid).collect()
+    }
+
+    /// The round trip within which a quorum answers.
+    fn quorum_round_trip_ms(&self, now_ms: i64) -> Option<i64> {
+        let others = self.heard_members(now_ms).filter_map(|(sid, contact, _)| Some((sid, -contact.round_trip_ms()?)));
+        self.membership.reached_by_quorum(&others.chain([(self.own, 0)]).collect()).map(|ms| -ms)
+    }
+
+    /// The round trip to the farthest voter that is heard.
+    pub(super) fn farthest_round_trip_ms(&self, now_ms: i64) -> i64 {
+        let voters = self.heard_members(now_ms).filter(|(sid, ..)| self.membership.is_participant(*sid));
+        voters.filter_map(|(_, contact, _)| contact.round_trip_ms()).max().unwrap_or(0)
+    }
+
+    /// Whether these other voters are a quorum, and one of them hears a quorum without this server. In a star around this server none does.
+    fn can_do_without_own(&self, voters: &BTreeSet<ServerId>, now_ms: i64) -> bool {
+        self.membership.contains_quorum(voters)
+            && self.heard_members(now_ms).any(|(sid, _, pulse)| pulse.spares_receiver && voters.contains(&sid))
+    }
+
+    /// Whether the others could elect a leader without this server.
+    pub(super) fn is_spare(&self, now_ms: i64) -> bool {
+        self.can_do_without_own(&self.ready_voters(now_ms), now_ms)
+    }
+
+    /// Whether another server leads, and is past the discovery that a longer history would end.
+    pub(super) fn hears_of_leader(&self, now_ms: i64) -> bool {
+        self.heard_members(now_ms).any(|(_, _, pulse)| pulse.has_epoch)
+    }
+
+    /// If the disk has not answered for `limit_ms` and this server is spare: the voters whose disks are quick, and have completed a sync
+    /// that began later. Where all disks are slow, or all members share one, there are none.
+    pub(super) fn outlasting_disk(&self, limit_ms: i64, now_ms: i64) -> Option<BTreeSet<ServerId>> {
+        let wait_ms = Some(self.health.vitals.disk_wait_ms).filter(|wait_ms| *wait_ms >= limit_ms)?;
+        let (ready, stalled_ms) = (self.ready_voters(now_ms), self.health.vitals_ms - wait_ms);
+        let quick = self.heard_members(now_ms).filter(|(_, contact, pulse)| !pulse.has_slow_disk && contact.synced_ms() > Some(stalled_ms));
+        let voters = quick.map(|(sid, ..)| sid).filter(|sid| ready.contains(sid)).collect();
+        self.can_do_without_own(&voters, now_ms).then_some(voters)
+    }
+
+    /// Whether another member says that its disk has not answered for two pulses, while this server's is quick.
+    pub(super) fn has_stalled_disk(&self, sid: ServerId, now_ms: i64) -> bool {
+        let is_stalled = |pulse: Pulse| i64::from(pulse.disk_wait_ms) >= 2 * self.timing.pulse_ms;
+        self.heard_members(now_ms).any(|(other, _, pulse)| other == sid && is_stalled(pulse)) && !self.own_pulse(now_ms).has_slow_disk
+    }
+
+    pub(super) fn is_log_backlogged(&self) -> bool {
+        self.health.vitals.is_log_backlogged
+    }
+}

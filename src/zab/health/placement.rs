@@ -1,0 +1,118 @@
+//! Where the lead serves best: the rule by which a leader that works hands over to a better one.
+//!
+//! The cost of a member is what it would add to a write as the leader: the round trip to its nearest quorum, and two waits for a processor,
+//! one for the request and one for the ACK. Members are compared, so an ensemble that is slow everywhere stays as it is.
+
+use std::collections::BTreeSet;
+
+use super::MoveCause;
+use crate::ids::{Epoch, ServerId};
+use crate::zab::core::Core;
+use crate::zab::wire::pulse::Pulse;
+
+/// A cost is much lower than another if it is less than this part of it, and lower by [`GAIN_PART`] of a pulse.
+const COST_PART: i64 = 3;
+const GAIN_PART: i64 = 20;
+/// The leader moves when another member was much better in so many more pulses than not. With the time that a cost takes to change, that is
+/// half a minute.
+const OUTDONE_PULSES: u32 = 22;
+/// Pulses for which a member of a higher priority must have followed without a fault.
+pub(in crate::zab) const STEADY_PULSES: i64 = 60;
+/// Pulses between two moves.
+const REST_PULSES: i64 = 300;
+
+/// Settings of the placement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Placement {
+    /// `paddock.leaderPriority`: the lead moves to a member with a higher one.
+    pub priority: u8,
+    /// `paddock.leaderPlacement`: whether this server, as the leader, hands over to a better one.
+    pub is_on: bool,
+}
+
+impl Default for Placement {
+    fn default() -> Self {
+        Self { priority: 1, is_on: true }
+    }
+}
+
+/// What is known of the present leadership and the moves before it.
+#[derive(Debug, Default)]
+pub(in crate::zab) struct Tenure {
+    /// When the placement last moved the lead.
+    moved_ms: Option<i64>,
+    /// The epoch that an operator ended, and the cost that this server had then.
+    chosen: Option<(Epoch, i64)>,
+    outdone_pulses: u32,
+}
+
+impl Pulse {
+    pub(super) fn cost_ms(&self) -> Option<i64> {
+        Some(i64::from(self.quorum_round_trip_ms?) + 2 * i64::from(self.cpu_wait_ms))
+    }
+}
+
+impl Core {
+    pub(super) fn is_much_lower(&self, cost_ms: i64, than_ms: i64) -> bool {
+        cost_ms * COST_PART < than_ms && cost_ms + self.timing.pulse_ms / GAIN_PART <= than_ms
+    }
+
+    /// Whether its waits for a processor alone make a member much worse than one without any.
+    pub(super) fn lacks_cpu(&self, pulse: Pulse) -> bool {
+        self.is_much_lower(0, 2 * i64::from(pulse.cpu_wait_ms))
+    }
+
+    /// A leadership of this epoch has ended, this server's or its leader's. `cause` is `None` unless the leader has handed over.
+    pub(in crate::zab) fn end_tenure(&mut self, epoch: Epoch, cause: Option<MoveCause>, now_ms: i64) {
+        let cost_ms = self.own_pulse(now_ms).cost_ms().unwrap_or(i64::from(u16::MAX));
+        let tenure = &mut self.health.tenure;
+        (tenure.outdone_pulses, tenure.chosen) = (0, (cause == Some(MoveCause::Operator)).then_some((epoch, cost_ms)));
+        if matches!(cause, Some(MoveCause::Cpu | MoveCause::Distance | MoveCause::Priority)) {
+            tenure.moved_ms = Some(now_ms);
+        }
+    }
+
+    /// Of a leader, once in a pulse: the follower that should lead instead. `followers` could take over, and those of `steady` have been in
+    /// sync for [`STEADY_PULSES`]. `named_in` is the epoch whose leader has named this one.
+    pub(in crate::zab) fn better_leader(
+        &mut self,
+        followers: &BTreeSet<ServerId>,
+        steady: &BTreeSet<ServerId>,
+        named_in: Option<Epoch>,
+        now_ms: i64,
+    ) -> Option<(ServerId, MoveCause)> {
+        let (own, pulse_ms) = (self.own_pulse(now_ms), self.timing.pulse_ms);
+        let own_ms = own.cost_ms()?;
+        let is_fit = |pulse: &Pulse| pulse.spares_receiver && !pulse.has_slow_disk && !pulse.is_barred;
+        let fit = self.heard_members(now_ms).filter(|(sid, _, pulse)| followers.contains(sid) && is_fit(pulse));
+        let mut targets: Vec<_> =
+            fit.filter_map(|(sid, contact, pulse)| Some((sid, pulse.cost_ms()?, pulse.priority, contact.fit_since_ms))).collect();
+        let least_ms = targets.iter().map(|&(_, cost_ms, ..)| cost_ms).fold(own_ms, i64::min);
+        targets.retain(|&(_, cost_ms, ..)| !self.is_much_lower(least_ms, cost_ms));
+        targets.sort_by_key(|&(sid, cost_ms, priority, _)| (std::cmp::Reverse(priority), cost_ms, sid));
+        // An operator's choice stands until the chosen member has become much worse than it was.
+        let chosen_ms = self.health.tenure.chosen.filter(|(epoch, _)| Some(*epoch) == named_in).map(|(_, cost_ms)| cost_ms);
+        let is_open = chosen_ms.is_none_or(|chosen_ms| self.is_much_lower(chosen_ms, own_ms));
+        let cheaper = targets.iter().find(|&&(_, cost_ms, ..)| is_open && self.is_much_lower(cost_ms, own_ms));
+        let preferred = targets.iter().find(|&&(sid, _, priority, fit_since_ms)| {
+            chosen_ms.is_none() && priority > own.priority && steady.contains(&sid) && now_ms - fit_since_ms >= STEADY_PULSES * pulse_ms
+        });
+        let cause = if self.lacks_cpu(own) { MoveCause::Cpu } else { MoveCause::Distance };
+        let may_move = self.health.placement.is_on && self.is_spare(now_ms);
+        let tenure = &mut self.health.tenure;
+        tenure.outdone_pulses =
+            if cheaper.is_some() { OUTDONE_PULSES.min(tenure.outdone_pulses + 1) } else { tenure.outdone_pulses.saturating_sub(1) };
+        let has_rested = tenure.moved_ms.is_none_or(|moved_ms| now_ms - moved_ms >= REST_PULSES * pulse_ms);
+        let cheaper = cheaper.filter(|_| tenure.outdone_pulses == OUTDONE_PULSES).map(|&(sid, ..)| (sid, cause));
+        cheaper.or(preferred.map(|&(sid, ..)| (sid, MoveCause::Priority))).filter(|_| may_move && has_rested)
+    }
+}
+
+impl Core {
+    /// The one of these members that should lead: not barred if possible, then by priority, then by cost.
+    pub(in crate::zab) fn best_of(&self, members: &BTreeSet<ServerId>, now_ms: i64) -> Option<ServerId> {
+        let heard = self.heard_members(now_ms).filter(|(sid, ..)| members.contains(sid));
+        let rank = |pulse: Pulse| (pulse.is_barred, std::cmp::Reverse(pulse.priority), pulse.cost_ms().unwrap_or(i64::MAX));
+        heard.min_by_key(|(_, _, pulse)| rank(*pulse)).map(|(sid, ..)| sid)
+    }
+}

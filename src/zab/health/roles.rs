@@ -1,0 +1,154 @@
+//! What health does to the roles of a server: a leader gives up, and a server that should not lead stands aside in the election.
+//!
+//! A server that stands aside sends no vote, as while its disk is at work. That ends when another server has an epoch, when the others are no
+//! quorum without it, or after some seconds.
+
+use super::{Zab, ZabRole};
+use crate::ids::ServerId;
+use crate::zab::core::Core;
+use crate::zab::health::placement::Placement;
+use crate::zab::health::report::{Ailment, HealthReport};
+use crate::zab::health::{MoveCause, Vitals};
+use crate::zab::leader::LeaderPhase;
+use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
+use crate::zab::wire::signal::{Signal, SignalKind};
+
+impl Zab {
+    /// Changes the settings of the placement.
+    pub fn set_placement(&mut self, placement: Placement) {
+        self.core.health.placement = placement;
+    }
+
+    /// The health of the members, as this server knows it.
+    #[must_use]
+    pub fn health(&self, now_ms: i64) -> HealthReport {
+        let mut report = self.core.health_report(now_ms);
+        if let ZabRole::Leading(leader) = &self.role {
+            report.ailments.extend(leader.stuck_followers(&self.core).into_iter().map(|sid| (sid, Ailment::StuckLink)));
+        }
+        report
+    }
+
+    /// Whether clients are better off elsewhere: the disk has not answered for syncLimit, and those of a quorum of the others do.
+    #[must_use]
+    pub fn is_unfit(&self, now_ms: i64) -> bool {
+        self.core.outlasting_disk(self.core.timing.stall_limit_ms(), now_ms).is_some()
+    }
+
+    fn has_epoch(&self) -> bool {
+        matches!(&self.role, ZabRole::Leading(leader) if leader.phase >= LeaderPhase::Adopting)
+    }
+
+    #[cold]
+    pub(super) fn measured(&mut self, vitals: Vitals, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        if self.core.is_standalone {
+            return Ok(());
+        }
+        self.core.note_vitals(vitals, self.has_epoch(), now_ms, outputs);
+        match &mut self.role {
+            ZabRole::Leading(leader) => {
+                leader.now_ms = now_ms;
+                return leader.examine_itself(vitals.cpu_wait_ms.is_some(), &mut self.core, outputs);
+            }
+            ZabRole::Learning(learner) if learner.is_serving() => self.core.health.setbacks.end_row(),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Called after each input of a server that does not serve.
+    pub(super) fn tell_stance(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
+        self.core.tell_changes(self.has_epoch(), now_ms, outputs);
+    }
+
+    /// A signal of the election port that concerns health.
+    pub(super) fn hears_of_health(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        match (signal.kind, &mut self.role) {
+            (SignalKind::Pulse(pulse), _) => self.core.note_pulse(from, pulse, signal, now_ms, outputs),
+            (SignalKind::Resigns, role) => {
+                self.core.health.forget_leader(from, true);
+                if let ZabRole::Learning(learner) = role
+                    && learner.leader() == from
+                    && (learner.epoch() == signal.epoch || learner.epoch().0 == 0)
+                {
+                    return Err(Reason::LeaderResigned);
+                }
+            }
+            (SignalKind::Check { is_large }, ZabRole::Learning(learner)) if learner.leader() == from => {
+                learner.now_ms = now_ms;
+                learner.answer_check(signal, is_large, outputs);
+            }
+            (SignalKind::Checked(silence_ms), ZabRole::Leading(leader)) if signal.epoch == leader.epoch => {
+                leader.now_ms = now_ms;
+                return leader.checked(from, signal.stamp_ms, silence_ms.into(), &self.core);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The role ends, and a leader has given up its lease: notes why, and decides whether to stand aside.
+    pub(super) fn judge_role(&mut self, reason: Reason, now_ms: i64, outputs: &mut Vec<Output>) {
+        let pulse_ms = self.core.timing.pulse_ms;
+        let core = &mut self.core;
+        core.health.is_on_trial = false;
+        let is_handed_over = matches!(reason, Reason::HandedOver { .. });
+        let stands_aside = match &self.role {
+            _ if !core.health.is_on => false,
+            ZabRole::Leading(leader) => {
+                let cause = match reason {
+                    Reason::HandedOver { .. } => leader.move_cause,
+                    Reason::Resigned(cause) => Some(cause),
+                    _ => None,
+                };
+                core.end_tenure(leader.epoch, cause.filter(|_| is_handed_over), now_ms);
+                if let Some(cause) = cause {
+                    let successor = if let Reason::HandedOver { successor } = reason { Some(successor) } else { None };
+                    core.note_move(cause, successor, now_ms, outputs);
+                }
+                // A leader that another has outrun in the election gives up at once, and has no fault.
+                let has_waited = reason == Reason::QuorumNeverCame && now_ms - leader.elected_ms >= pulse_ms;
+                core.health.is_on_trial = (reason == Reason::QuorumLost || has_waited) && core.is_spare(now_ms);
+                let has_failed = core.health.is_on_trial || matches!(reason, Reason::Resigned(_));
+                // The end of a link that stands still would not reach its learner.
+                let signal = Signal::new(SignalKind::Resigns, leader.epoch);
+                let told = core.membership.members().filter(|&sid| has_failed && core.health.speaks(sid));
+                outputs.extend(told.map(|to| Output::Failover(FailoverOp::Signal { to, signal })));
+                has_failed
+            }
+            ZabRole::Learning(learner) => {
+                core.end_tenure(learner.epoch(), learner.move_cause, now_ms);
+                core.health.forget_leader(learner.leader(), false);
+                // Two sick members would take turns, if each stood aside only after its own failure.
+                let is_sick = core.health.setbacks.is_barred(now_ms) || core.outlasting_disk(pulse_ms, now_ms).is_some();
+                is_sick && matches!(reason, Reason::LeaderLost | Reason::LeaderSilent | Reason::LeaderSuspected | Reason::LeaderResigned)
+            }
+            _ => false,
+        };
+        core.health.aside_until_ms = stands_aside.then(|| now_ms + core.health.setbacks.aside_ms(pulse_ms));
+    }
+
+    /// Whether it still stands aside.
+    pub(super) fn stands_aside(&mut self, now_ms: i64, outputs: &mut Vec<Output>) -> bool {
+        let core = &mut self.core;
+        let Some(until_ms) = core.health.aside_until_ms else { return false };
+        let (is_spare, has_leader) = (core.is_spare(now_ms), core.hears_of_leader(now_ms));
+        if now_ms < until_ms && is_spare && !has_leader {
+            return true;
+        }
+        core.health.aside_until_ms = None;
+        if std::mem::take(&mut core.health.is_on_trial) && (is_spare || has_leader) {
+            core.note_move(MoveCause::Links, None, now_ms, outputs);
+        }
+        false
+    }
+}
+
+impl Core {
+    fn note_move(&mut self, cause: MoveCause, successor: Option<ServerId>, now_ms: i64, outputs: &mut Vec<Output>) {
+        outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::LeadMoves { cause, successor })));
+        if cause.is_fault() {
+            self.health.setbacks.add(now_ms, self.timing.pulse_ms);
+        }
+    }
+}

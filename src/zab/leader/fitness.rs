@@ -1,0 +1,63 @@
+//! A leader's verdict on itself, with each measurement: it gives up if its disk hangs or no follower can reach it, and it hands over to a
+//! member that would serve better (docs/protocol/quorum.md §7.8).
+
+use std::collections::BTreeSet;
+
+use super::{Leader, LeaderPhase};
+use crate::ids::ServerId;
+use crate::zab::core::Core;
+use crate::zab::health::MoveCause;
+use crate::zab::health::placement::STEADY_PULSES;
+use crate::zab::master::handler::LearnerHandler;
+use crate::zab::output::{Output, Reason};
+
+/// Pulses for which the disk may leave a call unanswered while clients wait for it: before the epoch is established, or with a backlog.
+const AWAITED_DISK_PULSES: i64 = 2;
+/// The same while a quorum of followers hides it.
+const HIDDEN_DISK_PULSES: i64 = 3;
+/// Pulses, and round trips, in which a quorum must connect. A lost SYN is repeated after a second.
+const CONNECT_PULSES: i64 = 3;
+const CONNECT_ROUND_TRIPS: i64 = 8;
+
+impl Leader {
+    /// An error ends the leadership.
+    pub(in crate::zab) fn examine_itself(&mut self, is_pulse: bool, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        let (now_ms, pulse_ms, setbacks) = (self.now_ms, core.timing.pulse_ms, &core.health.setbacks);
+        let is_hidden = self.phase == LeaderPhase::Broadcasting && !core.is_log_backlogged();
+        let disk_pulses = if is_hidden { HIDDEN_DISK_PULSES } else { AWAITED_DISK_PULSES };
+        if let Some(sound) = core.outlasting_disk(setbacks.patience_ms(disk_pulses * pulse_ms), now_ms) {
+            return self.leave_disk(&sound, is_hidden, core, outputs);
+        }
+        let connect_ms = setbacks.patience_ms(CONNECT_PULSES * pulse_ms + CONNECT_ROUND_TRIPS * core.farthest_round_trip_ms(now_ms));
+        if self.phase == LeaderPhase::Collecting && now_ms - self.elected_ms >= connect_ms && core.is_spare(now_ms) {
+            return Err(Reason::Resigned(MoveCause::Links));
+        }
+        if !is_pulse || self.transfer.is_some() || !self.hears_all(core) {
+            return Ok(());
+        }
+        let followers = self.possible_successors(core);
+        let is_steady = |handler: &&LearnerHandler| now_ms - handler.serves_since_ms >= STEADY_PULSES * pulse_ms;
+        let steady = self.learners.values().filter(is_steady).filter_map(|handler| handler.sid).collect();
+        match core.better_leader(&followers, &steady, self.is_designated.then_some(self.adopted_before), now_ms) {
+            Some((successor, cause)) => self.begin_transfer(Some(successor), None, cause, core, outputs),
+            None => Ok(()),
+        }
+    }
+
+    /// Hands over to one of the `sound` voters. If that fails, or the links may not be read for the backlog, they elect one.
+    fn leave_disk(&mut self, sound: &BTreeSet<ServerId>, may_wait: bool, core: &Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        if may_wait && self.transfer.is_some() {
+            return Ok(());
+        }
+        let is_first = may_wait && !std::mem::replace(&mut self.has_tried_to_leave, true);
+        match core.best_of(&(&self.possible_successors(core) & sound), self.now_ms).filter(|_| is_first) {
+            Some(successor) => self.begin_transfer(Some(successor), None, MoveCause::Disk, core, outputs),
+            None => Err(Reason::Resigned(MoveCause::Disk)),
+        }
+    }
+
+    /// Whether every linked learner sends pulses. Of another one the distance is unknown, and a move may cost it its clients.
+    fn hears_all(&self, core: &Core) -> bool {
+        self.learners.values().filter_map(|handler| handler.sid).all(|sid| core.health.speaks(sid))
+    }
+}

@@ -1,0 +1,108 @@
+//! Check of quorum links that may stand still while heartbeats pass on the election links (docs/protocol/quorum.md §7.8).
+//!
+//! While a PING is overdue, leader and followers write to their quorum links with each heartbeat, and say so on the election links. A link
+//! stands still if one end waits for bytes, gets none, and the other end is known to write. A member that is paused or busy, a long queue and
+//! a slow line do not look like that.
+//!
+//! A path that drops large packets stops only the links that have carried one. So when one link stands still, a large packet tests all.
+
+use std::collections::BTreeSet;
+
+use super::Leader;
+use crate::ids::ServerId;
+use crate::zab::core::Core;
+use crate::zab::health::MoveCause;
+use crate::zab::learner::Learner;
+use crate::zab::master::handler::LearnerHandler;
+use crate::zab::output::{FailoverOp, Output, Reason};
+use crate::zab::wire::signal::{Signal, SignalKind};
+
+/// Heartbeats without a byte after which the large packet is sent, and after which a link stands still.
+const SUSPECT_BEATS: i64 = 2;
+const STUCK_BEATS: i64 = 10;
+/// Round trips that both take in addition.
+const ROUND_TRIPS: i64 = 2;
+
+/// The check of one link.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::zab) struct LinkCheck {
+    /// Stamp of the question that is not answered.
+    asked_ms: Option<i64>,
+    /// When the last answer came.
+    answered_ms: Option<i64>,
+    /// The time without a byte, as far as both ends are known to have written in it.
+    still_ms: i64,
+    has_sent_large: bool,
+}
+
+impl LearnerHandler {
+    fn round_trip_ms(&self) -> i64 {
+        self.heartbeats.as_ref().map_or(0, |heartbeats| heartbeats.usual_round_trip_ms())
+    }
+
+    fn is_still_for(&self, ms: i64) -> bool {
+        self.check.still_ms >= ms + ROUND_TRIPS * self.round_trip_ms()
+    }
+
+    fn is_checked(&self, core: &Core) -> bool {
+        self.is_in_sync() && self.sid.is_some_and(|sid| core.membership.is_participant(sid) && core.health.speaks(sid))
+    }
+}
+
+impl Leader {
+    /// Called with the heartbeats of fast failover.
+    pub(super) fn check_links(&mut self, core: &Core, outputs: &mut Vec<Output>) {
+        let (now_ms, beat_ms) = (self.now_ms, core.timing.heartbeat_interval_ms());
+        let is_overdue = |handler: &LearnerHandler| {
+            handler.oldest_ping_ms().is_some_and(|sent_ms| now_ms - sent_ms >= beat_ms + ROUND_TRIPS * handler.round_trip_ms())
+        };
+        if !self.learners.values().any(|handler| is_overdue(handler) && handler.is_checked(core)) {
+            return self.learners.values_mut().for_each(|handler| handler.check = LinkCheck::default());
+        }
+        let is_suspect = self.learners.values().any(|handler| handler.is_still_for(SUSPECT_BEATS * beat_ms));
+        for handler in self.learners.values_mut().filter(|handler| handler.is_checked(core)) {
+            let is_awaited =
+                handler.check.asked_ms.is_some_and(|asked_ms| now_ms - asked_ms < core.timing.pulse_ms + handler.round_trip_ms());
+            let Some(to) = handler.sid.filter(|_| !is_awaited) else { continue };
+            let is_large = is_suspect && !std::mem::replace(&mut handler.check.has_sent_large, true);
+            handler.check.asked_ms = Some(now_ms);
+            let signal = Signal { kind: SignalKind::Check { is_large }, epoch: self.epoch, stamp_ms: now_ms };
+            handler.send(signal.filler(is_large), outputs);
+            outputs.push(Output::Failover(FailoverOp::Signal { to, signal }));
+        }
+    }
+
+    /// A follower has answered: it has written to its link, on which it has waited for `silence_ms`. An error ends the leadership.
+    pub(in crate::zab) fn checked(&mut self, from: ServerId, stamp_ms: i64, silence_ms: i64, core: &Core) -> Result<(), Reason> {
+        let is_asked = |handler: &&mut LearnerHandler| handler.sid == Some(from) && handler.check.asked_ms == Some(stamp_ms);
+        let Some(handler) = self.learners.values_mut().find(is_asked) else { return Ok(()) };
+        // A longer gap between two answers was a pause of one end.
+        let gap_max_ms = 3 * core.timing.heartbeat_interval_ms() / 2 + handler.round_trip_ms();
+        let gap_ms = handler.check.answered_ms.map_or(0, |answered_ms| gap_max_ms.min(self.now_ms - answered_ms));
+        let silence_ms = silence_ms.max(self.now_ms - handler.heard_ms.max(handler.busy_ms));
+        let still_ms = silence_ms.min(handler.check.still_ms + gap_ms);
+        handler.check = LinkCheck { asked_ms: None, answered_ms: Some(self.now_ms), still_ms, ..handler.check };
+        let stuck = self.stuck_followers(core);
+        let linked = self.learners.values().filter(|handler| !handler.is_observer).filter_map(|handler| handler.sid);
+        let working = linked.filter(|sid| !stuck.contains(sid)).chain([core.own]).collect();
+        let gives_up = !stuck.is_empty() && !core.membership.contains_quorum(&working) && core.is_spare(self.now_ms);
+        if gives_up { Err(Reason::Resigned(MoveCause::Links)) } else { Ok(()) }
+    }
+
+    /// The followers whose links stand still.
+    pub(in crate::zab) fn stuck_followers(&self, core: &Core) -> BTreeSet<ServerId> {
+        let limit_ms = core.health.setbacks.patience_ms(core.timing.pulse_ms.max(STUCK_BEATS * core.timing.heartbeat_interval_ms()));
+        self.learners.values().filter(|handler| handler.is_still_for(limit_ms)).filter_map(|handler| handler.sid).collect()
+    }
+}
+
+impl Learner {
+    /// Writes to the quorum link, and tells the leader for how long nothing has come over it.
+    pub(in crate::zab) fn answer_check(&self, signal: Signal, is_large: bool, outputs: &mut Vec<Output>) {
+        if self.is_serving() && self.master.is_none() && signal.epoch == self.epoch {
+            self.send(signal.filler(is_large), outputs);
+            let kind = SignalKind::Checked((self.now_ms - self.heard_ms.max(self.busy_ms)).try_into().unwrap_or(u32::MAX));
+            outputs.push(Output::Failover(FailoverOp::Signal { to: self.leader, signal: Signal { kind, ..signal } }));
+        }
+    }
+}

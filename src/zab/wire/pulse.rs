@@ -1,0 +1,84 @@
+//! The pulse, in which a member tells another of its health, and its encoding in a signal (docs/protocol/quorum.md §7.8).
+
+/// What a member says of itself. Times are ms, and stop at the largest number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pulse {
+    /// The low bits of the receiver's last stamp, plus the time for which the sender has held it; 0 if there was none.
+    pub(in crate::zab) echo: u32,
+    /// The round trip to its nearest quorum.
+    pub(in crate::zab) quorum_round_trip_ms: Option<u16>,
+    /// The usual time for which it waits for a processor.
+    pub(in crate::zab) cpu_wait_ms: u16,
+    /// The age of the call that its disk has not answered.
+    pub(in crate::zab) disk_wait_ms: u16,
+    /// The time since its last completed sync began.
+    pub(in crate::zab) synced_ago_ms: Option<u16>,
+    pub(in crate::zab) priority: u8,
+    /// It has a vote and would cast it.
+    pub(in crate::zab) would_vote: bool,
+    /// A call to its disk was slow lately.
+    pub(in crate::zab) has_slow_disk: bool,
+    /// It has lost the lead by a fault of its own, and is not to get it back yet.
+    pub(in crate::zab) is_barred: bool,
+    /// It leads, and a quorum has promised its epoch.
+    pub(in crate::zab) has_epoch: bool,
+    /// It and the voters that it hears are a quorum without the receiver.
+    pub(in crate::zab) spares_receiver: bool,
+}
+
+impl Pulse {
+    /// The last two numbers of its signal.
+    pub(super) fn encode(&self) -> [i64; 2] {
+        let flags = [self.would_vote, self.has_slow_disk, self.is_barred, self.has_epoch, self.spares_receiver];
+        let flags = flags.into_iter().rev().fold(0, |bits, flag| bits << 1 | u64::from(flag));
+        let times = [self.quorum_round_trip_ms, Some(self.cpu_wait_ms), Some(self.disk_wait_ms), self.synced_ago_ms];
+        let times = times.into_iter().fold(0, |bits, ms| bits << 16 | u64::from(ms.unwrap_or(u16::MAX)));
+        [(u64::from(self.echo) << 32 | u64::from(self.priority) << 24 | flags) as i64, times as i64]
+    }
+
+    pub(super) fn decode(first: i64, times: i64) -> Self {
+        let flag = |bit: u32| first >> bit & 1 == 1;
+        let time = |place: u32| (times >> (48 - 16 * place)) as u16;
+        let known = |ms: u16| (ms < u16::MAX).then_some(ms);
+        Self {
+            echo: (first >> 32) as u32,
+            quorum_round_trip_ms: known(time(0)),
+            cpu_wait_ms: time(1),
+            disk_wait_ms: time(2),
+            synced_ago_ms: known(time(3)),
+            priority: (first >> 24) as u8,
+            would_vote: flag(0),
+            has_slow_disk: flag(1),
+            is_barred: flag(2),
+            has_epoch: flag(3),
+            spares_receiver: flag(4),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_field_comes_back_alone() {
+        let none = Pulse::default();
+        for pulse in [
+            none,
+            Pulse { echo: u32::MAX, ..none },
+            Pulse { quorum_round_trip_ms: Some(u16::MAX - 1), ..none },
+            Pulse { cpu_wait_ms: u16::MAX, ..none },
+            Pulse { disk_wait_ms: u16::MAX, ..none },
+            Pulse { synced_ago_ms: Some(0), ..none },
+            Pulse { priority: u8::MAX, ..none },
+            Pulse { would_vote: true, ..none },
+            Pulse { has_slow_disk: true, ..none },
+            Pulse { is_barred: true, ..none },
+            Pulse { has_epoch: true, ..none },
+            Pulse { spares_receiver: true, ..none },
+        ] {
+            let [first, times] = pulse.encode();
+            assert_eq!(Pulse::decode(first, times), pulse);
+        }
+    }
+}

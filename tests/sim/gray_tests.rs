@@ -1,0 +1,389 @@
+//! Scenarios with members that are half alive, under the default time limits; and the ordinary states that resemble them.
+
+use paddock::ids::ServerId;
+use paddock::zab::{Ailment, FailoverEvent, Input, MoveCause};
+
+use super::super::gray::Sickness;
+use super::super::{Event, World};
+use super::Scene;
+
+/// Clocks that are a tenth apart make round trips wrong by up to 100 ms.
+fn with_health_and_drift(world: &mut World) {
+    world.turn_on_health(1000);
+    world.workload_pause_max_ms = 400;
+}
+
+fn with_health(world: &mut World) {
+    with_health_and_drift(world);
+    world.nodes.iter_mut().for_each(|node| node.rate = 1000);
+}
+
+impl Scene {
+    fn voters(&self) -> Vec<usize> {
+        (0..self.world.nodes.len() - 1).collect()
+    }
+
+    fn followers(&self) -> Vec<usize> {
+        self.voters().into_iter().filter(|&node| node != self.leader).collect()
+    }
+
+    fn write(&mut self) {
+        self.world.after(1, Event::Workload);
+    }
+
+    fn newest_epoch(&self) -> i64 {
+        self.world.nodes.iter().filter_map(|node| node.disk.current_epoch).max().map_or(0, |epoch| epoch.0)
+    }
+
+    /// One of these leads within the time. It is the leader of the scene from then on.
+    fn expect_leader_among(&mut self, nodes: &[usize], ms: i64) {
+        let deadline = self.world.now + ms;
+        while !nodes.iter().any(|&node| self.world.is_leading(node)) {
+            assert!(self.world.now < deadline, "none of {nodes:?} leads in {ms} ms: {}", self.world.describe());
+            self.pass(10);
+        }
+        self.leader = *nodes.iter().find(|&&node| self.world.is_leading(node)).expect("one leads");
+    }
+
+    fn expect_same_leader_for(&mut self, ms: i64) {
+        let epoch = self.world.nodes[self.leader].serving;
+        self.pass(ms);
+        assert_eq!(self.world.nodes[self.leader].serving, epoch, "{}", self.world.describe());
+    }
+
+    fn causes(&self, node: usize) -> Vec<MoveCause> {
+        let cause = |event: &FailoverEvent| if let FailoverEvent::LeadMoves { cause, .. } = event { Some(*cause) } else { None };
+        self.world.nodes[node].failover.events.iter().filter_map(cause).collect()
+    }
+
+    fn ailments(&self, node: usize) -> Vec<(usize, Ailment)> {
+        let node = &self.world.nodes[node];
+        let report = node.zab.as_ref().expect("it runs").health(node.local(self.world.now));
+        report.ailments.into_iter().map(|(sid, ailment)| (sid.0 as usize - 1, ailment)).collect()
+    }
+
+    fn is_unfit(&self, node: usize) -> bool {
+        let node = &self.world.nodes[node];
+        node.zab.as_ref().expect("it runs").is_unfit(node.local(self.world.now))
+    }
+
+    /// The leader falls ill, loses the lead for this cause within the time, and the next one stays.
+    fn expect_move(&mut self, sickness: Sickness, cause: MoveCause, ms: i64) {
+        let old = self.leader;
+        self.world.infect(old, sickness);
+        self.expect_leader_among(&self.followers(), ms);
+        self.expect_same_leader_for(40_000);
+        assert_eq!(self.causes(old), [cause]);
+    }
+
+    fn transfer_to(&mut self, node: usize) {
+        self.world.input(self.leader, Input::TransferLeader(Some(ServerId(node as i64 + 1))));
+        self.pass(3000);
+        self.expect_leader_among(&[node], 0);
+    }
+}
+
+#[test]
+fn a_leader_whose_quorum_port_is_filtered_lets_another_try() {
+    Scene::each(with_health, |scene| scene.expect_move(Sickness::FilteredPort, MoveCause::Links, 3000));
+}
+
+/// It has the longest log, since the large proposal has reached nobody else.
+#[test]
+fn a_leader_whose_path_drops_large_packets_lets_another_try() {
+    Scene::each(with_health, |scene| {
+        scene.write();
+        scene.world.network.narrow.push(scene.leader);
+        while scene.world.network.blocked.is_empty() {
+            scene.pass(10);
+        }
+        scene.expect_move(Sickness::NarrowPath, MoveCause::Links, 3000);
+    });
+}
+
+#[test]
+fn one_link_that_stands_still_unseats_a_leader_only_if_its_path_is_at_fault() {
+    Scene::each(with_health, |scene| {
+        let follower = scene.followers()[0];
+        let is_its_link = |stream: &usize| scene.world.network.streams[*stream].ends[0].node == follower;
+        let stream = (0..scene.world.network.streams.len()).rfind(is_its_link).expect("it follows");
+        scene.world.network.blocked.insert((stream, 1));
+        scene.expect_same_leader_for(4000);
+        assert_eq!(scene.ailments(scene.leader), [(follower, Ailment::StuckLink)]);
+        scene.expect_same_leader_for(20_000);
+        let stream = scene.world.network.streams.len() - 1;
+        scene.world.network.blocked.insert((stream, 1));
+        scene.expect_move(Sickness::NarrowPath, MoveCause::Links, 3200);
+    });
+}
+
+#[test]
+fn links_that_are_busy_do_not_stand_still() {
+    Scene::each(with_health, |scene| {
+        scene.world.infect(scene.leader, Sickness::FilteredPort);
+        for _ in 0..60 {
+            for end in scene.world.network.streams.iter().flat_map(|stream| stream.ends).filter(|end| end.is_open).collect::<Vec<_>>() {
+                scene.world.input(end.node, Input::LinkBusy(end.link));
+            }
+            scene.expect_same_leader_for(100);
+        }
+    });
+}
+
+#[test]
+fn without_fast_failover_a_failed_leader_lets_another_try_after_sync_limit() {
+    let prepare = |world: &mut World| {
+        with_health(world);
+        world.timing.leader_timeout_ms = 0;
+    };
+    Scene::each(prepare, |scene| {
+        scene.write();
+        scene.expect_move(Sickness::FilteredPort, MoveCause::Links, 13_000);
+    });
+}
+
+#[test]
+fn two_members_that_nobody_can_reach_do_not_take_turns() {
+    Scene::each(with_health, |scene| {
+        if let [healthy @ .., next] = &scene.followers()[..]
+            && healthy.len() == 3
+        {
+            [scene.leader, *next].into_iter().for_each(|node| scene.world.infect(node, Sickness::FilteredPort));
+            scene.expect_leader_among(healthy, 8000);
+            scene.expect_same_leader_for(30_000);
+        }
+    });
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_hands_over() {
+    for scenario in [|_: &mut Scene| {}, Scene::write] {
+        Scene::each(with_health, |scene| {
+            let old = scene.leader;
+            scenario(scene);
+            scene.expect_move(Sickness::HungDisk, MoveCause::Disk, 4500);
+            assert!(scene.is_unfit(old) && !scene.is_unfit(scene.leader));
+            assert!(matches!(scene.ailments(scene.leader)[..], [(sick, Ailment::Disk(40_000..))] if sick == old));
+            scene.world.cure();
+            scene.expect_same_leader_for(5000);
+            assert!(scene.world.is_serving() && scene.ailments(scene.leader).is_empty());
+        });
+    }
+}
+
+#[test]
+fn a_follower_whose_disk_hangs_holds_up_no_change_of_leader() {
+    for (unnoticed_ms, is_planned) in [0, 700, 1500, 4000].into_iter().flat_map(|ms| [(ms, false), (ms, true)]) {
+        Scene::each(with_health, |scene| {
+            let [healthy @ .., sick] = &scene.followers()[..] else { unreachable!() };
+            if healthy.len() == 3 {
+                scene.world.infect(*sick, Sickness::HungDisk);
+                scene.pass(unnoticed_ms);
+                if is_planned {
+                    scene.world.input(scene.leader, Input::TransferLeader(None));
+                    scene.pass(20);
+                }
+                scene.world.shut_down(scene.leader);
+                scene.expect_leader_among(healthy, if unnoticed_ms < 4000 { 3000 } else { 300 });
+            }
+        });
+    }
+}
+
+#[test]
+fn nothing_changes_if_all_disks_hang_or_are_slow() {
+    Scene::each(with_health, |scene| {
+        scene.voters().into_iter().for_each(|node| scene.world.infect(node, Sickness::HungDisk));
+        scene.expect_same_leader_for(30_000);
+        assert!(scene.voters().into_iter().all(|node| !scene.is_unfit(node)));
+        scene.world.cure();
+        scene.world.nodes.iter_mut().for_each(|node| node.disk_max_ms = 4000);
+        scene.write();
+        scene.pass(5000);
+        scene.expect_same_leader_for(120_000);
+    });
+}
+
+#[test]
+fn a_sick_leader_stays_while_every_quorum_needs_it() {
+    for sickness in [Sickness::HungDisk, Sickness::Far(100), Sickness::Throttled(500)] {
+        Scene::each(with_health, |scene| {
+            scene.followers()[..scene.voters().len() / 2].iter().for_each(|&node| scene.world.crash(node, true));
+            scene.world.infect(scene.leader, sickness);
+            scene.expect_same_leader_for(60_000);
+            assert!(!scene.is_unfit(scene.leader));
+        });
+    }
+}
+
+#[test]
+fn a_sick_leader_stays_if_its_followers_reach_only_it() {
+    Scene::each(with_health, |scene| {
+        scene.cut(&scene.followers(), &scene.followers());
+        scene.pass(5000);
+        scene.world.infect(scene.leader, Sickness::HungDisk);
+        scene.expect_same_leader_for(30_000);
+    });
+}
+
+#[test]
+fn a_leader_that_loses_its_followers_votes_at_once_when_they_are_back() {
+    Scene::each(with_health, |scene| {
+        scene.followers().into_iter().for_each(|node| scene.world.crash(node, true));
+        scene.pass(100);
+        scene.followers().into_iter().for_each(|node| scene.world.restart(node));
+        scene.expect_leader_among(&[scene.leader], 300);
+        assert_eq!(scene.causes(scene.leader), []);
+    });
+}
+
+#[test]
+fn a_dead_link_between_followers_is_replaced_before_it_is_needed() {
+    Scene::each(with_health, |scene| {
+        let followers = scene.followers();
+        scene.world.network.forgotten = followers.iter().flat_map(|&one| followers.iter().map(move |&other| [one, other])).collect();
+        scene.expect_same_leader_for(6000);
+        scene.unplug_leader();
+        scene.expect_leader_among(&followers, 600);
+    });
+}
+
+#[test]
+fn the_lead_leaves_a_throttled_or_distant_member_once() {
+    for (sickness, cause) in
+        [(Sickness::Throttled(500), MoveCause::Cpu), (Sickness::Throttled(1000), MoveCause::Cpu), (Sickness::Far(100), MoveCause::Distance)]
+    {
+        Scene::each(with_health, |scene| {
+            scene.pass(20_000);
+            scene.write();
+            scene.expect_move(sickness, cause, 45_000);
+        });
+    }
+}
+
+#[test]
+fn brief_faults_and_faults_of_all_members_move_no_leader() {
+    for sickness in [Sickness::Throttled(500), Sickness::Far(100)] {
+        Scene::each(with_health, |scene| {
+            scene.pass(20_000);
+            for _ in 0..2 {
+                scene.world.infect(scene.leader, sickness);
+                scene.expect_same_leader_for(12_000);
+                scene.world.cure();
+                scene.expect_same_leader_for(20_000);
+            }
+            scene.voters().into_iter().for_each(|node| scene.world.infect(node, sickness));
+            scene.expect_same_leader_for(60_000);
+        });
+    }
+}
+
+#[test]
+fn the_lead_goes_to_the_higher_priority_unless_that_member_is_far() {
+    Scene::each(with_health, |scene| {
+        let (old, near, far) = (scene.leader, scene.followers()[0], scene.followers()[1]);
+        (scene.world.hosts[near].priority, scene.world.hosts[far].priority) = (Some(2), Some(3));
+        scene.world.infect(far, Sickness::Far(75));
+        scene.expect_same_leader_for(50_000);
+        scene.expect_leader_among(&[near], 15_000);
+        scene.expect_same_leader_for(320_000);
+        assert_eq!(scene.causes(old), [MoveCause::Priority]);
+    });
+}
+
+#[test]
+fn one_key_keeps_the_lead_where_it_is() {
+    Scene::each(with_health, |scene| {
+        let preferred = scene.followers()[0];
+        (scene.world.hosts[scene.leader].keeps_lead, scene.world.hosts[preferred].priority) = (true, Some(2));
+        scene.world.infect(scene.leader, Sickness::Far(100));
+        scene.expect_same_leader_for(90_000);
+        assert!(matches!(scene.ailments(preferred)[..], [(far, Ailment::Distance(200..))] if far == scene.leader));
+    });
+}
+
+#[test]
+fn the_choice_of_an_operator_stands_until_that_member_gets_much_worse() {
+    Scene::each(with_health, |scene| {
+        let chosen = scene.followers()[0];
+        scene.world.hosts[chosen].priority = Some(0);
+        scene.world.infect(chosen, Sickness::Far(40));
+        scene.pass(15_000);
+        scene.transfer_to(chosen);
+        scene.expect_same_leader_for(90_000);
+        scene.expect_move(Sickness::Throttled(500), MoveCause::Cpu, 45_000);
+    });
+}
+
+/// As with a limit on the CPU that only the work of a leader reaches.
+#[test]
+fn a_fault_that_follows_the_lead_sends_it_round_ever_more_slowly() {
+    Scene::each_of(1, with_health, |scene| {
+        let mut moved_ms = Vec::new();
+        for _ in 0..3600 {
+            scene.world.cure();
+            scene.world.infect(scene.leader, Sickness::Throttled(500));
+            scene.pass(1000);
+            scene.world.event_count = 0;
+            let before = scene.leader;
+            scene.expect_leader_among(&scene.voters(), 2000);
+            moved_ms.extend((scene.leader != before).then_some(scene.world.now));
+        }
+        assert!((3..=9).contains(&moved_ms.len()) && moved_ms.windows(2).all(|pair| pair[1] - pair[0] >= 299_000), "{moved_ms:?}");
+    });
+}
+
+#[test]
+fn beside_a_java_member_the_lead_is_not_placed() {
+    let prepare = |world: &mut World| {
+        with_health(world);
+        world.nodes[0].is_java = true;
+    };
+    Scene::each(prepare, |scene| {
+        scene.world.infect(scene.leader, Sickness::Far(100));
+        scene.expect_same_leader_for(60_000);
+    });
+}
+
+/// A minority falls ill, one after the other and for good, mostly whoever leads.
+#[test]
+fn a_healthy_quorum_comes_to_serve_after_a_bounded_number_of_changes() {
+    let seeds = crate::environment("SIM_SEEDS").unwrap_or(30);
+    Scene::each_of(seeds, with_health_and_drift, |scene| {
+        let (first_epoch, mut healthy) = (scene.newest_epoch(), scene.voters());
+        if scene.world.random.chance(50) {
+            scene.write();
+        }
+        for _ in 0..healthy.len() / 2 {
+            let leader = healthy.iter().copied().find(|&node| scene.world.is_leading(node)).filter(|_| scene.world.random.chance(60));
+            let sick = leader.or_else(|| scene.world.random.pick(&healthy)).expect("a voter");
+            healthy.retain(|&node| node != sick);
+            for _ in 0..scene.world.random.between(1, 2) {
+                let (sickness, other) = (scene.world.any_sickness(), scene.world.random.pick(&healthy).expect("a voter"));
+                match scene.world.random.between(0, 9) {
+                    0 => scene.world.crash(sick, false),
+                    1 => scene.world.network.cut_for_good(sick, other),
+                    2 => scene.world.network.cut_for_good(other, sick),
+                    _ => scene.world.infect(sick, sickness),
+                }
+            }
+            let pause_ms = scene.world.random.between(0, 4000);
+            scene.pass(pause_ms);
+        }
+        if let Some(leader) =
+            scene.voters().into_iter().find(|&node| scene.world.is_leading(node)).filter(|_| scene.world.random.chance(40))
+        {
+            scene.world.shut_down(leader);
+            scene.world.after(500, Event::Restart { node: leader });
+        }
+        scene.write();
+        scene.pass(70_000);
+        for _ in 0..2 {
+            let committed = scene.world.checkers.acknowledged();
+            scene.pass(10_000);
+            assert!(scene.world.checkers.acknowledged() > committed, "Liveness: nothing is acknowledged: {}", scene.world.describe());
+        }
+        let changes = scene.newest_epoch() - first_epoch;
+        assert!(changes <= 8, "{changes} changes of leader");
+    });
+}

@@ -1,0 +1,61 @@
+//! The election port of the simulated world: votes on their way, and the check of what they say.
+
+use paddock::ids::{Epoch, ServerId, Zxid};
+use paddock::zab::{Input, Notification, ServerState};
+
+use super::{Event, Node, World};
+
+impl World {
+    pub(super) fn notify(&mut self, from: usize, to: ServerId, notification: Notification) {
+        self.check_vote(from, &notification);
+        let to = to.0 as usize - 1;
+        self.network.mailboxes[from][to].last = Some(notification.clone());
+        self.post(from, to, notification);
+    }
+
+    /// A vote for oneself tells nothing that is not durable. Who had lost its database may be told by others what it voted for before, and
+    /// repeat it: the histories themselves are compared when it leads.
+    fn check_vote(&self, node: usize, notification: &Notification) {
+        let Node { id, disk, .. } = &self.nodes[node];
+        if notification.state == ServerState::Looking && notification.vote.leader == *id && !disk.was_lost {
+            assert!(
+                notification.vote.zxid <= disk.last_zxid(),
+                "a vote's zxid is durable: {} of {}",
+                notification.vote.zxid,
+                disk.last_zxid()
+            );
+            // With the zxid -1 a server abstains, and nobody adopts that vote. Its epoch 1 only tells blank servers that there is a history.
+            let only_tells_of_history = notification.vote.zxid == Zxid(-1) && notification.vote.peer_epoch == Epoch(1);
+            assert!(only_tells_of_history || Some(notification.vote.peer_epoch) <= disk.current_epoch, "a vote's epoch is durable");
+            assert!(notification.vote.peer_epoch >= notification.vote.zxid.epoch(), "a server with a txn of an epoch has adopted it");
+        }
+    }
+
+    pub(super) fn post(&mut self, from: usize, to: usize, notification: Notification) {
+        let late = if self.random.chance(self.network.late_percent) { self.random.between(20, 100) } else { 0 };
+        let arrival = self.now + self.network.latency(&mut self.random) + late + self.network.distance(from, to);
+        let mailbox = &mut self.network.mailboxes[from][to];
+        // The newest takes the place of the one that is waiting, and comes no later.
+        let arrival = mailbox.due.as_ref().map_or(arrival, |(due, _)| arrival.min(*due).max(self.now));
+        mailbox.due = Some((arrival, notification));
+        self.at(arrival, Event::Mail { from, to });
+    }
+
+    pub(super) fn mail(&mut self, from: usize, to: usize) {
+        let mailbox = &mut self.network.mailboxes[from][to];
+        if mailbox.due.as_ref().is_none_or(|(due, _)| *due > self.now) {
+            return;
+        }
+        let Some((_, notification)) = mailbox.due.take() else { return };
+        if self.network.drops_votes(from, to) {
+            return;
+        }
+        if self.nodes[to].zab.is_some() {
+            let from = self.nodes[from].id;
+            self.input(to, Input::Notification { from, notification });
+        } else if self.nodes[from].zab.is_some() {
+            let peer = self.nodes[to].id;
+            self.input(from, Input::PeerUnreachable(peer));
+        }
+    }
+}
