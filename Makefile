@@ -32,7 +32,7 @@ INSTRUCTIONS ?=
 .NOTPARALLEL:
 .PHONY: gate long datadir-long install-long released-debug
 .PHONY: packages packages-long run run-ensemble check test programs build build-disk-store build-pgo engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
-	sim sim-replicas failover failover-calm power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
+	sim sim-replicas failover failover-calm gray power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
 	leader-changes self-repair-rounds agent-faults agent-recipes agent-times agent-tutorials hosts-long tenants-long side-by-side-tenants differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
 
 run: build ## builds and starts a server on port 2181, data in ./data
@@ -129,6 +129,9 @@ failover: build ## time without a write when the leader falls silent, into docs/
 
 failover-calm: build ## an hour of pauses, slow disks and busy cores, which must cause no election; as root
 	benches/failover calm $(FAILOVER)
+
+gray: build ## half-alive members and distant sites beside ZooKeeper, into docs/operating/sites.md; as root, 5 hours, resumes; GRAY=--help
+	benches/gray $(GRAY)
 
 side-by-side-disk-store: build-disk-store ## 100 million znodes in 8 GiB; as root, 2 hours, 35 GB of disk; SIDE_BY_SIDE=--help
 	benches/disk-store $(SIDE_BY_SIDE)
