@@ -96,6 +96,7 @@ impl Zab {
             return;
         }
         self.core.note(&input);
+        let is_loss = matches!(input, Input::PeerUnreachable(_));
         let result = match input {
             Input::Shutdown => {
                 self.stop(outputs);
@@ -121,7 +122,7 @@ impl Zab {
             self.pass_on_ceilings(outputs);
         }
         self.advance(now_ms, outputs);
-        if !self.is_serving() {
+        if is_loss || !(self.is_serving() || matches!(self.role, ZabRole::Learning(_))) {
             self.tell_stance(now_ms, outputs);
         }
         self.check();

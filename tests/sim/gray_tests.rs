@@ -19,6 +19,11 @@ fn with_health(world: &mut World) {
 }
 
 impl Scene {
+    /// These scenes last minutes, so the quick run has one with three voters and one with five.
+    fn some(prepare: fn(&mut World), scenario: impl Fn(&mut Self)) {
+        Self::each_of(crate::environment("SIM_SEEDS").map_or(2, |seeds| seeds / 100), prepare, scenario);
+    }
+
     fn voters(&self) -> Vec<usize> {
         (0..self.world.nodes.len() - 1).collect()
     }
@@ -85,13 +90,13 @@ impl Scene {
 
 #[test]
 fn a_leader_whose_quorum_port_is_filtered_lets_another_try() {
-    Scene::each(with_health, |scene| scene.expect_move(Sickness::FilteredPort, MoveCause::Links, 3000));
+    Scene::some(with_health, |scene| scene.expect_move(Sickness::FilteredPort, MoveCause::Links, 3000));
 }
 
 /// It has the longest log, since the large proposal has reached nobody else.
 #[test]
 fn a_leader_whose_path_drops_large_packets_lets_another_try() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         scene.write();
         scene.world.network.narrow.push(scene.leader);
         while scene.world.network.blocked.is_empty() {
@@ -103,7 +108,7 @@ fn a_leader_whose_path_drops_large_packets_lets_another_try() {
 
 #[test]
 fn one_link_that_stands_still_unseats_a_leader_only_if_its_path_is_at_fault() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         let follower = scene.followers()[0];
         let is_its_link = |stream: &usize| scene.world.network.streams[*stream].ends[0].node == follower;
         let stream = (0..scene.world.network.streams.len()).rfind(is_its_link).expect("it follows");
@@ -119,7 +124,7 @@ fn one_link_that_stands_still_unseats_a_leader_only_if_its_path_is_at_fault() {
 
 #[test]
 fn links_that_are_busy_do_not_stand_still() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         scene.world.infect(scene.leader, Sickness::FilteredPort);
         for _ in 0..60 {
             for end in scene.world.network.streams.iter().flat_map(|stream| stream.ends).filter(|end| end.is_open).collect::<Vec<_>>() {
@@ -136,7 +141,7 @@ fn without_fast_failover_a_failed_leader_lets_another_try_after_sync_limit() {
         with_health(world);
         world.timing.leader_timeout_ms = 0;
     };
-    Scene::each(prepare, |scene| {
+    Scene::some(prepare, |scene| {
         scene.write();
         scene.expect_move(Sickness::FilteredPort, MoveCause::Links, 13_000);
     });
@@ -144,7 +149,7 @@ fn without_fast_failover_a_failed_leader_lets_another_try_after_sync_limit() {
 
 #[test]
 fn two_members_that_nobody_can_reach_do_not_take_turns() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         if let [healthy @ .., next] = &scene.followers()[..]
             && healthy.len() == 3
         {
@@ -158,7 +163,7 @@ fn two_members_that_nobody_can_reach_do_not_take_turns() {
 #[test]
 fn a_leader_whose_disk_hangs_hands_over() {
     for scenario in [|_: &mut Scene| {}, Scene::write] {
-        Scene::each(with_health, |scene| {
+        Scene::some(with_health, |scene| {
             let old = scene.leader;
             scenario(scene);
             scene.expect_move(Sickness::HungDisk, MoveCause::Disk, 4500);
@@ -174,7 +179,7 @@ fn a_leader_whose_disk_hangs_hands_over() {
 #[test]
 fn a_follower_whose_disk_hangs_holds_up_no_change_of_leader() {
     for (unnoticed_ms, is_planned) in [0, 700, 1500, 4000].into_iter().flat_map(|ms| [(ms, false), (ms, true)]) {
-        Scene::each(with_health, |scene| {
+        Scene::some(with_health, |scene| {
             let [healthy @ .., sick] = &scene.followers()[..] else { unreachable!() };
             if healthy.len() == 3 {
                 scene.world.infect(*sick, Sickness::HungDisk);
@@ -192,7 +197,7 @@ fn a_follower_whose_disk_hangs_holds_up_no_change_of_leader() {
 
 #[test]
 fn nothing_changes_if_all_disks_hang_or_are_slow() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         scene.voters().into_iter().for_each(|node| scene.world.infect(node, Sickness::HungDisk));
         scene.expect_same_leader_for(30_000);
         assert!(scene.voters().into_iter().all(|node| !scene.is_unfit(node)));
@@ -207,7 +212,7 @@ fn nothing_changes_if_all_disks_hang_or_are_slow() {
 #[test]
 fn a_sick_leader_stays_while_every_quorum_needs_it() {
     for sickness in [Sickness::HungDisk, Sickness::Far(100), Sickness::Throttled(500)] {
-        Scene::each(with_health, |scene| {
+        Scene::some(with_health, |scene| {
             scene.followers()[..scene.voters().len() / 2].iter().for_each(|&node| scene.world.crash(node, true));
             scene.world.infect(scene.leader, sickness);
             scene.expect_same_leader_for(60_000);
@@ -218,7 +223,7 @@ fn a_sick_leader_stays_while_every_quorum_needs_it() {
 
 #[test]
 fn a_sick_leader_stays_if_its_followers_reach_only_it() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         scene.cut(&scene.followers(), &scene.followers());
         scene.pass(5000);
         scene.world.infect(scene.leader, Sickness::HungDisk);
@@ -228,7 +233,7 @@ fn a_sick_leader_stays_if_its_followers_reach_only_it() {
 
 #[test]
 fn a_leader_that_loses_its_followers_votes_at_once_when_they_are_back() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         scene.followers().into_iter().for_each(|node| scene.world.crash(node, true));
         scene.pass(100);
         scene.followers().into_iter().for_each(|node| scene.world.restart(node));
@@ -239,7 +244,7 @@ fn a_leader_that_loses_its_followers_votes_at_once_when_they_are_back() {
 
 #[test]
 fn a_dead_link_between_followers_is_replaced_before_it_is_needed() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         let followers = scene.followers();
         scene.world.network.forgotten = followers.iter().flat_map(|&one| followers.iter().map(move |&other| [one, other])).collect();
         scene.expect_same_leader_for(6000);
@@ -253,7 +258,7 @@ fn the_lead_leaves_a_throttled_or_distant_member_once() {
     for (sickness, cause) in
         [(Sickness::Throttled(500), MoveCause::Cpu), (Sickness::Throttled(1000), MoveCause::Cpu), (Sickness::Far(100), MoveCause::Distance)]
     {
-        Scene::each(with_health, |scene| {
+        Scene::some(with_health, |scene| {
             scene.pass(20_000);
             scene.write();
             scene.expect_move(sickness, cause, 45_000);
@@ -264,7 +269,7 @@ fn the_lead_leaves_a_throttled_or_distant_member_once() {
 #[test]
 fn brief_faults_and_faults_of_all_members_move_no_leader() {
     for sickness in [Sickness::Throttled(500), Sickness::Far(100)] {
-        Scene::each(with_health, |scene| {
+        Scene::some(with_health, |scene| {
             scene.pass(20_000);
             for _ in 0..2 {
                 scene.world.infect(scene.leader, sickness);
@@ -280,20 +285,20 @@ fn brief_faults_and_faults_of_all_members_move_no_leader() {
 
 #[test]
 fn the_lead_goes_to_the_higher_priority_unless_that_member_is_far() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         let (old, near, far) = (scene.leader, scene.followers()[0], scene.followers()[1]);
         (scene.world.hosts[near].priority, scene.world.hosts[far].priority) = (Some(2), Some(3));
         scene.world.infect(far, Sickness::Far(75));
         scene.expect_same_leader_for(50_000);
         scene.expect_leader_among(&[near], 15_000);
-        scene.expect_same_leader_for(320_000);
+        scene.expect_same_leader_for(if crate::environment("SIM_SEEDS").is_some() { 320_000 } else { 5000 });
         assert_eq!(scene.causes(old), [MoveCause::Priority]);
     });
 }
 
 #[test]
 fn one_key_keeps_the_lead_where_it_is() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         let preferred = scene.followers()[0];
         (scene.world.hosts[scene.leader].keeps_lead, scene.world.hosts[preferred].priority) = (true, Some(2));
         scene.world.infect(scene.leader, Sickness::Far(100));
@@ -304,7 +309,7 @@ fn one_key_keeps_the_lead_where_it_is() {
 
 #[test]
 fn the_choice_of_an_operator_stands_until_that_member_gets_much_worse() {
-    Scene::each(with_health, |scene| {
+    Scene::some(with_health, |scene| {
         let chosen = scene.followers()[0];
         scene.world.hosts[chosen].priority = Some(0);
         scene.world.infect(chosen, Sickness::Far(40));
@@ -320,7 +325,8 @@ fn the_choice_of_an_operator_stands_until_that_member_gets_much_worse() {
 fn a_fault_that_follows_the_lead_sends_it_round_ever_more_slowly() {
     Scene::each_of(1, with_health, |scene| {
         let mut moved_ms = Vec::new();
-        for _ in 0..3600 {
+        let (seconds, moves) = if crate::environment("SIM_SEEDS").is_some() { (3600, 4..=7) } else { (400, 2..=2) };
+        for _ in 0..seconds {
             scene.world.cure();
             scene.world.infect(scene.leader, Sickness::Throttled(500));
             scene.pass(1000);
@@ -329,7 +335,7 @@ fn a_fault_that_follows_the_lead_sends_it_round_ever_more_slowly() {
             scene.expect_leader_among(&scene.voters(), 2000);
             moved_ms.extend((scene.leader != before).then_some(scene.world.now));
         }
-        assert!((3..=9).contains(&moved_ms.len()) && moved_ms.windows(2).all(|pair| pair[1] - pair[0] >= 299_000), "{moved_ms:?}");
+        assert!(moves.contains(&moved_ms.len()) && moved_ms.windows(2).all(|pair| pair[1] - pair[0] >= 299_000), "{moved_ms:?}");
     });
 }
 
@@ -339,16 +345,30 @@ fn beside_a_java_member_the_lead_is_not_placed() {
         with_health(world);
         world.nodes[0].is_java = true;
     };
-    Scene::each(prepare, |scene| {
+    Scene::some(prepare, |scene| {
         scene.world.infect(scene.leader, Sickness::Far(100));
         scene.expect_same_leader_for(60_000);
     });
 }
 
+#[test]
+fn a_sick_leader_gives_way_though_it_hears_only_one_of_the_others() {
+    for (sickness, ms) in [(Sickness::FilteredPort, 3000), (Sickness::HungDisk, 5000)] {
+        Scene::each_of(1, with_health, |scene| {
+            let (leader, unheard) = (scene.leader, scene.followers()[0]);
+            scene.world.network.cut_for_good(unheard, leader);
+            scene.world.network.cut_for_good(leader, unheard);
+            scene.pass(4000);
+            scene.world.infect(leader, sickness);
+            scene.expect_leader_among(&scene.followers(), ms + 2000);
+        });
+    }
+}
+
 /// A minority falls ill, one after the other and for good, mostly whoever leads.
 #[test]
 fn a_healthy_quorum_comes_to_serve_after_a_bounded_number_of_changes() {
-    let seeds = crate::environment("SIM_SEEDS").unwrap_or(30);
+    let seeds = crate::environment("SIM_SEEDS").unwrap_or(4);
     Scene::each_of(seeds, with_health_and_drift, |scene| {
         let (first_epoch, mut healthy) = (scene.newest_epoch(), scene.voters());
         if scene.world.random.chance(50) {

@@ -177,7 +177,7 @@ fn invariants_hold_when_harm_strikes_all_members() {
 
 #[test]
 fn invariants_hold_while_members_are_half_alive() {
-    hold(run_with_sickness);
+    hold_in(40, run_with_sickness);
 }
 
 /// With this seed the leader with the wrong tree is elected again before any report on the election port reaches it.
@@ -219,6 +219,10 @@ fn attacks(name: &str, run: fn(u64) -> usize) {
 
 /// Runs the fixed seeds and the fresh ones.
 fn hold(run: fn(u64, bool) -> (u64, usize, usize)) {
+    hold_in(FIXED_SEEDS, run);
+}
+
+fn hold_in(fixed: u64, run: fn(u64, bool) -> (u64, usize, usize)) {
     if let Some(seed) = environment("SIM_SEED") {
         let (events, txns, changes) = run(seed, environment("SIM_TRACE").is_some());
         println!("seed {seed}: {events} events, {txns} txns, {changes} proposals of other members");
@@ -226,7 +230,7 @@ fn hold(run: fn(u64, bool) -> (u64, usize, usize)) {
     }
     let fresh = environment("SIM_SEEDS").unwrap_or(0);
     let first = environment("SIM_FIRST").unwrap_or_else(fresh_start);
-    let seeds = (0..FIXED_SEEDS).chain((0..fresh).map(|index| first.wrapping_add(index)));
+    let seeds = (0..fixed).chain((0..fresh).map(|index| first.wrapping_add(index)));
     let (started, mut events, mut txns, mut changes, mut count) = (Instant::now(), 0, 0, 0, 0);
     let mut failed = Vec::new();
     for seed in seeds {

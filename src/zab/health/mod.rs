@@ -86,6 +86,8 @@ struct Stance {
     has_epoch: bool,
     /// Whole pulses for which the disk has not answered, up to 2.
     stalled_pulses: i64,
+    /// Number of other voters that could elect a leader.
+    ready_count: usize,
 }
 
 /// The health of this server, and of the others as it has heard.
@@ -166,22 +168,23 @@ impl Core {
                 outputs.push(Output::Failover(FailoverOp::Redial { peer }));
             }
         }
-        self.health.told = self.stance(has_epoch);
+        self.health.told = self.stance(has_epoch, now_ms);
         self.send_pulses(None, now_ms, outputs);
     }
 
     /// Sends pulses out of turn, if there is news that others act on.
     pub(super) fn tell_changes(&mut self, has_epoch: bool, now_ms: i64, outputs: &mut Vec<Output>) {
-        let stance = self.stance(has_epoch);
+        let stance = self.stance(has_epoch, now_ms);
         if std::mem::replace(&mut self.health.told, stance) != stance {
             self.send_pulses(None, now_ms, outputs);
         }
     }
 
-    fn stance(&self, has_epoch: bool) -> Stance {
+    fn stance(&self, has_epoch: bool, now_ms: i64) -> Stance {
         let has_vote = self.is_participant() && self.trust.doubt().is_none() && !self.dispute.is_open();
         let would_vote = has_vote && !self.is_leaving && self.health.aside_until_ms.is_none();
-        Stance { would_vote, has_epoch, stalled_pulses: (self.health.vitals.disk_wait_ms / self.timing.pulse_ms).min(2) }
+        let stalled_pulses = (self.health.vitals.disk_wait_ms / self.timing.pulse_ms).min(2);
+        Stance { would_vote, has_epoch, stalled_pulses, ready_count: self.ready_voters(now_ms).len() }
     }
 
     /// There is a new connection to a peer. Its first pulse asks whether the peer knows pulses.
@@ -274,9 +277,12 @@ impl Core {
         voters.filter_map(|(_, contact, _)| contact.round_trip_ms()).max().unwrap_or(0)
     }
 
-    /// Whether these other voters are a quorum, and one of them hears a quorum without this server. In a star around this server none does.
+    /// Whether one of these other voters hears a quorum without this server, and nothing that this server hears contradicts that. In a star
+    /// around this server none does. Of a voter that it does not hear, it takes the word of the others: its own link may be the fault.
     fn can_do_without_own(&self, voters: &BTreeSet<ServerId>, now_ms: i64) -> bool {
-        self.membership.contains_quorum(voters)
+        let mut possible = self.membership.participants();
+        possible.retain(|sid| *sid != self.own && (voters.contains(sid) || self.heard_members(now_ms).all(|(heard, ..)| heard != *sid)));
+        self.membership.contains_quorum(&possible)
             && self.heard_members(now_ms).any(|(sid, _, pulse)| pulse.spares_receiver && voters.contains(&sid))
     }
 

@@ -56,9 +56,13 @@ impl Zab {
         Ok(())
     }
 
-    /// Called after each input of a server that does not serve.
+    /// Tells the others what has changed. Called when a peer is lost, and after each input between two roles or of a leader that does not
+    /// serve yet.
+    #[cold]
     pub(super) fn tell_stance(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
-        self.core.tell_changes(self.has_epoch(), now_ms, outputs);
+        if self.core.health.is_on {
+            self.core.tell_changes(self.has_epoch(), now_ms, outputs);
+        }
     }
 
     /// A signal of the election port that concerns health.

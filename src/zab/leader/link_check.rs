@@ -83,7 +83,10 @@ impl Leader {
         let still_ms = silence_ms.min(handler.check.still_ms + gap_ms);
         handler.check = LinkCheck { asked_ms: None, answered_ms: Some(self.now_ms), still_ms, ..handler.check };
         let stuck = self.stuck_followers(core);
-        let linked = self.learners.values().filter(|handler| !handler.is_observer).filter_map(|handler| handler.sid);
+        // A follower that answers on neither port does not make up for one whose link stands still.
+        let is_heard = |handler: &LearnerHandler| self.now_ms - handler.heard_ms.max(handler.busy_ms) < core.timing.pulse_ms;
+        let may_work = |handler: &&LearnerHandler| !handler.is_observer && (!handler.is_checked(core) || is_heard(handler));
+        let linked = self.learners.values().filter(may_work).filter_map(|handler| handler.sid);
         let working = linked.filter(|sid| !stuck.contains(sid)).chain([core.own]).collect();
         let gives_up = !stuck.is_empty() && !core.membership.contains_quorum(&working) && core.is_spare(self.now_ms);
         if gives_up { Err(Reason::Resigned(MoveCause::Links)) } else { Ok(()) }
