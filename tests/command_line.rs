@@ -163,7 +163,9 @@ fn status_tells_the_version_of_each_server() {
     assert_eq!(paddock(folder.path(), "status --no-version zoo.cfg", &[], 0), format!("{found}Mode: standalone\n"));
     let text = paddock(folder.path(), &format!("status --json --server {address},127.0.0.1:{}", free_port()), &[], 1);
     let report: Value = serde_json::Deserializer::from_str(&text).into_iter().next().expect("a value").expect("JSON");
-    let serving = json!({"address": address, "tls": false, "product": "Paddock", "version": VERSION, "mode": "standalone", "error": null});
+    let serving = json!({
+        "address": address, "tls": false, "product": "Paddock", "version": VERSION, "mode": "standalone", "findings": [], "error": null,
+    });
     assert_eq!(report["members"][0], serving);
     assert!(report["members"][1]["version"].is_null() && report["members"][1]["error"].is_string(), "{text}");
 }
