@@ -202,7 +202,7 @@ fn ask_with_tls(host: &Host, arguments: &Status, examined: Option<&Examined>) ->
 }
 
 fn ask(host: &Host, transport: &Transport, arguments: &Status) -> Result<SrvrAnswer, String> {
-    let findings = || if arguments.no_version { Vec::new() } else { findings(host, transport) };
+    let findings = || if arguments.no_version || arguments.live { Vec::new() } else { findings(host, transport) };
     match words::ask_host(host, transport, "srvr") {
         Answer::Text(text) => {
             let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key));

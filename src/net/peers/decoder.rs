@@ -129,7 +129,8 @@ mod tests {
     #[test]
     fn a_packet_may_come_byte_by_byte() {
         let packets = [proposal(1, b"abc"), proposal(2, b"")];
-        let (mut decoder, mut found) = (PacketDecoder::new(100), Vec::new());
+        let mut decoder = PacketDecoder::new(100);
+        let mut found = Vec::new();
         for byte in bytes(&packets[..1]) {
             decoder.buffer().extend_from_slice(&[byte]);
             found.extend(decoder.packet().expect("well formed"));
@@ -167,7 +168,8 @@ mod tests {
 
     /// The packets that come out of a stream of frames, and the error that ends it.
     fn unframe(stream: &[u8], step: usize) -> (Vec<Packet>, Option<PacketError>) {
-        let (mut decoder, mut found) = (PacketDecoder::new(100), Vec::new());
+        let mut decoder = PacketDecoder::new(100);
+        let mut found = Vec::new();
         decoder.begin_frames();
         for part in stream.chunks(step) {
             decoder.buffer().extend_from_slice(part);
@@ -208,7 +210,8 @@ mod tests {
     fn a_snapshot_is_taken_frame_by_frame() {
         let mut decoder = PacketDecoder::new(100);
         decoder.begin_frames();
-        let (first, second) = (bytes(&[proposal(5, b"x")]), bytes(&[proposal(6, b"y")]));
+        let first = bytes(&[proposal(5, b"x")]);
+        let second = bytes(&[proposal(6, b"y")]);
         decoder.buffer().extend_from_slice(&framed(&[b"snap", &[b"shot", &first[..]].concat(), &second]));
         assert_eq!((decoder.usable_bytes(), &decoder.take()[..]), (Ok(4), &b"snap"[..]));
         assert_eq!(decoder.usable_bytes(), Ok(4 + first.len()));

@@ -194,7 +194,8 @@ mod tests {
 
     #[test]
     fn the_probe_leaves_no_name_and_survives_a_missing_directory() {
-        let (watch, dir) = (DiskWatch::new(Uptime::start(true)), tempfile::tempdir().expect("a directory"));
+        let watch = DiskWatch::new(Uptime::start(true));
+        let dir = tempfile::tempdir().expect("a directory");
         Probe::new(&dir.path().join("gone")).sync(&watch);
         assert!(watch.synced_ms().is_none());
         let mut probe = Probe::new(dir.path());

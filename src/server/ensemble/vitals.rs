@@ -16,12 +16,12 @@ const STALL_MS: i64 = 3000;
 
 /// Follows the calls of the log thread from one look to the next.
 #[derive(Default)]
-struct DiskWait {
+struct CallAge {
     /// The beginning of the call, and its age without the time in which this process did not run.
     call: Option<(i64, i64)>,
 }
 
-impl DiskWait {
+impl CallAge {
     /// `slept_ms` is the time that was to pass since the last look.
     fn look(&mut self, call_ms: Option<i64>, now_ms: i64, slept_ms: i64) -> i64 {
         let before_ms = self.call.filter(|(began_ms, _)| Some(*began_ms) == call_ms).map_or(0, |(_, wait_ms)| wait_ms);
@@ -40,10 +40,14 @@ pub(in crate::server) fn start(node: Arc<Node>, pulse_ms: i64) -> io::Result<()>
 
 fn run(node: &Node, pulse_ms: i64) {
     let clock = node.clock.monotonic();
-    let (mut disk, mut pulse_at_ms, mut slept_ms, mut is_stalled) = (DiskWait::default(), clock.now_ms(), 0, false);
+    let mut disk = CallAge::default();
+    let mut pulse_at_ms = clock.now_ms();
+    let mut slept_ms = 0;
+    let mut is_stalled = false;
     let mut wake_at_ms = pulse_at_ms;
     loop {
-        let (now_ms, log) = (clock.now_ms(), node.log.lock());
+        let now_ms = clock.now_ms();
+        let log = node.log.lock();
         if log.is_stopping {
             return;
         }
@@ -83,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_pause_of_the_process_is_no_stall_of_the_disk() {
-        let mut disk = DiskWait::default();
+        let mut disk = CallAge::default();
         assert_eq!(disk.look(Some(400), 1000, 1000), 600);
         assert_eq!(disk.look(Some(400), 1100, 100), 700);
         assert_eq!(disk.look(Some(400), 60_000, 100), 800);

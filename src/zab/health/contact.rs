@@ -55,11 +55,14 @@ impl Contact {
     /// There is a new connection, perhaps to a new process with another clock.
     pub(super) fn linked(&mut self) {
         self.unlinked();
-        (self.is_linked, self.owes_greeting) = (true, true);
+        self.is_linked = true;
+        self.owes_greeting = true;
     }
 
     pub(super) fn unlinked(&mut self) {
-        (self.is_linked, self.last, self.misses) = (false, None, 0);
+        self.is_linked = false;
+        self.last = None;
+        self.misses = 0;
         if self.knows == Knows::Yes {
             self.knows = Knows::Before;
         }
@@ -67,7 +70,8 @@ impl Contact {
 
     /// Something has come. After a vote without a pulse it may be a server of another kind.
     pub(super) fn heard(&mut self, is_vote: bool) {
-        (self.misses, self.redials) = (0, 0);
+        self.misses = 0;
+        self.redials = 0;
         if is_vote && self.knows == Knows::Before {
             self.knows = Knows::Perhaps;
         }
@@ -99,7 +103,8 @@ impl Contact {
         self.misses += u32::from(self.is_linked && self.speaks());
         let is_dead = self.misses > MISSES_MAX << self.redials;
         if is_dead {
-            (self.misses, self.redials) = (0, REDIAL_DOUBLINGS_MAX.min(self.redials + 1));
+            self.misses = 0;
+            self.redials = REDIAL_DOUBLINGS_MAX.min(self.redials + 1);
         }
         is_dead
     }

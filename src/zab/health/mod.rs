@@ -153,7 +153,9 @@ impl Core {
     /// Takes the driver's measurements. Once in a pulse it tells all members, and gives up links that carry nothing.
     pub(super) fn note_vitals(&mut self, vitals: Vitals, has_epoch: bool, now_ms: i64, outputs: &mut Vec<Output>) {
         let health = &mut self.health;
-        (health.is_on, health.vitals, health.vitals_ms) = (true, vitals, now_ms);
+        health.is_on = true;
+        health.vitals = vitals;
+        health.vitals_ms = now_ms;
         if vitals.disk_wait_ms >= self.timing.pulse_ms {
             health.slow_disk_ms = Some(now_ms);
         }
@@ -214,7 +216,8 @@ impl Core {
         if !self.health.is_on {
             return;
         }
-        let (own, mut voters) = (self.own_pulse(now_ms), self.ready_voters(now_ms));
+        let own = self.own_pulse(now_ms);
+        let mut voters = self.ready_voters(now_ms);
         let is_ready = own.would_vote && self.health.told.stalled_pulses == 0;
         voters.insert(self.own);
         for (&to, contact) in self.health.contacts.iter_mut().filter(|(sid, _)| only.is_none_or(|only| only == **sid)) {
@@ -300,7 +303,8 @@ impl Core {
     /// that began later. Where all disks are slow, or all members share one, there are none.
     pub(super) fn outlasting_disk(&self, limit_ms: i64, now_ms: i64) -> Option<BTreeSet<ServerId>> {
         let wait_ms = Some(self.health.vitals.disk_wait_ms).filter(|wait_ms| *wait_ms >= limit_ms)?;
-        let (ready, stalled_ms) = (self.ready_voters(now_ms), self.health.vitals_ms - wait_ms);
+        let ready = self.ready_voters(now_ms);
+        let stalled_ms = self.health.vitals_ms - wait_ms;
         let quick = self.heard_members(now_ms).filter(|(_, contact, pulse)| !pulse.has_slow_disk && contact.synced_ms() > Some(stalled_ms));
         let voters = quick.map(|(sid, ..)| sid).filter(|sid| ready.contains(sid)).collect();
         self.can_do_without_own(&voters, now_ms).then_some(voters)

@@ -66,7 +66,8 @@ impl Core {
     pub(in crate::zab) fn end_tenure(&mut self, epoch: Epoch, cause: Option<MoveCause>, now_ms: i64) {
         let cost_ms = self.own_pulse(now_ms).cost_ms().unwrap_or(i64::from(u16::MAX));
         let tenure = &mut self.health.tenure;
-        (tenure.outdone_pulses, tenure.chosen) = (0, (cause == Some(MoveCause::Operator)).then_some((epoch, cost_ms)));
+        tenure.outdone_pulses = 0;
+        tenure.chosen = (cause == Some(MoveCause::Operator)).then_some((epoch, cost_ms));
         if matches!(cause, Some(MoveCause::Cpu | MoveCause::Distance | MoveCause::Priority)) {
             tenure.moved_ms = Some(now_ms);
         }
@@ -81,7 +82,8 @@ impl Core {
         named_in: Option<Epoch>,
         now_ms: i64,
     ) -> Option<(ServerId, MoveCause)> {
-        let (own, pulse_ms) = (self.own_pulse(now_ms), self.timing.pulse_ms);
+        let own = self.own_pulse(now_ms);
+        let pulse_ms = self.timing.pulse_ms;
         let own_ms = own.cost_ms()?;
         let is_fit = |pulse: &Pulse| pulse.spares_receiver && !pulse.has_slow_disk && !pulse.is_barred;
         let fit = self.heard_members(now_ms).filter(|(sid, _, pulse)| followers.contains(sid) && is_fit(pulse));

@@ -136,7 +136,8 @@ impl Zab {
     pub(super) fn stands_aside(&mut self, now_ms: i64, outputs: &mut Vec<Output>) -> bool {
         let core = &mut self.core;
         let Some(until_ms) = core.health.aside_until_ms else { return false };
-        let (is_spare, has_leader) = (core.is_spare(now_ms), core.hears_of_leader(now_ms));
+        let is_spare = core.is_spare(now_ms);
+        let has_leader = core.hears_of_leader(now_ms);
         if now_ms < until_ms && is_spare && !has_leader {
             return true;
         }

@@ -22,7 +22,9 @@ const CONNECT_ROUND_TRIPS: i64 = 8;
 impl Leader {
     /// An error ends the leadership.
     pub(in crate::zab) fn examine_itself(&mut self, is_pulse: bool, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        let (now_ms, pulse_ms, setbacks) = (self.now_ms, core.timing.pulse_ms, &core.health.setbacks);
+        let now_ms = self.now_ms;
+        let pulse_ms = core.timing.pulse_ms;
+        let setbacks = &core.health.setbacks;
         let is_hidden = self.phase == LeaderPhase::Broadcasting && !core.is_log_backlogged();
         let disk_pulses = if is_hidden { HIDDEN_DISK_PULSES } else { AWAITED_DISK_PULSES };
         if let Some(sound) = core.outlasting_disk(setbacks.patience_ms(disk_pulses * pulse_ms), now_ms) {

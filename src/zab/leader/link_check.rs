@@ -52,7 +52,8 @@ impl LearnerHandler {
 impl Leader {
     /// Called with the heartbeats of fast failover.
     pub(super) fn check_links(&mut self, core: &Core, outputs: &mut Vec<Output>) {
-        let (now_ms, beat_ms) = (self.now_ms, core.timing.heartbeat_interval_ms());
+        let now_ms = self.now_ms;
+        let beat_ms = core.timing.heartbeat_interval_ms();
         let is_overdue = |handler: &LearnerHandler| {
             handler.oldest_ping_ms().is_some_and(|sent_ms| now_ms - sent_ms >= beat_ms + ROUND_TRIPS * handler.round_trip_ms())
         };

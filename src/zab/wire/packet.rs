@@ -400,7 +400,8 @@ impl Introduction {
     /// Whether the data ends in a checksum. Either half shows that, so that no changed bit can turn the checks off.
     fn has_checksum(zxid: Zxid, data: &[u8]) -> Result<bool, PacketError> {
         let Some((before, end)) = data.split_last_chunk::<16>() else { return Ok(false) };
-        let (has_mark, is_right) = (end.starts_with(CHECKSUM_MARK), end.ends_with(&Self::checksum(zxid, before)));
+        let has_mark = end.starts_with(CHECKSUM_MARK);
+        let is_right = end.ends_with(&Self::checksum(zxid, before));
         if has_mark == is_right { Ok(has_mark) } else { Err(PacketError::Damaged) }
     }
 
