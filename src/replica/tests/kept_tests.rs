@@ -211,7 +211,7 @@ fn a_connection_waits_for_a_short_time_only() {
 fn a_connection_waits_longer_while_its_member_comes_closer_to_a_leader() {
     // A step takes more than a second; more than two; more than a quarter of the timeout.
     for (timeout_ms, step_ms, causes) in
-        [(20_000, 1500, &[][..]), (20_000, 2500, &[CloseCause::NoLeader]), (4000, 1500, &[CloseCause::NoLeader])]
+        [(20_000, 1500, vec![]), (20_000, 2500, vec![CloseCause::NoLeader]), (4000, 1500, vec![CloseCause::NoLeader])]
     {
         let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
         ensemble.nodes.iter_mut().for_each(|node| node.replica.set_timing(Timing::new(TICK_MS, 100, 100)));

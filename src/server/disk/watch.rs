@@ -185,7 +185,8 @@ mod tests {
         });
         assert!(failed.is_err() && watch.call_ms().is_none() && watch.synced_ms().is_none());
         let dir = tempfile::tempdir().expect("a directory");
-        let mut file = watch.over(&(Arc::new(RealFileSystem) as _)).create(&dir.path().join("log")).expect("writable");
+        let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
+        let mut file = watch.over(&real).create(&dir.path().join("log")).expect("writable");
         file.write_all_at(b"txn", 0).expect("room");
         assert!(watch.synced_ms().is_none());
         file.sync_data().expect("a disk");
