@@ -51,7 +51,8 @@ impl Leader {
         if may_wait && self.transfer.is_some() {
             return Ok(());
         }
-        let is_first = may_wait && !std::mem::replace(&mut self.has_tried_to_leave, true);
+        // A voter that is not heard would miss the hand-over, and the successor would wait for this server's disk.
+        let is_first = may_wait && core.membership.contains_quorum(sound) && !std::mem::replace(&mut self.has_tried_to_leave, true);
         match core.best_of(&(&self.possible_successors(core) & sound), self.now_ms).filter(|_| is_first) {
             Some(successor) => self.begin_transfer(Some(successor), None, MoveCause::Disk, core, outputs),
             None => Err(Reason::Resigned(MoveCause::Disk)),
