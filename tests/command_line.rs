@@ -165,7 +165,9 @@ fn status_tells_the_version_of_each_server() {
     let text = paddock(folder.path(), &format!("status --json --server {address},127.0.0.1:{}", free_port()), &[], 1);
     let mut report: Value = serde_json::Deserializer::from_str(&text).into_iter().next().expect("a value").expect("JSON");
     assert!(report["members"][0].as_object_mut().expect("an object").remove("history_since").is_some_and(|since| since.is_string()));
-    let serving = json!({"address": address, "tls": false, "product": "Paddock", "version": VERSION, "mode": "standalone", "error": null});
+    let serving = json!({
+        "address": address, "tls": false, "product": "Paddock", "version": VERSION, "mode": "standalone", "findings": [], "error": null,
+    });
     assert_eq!(report["members"][0], serving);
     assert!(report["members"][1]["version"].is_null() && report["members"][1]["error"].is_string(), "{text}");
 }
