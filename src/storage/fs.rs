@@ -258,7 +258,9 @@ impl FileSystem for RealFileSystem {
     }
 
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::hard_link(from, to)
+        // `rclone mount` says so that it has no hard links. A disk that fails does so again at the next sync.
+        let is_lacking = |error: &io::Error| rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO);
+        fs::hard_link(from, to).map_err(|error| if is_lacking(&error) { io::Error::new(io::ErrorKind::Unsupported, error) } else { error })
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {

@@ -22,6 +22,7 @@ pub mod context;
 pub mod failure;
 mod interrupt;
 mod keep_alive;
+pub mod new_file;
 pub mod options;
 pub mod output;
 mod properties;

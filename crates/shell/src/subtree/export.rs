@@ -123,7 +123,7 @@ impl Export {
         let mut file = NamedTempFile::new_in(folder).map_err(bad)?;
         let znodes = self.write(&mut file)?;
         file.as_file().sync_all().map_err(bad)?;
-        let kept = if is_forced { file.persist(&path) } else { file.persist_noclobber(&path) };
+        let kept = if is_forced { file.persist(&path).map(drop) } else { crate::new_file::persist(file, &path) };
         kept.map_err(|error| if error.error.kind() == io::ErrorKind::AlreadyExists { exists(name) } else { bad(error.error) })?;
         File::open(folder).and_then(|folder| folder.sync_all()).map_err(bad)?;
         Ok(znodes)

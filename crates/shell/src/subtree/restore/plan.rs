@@ -235,7 +235,7 @@ impl Plan {
         }
         drop(json.finish()?);
         file.as_file().sync_all()?;
-        file.persist_noclobber(path)?;
+        crate::new_file::persist(file, path)?;
         File::open(folder)?.sync_all()
     }
 }
