@@ -57,18 +57,38 @@ def watchers_miss_nothing(folder, rounds=4):
 def a_long_replay_after_a_restart(folder):
     """More events than a quick request may look at, rebuilt from the log. Without the key there are none."""
     server = servers.Server("paddock", folder, SETTINGS).start()
-    with zk.Client(server.host, server.port) as client:
-        client.create("/w")
-        before = client.set_data("/w", b"").mzxid
+    client = zk.Client(server.host, server.port)
+    with zk.Client(server.host, server.port) as writer:
+        writer.create("/w")
+        before = writer.set_data("/w", b"").mzxid
         for _ in range(12):
-            client.multi([(zk.SET_DATA, zk.set_data_body("/w", b""))] * 1000)
+            writer.multi([(zk.SET_DATA, zk.set_data_body("/w", b""))] * 1000)
     request = struct.pack(">q4i", before, 0, 0, 0, 0) + struct.pack(">i", 1) + zk.buffer("/")
     for replay_bytes, expected in (("1MiB", 12_000), ("0", 0)):
         server.settings["paddock.watchReplayBytes"] = replay_bytes
-        with zk.Client(server.restart(kill=True).host, server.port) as client:
+        client.abandon()
+        client = zk.Client(server.restart(kill=True).host, server.port, session=client.session)
+        client.call(SET_WATCHES2, request)
+        zxids = [event[0] for event in client.events]
+        assert zxids == [before + 1 + number // 1000 for number in range(expected)], len(zxids)
+
+
+def nothing_from_before_the_session(folder: pathlib.Path) -> None:
+    """Whatever zxid a client names, also if its session is a local one."""
+    request = struct.pack(">q4i", 0, 0, 0, 0, 0) + struct.pack(">i", 1) + zk.buffer("/")
+    for is_local in ("false", "true"):
+        settings = {"paddock.watchReplayBytes": "1MiB", "localSessionsEnabled": is_local, **SETTINGS}
+        members = Ensemble("paddock", folder / is_local, settings=settings).start()
+        server = members.servers[1]
+        with members.client(1) as writer:
+            writer.create("/before")
+            client = zk.Client(server.host, server.port)
+            client.abandon()
+            writer.create("/after")
+        with zk.Client(server.host, server.port, session=client.session) as client:
             client.call(SET_WATCHES2, request)
-            zxids = [event[0] for event in client.events]
-            assert zxids == [before + 1 + number // 1000 for number in range(expected)], len(zxids)
+            assert [event[-1] for event in client.events] == ["/after"], client.events
+        members.stop()
 
 
 def many_reconnects(folder):

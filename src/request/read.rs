@@ -54,6 +54,8 @@ pub struct ReadContext<'a> {
     watcher: Watcher,
     /// Its session.
     session: SessionId,
+    /// The last txn before a local session began. Another session begins with a txn of its own.
+    opened_after: Zxid,
     /// Its identities at the time of the request.
     identities: &'a [Identity],
     /// `skipACL`: no permission is checked.
@@ -123,6 +125,7 @@ impl<'a> ReadContext<'a> {
             watches,
             watcher,
             session,
+            opened_after: Zxid::ZERO,
             identities,
             skip_acl,
             has_too_many_watches,
@@ -137,6 +140,11 @@ impl<'a> ReadContext<'a> {
     /// Lowers the limit on the reply to a multiRead.
     pub(crate) fn within(self, multi_bytes_max: usize) -> Self {
         Self { multi_bytes_max, ..self }
+    }
+
+    /// Tells when the session began, if it is a local one.
+    pub(crate) fn opened_after(self, opened_after: Zxid) -> Self {
+        Self { opened_after, ..self }
     }
 
     /// Reports the traffic of the reads to `traffic`.
@@ -439,6 +447,8 @@ impl<'a> ReadContext<'a> {
         if watches.is_empty() {
             return;
         }
+        // The client chooses `after`. What happened before its session may have names that an ACL hides by now.
+        let after = recent.beginning_of(self.session, after).unwrap_or(after).max(self.opened_after);
         let replayed = recent.replay(after, &watches, |acl| self.skip_acl || acl.allows(perms::READ, self.identities));
         replayed.events.iter().for_each(|&(zxid, event, path)| encode_event(events, zxid, event, path));
         self.watches.with(|table| {

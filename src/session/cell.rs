@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 
-use crate::ids::SessionId;
+use crate::ids::{SessionId, Zxid};
 
 /// The server that a session's client is connected to, as the leader knows it (`SessionTrackerImpl.checkSession`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,6 +31,8 @@ pub struct SessionCell {
     id: SessionId,
     /// The timeout of the createSession txn: what a snapshot holds.
     created_timeout_ms: i32,
+    /// The last txn before a local session began; else zero.
+    opened_after: Zxid,
     timeout_ms: AtomicI32,
     last_touch_ms: AtomicI64,
     closing: AtomicBool,
@@ -44,11 +46,21 @@ impl SessionCell {
         Self {
             id,
             created_timeout_ms: timeout_ms,
+            opened_after: Zxid::ZERO,
             timeout_ms: AtomicI32::new(timeout_ms),
             last_touch_ms: AtomicI64::new(now_ms),
             closing: AtomicBool::new(false),
             owner: AtomicU64::new(Owner::Unknown.to_number()),
         }
+    }
+
+    /// The same for a local session, which no txn creates.
+    pub(crate) fn local(id: SessionId, timeout_ms: i32, now_ms: i64, opened_after: Zxid) -> Self {
+        Self { opened_after, ..Self::new(id, timeout_ms, now_ms) }
+    }
+
+    pub(crate) fn opened_after(&self) -> Zxid {
+        self.opened_after
     }
 
     /// The session's id.

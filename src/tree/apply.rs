@@ -272,6 +272,9 @@ impl DataTree {
         if let Some(disk) = &mut self.disk {
             disk.session_changed(header.client_id, timeout_ms);
         }
+        if let Some(events) = self.recent_events.as_mut().filter(|_| timeout_ms.is_some() && !self.is_fuzzy) {
+            events.push_session(Zxid(header.zxid), crate::ids::SessionId(header.client_id));
+        }
         Applied::Session
     }
 }

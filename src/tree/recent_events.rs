@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::acl::{AclEntry, AclList, perms};
 use super::watch::{EventType, modes};
-use crate::ids::Zxid;
+use crate::ids::{SessionId, Zxid};
 use crate::proto::limits::REPLAY_BYTES_MAX;
 
 /// Events are forgotten in blocks of this size or age.
@@ -21,6 +21,8 @@ const FRAME_BYTES: usize = 32;
 const SHARED_ACLS: usize = 4;
 /// In the place of the index of an ACL.
 const ANYONE: u16 = u16::MAX;
+/// In the same place: this is no event, but the beginning of the session that the path names.
+const SESSION: u16 = u16::MAX - 1;
 
 /// How many events are kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -108,7 +110,20 @@ impl<'a> StandingWatches<'a> {
     }
 }
 
+fn name_of(session: SessionId) -> String {
+    format!("{:x}", session.0)
+}
+
 impl EventBlock {
+    /// The events behind `after` with their paths, the newest first.
+    fn behind(&self, after: Zxid) -> impl Iterator<Item = (&KeptEvent, &str)> {
+        self.events.iter().rev().take_while(move |event| event.zxid > after).scan(self.paths.as_str(), |paths, event| {
+            let (earlier, path) = paths.split_at(paths.len() - event.path_len as usize);
+            *paths = earlier;
+            Some((event, path))
+        })
+    }
+
     fn last_zxid(&self) -> Zxid {
         self.events.last().map_or(Zxid::ZERO, |event| event.zxid)
     }
@@ -148,12 +163,27 @@ impl RecentEvents {
 
     #[inline(never)]
     pub(super) fn push(&mut self, zxid: Zxid, kind: EventType, path: &str, acl: &Arc<AclList>) {
+        self.make_room();
+        let acl = if acl.allows(perms::READ, &[]) { ANYONE } else { self.open.index_of(acl) };
+        self.append(KeptEvent { zxid, path_len: path.len() as u32, acl, kind }, path);
+    }
+
+    /// Notes the beginning of a session among the events, so that it is known as long as any event before it.
+    pub(super) fn push_session(&mut self, zxid: Zxid, session: SessionId) {
+        let name = name_of(session);
+        self.make_room();
+        self.append(KeptEvent { zxid, path_len: name.len() as u32, acl: SESSION, kind: EventType::NodeCreated }, &name);
+    }
+
+    fn make_room(&mut self) {
         if self.open.bytes >= BLOCK_BYTES || self.clock_ms - self.open.began_ms >= BLOCK_AGE_MS {
             self.close_block();
         }
+    }
+
+    fn append(&mut self, event: KeptEvent, path: &str) {
         let block = &mut self.open;
-        let acl = if acl.allows(perms::READ, &[]) { ANYONE } else { block.index_of(acl) };
-        block.events.push(KeptEvent { zxid, path_len: path.len() as u32, acl, kind });
+        block.events.push(event);
         block.paths.push_str(path);
         block.bytes += size_of::<KeptEvent>() + path.len();
         block.ended_ms = self.clock_ms;
@@ -194,6 +224,13 @@ impl RecentEvents {
         self.blocks_behind(after).try_fold(count, |left, block| left.checked_sub(block.events.len())).is_none()
     }
 
+    /// The txn that created a session, if it is behind `after`.
+    pub(crate) fn beginning_of(&self, session: SessionId, after: Zxid) -> Option<Zxid> {
+        let name = name_of(session);
+        let mut events = self.blocks_behind(after).flat_map(|block| block.behind(after));
+        events.find(|(event, path)| event.acl == SESSION && *path == name).map(|(event, _)| event.zxid)
+    }
+
     /// The events behind `after` that a client with these watches would have been sent, had it been connected.
     ///
     /// A replay never fails, since the client would only ask for it again. If it is too long, it has the newest event of each path.
@@ -219,11 +256,9 @@ impl RecentEvents {
     ) -> (Vec<(Zxid, EventType, &'a str)>, bool) {
         let (mut found, mut bytes) = (Vec::new(), 0);
         for block in self.blocks_behind(after) {
-            let (mut paths, mut verdicts) = (block.paths.as_str(), vec![None; block.acls.len()]);
+            let mut verdicts = vec![None; block.acls.len()];
             let mut is_readable = |acl: usize| acl == ANYONE as usize || *verdicts[acl].get_or_insert_with(|| may_read(&block.acls[acl]));
-            for event in block.events.iter().rev().take_while(|event| event.zxid > after) {
-                let (earlier, path) = paths.split_at(paths.len() - event.path_len as usize);
-                paths = earlier;
+            for (event, path) in block.behind(after).filter(|(event, _)| event.acl != SESSION) {
                 if watches.concern(event.kind, path) && is_readable(event.acl.into()) && is_wanted(event.kind, path) {
                     bytes += FRAME_BYTES + path.len();
                     if bytes > REPLAY_BYTES_MAX {
@@ -313,6 +348,20 @@ mod tests {
             assert!(!everything(&events, kept[0] - 2).1);
             assert!(events.has_more_behind(Zxid::ZERO, kept.len() - 1) && !events.has_more_behind(Zxid::ZERO, kept.len()));
         }
+    }
+
+    #[test]
+    fn the_beginning_of_a_session_is_known_as_long_as_earlier_events_and_is_no_event() {
+        let (mut events, open) = (ring(1 << 18), acl("world", "anyone"));
+        events.push_at((Zxid(1), 0), SET, "/a", &open);
+        events.push_session(Zxid(2), SessionId(-7));
+        events.push_at((Zxid(3), 0), SET, "/a", &open);
+        let beginnings = [(-7, 0), (-7, 2), (7, 0)].map(|(session, after)| events.beginning_of(SessionId(session), Zxid(after)));
+        assert_eq!((beginnings, everything(&events, 0)), ([Some(Zxid(2)), None, None], (vec![1, 3], true)));
+        for zxid in 4..30_000 {
+            events.push_session(Zxid(zxid), SessionId(zxid));
+        }
+        assert!(events.bytes() <= 1 << 18 && everything(&events, 0).0.is_empty());
     }
 
     #[test]

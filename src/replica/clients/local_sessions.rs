@@ -104,7 +104,8 @@ impl Common {
     /// Opens a local session.
     pub(in crate::replica) fn open_local(&mut self, connection: ConnectionId, timeout_ms: i32, step: &mut Step<'_, impl Effects>) {
         let (id, local) = (self.sessions.allocate(), &mut self.local_sessions.table);
-        let cell = local.track(id, timeout_ms, step.now.monotonic_ms);
+        let cell = std::sync::Arc::new(crate::session::SessionCell::local(id, timeout_ms, step.now.monotonic_ms, step.tree.last_zxid()));
+        local.adopt(&cell, None);
         cell.set_owner(Owner::Here);
         local.bind(id, Some(connection));
         step.effects.session_opened(connection, cell);

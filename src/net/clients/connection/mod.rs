@@ -404,7 +404,7 @@ impl Connection {
         (received_ms, now_ms): (i64, i64),
         done: &mut Done,
     ) {
-        let Some(session) = state.session.as_ref().map(|session| session.id()) else { return };
+        let Some((session, opened_after)) = state.session.as_ref().map(|session| (session.id(), session.opened_after())) else { return };
         if state.phase != Phase::Open {
             return;
         }
@@ -415,7 +415,7 @@ impl Connection {
         let identities = identities.unwrap_or(current);
         let mut traffic = ConnectionTraffic { namespaces, metrics: &self.context.stats.metrics };
         let read = ReadContext::new(view.tree, view.watches.reborrow(), (self.id.slot, session), identities, skip_acl);
-        let read = read.within(self.context.reply_bytes_max());
+        let read = read.within(self.context.reply_bytes_max()).opened_after(opened_after);
         let read = read.with_watch_quota(account.tenant.watches.as_ref());
         let after = read.telling(&mut traffic).leaving(disk.gaps.as_mut()).with_found(found).answer(xid, op, body, output.queue());
         done.count_read(op, now_ms - received_ms);
