@@ -1,9 +1,13 @@
-//! Requests to the AdminServer of Paddock or ZooKeeper. HTTP/1.0 keeps the exchange simple: the answer ends with the connection.
+//! Requests to the AdminServer of Paddock or ZooKeeper.
 
 use std::fmt;
-use std::io;
+use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
+use ureq::BodyReader;
+use ureq::http::{HeaderMap, Request};
+
+use super::http::{self, HttpClient};
 use super::servers::{self, Host};
 use super::socket::Socket;
 use super::tls_args::TlsArguments;
@@ -15,7 +19,7 @@ pub const AUTHORIZATION: &str = "PADDOCK_ADMIN_AUTHORIZATION";
 const DEFAULT_AUTHORIZATION: &str = "ip";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFAULT_PATH: &str = "/commands";
-const HEAD_BYTES_MAX: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// Bytes in memory at most.
 const INPUT_BYTES_MAX: usize = 1 << 20;
 
@@ -65,19 +69,14 @@ impl Address {
     }
 
     /// Gets a whole answer. `target` is a path from the root of the server, with its query.
+    /// A proxy may put that root below a prefix: the part of the address before a final `/commands`.
     ///
     /// # Errors
     /// When the server cannot be reached or is silent, or the body is cut short or has more than `bytes_max`.
     pub fn fetch(&self, target: &str, silence_max: Duration, bytes_max: usize) -> io::Result<(AnswerHead, Vec<u8>)> {
-        let mut exchange = Exchange::send(self, "GET", target, silence_max)?;
-        let head = exchange.head()?;
-        let length = head.get("content-length").and_then(|length| length.parse().ok());
-        while length.is_none_or(|length| exchange.input.len() < length) {
-            if !exchange.socket.receive(&mut exchange.input, bytes_max, Instant::now() + silence_max)? {
-                return if length.is_none() { Ok((head, exchange.input)) } else { Err(io::Error::other("the answer is cut short")) };
-            }
-        }
-        Ok((head, exchange.input))
+        let prefix = self.path.strip_suffix(DEFAULT_PATH).unwrap_or_default();
+        let (head, body) = Exchange::send(self, "GET", &format!("{prefix}{target}"), silence_max)?.take_answer()?;
+        Ok((head, http::read_all(body, bytes_max)?))
     }
 }
 
@@ -89,33 +88,24 @@ impl fmt::Display for Address {
 
 /// Head of an answer.
 pub struct AnswerHead {
-    /// 0 if it has none.
+    /// The HTTP status.
     pub status: u16,
-    headers: Vec<(String, String)>,
+    headers: HeaderMap,
 }
 
 impl AnswerHead {
-    /// `None` while its end has not come. Returns its length too.
-    fn parse(bytes: &[u8]) -> Option<(Self, usize)> {
-        let length = bytes.windows(4).position(|end| end == b"\r\n\r\n")? + 4;
-        let text = String::from_utf8_lossy(&bytes[..length]);
-        let mut lines = text.lines();
-        let status = lines.next()?.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0);
-        let headers = lines.filter_map(|line| line.split_once(':')).map(|(key, value)| (key.to_ascii_lowercase(), value.trim().to_owned()));
-        Some((Self { status, headers: headers.collect() }, length))
-    }
-
     /// The value of a header, whose name is in lower case.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
-        self.headers.iter().find(|(name, _)| name == key).map(|(_, value)| &**value)
+        self.headers.get(key)?.to_str().ok()
     }
 }
 
 /// A request under way.
 pub struct Exchange {
-    socket: Socket,
-    silence_max: Duration,
+    /// Until its head is asked for.
+    answer: Option<io::Result<(AnswerHead, BodyReader<'static>)>>,
+    body: Option<BodyReader<'static>>,
     /// Bytes received and not used yet.
     pub input: Vec<u8>,
 }
@@ -130,24 +120,40 @@ impl Exchange {
     }
 
     fn send(address: &Address, method: &str, target: &str, silence_max: Duration) -> io::Result<Self> {
-        let mut socket = Socket::open(&address.host, &address.transport, Instant::now() + CONNECT_TIMEOUT)?;
         let authorization = std::env::var(AUTHORIZATION).unwrap_or_else(|_| DEFAULT_AUTHORIZATION.to_owned());
         if authorization.contains(char::is_control) {
             return Err(io::Error::other(format!("{AUTHORIZATION} contains a control character")));
         }
-        let host = &address.host;
-        let length = if method == "GET" { "" } else { "Content-Length: 0\r\n" };
-        let request = format!("{method} {target} HTTP/1.0\r\nHost: {host}\r\nAuthorization: {authorization}\r\n{length}\r\n");
-        socket.send(request.as_bytes(), Instant::now() + CONNECT_TIMEOUT)?;
-        Ok(Self { socket, silence_max, input: Vec::new() })
+        let request = Request::builder().method(method).uri(format!("{}{target}", address.origin()));
+        let request = request.header("authorization", authorization.into_bytes()).header("connection", "close");
+        let client = HttpClient::new(&address.transport, None, silence_max, None);
+        match client.send(request.body(&[][..]).map_err(io::Error::other)?) {
+            Err(error) if !client.has_connected() => Err(error),
+            answer => {
+                let answer = answer.map(|answer| answer.into_parts());
+                let answer = answer.map(|(head, body)| (AnswerHead { status: head.status.as_u16(), headers: head.headers }, body));
+                Ok(Self { answer: Some(answer), body: None, input: Vec::new() })
+            }
+        }
     }
 
-    /// Adds to `input`. False at the end of the answer.
+    fn take_answer(&mut self) -> io::Result<(AnswerHead, BodyReader<'static>)> {
+        self.answer.take().unwrap_or_else(|| Err(io::Error::other("the head of the answer was read already")))
+    }
+
+    /// Adds to `input` from the body, which follows `head`. False at the end of the answer.
     ///
     /// # Errors
     /// When the connection breaks or is silent, or `input` is full.
     pub fn read(&mut self) -> io::Result<bool> {
-        self.socket.receive(&mut self.input, INPUT_BYTES_MAX, Instant::now() + self.silence_max)
+        if self.input.len() >= INPUT_BYTES_MAX {
+            return Err(http::too_much(INPUT_BYTES_MAX));
+        }
+        let body = self.body.as_mut().ok_or_else(|| io::Error::other("the head of the answer has not been read"))?;
+        let mut chunk = [0; CHUNK_BYTES];
+        let count = body.read(&mut chunk).map_err(|error| http::explained(error.into()))?;
+        self.input.extend_from_slice(&chunk[..count]);
+        Ok(count > 0)
     }
 
     /// Reads the whole answer, and returns its status and its body.
@@ -165,21 +171,21 @@ impl Exchange {
     /// # Errors
     /// As for `read`, and when it is not HTTP.
     pub fn head(&mut self) -> io::Result<AnswerHead> {
-        loop {
-            if let Some((head, length)) = AnswerHead::parse(&self.input) {
-                self.input.drain(..length);
-                return Ok(head);
-            }
-            if self.input.len() > HEAD_BYTES_MAX || !self.read()? {
-                return Err(io::Error::other("the answer is not HTTP"));
-            }
-        }
+        let (head, body) = self.take_answer()?;
+        self.body = Some(body);
+        Ok(head)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+    use std::thread::{self, JoinHandle};
+
     use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(60);
 
     #[test]
     fn addresses() {
@@ -192,12 +198,39 @@ mod tests {
         assert!(text("http://zk1:x").contains("is not a port") && text("a,b").contains("one server"));
     }
 
+    /// Gives one answer. The thread returns the first line of the request.
+    fn serve(path: &str, answer: &'static str) -> (Address, JoinHandle<String>) {
+        let port = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = Address::parse(&format!("{}{path}", port.local_addr().expect("bound")), &TlsArguments::default()).expect("valid");
+        let answer = move || {
+            let link = port.accept().expect("a connection").0;
+            let head: Vec<_> = BufReader::new(&link).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+            (&link).write_all(answer.as_bytes()).expect("sent");
+            head[0].clone()
+        };
+        (address, thread::spawn(answer))
+    }
+
     #[test]
-    fn a_head_is_read_when_it_is_complete() {
-        let text = b"HTTP/1.1 200 OK\r\nlast_zxid: 0x1f\r\n\r\nbody";
-        assert!(AnswerHead::parse(&text[..30]).is_none());
-        let (head, length) = AnswerHead::parse(text).expect("complete");
-        assert_eq!((head.status, head.get("last_zxid"), &text[length..]), (200, Some("0x1f"), &b"body"[..]));
-        assert_eq!(AnswerHead::parse(b"nonsense\r\n\r\n").map(|(head, _)| head.status), Some(0));
+    fn the_prefix_of_a_proxy_stays() {
+        for (path, asked) in [("", "/v1/x"), ("/admin", "/v1/x"), ("/zk/commands/", "/zk/v1/x")] {
+            let (address, server) = serve(path, "HTTP/1.1 200 OK\r\nLast_zxid: 0x1f\r\n\r\nbody");
+            let (head, body) = address.fetch("/v1/x", PATIENCE, 4).expect("an answer");
+            assert_eq!((head.status, head.get("last_zxid"), &body[..]), (200, Some("0x1f"), &b"body"[..]));
+            assert_eq!(server.join().expect("no panic"), format!("GET {asked} HTTP/1.1"));
+        }
+    }
+
+    #[test]
+    fn a_request_that_was_sent_is_told_from_one_that_was_not() {
+        for (answer, why) in
+            [("", "cut short"), ("nonsense\r\n\r\n", "not HTTP"), ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx", "cut short")]
+        {
+            let (address, server) = serve("", answer);
+            let error = Exchange::open(&address, "POST", "scrub", PATIENCE).expect("it was sent").finish().expect_err("no answer");
+            assert!(error.to_string().contains(why) && server.join().is_ok(), "{error}");
+        }
+        let nobody = Address::parse(&format!("127.0.0.1:{}", paddock_test_ports::free_port()), &TlsArguments::default()).expect("valid");
+        assert!(Exchange::open(&nobody, "POST", "scrub", PATIENCE).is_err());
     }
 }

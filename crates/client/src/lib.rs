@@ -8,6 +8,7 @@ pub mod connect_args;
 mod connection;
 pub mod event;
 pub mod frames;
+pub mod http;
 pub mod multi;
 pub mod requests;
 pub mod sasl;

@@ -7,10 +7,13 @@ use std::sync::Arc;
 
 use paddock_tls::rustls::{ClientConfig, ClientConnection};
 
+pub(crate) const CLOSED_IN_HANDSHAKE: &str =
+    "it closed the connection in the handshake; check that the port speaks TLS, and the server's log";
+
 /// How to talk to servers. The default is plain TCP, without a SASL login.
 #[derive(Clone, Debug, Default)]
 pub struct Transport {
-    tls: Option<Arc<ClientConfig>>,
+    pub(crate) tls: Option<Arc<ClientConfig>>,
     sasl: Option<Arc<paddock_sasl::Client>>,
 }
 
@@ -94,8 +97,7 @@ impl Read for Stream {
             })?;
             if count == 0 {
                 // ZooKeeper may close without close_notify. Frames have lengths, so one that is cut off is noticed.
-                let why = "it closed the connection in the handshake; check that the port speaks TLS, and the server's log";
-                return if tls.is_handshaking() { Err(refusal(why)) } else { Ok(0) };
+                return if tls.is_handshaking() { Err(refusal(CLOSED_IN_HANDSHAKE)) } else { Ok(0) };
             }
             let (mut records, mut plain) = (&buffer[..count], Vec::new());
             while !records.is_empty() && !self.is_closed {
@@ -135,6 +137,6 @@ impl Write for Stream {
     }
 }
 
-fn refusal(why: &str) -> io::Error {
+pub(crate) fn refusal(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("TLS: {why}"))
 }

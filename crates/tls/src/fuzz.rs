@@ -3,7 +3,7 @@
 use crate::certificate::{Certificate, Role};
 use crate::constraints::{CommonName, permits};
 use crate::crl::{Crl, distribution_points};
-use crate::fetch::{Answer, Url};
+use crate::fetch::Url;
 use crate::lists::Lists;
 use crate::path::Purpose;
 use crate::policies::Policies;
@@ -39,11 +39,8 @@ pub fn chain(data: &[u8]) {
     let _ = trust.verify(peer, &offered, Purpose { role: Role::Client, names_host: true, now: peer.not_before }, Waiting::Never);
 }
 
-/// The answer of a distribution point, or its URL.
+/// The URL of a distribution point.
 pub fn download(data: &[u8]) {
-    if let Ok(Answer::Content(content)) = Answer::parse(data) {
-        assert!(data.ends_with(content));
-    }
     if let Some(Url::Http { authority, path }) = Url::parse(&String::from_utf8_lossy(data)) {
         assert!(!format!("{authority}{path}").contains([' ', '\r', '\n']), "the request would have another form");
     }

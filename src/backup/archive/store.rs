@@ -1,16 +1,18 @@
-//! The place of an archive: named objects in a folder or in S3. An object is whole and durable when it has its name.
+//! The place of an archive: named objects in a folder or in an object store. An object is whole and durable when it has its name.
 
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 use std::thread;
 use std::time::Duration;
 
-use paddock_s3::{Objects, SCHEME};
+use paddock_objects::{FORMS, Limits, Objects};
 use serde_json::Value;
 
 use crate::backup::{BackupError, Result};
+use crate::shell::new_file;
 use crate::storage::{FileSystem, RealFileSystem};
 
 /// Maximum size of an object, also without its compression. It leaves room for a txn far above any usual `jute.maxbuffer`.
@@ -21,19 +23,21 @@ const TEMPORARY: &str = ".partial";
 const ABANDONED_AGE: Duration = Duration::from_secs(3600);
 /// How often a write makes its folder. Another archiver removes it if it finds it empty.
 const FOLDER_ATTEMPTS: u32 = 100;
-const READ_ATTEMPTS: u32 = 3;
-const READ_PAUSE: Duration = Duration::from_millis(500);
+/// A restore that gives up must begin anew.
+const READER_PATIENCE: Duration = Duration::from_secs(180);
+/// The archiver tries again for ever, and must meanwhile read the feed and count the failure.
+const ARCHIVER_PATIENCE: Duration = Duration::from_secs(2);
 
 pub(super) enum ObjectStore {
     Folder(PathBuf),
     Bucket(String, Box<Objects>),
 }
 
-impl From<paddock_s3::Error> for BackupError {
-    fn from(error: paddock_s3::Error) -> Self {
+impl From<paddock_objects::Error> for BackupError {
+    fn from(error: paddock_objects::Error) -> Self {
         match error {
-            paddock_s3::Error::Unavailable(text) => Self::Unavailable(text),
-            paddock_s3::Error::Refused(text) => Self::Other(text),
+            paddock_objects::Error::Unavailable(text) => Self::Unavailable(text),
+            paddock_objects::Error::Refused(text) => Self::Other(text),
         }
     }
 }
@@ -48,25 +52,49 @@ impl fmt::Display for ObjectStore {
 }
 
 impl ObjectStore {
-    /// Touches nothing yet.
+    /// For a command that reads. It touches nothing yet.
     pub(super) fn new(location: &Path) -> Result<Self> {
+        fn notice(why: &str) {
+            static ONCE: Once = Once::new();
+            let seconds = READER_PATIENCE.as_secs();
+            ONCE.call_once(|| crate::console::message(format_args!("paddock: {why}. Each request is repeated for up to {seconds} s")));
+        }
+        Self::with(location, Limits { patience: READER_PATIENCE, bytes_max: OBJECT_BYTES_MAX, notice })
+    }
+
+    pub(super) fn for_archiver(location: &Path) -> Result<Self> {
+        Self::with(location, Limits { patience: ARCHIVER_PATIENCE, bytes_max: OBJECT_BYTES_MAX, notice: |_| {} })
+    }
+
+    fn with(location: &Path, limits: Limits) -> Result<Self> {
         let text = location.to_string_lossy();
-        if text.starts_with(SCHEME) {
-            let objects =
-                Objects::new(&text, &|name| std::env::var(name).ok()).map_err(|error| BackupError::Arguments(error.to_string()))?;
+        if text.contains("://") {
+            let environment = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+            let objects = Objects::new(&text, environment, limits).map_err(BackupError::Arguments)?;
             return Ok(Self::Bucket(text.trim_end_matches('/').to_owned(), Box::new(objects)));
         }
-        if text.contains("://") || text.to_ascii_lowercase().starts_with("s3:") {
-            return Err(BackupError::Arguments("a location is a folder or s3://BUCKET/PREFIX, and no other kind of URL".to_owned()));
+        if ["s3:", "gs:", "az:"].iter().any(|scheme| text.to_ascii_lowercase().starts_with(scheme)) {
+            return Err(BackupError::Arguments(format!("a location is a folder, {FORMS}")));
         }
         Ok(Self::Folder(location.to_path_buf()))
+    }
+
+    /// Whether `create` looks and writes in two steps. For a bucket that is known after the first one.
+    pub(super) fn lacks_conditions(&self) -> bool {
+        match self {
+            Self::Bucket(_, objects) => objects.lacks_conditions(),
+            Self::Folder(root) => tempfile::Builder::new().prefix(TEMPORARY).tempfile_in(root).is_ok_and(|file| {
+                let path = file.path().with_added_extension("probe");
+                file.persist_noclobber(&path).map(|_| fs::remove_file(&path)).is_err()
+            }),
+        }
     }
 
     /// The names and sizes of all objects.
     pub(super) fn list(&self) -> Result<Vec<(String, u64)>> {
         let root = match self {
             Self::Folder(root) => root,
-            Self::Bucket(_, objects) => return patiently(READ_ATTEMPTS, READ_PAUSE, || Ok(objects.list("")?)),
+            Self::Bucket(_, objects) => return Ok(objects.list()?),
         };
         let mut found = Vec::new();
         for (name, data) in entries(root)? {
@@ -83,7 +111,7 @@ impl ObjectStore {
     pub(super) fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let path = match self {
             Self::Folder(root) => root.join(name),
-            Self::Bucket(_, objects) => return patiently(READ_ATTEMPTS, READ_PAUSE, || Ok(objects.get(name, OBJECT_BYTES_MAX)?)),
+            Self::Bucket(_, objects) => return Ok(objects.get(name)?),
         };
         let mut content = Vec::new();
         match File::open(&path).and_then(|file| file.take(OBJECT_BYTES_MAX as u64).read_to_end(&mut content)) {
@@ -179,7 +207,7 @@ fn write(root: &Path, name: &str, content: &[u8], replaces: bool) -> Result<bool
         file.as_file().sync_all()?;
         let mut made_count = 0;
         let is_written = loop {
-            let Err(failure) = (if replaces { file.persist(&path) } else { file.persist_noclobber(&path) }) else { break true };
+            let Err(failure) = (if replaces { file.persist(&path).map(drop) } else { new_file::persist(file, &path) }) else { break true };
             match failure.error.kind() {
                 io::ErrorKind::AlreadyExists => break false,
                 io::ErrorKind::NotFound if made_count < FOLDER_ATTEMPTS => (file, made_count) = (failure.file, made_count + 1),

@@ -165,5 +165,5 @@ fn a_server_neither_blocks_for_a_list_nor_asks_for_that_of_a_stranger() {
     assert_client(&folder, &server, "own", "until its revocation list is downloaded");
     let mut request = String::new();
     BufReader::new(silent.accept().expect("a download").0).read_line(&mut request).expect("a request");
-    assert_eq!(request, "GET /own HTTP/1.0\r\n");
+    assert_eq!(request, "GET /own HTTP/1.1\r\n");
 }

@@ -1,0 +1,228 @@
+//! The HTTP client of the commands: `ureq`, with the TLS of the other clients, and errors in words for an operator.
+
+use std::io::{self, Read, Write};
+use std::net::Ipv6Addr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use paddock_tls::rustls::{ClientConfig, ClientConnection};
+use ureq::config::Config;
+use ureq::http::{Method, Request, Response, Uri};
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{
+    Buffers, ConnectProxyConnector, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport as Link,
+};
+use ureq::{Agent, BodyReader, Error, Proxy};
+
+use super::servers::Host;
+use super::socket::late;
+use super::transport::{CLOSED_IN_HANDSHAKE, Transport, refusal};
+
+/// With the handshakes of a proxy and of TLS.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// More than any command has requests under way.
+const KEPT_CONNECTIONS_MAX: usize = 16;
+/// The room in `ResolvedSocketAddrs`.
+const ADDRESSES_MAX: usize = 16;
+const BUFFER_BYTES: usize = 64 << 10;
+/// The most that a record of TLS holds.
+const RECORD_BYTES: usize = 16 << 10;
+
+/// Sends requests, and keeps their connections. It follows no redirect, and takes no proxy from the environment.
+#[derive(Debug)]
+pub struct HttpClient {
+    agent: Agent,
+    has_connected: Arc<AtomicBool>,
+}
+
+impl HttpClient {
+    /// `https:` uses the TLS of `transport`. A server may be silent for `silence_max`, and take `time_max` for a whole exchange.
+    #[must_use]
+    pub fn new(transport: &Transport, proxy: Option<Proxy>, silence_max: Duration, time_max: Option<Duration>) -> Self {
+        let config = Agent::config_builder()
+            .proxy(proxy)
+            .max_redirects(0)
+            .http_status_as_error(false)
+            .user_agent(concat!("paddock/", env!("CARGO_PKG_VERSION")))
+            .input_buffer_size(2 * BUFFER_BYTES)
+            .output_buffer_size(BUFFER_BYTES)
+            .max_idle_connections(KEPT_CONNECTIONS_MAX)
+            .max_idle_connections_per_host(KEPT_CONNECTIONS_MAX)
+            .timeout_connect(Some(CONNECT_TIMEOUT))
+            .timeout_per_read(Some(silence_max))
+            .timeout_per_write(Some(silence_max))
+            .timeout_global(time_max);
+        let has_connected = Arc::<AtomicBool>::default();
+        let last = TlsConnector { config: transport.tls.clone(), has_connected: Arc::clone(&has_connected) };
+        let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(last);
+        Self { agent: Agent::with_parts(config.build(), connector, HostResolver), has_connected }
+    }
+
+    /// Returns when the head of the answer has come.
+    ///
+    /// # Errors
+    /// When there is none. The kind is `InvalidData` if TLS failed.
+    pub fn send(&self, request: Request<&[u8]>) -> io::Result<Response<BodyReader<'static>>> {
+        let has_body = !request.body().is_empty() || [Method::PUT, Method::POST].contains(request.method());
+        let answer = if has_body { self.agent.run(request) } else { self.agent.run(request.map(|_| ())) };
+        answer.map(|answer| answer.map(ureq::Body::into_reader)).map_err(explained)
+    }
+
+    /// Until then no request has left this machine.
+    pub(crate) fn has_connected(&self) -> bool {
+        self.has_connected.load(Ordering::Relaxed)
+    }
+}
+
+/// The whole body of an answer.
+///
+/// # Errors
+/// When it is cut short, or has more than `bytes_max`.
+pub fn read_all(body: BodyReader<'_>, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let mut content = Vec::new();
+    body.take((bytes_max as u64).saturating_add(1)).read_to_end(&mut content).map_err(|error| explained(error.into()))?;
+    if content.len() > bytes_max { Err(too_much(bytes_max)) } else { Ok(content) }
+}
+
+pub(crate) fn too_much(bytes_max: usize) -> io::Error {
+    io::Error::other(format!("it sent more than {bytes_max} bytes"))
+}
+
+/// No text has the URL, whose query may be a secret.
+pub(crate) fn explained(error: Error) -> io::Error {
+    match error {
+        Error::Timeout(_) => late(),
+        Error::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => io::Error::other("the answer is cut short"),
+        Error::Protocol(_) | Error::LargeResponseHeader(..) => io::Error::other("the answer is not HTTP"),
+        Error::BadUri(_) => io::Error::other("the URL is not valid"),
+        error => error.into_io(),
+    }
+}
+
+/// Asks the system on the calling thread, where that of `ureq` starts one for each request.
+#[derive(Debug)]
+struct HostResolver;
+
+impl Resolver for HostResolver {
+    fn resolve(&self, uri: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
+        let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+        let mut found = Host { name: host_of(uri).to_owned(), port }.resolve().map_err(io::Error::other)?;
+        // Many an /etc/hosts gives this name only 127.0.0.1, also on a host without IPv4.
+        if host_of(uri) == "localhost" && found.iter().all(|address| address.is_ipv4()) {
+            found.push((Ipv6Addr::LOCALHOST, port).into());
+        }
+        let mut addresses = self.empty();
+        found.into_iter().take(ADDRESSES_MAX).for_each(|address| addresses.push(address));
+        Ok(addresses)
+    }
+}
+
+fn host_of(uri: &Uri) -> &str {
+    uri.host().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+#[derive(Debug)]
+struct TlsConnector {
+    config: Option<Arc<ClientConfig>>,
+    has_connected: Arc<AtomicBool>,
+}
+
+impl<Inner: Link> Connector<Inner> for TlsConnector {
+    type Out = Box<dyn Link>;
+
+    fn connect(&self, details: &ConnectionDetails<'_>, inner: Option<Inner>) -> Result<Option<Self::Out>, Error> {
+        let Some(inner) = inner else { return Ok(None) };
+        let link: Box<dyn Link> = match self.config.clone().filter(|_| details.needs_tls()) {
+            Some(config) => Box::new(TlsLink::open(config, details, Box::new(inner))?),
+            None => Box::new(inner),
+        };
+        self.has_connected.store(true, Ordering::Relaxed);
+        Ok(Some(link))
+    }
+}
+
+/// TLS over a socket, or over the tunnel of a proxy.
+#[derive(Debug)]
+struct TlsLink {
+    tls: ClientConnection,
+    inner: Box<dyn Link>,
+    plain: LazyBuffers,
+}
+
+impl TlsLink {
+    fn open(config: Arc<ClientConfig>, details: &ConnectionDetails<'_>, inner: Box<dyn Link>) -> Result<Self, Error> {
+        let tls = ClientConnection::new(config, paddock_tls::server_name(host_of(details.uri))?).map_err(io::Error::other)?;
+        let mut link = Self { tls, inner, plain: LazyBuffers::new(2 * BUFFER_BYTES, BUFFER_BYTES) };
+        while link.tls.is_handshaking() {
+            link.flush(details.timeout)?;
+            match link.receive(details.timeout) {
+                Ok(true) => {}
+                Err(Error::Io(error)) if error.kind() != io::ErrorKind::ConnectionReset => return Err(error.into()),
+                Ok(false) | Err(Error::Io(_)) => return Err(io::Error::other(refusal(CLOSED_IN_HANDSHAKE)).into()),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(link)
+    }
+
+    fn flush(&mut self, timeout: NextTimeout) -> Result<(), Error> {
+        while self.tls.wants_write() {
+            let count = self.tls.write_tls(&mut self.inner.buffers().output())?;
+            self.inner.transmit_output(count, timeout)?;
+        }
+        Ok(())
+    }
+
+    /// Decrypts some input. False at the end of the connection.
+    fn receive(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
+        if self.inner.buffers().input().is_empty() && !self.inner.await_input(timeout)? {
+            return Ok(false);
+        }
+        let count = self.tls.read_tls(&mut self.inner.buffers().input())?;
+        self.inner.buffers().input_consume(count);
+        if let Err(error) = self.tls.process_new_packets() {
+            // The alert tells the server's log why.
+            let _ = self.flush(timeout);
+            return Err(refusal(&paddock_tls::explain(&io::Error::other(error))).into());
+        }
+        Ok(count > 0)
+    }
+}
+
+impl Link for TlsLink {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.plain
+    }
+
+    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
+        for start in (0..amount).step_by(RECORD_BYTES) {
+            self.tls.writer().write_all(&self.plain.output()[start..amount.min(start + RECORD_BYTES)])?;
+            self.flush(timeout)?;
+        }
+        Ok(())
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
+        loop {
+            match self.tls.reader().read(self.plain.input_append_buf()) {
+                // ZooKeeper may close without close_notify. Its answers tell their lengths, so one that is cut off is noticed.
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock && !self.receive(timeout)? => return Ok(false),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                count => {
+                    let count = count?;
+                    self.plain.input_appended(count);
+                    return Ok(count > 0);
+                }
+            }
+        }
+    }
+
+    fn is_open(&mut self) -> bool {
+        self.tls.wants_read() && self.inner.buffers().input().is_empty() && self.inner.is_open()
+    }
+
+    fn is_tls(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,138 @@
+//! Why a request failed, and what to do about it. No message has a URL, nor any text of the server but its error code.
+
+use std::fmt;
+
+use bytes::Bytes;
+use ureq::http::Response;
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// Another attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The settings, the credentials or the bucket must be changed first.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// What differs between the clouds in the advice.
+pub(crate) struct Advice {
+    /// If there are no credentials.
+    pub(crate) login: &'static str,
+    /// If they do not suffice.
+    pub(crate) permission: &'static str,
+    /// The variables that lead to the server.
+    pub(crate) address: &'static str,
+}
+
+/// One exchange with a server.
+pub(crate) struct Attempt {
+    pub(crate) server: String,
+    pub(crate) outcome: Outcome,
+}
+
+pub(crate) enum Outcome {
+    /// The status, and the code of an error.
+    Answer(u16, Option<String>),
+    Silent(String),
+    /// TLS failed. With the variable for the CAs.
+    Untrusted(String, &'static str),
+}
+
+impl Outcome {
+    pub(crate) fn of(answer: &Response<Bytes>) -> Self {
+        let code = || str::from_utf8(answer.body()).ok()?.split_once("<Code>")?.1.split_once("</Code>").map(|(code, _)| code);
+        let code = (!answer.status().is_success()).then(code).flatten();
+        let code = code.filter(|code| code.len() <= 64 && code.chars().all(|c| c.is_ascii_alphanumeric() || c == '.'));
+        Self::Answer(answer.status().as_u16(), code.map(str::to_owned))
+    }
+}
+
+impl Attempt {
+    pub(crate) fn may_pass(&self) -> bool {
+        match &self.outcome {
+            // The second: another conditional write of this object is under way.
+            Outcome::Answer(_, Some(code)) if code == "RequestTimeout" || code == "ConditionalRequestConflict" => true,
+            Outcome::Answer(status, _) => matches!(status, 408 | 429 | 500 | 502..),
+            Outcome::Silent(_) => true,
+            Outcome::Untrusted(..) => false,
+        }
+    }
+}
+
+impl fmt::Display for Attempt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.outcome {
+            Outcome::Answer(status, code) => write!(f, "{} answers {status} ({})", self.server, code.as_deref().unwrap_or("no error code")),
+            Outcome::Silent(why) => write!(f, "{} does not answer: {why}", self.server),
+            Outcome::Untrusted(why, _) => write!(f, "{} cannot be reached safely: {why}", self.server),
+        }
+    }
+}
+
+/// The end of all attempts.
+pub(crate) struct Failure {
+    /// It was the request for credentials.
+    pub(crate) is_login: bool,
+    pub(crate) attempt: Option<Attempt>,
+    pub(crate) error: Box<object_store::Error>,
+}
+
+impl Failure {
+    /// The store's last answer.
+    fn answer(&self) -> Option<(u16, &str)> {
+        match &self.attempt.as_ref().filter(|_| !self.is_login)?.outcome {
+            Outcome::Answer(status, code) => Some((*status, code.as_deref().unwrap_or_default())),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn status(&self) -> Option<u16> {
+        self.answer().map(|(status, _)| status)
+    }
+
+    /// Whether the object is missing. Another 404 is that of a missing bucket, or of a server that is no store.
+    pub(crate) fn is_absence(&self) -> bool {
+        matches!(self.answer(), Some((404, "NoSuchKey" | "BlobNotFound")))
+    }
+
+    /// Whether a conditional write has found the object.
+    pub(crate) fn is_presence(&self) -> bool {
+        matches!(self.answer(), Some((304 | 412, _) | (409, "BlobAlreadyExists")))
+    }
+
+    pub(crate) fn explain(&self, what: &str, advice: &Advice) -> Error {
+        let what = if self.is_login { format!("{what}, since there are no credentials") } else { what.to_owned() };
+        let check_address = format!("Check {}", advice.address);
+        let Some(attempt) = self.attempt.as_ref().filter(|attempt| !matches!(attempt.outcome, Outcome::Answer(200..300, _))) else {
+            // A file is missing, or an answer is not as it should be.
+            let remedy = if self.is_login { advice.login } else { &check_address };
+            return Error::Refused(format!("{what}: {:.300}. {remedy}", self.error.to_string()));
+        };
+        let remedy = match &attempt.outcome {
+            Outcome::Untrusted(_, variable) => &format!("For a private CA, name its certificate in {variable}"),
+            _ if self.is_login => advice.login,
+            Outcome::Silent(_) => &format!("{check_address}, and HTTPS_PROXY if the network needs a proxy"),
+            Outcome::Answer(status, code) => match (code.as_deref().unwrap_or_default(), status) {
+                ("NoSuchBucket" | "ContainerNotFound", _) => "Create the bucket, or correct its name",
+                ("InvalidAccessKeyId" | "SignatureDoesNotMatch" | "AuthenticationFailed", _) => "Check the access key and its secret",
+                ("ExpiredToken" | "InvalidToken", _) => "Renew the session token",
+                ("RequestTimeTooSkewed", _) => "Set the clock of this machine",
+                ("AuthorizationHeaderMalformed" | "InvalidRegion" | "IllegalLocationConstraintException", _) | (_, 301 | 307) => {
+                    "Check that AWS_REGION and AWS_ENDPOINT_URL are those of the bucket"
+                }
+                ("SlowDown" | "ServerBusy", _) | (_, 429) => "The store is overloaded, or limits the rate of requests: try later",
+                (_, 401 | 403) => advice.permission,
+                (_, 407) => "Give the proxy's user and password in its URL",
+                (_, 501) => "The server lacks a feature, such as the encryption that is asked for",
+                (_, 507) => "Make room in the bucket",
+                (_, 500..) => "Check that the server is healthy and has room",
+                _ => &format!("{check_address}, the bucket's quota, and the log of the server"),
+            },
+        };
+        // Outside a cloud no service for credentials will ever answer.
+        let may_pass = attempt.may_pass() && !(self.is_login && matches!(attempt.outcome, Outcome::Silent(_)));
+        (if may_pass { Error::Unavailable } else { Error::Refused })(format!("{what}: {attempt}. {remedy}"))
+    }
+}

@@ -1,0 +1,182 @@
+//! A blocking client for the objects under one prefix in S3, Google's Cloud Storage or Azure's Blob Storage.
+//!
+//! The crate `object_store` signs the requests, gets and renews the credentials of roles, and tries again with growing pauses.
+//! `s3` and `clouds` set it up from the environment, `transport` sends its requests, and `failure` explains what went wrong.
+
+mod clouds;
+mod failure;
+mod s3;
+mod transport;
+mod variables;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use object_store::list::PaginatedListOptions;
+use object_store::path::Path;
+use object_store::{BackoffConfig, ObjectStoreExt, PutMode, RetryConfig};
+
+use crate::clouds::Cloud;
+pub use crate::failure::Error;
+use crate::failure::Failure;
+use crate::transport::Transport;
+use crate::variables::Variables;
+
+/// The forms of a location, for messages.
+pub const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX";
+/// A list of more objects is taken for one that never ends.
+const LISTED_MAX: usize = 10_000_000;
+const PAUSE_FIRST: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_secs(8);
+
+/// What the caller decides.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Time for which a request is repeated while the store is overloaded or away. A signature is valid for five minutes at least.
+    pub patience: Duration,
+    /// Maximum size of an object.
+    pub bytes_max: usize,
+    /// Gets the cause of each failed attempt that may be repeated.
+    pub notice: fn(&str),
+}
+
+/// The objects under a prefix. Their names are relative to it.
+pub struct Objects {
+    cloud: Cloud,
+    /// Scheme and bucket.
+    origin: String,
+    /// Empty, or with a slash at its end.
+    prefix: String,
+    lacks_conditions: AtomicBool,
+}
+
+impl Objects {
+    /// Prepares requests for a location of one of the [`FORMS`], and sends none.
+    ///
+    /// # Errors
+    /// When the location or a variable is missing or wrong.
+    pub fn new(location: &str, environment: impl IntoIterator<Item = (String, String)>, limits: Limits) -> Result<Self, String> {
+        let (scheme, rest) = location.split_once("://").unwrap_or_default();
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        // The location is not repeated: it may have the form key:secret@bucket.
+        let wrong = |why: &str| format!("a location in an object store looks like {FORMS}, but {why}");
+        let open = Cloud::opener(scheme).ok_or_else(|| wrong("this is another kind of URL"))?;
+        if !bucket.starts_with(|c: char| c.is_ascii_alphanumeric())
+            || !bucket.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
+        {
+            return Err(wrong("this has no valid name of a bucket. The endpoint and the credentials come from the environment"));
+        }
+        let parts = || prefix.split('/').filter(|part| !part.is_empty());
+        if parts().any(|part| matches!(part, "." | "..") || part.contains(char::is_control)) {
+            return Err(wrong("this prefix has a dot as a part, or a control character"));
+        }
+        let variables = Variables::new(environment);
+        let backoff = BackoffConfig { init_backoff: PAUSE_FIRST, max_backoff: PAUSE_MAX, base: 2.0 };
+        let retry = RetryConfig { backoff, max_retries: usize::MAX, retry_timeout: limits.patience };
+        let cloud = open(bucket, &variables, Transport::new(scheme, &variables, limits)?, retry)?;
+        let prefix = parts().flat_map(|part| [part, "/"]).collect();
+        Ok(Self { cloud, origin: format!("{scheme}://{bucket}"), prefix, lacks_conditions: AtomicBool::new(false) })
+    }
+
+    /// The names and sizes of all objects.
+    ///
+    /// # Errors
+    /// When the store cannot be reached, or refuses.
+    pub fn list(&self) -> Result<Vec<(String, u64)>, Error> {
+        let (mut found, mut token) = (Vec::new(), None::<String>);
+        loop {
+            let options = PaginatedListOptions { page_token: token.clone(), ..PaginatedListOptions::default() };
+            let prefix = Some(self.prefix.as_str()).filter(|prefix| !prefix.is_empty());
+            let page = self.run(self.cloud.pages().list_paginated(prefix, options)).map_err(|failure| self.error("list", "", &failure))?;
+            for object in page.result.objects {
+                found.extend(object.location.as_ref().strip_prefix(&self.prefix).map(|name| (name.to_owned(), object.size)));
+            }
+            match page.page_token.filter(|next| !next.is_empty()) {
+                None => return Ok(found),
+                next if next != token && found.len() < LISTED_MAX => token = next,
+                _ => return Err(Error::Unavailable(format!("{} sends a list without an end", self.origin))),
+            }
+        }
+    }
+
+    /// The content of an object; `None` if there is none.
+    ///
+    /// # Errors
+    /// As for `list`, and when it is too large.
+    pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, Error> {
+        match self.run(async { self.cloud.objects().get(&self.path(name)?).await?.bytes().await }) {
+            Ok(content) => Ok(Some(content.into())),
+            Err(failure) if failure.is_absence() => Ok(None),
+            Err(failure) => Err(self.error("read", name, &failure)),
+        }
+    }
+
+    /// Writes an object unless it exists. Returns whether it was written.
+    ///
+    /// # Errors
+    /// As for `list`. The object may have been written even so.
+    pub fn create(&self, name: &str, content: &[u8]) -> Result<bool, Error> {
+        if !self.lacks_conditions() {
+            match self.put(name, content, PutMode::Create) {
+                Ok(()) => return Ok(true),
+                Err(failure) if failure.is_presence() => return Ok(false),
+                Err(failure) if failure.status() == Some(501) => self.lacks_conditions.store(true, Ordering::Relaxed),
+                Err(failure) => return Err(self.error("write", name, &failure)),
+            }
+        }
+        if self.get(name)?.is_some() { Ok(false) } else { self.replace(name, content).map(|()| true) }
+    }
+
+    /// Whether the store has refused a conditional write as not implemented. `create` then looks and writes in two steps.
+    pub fn lacks_conditions(&self) -> bool {
+        self.lacks_conditions.load(Ordering::Relaxed)
+    }
+
+    /// Writes an object, also over one that exists.
+    ///
+    /// # Errors
+    /// As for `create`.
+    pub fn replace(&self, name: &str, content: &[u8]) -> Result<(), Error> {
+        self.put(name, content, PutMode::Overwrite).map_err(|failure| self.error("write", name, &failure))
+    }
+
+    /// Removes an object, if it exists.
+    ///
+    /// # Errors
+    /// As for `list`.
+    pub fn remove(&self, name: &str) -> Result<(), Error> {
+        let remove = async {
+            match self.cloud.objects().delete(&self.path(name)?).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(()),
+                removed => removed,
+            }
+        };
+        self.run(remove).map_err(|failure| self.error("remove", name, &failure))
+    }
+
+    fn put(&self, name: &str, content: &[u8], mode: PutMode) -> Result<(), Failure> {
+        self.run(async { self.cloud.put(&self.path(name)?, content, mode).await })
+    }
+
+    fn path(&self, name: &str) -> object_store::Result<Path> {
+        Ok(Path::parse(format!("{}{name}", self.prefix))?)
+    }
+
+    /// Runs a request on this thread, where `transport` blocks and notes its answers.
+    fn run<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<T, Failure> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime without IO needs no resource");
+        let failed = |is_login, error| Failure { is_login, attempt: transport::take_last_attempt(), error: Box::new(error) };
+        // The request would get the credentials too. Apart from it, it is known whose failure an error is.
+        transport::take_last_attempt();
+        runtime.block_on(self.cloud.log_in()).map_err(|error| failed(true, error))?;
+        transport::take_last_attempt();
+        runtime.block_on(request).map_err(|error| failed(false, error))
+    }
+
+    fn error(&self, operation: &str, name: &str, failure: &Failure) -> Error {
+        failure.explain(&format!("cannot {operation} {}/{}{name}", self.origin, self.prefix), self.cloud.advice())
+    }
+}
+
+#[cfg(test)]
+mod tests;

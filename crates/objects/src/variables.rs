@@ -1,0 +1,41 @@
+//! The environment, in which a variable that is empty counts as not set.
+
+use std::collections::BTreeMap;
+
+use ureq::http::Uri;
+
+pub(crate) struct Variables(BTreeMap<String, String>);
+
+impl Variables {
+    pub(crate) fn new(environment: impl IntoIterator<Item = (String, String)>) -> Self {
+        Self(environment.into_iter().map(|(name, value)| (name, value.trim().to_owned())).filter(|(_, value)| !value.is_empty()).collect())
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    /// The first that is set, with its name.
+    pub(crate) fn first<'a>(&self, names: &[&'a str]) -> Option<(&'a str, &str)> {
+        names.iter().find_map(|&name| Some((name, self.get(name)?)))
+    }
+
+    /// The first that is set, which must be the URL of a server. It is not repeated in the error, since it may have a password.
+    pub(crate) fn url(&self, names: &[&str]) -> Result<Option<Uri>, String> {
+        let Some((name, text)) = self.first(names) else { return Ok(None) };
+        let is_sound = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some_and(|host| !host.is_empty());
+        let url = text.parse().ok().filter(is_sound);
+        url.map(Some).ok_or_else(|| format!("{name} is not a URL with http:// or https:// and a host name"))
+    }
+
+    /// Those whose names begin with `prefix` and are keys of `object_store`.
+    pub(crate) fn keys<Key: std::str::FromStr>(&self, prefix: &str) -> Vec<(Key, &str)> {
+        let own = self.0.iter().filter(|(name, _)| name.starts_with(prefix));
+        own.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value.as_str()))).collect()
+    }
+}
+
+/// Without a slash at its end.
+pub(crate) fn text_of(url: &Uri) -> String {
+    url.to_string().trim_end_matches('/').to_owned()
+}
