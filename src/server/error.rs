@@ -32,6 +32,14 @@ pub enum StartError {
         /// The system's error.
         source: std::io::Error,
     },
+    /// The port for the archiver cannot be opened.
+    #[error("cannot serve the archiver on {address}: {source}; change paddock.archive.port or paddock.archive.address")]
+    ArchivePort {
+        /// Host and port as configured.
+        address: String,
+        /// The cause.
+        source: std::io::Error,
+    },
     /// The port of the Prometheus provider cannot be opened.
     #[error("cannot serve metrics on {address}: {source}; change metricsProvider.httpHost or metricsProvider.httpPort")]
     MetricsPort {
@@ -63,7 +71,7 @@ impl StartError {
             Self::Storage(_) | Self::DataNearby(_) => 3,
             Self::AdminServer { .. } => 4,
             Self::Peers(PeersError::Bind { .. }) => 14,
-            Self::Listen { .. } | Self::MetricsPort { .. } | Self::System(_) | Self::Peers(_) => 1,
+            Self::Listen { .. } | Self::MetricsPort { .. } | Self::ArchivePort { .. } | Self::System(_) | Self::Peers(_) => 1,
         }
     }
 }

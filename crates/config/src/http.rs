@@ -5,8 +5,10 @@ use std::fmt;
 
 use smart_default::SmartDefault;
 
+use super::error::Reason;
+use super::settings::Secret;
 use super::text::trim;
-use super::values::{Remarked, any};
+use super::values::{Remarked, any, optional_host};
 
 /// The AdminServer.
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
@@ -50,6 +52,12 @@ pub struct HttpSettings {
     pub data_enabled: bool,
     /// `admin.changes.enabled`.
     pub changes_enabled: bool,
+    /// `paddock.archive.port`.
+    pub archive_port: Option<u16>,
+    /// `paddock.archive.address`; all addresses without.
+    pub archive_address: Option<String>,
+    /// `paddock.archive.readerDigest`: `USER:<base64 of the hash of USER:PASSWORD>`.
+    pub archive_reader: Option<Secret>,
     /// `IPAuthenticationProvider.usexforwardedfor`.
     pub trusts_forwarded_for: bool,
     /// The configuration as it was written.
@@ -100,6 +108,19 @@ pub(super) fn command_url(value: &str) -> Remarked<String> {
 
 pub(super) fn host_names(value: &str) -> Remarked<Vec<String>> {
     any(value.split([',', ' ']).map(trim).filter(|name| !name.is_empty()).map(str::to_owned).collect())
+}
+
+pub(super) fn archive_address(value: &str) -> Result<Option<String>, Reason> {
+    let is_host = !value.contains([' ', '/', ',']);
+    if is_host { Ok(optional_host(value).value) } else { Err(Reason::NotOneOf { expected: "one host name or IP address" }) }
+}
+
+/// A password in the place of its hash would open nothing, and only the archiver would tell.
+pub(super) fn archive_reader(value: &str) -> Result<Option<Secret>, Reason> {
+    // The lengths of SHA-1 and of the two longer hashes.
+    let is_digest = value.split_once(':').is_some_and(|(_, hash)| matches!(hash.len(), 28 | 44) && hash.ends_with('='));
+    let expected = "USER:HASH, with the hash from `printf %s USER:PASSWORD | openssl sha1 -binary | base64`";
+    is_digest.then(|| Some(Secret(value.to_owned()))).ok_or(Reason::NotOneOf { expected })
 }
 
 #[cfg(test)]

@@ -73,7 +73,7 @@ mod tests {
         for key in crate::keys::names().filter(|key| key.starts_with("paddock.") && !has_text.contains(&key.as_str())) {
             let line = format!("{}=12 apples", key.replace("NAME", "a"));
             let told = load(&line).map_or_else(|error| error, |loaded| loaded.notices.iter().map(ToString::to_string).collect());
-            assert!(told.contains("zoo.cfg:1") && told.contains("12 apples"), "{line}: {told}");
+            assert!(told.contains("zoo.cfg:1") && told.contains("12 apples") != crate::may_be_secret(&key), "{line}: {told}");
         }
     }
 }

@@ -614,7 +614,7 @@ fn role(text: &str) -> Option<Role> {
 #[must_use]
 pub fn may_be_secret(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
-    ["password", "passwd", "secret", "superdigest"].iter().any(|word| text.contains(word))
+    ["password", "passwd", "secret", "superdigest", "readerdigest"].iter().any(|word| text.contains(word))
 }
 
 /// The version of a dynamic file: the hexadecimal number behind the last dot of its name, 0 if that is none (`getVersionFromFilename`).

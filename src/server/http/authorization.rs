@@ -43,6 +43,14 @@ const CONTROL_IS_LOCAL: Refusal = Refusal {
 };
 const LOG_IS_CLOSED: Refusal =
     Refusal { status: 403, reason: "Not authorized: the log holds deleted secrets, so while / is open only a super user may read it" };
+const NOT_THE_ARCHIVER: Refusal =
+    Refusal { status: 403, reason: "Not authorized: this port answers only the login of paddock.archive.readerDigest, and super users" };
+
+impl From<Refusal> for paddock_web::Error {
+    fn from(refusal: Refusal) -> Self {
+        Self::new(refusal.status, if refusal.status == 401 { "LOGIN_REQUIRED" } else { "NO_AUTH" }, refusal.reason)
+    }
+}
 
 /// Headers that a proxy adds.
 const PROXY_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
@@ -148,6 +156,17 @@ pub(super) async fn require_log_reader(services: &Services, request: &Request) -
     }
     let who = &identities[0];
     Err(refuse(services, request, &who.scheme, Some(services.context.settings.auth.public_name(who)), LOG_IS_CLOSED))
+}
+
+/// The identities, if the configuration names one of them. The ACL of `/` counts for nothing: any client may have written it.
+pub(super) fn require_archiver(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
+    let identities = identities(services, request)?;
+    let reader = services.settings.http.archive_reader.as_ref();
+    if is_super(&identities) || identities.iter().any(|who| who.scheme == "digest" && reader.is_some_and(|reader| reader.0 == who.id)) {
+        return Ok(identities);
+    }
+    let who = &identities[0];
+    Err(refuse(services, request, &who.scheme, Some(services.context.settings.auth.public_name(who)), NOT_THE_ARCHIVER))
 }
 
 /// Whether [`require_log_reader`] would admit the identities, to show what is possible.

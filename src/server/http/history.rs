@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::authorization::challenged;
 use super::commands::has_role;
-use super::{Services, authorization, writers};
+use super::{Services, authorization, copy_id, writers};
 use crate::admin::ServerView;
 use crate::admin::view::Mode;
 use crate::history::feed::{self, FeedError, FeedPage, Selection};
@@ -42,6 +42,11 @@ pub(super) struct HistoryRoutes {
 
 fn bad(message: &str) -> Error {
     Error::new(400, "BAD_REQUEST", message)
+}
+
+fn check(path: &str) -> Result<(), Error> {
+    let message = "this is not the path of a znode: it has an empty name, a slash at its end, or a forbidden character";
+    if path::is_valid(path) { Ok(()) } else { Err(bad(message)) }
 }
 
 /// The parameters of a request.
@@ -139,21 +144,36 @@ impl HistoryRoutes {
                 "history over HTTP is off; set admin.changes.enabled=true, or run `paddock history PATH --config zoo.cfg` on a member";
             return Err(Error::new(403, "DISABLED", message));
         }
-        let identities = authorization::require_log_reader(&self.services, request).await.map_err(|refusal| {
-            Error::new(refusal.status, if refusal.status == 401 { "LOGIN_REQUIRED" } else { "NO_AUTH" }, refusal.reason)
-        })?;
+        let identities = authorization::require_log_reader(&self.services, request).await?;
         // Browsers drop `.` and `..` from a URL, and keep them in a query.
         let path = request.query("path").filter(|_| request.path == "/page/history").unwrap_or(path).to_owned();
-        if !path::is_valid(&path) {
-            return Err(bad("this is not the path of a znode: it has an empty name, a slash at its end, or a forbidden character"));
-        }
         if route == "changes" {
-            return self.changes(path, Parameters(request)).await;
+            return self.feed(request).await;
         }
+        check(&path)?;
         let response =
             if route == "past" { self.past(path, Parameters(request)).await } else { self.history(path, Parameters(request)).await };
         self.services.node.audit.command(route, request.peer.ip(), &identities, response.is_ok());
         response
+    }
+
+    /// The route `changes`, for a caller that may read the log.
+    pub(super) async fn feed(&self, request: &Request) -> Result<Response, Error> {
+        let Some(("changes", path)) = Self::split(&request.path) else {
+            return Err(Error::new(404, "NOT_FOUND", "this port has only /v1/changes and /commands/snapshot"));
+        };
+        check(path)?;
+        let response = self.changes(path.to_owned(), Parameters(request)).await?;
+        if request.query("format") != Some("log") {
+            return Ok(response);
+        }
+        // On a full disk the feed must go on, without the header.
+        let dir = self.services.snapshots.directories.snap_dir().to_owned();
+        Ok(self
+            .with_log(move |_| copy_id::of(&dir))
+            .await
+            .into_iter()
+            .fold(response, |response, id| response.with_header("Paddock-Copy", id)))
     }
 
     async fn with_log<T: Send + 'static>(&self, work: impl FnOnce(&mut LogScanner) -> T + Send + 'static) -> T {

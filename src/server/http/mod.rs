@@ -1,8 +1,10 @@
 //! The server's HTTP ports: what is opened, and what the handlers may use.
 
+mod archive_port;
 mod authorization;
 mod commands;
 mod control;
+mod copy_id;
 mod ensemble_reports;
 mod health;
 mod history;
@@ -84,11 +86,13 @@ pub(super) fn start(
         control_turn: Arc::default(),
         scrub_turn: Arc::default(),
     });
+    // Before the AdminServer, which does without its default port.
+    let archive_port = archive_port::open(&services)?;
     let admin_port = port::open_admin(&services)?;
     let metrics_ports = metrics::open_ports(&services)?;
     tokio::spawn(members::serve(Arc::clone(&services), admin_port.as_ref().and_then(|(listener, _)| listener.local_addr().ok())));
     writers::start(&services)?;
-    if admin_port.is_none() && metrics_ports.is_empty() {
+    if admin_port.is_none() && archive_port.is_none() && metrics_ports.is_empty() {
         return Ok(None);
     }
     let thread = HttpThread::start()?;
@@ -96,6 +100,9 @@ pub(super) fn start(
     thread.spawn(metrics::advance_window(Arc::clone(&services)));
     for (listener, options) in metrics_ports {
         thread.serve(listener, options, metrics::handler(Arc::clone(&services)))?;
+    }
+    if let Some((listener, options)) = archive_port {
+        thread.serve(listener, options, archive_port::handler(&services))?;
     }
     if let Some((listener, options)) = admin_port {
         let router = Arc::new(Router::new(Arc::clone(&services), &thread));

@@ -33,9 +33,18 @@ pub(super) fn options(settings: &Settings) -> Options {
     }
 }
 
+/// With the HTTPS of the AdminServer.
+pub(super) fn admin_options(Services { settings, certificates, node, .. }: &Services) -> Options {
+    let admits_plain = !settings.http.force_https;
+    let https = |stores| Arc::new(PortTls { stores, admits_plain, is_admin: true, stats: Arc::clone(&node.stats) }) as _;
+    Options { https: certificates.admin().map(https), ..options(settings) }
+}
+
 /// Opens the port of the AdminServer; `None` if it is switched off, if it lacks the stores for HTTPS, or if its default port is taken, as
 /// with several servers on a host.
-pub(super) fn open_admin(Services { settings, certificates, node, .. }: &Services) -> Result<Option<(TcpListener, Options)>, StartError> {
+pub(super) fn open_admin(
+    services @ Services { settings, certificates, .. }: &Services,
+) -> Result<Option<(TcpListener, Options)>, StartError> {
     let http = &settings.http;
     if !http.enabled {
         return Ok(None);
@@ -44,8 +53,6 @@ pub(super) fn open_admin(Services { settings, certificates, node, .. }: &Service
         tracing::warn!("{warning}");
         return Ok(None);
     }
-    let https = |stores| Arc::new(PortTls { stores, admits_plain: !http.force_https, is_admin: true, stats: Arc::clone(&node.stats) }) as _;
-    let options = Options { https: certificates.admin().map(https), ..options(settings) };
     let host = http.address.as_deref().unwrap_or(loopback());
     let port = http.port.unwrap_or(HttpSettings::DEFAULT_PORT);
     let listener = match bind(host, port) {
@@ -62,7 +69,13 @@ pub(super) fn open_admin(Services { settings, certificates, node, .. }: &Service
         Some(_) => tracing::info!(url, "Started AdminServer"),
         None => tracing::info!(url, "Started AdminServer on loopback only; for other hosts set admin.serverAddress"),
     }
-    Ok(Some((listener, options)))
+    if http.changes_enabled && !listener.local_addr()?.ip().is_loopback() && (http.snapshot_enabled || http.restore_enabled) {
+        tracing::warn!(
+            "unless an ACL closes /, whoever reaches the AdminServer can take a snapshot or restore one. An archiver needs neither \
+             admin.serverAddress nor admin.changes.enabled: give it paddock.archive.port"
+        );
+    }
+    Ok(Some((listener, admin_options(services))))
 }
 
 /// TLS of an HTTP port.

@@ -41,14 +41,24 @@ struct Permit {
 
 impl Limited {
     async fn admit(&self, services: &Services, request: &Request, limited_count: &Counter) -> Result<Permit, Response> {
-        let name = self.name;
-        let as_asked = name_in(services, &request.path).unwrap_or(name);
+        let as_asked = name_in(services, &request.path).unwrap_or(self.name);
         let identities = require_root(services, request).await.map_err(|refusal| failure(refusal.status, as_asked, refusal.reason))?;
+        self.permit(services, request, identities, limited_count).map_err(|refusal| *refusal)
+    }
+
+    fn permit(
+        &self,
+        services: &Services,
+        request: &Request,
+        identities: Vec<Identity>,
+        limited_count: &Counter,
+    ) -> Result<Permit, Box<Response>> {
+        let name = self.name;
         if !self.is_enabled {
-            return Err(failure(503, name, &format!("switched off by admin.{name}.enabled=false")));
+            return Err(failure(503, name, &format!("switched off by admin.{name}.enabled=false")).into());
         }
         if !services.settings.storage.serialize_last_processed_zxid {
-            return Err(failure(500, name, "this command needs serializeLastProcessedZxid.enabled=true"));
+            return Err(failure(500, name, "this command needs serializeLastProcessedZxid.enabled=true").into());
         }
         let last = Arc::clone(&self.last).try_lock_owned().ok();
         let wait = last.as_ref().and_then(|last| self.interval.checked_sub((**last)?.elapsed()));
@@ -57,7 +67,7 @@ impl Limited {
             _ => {
                 limited_count.inc();
                 let seconds = wait.unwrap_or_default().as_secs() + 1;
-                Err(respond(429, fields! { "command": name, "error": None }).with_header("retry-after", seconds.to_string()))
+                Err(respond(429, fields! { "command": name, "error": None }).with_header("retry-after", seconds.to_string()).into())
             }
         }
     }
@@ -93,12 +103,27 @@ impl Transfers {
         }
     }
 
+    /// `admin.snapshot.enabled` is about the AdminServer alone.
+    pub(super) fn for_archiver(services: Arc<Services>) -> Self {
+        let mut transfers = Self::new(services);
+        transfers.snapshots.is_enabled = true;
+        transfers
+    }
+
     pub(super) async fn snapshot(&self, request: &Request) -> Response {
+        match require_root(&self.services, request).await {
+            Ok(identities) => self.snapshot_for(request, identities).await,
+            Err(refusal) => failure(refusal.status, name_in(&self.services, &request.path).unwrap_or("snapshot"), refusal.reason),
+        }
+    }
+
+    /// For a caller that may have one.
+    pub(super) async fn snapshot_for(&self, request: &Request, identities: Vec<Identity>) -> Response {
         let services = Arc::clone(&self.services);
         let is_streaming = request.query("streaming").is_none_or(|value| value.eq_ignore_ascii_case("true"));
-        match self.snapshots.admit(&services, request, &services.node.stats.metrics.counters.snapshot_rate_limited_count).await {
+        match self.snapshots.permit(&services, request, identities, &services.node.stats.metrics.counters.snapshot_rate_limited_count) {
             Ok(turn) => blocking(move || turn.end(&services, take_snapshot(&services, is_streaming))).await,
-            Err(refusal) => refusal,
+            Err(refusal) => *refusal,
         }
     }
 

@@ -43,7 +43,7 @@ impl Certificates {
         let kinds = [
             ("client", &tls.client, tls.serves_clients() || tls.may_serve_clients_later),
             ("quorum", &tls.quorum, tls.serves_peers() && settings.ensemble.is_member),
-            ("admin", &admin, http.enabled && (http.force_https || http.port_unification)),
+            ("admin", &admin, (http.enabled || http.archive_port.is_some()) && (http.force_https || http.port_unification)),
             ("metrics", &settings.metrics.ssl, settings.metrics.https_port.is_some()),
         ];
         let (mut all, mut admin_warning) = (Vec::new(), None);

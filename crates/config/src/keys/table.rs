@@ -434,6 +434,14 @@ pub(super) const TABLE: &[Section] = sections! {
         /// Serves the change feed and the history of znodes, to a super user or to an identity with every permission on a `/` that is not
         /// open to all.
         "admin.changes.enabled": Is("false"), Restart, http.changes_enabled = property_bool;
+        /// A port for `paddock archive`, with the change feed and the snapshot alone. It has the HTTPS of the AdminServer, and answers only
+        /// the login of `paddock.archive.readerDigest` and super users.
+        "paddock.archive.port": Unset("none"), Restart, http.archive_port = |v| optional_port(v, 0);
+        /// The address of that port.
+        "paddock.archive.address": Unset("all addresses"), Restart, http.archive_address = http::archive_address;
+        /// `USER:HASH` of a login that may read all data on that port, and may do nothing anywhere else. The hash is made like that of
+        /// `DigestAuthenticationProvider.superDigest`.
+        "paddock.archive.readerDigest": Unset("none"), Restart, http.archive_reader = http::archive_reader;
         /// The last address of the header `X-Forwarded-For` is the caller's. Use it only if callers cannot bypass the proxy.
         "IPAuthenticationProvider.usexforwardedfor": Is("false"), Restart, http.trusts_forwarded_for = property_bool;
         /// `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider` opens a port for Prometheus.

@@ -1,0 +1,65 @@
+//! The port for `paddock archive`. It has the change feed and the snapshot and nothing else, and answers only a configured login.
+//!
+//! So an archive needs no AdminServer on the network, no ACL on `/`, and no password that could change anything.
+
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use paddock_http::{Handler, Method, Options, Reply, Request, Response};
+use paddock_web::Error;
+
+use super::authorization::require_archiver;
+use super::commands::has_role;
+use super::history::HistoryRoutes;
+use super::transfer::Transfers;
+use super::{Services, port};
+use crate::server::error::StartError;
+
+struct ArchiveRoutes {
+    services: Arc<Services>,
+    history: HistoryRoutes,
+    transfers: Transfers,
+}
+
+/// `None` without `paddock.archive.port`. It has the HTTPS of the AdminServer, and stays closed if that lacks its stores.
+pub(super) fn open(services: &Services) -> Result<Option<(TcpListener, Options)>, StartError> {
+    let (http, auth) = (&services.settings.http, &services.settings.auth);
+    let Some(number) = http.archive_port else { return Ok(None) };
+    if let Some(warning) = &services.certificates.admin_warning {
+        tracing::warn!("paddock.archive.port stays closed: {warning}");
+        return Ok(None);
+    }
+    let host = http.archive_address.as_deref().unwrap_or("0.0.0.0");
+    let listener = port::bind(host, number).map_err(|source| StartError::ArchivePort { address: format!("{host}:{number}"), source })?;
+    let scheme = if http.force_https { "https" } else { "http" };
+    tracing::info!(url = format!("{scheme}://{}", listener.local_addr()?), "serving the archiver");
+    if http.archive_reader.is_none() && auth.super_digest.is_none() {
+        tracing::warn!("no password opens paddock.archive.port: set paddock.archive.readerDigest");
+    }
+    let mut options = Options { probe_paths: &[], ..port::admin_options(services) };
+    options.own_hosts.extend(http.archive_address.clone());
+    Ok(Some((listener, options)))
+}
+
+pub(super) fn handler(services: &Arc<Services>) -> Arc<dyn Handler> {
+    let (history, transfers) = (HistoryRoutes::new(services), Transfers::for_archiver(Arc::clone(services)));
+    let routes = Arc::new(ArchiveRoutes { services: Arc::clone(services), history, transfers });
+    Arc::new(move |request: Request| -> Reply {
+        let routes = Arc::clone(&routes);
+        Box::pin(async move { routes.route(&request).await.unwrap_or_else(Error::response).with_header("Cache-Control", "no-store") })
+    })
+}
+
+impl ArchiveRoutes {
+    async fn route(&self, request: &Request) -> Result<Response, Error> {
+        let identities = require_archiver(&self.services, request)?;
+        if request.method != Method::Get || request.is_head {
+            return Ok(Response::method_not_allowed("GET"));
+        }
+        match request.path.as_str() {
+            "/commands/snapshot" if has_role(&self.services) => Ok(self.transfers.snapshot_for(request, identities).await),
+            "/commands/snapshot" => Err(Error::new(503, "NOT_SERVING", "this member is not synchronized with a leader; ask another one")),
+            _ => self.history.feed(request).await,
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The name of this server's copy of the data. By it an archiver tells its ensemble from one that was restored or copied from it.
+//!
+//! It is a random number in a file beside the snapshots, which no backup holds, and the inode of that file, which no copy keeps.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+const NAME: &str = "paddock-copy-id";
+
+/// Makes the file if it is missing or cut short. The caller keeps two calls apart.
+pub(super) fn of(snap_dir: &Path) -> io::Result<String> {
+    let path = snap_dir.join(NAME);
+    let stored = match fs::read(&path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        read => read.ok().and_then(|text| u64::from_str_radix(str::from_utf8(&text).ok()?.strip_suffix('\n')?, 16).ok()),
+    };
+    let number = stored.unwrap_or_else(|| fastrand::u64(..));
+    if stored.is_none() {
+        let mut file = File::create(&path)?;
+        file.write_all(format!("{number:016x}\n").as_bytes())?;
+        file.sync_all()?;
+    }
+    Ok(format!("{number:016x}-{:x}", fs::metadata(&path)?.ino()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_stays_with_a_directory_and_is_not_copied() {
+        let [own, copy, other] = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
+        let id = |dir: &tempfile::TempDir| of(dir.path()).expect("writable");
+        let first = id(&own);
+        fs::copy(own.path().join(NAME), copy.path().join(NAME)).expect("writable");
+        assert!(id(&own) == first && id(&copy) != first && id(&other)[..16] != first[..16]);
+    }
+}
