@@ -250,7 +250,7 @@ differential-long: build ## a million random requests to Java and Paddock, compa
 	compat-tests/differential/run --long
 
 .PHONY: archive-long
-archive-long: build ## 100 restores from S3 after kills, the loss in a disaster, the archiver under load, and 200 reconnects; 15 minutes
+archive-long: build ## four object stores and a mount, 100 restores after kills, the loss in a disaster, the archiver under load, 200 reconnects; 20 minutes
 	compat-tests/archive/run --long
 
 .PHONY: environments-long

@@ -9,11 +9,9 @@ import subprocess
 
 import stage
 import zkwire as zk
-from harness import PASSWORD, SECONDS, Archiver, Writer, assert_exact, ensemble, milliseconds, moment, now_ms, standalone
+from harness import PASSWORD, QUICKLY, SECONDS, Archiver, Writer, assert_exact, ensemble, milliseconds, moment, now_ms, standalone
 from members import wait_for
 from seaweed import BUCKET, Seaweed
-
-QUICKLY = ("--interval", "200ms")
 
 
 def restores_from_s3_after_kills(folder, kills=2, restores=1):
@@ -72,7 +70,7 @@ def two_archivers_retention_and_damage(folder):
     wait_for(lambda: milliseconds(first.lines()[0]["from"] or moment(0)) > began_ms, "the removal of the first base", SECONDS)
     first.stop()
     second.stop()
-    first = Archiver(folder / "third", [server], target, *QUICKLY, "--base-interval", "1s").start()
+    first = Archiver(folder / "third", [server], target, *QUICKLY, "--keep", "1d", "--base-interval", "1s").start()
     first.wait_for_log("stored a base", 2)
     first.stop()
     first.arguments[-2] = "1d"
@@ -119,6 +117,9 @@ def an_ensemble_that_goes_back(folder):
         writer.wait(count)
         live = writer.finish()
         if number:
+            # The member's copy is known, as that of a clone of its disk would be.
+            assert "has another transaction" in archiver.run(*archiver.arguments, code=1)
+            archiver.arguments[1:1] = ["--take-over", "line-000001"]
             archiver.start()
         archiver.wait_for_log("stored a base", number + 1)
         states.append((live, now_ms() + 100))
@@ -126,11 +127,15 @@ def an_ensemble_that_goes_back(folder):
         assert bool(archiver.metric("last_gap_timestamp_seconds")) == bool(number)
         archiver.stop()
         server.stop()
-        shutil.rmtree(server.data_dir)
+        server.remove_store()
+        for file in server.data_dir.glob("version-2/[ls]*.*"):
+            file.unlink()
         if not number:
-            shutil.copytree(folder / "copy", server.data_dir)
+            shutil.copytree(folder / "copy", server.data_dir, dirs_exist_ok=True)
+        else:
+            shutil.rmtree(server.data_dir)
         server.start()
-    assert "has another transaction" in archiver.log()
+    archiver.arguments[2] = "line-000002"
     archiver.start().wait_for_log("stored a base", 3)
     archiver.stop()
     for live, ms in states:
@@ -142,7 +147,7 @@ def an_ensemble_that_goes_back(folder):
 def wrong_settings_and_a_full_target(folder):
     server = standalone(folder / "server")
     archiver = Archiver(folder, [server], folder / "archive", *QUICKLY)
-    said = archiver.run(*archiver.arguments, code=1, PADDOCK_ADMIN_AUTHORIZATION="digest super:a-wrong-one")
+    said = archiver.run(*archiver.arguments, code=1, PADDOCK_ADMIN_AUTHORIZATION="digest archiver:a-wrong-one")
     assert "PADDOCK_ADMIN_AUTHORIZATION" in said and "a-wrong-one" not in said, said
     assert "is no archive, and holds" in archiver.run(*archiver.arguments[:-1], server.data_dir, code=1)
     assert "set AWS_ENDPOINT_URL" in archiver.run(*archiver.arguments[:-1], "s3://bucket", code=2)
@@ -193,6 +198,7 @@ def a_lost_ensemble_is_restored(folder):
     with members.start().client(1) as client:
         assert_exact(zk.dump(client, "/w"), live, middle_ms)
         assert client.set_data("/w", b"later").mzxid > live["/w"].stat.mzxid
+    archiver.arguments[1:1] = ["--take-over", "line-000001"]
     archiver.start().wait_for_log("stored a base", 2)
     archiver.wait_restorable(now_ms())
     archiver.stop()

@@ -2,6 +2,7 @@
 import base64
 import datetime
 import hashlib
+import http.client
 import json
 import os
 import random
@@ -18,25 +19,24 @@ from members import Ensemble, sync, wait_for
 from servers import Server
 
 SECONDS = 120
+QUICKLY = ("--interval", "200ms")
 PASSWORD = "a-password-for-the-archiver"
-DIGEST = base64.b64encode(hashlib.sha1(f"super:{PASSWORD}".encode()).digest()).decode()
+DIGEST = base64.b64encode(hashlib.sha1(f"archiver:{PASSWORD}".encode()).digest()).decode()
 SETTINGS = {
-    "admin.enableServer": "true",
-    "admin.serverAddress": servers.HOST,
-    "admin.changes.enabled": "true",
-    "DigestAuthenticationProvider.superDigest": f"super:{DIGEST}",
+    "paddock.archive.address": servers.HOST,
+    "paddock.archive.readerDigest": f"archiver:{DIGEST}",
     "preAllocSize": "1024",
 }
 
 
 def standalone(folder, **settings):
-    return Server("paddock", folder, {**SETTINGS, "admin.serverPort": servers.free_port(), **settings}).start()
+    return Server("paddock", folder, {**SETTINGS, "paddock.archive.port": servers.free_port(), **settings}).start()
 
 
 def ensemble(folder):
     members = Ensemble("paddock", folder, settings=SETTINGS)
     for server in members.servers.values():
-        server.settings["admin.serverPort"] = servers.free_port()
+        server.settings["paddock.archive.port"] = servers.free_port()
     return members.start()
 
 
@@ -52,15 +52,28 @@ def now_ms():
     return int(time.time() * 1000)
 
 
+def get(port: int | str, path: str, login: str | None = None, method: str = "GET") -> tuple[int, bytes]:
+    link = http.client.HTTPConnection(servers.HOST, int(port), timeout=SECONDS)
+    try:
+        link.request(method, path, headers={"Authorization": login} if login else {})
+        answer = link.getresponse()
+        return answer.status, answer.read()
+    finally:
+        link.close()
+
+
 class Archiver:
     """`paddock archive`, and the other commands with its variables."""
 
     def __init__(self, folder, members, target, *options, variables=None):
         folder.mkdir(exist_ok=True)
         self.folder, self.target, self.port = folder, target, servers.free_port()
-        inherited = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
-        self.variables = {**inherited, "PADDOCK_ADMIN_AUTHORIZATION": f"digest super:{PASSWORD}", **(variables or {})}
-        addresses = ",".join(f"{member.host}:{member.settings['admin.serverPort']}" for member in members)
+        self.members = list(members)
+        # No credentials and no endpoint of this machine's user.
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "AZURE_", "GOOGLE_", "GCE_"))}
+        inherited |= {"HOME": str(folder), "AWS_EC2_METADATA_DISABLED": "true"}
+        self.variables = {**inherited, "PADDOCK_ADMIN_AUTHORIZATION": f"digest archiver:{PASSWORD}", **(variables or {})}
+        addresses = ",".join(f"{member.host}:{member.settings['paddock.archive.port']}" for member in self.members)
         self.arguments = ["archive", "--admin-server", addresses, "--metrics", f"{servers.HOST}:{self.port}", *options, str(target)]
         self.prefix = []
         self.process = None

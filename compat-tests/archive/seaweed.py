@@ -1,50 +1,26 @@
 """SeaweedFS from conda-forge as the S3 server. It opens many ports, so it runs only in a network with nothing but loopback."""
 import atexit
-import functools
 import json
 import pathlib
 import secrets
-import shutil
 import socket
 import subprocess
 import urllib.request
 
 import certificates
-import debian
-import deps
-import isolation
 import servers
-import stage
+import tools
 from members import wait_for
 
-VERSION = "4.18"
 START_SECONDS = 120
 BUCKET = "archives"
-
-
-@functools.cache
-def program() -> pathlib.Path:
-    folder = stage.DEPS.resolve() / f"seaweedfs-{VERSION}"
-    with deps.locked(folder.name):
-        if not (folder / "complete").exists():
-            stage.need("micromamba")
-            shutil.rmtree(folder, ignore_errors=True)
-            debian.run(["micromamba", "create", "-q", "-y", "-p", str(folder), "-c", "conda-forge", "--no-deps", f"seaweedfs={VERSION}"],
-                       folder.parent)
-            (folder / "complete").touch()
-    return folder / "bin/weed"
-
-
-@functools.cache
-def isolate() -> None:
-    isolation.enter()
 
 
 class Seaweed:
     """A server with one bucket, and with TLS. `variables` lead to it."""
 
     def __init__(self, folder: pathlib.Path) -> None:
-        isolate()
+        tools.isolate()
         self.folder = folder
         (folder / "data").mkdir(parents=True)
         authority = certificates.Authority(folder)
@@ -54,7 +30,7 @@ class Seaweed:
         (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
         self.ports = {f"{part}.port{kind}": servers.free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
         self.command = [
-            str(program()), "server", "-dir=data", f"-ip={servers.HOST}", "-master.volumeSizeLimitMB=512", "-volume.max=100",
+            str(tools.seaweed()), "server", "-dir=data", f"-ip={servers.HOST}", "-master.volumeSizeLimitMB=512", "-volume.max=100",
             "-master.electionTimeout=1s", "-master.telemetry=false",
             "-volume.minFreeSpace=0.01", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", f"-s3.cert.file={leaf.certificate}",
             f"-s3.key.file={leaf.key}", *(f"-{name}={port}" for name, port in self.ports.items()),

@@ -55,6 +55,10 @@ impl FeedMembers {
         Arc::clone(&self.addresses[self.current])
     }
 
+    pub(super) fn all(&self) -> &[Arc<Address>] {
+        &self.addresses
+    }
+
     pub(super) fn names(&self) -> Vec<String> {
         self.addresses.iter().map(ToString::to_string).collect()
     }

@@ -136,7 +136,8 @@ fn from_backups(source: &Path, limit: Moment) -> Result<RestoreOrigin> {
 
 fn from_archive(source: &Path, archive: &Archive, limit: Moment) -> Result<RestoreOrigin> {
     console::status(format_args!("replaying {}", source.display()));
-    let (state, remarks) = archive.state_at(limit)?;
+    let (state, mut remarks) = archive.state_at(limit)?;
+    remarks.extend(archive.take_over_note());
     let (backup, epochs) = (source.to_path_buf(), SavedEpochs::default());
     Ok(RestoreOrigin { backup, state: state.into(), epochs, of_backup: archive.highest_epoch(), remarks })
 }

@@ -12,14 +12,16 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 
 use super::args::ArchiveArguments;
 use super::base::{LocalSnapshot, StoredSnapshot};
-use super::catalog::{self, Base, LineId, MARKER};
-use super::feed::{self, FeedCursor};
+use super::catalog::{self, ArchiveLine, Base, LineId, MARKER};
+use super::feed::{self, FeedCursor, MemberCopy};
 use super::metrics::{ArchiveMetrics, ArchiveTask, TASK_NAMES};
+use super::owner::{self, Succession};
 use super::store::ObjectStore;
 use super::tail::LineTail;
 use super::{log, retention};
 use crate::backup::members::{FeedFailure, FeedFault, FeedMembers};
 use crate::backup::{BackupError, BackupReport, Result, now_ms};
+use crate::ids::Zxid;
 
 /// Time between two requests to a member that had little to send, and after a failure.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -48,8 +50,7 @@ struct Archiver<'a> {
     upload: Option<JoinHandle<Result<StoredSnapshot>>>,
     next_base: Instant,
     base_pause: Duration,
-    /// Its result is a line that can no longer be continued.
-    retention: Option<JoinHandle<Result<Option<LineId>>>>,
+    retention: Option<JoinHandle<Upkeep>>,
     next_retention: Instant,
     /// For each task, since when it fails, and when that was last logged.
     failing: [Option<(Instant, Instant)>; TASK_NAMES.len()],
@@ -58,14 +59,25 @@ struct Archiver<'a> {
 enum ArchiverPhase {
     /// The archive has not been read yet, or has changed.
     Joining,
+    Succeeding(Box<Succession>),
     Beginning(LineId),
     Following(Box<LineTail>),
 }
 
+/// What the thread of the retention has found.
+struct Upkeep {
+    /// The line that was followed, and the copies that have its history.
+    copies: Option<(LineId, Vec<String>)>,
+    /// The newest line that is left.
+    newest: Result<ArchiveLine>,
+    /// Whether the line that was followed had a base.
+    had_base: bool,
+}
+
 pub(super) fn run(arguments: &ArchiveArguments) -> Result<BackupReport> {
     let members = FeedMembers::new(arguments.admin.addresses(arguments.config.path())?);
-    let store = Arc::new(ObjectStore::new(arguments.target.as_deref().expect("clap demands a target"))?);
-    let metrics = Arc::new(ArchiveMetrics { complete_ms: now_ms().into(), ..ArchiveMetrics::default() });
+    let store = Arc::new(ObjectStore::for_archiver(arguments.target.as_deref().expect("clap demands a target"))?);
+    let metrics = Arc::new(ArchiveMetrics { interval: arguments.interval, complete_ms: now_ms().into(), ..ArchiveMetrics::default() });
     let _http = arguments.metrics.map(|address| metrics.serve(address)).transpose()?;
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [SIGTERM, SIGINT] {
@@ -101,10 +113,8 @@ impl Archiver<'_> {
     /// Returns whether there is more to do at once.
     fn step(&mut self) -> Result<bool> {
         let is_busy = match self.phase {
-            ArchiverPhase::Joining => match self.join() {
-                Err(error) if !self.has_worked && !matches!(error, BackupError::Unavailable(_)) => return Err(error),
-                joined => return Ok(self.note(ArchiveTask::Write, joined).is_some()),
-            },
+            ArchiverPhase::Joining => return self.join(),
+            ArchiverPhase::Succeeding(_) => return self.succeed(),
             ArchiverPhase::Beginning(line) => self.begin(line)?,
             ArchiverPhase::Following(_) => self.follow()?,
         };
@@ -128,7 +138,85 @@ impl Archiver<'_> {
         result.ok()
     }
 
-    fn join(&mut self) -> Result<()> {
+    /// A failure of the target ends the process only at its start, and only if it is that of a setting.
+    fn note_target<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(error) if !self.has_worked && !matches!(error, BackupError::Unavailable(_)) => Err(error),
+            result => Ok(self.note(ArchiveTask::Write, result)),
+        }
+    }
+
+    fn join(&mut self) -> Result<bool> {
+        let found = self.open_target();
+        let Some(mut phase) = self.note_target(found)? else { return Ok(false) };
+        self.members.forget_failures();
+        if let ArchiverPhase::Following(tail) = &mut phase {
+            // A copy of the members' files can continue the log too, if it was made after the last txn.
+            let is_own = |member: &MemberCopy| member.id.is_none() || tail.copies.has(member);
+            match if tail.copies.0.is_empty() { Some(true) } else { self.find_member(is_own)? } {
+                None => return Ok(false),
+                Some(true) => log(format_args!("continues {}/{} after transaction {}", self.store, tail.line, tail.cursor.zxid)),
+                Some(false) => {
+                    return self.end_line(tail.line, "none of these members has a data directory that it was written from".into(), None);
+                }
+            }
+            tail.interval = self.arguments.interval;
+            self.metrics.gap_ms.store(tail.gap_ms, Relaxed);
+            tail.restorable_ms().into_iter().for_each(|time_ms| self.metrics.complete_ms.store(time_ms, Release));
+        }
+        self.phase = phase;
+        Ok(true)
+    }
+
+    /// Whether a member passes a test; `None` while none does and some do not answer.
+    fn find_member(&mut self, passes: impl Fn(&MemberCopy) -> bool) -> Result<Option<bool>> {
+        let mut have_all_answered = true;
+        for _ in 0..self.members.all().len() {
+            match feed::probe(&mut self.members, &mut self.silence_max) {
+                Ok(member) if passes(&member) => return Ok(Some(true)),
+                Ok(_) => self.members.turn_to_next(),
+                Err(failure) => have_all_answered &= self.note_read::<()>(Err(failure))?.is_some(),
+            }
+        }
+        Ok(have_all_answered.then_some(false))
+    }
+
+    /// `purged` is as for a [`Succession`].
+    fn end_line(&mut self, line: LineId, why: String, purged: Option<Zxid>) -> Result<bool> {
+        let succession = Succession::new(&self.store, line, why, purged);
+        self.phase =
+            self.note_target(succession)?.map_or(ArchiverPhase::Joining, |succession| ArchiverPhase::Succeeding(succession.into()));
+        Ok(false)
+    }
+
+    /// Begins the next line once it is known that the archive is this ensemble's, and that nobody writes the last line.
+    fn succeed(&mut self) -> Result<bool> {
+        let ArchiverPhase::Succeeding(last) = std::mem::replace(&mut self.phase, ArchiverPhase::Joining) else { return Ok(true) };
+        let Some(has_grown) = self.note_target(last.has_grown(&self.store))? else { return Ok(false) };
+        match has_grown {
+            // It may be the last write of a second archiver of this ensemble.
+            true if self.has_worked => return Ok(false),
+            true => return Err(owner::still_written(&self.store, last.line, &last.why)),
+            false => {}
+        }
+        let is_heir = match last.has_waited() {
+            false => None,
+            true if self.arguments.take_over == Some(last.line) => Some(true),
+            true => self.find_member(|member| last.is_heir(member))?,
+        };
+        self.phase = match is_heir {
+            None => ArchiverPhase::Succeeding(last),
+            Some(false) => return Err(owner::foreign(&self.store, last.line, &last.why)),
+            Some(true) => {
+                log(format_args!("the archive has a gap: {}. A new timeline begins", last.why));
+                ArchiverPhase::Beginning(last.line.next())
+            }
+        };
+        Ok(false)
+    }
+
+    /// Makes the target an archive, and reads where it ends.
+    fn open_target(&self) -> Result<ArchiverPhase> {
         let store = &*self.store;
         let marker = catalog::marker_text();
         if !catalog::is_archive(store)? {
@@ -139,30 +227,19 @@ impl Archiver<'_> {
             store.create(MARKER, marker.as_bytes())?;
         }
         match store.create(MARKER, marker.as_bytes()) {
-            Ok(true) => log(format_args!("{store} overwrites objects in spite of If-None-Match: never run two archivers on it")),
+            Ok(is_written) if is_written || store.lacks_conditions() => {
+                log(format_args!("{store} cannot write an object only if it is absent: never run two archivers on it"));
+            }
             // A full target must get its retention.
-            Ok(false) | Err(BackupError::Unavailable(_)) => {}
+            Ok(_) | Err(BackupError::Unavailable(_)) => {}
             Err(error) => return Err(error),
         }
-        self.members.forget_failures();
-        let Some(line) = catalog::lines(store)?.pop() else {
-            self.phase = ArchiverPhase::Beginning(LineId(1));
-            return Ok(());
-        };
-        self.phase = match LineTail::resume(store, &line) {
-            Ok(tail) => {
-                log(format_args!("continues {store}/{} after transaction {}", line.id, tail.cursor.zxid));
-                self.metrics.gap_ms.store(tail.gap_ms, Relaxed);
-                tail.restorable_ms().into_iter().for_each(|time_ms| self.metrics.complete_ms.store(time_ms, Release));
-                ArchiverPhase::Following(Box::new(tail))
-            }
-            Err(BackupError::Damaged(why)) => {
-                log(format_args!("{why}. A new timeline begins"));
-                ArchiverPhase::Beginning(LineId(line.id.0 + 1))
-            }
-            Err(error) => return Err(error),
-        };
-        Ok(())
+        let Some(line) = catalog::lines(store)?.pop() else { return Ok(ArchiverPhase::Beginning(LineId(1))) };
+        match LineTail::resume(store, &line) {
+            Ok(tail) => Ok(ArchiverPhase::Following(Box::new(tail))),
+            Err(BackupError::Damaged(why)) => Ok(ArchiverPhase::Succeeding(Succession::new(store, line.id, why, None)?.into())),
+            Err(error) => Err(error),
+        }
     }
 
     /// Ends the process if no member has ever given the feed, and all refuse it.
@@ -194,10 +271,11 @@ impl Archiver<'_> {
         let zxid = snapshot.id.zxid;
         let page = feed::read(&mut self.members, FeedCursor { zxid, head: None }, &mut self.silence_max);
         let page = page.map_err(|failure| BackupError::Unavailable(failure.to_string()))?;
-        let Some(tail) = LineTail::create(&self.store, line, FeedCursor { zxid, head: page.anchor })? else {
+        let Some(mut tail) = LineTail::create(&self.store, line, FeedCursor { zxid, head: page.anchor }, page.copy.as_deref())? else {
             self.phase = ArchiverPhase::Joining;
             return Ok(());
         };
+        (tail.interval, self.next_retention) = (self.arguments.interval, Instant::now());
         log(format_args!("begins {}/{line} at transaction {zxid}", self.store));
         self.metrics.gap_ms.store(tail.gap_ms, Relaxed);
         self.phase = ArchiverPhase::Following(Box::new(tail));
@@ -218,7 +296,7 @@ impl Archiver<'_> {
         self.attend_to_base(&mut tail);
         let mut is_busy = !tail.is_full() && self.read(&mut tail)? >= BUSY_PAGE_BYTES;
         let gap = feed::gap(&self.members);
-        if tail.is_due(self.arguments.interval) || (gap.is_some() && tail.has_news()) {
+        if tail.is_due() || (gap.is_some() && tail.has_news()) {
             let written = self.write(&mut tail);
             if let Err(BackupError::Damaged(why)) = &written {
                 log(why);
@@ -231,17 +309,9 @@ impl Archiver<'_> {
             self.phase = ArchiverPhase::Following(tail);
             return Ok(is_busy);
         };
-        let names = self.members.names();
-        if !tail.members.is_empty() && !tail.members.iter().any(|name| names.contains(name)) {
-            let (store, others) = (&self.store, tail.members.join(", "));
-            return Err(BackupError::new(format!("{store} is the archive of {others}, and {why}. Give this ensemble another target")));
-        }
-        log(format_args!(
-            "the archive has a gap: {why}. The log was purged before it was read, or the ensemble went back or lost its data"
-        ));
         self.members.forget_failures();
-        self.phase = ArchiverPhase::Beginning(LineId(tail.line.0 + 1));
-        Ok(true)
+        // An ensemble that goes back under the eyes of its archiver is no clone.
+        self.end_line(tail.line, why, Some(tail.cursor.zxid).filter(|_| !tail.is_confirmed))
     }
 
     /// Returns the bytes that were read.
@@ -263,7 +333,10 @@ impl Archiver<'_> {
             self.note(ArchiveTask::Base, Ok::<(), &str>(()));
             self.base_pause = BASE_PAUSE_FIRST;
         }
-        tail.restorable_ms().into_iter().for_each(|time_ms| self.metrics.complete_ms.store(time_ms, Release));
+        if let Some(time_ms) = tail.restorable_ms() {
+            self.metrics.complete_ms.store(time_ms, Release);
+            self.metrics.has_stored.store(true, Release);
+        }
         Ok(())
     }
 
@@ -277,7 +350,7 @@ impl Archiver<'_> {
             let is_old = now_ms().saturating_sub(base.from_ms) >= self.arguments.base_interval.as_millis() as i64;
             tail.cursor.zxid > base.snapshot.zxid && (is_old || tail.log_bytes >= LOG_BYTES_PER_BASE_MIN.max(LOG_PER_BASE * bytes))
         };
-        let works = self.has_worked && [ArchiveTask::Read, ArchiveTask::Write].iter().all(|task| self.failing[*task as usize].is_none());
+        let works = tail.is_confirmed && [ArchiveTask::Read, ArchiveTask::Write].iter().all(|task| self.failing[*task as usize].is_none());
         if works && self.upload.is_none() && !tail.has_offered_base() && Instant::now() >= self.next_base && tail.base.is_none_or(is_due) {
             let (member, store, line) = (self.members.current(), Arc::clone(&self.store), tail.line);
             self.upload = Some(thread::spawn(move || LocalSnapshot::fetch(&member)?.upload(&store, line)));
@@ -286,25 +359,32 @@ impl Archiver<'_> {
 
     fn attend_to_retention(&mut self) {
         if let Some(finished) = self.retention.take_if(|thread| thread.is_finished()) {
-            let lost = self.note(ArchiveTask::Retention, finished.join().expect("a panic ends the process")).flatten();
-            if matches!(&self.phase, ArchiverPhase::Following(tail) if Some(tail.line) == lost) {
-                self.phase = ArchiverPhase::Joining;
+            let Upkeep { copies, newest, had_base } = finished.join().expect("a panic ends the process");
+            let newest = self.note(ArchiveTask::Retention, newest);
+            if let (ArchiverPhase::Following(tail), Some((line, copies))) = (&mut self.phase, copies)
+                && tail.line == line
+            {
+                tail.copies.add(copies.iter().map(String::as_str));
+                // Somebody may have removed the line or its bases, or another archiver may have begun a later one.
+                if newest.is_some_and(|newest| newest.id != line || (had_base && newest.bases.is_empty())) {
+                    self.phase = ArchiverPhase::Joining;
+                }
             }
         }
-        // The archive of another ensemble must not get this one's retention. A target that is full cannot begin a line before it has room.
-        let is_own = self.has_worked || matches!(self.phase, ArchiverPhase::Beginning(_));
-        if is_own && self.retention.is_none() && Instant::now() >= self.next_retention {
-            let (store, keep) = (Arc::clone(&self.store), self.arguments.keep);
-            self.next_retention = Instant::now() + (keep / 4).min(self.arguments.base_interval).min(RETENTION_PERIOD_MAX);
-            let own = if let ArchiverPhase::Following(tail) = &self.phase { Some((tail.line, tail.base.is_some())) } else { None };
-            self.retention = Some(thread::spawn(move || {
-                let removed = retention::prune(&store, now_ms() - keep.as_millis() as i64, now_ms())?;
-                if removed > 0 {
-                    log(format_args!("removed {removed} old objects"));
-                }
-                // Somebody may have removed the line or its bases, or another archiver may have begun a later one.
-                let newest = catalog::lines(&store)?.pop().unwrap_or_default();
-                Ok(own.filter(|&(line, has_base)| newest.id != line || (has_base && newest.bases.is_empty())).map(|(line, _)| line))
+        let own = match &self.phase {
+            ArchiverPhase::Following(tail) if tail.is_confirmed => Some((tail.line, tail.cursor, tail.base.is_some())),
+            // A target that is full cannot begin a line before it has room. An empty one has nothing to remove.
+            ArchiverPhase::Beginning(line) if *line > LineId(1) => None,
+            _ => return,
+        };
+        if self.retention.is_none() && Instant::now() >= self.next_retention {
+            let (store, members, keep) = (Arc::clone(&self.store), self.members.all().to_vec(), self.arguments.keep.0);
+            self.next_retention =
+                Instant::now() + keep.map_or(Duration::MAX, |keep| keep / 4).min(self.arguments.base_interval).min(RETENTION_PERIOD_MAX);
+            self.retention = Some(thread::spawn(move || Upkeep {
+                copies: own.map(|(line, cursor, _)| (line, feed::copies_at(&members, cursor))),
+                newest: prune(&store, keep).and_then(|()| Ok(catalog::lines(&store)?.pop().unwrap_or_default())),
+                had_base: own.is_some_and(|(.., has_base)| has_base),
             }));
         }
     }
@@ -320,4 +400,22 @@ impl Archiver<'_> {
         }
         Ok(BackupReport { text: String::new(), json: json!({}), notes: Vec::new() })
     }
+}
+
+/// Only `--keep` changes the retention that the archive has recorded.
+fn prune(store: &ObjectStore, wanted: Option<Duration>) -> Result<()> {
+    let recorded = retention::recorded(store)?;
+    let keep = wanted.or(recorded).map_or_else(|| retention::harmless(store, now_ms()), Ok)?;
+    let is_new = recorded.map(|recorded| recorded.as_millis()) != Some(keep.as_millis());
+    if is_new {
+        let before = recorded.map(|recorded| format!(" by --keep, and was {}", retention::words(recorded))).unwrap_or_default();
+        log(format_args!("the retention of {store} is now {}{before}", retention::words(keep)));
+    }
+    // A full target takes the record only when it has room again.
+    let noted = if is_new { retention::record(store, keep) } else { Ok(()) };
+    let removed = retention::prune(store, now_ms() - keep.as_millis() as i64, now_ms())?;
+    if removed > 0 {
+        log(format_args!("removed {removed} old objects"));
+    }
+    noted
 }

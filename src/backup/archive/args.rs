@@ -4,28 +4,31 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
+use super::catalog::LineId;
+use super::retention::KEEP_MAX;
 use crate::console::duration;
 use crate::locate::{AdminArguments, ConfigOption};
 
 const PERIOD_MIN: Duration = Duration::from_millis(100);
-const KEEP_MAX: Duration = Duration::from_secs(100 * 366 * 86_400);
 
 const EXAMPLES: &str = "\
 EXAMPLES
-  paddock archive --admin-server zk1:8080,zk2:8080,zk3:8080 /mnt/archive/zookeeper
+  paddock archive --admin-server zk1:8081,zk2:8081,zk3:8081 --keep 30d /mnt/archive/zookeeper
   paddock archive list /mnt/archive/zookeeper
   paddock restore /mnt/archive/zookeeper --config zoo.cfg --to-time 2026-12-21T09:30:00Z
 
-The members need admin.changes.enabled=true. The variable PADDOCK_ADMIN_AUTHORIZATION has the login, such as \"digest super:PASSWORD\".
+--admin-server names the paddock.archive.port of all members. The variable PADDOCK_ADMIN_AUTHORIZATION has the login of
+paddock.archive.readerDigest, such as \"digest archiver:PASSWORD\". AdminServers with admin.changes.enabled=true work too.
 
-S3 is set up by variables: AWS_ENDPOINT_URL, which has no default, AWS_REGION, and either AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or
-AWS_SHARED_CREDENTIALS_FILE. docs/operating/archive.md has the others.
+Object stores are set up by the variables of their own tools, such as AWS_REGION, AWS_ENDPOINT_URL, GOOGLE_APPLICATION_CREDENTIALS and
+AZURE_STORAGE_ACCOUNT_NAME. Without keys the role of the pod or the machine is taken. docs/operating/object-stores.md has all variables.
 
 Exit codes: 0 done or stopped, 1 failed, 2 wrong arguments.";
 
-/// Copies every transaction of an ensemble to a folder or to S3, for point-in-time recovery.
+/// Copies every transaction of an ensemble to a folder or an object store, for point-in-time recovery.
 ///
 /// From there `paddock restore` gets the state of any second.
 #[derive(Args, Clone, Debug)]
@@ -33,7 +36,7 @@ Exit codes: 0 done or stopped, 1 failed, 2 wrong arguments.";
 pub struct ArchiveArguments {
     #[command(subcommand)]
     pub(super) command: Option<ArchiveCommand>,
-    /// A folder, or s3://BUCKET/PREFIX. It holds the archive of one ensemble and nothing else.
+    /// A folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It holds the archive of one ensemble and nothing else.
     #[arg(required = true)]
     pub(super) target: Option<PathBuf>,
     #[command(flatten)]
@@ -44,14 +47,50 @@ pub struct ArchiveArguments {
     /// Time between two bases: snapshots, from which a restore replays the log.
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = period)]
     pub(super) base_interval: Duration,
-    /// How far back a restore must reach, such as 30d, or `forever`. What is not needed for that is removed.
-    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = retention)]
-    pub(super) keep: Duration,
-    /// Serves /metrics for Prometheus on this address, such as 0.0.0.0:7001.
+    #[command(flatten)]
+    pub(super) keep: GivenKeep,
+    /// Lets this ensemble replace the one whose archive ends with this timeline, such as line-000001: after a restore or a loss of data.
+    /// It has no effect once there is a later timeline.
+    #[arg(long, value_name = "TIMELINE", value_parser = timeline)]
+    pub(super) take_over: Option<LineId>,
+    /// Serves /metrics for Prometheus and /health/ready on this address, such as 0.0.0.0:7001.
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub(super) metrics: Option<SocketAddr>,
     #[command(flatten)]
     pub(super) admin: AdminArguments,
+}
+
+// No doc comment: clap would show it as the description of the command.
+#[derive(Args)]
+struct KeepOption {
+    /// How far back a restore must reach, such as 30d, or `forever`. What is not needed for that is removed.
+    /// The archive records it, so the default is only that of a new archive.
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = retention)]
+    keep: Duration,
+}
+
+/// `--keep`, if it was written out.
+#[derive(Clone, Debug)]
+pub(super) struct GivenKeep(pub(super) Option<Duration>);
+
+impl FromArgMatches for GivenKeep {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self(matches.get_one("keep").copied().filter(|_| matches.value_source("keep") == Some(ValueSource::CommandLine))))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|given| self.0 = given.0.or(self.0))
+    }
+}
+
+impl Args for GivenKeep {
+    fn augment_args(command: Command) -> Command {
+        KeepOption::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        KeepOption::augment_args_for_update(command)
+    }
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -64,11 +103,15 @@ pub(super) enum ArchiveCommand {
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct ArchiveLocation {
-    /// A folder, or s3://BUCKET/PREFIX.
+    /// A folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
     pub(super) archive: PathBuf,
     /// Prints the result as JSON.
     #[arg(long)]
     pub(super) json: bool,
+}
+
+fn timeline(text: &str) -> Result<LineId, &'static str> {
+    LineId::parse(text).ok_or("write the name of the last timeline in `paddock archive list`, such as line-000001")
 }
 
 fn period(text: &str) -> Result<Duration, String> {

@@ -16,6 +16,8 @@ use crate::ids::Zxid;
 pub(super) const MARKER: &str = "paddock-archive.json";
 pub(super) const LINE_PREFIX: &str = "line-";
 const FORMAT: i64 = 1;
+/// What the clocks of a leader and of two archivers may differ by. A new line begins 3 s after the last one at the earliest.
+const OVERLAP_MS_MAX: i64 = 2000;
 
 /// Whether the store holds an archive. Fails if this version cannot read it.
 pub(super) fn is_archive(store: &ObjectStore) -> Result<bool> {
@@ -44,6 +46,14 @@ impl std::fmt::Display for LineId {
 }
 
 impl LineId {
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        name.strip_prefix(LINE_PREFIX)?.parse().ok().filter(|number| *number < u32::MAX).map(Self)
+    }
+
+    pub(super) fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+
     pub(super) fn start(self) -> String {
         format!("{self}/start.json")
     }
@@ -97,14 +107,23 @@ pub(super) struct LineEnd {
     pub(super) last: Zxid,
     /// The line has all txns up to this time.
     pub(super) complete_ms: i64,
+    /// When its archiver began it, if that is known.
+    pub(super) began_ms: Option<i64>,
+}
+
+impl LineEnd {
+    /// Whether this line went on after a later one began. One ensemble cannot have written both.
+    pub(super) fn overlaps(self, later: Self) -> bool {
+        later.began_ms.is_some_and(|began_ms| self.complete_ms.saturating_sub(began_ms) > OVERLAP_MS_MAX)
+    }
 }
 
 /// The lines of an archive, the oldest first. Objects with other names are ignored.
 pub(super) fn lines(store: &ObjectStore) -> Result<Vec<ArchiveLine>> {
     let mut lines = BTreeMap::new();
     for (name, bytes) in store.list()? {
-        let Some((number, file)) = name.strip_prefix(LINE_PREFIX).and_then(|rest| rest.split_once('/')) else { continue };
-        let Some(id) = number.parse().ok().map(LineId).filter(|id| id.0 < u32::MAX && !file.is_empty()) else { continue };
+        let Some((folder, file)) = name.split_once('/') else { continue };
+        let Some(id) = LineId::parse(folder).filter(|_| !file.is_empty()) else { continue };
         lines.entry(id).or_insert_with(|| ArchiveLine { id, ..ArchiveLine::default() }).add(&name, file, bytes);
     }
     for line in lines.values_mut() {
@@ -155,7 +174,8 @@ impl ArchiveLine {
         let last = [zxid_of(&progress["last_zxid"]), last_segment, head.map(|head| head.zxid())].into_iter().max().flatten();
         // A further txn of the same millisecond may be missing.
         let complete_ms = progress["complete_ms"].as_i64().max(head.map(|head| head.time_ms().saturating_sub(1)));
-        Ok(LineEnd { last: last.unwrap_or_default(), complete_ms: complete_ms.unwrap_or_default() })
+        let began_ms = store.get_json(&self.id.start())?["began_ms"].as_i64();
+        Ok(LineEnd { last: last.unwrap_or_default(), complete_ms: complete_ms.unwrap_or_default(), began_ms })
     }
 
     /// The highest zxid that the line knows of. That of a base may be the beginning of an epoch, which is no txn.

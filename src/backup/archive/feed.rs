@@ -1,12 +1,13 @@
 //! The feed as the archiver reads it: pages of the log, each of which must go on from the archive's last txn.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::catalog::zxid_of;
 use super::segment::{self, TxnHead};
 use super::store::OBJECT_BYTES_MAX;
 use crate::backup::members::{FeedFailure, FeedFault, FeedMembers};
-use crate::client::admin_server::{AUTHORIZATION, Address};
+use crate::client::admin_server::{AUTHORIZATION, Address, AnswerHead};
 use crate::ids::Zxid;
 
 /// Time for which a member may be silent. It is short, since it adds to what a disaster loses, and doubles when all members fail.
@@ -16,6 +17,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(64);
 const PATIENCE: Duration = Duration::from_secs(3);
 /// The same while some members do not answer. Waiting protects nothing: only a new line saves the writes that go on meanwhile.
 const PATIENCE_WITH_ABSENT: Duration = Duration::from_secs(20);
+const ONE_TXN: &str = "&limit=1";
+const COPY_BYTES_MAX: usize = 64;
 
 /// A place in a history.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,23 +42,47 @@ pub(super) struct LogPage {
     pub(super) last: Option<TxnHead>,
     /// The member's zxid, if it has nothing beyond this page.
     pub(super) exhausts: Option<Zxid>,
+    /// The member's copy of the data.
+    pub(super) copy: Option<String>,
+}
+
+/// What a member tells of its copy of the data.
+pub(super) struct MemberCopy {
+    /// A released member names none.
+    pub(super) id: Option<String>,
+    /// Its log has the txns behind this one.
+    pub(super) log_after: Zxid,
 }
 
 /// Asks one member, and adapts the time for which the next one may be silent.
 pub(super) fn read(members: &mut FeedMembers, cursor: FeedCursor, silence_max: &mut Duration) -> Result<LogPage, FeedFailure> {
     let started = Instant::now();
-    let page = members.ask(|member| request(member, cursor, *silence_max)).inspect_err(|_| be_patient(members, silence_max))?;
+    let page = members.ask(|member| request(member, cursor, "", *silence_max)).inspect_err(|_| be_patient(members, silence_max))?;
     *silence_max = (2 * started.elapsed()).clamp(SILENCE_FIRST, SILENCE_MAX);
     Ok(page)
 }
 
 /// Asks one member whether it has the feed at all.
-pub(super) fn probe(members: &mut FeedMembers, silence_max: &mut Duration) -> Result<(), FeedFailure> {
-    let probed = members.ask(|member| match request(member, FeedCursor { zxid: Zxid::ZERO, head: None }, *silence_max) {
-        Ok(_) | Err(FeedFailure(FeedFault::Apart, _)) => Ok(()),
-        Err(failure) => Err(failure),
+pub(super) fn probe(members: &mut FeedMembers, silence_max: &mut Duration) -> Result<MemberCopy, FeedFailure> {
+    let probed = members.ask(|member| {
+        let (head, body) = fetch(member, Zxid::ZERO, ONE_TXN, *silence_max)?;
+        let log_after = match head.status {
+            200 => None,
+            410 => zxid_of(&serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default()["oldest"]),
+            status => return Err(failure(member, status, &body, Zxid::ZERO)),
+        };
+        Ok(MemberCopy { id: copy_of(&head), log_after: log_after.unwrap_or_default() })
     });
     probed.inspect_err(|_| be_patient(members, silence_max))
+}
+
+/// The copies of those members that have the history of the cursor.
+pub(super) fn copies_at(members: &[Arc<Address>], cursor: FeedCursor) -> Vec<String> {
+    members.iter().filter_map(|member| request(member, cursor, ONE_TXN, SILENCE_FIRST).ok()?.copy).collect()
+}
+
+fn copy_of(head: &AnswerHead) -> Option<String> {
+    head.get("paddock-copy").filter(|id| id.len() <= COPY_BYTES_MAX).map(str::to_owned)
 }
 
 fn be_patient(members: &FeedMembers, silence_max: &mut Duration) {
@@ -71,11 +98,19 @@ pub(super) fn gap(members: &FeedMembers) -> Option<String> {
     (members.apart_since?.elapsed() >= patience).then(|| apart.to_string())
 }
 
-fn request(member: &Address, cursor: FeedCursor, silence_max: Duration) -> Result<LogPage, FeedFailure> {
+fn silent(member: &Address, why: &dyn std::fmt::Display) -> FeedFailure {
+    FeedFailure(FeedFault::Silent, format!("{member} sends no changes: {why}"))
+}
+
+fn fetch(member: &Address, after: Zxid, limit: &str, silence_max: Duration) -> Result<(AnswerHead, Vec<u8>), FeedFailure> {
+    let answer = member.fetch(&format!("/v1/changes/?format=log&after={after}{limit}"), silence_max, OBJECT_BYTES_MAX / 2);
+    answer.map_err(|error| silent(member, &error))
+}
+
+fn request(member: &Address, cursor: FeedCursor, limit: &str, silence_max: Duration) -> Result<LogPage, FeedFailure> {
     let after = cursor.zxid;
-    let unavailable = |why: &dyn std::fmt::Display| FeedFailure(FeedFault::Silent, format!("{member} sends no changes: {why}"));
-    let answer = member.fetch(&format!("/v1/changes/?format=log&after={after}"), silence_max, OBJECT_BYTES_MAX / 2);
-    let (head, body) = answer.map_err(|error| unavailable(&error))?;
+    let unavailable = |why: &dyn std::fmt::Display| silent(member, why);
+    let (head, body) = fetch(member, after, limit, silence_max)?;
     if head.status != 200 {
         return Err(failure(member, head.status, &body, after));
     }
@@ -101,6 +136,7 @@ fn request(member: &Address, cursor: FeedCursor, silence_max: Duration) -> Resul
         records: txns.iter().map(|txn| txn.record).collect::<Vec<_>>().concat(),
         last,
         exhausts: is_all.then_some(applied),
+        copy: copy_of(&head),
     })
 }
 
@@ -112,8 +148,10 @@ fn failure(member: &Address, status: u16, body: &[u8], after: Zxid) -> FeedFailu
     let text = match status {
         409 => format!("{member} is not as far as transaction {after}"),
         410 => format!("{member} has no log after transaction {after}"),
-        401 | 403 => refused(&format!("It needs admin.changes.enabled=true, and here {AUTHORIZATION}, such as \"digest super:PASSWORD\"")),
-        _ if fault == FeedFault::Refused => refused("It must be the AdminServer of a Paddock member with admin.changes.enabled=true"),
+        401 | 403 => refused(&format!("Name its paddock.archive.port, and set {AUTHORIZATION}, such as \"digest archiver:PASSWORD\"")),
+        _ if fault == FeedFault::Refused => {
+            refused("It must be the paddock.archive.port of a member. Write the prefix /zk of a proxy as HOST:PORT/zk/commands")
+        }
         _ => format!("{member} sends no changes: status {status}{message}"),
     };
     FeedFailure(fault, text)

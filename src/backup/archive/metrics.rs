@@ -1,9 +1,10 @@
-//! The archiver's page for Prometheus.
+//! The archiver's page for Prometheus, and its probe.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
+use std::time::Duration;
 
 use paddock_http::{HttpThread, Options, Reply, Request, Response};
 
@@ -20,8 +21,14 @@ pub(super) enum ArchiveTask {
 
 pub(super) const TASK_NAMES: [&str; 4] = ["read", "write", "base", "retention"];
 
+/// The probe fails from this lag on, or from three intervals if they are longer.
+const LAG_MAX: Duration = Duration::from_secs(60);
+
 #[derive(Default)]
 pub(super) struct ArchiveMetrics {
+    pub(super) interval: Duration,
+    /// Whether this process has written to a line that can be restored.
+    pub(super) has_stored: AtomicBool,
     /// The archive can be restored up to this time.
     pub(super) complete_ms: AtomicI64,
     /// When the present line began, if there was one before.
@@ -36,12 +43,22 @@ impl ArchiveMetrics {
         let handler = move |request: Request| -> Reply {
             Box::pin(std::future::ready(match request.path.as_str() {
                 "/metrics" => Response::new(200, "text/plain; version=0.0.4; charset=utf-8", metrics.page()),
-                _ => Response::text(404, "there is only /metrics"),
+                "/health/ready" if metrics.is_ready() => Response::text(200, "the archive is up to date"),
+                "/health/ready" => Response::text(503, "the archiver stores nothing, or is behind: see its log"),
+                _ => Response::text(404, "there are only /metrics and /health/ready"),
             }))
         };
-        let options = Options { connections_max: 16, probe_paths: &["/metrics"], ..Options::default() };
+        let options = Options { connections_max: 16, probe_paths: &["/metrics", "/health/ready"], ..Options::default() };
         let serve = |http: HttpThread| http.serve(TcpListener::bind(address)?, options, Arc::new(handler)).map(|()| http);
         HttpThread::start().and_then(serve).map_err(|error| BackupError::new(format!("cannot listen on {address} (--metrics): {error}")))
+    }
+
+    fn lag_ms(&self) -> i64 {
+        now_ms().saturating_sub(self.complete_ms.load(Acquire))
+    }
+
+    fn is_ready(&self) -> bool {
+        self.has_stored.load(Acquire) && self.lag_ms() <= LAG_MAX.max(3 * self.interval).as_millis() as i64
     }
 
     fn page(&self) -> String {
@@ -50,14 +67,32 @@ impl ArchiveMetrics {
         let single = |name: &str, kind: &str, help: &str, value: f64| format!("{}paddock_archive_{name} {value}\n", head(name, kind, help));
         let seconds = |ms: i64| ms.max(0) as f64 / 1000.0;
         // A page that shows the progress after a gap shows the gap too.
-        let lag = seconds(now_ms().saturating_sub(self.complete_ms.load(Acquire)));
+        let lag = seconds(self.lag_ms());
         let mut page = single("lag_seconds", "gauge", "Age of the last moment to which the archive can be restored.", lag);
         page += &single("last_gap_timestamp_seconds", "gauge", "End of the last gap; 0 for none.", seconds(self.gap_ms.load(Relaxed)));
+        page += &single("ready", "gauge", "1 if the archiver stores and is not behind.", u8::from(self.is_ready()).into());
         page += &single("written_bytes_total", "counter", "Bytes written to the target.", self.written_bytes.load(Relaxed) as f64);
         page += &head("failures_total", "counter", "Failed attempts.");
         for (task, count) in TASK_NAMES.iter().zip(&self.failures) {
             page += &format!("paddock_archive_failures_total{{task=\"{task}\"}} {}\n", count.load(Relaxed));
         }
         page
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_archiver_that_stores_is_ready() {
+        let is_ready = |has_stored: bool, lag_seconds: i64, interval_seconds| {
+            let (complete_ms, interval) = ((now_ms() - 1000 * lag_seconds).into(), Duration::from_secs(interval_seconds));
+            ArchiveMetrics { has_stored: has_stored.into(), complete_ms, interval, ..ArchiveMetrics::default() }.is_ready()
+        };
+        assert_eq!(
+            [is_ready(true, 0, 10), is_ready(false, 0, 10), is_ready(true, 61, 10), is_ready(true, 61, 600)],
+            [true, false, false, true]
+        );
     }
 }

@@ -1,8 +1,9 @@
-//! `paddock archive`: a continuous copy of the history of an ensemble, in a folder or in S3.
+//! `paddock archive`: a continuous copy of the history of an ensemble, in a folder or in an object store.
 //!
 //! `archiver` reads the change feed of the members (`feed`) and writes it to a `store` in segments; `base` adds a snapshot now and then.
 //! `catalog` knows what an archive holds by the names of its objects, and `retention` removes the old ones. `reader` rebuilds the state of
-//! any moment, and `report` lists and verifies. docs/operating/archive.md has the layout.
+//! any moment, and `report` lists and verifies. `owner` keeps other ensembles out.
+//! docs/operating/archive.md has the layout.
 //!
 //! The archiver is a process of its own, and members keep no log for it. So a slow target costs a gap in the archive, and never a write.
 
@@ -12,6 +13,7 @@ mod base;
 mod catalog;
 mod feed;
 mod metrics;
+mod owner;
 mod reader;
 mod report;
 mod retention;

@@ -14,7 +14,7 @@ use crate::ids::{Epoch, Zxid};
 use crate::storage::Restore;
 use crate::times::Times;
 
-/// Segments that are fetched at once. A day has thousands, and each costs a round trip to S3.
+/// Segments that are fetched at once. A day has thousands, and each costs a round trip to an object store.
 const FETCHED_AT_ONCE: usize = 8;
 /// A time that names a second stands for its last millisecond.
 const REST_OF_SECOND_MS: i64 = 999;
@@ -45,6 +45,15 @@ impl Archive {
         BackupError::new(format!("{place} is no archive: it has no {}. Give the target of `paddock archive`", catalog::MARKER))
     }
 
+    /// What the operator of a restored ensemble must know about its archiver.
+    pub(in crate::backup) fn take_over_note(&self) -> Option<String> {
+        let (last, _) = self.lines.last()?;
+        Some(format!(
+            "if this ensemble replaces that of the archive, start its archiver with --take-over {}. In a drill give it another target",
+            last.id
+        ))
+    }
+
     pub(in crate::backup) fn highest_epoch(&self) -> Epoch {
         self.lines.iter().map(|(line, end)| line.highest(*end).epoch()).max().unwrap_or_default()
     }
@@ -64,6 +73,7 @@ impl Archive {
 
     fn rebuild_into(&self, moment: Moment, target: &mut impl Restore) -> Result<(Zxid, Vec<String>)> {
         let (line, end) = self.line_of(moment)?;
+        self.check_single(line, *end)?;
         let mut notes = Vec::new();
         for base in line.bases.iter().rev().filter(|base| !moment.excludes(base.snapshot.zxid, base.from_ms)) {
             match base::load(&self.store, line.id, base, target) {
@@ -124,6 +134,21 @@ impl Archive {
             }
         }
         chain.reach(end.last).map(drop)
+    }
+
+    /// Refuses a line that began while an earlier one still grew, as released archivers allowed it.
+    pub(super) fn check_single(&self, line: &ArchiveLine, end: LineEnd) -> Result<()> {
+        let Some((earlier, _)) = self.lines.iter().find(|(other, its_end)| other.id < line.id && its_end.overlaps(end)) else {
+            return Ok(());
+        };
+        Err(BackupError::Damaged(format!(
+            "{} began while {} still grew, so two ensembles have written {}, as in a drill. Stop the archiver of the other ensemble, and move \
+             its timeline out of the archive. {}",
+            line.id,
+            earlier.id,
+            self.store,
+            self.contents()
+        )))
     }
 
     /// The line that has a moment.
@@ -264,6 +289,7 @@ impl HistorySource for Archive {
             starts.push((line, *end, first));
         }
         for (position, (line, end, first)) in starts.into_iter().rev().enumerate() {
+            self.check_single(line, end).map_err(|error| error.to_string())?;
             if position > 0 {
                 notes.push(format!("the archive has a gap: after it, {}", Self::describe(line, end)));
             }

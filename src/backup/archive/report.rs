@@ -4,9 +4,9 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::base;
 use super::catalog::{ArchiveLine, Base, LineEnd};
 use super::reader::Archive;
+use super::{base, retention};
 use crate::backup::state::LoadedState;
 use crate::backup::{BackupError, BackupReport, Result};
 use crate::history::Moment;
@@ -17,10 +17,10 @@ fn open(location: &Path) -> Result<Archive> {
 }
 
 pub(super) fn list(location: &Path) -> Result<BackupReport> {
-    Ok(contents(&open(location)?))
+    contents(&open(location)?)
 }
 
-fn contents(archive: &Archive) -> BackupReport {
+fn contents(archive: &Archive) -> Result<BackupReport> {
     let text = |(line, end): &(ArchiveLine, LineEnd)| {
         let (bases, segments) = (line.bases.len(), line.segments.len());
         format!("{} (bases: {bases}, segments: {segments}, bytes: {})\n", Archive::describe(line, *end), line.bytes())
@@ -38,18 +38,21 @@ fn contents(archive: &Archive) -> BackupReport {
             "bytes": line.bytes(),
         })
     };
-    let notes = archive.lines.is_empty().then(|| "the archive is empty: see the log of `paddock archive`".to_owned());
-    BackupReport {
-        text: archive.lines.iter().map(text).collect(),
-        json: json!({"lines": archive.lines.iter().map(json).collect::<Vec<_>>()}),
-        notes: notes.into_iter().collect(),
-    }
+    let empty = archive.lines.is_empty().then(|| "the archive is empty: see the log of `paddock archive`".to_owned());
+    let overlap = archive.lines.iter().find_map(|(line, end)| archive.check_single(line, *end).err());
+    let keep = retention::recorded(&archive.store)?.map(retention::words);
+    Ok(BackupReport {
+        text: archive.lines.iter().map(text).chain(keep.iter().map(|keep| format!("retention: {keep}\n"))).collect(),
+        json: json!({"lines": archive.lines.iter().map(json).collect::<Vec<_>>(), "keep": keep}),
+        notes: empty.into_iter().chain(overlap.map(|error| error.to_string())).collect(),
+    })
 }
 
 /// Restores each base, and replays the log to the next one. That must give the state of the next one.
 pub(super) fn verify(location: &Path) -> Result<BackupReport> {
     let archive = open(location)?;
     let mut findings = Vec::new();
+    archive.lines.iter().try_for_each(|(line, end)| archive.check_single(line, *end))?;
     for (line, end) in &archive.lines {
         for (index, base) in line.bases.iter().enumerate() {
             console::status(format_args!("verifying {} from transaction {}", line.id, base.snapshot.zxid));
@@ -62,7 +65,7 @@ pub(super) fn verify(location: &Path) -> Result<BackupReport> {
     if archive.lines.iter().all(|(line, _)| line.bases.is_empty()) {
         findings.push("it has no base, so nothing can be restored. See the log of `paddock archive`".to_owned());
     }
-    let mut report = contents(&archive);
+    let mut report = contents(&archive)?;
     if !findings.is_empty() {
         let advice = "Other periods can be restored. If the newest base is among these, make a backup now";
         return Err(BackupError::new(format!("{} is not sound:\n{}\n{}{advice}", archive.store, findings.join("\n"), report.text)));

@@ -1,24 +1,61 @@
-//! Removal of the objects that no restore to a recent moment needs.
+//! The retention that an archive records, and the removal of the objects that no restore within it needs.
 //!
 //! A manifest goes before its parts and its log, so that an interrupted removal leaves no base that cannot be restored.
+
+use std::time::Duration;
+
+use serde_json::json;
 
 use super::catalog::{self, ArchiveLine, SnapshotId};
 use super::store::ObjectStore;
 use crate::backup::Result;
 
+/// Stands for "forever".
+pub(super) const KEEP_MAX: Duration = Duration::from_secs(100 * 366 * 86_400);
+const DAY_MS: u64 = 86_400_000;
+const KEEP_DAYS_DEFAULT: u64 = 7;
+const RECORD: &str = "retention.json";
 /// Age from which parts without a manifest are not those of an upload under way.
 const ABANDONED_MS: i64 = 86_400_000;
+
+pub(super) fn recorded(store: &ObjectStore) -> Result<Option<Duration>> {
+    Ok(store.get_json(RECORD)?["keep_ms"].as_u64().filter(|ms| *ms > 0).map(|ms| Duration::from_millis(ms).min(KEEP_MAX)))
+}
+
+pub(super) fn record(store: &ObjectStore, keep: Duration) -> Result<()> {
+    store.replace(RECORD, format!("{}\n", json!({"keep_ms": keep.as_millis() as u64})).as_bytes())
+}
+
+/// For an archive without a record, such as a released one: the default, or as many days as it reaches back.
+pub(super) fn harmless(store: &ObjectStore, now_ms: i64) -> Result<Duration> {
+    let oldest_ms = catalog::lines(store)?.iter().flat_map(|line| &line.bases).map(|base| base.from_ms).min().unwrap_or(now_ms);
+    let days = u64::try_from(now_ms.saturating_sub(oldest_ms)).unwrap_or(0).div_ceil(DAY_MS).max(KEEP_DAYS_DEFAULT);
+    Ok(Duration::from_millis(days * DAY_MS).min(KEEP_MAX))
+}
+
+/// As `--keep` takes it.
+pub(super) fn words(keep: Duration) -> String {
+    let ms = keep.as_millis() as u64;
+    match [(DAY_MS, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")].into_iter().find(|(length, _)| ms.is_multiple_of(*length)) {
+        _ if keep >= KEEP_MAX => "forever".to_owned(),
+        Some((length, unit)) => format!("{}{unit}", ms / length),
+        None => format!("{ms}ms"),
+    }
+}
 
 /// Keeps what a restore to `from_ms` or later needs, and always the newest base. Returns the number of removed objects.
 pub(super) fn prune(store: &ObjectStore, from_ms: i64, now_ms: i64) -> Result<usize> {
     let lines = catalog::lines(store)?;
     let newest = lines.iter().rfind(|line| !line.bases.is_empty());
-    let newest = newest.map(|line| line.end(store).map(|end| (line.id, line.highest(end)))).transpose()?;
+    let newest = newest.map(|line| line.end(store).map(|end| (line.id, line.highest(end), end))).transpose()?;
     let mut removed = 0;
     for line in &lines {
         let end = line.end(store)?;
         // A later line with lower zxids is that of an ensemble that lost its data: the last state before must stay.
-        let is_replaced = newest.is_some_and(|(id, highest)| id > line.id && (highest >= line.highest(end) || line.bases.is_empty()));
+        // So must a line that went on beside a later one, which is of another ensemble.
+        let is_replaced = newest.is_some_and(|(id, highest, its_end)| {
+            id > line.id && (highest >= line.highest(end) || line.bases.is_empty()) && !end.overlaps(its_end)
+        });
         let names = if is_replaced && end.complete_ms < from_ms { all_of(line) } else { old_of(line, from_ms, now_ms) };
         names.iter().try_for_each(|name| store.remove(name))?;
         removed += names.len();

@@ -9,6 +9,7 @@ use serde_json::json;
 use super::base::StoredSnapshot;
 use super::catalog::{self, ArchiveLine, Base, LineId, zxid_of};
 use super::feed::{FeedCursor, LogPage};
+use super::owner::KnownCopies;
 use super::segment::{TxnHead, compress};
 use super::store::ObjectStore;
 use crate::backup::{BackupError, Result, now_ms};
@@ -27,6 +28,11 @@ pub(super) struct LineTail {
     pub(super) gap_ms: i64,
     /// The addresses from which the line was last read.
     pub(super) members: Vec<String>,
+    pub(super) copies: KnownCopies,
+    /// Tells another archiver how long to watch whether the line grows.
+    pub(super) interval: Duration,
+    /// Whether a member has shown this process that it has the line's history.
+    pub(super) is_confirmed: bool,
     /// The last txn that was read.
     pub(super) cursor: FeedCursor,
     /// The newest base, and its size.
@@ -56,10 +62,12 @@ impl LineTail {
     }
 
     /// `None` if another archiver has begun this line.
-    pub(super) fn create(store: &ObjectStore, line: LineId, cursor: FeedCursor) -> Result<Option<Self>> {
+    pub(super) fn create(store: &ObjectStore, line: LineId, cursor: FeedCursor, copy: Option<&str>) -> Result<Option<Self>> {
         let (began_ms, head) = (now_ms(), cursor.head.map(|head| STANDARD.encode(head.0)));
-        let start = json!({"began_ms": began_ms, "zxid": cursor.zxid.to_string(), "txn_header": head});
-        Ok(store.create(&line.start(), format!("{start}\n").as_bytes())?.then(|| Self::new(line, cursor, began_ms)))
+        let mut tail = Self::new(line, cursor, began_ms);
+        tail.copies.add(copy);
+        let start = json!({"began_ms": began_ms, "zxid": cursor.zxid.to_string(), "txn_header": head, "copies": tail.copies.0});
+        Ok(store.create(&line.start(), format!("{start}\n").as_bytes())?.then_some(tail))
     }
 
     pub(super) fn resume(store: &ObjectStore, line: &ArchiveLine) -> Result<Self> {
@@ -71,7 +79,7 @@ impl LineTail {
         };
         let cursor = cursor.ok_or_else(|| store.damaged(&line.id.to_string(), "its last transaction is not known"))?;
         let mut tail = Self::new(line.id, cursor, start["began_ms"].as_i64().unwrap_or_default());
-        tail.members = progress["members"].as_array().into_iter().flatten().filter_map(|name| Some(name.as_str()?.to_owned())).collect();
+        tail.copies = KnownCopies::of([&start, &progress]);
         // The note may tell of segments that are lost.
         let noted_ms = progress["complete_ms"].as_i64().filter(|_| zxid_of(&progress["last_zxid"]) <= Some(cursor.zxid));
         tail.stored_ms = noted_ms.max(cursor.head.map(|head| head.time_ms().saturating_sub(1))).unwrap_or_default();
@@ -86,6 +94,8 @@ impl LineTail {
     /// Adds the answer to a request of the time `asked_ms`.
     pub(super) fn add(&mut self, page: &LogPage, asked_ms: i64) {
         self.records.extend_from_slice(&page.records);
+        self.copies.add(page.copy.as_deref());
+        self.is_confirmed = true;
         if let Some(last) = page.last {
             self.cursor = last.into();
             self.read_ms = self.read_ms.max(last.time_ms().saturating_sub(1));
@@ -107,9 +117,9 @@ impl LineTail {
         self.answered.is_some()
     }
 
-    pub(super) fn is_due(&self, interval: Duration) -> bool {
+    pub(super) fn is_due(&self) -> bool {
         let has_base = matches!(self.offered, Some((_, true)));
-        self.has_news() && (self.is_full() || has_base || self.written.is_none_or(|written| written.elapsed() >= interval))
+        self.has_news() && (self.is_full() || has_base || self.written.is_none_or(|written| written.elapsed() >= self.interval))
     }
 
     /// Stores what was read, and notes the progress. Returns the bytes of the new segment.
@@ -124,7 +134,7 @@ impl LineTail {
             (self.stored, self.log_bytes) = (self.cursor.zxid, self.log_bytes + bytes);
             self.records.clear();
         }
-        let progress = json!({"last_zxid": self.stored.to_string(), "complete_ms": self.read_ms, "members": self.members});
+        let progress = json!({"last_zxid": self.stored.to_string(), "complete_ms": self.read_ms, "members": self.members, "copies": self.copies.0, "interval_ms": self.interval.as_millis() as u64});
         store.replace(&self.line.progress(), format!("{progress}\n").as_bytes())?;
         (self.stored_ms, self.written) = (self.read_ms, self.answered.take());
         Ok(bytes)

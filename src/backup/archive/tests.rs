@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use super::base::{LocalSnapshot, Scratch};
 use super::catalog::{self, LineId};
-use super::feed::{FeedCursor, LogPage};
+use super::feed::{FeedCursor, LogPage, MemberCopy};
+use super::owner::Succession;
 use super::segment::TxnHead;
 use super::store::ObjectStore;
 use super::tail::LineTail;
@@ -41,7 +43,7 @@ fn page(payloads: &[Vec<u8>], applied: Zxid) -> LogPage {
     let mut records = Vec::new();
     payloads.iter().for_each(|payload| put_record(&mut records, payload));
     let last = payloads.last().map(|payload| TxnHead(*payload.first_chunk().expect("a header")));
-    LogPage { anchor: None, records, last, exhausts: Some(applied) }
+    LogPage { anchor: None, records, last, exhausts: Some(applied), copy: Some("own".to_owned()) }
 }
 
 impl Written {
@@ -54,7 +56,7 @@ impl Written {
     }
 
     fn line(store: &ObjectStore, number: u32, zxid: Zxid) -> LineTail {
-        LineTail::create(store, LineId(number), FeedCursor { zxid, head: None }).expect("writable").expect("it is new")
+        LineTail::create(store, LineId(number), FeedCursor { zxid, head: None }, None).expect("writable").expect("it is new")
     }
 
     /// The ensemble goes on from its first `count` txns, whose last is `zxid`.
@@ -214,4 +216,44 @@ fn lines_are_told_apart_and_the_last_state_before_a_loss_stays() {
     retention::prune(&wiped.store, i64::MAX, 0).expect("removable");
     assert!(wiped.refusal(Moment::End).contains("lost its data") && wiped.refusal(Moment::Zxid(Zxid(2))).contains("several histories"));
     assert_eq!(wiped.count(Moment::Zxid(Zxid(5))), Ok(5));
+}
+
+#[test]
+fn a_line_that_began_beside_another_is_neither_restored_nor_lets_the_other_be_removed() {
+    let written = Written::new().segment(1, 9).new_line(2, Zxid(2)).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1);
+    let begin_at = |ms: i64| written.store.replace(&LineId(2).start(), format!(r#"{{"began_ms":{ms}}}"#).as_bytes()).expect("writable");
+    begin_at(1_008_000);
+    assert_eq!((written.count(Moment::End), written.verify()), (Ok(3), Ok(())), "clocks may differ a little");
+    begin_at(1_003_000);
+    for said in
+        [written.refusal(Moment::End), written.refusal(Moment::Zxid(Zxid(SECOND_EPOCH + 1))), written.verify().expect_err("refused")]
+    {
+        assert!(said.contains("line-000002 began while line-000001 still grew"), "{said}");
+    }
+    retention::prune(&written.store, i64::MAX, 0).expect("removable");
+    assert_eq!(written.count(Moment::Zxid(Zxid(9))), Ok(9));
+}
+
+#[test]
+fn only_a_known_copy_that_has_purged_its_log_is_an_heir() {
+    let written = Written::new().segment(1, 5);
+    let succession = |purged| Succession::new(&written.store, LineId(1), String::new(), purged).expect("readable");
+    let member = |id: Option<&str>, log_after| MemberCopy { id: id.map(str::to_owned), log_after: Zxid(log_after) };
+    let members = [member(Some("own"), 9), member(Some("own"), 0), member(Some("restored"), 9), member(None, 9)];
+    assert_eq!(members.each_ref().map(|member| succession(Some(Zxid(5))).is_heir(member)), [true, false, false, false]);
+    assert_eq!(members.each_ref().map(|member| succession(None).is_heir(member)), [true, true, false, false]);
+    let watching = succession(None);
+    assert_eq!(watching.has_grown(&written.store).ok(), Some(false));
+    assert_eq!(watching.has_grown(&written.segment(6, 6).store).ok(), Some(true));
+}
+
+#[test]
+fn an_archive_without_a_record_keeps_what_it_has() {
+    let (written, day_ms) = (twelve(), 86_400_000);
+    let harmless = |age_ms: i64| retention::harmless(&written.store, 1_000_000 + age_ms).map(retention::words).ok();
+    assert_eq!([harmless(-5), harmless(day_ms), harmless(30 * day_ms + 1)], ["7d", "7d", "31d"].map(|days| Some(days.to_owned())));
+    for keep in [Duration::from_millis(1500), Duration::from_secs(5400), retention::KEEP_MAX] {
+        retention::record(&written.store, keep).expect("writable");
+        assert_eq!(retention::recorded(&written.store).ok(), Some(Some(keep)));
+    }
 }

@@ -1,0 +1,99 @@
+//! Whose archive this is. Addresses do not tell: a drill has those of production, and its history up to a point.
+//!
+//! Each member names its copy of the data, and a line records the copies that it was read from.
+//! An archiver goes on by itself only with one of these. Anything else takes `--take-over`, and a line that still grows is never ended.
+
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::catalog::LineId;
+use super::feed::MemberCopy;
+use super::store::ObjectStore;
+use crate::backup::{BackupError, Result, now_ms};
+use crate::ids::Zxid;
+
+/// More than the members of any ensemble, with those that were replaced lately.
+const COPIES_MAX: usize = 64;
+/// That of a released archiver, which does not note its own.
+const INTERVAL_DEFAULT_MS: u64 = 10_000;
+/// What a write of the progress may take beyond its interval.
+const DELAY_MAX: Duration = Duration::from_secs(2);
+const QUIET_TIME_MAX: Duration = Duration::from_secs(120);
+/// A line has not grown for long if it ends so much earlier than its interval explains, whatever the clocks say.
+const CLOCK_DIFFERENCE_MAX_MS: i64 = 300_000;
+
+/// The copies that have a line's history, the one that was seen last at the end. A line of a released archiver has none.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KnownCopies(pub(super) Vec<String>);
+
+impl KnownCopies {
+    /// From the objects `start.json` and `progress.json`.
+    pub(super) fn of(notes: [&Value; 2]) -> Self {
+        let mut copies = Self::default();
+        copies.add(notes.iter().filter_map(|note| note["copies"].as_array()).flatten().filter_map(Value::as_str));
+        copies
+    }
+
+    pub(super) fn add<'a>(&mut self, ids: impl IntoIterator<Item = &'a str>) {
+        for id in ids {
+            self.0.retain(|known| known != id);
+            self.0.push(id.to_owned());
+        }
+        self.0.drain(..self.0.len().saturating_sub(COPIES_MAX));
+    }
+
+    pub(super) fn has(&self, member: &MemberCopy) -> bool {
+        member.id.as_ref().is_some_and(|id| self.0.contains(id))
+    }
+}
+
+/// A line that the members cannot continue, while the archiver finds out whether it may begin the next one.
+pub(super) struct Succession {
+    pub(super) line: LineId,
+    pub(super) why: String,
+    copies: KnownCopies,
+    /// The line's last txn, if the members must have purged it. A clone of their disks has their copies, and another history.
+    purged: Option<Zxid>,
+    progress: Value,
+    quiet_until: Instant,
+}
+
+impl Succession {
+    pub(super) fn new(store: &ObjectStore, line: LineId, why: String, purged: Option<Zxid>) -> Result<Self> {
+        let (start, progress) = (store.get_json(&line.start())?, store.get_json(&line.progress())?);
+        let interval = Duration::from_millis(progress["interval_ms"].as_u64().unwrap_or(INTERVAL_DEFAULT_MS));
+        let age_ms = progress["complete_ms"].as_i64().map_or(0, |complete_ms| now_ms().saturating_sub(complete_ms));
+        let is_old = age_ms > CLOCK_DIFFERENCE_MAX_MS && Duration::from_millis(age_ms as u64) / 2 > interval;
+        let quiet_time = if is_old { Duration::ZERO } else { (2 * interval.min(QUIET_TIME_MAX) + DELAY_MAX).min(QUIET_TIME_MAX) };
+        Ok(Self { line, why, copies: KnownCopies::of([&start, &progress]), purged, progress, quiet_until: Instant::now() + quiet_time })
+    }
+
+    /// Whether this member shows that the next line would be of the same ensemble.
+    pub(super) fn is_heir(&self, member: &MemberCopy) -> bool {
+        self.copies.has(member) && self.purged.is_none_or(|last| member.log_after >= last)
+    }
+
+    /// Whether an archiver of the line would have written by now.
+    pub(super) fn has_waited(&self) -> bool {
+        Instant::now() >= self.quiet_until
+    }
+
+    pub(super) fn has_grown(&self, store: &ObjectStore) -> Result<bool> {
+        Ok(store.get_json(&self.line.progress())? != self.progress)
+    }
+}
+
+pub(super) fn foreign(store: &ObjectStore, line: LineId, why: &str) -> BackupError {
+    BackupError::new(format!(
+        "{store} may be the archive of another ensemble, and stays as it is: {why}. Give this ensemble another target, above all in a \
+         drill. Only if it replaces the archive's ensemble for good, after a restore, a move or a loss of data, add --take-over {line}"
+    ))
+}
+
+pub(super) fn still_written(store: &ObjectStore, line: LineId, why: &str) -> BackupError {
+    BackupError::new(format!(
+        "{store} is the archive of another ensemble, and stays as it is: another archiver still writes {line}, and {why}. Give this \
+         ensemble another target"
+    ))
+}
