@@ -19,9 +19,9 @@ from collections.abc import Callable
 
 import certificates
 import debian
+import installs
 import servers
 import stage
-import tools
 from harness import QUICKLY, SECONDS, Archiver, Writer, assert_exact, ensemble, get, milliseconds, moment, now_ms, standalone
 from members import wait_for
 
@@ -71,7 +71,7 @@ def gateway(route: Route) -> str:
             self.end_headers()
             self.wfile.write(content)
 
-        do_GET = do_PUT = do_DELETE = answer  # noqa: N815  (the names are those of http.server)
+        do_GET = do_PUT = do_DELETE = answer
 
     server = http.server.ThreadingHTTPServer((servers.HOST, servers.free_port()), Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -107,20 +107,21 @@ class Minio:
     """With TLS, a region, a bucket with Object Lock, and a user who has the manual's permissions and must ask for encryption."""
 
     def __init__(self, folder: pathlib.Path) -> None:
-        tools.isolate()
+        installs.isolate()
         (folder / "certs").mkdir(parents=True)
         self.folder, self.port, self.authority = folder, servers.free_port(), certificates.Authority(folder)
         leaf, self.password, secret = self.authority.issue("minio"), secrets.token_hex(16), secrets.token_hex(16)
         shutil.copy(leaf.certificate, folder / "certs/public.crt")
         shutil.copy(leaf.key, folder / "certs/private.key")
-        start([tools.minio(), "server", "--address", f"{servers.HOST}:{self.port}", "--certs-dir", "certs", "data"], folder, self.port,
+        start([installs.minio(), "server", "--address", f"{servers.HOST}:{self.port}", "--certs-dir", "certs", "data"], folder, self.port,
               MINIO_ROOT_USER="root", MINIO_ROOT_PASSWORD=self.password, MINIO_BROWSER="off", MINIO_UPDATE="off",
               MINIO_SITE_REGION="eu-central-1", MINIO_KMS_SECRET_KEY=f"mine:{base64.b64encode(secrets.token_bytes(32)).decode()}")
         objects = [f"arn:aws:s3:::{BUCKET}/*"]
+        is_plain = {"Null": {"s3:x-amz-server-side-encryption": True}}
         (folder / "policy.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": [
             {"Effect": "Allow", "Action": ["s3:ListBucket"], "Resource": [f"arn:aws:s3:::{BUCKET}"]},
             {"Effect": "Allow", "Action": ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"], "Resource": objects},
-            {"Effect": "Deny", "Action": ["s3:PutObject"], "Resource": objects, "Condition": {"Null": {"s3:x-amz-server-side-encryption": True}}},
+            {"Effect": "Deny", "Action": ["s3:PutObject"], "Resource": objects, "Condition": is_plain},
         ]}))
         self.client("ready", "own")
         self.client("mb", "--with-lock", "--region", "eu-central-1", f"own/{BUCKET}")
@@ -129,14 +130,15 @@ class Minio:
         self.client("admin", "policy", "create", "own", "archiver", "policy.json")
         self.client("admin", "policy", "attach", "own", "archiver", "--user", "archiver")
         self.variables = {
-            "AWS_ENDPOINT_URL": f"https://{servers.HOST}:{self.port}", "AWS_REGION": "eu-central-1", "AWS_CA_BUNDLE": str(self.authority.pem),
+            "AWS_ENDPOINT_URL": f"https://{servers.HOST}:{self.port}", "AWS_REGION": "eu-central-1",
+            "AWS_CA_BUNDLE": str(self.authority.pem),
             "AWS_ACCESS_KEY_ID": "archiver", "AWS_SECRET_ACCESS_KEY": secret, "AWS_SERVER_SIDE_ENCRYPTION": "AES256",
         }
 
     def client(self, *arguments: str) -> str:
         variables = {"HOME": str(self.folder), "SSL_CERT_FILE": str(self.authority.pem), "PATH": os.environ["PATH"],
                      "MC_HOST_own": f"https://root:{self.password}@{servers.HOST}:{self.port}"}
-        command = [str(tools.minio_client()), *arguments]
+        command = [str(installs.minio_client()), *arguments]
         done = subprocess.run(command, cwd=self.folder, env=variables, capture_output=True, text=True, timeout=SECONDS, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
@@ -145,7 +147,7 @@ class Minio:
 def minio_with_encryption_through_a_proxy(folder: pathlib.Path) -> None:
     minio, port = Minio(folder / "minio"), servers.free_port()
     (folder / "proxy.conf").write_text(f"Listen {servers.HOST}\nPort {port}\nBasicAuth user word\nLogLevel Connect\nTimeout 600\n")
-    start([tools.debian_programs() / "usr/bin/tinyproxy", "-d", "-c", "proxy.conf"], folder, port)
+    start([installs.debian_programs() / "usr/bin/tinyproxy", "-d", "-c", "proxy.conf"], folder, port)
     variables = {**minio.variables, "HTTPS_PROXY": f"http://user:word@{servers.HOST}:{port}"}
     variables |= {"AWS_SERVER_SIDE_ENCRYPTION": "aws:kms", "AWS_SSE_KMS_KEY_ID": "mine"}
     archiver = round_trip(folder, f"s3://{BUCKET}/a b+ü/zk", variables)
@@ -202,12 +204,13 @@ def minio_slows_down(folder: pathlib.Path) -> None:
 
 
 def azurite(folder: pathlib.Path) -> None:
-    tools.isolate()
+    installs.isolate()
     port, key = servers.free_port(), secrets.token_bytes(64)
     command = ["--blobHost", servers.HOST, "--blobPort", str(port), "--location", "blobs", "--disableTelemetry", "--silent"]
-    start([tools.azurite(), *command], folder, port, AZURITE_ACCOUNTS=f"account:{base64.b64encode(key).decode()}")
+    start([installs.azurite(), *command], folder, port, AZURITE_ACCOUNTS=f"account:{base64.b64encode(key).decode()}")
     headers = {"x-ms-date": email.utils.formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
-    signed = "PUT" + "\n" * 12 + "".join(f"{name}:{value}\n" for name, value in headers.items()) + f"/account/account/{BUCKET}\nrestype:container"
+    signed = "PUT" + "\n" * 12 + "".join(f"{name}:{value}\n" for name, value in headers.items())
+    signed += f"/account/account/{BUCKET}\nrestype:container"
     headers["Authorization"] = f"SharedKey account:{base64.b64encode(hmac.digest(key, signed.encode(), hashlib.sha256)).decode()}"
     assert exchange(http.client.HTTPConnection(servers.HOST, port), "PUT", f"/account/{BUCKET}?restype=container", headers, b"")[0] == 201
     variables = {
@@ -221,11 +224,11 @@ def azurite(folder: pathlib.Path) -> None:
 
 
 def google(folder: pathlib.Path) -> None:
-    tools.isolate()
+    installs.isolate()
     port, token = servers.free_port(), secrets.token_hex(16)
     (folder / "seed" / BUCKET).mkdir(parents=True)
     options = ["-scheme", "http", "-host", servers.HOST, "-port", str(port), "-public-host", f"{servers.HOST}:{port}"]
-    start([tools.fake_gcs(), *options, "-backend", "memory", "-data", "seed"], folder, port)
+    start([installs.fake_gcs(), *options, "-backend", "memory", "-data", "seed"], folder, port)
 
     def metadata(_: str, path: str, headers: dict[str, str], __: bytes) -> Answer:
         assert "service-accounts/default/token" in path and headers["metadata-flavor"] == "Google", path
@@ -251,13 +254,13 @@ def google(folder: pathlib.Path) -> None:
 
 def a_mount_without_hard_links(folder: pathlib.Path) -> None:
     """Also for the other commands that write a new file."""
-    tools.isolate()
-    mount, helpers = folder / "mount", debian.environment(tools.debian_programs())
+    installs.isolate()
+    mount, helpers = folder / "mount", debian.environment(installs.debian_programs())
     if not os.access("/dev/fuse", os.W_OK) or os.geteuid():
         raise stage.Missing("root and /dev/fuse")
     mount.mkdir()
     (folder / "remote").mkdir()
-    command = [str(tools.rclone()), "mount", "--config=", "--cache-dir=cache", "--vfs-cache-mode=writes", "remote", str(mount)]
+    command = [str(installs.rclone()), "mount", "--config=", "--cache-dir=cache", "--vfs-cache-mode=writes", "remote", str(mount)]
     rclone = servers.launch(command, folder, folder / "rclone.log", env=helpers)
     try:
         wait_for(lambda: mount.is_mount() or rclone.poll() is not None, "the mount", SECONDS)

@@ -7,9 +7,9 @@ import shutil
 import socket
 import subprocess
 
+import installs
 import servers
 import stage
-import tools
 import zkwire as zk
 from harness import QUICKLY, SECONDS, Archiver, get, now_ms, standalone
 from members import wait_for
@@ -38,7 +38,8 @@ def drills_and_strangers_change_nothing(folder: pathlib.Path) -> None:
     archiver = Archiver(folder, [production], target, *QUICKLY, "--keep", "30d").start()
     archiver.wait_restorable(now_ms())
     drill = Server("paddock", folder / "drill")
-    said = subprocess.run([stage.paddock_binary(), "restore", target, "--data-dir", drill.data_dir], capture_output=True, text=True, check=True)
+    restore = [stage.paddock_binary(), "restore", target, "--data-dir", drill.data_dir]
+    said = subprocess.run(restore, capture_output=True, text=True, check=True)
     assert "--take-over line-000001" in said.stderr, said.stderr
     elsewhere = Archiver(folder / "elsewhere", [standalone(folder / "stranger")], target, "--take-over", "line-000001")
     assert "another archiver still writes line-000001" in elsewhere.run(*elsewhere.arguments, code=1)
@@ -75,7 +76,8 @@ def a_purged_log_needs_no_option(folder: pathlib.Path) -> None:
     write(server, b"late")
     assert get(server.settings["paddock.archive.port"], "/commands/snapshot", archiver.variables["PADDOCK_ADMIN_AUTHORIZATION"])[0] == 200
     server.stop()
-    for old in [*server.data_dir.glob("*/log.*"), *sorted(server.data_dir.glob("*/snapshot.*"), key=lambda file: int(file.suffix[1:], 16))[:-1]]:
+    snapshots = sorted(server.data_dir.glob("*/snapshot.*"), key=lambda file: int(file.suffix[1:], 16))
+    for old in [*server.data_dir.glob("*/log.*"), *snapshots[:-1]]:
         old.unlink()
     server.remove_store()
     write(server.start(), b"last")
@@ -89,7 +91,7 @@ def a_purged_log_needs_no_option(folder: pathlib.Path) -> None:
 
 def the_page_opens_nothing_to_others(folder: pathlib.Path) -> None:
     """The blocks of the page as they stand, but for the hosts, the folder and the password."""
-    tools.isolate()
+    installs.isolate()
     stage.need("openssl")
     section = PAGE.read_text().split("## Set it up")[1].split("\n#")[0].replace("PASSWORD", "a-long-password")
     make_hash, lines, archive = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)

@@ -8,8 +8,8 @@ import subprocess
 import urllib.request
 
 import certificates
+import installs
 import servers
-import tools
 from members import wait_for
 
 START_SECONDS = 120
@@ -20,7 +20,7 @@ class Seaweed:
     """A server with one bucket, and with TLS. `variables` lead to it."""
 
     def __init__(self, folder: pathlib.Path) -> None:
-        tools.isolate()
+        installs.isolate()
         self.folder = folder
         (folder / "data").mkdir(parents=True)
         authority = certificates.Authority(folder)
@@ -30,7 +30,7 @@ class Seaweed:
         (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
         self.ports = {f"{part}.port{kind}": servers.free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
         self.command = [
-            str(tools.seaweed()), "server", "-dir=data", f"-ip={servers.HOST}", "-master.volumeSizeLimitMB=512", "-volume.max=100",
+            str(installs.seaweed()), "server", "-dir=data", f"-ip={servers.HOST}", "-master.volumeSizeLimitMB=512", "-volume.max=100",
             "-master.electionTimeout=1s", "-master.telemetry=false",
             "-volume.minFreeSpace=0.01", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", f"-s3.cert.file={leaf.certificate}",
             f"-s3.key.file={leaf.key}", *(f"-{name}={port}" for name, port in self.ports.items()),

@@ -22,6 +22,11 @@ archive:
   target: /archive/shop
   existingClaim: archive
   existingSecret: archive
+  readOnly: true
+  keep: 30d
+  takeOver: line-000001
+  serviceAccount: {annotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::1:role/archive"}}
+  podLabels: {azure.workload.identity/use: "true"}
   extraEnvVars: [{name: A, value: b}]
   extraVolumes: [{name: more, emptyDir: {}}]
   extraVolumeMounts: [{name: more, mountPath: /more}]

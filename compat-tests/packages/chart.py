@@ -114,14 +114,24 @@ def missing_log_is_noticed(folder):
 
 
 def archiver_reaches_the_members(folder):
-    items = objects(template("--set", "archive.enabled=true,archive.target=s3://bucket/zk,archive.existingSecret=archive"))
-    lines = of_kind(items, "ConfigMap")["data"]["zoo.cfg"].splitlines()
-    assert {"admin.changes.enabled=true", "admin.serverAddress=0.0.0.0"} <= set(lines)
+    values = "archive.enabled=true,archive.target=s3://bucket/zk,archive.existingSecret=archive"
+    assert "superDigest=$(SUPER_DIGEST)" in template("--set", values), "the secret of an earlier chart still works"
+    items = objects(template("--set", f"{values},archive.readOnly=true"))
+    text = of_kind(items, "ConfigMap")["data"]["zoo.cfg"]
+    assert {"paddock.archive.port=8081", "admin.serverAddress=127.0.0.1"} <= set(text.splitlines()) and "admin.changes" not in text
+    member = of_kind(items, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
+    flags = next(variable["value"] for variable in member["env"] if variable["name"] == "SERVER_JVMFLAGS")
+    (folder / "archive.cfg").write_text(f"dataDir={folder}\nclientPort=2181\n")
+    variables = {"SERVER_JVMFLAGS": flags.replace("$(READER_DIGEST)", f"archiver:{'A' * 27}=")}
+    said = run(stage.paddock_binary(), "config", "archive.cfg", "--no-comparison", env=variables, cwd=folder)
+    assert "paddock.archive.readerDigest" in said and "AAAA" not in said, said
     pod = of_kind(items, "Deployment")["spec"]["template"]
     labels = pod["metadata"]["labels"]
     assert all(item["spec"]["selector"] != labels for item in items if item["kind"] == "Service")
     rules = of_kind(items, "NetworkPolicy")["spec"]["ingress"]
-    assert [rule["from"] for rule in rules if {"port": 8080} in rule.get("ports", [])] == [[{"podSelector": {"matchLabels": labels}}]]
+    assert [rule["from"] for rule in rules if {"port": 8081} in rule.get("ports", [])] == [[{"podSelector": {"matchLabels": labels}}]]
+    assert pod["spec"]["serviceAccountName"] in [item["metadata"]["name"] for item in items if item["kind"] == "ServiceAccount"]
+    assert pod["spec"]["containers"][0]["readinessProbe"]["httpGet"]["path"] == "/health/ready"
     # The command gets as far as the variables that the secret would give.
     arguments = pod["spec"]["containers"][0]["command"][1:]
     assert "set AWS_ENDPOINT_URL" in run(stage.paddock_binary(), *arguments, code=2, env={}, cwd=folder)

@@ -358,6 +358,18 @@ tests:
               description: A disaster would lose the writes since then. The log of the archiver says whether the members or the target fail.
   - interval: 1m
     input_series:
+      - {series: 'paddock_archive_ready{job="zk",instance="bad"}', values: '0 stale 0 stale 0 stale 0 stale 0 stale 0 stale'}
+      - {series: 'paddock_archive_ready{job="zk",instance="good"}', values: '0 0 1x30'}
+    alert_rule_test:
+      - alertname: PaddockArchiverStoresNothing
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zk, instance: bad}
+            exp_annotations:
+              summary: The archiver bad stores nothing.
+              description: It may end and start again and again. Its log has the cause.
+  - interval: 1m
+    input_series:
       - {series: 'paddock_archive_lag_seconds{job="bad",instance="a"}', values: '5x5 stale'}
       - {series: 'paddock_archive_lag_seconds{job="good",instance="replaced"}', values: '5x5 stale'}
       - {series: 'paddock_archive_lag_seconds{job="good",instance="b"}', values: '_x6 5x30'}

@@ -192,6 +192,13 @@ groups:
         annotations:
           summary: 'The archive of {{ $labels.instance }} is more than a minute behind.'
           description: A disaster would lose the writes since then. The log of the archiver says whether the members or the target fail.
+      - alert: PaddockArchiverStoresNothing
+        expr: 'max_over_time(paddock_archive_ready[10m]) == 0'
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The archiver {{ $labels.instance }} stores nothing.'
+          description: It may end and start again and again. Its log has the cause.
       - alert: PaddockArchiverAbsent
         expr: 'count by (job) (max_over_time(paddock_archive_lag_seconds[1d])) unless count by (job) (paddock_archive_lag_seconds)'
         for: 2m

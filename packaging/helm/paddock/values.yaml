@@ -43,6 +43,7 @@ containerPorts:
   follower: 2888
   election: 3888
   adminServer: 8080
+  archive: 8081
   metrics: 9141
 
 service:
@@ -100,14 +101,21 @@ metrics:
     interval: 30s
     labels: {}
 
-# Runs `paddock archive` in a pod of its own. The AdminServers then listen on their pods' addresses.
+# Runs `paddock archive` in a pod of its own. The members then open a port for it alone.
 archive:
   enabled: false
-  target: ""              # s3://BUCKET/PREFIX, or a folder in /archive
+  target: ""              # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a folder in /archive
   existingClaim: ""       # a volume to mount as /archive
-  existingSecret: ""      # has SUPER_DIGEST, PADDOCK_ADMIN_AUTHORIZATION and, for S3, the AWS_ variables
+  existingSecret: ""      # has PADDOCK_ADMIN_AUTHORIZATION, READER_DIGEST or SUPER_DIGEST, and the variables for the store
+  readOnly: false         # set it: the archiver's login is then READER_DIGEST, which can only read, and not the super user
   interval: 10s
-  keep: 7d
+  keep: ""                # what the archive has recorded, or 7d
+  takeOver: ""            # such as line-000001, after the archive's ensemble was lost
+  serviceAccount:
+    create: true
+    name: ""
+    annotations: {}       # for a role, such as eks.amazonaws.com/role-arn
+  podLabels: {}
   extraEnvVars: []
   extraVolumes: []
   extraVolumeMounts: []

@@ -31,8 +31,12 @@ app.kubernetes.io/name: {{ printf "%s-archive" (default .Chart.Name .Values.name
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{- define "paddock.archivePort" -}}
+{{- dig "archive" 8081 .Values.containerPorts | int }}
+{{- end }}
+
 {{- define "paddock.archiveSecret" -}}
-{{- required "archive.existingSecret must name a secret with SUPER_DIGEST and PADDOCK_ADMIN_AUTHORIZATION" .Values.archive.existingSecret | quote }}
+{{- required "archive.existingSecret must name a secret with PADDOCK_ADMIN_AUTHORIZATION, and READER_DIGEST (archive.readOnly) or SUPER_DIGEST" .Values.archive.existingSecret | quote }}
 {{- end }}
 
 {{- define "paddock.serviceAccount" -}}
@@ -87,10 +91,13 @@ snapCount={{ int64 . }}
 autopurge.snapRetainCount={{ int64 .Values.autopurge.snapRetainCount }}
 autopurge.purgeInterval={{ int64 .Values.autopurge.purgeInterval }}
 4lw.commands.whitelist={{ .Values.fourlwCommandsWhitelist }}
-admin.serverAddress={{ ternary "0.0.0.0" "127.0.0.1" (or .Values.adminServer.expose (ne (include "paddock.archives" .) "")) }}
+admin.serverAddress={{ ternary "0.0.0.0" "127.0.0.1" .Values.adminServer.expose }}
 admin.serverPort={{ $ports.adminServer }}
 {{- if include "paddock.archives" . }}
+paddock.archive.port={{ include "paddock.archivePort" . }}
+{{- if not .Values.archive.readOnly }}
 admin.changes.enabled=true
+{{- end }}
 {{- end }}
 standaloneEnabled=false
 quorumListenOnAllIPs={{ .Values.listenOnAllIPs }}

@@ -2,13 +2,16 @@
 {{- $name := include "paddock.name" . }}
 {{- $archive := .Values.archive }}
 {{- $ports := .Values.containerPorts }}
-{{- $target := required "archive.target must be s3://BUCKET/PREFIX, or a folder in /archive" $archive.target }}
-{{- if not (or (hasPrefix "s3://" $target) (and $archive.existingClaim (hasPrefix "/archive/" (printf "%s/" $target)))) }}
-{{- fail "archive.target must be s3://BUCKET/PREFIX, or a folder in /archive with archive.existingClaim" }}
+{{- $forms := "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a folder in /archive" }}
+{{- $target := required (printf "archive.target must be %s" $forms) $archive.target }}
+{{- if not (or (regexMatch "^(s3|gs|az)://" $target) (and $archive.existingClaim (hasPrefix "/archive/" (printf "%s/" $target)))) }}
+{{- fail (printf "archive.target must be %s with archive.existingClaim" $forms) }}
 {{- end }}
+{{- $createsAccount := dig "serviceAccount" "create" true $archive }}
+{{- $account := dig "serviceAccount" "name" "" $archive | default (ternary (printf "%s-archive" $name) "" $createsAccount) }}
 {{- $members := list }}
 {{- range until (int .Values.replicaCount) }}
-{{- $members = append $members (printf "%s-%d.%s:%d" $name . (include "paddock.domain" $) (int $ports.adminServer)) }}
+{{- $members = append $members (printf "%s-%d.%s:%d" $name . (include "paddock.domain" $) (include "paddock.archivePort" $ | int)) }}
 {{- end -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -23,11 +26,15 @@ spec:
     matchLabels: {{- include "paddock.archiveSelector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (include "paddock.archiveSelector" . | fromYaml) .Values.commonLabels | toYaml | nindent 8 }}
+      labels: {{- merge (include "paddock.archiveSelector" . | fromYaml) (default dict $archive.podLabels) .Values.commonLabels | toYaml | nindent 8 }}
       {{- if .Values.metrics.enabled }}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: {{ quote $ports.metrics }}}
       {{- end }}
     spec:
+      {{- with $account }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      # The clouds mount a token of their own for a role.
       automountServiceAccountToken: false
       enableServiceLinks: false
       {{- with .Values.image.pullSecrets }}
@@ -53,20 +60,23 @@ spec:
             - archive
             - {{ printf "--admin-server=%s" (join "," $members) | quote }}
             - {{ printf "--interval=%s" (default "10s" $archive.interval) | quote }}
-            - {{ printf "--keep=%s" (default "7d" $archive.keep) | quote }}
-            {{- if .Values.metrics.enabled }}
-            - --metrics=0.0.0.0:{{ $ports.metrics }}
+            {{- with $archive.keep }}
+            - {{ printf "--keep=%s" . | quote }}
             {{- end }}
+            {{- with $archive.takeOver }}
+            - {{ printf "--take-over=%s" . | quote }}
+            {{- end }}
+            - --metrics=0.0.0.0:{{ $ports.metrics }}
             - {{ quote $target }}
           envFrom:
             - secretRef: {name: {{ include "paddock.archiveSecret" . }}}
           {{- with $archive.extraEnvVars }}
           env: {{- toYaml . | nindent 12 }}
           {{- end }}
-          {{- if .Values.metrics.enabled }}
           ports:
             - {name: metrics, containerPort: {{ $ports.metrics }}}
-          {{- end }}
+          readinessProbe:
+            httpGet: {path: /health/ready, port: metrics}
           resources: {{- toYaml (default dict $archive.resources) | nindent 12 }}
           {{- if .Values.containerSecurityContext.enabled }}
           securityContext: {{- omit .Values.containerSecurityContext "enabled" | toYaml | nindent 12 }}
@@ -84,6 +94,18 @@ spec:
         - {name: archive, persistentVolumeClaim: {claimName: {{ quote . }}}}
         {{- end }}
         {{- with $archive.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+{{- if $createsAccount }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ quote $account }}
+  labels: {{- include "paddock.labels" . | nindent 4 }}
+  {{- with dig "serviceAccount" "annotations" dict $archive }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+automountServiceAccountToken: false
+{{- end }}
 {{- if .Values.metrics.enabled }}
 ---
 # By its labels and the name of its port, the ServiceMonitor of the members finds the archiver too.
@@ -94,6 +116,8 @@ metadata:
   labels: {{- include "paddock.labels" . | nindent 4 }}
 spec:
   clusterIP: None
+  # An archiver that is not ready must be scraped, for its alerts.
+  publishNotReadyAddresses: true
   selector: {{- include "paddock.archiveSelector" . | nindent 4 }}
   ports:
     - {name: metrics, port: {{ $ports.metrics }}, targetPort: metrics}

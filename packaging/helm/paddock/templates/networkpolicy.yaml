@@ -30,7 +30,7 @@ spec:
         - podSelector:
             matchLabels: {{- include "paddock.archiveSelector" . | nindent 14 }}
       ports:
-        - port: {{ .Values.containerPorts.adminServer }}
+        - port: {{ include "paddock.archivePort" . }}
     {{- end }}
     {{- if .Values.metrics.enabled }}
     - ports:

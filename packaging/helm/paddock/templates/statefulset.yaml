@@ -95,8 +95,10 @@ spec:
             - {name: JVMFLAGS, value: {{ quote . }}}
             {{- end }}
             {{- if include "paddock.archives" . }}
-            - {name: SUPER_DIGEST, valueFrom: {secretKeyRef: {name: {{ include "paddock.archiveSecret" . }}, key: SUPER_DIGEST}}}
-            - {name: SERVER_JVMFLAGS, value: "-Dzookeeper.DigestAuthenticationProvider.superDigest=$(SUPER_DIGEST)"}
+            {{- $secret := ternary "READER_DIGEST" "SUPER_DIGEST" (default false .Values.archive.readOnly) }}
+            {{- $key := ternary "paddock.archive.readerDigest" "DigestAuthenticationProvider.superDigest" (eq $secret "READER_DIGEST") }}
+            - {name: {{ $secret }}, valueFrom: {secretKeyRef: {name: {{ include "paddock.archiveSecret" . }}, key: {{ $secret }}}}}
+            - {name: SERVER_JVMFLAGS, value: "-Dzookeeper.{{ $key }}=$({{ $secret }})"}
             {{- end }}
             {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
@@ -104,6 +106,9 @@ spec:
             - {name: {{ include "paddock.portName" (list $ .) }}, containerPort: {{ get $ports . }}}
             {{- end }}
             - {name: admin, containerPort: {{ $ports.adminServer }}}
+            {{- if include "paddock.archives" . }}
+            - {name: archive, containerPort: {{ include "paddock.archivePort" . }}}
+            {{- end }}
             {{- if .Values.metrics.enabled }}
             - {name: metrics, containerPort: {{ $ports.metrics }}}
             {{- end }}

@@ -57,8 +57,8 @@ def azurite() -> pathlib.Path:
 
 
 def fake_gcs() -> pathlib.Path:
-    install = ["go", "install", "github.com/fsouza/fake-gcs-server@v1.56.1"]
-    return installed("fake-gcs-server-1.56.1", "go", lambda folder: ["env", f"GOBIN={folder}", "CGO_ENABLED=0", *install]) / "fake-gcs-server"
+    install = ["CGO_ENABLED=0", "go", "install", "github.com/fsouza/fake-gcs-server@v1.56.1"]
+    return installed("fake-gcs-server-1.56.1", "go", lambda folder: ["env", f"GOBIN={folder}", *install]) / "fake-gcs-server"
 
 
 def debian_programs() -> pathlib.Path:
