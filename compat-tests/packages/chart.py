@@ -122,9 +122,9 @@ def archiver_reaches_the_members(folder):
     member = of_kind(items, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
     flags = next(variable["value"] for variable in member["env"] if variable["name"] == "SERVER_JVMFLAGS")
     (folder / "archive.cfg").write_text(f"dataDir={folder}\nclientPort=2181\n")
-    variables = {"SERVER_JVMFLAGS": flags.replace("$(READER_DIGEST)", f"archiver:{'A' * 27}=")}
-    said = run(stage.paddock_binary(), "config", "archive.cfg", "--no-comparison", env=variables, cwd=folder)
-    assert "paddock.archive.readerDigest" in said and "AAAA" not in said, said
+    digest = f"archiver:{'A' * 27}="
+    variables = {"SERVER_JVMFLAGS": flags.replace("$(READER_DIGEST)", digest)}
+    assert run(stage.paddock_binary(), "config", "archive.cfg", "paddock.archive.readerDigest", env=variables, cwd=folder).strip() == digest
     pod = of_kind(items, "Deployment")["spec"]["template"]
     labels = pod["metadata"]["labels"]
     assert all(item["spec"]["selector"] != labels for item in items if item["kind"] == "Service")

@@ -107,7 +107,7 @@ pub(super) struct LineEnd {
     pub(super) last: Zxid,
     /// The line has all txns up to this time.
     pub(super) complete_ms: i64,
-    /// When its archiver began it, if that is known.
+    /// When its archiver began it, or where the line before it ended then, if that is later.
     pub(super) began_ms: Option<i64>,
 }
 
@@ -174,7 +174,8 @@ impl ArchiveLine {
         let last = [zxid_of(&progress["last_zxid"]), last_segment, head.map(|head| head.zxid())].into_iter().max().flatten();
         // A further txn of the same millisecond may be missing.
         let complete_ms = progress["complete_ms"].as_i64().max(head.map(|head| head.time_ms().saturating_sub(1)));
-        let began_ms = store.get_json(&self.id.start())?["began_ms"].as_i64();
+        let start = store.get_json(&self.id.start())?;
+        let began_ms = start["began_ms"].as_i64().max(start["previous_ms"].as_i64());
         Ok(LineEnd { last: last.unwrap_or_default(), complete_ms: complete_ms.unwrap_or_default(), began_ms })
     }
 

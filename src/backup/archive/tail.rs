@@ -66,7 +66,9 @@ impl LineTail {
         let (began_ms, head) = (now_ms(), cursor.head.map(|head| STANDARD.encode(head.0)));
         let mut tail = Self::new(line, cursor, began_ms);
         tail.copies.add(copy);
-        let start = json!({"began_ms": began_ms, "zxid": cursor.zxid.to_string(), "txn_header": head, "copies": tail.copies.0});
+        // The last line may have the times of a clock that was ahead.
+        let previous_ms = store.get_json(&LineId(line.0 - 1).progress())?["complete_ms"].take();
+        let start = json!({"began_ms": began_ms, "previous_ms": previous_ms, "zxid": cursor.zxid.to_string(), "txn_header": head, "copies": tail.copies.0});
         Ok(store.create(&line.start(), format!("{start}\n").as_bytes())?.then_some(tail))
     }
 

@@ -235,6 +235,13 @@ fn a_line_that_began_beside_another_is_neither_restored_nor_lets_the_other_be_re
 }
 
 #[test]
+fn a_clock_that_was_ahead_makes_no_overlap() {
+    let ahead = Written { time_ms: crate::backup::now_ms() + 3_600_000, ..Written::new() };
+    let written = ahead.segment(1, 5).new_line(2, Zxid(2)).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1);
+    assert_eq!((written.count(Moment::End), written.verify()), (Ok(3), Ok(())));
+}
+
+#[test]
 fn only_a_known_copy_that_has_purged_its_log_is_an_heir() {
     let written = Written::new().segment(1, 5);
     let succession = |purged| Succession::new(&written.store, LineId(1), String::new(), purged).expect("readable");
