@@ -4,6 +4,8 @@ use std::fmt;
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use ureq::BodyReader;
 use ureq::http::{HeaderMap, Request};
 
@@ -125,7 +127,7 @@ impl Exchange {
             return Err(io::Error::other(format!("{AUTHORIZATION} contains a control character")));
         }
         let request = Request::builder().method(method).uri(format!("{}{target}", address.origin()));
-        let request = request.header("authorization", authorization.into_bytes()).header("connection", "close");
+        let request = request.header("authorization", in_ascii(authorization)).header("connection", "close");
         let client = HttpClient::new(&address.transport, None, silence_max, None);
         match client.send(request.body(&[][..]).map_err(io::Error::other)?) {
             Err(error) if !client.has_connected() => Err(error),
@@ -177,6 +179,14 @@ impl Exchange {
     }
 }
 
+/// `ureq` sends only ASCII in this header. Paddock takes the same login as `Basic`; ZooKeeper reads no UTF-8 there anyway.
+fn in_ascii(authorization: String) -> String {
+    match authorization.strip_prefix("digest ").filter(|login| !login.is_ascii()) {
+        Some(login) => format!("Basic {}", STANDARD.encode(login)),
+        None => authorization,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::io::{BufRead, BufReader, Write};
@@ -219,6 +229,11 @@ mod tests {
             assert_eq!((head.status, head.get("last_zxid"), &body[..]), (200, Some("0x1f"), &b"body"[..]));
             assert_eq!(server.join().expect("no panic"), format!("GET {asked} HTTP/1.1"));
         }
+    }
+
+    #[test]
+    fn a_password_may_have_any_letters() {
+        assert_eq!(["digest a:b", "digest a:ä"].map(|login| in_ascii(login.to_owned())), ["digest a:b", "Basic YTrDpA=="]);
     }
 
     #[test]

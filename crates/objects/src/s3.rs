@@ -141,8 +141,8 @@ fn with_credentials(builder: AmazonS3Builder, variables: &Variables, endpoint: &
 fn credentials_of<'a>(get: &dyn Fn(&str) -> Option<&'a str>) -> Result<Option<AwsCredential>, String> {
     let (Some(key_id), Some(secret_key)) = (get("aws_access_key_id"), get("aws_secret_access_key")) else { return Ok(None) };
     let token = get("aws_session_token");
-    if [key_id, token.unwrap_or_default()].concat().contains(char::is_control) {
-        return Err("the access key or the session token has a control character".to_owned());
+    if [key_id, token.unwrap_or_default()].concat().contains(|c: char| c.is_control() || !c.is_ascii()) {
+        return Err("the access key or the session token has a control character, or one beyond ASCII".to_owned());
     }
     Ok(Some(AwsCredential { key_id: key_id.to_owned(), secret_key: secret_key.to_owned(), token: token.map(str::to_owned) }))
 }
