@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::*;
 
 /// Each key with an effect takes one of these values, and differs from its default then.
-const SAMPLES: [&str; 19] = [
+const SAMPLES: [&str; 20] = [
     "77",
     "7777",
     "1GiB",
@@ -27,6 +27,7 @@ const SAMPLES: [&str; 19] = [
     "zk",
     "/a",
     PROMETHEUS,
+    "super:D/InIHSb7yEEbrWz8b9l71RjZJU=",
 ];
 const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
