@@ -142,7 +142,7 @@ mod tests {
         assert_eq!(server.ceiling([360, 450, 0, 0]), 360, "the allocator wastes a quarter");
         assert_eq!(server.ceiling([300, 451, 0, 0]), 360, "deletes make room although the allocator keeps their memory");
         assert_eq!(server.ceiling([330, 480, 0, 0]), 330, "it could not use that memory again");
-        assert_eq!(server.ceiling([200, 220, 0, 0]), 432);
+        assert_eq!(server.ceiling([200, 212, 0, 0]), 432);
         assert_eq!(Server::new(Some(400)).ceiling([360, 480, 0, 0]), 400, "a key keeps its meaning");
     }
 
