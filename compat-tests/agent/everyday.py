@@ -1,6 +1,8 @@
 """An administrator's everyday work on a pair under writes, mixed with faults. No action alone may cost a term or a server."""
 import contextlib
 import random
+import shutil
+import signal
 import time
 import uuid
 from collections.abc import Callable, Iterator
@@ -12,7 +14,7 @@ from network import Network, wait
 
 # These leave the master in its term.
 QUIET = ("dumps", "backup_of_master", "flush_on_master", "flush_on_standby", "weak_setting", "persisted_setting", "changed_password",
-         "purged_logs", "stopped_replica", "standby_restarted", "alter_table")
+         "purged_logs", "stopped_replica", "standby_restarted", "alter_table", "standby_replaced")
 # These move the role, by a switch or by a fault.
 MOVING = ("backup_and_switch", "backup_and_failover", "long_write_and_switch", "held_applier_and_failover", "replayed_and_failover")
 FAULTS = ("switch", "master_killed", "master_shut_down", "host_cut_off", "agent_restarted")
@@ -157,6 +159,18 @@ class AdministeredPair(Pair):
         self.standby.server.wait()
         self.writes_for(0)
         self.standby.start_server()
+
+    def standby_replaced(self) -> None:
+        """A new host has the address and the configuration of a lost one, and none of its files."""
+        host = self.standby
+        host.end_agent(signal.SIGTERM)
+        host.kill_server()
+        for path in (*host.disk.iterdir(), *(host.folder / "state").iterdir()):
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+        host.initialize()
+        host.start_server()
+        assert "Filled" in host.command("setup", "db")
+        host.start_agent()
 
     def alter_table(self) -> None:
         self.master.sql("ALTER TABLE shop.numbers FORCE")

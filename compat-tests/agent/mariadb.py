@@ -37,19 +37,24 @@ class Database(Host):
     def __init__(self, network, number, lines=None, kind="mariadb"):
         super().__init__(network, f"db{number}", 10 + number)
         self.server, self.cnf, self.recipe = None, self.folder / "my.cnf", kind.split("-")[0]
-        home = programs.home(kind)
+        self.home = home = programs.home(kind)
         self.environment["PATH"] = f"{home}/bin:{home}/sbin:{self.environment['PATH']}"
         base = (f"[mysqld]\nuser=root\nbasedir={home}\ndatadir={self.disk}\ntmpdir=/run\nsocket=/run/mysqld/mysqld.sock\n"
                 f"pid-file=/run/mysqld/mysqld.pid\n{SMALL}{OWN[self.recipe]}")
-        self.cnf.write_text(base)
-        if self.recipe == "mariadb":
-            self.run("mariadb-install-db", f"--defaults-file={self.cnf}", f"--basedir={home}", "--skip-test-db", "--force")
-        else:
-            self.run("mysqld", f"--defaults-file={self.cnf}", "--initialize-insecure")
+        (self.folder / "empty.cnf").write_text(base)
+        self.initialize()
         self.cnf.write_text(base + (f"{NEEDED[self.recipe]}server-id={number}\n" if lines is None else lines))
         for name in ("orders", "done"):
             os.mkfifo(self.folder / name)
         threading.Thread(target=self.supervise, daemon=True).start()
+
+    def initialize(self):
+        """Fills an empty data directory, as a package does."""
+        defaults = f"--defaults-file={self.folder}/empty.cnf"
+        if self.recipe == "mariadb":
+            self.run("mariadb-install-db", defaults, f"--basedir={self.home}", "--skip-test-db", "--force")
+        else:
+            self.run("mysqld", defaults, "--initialize-insecure")
 
     def supervise(self):
         """Stands in for systemd when the agent stops and starts the server. Only the newest copy of old data is kept."""
