@@ -56,7 +56,7 @@ function openDialog(title, action, fields, submit) {
 
 function useAccount(next) {
   account = next;
-  listing.path = null;
+  listing.isStale = true;
   show(byId("login"), account.user === undefined ? "Log in" : ["Log out", element("span", {}, ` ${account.user}`)]);
   route();
 }

@@ -4,8 +4,8 @@ const PERMISSIONS = { c: "create", d: "delete", r: "read", w: "write", a: "admin
 /** A longer list of children is fetched again only after this time. */
 const LONG_LIST_POLL_MS = 30_000;
 const tree = { path: "/", znode: null, value: null, format: null, loader: new Loader() };
-/** `cursors` has the last name of each page before the one that is shown. */
-const listing = { path: null, page: null, cursors: [], dueMs: 0, loader: new Loader() };
+/** `cursors` has the last name of each page before the one that is shown. A stale list is begun anew, as after a login. */
+const listing = { path: "/", isStale: true, page: null, cursors: [], dueMs: 0, loader: new Loader() };
 
 const nameOf = (path) => path.split("/").at(-1) || "/";
 
@@ -91,8 +91,8 @@ function showValue() {
 }
 
 function listChildren(path) {
-  if (path !== listing.path) {
-    Object.assign(listing, { path, page: null });
+  if (path !== listing.path || listing.isStale) {
+    Object.assign(listing, { path, isStale: false, page: null });
     Object.assign(byId("filter"), { value: "", placeholder: `Filter children of ${nameOf(path)}` });
     turnPage([]);
   } else if (!listing.loader.isBusy) {
