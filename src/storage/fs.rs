@@ -226,6 +226,13 @@ pub struct RealFileSystem;
 
 struct RealFile(fs::File);
 
+impl Drop for RealFile {
+    /// A child that another thread is just starting shares the descriptor, and would keep a lock beyond the close.
+    fn drop(&mut self) {
+        let _ = flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
 impl FileSystem for RealFileSystem {
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
         Ok(Box::new(RealFile(fs::File::open(path)?)))
@@ -434,5 +441,15 @@ mod tests {
             assert!(held(Err(errno)).expect("only a warning"));
         }
         assert!(held(Err(Errno::IO)).is_err());
+    }
+
+    #[test]
+    fn a_lock_ends_although_its_descriptor_is_shared() {
+        let (file, path) = tempfile::NamedTempFile::new().expect("a file").into_parts();
+        let _of_a_child = file.try_clone().expect("a descriptor");
+        file.lock().expect("free");
+        assert!(RealFileSystem.lock(&path).expect("there").is_none());
+        drop(RealFile(file));
+        assert!(RealFileSystem.lock(&path).expect("there").is_some());
     }
 }
