@@ -1,18 +1,22 @@
 //! Event loop for many sockets, run by as few threads as the load needs.
 //!
 //! There is one epoll instance and one run queue. A thread that finds the queue empty polls, or sleeps if another one polls. So one
-//! thread does all work while it keeps up, and wakes no other. More threads join in two cases:
+//! thread does all work while it keeps up, and wakes no other. More threads join in three cases:
 //!
 //! * A round has many handlers left, or takes long: the thread that takes the next handler wakes one.
-//! * A handler takes long: while there is work, one sleeping thread, the standby, checks at intervals that the sockets are polled.
+//! * A handler takes long: a timer runs while nobody polls, and wakes one sleeping thread, the standby.
+//! * A thread does work that may block ([`after_batch`]): the next event wakes the standby.
 //!
 //! Sockets do not belong to threads, as they would with a loop for each core: there one slow request stalls all sockets of its loop.
 
+mod alarm;
 mod handler;
 mod run_queue;
+mod task;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::io;
 use std::os::fd::RawFd;
 use std::sync::Arc;
@@ -22,8 +26,10 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Registry, Token, Waker};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use alarm::Alarm;
 pub use handler::{Handler, Next, Ready};
 use run_queue::RunQueue;
+pub use task::Stream;
 
 /// Most sockets that one poll adds to a round. The kernel keeps the others in their order.
 const EVENTS_MAX: usize = 256;
@@ -33,16 +39,40 @@ const LONG_ROUND: Duration = Duration::from_micros(250);
 const BACKLOG: usize = 32;
 /// Age of a batch from which it ends although more handlers are ready.
 const LONG_BATCH: Duration = Duration::from_micros(200);
-/// Time between two checks by the standby.
+/// Longest time for which nobody polls before the standby looks.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(5);
+/// Number of short waits in a row from which the standby's timer is left running: its wake-ups then cost less than stopping it each time.
+const SHORT_POLLS: u32 = 16;
+const SHORT_POLL: Duration = Duration::from_micros(200);
 /// The token of the waker. No slot has it.
 const INTERRUPT: Token = Token(usize::MAX);
+
+/// See [`after_batch`].
+type BlockingWork = Box<dyn FnOnce(bool)>;
+
+thread_local! {
+    static RUNS_LOOP: Cell<bool> = const { Cell::new(false) };
+    static AFTER_BATCH: Cell<Option<BlockingWork>> = const { Cell::new(None) };
+}
+
+/// Has this thread call `work` at the end of its batch, which saves waking another one for it. False, and it is never called, unless this
+/// thread runs a loop and has no such work yet.
+///
+/// `work` is told whether it may block: no handler is due, and another thread takes the next event.
+pub fn after_batch(work: impl FnOnce(bool) + 'static) -> bool {
+    let earlier = AFTER_BATCH.take();
+    let is_taken = RUNS_LOOP.get() && earlier.is_none();
+    AFTER_BATCH.set(if is_taken { Some(Box::new(work)) } else { earlier });
+    is_taken
+}
 
 /// The event loop. It has no threads of its own: see [`Self::run`].
 pub struct EventLoop {
     /// No other lock is taken under this one, and no handler runs or is dropped.
     state: Mutex<LoopState>,
+    /// What the threads other than the standby sleep on.
     sleepers: Condvar,
+    alarm: Alarm,
     registry: Registry,
     waker: Waker,
 }
@@ -51,12 +81,17 @@ struct LoopState {
     queue: RunQueue,
     /// `None` while a thread polls.
     poll: Option<(Poll, Events)>,
-    /// A thread polls with a timeout other than zero, and has not been interrupted.
+    /// A thread polls with a timeout other than zero, or the standby watches the sockets; and it has not been interrupted.
     is_poll_blocking: bool,
     poll_deadline: Option<Instant>,
     round_began: Instant,
+    short_poll_count: u32,
+    /// With the standby.
     sleeper_count: usize,
     has_standby: bool,
+    is_timer_set: bool,
+    /// Since when a thread does work that may block.
+    blocked_since: Option<Instant>,
     /// A sleeping thread was notified and has not woken yet.
     is_notified: bool,
     is_stopped: bool,
@@ -68,7 +103,7 @@ struct LoopState {
 impl LoopState {
     /// Whether another thread should join.
     fn is_behind(&self, now: Instant) -> bool {
-        self.poll.is_some() && (self.queue.round.len() >= BACKLOG || now - self.round_began >= LONG_ROUND)
+        self.poll.is_some() && (self.queue.round.len() >= BACKLOG || now - self.round_began >= LONG_ROUND || self.blocked_since.is_some())
     }
 }
 
@@ -84,6 +119,11 @@ impl Registration {
         let mut state = self.event_loop.state.lock();
         state.queue.schedule(self.index, Ready { is_woken: true, ..Ready::default() });
         self.event_loop.unlock(state);
+    }
+
+    /// Moves the time for which the handler waits, if this one is later.
+    pub fn postpone(&self, time: Instant) {
+        self.event_loop.state.lock().queue.postpone(self.index, time);
     }
 
     /// Ends the events of a socket that stays open, for another loop. Its handler returns [`Next::Done`].
@@ -109,20 +149,24 @@ impl EventLoop {
     pub fn new() -> io::Result<Arc<Self>> {
         let poll = Poll::new()?;
         let (registry, waker) = (poll.registry().try_clone()?, Waker::new(poll.registry(), INTERRUPT)?);
+        let alarm = Alarm::new(&registry)?;
         let state = LoopState {
             queue: RunQueue::default(),
             poll: Some((poll, Events::with_capacity(EVENTS_MAX))),
             is_poll_blocking: false,
             poll_deadline: None,
             round_began: Instant::now(),
+            short_poll_count: 0,
             sleeper_count: 0,
             has_standby: false,
+            is_timer_set: false,
+            blocked_since: None,
             is_notified: false,
             is_stopped: false,
             job: || (),
             job_count: 0,
         };
-        Ok(Arc::new(Self { state: Mutex::new(state), sleepers: Condvar::new(), registry, waker }))
+        Ok(Arc::new(Self { state: Mutex::new(state), sleepers: Condvar::new(), alarm, registry, waker }))
     }
 
     /// Adds a non-blocking socket. `make` returns its handler, and when that runs first.
@@ -151,6 +195,7 @@ impl EventLoop {
     /// before the thread polls or sleeps.
     pub fn run(&self, end_batch: &dyn Fn()) {
         let (mut batch_began, mut job_count) = (None, 0);
+        RUNS_LOOP.set(true);
         let mut state = self.state.lock();
         while !state.is_stopped {
             let is_polled = state.poll.is_none();
@@ -173,7 +218,7 @@ impl EventLoop {
                     let job = state.job;
                     MutexGuard::unlocked(&mut state, job);
                 } else if let Some(poll) = state.poll.take() {
-                    Self::poll(&mut state, poll);
+                    self.poll(&mut state, poll);
                 } else {
                     self.sleep(&mut state);
                 }
@@ -182,7 +227,34 @@ impl EventLoop {
             batch_began = None;
             self.unlock(state);
             end_batch();
+            while let Some(work) = AFTER_BATCH.take() {
+                self.do_blocking(work);
+                end_batch();
+            }
             state = self.state.lock();
+        }
+        RUNS_LOOP.set(false);
+    }
+
+    fn do_blocking(&self, work: BlockingWork) {
+        let mut state = self.state.lock();
+        let (is_polled, is_idle) = (state.poll.is_none(), state.queue.round.is_empty() && state.queue.next_round.is_empty());
+        if !is_idle || !(is_polled || state.has_standby) || state.blocked_since.is_some() {
+            drop(state);
+            return work(false);
+        }
+        state.blocked_since = Some(Instant::now());
+        if !is_polled {
+            // The standby's timer stands in for those of the handlers.
+            self.set_timer(&mut state);
+            (state.is_poll_blocking, state.poll_deadline) = (true, state.queue.first_timer());
+            self.alarm.watch_sockets(true);
+        }
+        MutexGuard::unlocked(&mut state, || work(true));
+        state.blocked_since = None;
+        if !is_polled {
+            state.is_poll_blocking &= state.poll.is_none();
+            self.alarm.watch_sockets(false);
         }
     }
 
@@ -206,6 +278,7 @@ impl EventLoop {
 
     fn wake_all(&self) {
         self.sleepers.notify_all();
+        self.alarm.ring();
         let _ = self.waker.wake();
     }
 
@@ -234,13 +307,17 @@ impl EventLoop {
     }
 
     /// Waits for events, unless handlers are due, and begins a round.
-    fn poll(state: &mut MutexGuard<'_, LoopState>, (mut poll, mut events): (Poll, Events)) {
+    fn poll(&self, state: &mut MutexGuard<'_, LoopState>, (mut poll, mut events): (Poll, Events)) {
         state.is_poll_blocking = state.queue.next_round.is_empty();
         state.poll_deadline = state.queue.first_timer();
-        let timeout = match state.is_poll_blocking {
-            true => state.poll_deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())),
-            false => Some(Duration::ZERO),
+        let waits_since = state.is_poll_blocking.then(Instant::now);
+        let timeout = match waits_since {
+            Some(now) => state.poll_deadline.map(|deadline| deadline.saturating_duration_since(now)),
+            None => Some(Duration::ZERO),
         };
+        if state.is_poll_blocking && state.short_poll_count < SHORT_POLLS && std::mem::take(&mut state.is_timer_set) {
+            self.alarm.set_timer(Duration::ZERO);
+        }
         // After a signal, and after the process was stopped, timers must not fire ahead of the bytes that came meanwhile.
         let polled = MutexGuard::unlocked(state, || poll.poll(&mut events, timeout));
         match polled {
@@ -248,6 +325,9 @@ impl EventLoop {
                 let now = Instant::now();
                 state.queue.begin_round(events.iter().map(|event| (event.token().0, Ready::of(event))), now);
                 state.round_began = now;
+                if let Some(since) = waits_since {
+                    state.short_poll_count = if now - since < SHORT_POLL { state.short_poll_count.saturating_add(1) } else { 0 };
+                }
             }
             Err(error) => assert_eq!(error.kind(), io::ErrorKind::Interrupted, "epoll_wait has valid arguments"),
         }
@@ -260,25 +340,42 @@ impl EventLoop {
         if state.sleeper_count == 0 {
             return;
         }
-        let is_long = !state.queue.round.is_empty() && state.is_behind(now);
-        if !state.is_notified && (is_long || !state.has_standby) {
+        self.set_timer(state);
+        let is_long = !state.queue.round.is_empty() && state.blocked_since.is_none() && state.is_behind(now);
+        // A thread that has just blocked will soon be the standby.
+        let lacks_standby = !state.has_standby && state.blocked_since.is_none_or(|since| now - since >= STANDBY_INTERVAL);
+        if !state.is_notified && (is_long || lacks_standby) {
             state.is_notified = true;
-            self.sleepers.notify_one();
+            if state.sleeper_count > usize::from(state.has_standby) {
+                self.sleepers.notify_one();
+            } else {
+                self.alarm.ring();
+            }
         }
     }
 
-    /// Sleeps until this thread is needed. After an interval without a round the standby sleeps without a timeout too.
+    /// Has the standby look after its interval, if nobody polls.
+    fn set_timer(&self, state: &mut LoopState) {
+        if state.has_standby && state.poll.is_some() && !std::mem::replace(&mut state.is_timer_set, true) {
+            self.alarm.set_timer(STANDBY_INTERVAL);
+        }
+    }
+
+    /// Sleeps until this thread is needed.
     fn sleep(&self, state: &mut MutexGuard<'_, LoopState>) {
         let job_count = state.job_count;
         state.sleeper_count += 1;
         loop {
-            let is_busy = state.poll.is_some() || state.round_began.elapsed() < STANDBY_INTERVAL;
-            if is_busy && !state.has_standby {
-                state.has_standby = true;
-                self.sleepers.wait_for(state, STANDBY_INTERVAL);
-                state.has_standby = false;
-            } else {
+            if state.has_standby {
                 self.sleepers.wait(state);
+            } else {
+                state.has_standby = true;
+                self.set_timer(state);
+                MutexGuard::unlocked(state, || self.alarm.wait());
+                state.has_standby = false;
+                if std::mem::take(&mut state.is_timer_set) {
+                    self.alarm.set_timer(Duration::ZERO);
+                }
             }
             state.is_notified = false;
             if state.is_stopped || state.job_count != job_count || state.is_behind(Instant::now()) {

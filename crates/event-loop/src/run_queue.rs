@@ -92,6 +92,13 @@ impl RunQueue {
         }
     }
 
+    /// Moves a timer to a later time.
+    pub(crate) fn postpone(&mut self, index: usize, time: Instant) {
+        if self.slots[index].timer.is_some_and(|timer| timer < time) {
+            self.set_timer(index, Some(time));
+        }
+    }
+
     fn set_timer(&mut self, index: usize, timer: Option<Instant>) {
         let former = std::mem::replace(&mut self.slots[index].timer, timer);
         if former == timer {

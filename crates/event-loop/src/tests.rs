@@ -1,6 +1,8 @@
 //! Tests of the loop with real sockets and threads.
 
+use std::future::poll_fn;
 use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -27,7 +29,7 @@ struct Running {
 }
 
 impl Running {
-    /// Returns when one thread polls and the others sleep without a timeout.
+    /// Returns when one thread polls and the others sleep.
     fn start(thread_count: usize) -> Self {
         let (event_loop, batches) = (EventLoop::new().unwrap(), Arc::new(AtomicUsize::new(0)));
         let spawn = |_| {
@@ -42,7 +44,7 @@ impl Running {
     fn await_rest(&self) {
         until(|| {
             let state = self.event_loop.state.lock();
-            state.is_poll_blocking && !state.has_standby && state.sleeper_count + 1 == self.threads.len()
+            state.is_poll_blocking && state.poll.is_none() && !state.is_notified && state.sleeper_count + 1 == self.threads.len()
         });
     }
 
@@ -188,4 +190,82 @@ fn a_handler_that_is_done_leaves_its_slot_and_no_timer() {
     assert_eq!(latter.index, former.index);
     running.stop();
     assert_eq!(peer.read(&mut [0]).unwrap(), 0, "a stop closes all sockets");
+}
+
+#[test]
+fn an_idle_loop_has_no_timer_for_its_standby() {
+    let running = Running::start(2);
+    running.assert_serves();
+    running.await_rest();
+    let state = running.event_loop.state.lock();
+    assert!(state.has_standby && !state.is_timer_set);
+    drop(state);
+    running.stop();
+}
+
+#[test]
+fn work_may_block_only_while_another_thread_serves_sockets_wake_ups_and_timers() {
+    assert!(!after_batch(|_| unreachable!("this thread runs no loop")));
+    for thread_count in [1, 2] {
+        let (running, gate, (begins, began)) = (Running::start(thread_count), Arc::new(Mutex::new(())), channel());
+        let (closed, its_gate) = (gate.lock(), Arc::clone(&gate));
+        let (mut peer, _) = running.add(IDLE, move |_, _| {
+            let (gate, begins) = (Arc::clone(&its_gate), begins.clone());
+            assert!(after_batch(move |may_block| {
+                begins.send(may_block).unwrap();
+                drop(may_block.then(|| gate.lock()));
+            }));
+            assert!(!after_batch(|_| unreachable!("there is work already")));
+            Next::Done
+        });
+        running.await_rest();
+        peer.write_all(&[1]).unwrap();
+        assert_eq!(next(&began), thread_count > 1);
+        running.assert_serves();
+        let (runs, ran) = channel();
+        let soon = Next::Wait(Some(Instant::now() + Duration::from_millis(20)));
+        let _timed = running.add(soon, move |_, _| runs.send(()).map_or(IDLE, |()| Next::Done));
+        next(&ran);
+        drop(closed);
+        running.await_rest();
+        running.stop();
+    }
+}
+
+#[test]
+fn a_timer_is_postponed_and_never_brought_forward() {
+    let (running, time) = (Running::start(1), Instant::now() + 10 * PATIENCE);
+    let (_peer, registration) = running.add(Next::Wait(Some(time)), |_, _| unreachable!("its time has not come"));
+    for asked in [time + PATIENCE, time] {
+        registration.postpone(asked);
+        assert_eq!(running.event_loop.state.lock().queue.first_timer(), Some(time + PATIENCE));
+    }
+    running.stop();
+}
+
+#[test]
+fn a_future_echoes_more_than_the_sockets_hold_and_sees_the_end() {
+    let (running, listener) = (Running::start(2), TcpListener::bind("127.0.0.1:0").unwrap());
+    let mut peer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    peer.set_read_timeout(Some(PATIENCE)).unwrap();
+    let own = listener.accept().unwrap().0;
+    own.set_nonblocking(true).unwrap();
+    let stream = Stream::new(own, &running.event_loop).unwrap();
+    running.event_loop.spawn(async move {
+        let mut all = Vec::new();
+        while poll_fn(|context| stream.poll_read(context, 5000, |bytes| all.write(bytes).unwrap())).await.unwrap() > 0 {}
+        let mut rest = &all[..];
+        while !rest.is_empty() {
+            match stream.socket().write(rest) {
+                Ok(written) => rest = &rest[written..],
+                Err(_) => stream.writable().await.unwrap(),
+            }
+        }
+    });
+    let (sent, mut echo) = (b"0123456".repeat(3 << 20), Vec::new());
+    peer.write_all(&sent).unwrap();
+    peer.shutdown(Shutdown::Write).unwrap();
+    peer.read_to_end(&mut echo).unwrap();
+    assert!(echo == sent);
+    running.stop();
 }

@@ -1,0 +1,58 @@
+//! What the standby sleeps on. The kernel watches the loop for it, so it wakes only when it is needed.
+
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::time::Duration;
+
+use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
+use rustix::event::{EventfdFlags, eventfd};
+use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime};
+
+const NO_DATA: EventData = EventData::new_u64(0);
+
+/// An epoll instance over a timer, a bell and the loop's own instance. Timer and bell are edge-triggered, so nobody has to read them.
+pub(crate) struct Alarm {
+    epoll: OwnedFd,
+    timer: OwnedFd,
+    bell: OwnedFd,
+    sockets: OwnedFd,
+}
+
+impl Alarm {
+    /// `sockets` is the epoll instance of the loop.
+    pub(crate) fn new(sockets: impl AsFd) -> io::Result<Self> {
+        let alarm = Self {
+            epoll: epoll::create(CreateFlags::CLOEXEC)?,
+            timer: timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?,
+            bell: eventfd(0, EventfdFlags::CLOEXEC)?,
+            sockets: sockets.as_fd().try_clone_to_owned()?,
+        };
+        for source in [&alarm.timer, &alarm.bell] {
+            epoll::add(&alarm.epoll, source, NO_DATA, EventFlags::IN | EventFlags::ET)?;
+        }
+        epoll::add(&alarm.epoll, &alarm.sockets, NO_DATA, EventFlags::empty())?;
+        Ok(alarm)
+    }
+
+    /// Returns when it goes off, or after a signal.
+    pub(crate) fn wait(&self) {
+        let _ = epoll::wait(&self.epoll, &mut [Event { flags: EventFlags::empty(), data: NO_DATA }; 3], None);
+    }
+
+    /// Lets it go off now.
+    pub(crate) fn ring(&self) {
+        rustix::io::write(&self.bell, &1_u64.to_ne_bytes()).expect("an open eventfd takes a write");
+    }
+
+    /// Lets it go off after this time; zero stops the timer.
+    pub(crate) fn set_timer(&self, after: Duration) {
+        let time = Itimerspec { it_interval: Timespec::default(), it_value: after.try_into().expect("a short time") };
+        timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &time).expect("an open timer takes a time");
+    }
+
+    /// Whether it goes off at the next event of the loop.
+    pub(crate) fn watch_sockets(&self, is_on: bool) {
+        let flags = if is_on { EventFlags::IN | EventFlags::ONESHOT } else { EventFlags::empty() };
+        epoll::modify(&self.epoll, &self.sockets, NO_DATA, flags).expect("it was added");
+    }
+}

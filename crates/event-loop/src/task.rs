@@ -1,0 +1,159 @@
+//! Futures as handlers, and the sockets that they wait for.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io::{self, Read};
+use std::net::TcpStream;
+use std::os::fd::AsRawFd;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+
+use parking_lot::Mutex;
+
+use crate::{EventLoop, Handler, Next, Ready, Registration};
+
+/// Most bytes of one read.
+const READ_BYTES_MAX: usize = 256 << 10;
+
+thread_local! {
+    /// Safe code cannot read into the unused capacity of a caller's buffer, and zeroing that costs more than a copy of what has come.
+    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES_MAX]);
+}
+
+impl Wake for Registration {
+    fn wake(self: Arc<Self>) {
+        Self::wake(&self);
+    }
+}
+
+struct Task {
+    future: Pin<Box<dyn Future<Output = ()> + Send>>,
+    waker: Waker,
+}
+
+impl Handler for Task {
+    fn run(&mut self, _: Ready) -> Next {
+        match self.future.as_mut().poll(&mut Context::from_waker(&self.waker)) {
+            Poll::Ready(()) => Next::Done,
+            Poll::Pending => Next::Wait(None),
+        }
+    }
+}
+
+impl EventLoop {
+    /// Runs a future on the threads of the loop, until it ends or the loop is stopped.
+    pub fn spawn(self: &Arc<Self>, future: impl Future<Output = ()> + Send + 'static) {
+        let index = self.state.lock().queue.reserve();
+        let waker = Arc::new(Registration { event_loop: Arc::clone(self), index }).into();
+        self.unlock(self.end_run(index, Box::new(Task { future: Box::pin(future), waker }), Next::Again));
+    }
+}
+
+/// Events of a stream that are not used up, and who waits for them.
+#[derive(Default)]
+struct Waiting {
+    ready: Ready,
+    /// The last read has filled its buffer. Other handlers have their turn before the next one.
+    must_yield: bool,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+    is_dropped: bool,
+}
+
+/// The handler of a stream.
+struct Watcher(Arc<Mutex<Waiting>>);
+
+impl Handler for Watcher {
+    fn run(&mut self, ready: Ready) -> Next {
+        let mut waiting = self.0.lock();
+        waiting.ready.add(ready);
+        let wakers = [waiting.reader.take_if(|_| ready.is_readable), waiting.writer.take_if(|_| ready.is_writable)];
+        let next = if waiting.is_dropped { Next::Done } else { Next::Wait(None) };
+        drop(waiting);
+        wakers.into_iter().flatten().for_each(Waker::wake);
+        next
+    }
+}
+
+/// A connection that an event loop polls, for futures of any executor. One of them may wait for input, and one for room to write.
+pub struct Stream {
+    socket: TcpStream,
+    waiting: Arc<Mutex<Waiting>>,
+    registration: Registration,
+}
+
+impl Stream {
+    /// Takes a non-blocking socket.
+    ///
+    /// # Errors
+    /// When the system refuses to poll one more socket.
+    pub fn new(socket: TcpStream, event_loop: &Arc<EventLoop>) -> io::Result<Self> {
+        let (waiting, mut place) = (Arc::default(), None);
+        event_loop.add(socket.as_raw_fd(), |registration| {
+            place = Some(registration);
+            (Box::new(Watcher(Arc::clone(&waiting))), Next::Wait(None))
+        })?;
+        Ok(Self { socket, waiting, registration: place.expect("it was added") })
+    }
+
+    /// The socket, which any thread may write to.
+    #[must_use]
+    pub fn socket(&self) -> &TcpStream {
+        &self.socket
+    }
+
+    /// Reads once, at most `bytes_max`, and gives the bytes to `take`. None are the end of the input.
+    ///
+    /// # Errors
+    /// As the system reports them.
+    pub fn poll_read<T>(&self, context: &Context<'_>, bytes_max: usize, take: impl FnOnce(&[u8]) -> T) -> Poll<io::Result<T>> {
+        let mut waiting = self.waiting.lock();
+        if std::mem::take(&mut waiting.must_yield) {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        // The lock is held through the read, so that an event that comes meanwhile counts for the next one.
+        let read = SCRATCH.with_borrow_mut(|scratch| {
+            let space = &mut scratch[..bytes_max.min(READ_BYTES_MAX)];
+            let bytes = if waiting.ready.is_readable { (&self.socket).read(space)? } else { return Err(io::ErrorKind::WouldBlock.into()) };
+            // A short read has emptied the socket (epoll(7)), so no second call has to find that out.
+            waiting.must_yield = bytes > 0 && bytes == space.len();
+            waiting.ready.is_readable = bytes == 0 || waiting.must_yield || waiting.ready.is_read_closed;
+            io::Result::Ok(take(&space[..bytes]))
+        });
+        if read.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
+            (waiting.ready.is_readable, waiting.reader) = (false, Some(context.waker().clone()));
+            return Poll::Pending;
+        }
+        Poll::Ready(read)
+    }
+
+    /// Waits until the socket takes bytes.
+    ///
+    /// # Errors
+    /// As the system reports them.
+    pub async fn writable(&self) -> io::Result<()> {
+        self.waiting.lock().ready.is_writable = false;
+        self.registration.await_writable(self.socket.as_raw_fd())?;
+        poll_fn(|context| {
+            let mut waiting = self.waiting.lock();
+            waiting.writer = Some(context.waker().clone());
+            if waiting.ready.is_writable { Poll::Ready(Ok(())) } else { Poll::Pending }
+        })
+        .await
+    }
+}
+
+impl std::fmt::Debug for Stream {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.socket.fmt(formatter)
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.waiting.lock().is_dropped = true;
+        self.registration.wake();
+    }
+}
