@@ -1,10 +1,28 @@
-/* Preloaded into a server: no sync returns while the file that HUNG_DISK names exists. */
+/* Preloaded into a server: no sync returns while the file that HUNG_DISK names exists and is empty.
+ * If the file holds a number, each sync takes so many ms longer. If it holds "snapshot", only the syncs of snapshots hang. */
+#include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
+static int is_snapshot(int file) {
+    char link[32], path[4096] = {0};
+    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    return readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/version-2/") && strstr(strrchr(path, '/'), "snapshot");
+}
+
 static int sync_when_well(long call, int file) {
-    while (access(getenv("HUNG_DISK"), F_OK) == 0) {
+    int order;
+    while ((order = open(getenv("HUNG_DISK"), O_RDONLY | O_CLOEXEC)) >= 0) {
+        char text[16] = {0};
+        ssize_t length = read(order, text, sizeof text - 1);
+        close(order);
+        if (length > 0 && !(strcmp(text, "snapshot") == 0 && is_snapshot(file))) {
+            usleep(atoi(text) * 1000);
+            break;
+        }
         usleep(50000);
     }
     return syscall(call, file);

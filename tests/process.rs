@@ -9,6 +9,8 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use paddock::client::servers::Host;
+use paddock::client::session::{Options, Session};
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -194,6 +196,28 @@ fn it_opens_as_many_files_as_it_may() {
     let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).expect("one of them");
     let (soft, hard) = files.trim().split_once(' ').expect("two numbers and their unit");
     assert_eq!(Some(soft), hard.split_whitespace().next());
+}
+
+/// The thread that has read a lone write syncs it, so another one has to take over.
+#[test]
+fn a_hung_disk_holds_up_no_read_and_no_stop() {
+    let folder = TempDir::new().expect("a temporary folder");
+    let (library, hung) = (folder.path().join("hung_disk.so"), folder.path().join("hung"));
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/hung_disk.c");
+    assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().expect("a C compiler").success());
+    let preload = format!("export LD_PRELOAD='{}' HUNG_DISK='{}'", library.display(), hung.display());
+    let mut server = Server::start_after(&preload, "preAllocSize=64\n", |_| ());
+    let hosts = [Host { name: "127.0.0.1".to_owned(), port: server.port() }];
+    let [mut writer, mut reader] = [(); 2].map(|()| Session::open(&hosts, Options::default()).expect("it serves"));
+    fs::write(&hung, "").expect("the folder can be written");
+    let writing = thread::spawn(move || writer.set("/", Some(b"new"), -1));
+    server.wait_until(|server| fs::read(server.path("data/version-2/log.1")).is_ok_and(|log| log.windows(3).any(|bytes| bytes == b"new")));
+    for _ in 0..100 {
+        assert_eq!(reader.get("/", false).expect("reads go on").1.version, 0);
+    }
+    assert!(!writing.is_finished());
+    assert_eq!(server.stop(Signal::TERM), Some(1));
+    assert!(writing.join().expect("no panic").is_err(), "nothing was acknowledged");
 }
 
 /// Asks for a session; whether it was given one.

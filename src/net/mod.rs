@@ -1,6 +1,7 @@
 //! Sockets: those of clients in `clients`, those between the servers of an ensemble in `peers`.
 
 mod clients;
+mod event_loop;
 mod fetch_pace;
 mod fetch_queue;
 mod fetcher;

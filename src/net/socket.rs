@@ -1,71 +1,60 @@
 //! Socket of a connection to another server: writes an output queue without blocking, reads, closes.
 //!
-//! After [`Socket::encrypt`] all bytes pass `tls/session.rs`; queues and callers see plain bytes either way. Sockets of clients are in
-//! `clients/client_socket.rs`.
+//! With TLS all bytes pass `tls/session.rs`; queues and callers see plain bytes either way. Sockets of clients are in
+//! `clients/connection/socket.rs`.
 
-use std::io;
-use std::mem::MaybeUninit;
-use std::net::Shutdown;
+use std::future::poll_fn;
+use std::io::{self, Write};
+use std::net::{Shutdown, TcpStream};
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, ready};
+use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use paddock_event_loop::{EventLoop, Stream};
 use parking_lot::Mutex;
-use socket2::SockRef;
 use tokio::io::{AsyncRead, ReadBuf};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
 use super::output::OutputQueue;
-use super::tls::{Decrypter, NonBlocking, Session};
+use super::tls::{Decrypter, RecordWriter, Session};
 
-/// The half that any thread may write to.
+/// A connection, and the result of its TLS handshake if it has one.
+pub(super) type Connected = (tokio::net::TcpStream, Option<Decrypter>);
+
+/// The half that any thread may write to. Dropping it ends the output.
 #[derive(Debug)]
 pub(super) struct Socket {
-    half: OwnedWriteHalf,
-    tls: OnceLock<Arc<Session>>,
+    stream: Arc<Stream>,
+    tls: Option<Arc<Session>>,
 }
 
 /// The half that the connection's task reads from.
 #[derive(Debug)]
 pub(super) struct SocketReader {
-    half: OwnedReadHalf,
+    stream: Arc<Stream>,
     tls: Option<Box<Decrypter>>,
 }
 
 impl Socket {
-    /// Both halves of a connection. TCP_NODELAY is on from here on.
-    pub(super) fn new(stream: TcpStream) -> (Self, SocketReader) {
-        // It fails on a broken connection only, which the reader finds out.
-        let _ = stream.set_nodelay(true);
-        let (reader, writer) = stream.into_split();
-        (Self { half: writer, tls: OnceLock::new() }, SocketReader { half: reader, tls: None })
-    }
-
-    /// Both halves use the result of a TLS handshake from here on. Nothing was read or written through them before.
-    pub(super) fn encrypt(&self, reader: &mut SocketReader, decrypter: Decrypter) {
-        assert!(self.tls.set(decrypter.session()).is_ok(), "a connection has one handshake");
-        reader.tls = Some(Box::new(decrypter));
+    /// Both halves of a connection, which `event_loop` polls from here on.
+    pub(super) fn new((stream, tls): Connected, event_loop: &Arc<EventLoop>) -> io::Result<(Self, SocketReader)> {
+        let stream = Arc::new(Stream::new(stream.into_std()?, event_loop)?);
+        let socket = Self { stream: Arc::clone(&stream), tls: tls.as_ref().map(Decrypter::session) };
+        Ok((socket, SocketReader { stream, tls: tls.map(Box::new) }))
     }
 
     /// Whether the connection uses TLS.
     pub(super) fn is_encrypted(&self) -> bool {
-        self.tls.get().is_some()
-    }
-
-    /// The verified certificate of the other end, in DER.
-    pub(super) fn peer_certificate(&self) -> Option<Vec<u8>> {
-        self.tls.get()?.peer_certificate()
+        self.tls.is_some()
     }
 
     #[inline]
     fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        match self.tls.get() {
-            None => self.half.try_write(bytes),
-            Some(session) => session.try_write(&mut NonBlocking(self.stream()), bytes),
+        match &self.tls {
+            None => self.stream().write(bytes),
+            Some(session) => session.try_write(&mut RecordWriter(self.stream()), bytes),
         }
     }
 
@@ -89,25 +78,31 @@ impl Socket {
 
     /// Waits until the socket takes bytes again.
     pub(super) async fn writable(&self) -> io::Result<()> {
-        self.half.writable().await
+        self.stream.writable().await
     }
 
     /// Tells the other end that nothing more will be sent. It may still send: see [`SocketReader::drain`].
     pub(super) fn end_output(&self) {
-        if let Some(session) = self.tls.get() {
-            session.end_output(&mut NonBlocking(self.stream()));
+        if let Some(session) = &self.tls {
+            session.end_output(&mut RecordWriter(self.stream()));
         }
-        let _ = SockRef::from(self.stream()).shutdown(Shutdown::Write);
+        let _ = self.stream().shutdown(Shutdown::Write);
     }
 
     /// Closes the connection in both directions.
     pub(super) fn close(&self) {
-        let _ = SockRef::from(self.stream()).shutdown(Shutdown::Both);
+        let _ = self.stream().shutdown(Shutdown::Both);
     }
 
     /// The socket itself, for its addresses and options.
     pub(super) fn stream(&self) -> &TcpStream {
-        self.half.as_ref()
+        self.stream.socket()
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        let _ = self.stream().shutdown(Shutdown::Write);
     }
 }
 
@@ -130,28 +125,19 @@ pub(super) fn write_queue<S: AsMut<OutputQueue>>(
 impl SocketReader {
     /// Drops what the other end still sends, until it closes too or `limit` is over. Closed with unread input, a connection is reset, and the
     /// other end may lose the last bytes that were sent to it.
-    pub(super) async fn drain(mut self, limit: Duration) {
-        let drained = std::future::poll_fn(|context| {
-            loop {
-                // On the stack of this call: the task of a connection stays small.
-                let mut bytes = [MaybeUninit::uninit(); 4096];
-                let mut buffer = ReadBuf::uninit(&mut bytes);
-                let read = ready!(Pin::new(&mut self.half).poll_read(context, &mut buffer));
-                if read.is_err() || buffer.filled().is_empty() {
-                    return Poll::Ready(());
-                }
-            }
-        });
+    pub(super) async fn drain(self, limit: Duration) {
+        let drained = async { while let Ok(1..) = poll_fn(|context| self.stream.poll_read(context, usize::MAX, <[u8]>::len)).await {} };
         let _ = timeout(limit, drained).await;
     }
 }
 
 impl AsyncRead for SocketReader {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Self { half, tls } = &mut *self;
+        let Self { stream, tls } = &mut *self;
+        let mut receive = |buffer: &mut ReadBuf<'_>| stream.poll_read(context, buffer.remaining(), |bytes| buffer.put_slice(bytes));
         match tls {
-            None => Pin::new(half).poll_read(context, buffer),
-            Some(decrypter) => decrypter.poll_read(buffer, &mut |records| Pin::new(&mut *half).poll_read(context, records)),
+            None => receive(buffer),
+            Some(decrypter) => decrypter.poll_read(buffer, &mut receive),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Wall clock and monotonic clock of the machine, read here for the replica.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::LazyLock;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::net::Uptime;
 use crate::replica::Now;
@@ -24,6 +25,13 @@ impl Clock {
     pub(super) fn now(&self) -> Now {
         Now { wall_ms: wall_ms(), monotonic_ms: self.monotonic.now_ms() }
     }
+}
+
+/// The time until the next multiple of `period` in the life of this process. Chores that pause for it fall on the same moments, so an idle
+/// server wakes a core once for all of them.
+pub(super) fn until_next(period: Duration) -> Duration {
+    static BEGAN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    period - Duration::from_nanos((BEGAN.elapsed().as_nanos() % period.as_nanos().max(1)) as u64)
 }
 
 /// Ms since 1970.

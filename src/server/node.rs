@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::audit::Audit;
 use super::clock::Clock;
 use super::disk::command::Command;
+use super::disk::log_thread::{self, LogThread};
 use super::disk::restore_job::Prepared;
 use super::disk::watch::DiskWatch;
 use super::ensemble::catch_up::leader_bytes;
@@ -42,6 +43,8 @@ pub(super) struct LogQueue {
     waiting: Vec<Command>,
     /// Bytes of the txns in the queue.
     bytes: usize,
+    /// Number of commands in the last batch.
+    taken_count: usize,
     /// Bytes that a member out of step got from its leader since the queue was emptied. The ordering core holds them back while the log
     /// thread truncates the history or installs a snapshot.
     received_bytes: usize,
@@ -51,7 +54,10 @@ pub(super) struct LogQueue {
     pub(super) since_ms: i64,
     /// Reaches the event loop whose turn queued the latest txns.
     queued_by: Option<TurnWaker>,
+    /// The log thread sleeps.
     pub(super) is_idle: bool,
+    /// A thread of an event loop writes a lone txn, or is about to. It looks at the queue afterwards.
+    pub(super) is_claimed: bool,
     /// Number of commands for which the log thread waits although it has some; 0 if it does not.
     pub(super) awaited: usize,
     pub(super) is_stopping: bool,
@@ -62,7 +68,7 @@ pub(super) struct LogQueue {
 impl LogQueue {
     /// Empties the queue.
     pub(super) fn take(&mut self) -> Vec<Command> {
-        (self.bytes, self.received_bytes) = (0, 0);
+        (self.bytes, self.received_bytes, self.taken_count) = (0, 0, self.waiting.len());
         std::mem::take(&mut self.waiting)
     }
 
@@ -70,9 +76,16 @@ impl LogQueue {
         self.waiting.is_empty() && self.restore.is_none()
     }
 
+    /// Whether it holds one txn and nothing else, while the log thread sleeps. Behind a larger batch more txns are likely to come, and the
+    /// log thread gathers those.
+    pub(super) fn is_lone(&self) -> bool {
+        let is_one_txn = matches!(&self.waiting[..], [only] if only.is_append());
+        self.is_idle && is_one_txn && self.taken_count <= 1 && self.restore.is_none() && !self.is_stopping
+    }
+
     /// Whether every command is carried out.
     pub(super) fn is_drained(&self) -> bool {
-        self.is_idle && self.is_empty()
+        self.is_idle && !self.is_claimed && self.is_empty()
     }
 
     /// Bytes that wait for the log thread, here or in the ordering core.
@@ -107,6 +120,8 @@ pub(super) struct Node {
     pub(super) clock: Clock,
     pub(super) log: Mutex<LogQueue>,
     pub(super) log_wakes: Condvar,
+    /// The state of the log thread. Commands are taken from the queue only under its lock, which keeps their order.
+    pub(super) log_writer: OnceLock<Weak<Mutex<LogThread>>>,
     pub(super) disk: Arc<DiskWatch>,
     /// Bytes written per namespace. Locked during a turn.
     pub(super) written: Mutex<Namespaces>,
@@ -148,6 +163,7 @@ impl Node {
             clock,
             log: Mutex::default(),
             log_wakes: Condvar::new(),
+            log_writer: OnceLock::new(),
             disk: DiskWatch::new(clock.monotonic()),
             written: Mutex::new(Namespaces::new(Direction::Write)),
             ensemble,
@@ -249,7 +265,7 @@ impl Node {
             let to_freeze = execute.finish(&mut touched);
             if let Some(ensemble) = &self.ensemble {
                 // After each turn, not after the last one: callers of `is_current` submit more and would keep the turns going.
-                ensemble.wake.set(replica.wake_ms());
+                ensemble.wake.set(replica.wake_ms(), now.monotonic_ms);
                 ensemble.end_turn();
             }
             to_freeze.into_iter().for_each(|link| self.freeze(replica, link));
@@ -285,7 +301,12 @@ impl Node {
         }
         append(&mut log.waiting, commands);
         log.bytes += bytes;
-        let wake = log.is_idle || (1..=log.waiting.len()).contains(&log.awaited);
+        let is_lone = log.is_lone();
+        if is_lone && !log.is_claimed {
+            let node = self.handle();
+            log.is_claimed = paddock_event_loop::after_batch(move |may_block| log_thread::write_claimed(&node, may_block));
+        }
+        let wake = (log.is_idle && !(is_lone && log.is_claimed)) || (1..=log.waiting.len()).contains(&log.awaited);
         drop(log);
         if wake {
             self.log_wakes.notify_one();
@@ -373,13 +394,13 @@ impl Inbox for Node {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::time::{Duration, Instant};
 
+    use paddock_event_loop::{Handler, Next, Ready};
     use tokio::runtime::{Handle, Runtime};
-    use tokio::time::timeout;
 
     use super::super::testing::TestNode;
-    use super::super::timers;
+    use super::super::timers::CoreTicks;
     use super::*;
 
     /// A turn may last: a large tree replaces another, or the machine stood still.
@@ -389,11 +410,12 @@ mod tests {
         let TestNode { node, dir: _dir, .. } = TestNode::member(runtime.handle());
         let ensemble = node.ensemble.as_ref().expect("a member");
         let turn = node.replica.lock();
-        ensemble.wake.set(Some(-1000));
+        ensemble.wake.set(Some(-1000), 0);
         assert!((0..1000).all(|_| !node.is_current(0)), "the core does not know the time");
         assert_eq!(node.inbox_count(), 1);
-        let _ = runtime.block_on(async { timeout(Duration::from_millis(50), timers::wake(Arc::clone(&node))).await });
-        assert!(node.inbox_count() < 100, "{} ticks in 50 ms", node.inbox_count());
+        let began = Instant::now();
+        let next = CoreTicks(Arc::clone(&node)).run(Ready::default());
+        assert!(matches!(next, Next::Wait(Some(time)) if time >= began + Duration::from_millis(1)), "{next:?}");
         drop(turn);
         assert!(node.is_current(0) && node.inbox_count() == 0);
     }

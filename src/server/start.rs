@@ -18,7 +18,7 @@ use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 
 use super::clock::Clock;
-use super::disk::log_thread::LogThread;
+use super::disk::log_thread::{self, LogThread};
 use super::disk::purge;
 use super::disk::snapshots::Snapshots;
 use super::disk::watch::Probe;
@@ -167,7 +167,7 @@ fn assemble(
     });
     let config_files = config_files(&data.fs, settings);
     config_files.iter().for_each(ConfigFiles::forget_proposed);
-    let log_thread = start_log_thread(LogThread {
+    let log_thread = log_thread::start(LogThread {
         node: Arc::clone(&node),
         journal,
         snapshots: snapshots.clone(),
@@ -251,14 +251,6 @@ fn config_files(fs: &Arc<dyn FileSystem>, settings: &Settings) -> Option<ConfigF
     settings.ensemble.reconfig_enabled.then(|| ConfigFiles::new(Arc::clone(fs), file, server_id(settings)))
 }
 
-fn start_log_thread(mut log_thread: LogThread) -> Result<JoinHandle<()>, std::io::Error> {
-    thread::Builder::new().name("log".to_owned()).spawn(move || {
-        if let Err(error) = log_thread.run() {
-            fatal(&error);
-        }
-    })
-}
-
 /// Opens the ports and serves until the returned future is dropped.
 async fn serve(
     server: &Server,
@@ -313,7 +305,6 @@ async fn serve(
         )
         .await?;
         vitals::start(Arc::clone(node), join::timing(settings).pulse_ms)?;
-        tokio::spawn(timers::wake(Arc::clone(node)));
         tokio::spawn(waiting::watch(Arc::clone(node), settings.storage.data_dir.clone()));
     }
     tokio::spawn(super::ensemble::election_lock::follow_role(Arc::clone(node), data.directories.snap_dir().to_path_buf()));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use paddock_event_loop::{Handler, Next, Ready};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::node::Node;
@@ -13,9 +14,6 @@ use crate::net::{Fetcher, IdleConnections, Priority};
 use crate::replica::Input;
 use crate::tree::disk::Need;
 use crate::zab;
-
-/// Pause before the next tick of a core that is still due: another thread is in a turn, or does what the core waits for.
-const STILL_DUE: Duration = Duration::from_millis(1);
 
 /// Number of paths that one sweep collects at most.
 const SWEPT_MAX: u128 = 100_000;
@@ -32,14 +30,17 @@ pub(super) async fn tick(node: Arc<Node>, tick_time_ms: i64) {
     }
 }
 
-/// Gives the ordering core of a member its ticks.
-pub(super) async fn wake(node: Arc<Node>) {
-    let Some(ensemble) = &node.ensemble else { return };
-    loop {
-        if ensemble.wake.wait_for_tick(node.clock.now().monotonic_ms).await {
+/// Gives the ordering core of a member its ticks. It runs beside the links, whose heartbeats move its time without waking a thread.
+pub(super) struct CoreTicks(pub(super) Arc<Node>);
+
+impl Handler for CoreTicks {
+    fn run(&mut self, _: Ready) -> Next {
+        let Self(node) = self;
+        let Some(ensemble) = &node.ensemble else { return Next::Done };
+        if ensemble.wake.is_due(node.clock.monotonic().now_ms()) {
             node.submit(vec![Input::Zab(zab::Input::Tick)]);
-            sleep(STILL_DUE).await;
         }
+        Next::Wait(ensemble.wake.due(node.clock.monotonic().now_ms()))
     }
 }
 

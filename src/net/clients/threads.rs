@@ -1,21 +1,19 @@
 //! Threads that run the event loops of the client ports. They give the writes of many connections to one turn of the replica.
 
 use std::cell::{Cell, OnceCell};
+use std::io;
 use std::sync::Arc;
-use std::time::Duration;
-use std::{io, thread};
 
 use paddock_event_loop::{EventLoop, Handler, Next, Ready, Registration};
 use tokio::runtime::Handle;
 
 use super::context::{Context, Inbox};
 use super::tenants::lanes::{COMMON_LANE, Lane};
+use crate::net::event_loop;
 use crate::replica::Input;
 
 /// Inputs from which a turn begins at once: more would save nothing, and the log thread may be idle.
 const DEFERRED_MAX: usize = 64;
-/// Time between two calls of [`collect_freed_memory`] on each thread.
-const COLLECT_INTERVAL: Duration = Duration::from_secs(5);
 
 thread_local! {
     /// Inputs that this thread has put into the inbox without a turn. `None` on threads that do not run the loop.
@@ -66,29 +64,15 @@ pub(super) fn submit(inbox: &dyn Inbox, inputs: Vec<Input>) {
     }
 }
 
-fn work(event_loop: &EventLoop, inbox: &dyn Inbox, turns: TurnWaker, runtime: &Handle) {
+/// Makes this thread one of a loop for clients. Returns what it does at the end of a batch.
+fn begin_work(event_loop: &Arc<EventLoop>, inbox: Arc<dyn Inbox>) -> impl Fn() + use<> {
+    let turns = TurnWaker(Arc::new(event_loop.add_without_socket(Box::new(TurnTask(Arc::clone(&inbox))))));
     TURN_WAKER.with(|waker| drop(waker.set(turns)));
-    // TLS handshakes and turns of the replica start tasks.
-    let _runtime = runtime.enter();
     DEFERRED.set(Some(0));
-    event_loop.run(&|| {
+    move || {
         if DEFERRED.replace(Some(0)) != Some(0) {
             inbox.submit(Vec::new());
         }
-    });
-}
-
-/// What one thread has allocated and another has freed, such as a connection, stays in the pages of the first until that one collects it.
-/// The allocator does so by itself only while the thread allocates.
-fn collect_freed_memory() {
-    mimalloc::collect(false);
-}
-
-struct StopOnDrop(Arc<EventLoop>);
-
-impl Drop for StopOnDrop {
-    fn drop(&mut self) {
-        self.0.stop();
     }
 }
 
@@ -104,20 +88,9 @@ impl Context {
         if let Some(event_loop) = &*started {
             return Ok(Arc::clone(event_loop));
         }
-        let (event_loop, runtime) = (EventLoop::new()?, Handle::current());
-        let running = StopOnDrop(Arc::clone(&event_loop));
-        let turns = TurnWaker(Arc::new(event_loop.add_without_socket(Box::new(TurnTask(Arc::clone(&self.inbox))))));
-        for _ in 0..runtime.metrics().num_workers() {
-            let (event_loop, inbox, turns, runtime) = (Arc::clone(&event_loop), Arc::clone(&self.inbox), turns.clone(), runtime.clone());
-            let name = if lane == COMMON_LANE { "clients".to_owned() } else { format!("heavy clients {lane}") };
-            thread::Builder::new().name(name).spawn(move || work(&event_loop, &*inbox, turns, &runtime))?;
-        }
-        runtime.spawn(async move {
-            loop {
-                tokio::time::sleep(COLLECT_INTERVAL).await;
-                running.0.run_on_each_thread(collect_freed_memory);
-            }
-        });
+        let name = if lane == COMMON_LANE { "clients".to_owned() } else { format!("heavy clients {lane}") };
+        let (inbox, thread_count) = (Arc::clone(&self.inbox), Handle::current().metrics().num_workers());
+        let event_loop = event_loop::start(&name, thread_count, move |event_loop| begin_work(event_loop, Arc::clone(&inbox)))?;
         Ok(Arc::clone(started.insert(event_loop)))
     }
 }

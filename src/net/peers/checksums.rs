@@ -21,14 +21,29 @@ pub(super) fn is_begin(packet: &Packet) -> bool {
 
 /// Appends the frame of this content.
 pub(super) fn put_frame(content: &[u8], out: &mut Vec<u8>) {
+    out.reserve(HEAD_BYTES + content.len());
+    out.extend_from_slice(&head_of(content));
+    out.extend_from_slice(content);
+}
+
+/// Makes a frame of content that has room for the head in front of it.
+pub(super) fn complete_frame(frame: &mut [u8]) {
+    let (head, content) = frame.split_at_mut(HEAD_BYTES);
+    head.copy_from_slice(&head_of(content));
+}
+
+fn head_of(content: &[u8]) -> [u8; HEAD_BYTES] {
     let length = u32::try_from(content.len()).expect("limits are far below 2^32");
     let mut head = [0; HEAD_BYTES];
     head[..4].copy_from_slice(&length.to_be_bytes());
     head[4..8].copy_from_slice(&(!length).to_be_bytes());
     head[8..].copy_from_slice(&crc32fast::hash(content).to_be_bytes());
-    out.reserve(HEAD_BYTES + content.len());
-    out.extend_from_slice(&head);
-    out.extend_from_slice(content);
+    head
+}
+
+/// The bytes of the frame at the front of `buffer`, as its head tells them before any check.
+pub(super) fn claimed_bytes(buffer: &[u8]) -> Option<usize> {
+    buffer.first_chunk().map(|length| HEAD_BYTES + u32::from_be_bytes(*length) as usize)
 }
 
 /// The length of the content of the frame at the front of `buffer`; `None` when more bytes are needed.

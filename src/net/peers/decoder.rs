@@ -13,13 +13,14 @@ pub struct PacketDecoder {
     data_bytes_max: usize,
     /// Once frames have begun: the bytes at the front of the buffer that are the rest of a checked frame.
     checked_bytes: Option<usize>,
+    last_frame_bytes: usize,
 }
 
 impl PacketDecoder {
     /// An empty decoder that refuses packets with more than `data_bytes_max` of content.
     #[must_use]
     pub fn new(data_bytes_max: usize) -> Self {
-        Self { buffer: BytesMut::new(), data_bytes_max, checked_bytes: None }
+        Self { buffer: BytesMut::new(), data_bytes_max, checked_bytes: None, last_frame_bytes: 0 }
     }
 
     /// Changes the limit on the content of a packet.
@@ -29,10 +30,18 @@ impl PacketDecoder {
 
     /// The buffer to append received bytes to. It always has free capacity.
     pub fn buffer(&mut self) -> &mut BytesMut {
-        if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 16 {
-            self.buffer.reserve(READ_BYTES);
+        // A new buffer takes over the incomplete frame by a copy. So one ends with a frame, and the next is as large as that frame.
+        let frame_bytes = checksums::claimed_bytes(&self.buffer).filter(|_| self.checked_bytes == Some(0)).unwrap_or(0);
+        if (self.buffer.len() + 1..=self.frame_bytes_max()).contains(&frame_bytes) && self.buffer.len() >= checksums::HEAD_BYTES {
+            self.buffer.reserve(frame_bytes - self.buffer.len());
+        } else if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 16 {
+            self.buffer.reserve(self.last_frame_bytes.clamp(READ_BYTES, 2 * OUTBOX_BYTES_MAX));
         }
         &mut self.buffer
+    }
+
+    fn frame_bytes_max(&self) -> usize {
+        self.data_bytes_max + PACKET_BYTES_BEYOND_DATA + OUTBOX_BYTES_MAX
     }
 
     /// Bytes that are not decoded yet.
@@ -47,12 +56,11 @@ impl PacketDecoder {
 
     /// The number of bytes at the front of the buffer that may be used: all, or those of a frame that is whole and right.
     pub(super) fn usable_bytes(&mut self) -> Result<usize, PacketError> {
-        let bytes_max = self.data_bytes_max + PACKET_BYTES_BEYOND_DATA + OUTBOX_BYTES_MAX;
         while self.checked_bytes == Some(0)
-            && let Some(length) = checksums::checked_length(&self.buffer, bytes_max)?
+            && let Some(length) = checksums::checked_length(&self.buffer, self.frame_bytes_max())?
         {
             self.buffer.advance(checksums::HEAD_BYTES);
-            self.checked_bytes = Some(length);
+            (self.checked_bytes, self.last_frame_bytes) = (Some(length), checksums::HEAD_BYTES + length);
         }
         Ok(self.checked_bytes.unwrap_or(self.buffer.len()))
     }

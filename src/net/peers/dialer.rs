@@ -17,6 +17,7 @@ use super::limits::{CALL_BACK_WAIT, DIAL_PAUSE, DIAL_SPACING};
 use super::peer::Peer;
 use super::sasl::Channel;
 use super::tls;
+use crate::net::socket::Socket;
 
 /// Outcome of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +134,8 @@ async fn attempt(election: &Arc<ElectionLinks>, peer: &Arc<Peer>) -> Outcome {
 
 async fn try_dial(election: &Arc<ElectionLinks>, peer: &Arc<Peer>, addresses: &[crate::config::HostPort]) -> io::Result<Outcome> {
     let limit = election.settings.connect_timeout();
-    let (socket, mut reader) = dial(&election.names, addresses, election.settings.outgoing_tls(), limit).await?;
+    let connected = dial(&election.names, addresses, election.settings.outgoing_tls(), limit).await?;
+    let (socket, mut reader) = Socket::new(connected, &election.event_loop)?;
     // The peer may have connected meanwhile. A greeting would make it close that connection.
     if peer.state.lock().link.is_some() {
         return Ok(Outcome::Linked);

@@ -8,7 +8,7 @@ use crate::zab::Input;
 
 /// Inbox of the replica. Inputs of one link are handled in the order of the calls.
 pub trait PeerInbox: Send + Sync {
-    /// Takes a batch. May run the replica at once, on the caller's thread, which belongs to tokio. The caller holds no lock that
+    /// Takes a batch. May run the replica at once, on the caller's thread. The caller holds no lock that
     /// [`super::Peers::carry_out`] takes.
     fn submit(&self, inputs: Vec<Input>);
 

@@ -164,9 +164,10 @@ mod tests {
     /// The task is woken for each vote once: one that is pending while the socket is full must not wait for the next.
     #[tokio::test]
     async fn a_vote_follows_one_that_filled_the_socket() {
+        let event_loop = crate::net::event_loop::start("links", 1, |_| || ()).expect("threads");
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let mut receiver = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
-        let (socket, _reader) = Socket::new(listener.accept().await.expect("a connection").0);
+        let (socket, _reader) = Socket::new((listener.accept().await.expect("a connection").0, None), &event_loop).expect("polled");
         let link = Arc::new(ElectionLink { number: 1, wake: Notify::new(), since: Instant::now() });
         let (peer, output) = (Peer::new(ServerId(1), Vec::new()), Mutex::new(OutputQueue::default()));
         peer.state.lock().set_link(Arc::clone(&link));

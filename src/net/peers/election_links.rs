@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use paddock_event_loop::EventLoop;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -35,6 +36,8 @@ pub(super) struct ElectionLinks {
     pub(super) inquiries: Inquiries,
     inbox: Arc<dyn PeerInbox>,
     runtime: Handle,
+    /// It runs the tasks of all established links, those between quorum ports too.
+    pub(super) event_loop: Arc<EventLoop>,
     peers: Mutex<ElectionLinkTable>,
     /// Number of the next connection. It also distinguishes anonymous observers.
     counter: AtomicU64,
@@ -49,8 +52,9 @@ struct ElectionLinkTable {
 }
 
 impl ElectionLinks {
-    pub(super) fn new(settings: Arc<PeerSettings>, names: Arc<Names>, inbox: Arc<dyn PeerInbox>, runtime: Handle) -> Self {
-        Self { settings, names, inquiries: Inquiries::default(), inbox, runtime, peers: Mutex::default(), counter: AtomicU64::new(0) }
+    pub(super) fn new(settings: Arc<PeerSettings>, names: Arc<Names>, inbox: Arc<dyn PeerInbox>, event_loop: Arc<EventLoop>) -> Self {
+        let (inquiries, runtime) = (Inquiries::default(), Handle::current());
+        Self { settings, names, inquiries, inbox, runtime, event_loop, peers: Mutex::default(), counter: AtomicU64::new(0) }
     }
 
     /// Changes the members: connects to new ones, and closes connections to removed ones.
@@ -235,7 +239,7 @@ impl ElectionLinks {
             before.wake.notify_one();
         }
         peer.wake.notify_one();
-        self.runtime.spawn(election_link::serve(Arc::clone(self), Arc::clone(peer), link, (writer, reader), rest));
+        self.event_loop.spawn(election_link::serve(Arc::clone(self), Arc::clone(peer), link, (writer, reader), rest));
     }
 
     /// A connection has ended. Unless it was replaced, informs the replica and makes a new one.

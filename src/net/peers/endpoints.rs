@@ -15,7 +15,7 @@ use super::limits::DIALED_ADDRESSES_MAX;
 use super::names::{Names, Resolved};
 use crate::config::HostPort;
 use crate::net::listener::bind;
-use crate::net::socket::{Socket, SocketReader};
+use crate::net::socket::{Connected, Socket};
 use crate::net::tls::TlsEndpoint;
 
 /// Connects to all addresses of a server at once and returns the first connection that is established. Addresses that are looked up meanwhile
@@ -28,12 +28,12 @@ pub(super) async fn dial(
     addresses: &[HostPort],
     tls: Option<&Arc<TlsEndpoint>>,
     limit: Duration,
-) -> io::Result<(Socket, SocketReader)> {
+) -> io::Result<Connected> {
     let connected = timeout(limit, connect_to_any(names, &addresses[..addresses.len().min(DIALED_ADDRESSES_MAX)], tls)).await;
     connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn connect_to_any(names: &Arc<Names>, addresses: &[HostPort], tls: Option<&Arc<TlsEndpoint>>) -> io::Result<(Socket, SocketReader)> {
+async fn connect_to_any(names: &Arc<Names>, addresses: &[HostPort], tls: Option<&Arc<TlsEndpoint>>) -> io::Result<Connected> {
     let (mut search, mut attempts, mut tried) = (names.search(addresses), JoinSet::new(), BTreeSet::new());
     let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "no address is configured");
     loop {
@@ -59,18 +59,16 @@ async fn connect_to_any(names: &Arc<Names>, addresses: &[HostPort], tls: Option<
     }
 }
 
-async fn connect(address: SocketAddr, host: String, tls: Option<Arc<TlsEndpoint>>) -> io::Result<(Socket, SocketReader)> {
+async fn connect(address: SocketAddr, host: String, tls: Option<Arc<TlsEndpoint>>) -> io::Result<Connected> {
     let stream = TcpStream::connect(address).await?;
     // A connection to a closed port of this machine can get that port as its own and connect to itself.
     if stream.local_addr()? == stream.peer_addr()? {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
-    let (socket, mut reader) = Socket::new(stream);
-    if let Some(endpoint) = tls {
-        let handshake = endpoint.connect(socket.stream(), &host).await;
-        socket.encrypt(&mut reader, handshake.inspect_err(|error| _ = endpoint.report(address, error))?);
-    }
-    Ok((socket, reader))
+    stream.set_nodelay(true)?;
+    let Some(endpoint) = tls else { return Ok((stream, None)) };
+    let decrypter = endpoint.connect(&stream, &host).await.inspect_err(|error| _ = endpoint.report(address, error))?;
+    Ok((stream, Some(decrypter)))
 }
 
 /// Listens on those of the addresses that can be bound: a server with several stays reachable over the others. With `on_all_ips` only the
@@ -159,9 +157,9 @@ mod tests {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         let addresses = [at("127.0.0.1", 1), at("no.such.name.invalid", 1), at("localhost", port)];
-        let (socket, _reader) = dial(&names(), &addresses, None, LIMIT).await.expect("one answers");
-        assert_eq!(socket.stream().peer_addr().expect("connected").port(), port);
-        assert!(socket.stream().nodelay().expect("an option"));
+        let (stream, _) = dial(&names(), &addresses, None, LIMIT).await.expect("one answers");
+        assert_eq!(stream.peer_addr().expect("connected").port(), port);
+        assert!(stream.nodelay().expect("an option"));
     }
 
     #[tokio::test]

@@ -18,7 +18,7 @@ use super::sasl::Channel;
 use super::snapshot;
 use crate::config::HostPort;
 use crate::ids::ServerId;
-use crate::net::socket::{Socket, SocketReader};
+use crate::net::socket::{Connected, Socket};
 use crate::zab::{Input, LinkId, Packet};
 
 /// Longest pause between two questions whether the link may be read.
@@ -29,7 +29,7 @@ pub(super) async fn connect(quorum: Arc<QuorumLinks>, id: LinkId, leader: Server
     let settings = quorum.current_settings();
     let mut decoder = PacketDecoder::new(settings.data_bytes_max);
     let connected = async {
-        let (socket, mut reader) = dial_leader(&quorum, leader, &addresses).await?;
+        let (socket, mut reader) = Socket::new(dial_leader(&quorum, leader, &addresses).await?, &quorum.election.event_loop)?;
         let channel = Channel { socket: &socket, reader: &mut reader, input: decoder.buffer() };
         channel.log_in(&settings, &addresses, settings.silence_limit()).await.map(|()| (socket, reader))
     };
@@ -45,12 +45,12 @@ pub(super) async fn connect(quorum: Arc<QuorumLinks>, id: LinkId, leader: Server
     if quorum.set_leader(&link) {
         // A task of its own: this one may be aborted while it connects.
         let reading = PacketReader::new(reader, decoder, quorum.silence_limit_ms());
-        tokio::spawn(serve(Arc::clone(&quorum), link, leader, reading));
+        quorum.election.event_loop.spawn(serve(Arc::clone(&quorum), link, leader, reading));
     }
 }
 
 /// Makes a few attempts, unless the leader cannot be reached at all: it may open its port a moment after it is elected.
-async fn dial_leader(quorum: &QuorumLinks, leader: ServerId, addresses: &[HostPort]) -> io::Result<(Socket, SocketReader)> {
+async fn dial_leader(quorum: &QuorumLinks, leader: ServerId, addresses: &[HostPort]) -> io::Result<Connected> {
     let settings = quorum.current_settings();
     let give_up_at = Instant::now() + Duration::from_millis(settings.leader_connect_timeout_ms);
     let mut pause = LEADER_DIAL_PAUSE;

@@ -16,10 +16,11 @@ use super::quorum_link::Link;
 use super::quorum_links::{LearnerPort, QuorumLinks};
 use super::sasl::Channel;
 use super::tls;
+use crate::ids::ServerId;
 use crate::net::socket::SocketReader;
 use crate::zab::{Input, Packet};
 
-/// Serves a connection until its end. The replica is informed with the first packet.
+/// Admits a connection, and starts the task that serves it. The replica is informed with the first packet.
 pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: TcpStream, address: SocketAddr, pending: PendingHandshake) {
     let settings = quorum.current_settings();
     // A probe (`probe.rs`) sends nothing, and is no failed login.
@@ -59,9 +60,14 @@ pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: T
         reading.expects_frames = true;
         link.begin_frames();
     }
+    let sid = info.and_then(|info| info.sid);
     quorum.inbox.submit(vec![Input::LearnerConnected(link.id), Input::LearnerPacket(link.id, first)]);
+    quorum.election.event_loop.spawn(serve_link(Arc::clone(&quorum), link, reading, sid, address));
+}
+
+async fn serve_link(quorum: Arc<QuorumLinks>, link: Arc<Link>, mut reading: PacketReader, sid: Option<ServerId>, address: SocketAddr) {
     let result = exchange(&quorum, &link, &mut reading).await;
-    if let (Some(sid), Err(error)) = (info.and_then(|info| info.sid), &result) {
+    if let (Some(sid), Err(error)) = (sid, &result) {
         quorum.count_damage(sid, error);
     }
     // Before the close, which frees the learner from its grant.

@@ -99,3 +99,6 @@ pub const BIND_PAUSE: Duration = Duration::from_secs(1);
 
 /// Pause between attempts to bind the quorum port.
 pub const QUORUM_BIND_PAUSE: Duration = Duration::from_millis(20);
+
+/// Threads of the links' event loop: one may wait for the disk and one be in a long turn, and heartbeats are still answered.
+pub(super) const LINK_THREADS: usize = 3;

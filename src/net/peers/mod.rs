@@ -50,9 +50,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use paddock_event_loop::{Handler, Registration};
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 pub use self::fetching_inbox::{FetchingInbox, QueueingInbox};
@@ -70,13 +70,14 @@ pub use tls::PeerTls;
 
 use self::election_links::ElectionLinks;
 use self::heartbeat_repeater::HeartbeatRepeater;
-use self::limits::BIND_PAUSE;
+use self::limits::{BIND_PAUSE, LINK_THREADS};
 use self::names::Names;
 use self::pending_handshakes::PendingHandshakes;
 use self::port::{Port, PortRules};
 use self::quorum_links::{LearnerPort, QuorumLinks};
 use crate::config::HostPort;
 use crate::ids::ServerId;
+use crate::net::event_loop;
 use crate::zab::{CloseReason, LinkId, NetworkOp, Signal, SignalKind};
 
 /// Why the links cannot be started.
@@ -98,6 +99,9 @@ pub enum PeersError {
         /// The error of the last attempt.
         source: io::Error,
     },
+    /// The process may have no more threads or descriptors.
+    #[error("cannot start the threads for the links to other servers: {0}; raise `ulimit -u` and `ulimit -n`")]
+    Threads(io::Error),
 }
 
 /// The links of one server to all others.
@@ -128,11 +132,17 @@ impl Peers {
         names.keep_fresh();
         settings.sasl.iter().for_each(|sasl| sasl.set_members(hosts(&settings.members)));
         let bound = bind_election_port(&names, &settings, &addresses).await?;
-        let election = Arc::new(ElectionLinks::new(Arc::clone(&settings), names, Arc::clone(&inbox), Handle::current()));
+        let event_loop = event_loop::start("links", LINK_THREADS, |_| || ()).map_err(PeersError::Threads)?;
+        let election = Arc::new(ElectionLinks::new(Arc::clone(&settings), names, Arc::clone(&inbox), event_loop));
         let port = election_port(&settings, addresses, bound, &election);
         election.set_members(&settings.members);
         let quorum = QuorumLinks::start(settings, inbox, snapshots, Arc::clone(&election));
         Ok(Arc::new(Self { election, quorum, election_port: parking_lot::Mutex::new(Some(port)), repeater: parking_lot::Mutex::default() }))
+    }
+
+    /// Has the threads of the links run a handler too.
+    pub(crate) fn add_handler(&self, handler: Box<dyn Handler>) -> Registration {
+        self.election.event_loop.add_without_socket(handler)
     }
 
     /// Carries out an operation. Never blocks, from any thread.

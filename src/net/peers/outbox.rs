@@ -1,5 +1,6 @@
 //! Encoded packets of one turn of the replica, collected so that each link is looked up and locked once for all of them.
 
+use super::checksums::HEAD_BYTES;
 use super::limits::OUTBOX_BYTES_MAX;
 use crate::zab::{LinkId, Packet};
 
@@ -16,6 +17,9 @@ impl Outbox {
     /// Adds a packet to a learner or to the leader. True when the outbox is full and should be posted.
     pub fn put(&mut self, link: LinkId, packet: &Packet) -> bool {
         let waiting = self.waiting(link);
+        if waiting.is_empty() {
+            waiting.resize(HEAD_BYTES, 0);
+        }
         let before = waiting.len();
         packet.encode(waiting);
         let added = waiting.len() - before;
@@ -40,8 +44,8 @@ impl Outbox {
         self.bytes == 0
     }
 
-    /// Passes each link its packets; `send` may exchange the buffer for another. Buffers are kept for the next turn, unless `send` returns
-    /// false because the link has ended, or the buffer was not used: its link may have ended too.
+    /// Passes each link its packets, behind room for the head of a frame; `send` may exchange the buffer for another. Buffers are kept for
+    /// the next turn, unless `send` returns false because the link has ended, or the buffer was not used: its link may have ended too.
     pub(super) fn post(&mut self, mut send: impl FnMut(LinkId, &mut Vec<u8>) -> bool) {
         self.bytes = 0;
         self.links.retain_mut(|(link, waiting)| {
@@ -71,7 +75,7 @@ mod tests {
         [commit, ack].iter().for_each(|packet| packet.encode(&mut expected));
         let mut posted = Vec::new();
         outbox.post(|link, bytes| {
-            posted.push((link, bytes.to_vec()));
+            posted.push((link, bytes[HEAD_BYTES..].to_vec()));
             link == LinkId(7)
         });
         assert_eq!(posted, [(LinkId(7), expected.clone()), (LinkId(8), expected[expected.len() / 2..].to_vec())]);

@@ -89,7 +89,8 @@ impl Link {
         }
     }
 
-    /// Queues complete packets, and may exchange their buffer for another. True for the first packets since the last flush.
+    /// Queues the complete packets behind the room for a frame's head, and may exchange their buffer for another. True for the first packets
+    /// since the last flush.
     pub(super) fn send(&self, packets: &mut Vec<u8>) -> bool {
         let mut state = self.state.lock();
         if state.phase != LinkPhase::Open {
@@ -98,8 +99,11 @@ impl Link {
         let LinkState { output, behind, has_frames, .. } = &mut *state;
         let queue = behind.as_mut().unwrap_or(output.queue());
         if *has_frames {
-            checksums::put_frame(packets, queue);
-        } else if queue.is_empty() {
+            checksums::complete_frame(packets);
+        } else {
+            packets.drain(..checksums::HEAD_BYTES);
+        }
+        if queue.is_empty() {
             std::mem::swap(queue, packets);
         } else {
             queue.extend_from_slice(packets);

@@ -51,21 +51,29 @@ pub(super) async fn accept(
     address: SocketAddr,
     limit: Duration,
 ) -> Option<(Socket, SocketReader)> {
-    let (socket, mut reader) = Socket::new(stream);
-    let Some(PeerTls { endpoint, incoming, .. }) = &election.settings.tls else { return Some((socket, reader)) };
+    // It fails on a broken connection only, which the reader finds out.
+    let _ = stream.set_nodelay(true);
+    let socket_of = |connected| {
+        Socket::new(connected, &election.event_loop)
+            .inspect_err(|error| tracing::warn!(%address, %error, "cannot poll one more socket"))
+            .ok()
+    };
+    let Some(PeerTls { endpoint, incoming, .. }) = &election.settings.tls else { return socket_of((stream, None)) };
+    let mut tls = None;
     let handshake = async {
-        if endpoint.detect(socket.stream(), *incoming).await? {
-            socket.encrypt(&mut reader, endpoint.accept(socket.stream()).await?);
+        if endpoint.detect(&stream, *incoming).await? {
+            tls = Some(endpoint.accept(&stream).await?);
         }
-        match socket.peer_certificate().filter(|_| endpoint.verifies_connecting_host) {
+        match tls.as_ref().filter(|_| endpoint.verifies_connecting_host).and_then(|tls| tls.session().peer_certificate()) {
             Some(certificate) => HostCheck(Arc::clone(&election.names)).verify(&certificate, address.ip()).await,
             None => Ok(()),
         }
     };
     let Err(error) = timeout(limit, handshake).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) else {
-        return Some((socket, reader));
+        return socket_of((stream, tls));
     };
     endpoint.report(address, &error);
+    let (socket, reader) = socket_of((stream, tls))?;
     end(socket, reader).await;
     None
 }

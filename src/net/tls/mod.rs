@@ -5,4 +5,4 @@ mod handshake;
 mod session;
 
 pub use endpoint::{Incoming, TlsEndpoint};
-pub(super) use session::{Decrypter, NonBlocking, Session};
+pub(super) use session::{Decrypter, RecordWriter, Session};

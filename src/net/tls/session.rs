@@ -170,8 +170,29 @@ pub(super) fn send_records(connection: &mut Connection, stream: &mut dyn Write) 
     Ok(())
 }
 
+/// Sends TLS records.
+pub(in crate::net) struct RecordWriter<'a>(pub(in crate::net) &'a std::net::TcpStream);
+
+impl Write for RecordWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
+        match records {
+            // send(2) does not pass the file layer of the kernel, as writev(2) does.
+            [record] => self.0.write(record),
+            _ => self.0.write_vectored(records),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// A socket of tokio behind the traits that rustls takes.
-pub(in crate::net) struct NonBlocking<'a>(pub(in crate::net) &'a TcpStream);
+pub(super) struct NonBlocking<'a>(pub(super) &'a TcpStream);
 
 impl Read for NonBlocking<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -185,11 +206,7 @@ impl Write for NonBlocking<'_> {
     }
 
     fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
-        match records {
-            // send(2) does not pass the file layer of the kernel, as writev(2) does.
-            [record] => self.0.try_write(record),
-            _ => self.0.try_write_vectored(records),
-        }
+        self.0.try_write_vectored(records)
     }
 
     fn flush(&mut self) -> io::Result<()> {

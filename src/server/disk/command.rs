@@ -17,7 +17,7 @@ pub(in crate::server) enum Command {
 }
 
 impl Command {
-    pub(super) fn is_append(&self) -> bool {
+    pub(in crate::server) fn is_append(&self) -> bool {
         matches!(self, Self::Storage(StorageOp::Append { .. }))
     }
 

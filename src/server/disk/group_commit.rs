@@ -1,4 +1,4 @@
-//! Group commit: after a large batch, the log thread waits a moment for the next writes of the clients that it has just answered.
+//! Group commit: while several clients write, the log thread waits a moment for the next writes of those that it has just answered.
 //!
 //! A sync costs about the CPU time of a hundred writes, however few it covers. Without the wait, clients that send their next write after
 //! each reply fall into several groups, each with syncs of its own. A lightly loaded server never waits.
@@ -7,11 +7,16 @@ use std::time::{Duration, Instant};
 
 use crate::server::node::Node;
 
-/// Txns in a batch from which the next one waits.
-const LARGE_BATCH: usize = 32;
+/// Txns in a batch and queued behind it from which the next batch waits.
+const GROUP_MIN: usize = 4;
 /// Longest wait for each txn of the last batch: about the time in which a server answers one write and takes the next.
 const WAIT_PER_TXN: Duration = Duration::from_micros(4);
 const WAIT_MAX: Duration = Duration::from_millis(2);
+/// A small group may wait for the time of so many syncs: about a round trip through leader and client on a near network.
+const WAITED_SYNCS: u32 = 2;
+const SMALL_WAIT_MAX: Duration = Duration::from_millis(1);
+/// Bytes of a batch from which they cost more than its sync, so that a small group gains nothing by a wait.
+const BULKY_BYTES: usize = 64 << 10;
 /// Part of the expected txns that ends the wait: some clients write no more.
 const AWAITED_PERCENT: usize = 90;
 
@@ -22,15 +27,16 @@ pub(in crate::server) struct Group {
 }
 
 impl Group {
-    /// The group that follows a batch of `written` txns, which are not answered yet.
+    /// The group that follows a batch of `written` txns with `bytes`, whose sync `took` so long. They are not answered yet.
     ///
     /// There is none while a flood is held to its share: the writes of the other tenants would wait too.
-    pub(super) fn after(node: &Node, written: usize) -> Option<Self> {
-        if written < LARGE_BATCH || node.stats.tenants.has_heavy_writers() {
+    pub(super) fn after(node: &Node, written: usize, bytes: usize, took: Duration) -> Option<Self> {
+        let (queued, _) = node.log.lock().size();
+        if queued + written < GROUP_MIN || node.stats.tenants.has_heavy_writers() {
             return None;
         }
-        let (queued, _) = node.log.lock().size();
-        let wait = WAIT_PER_TXN.saturating_mul(written as u32).min(WAIT_MAX);
+        let round_trip = if bytes < BULKY_BYTES { (took * WAITED_SYNCS).min(SMALL_WAIT_MAX) } else { Duration::ZERO };
+        let wait = WAIT_PER_TXN.saturating_mul(written as u32).clamp(round_trip, WAIT_MAX);
         Some(Self { count: (queued + written) * AWAITED_PERCENT / 100, until: Instant::now() + wait })
     }
 
@@ -62,11 +68,15 @@ mod tests {
     }
 
     #[test]
-    fn only_a_large_batch_is_followed_by_a_wait_and_that_ends_by_itself() {
+    fn only_several_writes_are_followed_by_a_wait_and_that_ends_by_itself() {
         let TestNode { node, dir: _dir, .. } = TestNode::standalone();
-        assert!(Group::after(&node, LARGE_BATCH - 1).is_none());
+        let slow_sync = Duration::from_secs(5);
+        assert!(Group::after(&node, GROUP_MIN - 1, 100, slow_sync).is_none());
+        for (bytes, wait_max) in [(100, SMALL_WAIT_MAX), (BULKY_BYTES, WAIT_PER_TXN * GROUP_MIN as u32)] {
+            assert!(Group::after(&node, GROUP_MIN, bytes, slow_sync).expect("several").until <= Instant::now() + wait_max);
+        }
         queue(&node, 100);
-        let group = Group::after(&node, 100).expect("a large batch");
+        let group = Group::after(&node, 100, 100, slow_sync).expect("a large batch");
         assert_eq!(group.count, 180);
         group.wait(&node);
         assert_eq!(node.log.lock().awaited, 0);

@@ -1,8 +1,14 @@
 //! The log thread: carries out the queued disk operations in their order. Consecutive appends share one write and one fdatasync.
+//!
+//! While it sleeps, the thread that has queued a lone txn writes that itself, which saves a wake-up.
 
-use std::sync::Arc;
+use std::io;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::command::Command;
 use super::group_commit::Group;
@@ -12,16 +18,21 @@ use super::watch::Probe;
 use crate::database::{Journal, Keeping, Landmarks, REPLAY_THREADS, Truncated, Written, read_ahead};
 use crate::ids::Zxid;
 use crate::replica::{Input, Replica};
+use crate::server::clock::until_next;
 use crate::server::ensemble::ConfigFiles;
 use crate::server::ensemble::received_snapshots::ReceivedSnapshots;
 use crate::server::node::Node;
+use crate::server::process::fatal::fatal;
 use crate::server::repair::rewrite::Care;
 use crate::storage::StorageError;
 use crate::storage::scrub::is_gone;
 use crate::zab::{self, ConfigurationChange, Doubt, StorageOp};
 
-/// Shortest time between two syncs of the synced mark, and longest time from the last batch to its sync.
+/// Time between two syncs of the synced mark, unless the disk is slow.
 const MARK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Txns in a batch from which the clients' thread runs the turn behind it.
+const LARGE_BATCH: usize = 32;
 
 /// Bytes of txns between two looks at the free space, and the smallest log file that is ended for lack of it.
 const SPACE_STEP_BYTES: usize = 256 << 10;
@@ -46,37 +57,80 @@ pub(in crate::server) struct LogThread {
     pub(in crate::server) warning_threshold_ms: u64,
 }
 
+/// Starts the thread, which runs until the node stops. Any error of the disk ends the process.
+///
+/// # Errors
+/// When there is no thread.
+pub(in crate::server) fn start(state: LogThread) -> io::Result<JoinHandle<()>> {
+    let (node, state) = (Arc::clone(&state.node), Arc::new(Mutex::new(state)));
+    node.log_writer.get_or_init(|| Arc::downgrade(&state));
+    thread::Builder::new().name("log".to_owned()).spawn(move || run(&node, &state).unwrap_or_else(|error| fatal(&error)))
+}
+
+fn run(node: &Node, state: &Mutex<LogThread>) -> Result<(), StorageError> {
+    state.lock().begin();
+    let (mut mark_due, mut synced_ms) = (Instant::now() + MARK_INTERVAL, 0);
+    while await_commands(node, mark_due) {
+        let mut this = state.lock();
+        let mut queue = node.log.lock();
+        let (since_ms, commands, restore) = (queue.since_ms, queue.take(), queue.restore.take());
+        drop(queue);
+        this.carry_out_all(&commands, since_ms)?;
+        if let Some(prepared) = restore {
+            this.restore(prepared)?;
+        }
+        this.answer_scrub()?;
+        if Instant::now() >= mark_due {
+            if node.disk.has_time_to_spare(synced_ms) {
+                this.sync_mark_or_probe()?;
+                synced_ms = node.clock.monotonic().now_ms();
+            }
+            this.look_after_files()?;
+            mark_due = Instant::now() + until_next(MARK_INTERVAL);
+        }
+        if let Some(group) = this.group.take() {
+            group.wait(node);
+        }
+    }
+    let mut this = state.lock();
+    this.look_after_files()?;
+    this.journal.close()
+}
+
+/// Ends a claim on the queue: writes its txn on this thread if that `may_block`, and leaves the rest to the log thread.
+pub(in crate::server) fn write_claimed(node: &Node, may_block: bool) {
+    let state = node.log_writer.get().and_then(Weak::upgrade).filter(|_| may_block);
+    if let Some(mut this) = state.as_ref().and_then(|state| state.try_lock()) {
+        let batch = Some(node.log.lock()).filter(|queue| queue.is_lone()).map(|mut queue| (queue.take(), queue.since_ms));
+        if let Some((appends, since_ms)) = batch {
+            this.append(&appends, since_ms).unwrap_or_else(|error| fatal(&error));
+        }
+    }
+    let mut queue = node.log.lock();
+    queue.is_claimed = false;
+    let wake = queue.is_idle && !queue.is_empty();
+    drop(queue);
+    if wake {
+        node.log_wakes.notify_one();
+    }
+}
+
 impl LogThread {
-    /// Runs until the node stops.
-    ///
-    /// # Errors
-    /// Any error of the disk. It is final.
-    pub(in crate::server) fn run(&mut self) -> Result<(), StorageError> {
-        let mut mark_synced = Instant::now();
+    fn begin(&mut self) {
         if let Some(room) = self.snapshots.room.clone() {
             self.journal.on_full_disk(Arc::new(move |error| room.make(error)));
         }
         self.journal.note_files();
-        while let Some((commands, since_ms, restore)) = next_commands(&self.node) {
-            self.carry_out_all(&commands, since_ms)?;
-            if let Some(prepared) = restore {
-                self.restore(prepared)?;
-            }
-            self.answer_scrub()?;
-            if commands.is_empty() || mark_synced.elapsed() >= MARK_INTERVAL {
-                self.journal.sync_mark()?;
-                self.look_after_files()?;
-                mark_synced = Instant::now();
-            }
-            if let Some(probe) = self.probe.as_mut().filter(|_| commands.is_empty()) {
-                probe.sync(&self.node.disk);
-            }
-            if let Some(group) = self.group.take() {
-                group.wait(&self.node);
-            }
+    }
+
+    /// The probe is synced if nothing was written.
+    fn sync_mark_or_probe(&mut self) -> Result<(), StorageError> {
+        let synced_ms = self.node.disk.synced_ms();
+        self.journal.sync_mark()?;
+        if let Some(probe) = self.probe.as_mut().filter(|_| self.node.disk.synced_ms() == synced_ms) {
+            probe.sync(&self.node.disk);
         }
-        self.look_after_files()?;
-        self.journal.close()
+        Ok(())
     }
 
     fn carry_out_all(&mut self, commands: &[Command], since_ms: i64) -> Result<(), StorageError> {
@@ -178,8 +232,9 @@ impl LogThread {
                 self.tell(zab::Input::Persisted(written.last));
                 self.snapshots.start(&self.node);
             } else {
-                self.group = Group::after(&self.node, appends.len());
-                self.node.submit_persisted(written.last, self.group.is_some());
+                let bytes = appends.iter().filter_map(Command::appended).map(|(_, payload)| payload.len()).sum();
+                self.group = Group::after(&self.node, appends.len(), bytes, took);
+                self.node.submit_persisted(written.last, self.group.is_some() && appends.len() >= LARGE_BATCH);
             }
         }
         if self.care.unapplied.take_added(SPACE_STEP_BYTES) {
@@ -269,21 +324,19 @@ impl LogThread {
     }
 }
 
-/// Takes all queued commands, the time at which the first one came, and a restore. Returns no command after [`MARK_INTERVAL`] without
-/// one, and `None` when the node stops.
-fn next_commands(node: &Node) -> Option<(Vec<Command>, i64, Option<Box<Prepared>>)> {
+/// Returns when there are commands or a restore, or at `until`. False when the node stops.
+fn await_commands(node: &Node, until: Instant) -> bool {
     let mut queue = node.log.lock();
     while queue.is_empty() {
         if queue.is_stopping {
-            return None;
+            return false;
         }
         queue.is_idle = true;
-        let waited = node.log_wakes.wait_for(&mut queue, MARK_INTERVAL);
+        let waited = node.log_wakes.wait_until(&mut queue, until);
         queue.is_idle = false;
         if waited.timed_out() {
             break;
         }
     }
-    let since_ms = queue.since_ms;
-    Some((queue.take(), since_ms, queue.restore.take()))
+    true
 }

@@ -15,6 +15,8 @@ use crate::net::Uptime;
 use crate::storage::{DirectoryLock, File, FileFacts, FileSystem};
 
 const NEVER: i64 = i64::MIN;
+/// A longer sync was a stall, and says nothing about the next one.
+const SLOW_SYNC_MS_MAX: i64 = 3000;
 /// Name of the probe's file for a moment, on a file system that has no files without a name.
 const PROBE_NAME: &str = "paddock.probe.tmp";
 
@@ -23,11 +25,12 @@ pub(in crate::server) struct DiskWatch {
     clock: Uptime,
     call_ms: AtomicI64,
     synced_ms: AtomicI64,
+    sync_took_ms: AtomicI64,
 }
 
 impl DiskWatch {
     pub(in crate::server) fn new(clock: Uptime) -> Arc<Self> {
-        Arc::new(Self { clock, call_ms: NEVER.into(), synced_ms: NEVER.into() })
+        Arc::new(Self { clock, call_ms: NEVER.into(), synced_ms: NEVER.into(), sync_took_ms: 0.into() })
     }
 
     /// The beginning of the call that the disk has not answered.
@@ -45,6 +48,14 @@ impl DiskWatch {
         Some(self.synced_ms.load(Relaxed)).filter(|ms| *ms != NEVER)
     }
 
+    /// Whether a sync that nobody waits for is in place, if the last one of that kind has ended at `last_ms`. On a slow disk a write would
+    /// wait for it. So the disk must have been quiet for the time of two syncs, or it takes a tenth of the disk's time at most.
+    pub(super) fn has_time_to_spare(&self, last_ms: i64) -> bool {
+        let (now_ms, took_ms) = (self.clock.now_ms(), self.sync_took_ms.load(Relaxed));
+        let usual_ms = took_ms.min(SLOW_SYNC_MS_MAX);
+        self.synced_ms().is_none_or(|began_ms| now_ms - began_ms - took_ms >= 2 * usual_ms) || now_ms - last_ms >= 10 * usual_ms
+    }
+
     fn call<T>(&self, call: impl FnOnce() -> T) -> T {
         self.call_ms.store(self.clock.now_ms(), Relaxed);
         let result = call();
@@ -53,7 +64,12 @@ impl DiskWatch {
     }
 
     fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        self.call(|| sync().inspect(|()| self.synced_ms.store(self.call_ms.load(Relaxed), Relaxed)))
+        self.call(|| {
+            sync()?;
+            self.sync_took_ms.store(self.wait_ms(), Relaxed);
+            self.synced_ms.store(self.call_ms.load(Relaxed), Relaxed);
+            Ok(())
+        })
     }
 
     /// A view of a file system whose calls are timed. One thread at a time uses it.
@@ -191,6 +207,21 @@ mod tests {
         assert!(watch.synced_ms().is_none());
         file.sync_data().expect("a disk");
         assert!(watch.synced_ms().is_some() && watch.wait_ms() == 0);
+    }
+
+    #[test]
+    fn a_slow_disk_has_time_to_spare_only_when_it_is_quiet_or_rarely() {
+        let watch = DiskWatch::new(Uptime::start(true));
+        let has_time = |took_ms: i64, quiet_ms: i64, since_last_ms: i64| {
+            let now_ms = watch.clock.now_ms();
+            watch.sync_took_ms.store(took_ms, Relaxed);
+            watch.synced_ms.store(now_ms - quiet_ms - took_ms, Relaxed);
+            watch.has_time_to_spare(now_ms - since_last_ms)
+        };
+        assert!(has_time(5, 0, 1000), "a usual disk under load");
+        assert!(!has_time(3000, 0, 1000));
+        assert!(has_time(3000, 6000, 6000) && has_time(3000, 0, 30_000));
+        assert!(has_time(600_000, 6000, 6000), "after a stall");
     }
 
     #[test]

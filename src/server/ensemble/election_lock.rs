@@ -10,6 +10,7 @@ use std::time::Duration;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
+use crate::server::clock::until_next;
 use crate::server::node::Node;
 use crate::storage::{FileSystem, RealFileSystem};
 
@@ -25,7 +26,7 @@ pub(in crate::server) fn follow_role(node: Arc<Node>, snap_dir: PathBuf) -> impl
         let Some(ensemble) = &node.ensemble else { return };
         loop {
             held = if ensemble.status().serving.is_some() { None } else { held.or_else(&take) };
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(until_next(POLL)).await;
         }
     }
 }

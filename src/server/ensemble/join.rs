@@ -13,6 +13,7 @@ use crate::net::peers::{FetchingInbox, PeerInbox, PeerSasl, PeerSettings, PeerTl
 use crate::replica::{self, Input};
 use crate::server::node::Node;
 use crate::server::settings::kept_history;
+use crate::server::timers::CoreTicks;
 use crate::storage::epoch_file::Epochs;
 use crate::storage::{Directories, FileSystem, HistoryReader, HistoryReaderSettings, StorageError, read_txn};
 use crate::zab::{self, Configuration, Membership, Placement, Recovered, Timing};
@@ -167,8 +168,9 @@ pub(crate) async fn join(
         None => Arc::clone(&inbox) as _,
     };
     let peers = Peers::start(peer_settings, first_inbox, received_snapshots).await?;
-    assert!(ensemble.peers.set(peers).is_ok(), "a server joins once");
+    assert!(ensemble.peers.set(Arc::clone(&peers)).is_ok(), "a server joins once");
     inbox.open(vec![Input::Zab(zab::Input::Tick)]);
+    ensemble.wake.start(peers.add_handler(Box::new(CoreTicks(Arc::clone(node)))));
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use crate::admin::view::WaitingView;
 use crate::ids::{ServerId, Zxid};
 use crate::replica::{Input, Replica};
+use crate::server::clock::until_next;
 use crate::server::node::Node;
 use crate::server::repair::Repairs;
 use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, OTHER_HISTORY, WAITING_NAME};
@@ -111,7 +112,7 @@ pub(crate) async fn watch(node: Arc<Node>, data_dir: PathBuf) {
                 node.submit(vec![Input::Zab(zab::Input::GiveUp)]);
             }
         }
-        sleep(if is_serving { SERVING_POLL } else { POLL }).await;
+        sleep(until_next(if is_serving { SERVING_POLL } else { POLL })).await;
     }
 }
 

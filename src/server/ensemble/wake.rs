@@ -1,11 +1,11 @@
 //! Time at which the ordering core wants its next tick, and until which reads may be answered without one.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use paddock_event_loop::Registration;
 use smart_default::SmartDefault;
-use tokio::sync::Notify;
-use tokio::time::timeout;
 
 /// No tick is due.
 const NEVER: i64 = i64::MAX;
@@ -24,19 +24,26 @@ pub(crate) struct Wake {
     /// The earlier of that and the time at which a tick is overdue, so that a read needs one comparison.
     #[default(AtomicI64::new(NEVER))]
     current_until_ms: AtomicI64,
-    changed: Notify,
+    /// The handler that gives the ticks.
+    timer: OnceLock<Registration>,
 }
 
 impl Wake {
+    /// Names the handler that gives the ticks, and lets it run.
+    pub(crate) fn start(&self, timer: Registration) {
+        self.timer.get_or_init(|| timer).wake();
+    }
+
     /// Sets the time of the next tick. Called at the end of every turn.
-    pub(crate) fn set(&self, at_ms: Option<i64>) {
+    pub(crate) fn set(&self, at_ms: Option<i64>, now_ms: i64) {
         let at_ms = at_ms.unwrap_or(NEVER);
         let before_ms = self.at_ms.swap(at_ms, Ordering::AcqRel);
         if before_ms != at_ms {
             self.publish();
-            // A later time needs no notification: the timer checks it when it wakes.
-            if before_ms > at_ms {
-                self.changed.notify_one();
+            match self.timer.get() {
+                Some(timer) if at_ms < before_ms => timer.wake(),
+                Some(timer) => self.due(now_ms).into_iter().for_each(|time| timer.postpone(time)),
+                None => {}
             }
         }
     }
@@ -62,13 +69,15 @@ impl Wake {
         now_ms > self.current_until_ms.load(Ordering::Acquire)
     }
 
-    /// Waits until the core is due, or until that time changes. Returns whether it is due at `now_ms`.
-    pub(crate) async fn wait_for_tick(&self, now_ms: i64) -> bool {
-        let wait_ms = self.at_ms.load(Ordering::Acquire).saturating_sub(now_ms);
-        if wait_ms > 0 {
-            let _ = timeout(Duration::from_millis(wait_ms as u64), self.changed.notified()).await;
-        }
-        wait_ms <= 0
+    /// Whether the core wants a tick.
+    pub(crate) fn is_due(&self, now_ms: i64) -> bool {
+        self.at_ms.load(Ordering::Acquire) <= now_ms
+    }
+
+    /// When to look again. A core that is still due gets a pause of 1 ms: another thread is in a turn, or does what it waits for.
+    pub(crate) fn due(&self, now_ms: i64) -> Option<Instant> {
+        let at_ms = Some(self.at_ms.load(Ordering::Acquire)).filter(|at_ms| *at_ms != NEVER)?;
+        Instant::now().checked_add(Duration::from_millis(at_ms.saturating_sub(now_ms).max(1) as u64))
     }
 }
 
@@ -80,7 +89,7 @@ mod tests {
     fn a_tick_does_not_make_up_for_a_lapsed_lease() {
         let wake = Wake::default();
         wake.set_lease(500);
-        wake.set(Some(1000));
+        wake.set(Some(1000), 0);
         assert!(!wake.is_late(500) && wake.is_late(501));
         assert!(!wake.is_tick_overdue(1000 + LATE_MS) && wake.is_tick_overdue(1001 + LATE_MS));
         wake.set_lease(NEVER);
@@ -91,10 +100,10 @@ mod tests {
     fn a_core_that_was_not_told_the_time_is_late() {
         let wake = Wake::default();
         assert!(!wake.is_late(i64::MAX), "nothing waits for the time");
-        wake.set(Some(1000));
+        wake.set(Some(1000), 0);
         assert!(!wake.is_late(1000 + LATE_MS));
         assert!(wake.is_late(1001 + LATE_MS));
-        wake.set(Some(5000));
+        wake.set(Some(5000), 0);
         assert!(!wake.is_late(1001 + LATE_MS));
     }
 }

@@ -14,6 +14,7 @@ use super::{Services, members};
 use crate::history::records::{Author, WriterLine, Writers, to_json};
 use crate::history::writers;
 use crate::net::peers::NoAnswer;
+use crate::server::clock::until_next;
 use crate::storage::snapshot_request::WRITERS;
 use crate::tree::acl::Identity;
 
@@ -68,7 +69,7 @@ pub(super) fn start(services: &Arc<Services>) -> io::Result<()> {
     services.node.audit.open_writers(&services.settings);
     let weak: Weak<Services> = Arc::downgrade(services);
     let run = move || loop {
-        thread::sleep(REQUEST_POLL);
+        thread::sleep(until_next(REQUEST_POLL));
         let Some(services) = weak.upgrade() else { return };
         let ask = |question: &[u8]| {
             let ((sender, answer), asked) =

@@ -9,6 +9,7 @@ use mimalloc::sys::mi_option_purge_delay;
 use super::{SPARE_BYTES, look_interval};
 use crate::admin::process::proc_mebibytes;
 use crate::config::MemoryPlan;
+use crate::server::clock::until_next;
 
 /// The delay that the process began with, ms.
 static USUAL_DELAY_MS: LazyLock<c_long> = LazyLock::new(|| mimalloc::option_get(mi_option_purge_delay));
@@ -34,6 +35,6 @@ pub(in crate::server) async fn keep_pace(plan: MemoryPlan) {
     loop {
         pace(&plan, || (proc_mebibytes("/proc/self/status", "RssAnon") << 20) as usize);
         mimalloc::collect(false);
-        tokio::time::sleep(look_interval(&plan)).await;
+        tokio::time::sleep(until_next(look_interval(&plan))).await;
     }
 }

@@ -15,6 +15,7 @@ use crate::config::{MemoryPlan, Settings};
 use crate::ids::ServerId;
 use crate::net::Reading;
 use crate::proto::error_code::ErrorCode;
+use crate::server::clock::until_next;
 use crate::zab::Ceiling;
 use room::{Allotment, Usage};
 
@@ -176,6 +177,6 @@ pub(super) async fn watch(node: Arc<Node>) {
                 tracing::info!(percent, "the tree is well below its ceiling again");
             }
         }
-        tokio::time::sleep(look_interval(&node.memory)).await;
+        tokio::time::sleep(until_next(look_interval(&node.memory))).await;
     }
 }

@@ -20,6 +20,7 @@ use crate::admin::{Metrics, ResettableStats, ServerView};
 use crate::config::Settings;
 use crate::ids::{SessionId, Zxid};
 use crate::net::{Connection, Inbox};
+use crate::server::clock::until_next;
 use crate::server::clock::wall_ms;
 use crate::server::ensemble::{findings, waiting};
 use crate::server::node::Node;
@@ -70,7 +71,7 @@ impl NodeView {
         self.look_at_history();
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(HISTORY_INTERVAL).await;
+                tokio::time::sleep(until_next(HISTORY_INTERVAL)).await;
                 let view = Arc::clone(&self);
                 let _ = tokio::task::spawn_blocking(move || view.look_at_history()).await;
             }

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::database::{Promised, TreeWalk};
+use crate::server::clock::until_next;
 use crate::server::disk::command::Command;
 use crate::server::disk::snapshots::Snapshots;
 use crate::server::node::Node;
@@ -103,7 +104,7 @@ fn answer_requests(node: &Node, snapshots: &Snapshots) {
         if let Err(error) = done {
             tracing::warn!(%error, "cannot answer a request for a scrub");
         }
-        thread::sleep(REQUEST_POLL);
+        thread::sleep(until_next(REQUEST_POLL));
         done = SCRUBS.answer(fs, dir, &work);
     }
 }

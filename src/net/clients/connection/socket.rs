@@ -1,6 +1,6 @@
 //! Socket of a client: reads and writes without blocking, through TLS if the connection has it. Callers see plain bytes either way.
 
-use std::io::{self, IoSlice, Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::{Arc, OnceLock};
@@ -16,7 +16,7 @@ use tokio::io::ReadBuf;
 
 use crate::net::output::OutputQueue;
 use crate::net::socket::write_queue;
-use crate::net::tls::{Decrypter, Session};
+use crate::net::tls::{Decrypter, RecordWriter, Session};
 
 /// Flags of send(2), the same on every architecture of Linux.
 const MSG_NOSIGNAL: i32 = 0x4000;
@@ -114,26 +114,5 @@ impl ClientSocket {
             session.end_output(&mut RecordWriter(stream));
         }
         let _ = stream.shutdown(Shutdown::Write);
-    }
-}
-
-/// Sends TLS records.
-struct RecordWriter<'a>(&'a TcpStream);
-
-impl Write for RecordWriter<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(bytes)
-    }
-
-    fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
-        match records {
-            // send(2) does not pass the file layer of the kernel, as writev(2) does.
-            [record] => self.0.write(record),
-            _ => self.0.write_vectored(records),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
