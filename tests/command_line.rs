@@ -86,6 +86,15 @@ fn a_zoo_cfg_names_the_server_and_takes_precedence_over_the_variables() {
 }
 
 #[test]
+fn a_server_without_an_http_port_tells_the_history_who_wrote() {
+    let folder = TempDir::new().expect("a temporary folder");
+    let _server = Server::start(folder.path(), "admin.enableServer=false\n");
+    paddock(folder.path(), "cli --config zoo.cfg create /a", &[], 0);
+    let text = paddock(folder.path(), "history /a --config zoo.cfg", &[], 0);
+    assert!(text.contains("127.0.0.1:") && !text.contains("does not answer"), "{text}");
+}
+
+#[test]
 fn a_zoo_cfg_takes_precedence_over_an_admin_server() {
     let (_server, folder, _) = standalone();
     for line in ["top", "scrub", "changes --after 0 --no-follow", "history /", "backup backups"] {

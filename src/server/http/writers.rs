@@ -68,6 +68,12 @@ pub(super) async fn of_ensemble(services: Arc<Services>, sessions: Vec<String>) 
 pub(super) fn start(services: &Arc<Services>) -> io::Result<()> {
     services.node.audit.open_writers(&services.settings);
     let weak: Weak<Services> = Arc::downgrade(services);
+    // Nothing else holds them on a standalone server without an HTTP port.
+    let held = Arc::clone(services);
+    tokio::spawn(async move {
+        std::future::pending::<()>().await;
+        drop(held);
+    });
     let run = move || loop {
         thread::sleep(until_next(REQUEST_POLL));
         let Some(services) = weak.upgrade() else { return };
