@@ -472,6 +472,9 @@ impl Zab {
         if is_looking && is_participant && notification.vote.zxid >= Zxid::ZERO {
             self.resting_until_ms = self.resting_until_ms.min(now_ms);
         }
+        if is_looking && is_participant && notification.election_epoch > self.core.round {
+            self.give_way(now_ms);
+        }
         let asks = is_looking && self.core.has_news_for(&notification);
         let core = &mut self.core;
         match &mut self.role {

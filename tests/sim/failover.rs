@@ -101,7 +101,11 @@ impl Scene {
     }
 
     fn each_of(seeds: u64, prepare: fn(&mut World), scenario: impl Fn(&mut Self)) {
-        for seed in crate::environment("SIM_SEED").map_or(0..seeds, |seed| seed..seed + 1) {
+        Self::each_in((0..seeds).collect(), prepare, scenario);
+    }
+
+    fn each_in(seeds: Vec<u64>, prepare: fn(&mut World), scenario: impl Fn(&mut Self)) {
+        for seed in crate::environment("SIM_SEED").map_or(seeds, |seed| vec![seed]) {
             println!("seed {seed}");
             let mut world = World::new(seed, false, crate::environment("SIM_TRACE").is_some());
             let voters = [3, 5][seed as usize % 2];

@@ -316,7 +316,8 @@ fn the_choice_of_an_operator_stands_until_that_member_gets_much_worse() {
         scene.pass(15_000);
         scene.transfer_to(chosen);
         scene.expect_same_leader_for(90_000);
-        scene.expect_move(Sickness::Throttled(500), MoveCause::Cpu, 45_000);
+        // Its cost has to triple, which only two of three random samples of this throttle show. That takes longer than the usual rule.
+        scene.expect_move(Sickness::Throttled(500), MoveCause::Cpu, 90_000);
     });
 }
 
@@ -325,7 +326,8 @@ fn the_choice_of_an_operator_stands_until_that_member_gets_much_worse() {
 fn a_fault_that_follows_the_lead_sends_it_round_ever_more_slowly() {
     Scene::each_of(1, with_health, |scene| {
         let mut moved_ms = Vec::new();
-        let (seconds, moves) = if crate::environment("SIM_SEEDS").is_some() { (3600, 4..=7) } else { (400, 2..=2) };
+        // Each of the three is barred for 10 minutes, then for 20, then for 40: moves at about minute 1, 6, 11, 16, 21, 36, 42 and 57.
+        let (seconds, moves) = if crate::environment("SIM_SEEDS").is_some() { (3600, 8) } else { (400, 2) };
         for _ in 0..seconds {
             scene.world.cure();
             scene.world.infect(scene.leader, Sickness::Throttled(500));
@@ -335,7 +337,7 @@ fn a_fault_that_follows_the_lead_sends_it_round_ever_more_slowly() {
             scene.expect_leader_among(&scene.voters(), 2000);
             moved_ms.extend((scene.leader != before).then_some(scene.world.now));
         }
-        assert!(moves.contains(&moved_ms.len()) && moved_ms.windows(2).all(|pair| pair[1] - pair[0] >= 299_000), "{moved_ms:?}");
+        assert!(moved_ms.len() == moves && moved_ms.windows(2).all(|pair| pair[1] - pair[0] >= 299_000), "{moved_ms:?}");
     });
 }
 
@@ -369,7 +371,9 @@ fn a_sick_leader_gives_way_though_it_hears_only_one_of_the_others() {
 #[test]
 fn a_healthy_quorum_comes_to_serve_after_a_bounded_number_of_changes() {
     let seeds = crate::environment("SIM_SEEDS").unwrap_or(4);
-    Scene::each_of(seeds, with_health_and_drift, |scene| {
+    // In the named seeds followers join a sick leader again and again, two sick members cannot follow each other, one hears no quorum,
+    // or a healthy one cannot hear the leader that it dials.
+    Scene::each_in((0..seeds).chain([3349, 4517, 11_181, 12_567, 13_207]).collect(), with_health_and_drift, |scene| {
         let (first_epoch, mut healthy) = (scene.newest_epoch(), scene.voters());
         if scene.world.random.chance(50) {
             scene.write();

@@ -14,6 +14,26 @@ use crate::zab::{self, Vitals};
 /// The age of a call to the disk from which the log tells of it, ms.
 const STALL_MS: i64 = 3000;
 
+/// A wait for a processor from which more are measured until the next pulse, ms. One sample a pulse may miss a throttle for a minute.
+const NOTABLE_WAIT_MS: i64 = 10;
+
+/// The waits for a processor since the last pulse.
+#[derive(Default)]
+struct CpuWaits {
+    samples_ms: Vec<i64>,
+    is_notable: bool,
+}
+
+impl CpuWaits {
+    /// Their median, which begins the next pulse.
+    fn take(&mut self) -> i64 {
+        let mut sorted = std::mem::take(&mut self.samples_ms);
+        sorted.sort_unstable();
+        self.is_notable = sorted.last() >= Some(&NOTABLE_WAIT_MS);
+        sorted.get(sorted.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+    }
+}
+
 /// Follows the calls of the log thread from one look to the next.
 #[derive(Default)]
 struct CallAge {
@@ -40,7 +60,7 @@ pub(in crate::server) fn start(node: Arc<Node>, pulse_ms: i64) -> io::Result<()>
 
 fn run(node: &Node, pulse_ms: i64) {
     let clock = node.clock.monotonic();
-    let mut disk = CallAge::default();
+    let (mut disk, mut cpu) = (CallAge::default(), CpuWaits::default());
     let mut pulse_at_ms = clock.now_ms();
     let mut slept_ms = 0;
     let mut is_stalled = false;
@@ -58,7 +78,8 @@ fn run(node: &Node, pulse_ms: i64) {
             is_stalled = !is_stalled;
             log_stall(is_stalled, disk_wait_ms);
         }
-        let cpu_wait_ms = (wake_at_ms >= pulse_at_ms).then_some((now_ms - wake_at_ms).max(0));
+        cpu.samples_ms.push((now_ms - wake_at_ms).max(0));
+        let cpu_wait_ms = (now_ms.max(wake_at_ms) >= pulse_at_ms).then(|| cpu.take());
         let synced_ago_ms = node.disk.synced_ms().map(|synced_ms| (now_ms - synced_ms).max(0));
         node.submit(vec![Input::Zab(zab::Input::Vitals(Vitals { disk_wait_ms, synced_ago_ms, is_log_backlogged, cpu_wait_ms }))]);
         let now_ms = clock.now_ms();
@@ -67,7 +88,8 @@ fn run(node: &Node, pulse_ms: i64) {
             pulse_at_ms = pulse_at_ms.max(now_ms - pulse_ms / 2) + fastrand::i64(pulse_ms * 4 / 5..=pulse_ms * 6 / 5);
         }
         let look_at_ms = if disk_wait_ms >= pulse_ms / 2 { now_ms + pulse_ms / 10 } else { i64::MAX };
-        wake_at_ms = pulse_at_ms.min(look_at_ms).max(now_ms);
+        let sample_at_ms = if cpu.is_notable { now_ms + fastrand::i64(pulse_ms / 20..=pulse_ms * 3 / 20) } else { i64::MAX };
+        wake_at_ms = pulse_at_ms.min(look_at_ms).min(sample_at_ms).max(now_ms);
         slept_ms = wake_at_ms - now_ms;
         thread::sleep(Duration::from_millis(slept_ms as u64));
     }
@@ -84,6 +106,15 @@ fn log_stall(is_stalled: bool, wait_ms: i64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_long_wait_asks_for_more_samples_and_their_median_counts() {
+        let mut cpu = CpuWaits::default();
+        for (samples_ms, median_ms, is_notable) in [(&[1][..], 1, false), (&[80], 80, true), (&[0, 800, 1], 1, true), (&[2, 0], 0, false)] {
+            cpu.samples_ms.extend(samples_ms);
+            assert_eq!((cpu.take(), cpu.is_notable), (median_ms, is_notable));
+        }
+    }
 
     #[test]
     fn a_pause_of_the_process_is_no_stall_of_the_disk() {

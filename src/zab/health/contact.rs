@@ -7,7 +7,7 @@ use crate::zab::wire::pulse::Pulse;
 use crate::zab::wire::signal::Signal;
 
 /// Pulses after which the last one is outdated, and a link without any is dialed again.
-const MISSES_MAX: u32 = 3;
+pub(super) const MISSES_MAX: u32 = 3;
 /// That number doubles with each new link that stays silent, so many times at most.
 const REDIAL_DOUBLINGS_MAX: u32 = 3;
 /// Number of round trips whose least counts. The others have waited for a busy member, which would be as busy anywhere.

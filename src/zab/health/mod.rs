@@ -104,6 +104,7 @@ pub(super) struct Health {
     told: Stance,
     /// Until this time it takes part in no election, unless it is needed.
     pub(super) aside_until_ms: Option<i64>,
+    pub(super) aside_ended_ms: Option<i64>,
     /// It has lost its quorum, and stands aside. That is a setback only if the others turn out to be there.
     pub(super) is_on_trial: bool,
     pub(super) setbacks: Setbacks,
@@ -266,6 +267,19 @@ impl Core {
             pulse.would_vote && i64::from(pulse.disk_wait_ms) < self.timing.pulse_ms && (contact.has_history() || self.current_epoch.0 == 0)
         };
         self.heard_members(now_ms).filter(|(_, contact, pulse)| is_ready(contact, *pulse)).map(|(sid, ..)| sid).collect()
+    }
+
+    /// Whether this server is a quorum with the voters that it hears, and that have not failed as leaders.
+    pub(super) fn hears_sound_quorum(&self, now_ms: i64) -> bool {
+        let ready = self.ready_voters(now_ms);
+        let sound = self.heard_members(now_ms).filter(|(sid, _, pulse)| ready.contains(sid) && !pulse.is_barred);
+        self.membership.contains_quorum(&sound.map(|(sid, ..)| sid).chain([self.own]).collect())
+    }
+
+    /// Whether a member that knows pulses has sent none for so long that the last one is outdated, counted from `since_ms` at the earliest.
+    pub(super) fn is_unheard(&self, sid: ServerId, since_ms: i64, now_ms: i64) -> bool {
+        let has_waited = now_ms - since_ms > i64::from(contact::MISSES_MAX) * self.timing.pulse_ms;
+        has_waited && self.health.speaks(sid) && self.heard_members(now_ms).all(|(heard, ..)| heard != sid)
     }
 
     /// The round trip within which a quorum answers.

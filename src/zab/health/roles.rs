@@ -51,6 +51,10 @@ impl Zab {
                 return leader.examine_itself(vitals.cpu_wait_ms.is_some(), &mut self.core, outputs);
             }
             ZabRole::Learning(learner) if learner.is_serving() => self.core.health.setbacks.end_row(),
+            // It would not hear that leader resign, and the others may need its vote.
+            ZabRole::Learning(learner) if learner.dials_since_ms().is_some_and(|ms| self.core.is_unheard(learner.leader(), ms, now_ms)) => {
+                return Err(Reason::LeaderSilent);
+            }
             _ => {}
         }
         Ok(())
@@ -77,6 +81,7 @@ impl Zab {
                 {
                     return Err(Reason::LeaderResigned);
                 }
+                self.give_way(now_ms);
             }
             (SignalKind::Check { is_large }, ZabRole::Learning(learner)) if learner.leader() == from => {
                 learner.now_ms = now_ms;
@@ -132,6 +137,18 @@ impl Zab {
         core.health.aside_until_ms = stands_aside.then(|| now_ms + core.health.setbacks.aside_ms(pulse_ms));
     }
 
+    /// The others begin a new election. A sick server without a role would win it, though it has failed before or hears no quorum; so it
+    /// stands aside as if its role had ended. Between two such times it votes for a pulse, in case that it is needed after all.
+    pub(super) fn give_way(&mut self, now_ms: i64) {
+        let core = &mut self.core;
+        let has_voted = core.health.aside_ended_ms.is_none_or(|ended_ms| now_ms - ended_ms >= core.timing.pulse_ms);
+        let is_sick = core.health.setbacks.is_barred(now_ms) || !core.hears_sound_quorum(now_ms);
+        if matches!(self.role, ZabRole::Looking(_)) && has_voted && is_sick && core.is_spare(now_ms) && !core.hears_of_leader(now_ms) {
+            core.health.aside_until_ms = Some(now_ms + core.health.setbacks.aside_ms(core.timing.pulse_ms));
+            self.role = ZabRole::Pausing { until_ms: now_ms, designated: None };
+        }
+    }
+
     /// Whether it still stands aside.
     pub(super) fn stands_aside(&mut self, now_ms: i64, outputs: &mut Vec<Output>) -> bool {
         let core = &mut self.core;
@@ -141,7 +158,7 @@ impl Zab {
         if now_ms < until_ms && is_spare && !has_leader {
             return true;
         }
-        core.health.aside_until_ms = None;
+        (core.health.aside_until_ms, core.health.aside_ended_ms) = (None, Some(now_ms));
         if std::mem::take(&mut core.health.is_on_trial) && (is_spare || has_leader) {
             core.note_move(MoveCause::Links, None, now_ms, outputs);
         }

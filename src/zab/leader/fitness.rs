@@ -34,6 +34,13 @@ impl Leader {
         if self.phase == LeaderPhase::Collecting && now_ms - self.elected_ms >= connect_ms && core.is_spare(now_ms) {
             return Err(Reason::Resigned(MoveCause::Links));
         }
+        // Followers that join again and again keep a leader its quorum, though no proposal reaches them.
+        let is_open = self.phase == LeaderPhase::Broadcasting && core.committed < self.last_proposed && self.last_proposed.counter() > 0;
+        self.stalled = is_open.then(|| self.stalled.filter(|(zxid, _)| *zxid == core.committed).unwrap_or((core.committed, now_ms)));
+        let stall_ms = setbacks.patience_ms(2 * core.timing.stall_limit_ms());
+        if self.stalled.is_some_and(|(_, since_ms)| now_ms - since_ms >= stall_ms) && core.is_spare(now_ms) {
+            return Err(Reason::Resigned(MoveCause::Links));
+        }
         if !is_pulse || self.transfer.is_some() || !self.hears_all(core) {
             return Ok(());
         }

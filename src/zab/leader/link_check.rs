@@ -22,6 +22,8 @@ const SUSPECT_BEATS: i64 = 2;
 const STUCK_BEATS: i64 = 10;
 /// Round trips that both take in addition.
 const ROUND_TRIPS: i64 = 2;
+/// Part of a pulse that lies between a short pause and TCP's first retransmission, which comes after 200 ms.
+const RETRANSMISSION_PART: i64 = 10;
 
 /// The check of one link.
 #[derive(Clone, Copy, Debug, Default)]
@@ -77,11 +79,13 @@ impl Leader {
     pub(in crate::zab) fn checked(&mut self, from: ServerId, stamp_ms: i64, silence_ms: i64, core: &Core) -> Result<(), Reason> {
         let is_asked = |handler: &&mut LearnerHandler| handler.sid == Some(from) && handler.check.asked_ms == Some(stamp_ms);
         let Some(handler) = self.learners.values_mut().find(is_asked) else { return Ok(()) };
-        // A longer gap between two answers was a pause of one end.
+        // A longer gap between two answers was a pause of one end. A much longer one may be a retransmission: where packets are lost on both
+        // ports, TCP alone lets a link wait for a second, and another leader would be no better off.
         let gap_max_ms = 3 * core.timing.heartbeat_interval_ms() / 2 + handler.round_trip_ms();
-        let gap_ms = handler.check.answered_ms.map_or(0, |answered_ms| gap_max_ms.min(self.now_ms - answered_ms));
+        let gap_ms = handler.check.answered_ms.map_or(0, |answered_ms| self.now_ms - answered_ms);
+        let is_lossy = gap_ms > gap_max_ms + core.timing.pulse_ms / RETRANSMISSION_PART;
         let silence_ms = silence_ms.max(self.now_ms - handler.heard_ms.max(handler.busy_ms));
-        let still_ms = silence_ms.min(handler.check.still_ms + gap_ms);
+        let still_ms = if is_lossy { 0 } else { silence_ms.min(handler.check.still_ms + gap_ms.min(gap_max_ms)) };
         handler.check = LinkCheck { asked_ms: None, answered_ms: Some(self.now_ms), still_ms, ..handler.check };
         let stuck = self.stuck_followers(core);
         // A follower that answers on neither port does not make up for one whose link stands still.

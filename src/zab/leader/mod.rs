@@ -86,6 +86,8 @@ pub(super) struct Leader {
     /// The newest time at which a quorum surely followed this leader, as of the last look: no other leader was established before it. Reads
     /// are stale by no more than the time since then.
     followed_ms: i64,
+    /// While proposals are open: the last commit, and since when it has been the last.
+    stalled: Option<(Zxid, i64)>,
     ping_at_ms: i64,
     pub(super) lease: Lease,
     /// The reconfigurations that this leader committed, each with its designated leader.
@@ -133,6 +135,7 @@ impl Leader {
             last_proposed: Zxid::ZERO,
             confirmations: Confirmations::default(),
             followed_ms: now_ms,
+            stalled: None,
             ping_at_ms: now_ms,
             lease: Lease::new(),
             activated: Vec::new(),

@@ -36,6 +36,11 @@ impl Learner {
         }));
     }
 
+    /// Since when a voter tries to connect to its leader, while it has no connection.
+    pub(in crate::zab) fn dials_since_ms(&self) -> Option<i64> {
+        (!self.is_observer && matches!(self.phase, LearnerPhase::Connecting { .. })).then_some(self.began_ms)
+    }
+
     /// Whether the time for connecting is over.
     pub(super) fn is_late(&self, core: &Core) -> bool {
         self.now_ms - self.began_ms > REFUSAL_LIMIT_MS.min(core.timing.init_limit_ms())
