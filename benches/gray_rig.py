@@ -86,6 +86,7 @@ class Member:
     def __init__(self, sid: int, kind: str, folder: pathlib.Path, lines: dict[str, str]) -> None:
         check(LIBC.unshare(CLONE_NEWNET))
         self.sid = sid
+        self.session_ms = SESSION_MS
         self.namespace = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
         self.device = os.open("/dev/net/tun", os.O_RDWR)
         fcntl.ioctl(self.device, TUNSETIFF, struct.pack("16sH", b"wire", TUN_WITHOUT_HEADER))
@@ -114,7 +115,7 @@ class Member:
     def client(self, session: tuple[int, bytes] = (0, bytes(16)), seen: int = 0) -> zk.Client:
         """It gives up after two thirds of the session timeout, as ZooKeeper's client does."""
         self.enter()
-        return zk.Client(self.server.host, self.server.port, SESSION_MS, session, SESSION_MS * 2 / 3000, seen=seen)
+        return zk.Client(self.server.host, self.server.port, self.session_ms, session, self.session_ms * 2 / 3000, seen=seen)
 
     def proxy(self, port: int, target: tuple[str, int]) -> None:
         """Passes connections to a port of this host on. Its kernel acknowledges all bytes, whatever becomes of them."""
