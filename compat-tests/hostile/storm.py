@@ -22,8 +22,8 @@ MEMORY_NEEDED_MB = 4000
 JOIN_SECONDS, TELL_SECONDS, LEAVE_SECONDS = 180, 60, 60
 # The longest that another client of any server may wait, from the first watcher to the last.
 OTHERS_SECONDS = 3
-# Resident memory of each server: at its peak, and soon after the watchers have gone.
-PEAK_MB, AFTER_MB, AFTER_SECONDS = 150, 40, 30
+# Resident memory of each server: at its peak, and without the program's own pages soon after the watchers have gone.
+PEAK_MB, AFTER_MB, AFTER_SECONDS = 150, 32, 30
 
 
 class Wide(Ensemble):
@@ -94,7 +94,7 @@ def memory(servers):
     peak = max(memory_mb(server.pid, "VmHWM") for server in servers)
     assert peak <= PEAK_MB, f"{peak} MiB, more than {PEAK_MB}"
     end = time.monotonic() + AFTER_SECONDS
-    while max(after := [memory_mb(server.pid) for server in servers]) > AFTER_MB:
+    while max(after := [memory_mb(server.pid, "RssAnon") for server in servers]) > AFTER_MB:
         assert time.monotonic() < end, f"{after} MiB after a peak of {peak}, more than {AFTER_MB}"
         time.sleep(0.5)
     return f"peak {peak} MiB, {max(after)} MiB afterwards"
