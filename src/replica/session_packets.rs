@@ -35,11 +35,12 @@ pub fn forwarded_request(packet: &SessionPacket) -> Option<(OpCode, Bytes)> {
     Forwarded::read(packet).map(|request| (request.op, request.body))
 }
 
-/// The same with its session, and without a reference to the packet's buffer.
-pub(crate) fn forwarded_parts(packet: &SessionPacket) -> Option<(SessionId, OpCode, &[u8])> {
+/// Session, cxid, op code and body, without a reference to the packet's buffer.
+pub(crate) fn forwarded_parts(packet: &SessionPacket) -> Option<(SessionId, i32, OpCode, &[u8])> {
     let (session, rest) = packet.data.as_ref()?.split_first_chunk::<8>()?;
-    let (op, body) = rest.get(4..)?.split_first_chunk::<4>()?;
-    Some((SessionId(i64::from_be_bytes(*session)), OpCode(i32::from_be_bytes(*op)), body))
+    let (cxid, rest) = rest.split_first_chunk::<4>()?;
+    let (op, body) = rest.split_first_chunk::<4>()?;
+    Some((SessionId(i64::from_be_bytes(*session)), i32::from_be_bytes(*cxid), OpCode(i32::from_be_bytes(*op)), body))
 }
 
 impl Forwarded {
@@ -79,16 +80,8 @@ impl Forwarded {
 
     /// The request in a REQUEST; `None` when it is truncated before the body.
     pub(super) fn read(packet: &SessionPacket) -> Option<Self> {
-        let data = packet.data.as_ref()?;
-        let (session, rest) = data.split_first_chunk::<8>()?;
-        let (cxid, rest) = rest.split_first_chunk::<4>()?;
-        let (op, _) = rest.split_first_chunk::<4>()?;
-        Some(Self {
-            session: SessionId(i64::from_be_bytes(*session)),
-            cxid: i32::from_be_bytes(*cxid),
-            op: OpCode(i32::from_be_bytes(*op)),
-            body: data.slice(REQUEST_HEAD_BYTES..),
-        })
+        let (session, cxid, op, _) = forwarded_parts(packet)?;
+        Some(Self { session, cxid, op, body: packet.data.as_ref()?.slice(REQUEST_HEAD_BYTES..) })
     }
 }
 

@@ -48,7 +48,7 @@ impl Sorter<'_> {
                 self.table.get(request.connection).is_some_and(|connection| connection.is_heavy_writer())
             }),
             Input::Zab(LearnerPacket(_, Packet::Session(packet))) => match (packet.kind, forwarded_parts(packet)) {
-                (SessionPacketKind::Request, Some((session, op, body))) => {
+                (SessionPacketKind::Request, Some((session, _, op, body))) => {
                     of_request(session, op, body, || self.holds_forwarded && self.foreign.is_heavy(self.tenants, op, body, self.now_ms))
                 }
                 (SessionPacketKind::Ping, _) => Kind::Free,
