@@ -135,7 +135,14 @@ impl OutputQueue {
 
     /// Begins a new buffer if the last one is full: a buffer that grows without limit takes up to twice the memory of its content.
     pub(super) fn seal(&mut self) {
-        if self.queued.len() >= SEALED_BYTES && self.holds == 0 {
+        if self.queued.len() >= SEALED_BYTES {
+            self.begin_buffer();
+        }
+    }
+
+    /// Puts the last buffer behind the full ones, unless it is held back.
+    pub(super) fn begin_buffer(&mut self) {
+        if self.holds == 0 {
             let sealed = self.take_queued();
             self.insert(sealed);
         }
@@ -143,10 +150,7 @@ impl OutputQueue {
 
     /// Holds back the frames that are queued from now on, until [`Self::release`].
     pub(super) fn hold(&mut self) {
-        if self.holds == 0 {
-            let sealed = self.take_queued();
-            self.insert(sealed);
-        }
+        self.begin_buffer();
         self.holds += 1;
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::checksums;
-use super::limits::{CLOSE_WAIT, LINK_BUFFER_BYTES_KEPT, LINK_QUEUE_BYTES_ROOM, OUTBOX_BYTES_MAX};
+use super::limits::{CLOSE_WAIT, LINK_BUFFER_BYTES_KEPT, LINK_QUEUE_BYTES_ROOM, OUTBOX_BYTES_MAX, READ_BYTES};
 use crate::net::output::OutputQueue;
 use crate::net::socket::{Socket, SocketReader};
 use crate::zab::LinkId;
@@ -97,6 +97,10 @@ impl Link {
             return false;
         }
         let LinkState { output, behind, has_frames, .. } = &mut *state;
+        // One more call of the system costs less than copying so much.
+        if behind.is_none() && !output.queue().is_empty() && output.queue().len() + packets.len() >= READ_BYTES {
+            output.begin_buffer();
+        }
         let queue = behind.as_mut().unwrap_or(output.queue());
         if *has_frames {
             checksums::complete_frame(packets);

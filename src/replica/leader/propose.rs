@@ -82,6 +82,8 @@ impl Requester<'_> {
 
 /// Size of the blocks that payloads are cut from, bytes.
 const BLOCK_BYTES: usize = 64 << 10;
+/// Bytes that a usual txn has more than its request: header, digest, and the number of a sequential znode.
+const TXN_BYTES_BEYOND_REQUEST: usize = 128;
 
 /// Encoder of txns. Payloads are cut off the front of a block: many share one allocation.
 pub(super) struct TxnEncoder {
@@ -96,6 +98,11 @@ impl Default for TxnEncoder {
 }
 
 impl TxnEncoder {
+    /// Makes room for the txn of a request of this size, so that a large value is copied once.
+    fn expect(&mut self, request_bytes: usize) {
+        self.encoded.reserve(request_bytes + TXN_BYTES_BEYOND_REQUEST);
+    }
+
     fn encode(&mut self, header: &TxnHeader, body: &Body<'_>, digest: Option<TxnDigest>) -> Bytes {
         txn::encode_into(&mut self.encoded, header, body, digest);
         if self.encoded.len() > BLOCK_BYTES {
@@ -150,6 +157,7 @@ impl<E> LeaderTurn<'_, '_, E> {
                 return self.propose_error(id, error);
             }
         };
+        self.leading.encoder.expect(requester.request_bytes);
         let payload = self.encode(id, kind, &body, self.next_digest());
         let Err(limit) = self.common.check_size(payload.len(), |sizes| sizes.txn) else { return self.propose_payload(payload) };
         tracing::warn!(session = %id.session, bytes = payload.len(), limit, "a txn is not proposed: {TOO_LARGE}");
