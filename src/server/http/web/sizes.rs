@@ -57,10 +57,12 @@ impl SizeCount {
         }
         // One character more than is shown tells that the path is longer.
         let key = &subtree[..subtree.floor_char_boundary(TEXT_BYTES_MAX + 4)];
+        // The children of a znode above the depth of the query are subtrees of their own.
+        let is_tree = subtree != path || (has_children && path[self.query.path.len()..].matches('/').count() >= self.query.depth);
         for size in [self.subtrees.entry(key.to_owned()).or_default(), &mut self.total] {
             size.znodes += 1;
             size.bytes += (path.len() + data_bytes) as u64;
-            size.is_tree |= has_children || subtree != path;
+            size.is_tree |= is_tree;
         }
     }
 
@@ -173,5 +175,15 @@ mod tests {
             let result = count.to_json(&|path| path);
             assert_eq!((&result["rows"][0]["key"], &result["is_exact"]), (&json!("/7"), &json!(!has_children)));
         }
+    }
+
+    #[test]
+    fn a_dropped_parent_of_subtrees_leaves_the_count_exact() {
+        let mut count = SizeCount { is_complete: true, ..count_below("/") };
+        count.query.depth = 2;
+        count.add("/a", 0, true);
+        (0..3 * SUBTREES_MAX).for_each(|number| count.add(&format!("/a/{number}"), 0, false));
+        assert!(!count.subtrees.contains_key("/a"));
+        assert_eq!(count.to_json(&|path| path)["is_exact"], true);
     }
 }
