@@ -135,7 +135,10 @@ def dump(network: Network) -> None:
     faulty.write_text('#!/bin/sh\nfor last; do :; done\nmariadb-dump "$@" || exit\n'
                       'text=$(sed s/2147483647/2147483646/ "$last")\nprintf "%s\\n" "$text" > "$last"\n')
     faulty.chmod(0o755)
-    edit(db2, "lossless", f'dump = "{faulty}"\nlossless')
+    client = db2.folder / "client"
+    client.write_text('#!/bin/sh\nexec mariadb "$@"\n')
+    client.chmod(0o755)
+    edit(db2, "lossless", f'dump = "{faulty}"\nclient = "{client}"\nlossless')
     restart_agent(db2)
     diverge(db2)
     said = db2.command("rebuild", "db", code=1)
@@ -143,7 +146,12 @@ def dump(network: Network) -> None:
     db2.says("its rebuild was not finished")
     assert "(-1)" in next(db2.folder.glob("state/db-before-rebuild-*.sql")).read_text(errors="replace")
     faulty.write_text('#!/bin/sh\nexec mariadb-dump "$@"\n')
+    # A server that is slow after the load, as while it flushes a large one.
+    loaded = db2.folder / "loaded"
+    client.write_text(f'#!/bin/sh\n[ ! -e {loaded} ] || sleep 4\n'
+                      f'case "$*" in *skip-print-query*) touch {loaded};; esac\nexec mariadb "$@"\n')
     db2.command("rebuild", "db")
+    loaded.unlink()
     lead(db2, db1)
     assert samples.describe(db2, has_floats=False) == original and {row for row, _ in writer.acknowledged} <= db2.rows()
 

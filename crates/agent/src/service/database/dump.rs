@@ -91,7 +91,7 @@ impl Database {
             // Without the statement, which has the application's data.
             return Err(format!("the dump cannot be loaded: {}", classify(self.dialect.product, &output.stderr)));
         }
-        while self.park_events(call)? {}
+        while self.park_events(limit, call)? {}
         let loaded = self.query("SELECT @@gtid_slave_pos AS position;;", limit, call)?;
         let position = Position::from_gtids(&format!("{history},{}", loaded.text("position")))?;
         self.query(&self.sql("loaded", &[("position", &position)]), limit, call).map(drop)
@@ -103,13 +103,13 @@ impl Database {
         let deadline = Moment::now() + limit;
         let snapshot = expected.position("snapshot")?;
         (call.progress)("comparing the checksums");
-        self.status = self.read_status(call)?;
+        self.status = self.read_status_within(limit, call)?;
         if !self.status.position("position")?.covers(&snapshot) {
             let until = format!("START SLAVE UNTIL master_gtid_pos = '{snapshot}';;");
             self.query(&self.follow_statements(order.source, false)?.replace("START SLAVE;;", &until), limit, call)?;
             loop {
                 // The applier is read before the position, so one that has ended shows where.
-                self.status = self.read_status(call)?;
+                self.status = self.read_status_within(limit, call)?;
                 if self.status.position("position")?.covers(&snapshot) {
                     break;
                 } else if !self.is_applying() || Moment::now() >= deadline || (call.cancelled)() {

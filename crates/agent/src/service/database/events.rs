@@ -53,10 +53,15 @@ fn alter(description: &str, status: &dyn Fn(&str) -> &'static str) -> Option<Str
 
 impl Database {
     /// Changes some of the events whose status is like `from`, so that many of them do not hold up the lease. Gives whether there were any.
-    fn alter_events(&mut self, from: &str, status: &dyn Fn(&str) -> &'static str, call: &Call<'_>) -> Result<bool, String> {
+    fn alter_events(
+        &mut self,
+        from: &str,
+        status: &dyn Fn(&str) -> &'static str,
+        limit: Duration,
+        call: &Call<'_>,
+    ) -> Result<bool, String> {
         // On a connection of its own: an error ends it, and the lease depends on the other.
         let mut client = self.connect()?;
-        let limit = self.role.timeout / 6;
         let row = client.query(&self.sql("some_events", &[("status", &from)]), limit, call.cancelled)?;
         let statements: String = row.text("events").split(',').filter_map(|description| alter(description, status)).collect();
         client.query(&statements, limit, call.cancelled)?;
@@ -64,8 +69,8 @@ impl Database {
     }
 
     /// Only MariaDB needs it: under super_read_only, MySQL runs no event.
-    pub(super) fn park_events(&mut self, call: &Call<'_>) -> Result<bool, String> {
-        self.alter_events("ENABLED", &|_| "DISABLE ON SLAVE", call)
+    pub(super) fn park_events(&mut self, limit: Duration, call: &Call<'_>) -> Result<bool, String> {
+        self.alter_events("ENABLED", &|_| "DISABLE ON SLAVE", limit, call)
     }
 
     fn disabled_events(&self) -> BTreeSet<String> {
@@ -94,13 +99,14 @@ impl Database {
     /// Brings the events closer to what this host is now. An event that cannot be changed is a warning, not a failure.
     pub(super) fn tend_events(&mut self, is_writable: bool, call: &Call<'_>) -> Result<(), String> {
         let must_park = self.is_mariadb() && !is_writable && self.status.count("enabled_events") > 0;
+        let limit = self.role.timeout / 6;
         let result = if must_park {
-            self.park_events(call).map(drop)
+            self.park_events(limit, call).map(drop)
         } else if self.status.count("parked_events") == 0 {
             Ok(())
         } else if is_writable {
             let disabled = self.disabled_events();
-            self.alter_events("%SIDE_DISABLED", &|key| if disabled.contains(key) { "DISABLE" } else { "ENABLE" }, call).map(drop)
+            self.alter_events("%SIDE_DISABLED", &|key| if disabled.contains(key) { "DISABLE" } else { "ENABLE" }, limit, call).map(drop)
         } else {
             self.ask_source(call)
         };

@@ -85,7 +85,10 @@ impl Database {
     }
 
     pub(super) fn read_status(&mut self, call: &Call<'_>) -> Result<Row, String> {
-        let limit = self.role.timeout / 2;
+        self.read_status_within(self.role.timeout / 2, call)
+    }
+
+    pub(super) fn read_status_within(&mut self, limit: Duration, call: &Call<'_>) -> Result<Row, String> {
         let was_connected = self.client.is_some();
         let statements = self.sql("position check events copy_request uptime persisted busy commits", &[("instance", &fastrand::u32(1..))]);
         let began = Moment::now();
