@@ -106,7 +106,7 @@ impl Dialect {
         let found = if version.contains("MariaDB") { &MARIADB } else { &MYSQL };
         if found.product != product {
             return Err(format!("this is {} {version}; write recipe = \"{}\"", found.product, found.product.to_lowercase()));
-        } else if version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).lt(self.oldest) {
+        } else if !is_at_least(version, self.oldest) {
             let [major, minor, patch] = self.oldest;
             return Err(format!("this is version {version}; the recipe needs {product} {major}.{minor}.{patch} or later"));
         }
@@ -122,6 +122,10 @@ pub(super) fn escaped(text: &str) -> String {
 
 pub(super) fn literal(text: &str) -> String {
     format!("'{}'", escaped(text))
+}
+
+pub(super) fn is_at_least(version: &str, least: [u32; 3]) -> bool {
+    version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).ge(least)
 }
 
 /// The first two numbers of a version.

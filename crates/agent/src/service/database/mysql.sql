@@ -151,7 +151,7 @@ SELECT CONCAT_WS(' ', IF(@@log_bin, NULL, 'log-bin'), IF(@@log_replica_updates, 
 ) AS missing,
 CONCAT_WS(' ', IF(@@sync_binlog = 1, NULL, 'sync-binlog=1'),
   IF(@@innodb_flush_log_at_trx_commit = 1, NULL, 'innodb-flush-log-at-trx-commit=1')) AS weak,
-GROUP_CONCAT(IF(plugin_name IN ('rpl_semi_sync_master', 'rpl_semi_sync_slave'), plugin_name, NULL)) AS old_plugins
+GROUP_CONCAT(IF(plugin_name IN ('rpl_semi_sync_master', 'rpl_semi_sync_slave'), plugin_name, NULL)) AS old_plugins, @@version AS version
 FROM information_schema.plugins WHERE plugin_status = 'ACTIVE';;
 
 -- [persisted]

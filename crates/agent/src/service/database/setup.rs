@@ -130,7 +130,7 @@ impl Database {
         };
         warnings.extend((!lines.is_empty()).then(|| format!("my.cnf lacks {}", lines.join(" "))));
         let persists = "it would start writable; `setup` and the agent correct that by SET PERSIST_ONLY super_read_only";
-        warnings.extend(starts_writable.then(|| persists.to_owned()).into_iter().chain(self.tls_finding()));
+        warnings.extend(starts_writable.then(|| persists.to_owned()).into_iter().chain(self.tls_finding(&own)));
         warnings.extend(match peers {
             Err(why) => Some(why),
             Ok(Peers::OtherPassword(peer)) => Some(self.other_password(&peer)),
@@ -192,7 +192,7 @@ impl Database {
         if stays_writer {
             done += " It goes on taking writes, and will be the first master.";
         }
-        warnings.extend(self.tls_finding());
+        warnings.extend(self.tls_finding(&own));
         let events = Some(own.text("event_names")).filter(|names| !names.is_empty());
         let events =
             events.map(|names| format!("\nThese events will run on the master, and only there; disable any that must not: {names}"));

@@ -5,11 +5,13 @@
 use std::fs;
 
 use super::client::Row;
-use super::dialect::literal;
+use super::dialect::{is_at_least, literal};
 use super::{Call, Database, swap};
 use crate::config::role::{Tls, Verify};
 
 const KEPT: &str = "tls.json";
+/// From this version on, `SOURCE_SSL` is 1 unless it is set, and nothing is verified.
+const MYSQL_ENCRYPTS_FROM: [u32; 3] = [9, 5, 0];
 
 impl Database {
     /// A kept file that cannot be read still means TLS.
@@ -55,10 +57,11 @@ impl Database {
         }
     }
 
-    /// What an operator should correct.
-    pub(super) fn tls_finding(&self) -> Option<String> {
+    /// What an operator should correct on a server with this status. The server's own default is no mistake.
+    pub(super) fn tls_finding(&self, status: &Row) -> Option<String> {
         let is_unverified = self.settings.tls.is_none() && self.tls()?.verify == Verify::Nothing;
-        is_unverified.then(|| "replication uses TLS, but does not verify the peer; set tls_ca".to_owned())
+        let is_default = !self.is_mariadb() && is_at_least(status.text("version"), MYSQL_ENCRYPTS_FROM);
+        (is_unverified && !is_default).then(|| "replication uses TLS, but does not verify the peer; set tls_ca".to_owned())
     }
 
     /// For the client programs.
