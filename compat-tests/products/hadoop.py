@@ -120,15 +120,16 @@ def takes_over_while_another_application_has_filled_the_tree(hadoop):
     """The next controller has to create its bread crumb, as after a first start or a planned failover. ZooKeeper refuses nothing."""
     members = list(hadoop.ensemble.servers.values())
     set_ceiling(members, "4MiB")
-    with hadoop.ensemble.client(1) as client:
+    with jvm.superuser(hadoop.ensemble) as client:
         client.delete("/hadoop-ha/paddock/ActiveBreadCrumb")
+    with hadoop.ensemble.client(1) as client:
         client.create("/filler")
         for flags, value, count in ((zk.SEQUENTIAL, bytes(10_000), 500), (zk.SEQUENTIAL, bytes(10), 200), (zk.SEQUENTIAL, b"", 1000)):
             requests = [client.submit(zk.CREATE, zk.create_body("/filler/n", value, flags=flags)) for _ in range(count)]
             errors = [client.receive().error for _ in requests]
             assert errors[-1] or members[0].kind == "java", "the tree is not full"
     the_other_name_node_takes_over(hadoop)
-    with hadoop.ensemble.client(1) as client:
+    with jvm.superuser(hadoop.ensemble) as client:
         assert client.get_data("/hadoop-ha/paddock/ActiveBreadCrumb")[0]
     set_ceiling(members, None)
 

@@ -13,6 +13,14 @@ OTHER_LOGGERS = "reload4j,slf4j-reload4j,logback-classic,logback-core"
 OPENED = ("java.lang", "java.lang.reflect", "java.nio", "java.util", "java.util.concurrent", "jdk.internal.ref", "sun.nio.ch")
 FLAGS = [*deps.SMALL_JVM, "-Dorg.apache.logging.log4j.level=INFO", "--add-exports=java.base/jdk.internal.misc=ALL-UNNAMED"]
 FLAGS += [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in OPENED]
+SUPERUSER = b"super:secret"
+
+
+def superuser(ensemble):
+    """A client that may change the znodes of a product with Kerberos. It may also use the whole reserve above the tree's ceiling."""
+    client = ensemble.client(1, 40000, seconds=120)
+    client.auth("digest", SUPERUSER)
+    return client
 
 
 def jars(product):

@@ -139,7 +139,7 @@ def notices_no_undo_beside_it(kafka):
 
     def read(root):
         """Without the znodes that Kafka itself writes under load."""
-        with kafka.ensemble.client(1, 40000, seconds=SECONDS) as client:
+        with jvm.superuser(kafka.ensemble) as client:
             return {path: entry for path, entry in zkwire.dump(client, root).items() if not re.search("isr_change|producer_id_block", path)}
 
     def stats():
@@ -148,7 +148,7 @@ def notices_no_undo_beside_it(kafka):
     with kafka.ensemble.client(1) as client:
         for path in paths:
             client.create(path, path.encode())
-    with kafka.ensemble.client(1, 40000, seconds=SECONDS) as client:
+    with jvm.superuser(kafka.ensemble) as client:
         for path in reversed(paths):
             client.delete(path)
         epoch = client.get_data("/kafka/controller_epoch")[0]

@@ -1,8 +1,11 @@
 """Hadoop and Kafka with Kerberos, set up by "Hadoop in Secure Mode" and by "ZooKeeper Authentication" in Kafka's manual."""
+import base64
+import hashlib
 import os
 import types
 
 import hadoop
+import jvm
 import kafka
 import zkwire as zk
 from kdc import Kdc
@@ -10,6 +13,7 @@ from members import Ensemble
 
 REALM = "EXAMPLE.COM"
 ENSEMBLE_SETTINGS = {
+    "DigestAuthenticationProvider.superDigest": f"super:{base64.b64encode(hashlib.sha1(jvm.SUPERUSER).digest()).decode()}",
     "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
     "kerberos.removeHostFromPrincipal": "true",
     "kerberos.removeRealmFromPrincipal": "true",
