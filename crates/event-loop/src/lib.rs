@@ -142,6 +142,9 @@ impl Registration {
 }
 
 impl EventLoop {
+    /// The file descriptors of a loop: three for its poll, and four for the alarm.
+    pub const DESCRIPTORS: usize = 7;
+
     /// A loop without handlers.
     ///
     /// # Errors

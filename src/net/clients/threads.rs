@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, OnceCell};
 use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::sync::Arc;
 
 use paddock_event_loop::{EventLoop, Handler, Next, Ready, Registration};
@@ -76,6 +77,12 @@ fn begin_work(event_loop: &Arc<EventLoop>, inbox: Arc<dyn Inbox>) -> impl Fn() +
     }
 }
 
+/// Whether a new event loop would get descriptors below `end` alone. The system always assigns the lowest free one.
+fn has_descriptors_below(end: RawFd) -> bool {
+    let take = |_| io::stderr().as_fd().try_clone_to_owned().ok().filter(|taken| taken.as_raw_fd() < end);
+    (0..EventLoop::DESCRIPTORS).map(take).collect::<Option<Vec<OwnedFd>>>().is_some()
+}
+
 impl Context {
     /// The event loop of the common lane.
     pub(crate) fn event_loop(&self) -> io::Result<Arc<EventLoop>> {
@@ -87,6 +94,9 @@ impl Context {
         let mut started = self.lanes[usize::from(lane)].lock();
         if let Some(event_loop) = &*started {
             return Ok(Arc::clone(event_loop));
+        }
+        if lane != COMMON_LANE && !has_descriptors_below(self.settings.own_descriptors_from) {
+            return Err(io::Error::other("the last descriptors are reserved"));
         }
         let name = if lane == COMMON_LANE { "clients".to_owned() } else { format!("heavy clients {lane}") };
         let (inbox, thread_count) = (Arc::clone(&self.inbox), Handle::current().metrics().num_workers());

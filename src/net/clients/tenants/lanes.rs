@@ -58,7 +58,7 @@ impl<T: Task> Handler for Placed<T> {
 }
 
 impl<T: Task> Placed<T> {
-    /// Without threads or memory for the other lane, the task stays and runs `next`.
+    /// Without threads, descriptors or memory for the other lane, the task stays and runs `next`.
     #[cold]
     fn move_to(&mut self, lane: Lane, next: Next) -> Next {
         let parts = self.task.as_ref().and_then(|task| Some((task.context().lane(lane).ok()?, task.socket()?)));

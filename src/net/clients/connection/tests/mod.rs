@@ -667,3 +667,13 @@ fn the_last_reply_comes_before_the_end() {
     assert_eq!(replies[40 + 16..], crate::proto::error_code::ErrorCode::UNIMPLEMENTED.0.to_be_bytes());
     assert_eq!(bench.context.stats.metrics.counters.connection_drop_count.value(), 0);
 }
+
+#[test]
+fn lanes_of_heavy_tenants_take_no_reserved_descriptors() {
+    for (own_descriptors_from, has_lane) in [(3, false), (i32::MAX, true)] {
+        let bench = Bench::new(NetSettings { own_descriptors_from, ..settings() });
+        let _runtime = bench.runtime.enter();
+        assert!(bench.context.event_loop().is_ok());
+        assert_eq!(bench.context.lane(1).is_ok(), has_lane);
+    }
+}
