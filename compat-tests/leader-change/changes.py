@@ -62,8 +62,11 @@ def start_under(ensemble, leader):
     assert rig.settle(ensemble) == leader
 
 
-def beside_another_server(ensemble, refusal_as_leader):
-    """Member 3 is of another kind. It leads first, and then follows."""
+def beside_a_java_member(folder):
+    """It is member 3. It leads first, and then follows."""
+    ensemble = rig.new_ensemble(folder, ["paddock", "paddock", "java"])
+    ensemble.servers[3].settings["admin.enableServer"] = "false"
+    refusal_as_leader = "the leader is a ZooKeeper server"
     start_under(ensemble, 3)
     rig.expect_refusal(ensemble.servers[1], refusal_as_leader, 1)
     # Such a leader does not tell which sessions have moved.
@@ -87,14 +90,17 @@ def beside_another_server(ensemble, refusal_as_leader):
     rig.expect_refusal(ensemble.servers[2], "no follower can take over" if rig.settle(ensemble) == 2 else refusal_as_leader)
 
 
-def beside_a_java_member(folder):
-    ensemble = rig.new_ensemble(folder, ["paddock", "paddock", "java"])
-    ensemble.servers[3].settings["admin.enableServer"] = "false"
-    beside_another_server(ensemble, "the leader is a ZooKeeper server")
-
-
 def beside_a_released_member(folder):
+    """A leader of either version ends in each way, and no connection of another member closes."""
     ensemble = rig.new_ensemble(folder)
     chosen = os.environ.get("RELEASED")
     ensemble.servers[3].program = pathlib.Path(chosen).resolve() if chosen else released.program()
-    beside_another_server(ensemble, "has not answered")
+    ensemble.start()
+    for spare in (3, 1):
+        rig.transfer(ensemble, spare)
+        load = Load(ensemble, [sid for sid in ensemble.servers if sid != spare], 20, name=f"spare-{spare}", pause="20ms")
+        for way in ("transferred", "stopped", "killed"):
+            rig.change_leader(ensemble, way, spare)
+            load.longest_wait_ms()
+            rig.give_back(ensemble, spare)
+        load.end()
