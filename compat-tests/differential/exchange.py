@@ -15,6 +15,7 @@ def disagreements(pair, work):
     """Stops the servers of a pair; one text for every way in which two servers differ on one of the directories."""
     # A disk store replays only what it has not flushed, which may be nothing. So the digests of the writer are compared too.
     written = [digests_of(server) for server in pair.servers]
+    # A disk store that is stopped leaves nothing to replay.
     pair.both(lambda server: server.kill() if server.store_dir.exists() else server.stop())
     texts = []
     for origin, digests in zip(pair.servers, written, strict=True):
