@@ -36,12 +36,19 @@ fn store(flushes: u8) -> (tempfile::TempDir, Arc<dyn Engine>) {
     (dir, engine)
 }
 
-fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    fs::read_dir(dir).unwrap().map(|file| file.unwrap().path()).map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+fn paths(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(dir).unwrap().map(|file| file.unwrap().path())
 }
 
+/// Only for a closed store: an open one removes its obsolete files in the background.
+fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    paths(dir).map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+}
+
+/// The newest file with `part` in its name, which is not obsolete.
 fn file(dir: &Path, part: &str) -> (PathBuf, Vec<u8>) {
-    files(dir).into_iter().rfind(|(path, _)| path.file_name().unwrap().to_string_lossy().contains(part)).unwrap()
+    let path = paths(dir).filter(|path| path.file_name().unwrap().to_string_lossy().contains(part)).max().unwrap();
+    (path.clone(), fs::read(path).unwrap())
 }
 
 #[test]
