@@ -83,6 +83,8 @@ class Session:
         self.hosts = itertools.cycle(random.sample(hosts, len(hosts)))
         self.id, self.password, self.zxid = 0, bytes(16), 0
         self.link, self.registered, self.seen = None, False, -1
+        # From the reply to a read until its event. A read that is lost with its connection is repeated.
+        self.is_watching = False
         self.away_since = time.monotonic()
         self.opened = asyncio.Event()
 
@@ -124,7 +126,7 @@ class Session:
         self.id, self.password, link.is_open = session, reader.buffer(), True
         if not self.registered:
             link.send(struct.pack(">ii", CREATE_XID, zk.CREATE) + zk.create_body(f"{SERVICES}/{self.number:06}", flags=zk.EPHEMERAL))
-        if self.seen < 0:
+        if not self.is_watching:
             self.look(link)
         else:
             link.send(struct.pack(">iiqi", SET_WATCHES_XID, SET_WATCHES, self.zxid, 1) + zk.buffer(NOTICE) + struct.pack(">ii", 0, 0))
@@ -134,15 +136,18 @@ class Session:
 
     def answered(self, link, body):
         xid, zxid, error = zk.HEADER.unpack_from(body)
-        self.zxid = max(self.zxid, zxid)
         if xid == zk.EVENT_XID:
+            self.is_watching = False
             self.look(link)
-        elif error and not (xid == CREATE_XID and error == zk.NODE_EXISTS):
+            return
+        self.zxid = max(self.zxid, zxid)
+        if error and not (xid == CREATE_XID and error == zk.NODE_EXISTS):
             self.counts.errors.append(f"error {error} for request {xid} of {self.number}")
         elif xid == CREATE_XID:
             self.registered = True
         elif xid == LOOK_XID:
             self.seen = int(zk.Reader(body[zk.HEADER.size:]).buffer())
+            self.is_watching = True
         if self.registered and self.seen >= 0:
             self.opened.set()
 
