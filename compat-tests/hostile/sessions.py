@@ -71,9 +71,11 @@ def expiries(server):
     """500 sessions with 100 ephemerals each, all cut and expiring together."""
     with zkwire.Client(server.host, server.port) as client:
         client.create("/e")
-    links = flood.open_sessions(server, 500)
-    for number, link in enumerate(links):
-        flood.send(link, creating(f"/e/{number:03}-", range(100)))
+    # The sessions do not ping, and on a busy machine they would expire while the requests are encoded.
+    requests = [creating(f"/e/{number:03}-", range(100)) for number in range(500)]
+    links = flood.open_sessions(server, len(requests))
+    for link, request in zip(links, requests):
+        flood.send(link, request)
     for link in links:
         flood.reply_to(link, 1)
     began = time.monotonic()
