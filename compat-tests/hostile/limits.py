@@ -5,7 +5,7 @@ import time
 import flood
 import zkwire
 from flood import frame
-from servers import Server, four_letter
+from servers import STORE_SETTINGS, Server, four_letter
 
 ALL = []
 
@@ -110,7 +110,8 @@ def replies_in_total(server):
     expect(int(shown["zk_paddock_slow_readers_closed"]), 0)
     for link in links:
         flood.send(link, frame(1, zkwire.SET_DATA, zkwire.set_data_body("/big", b"m" * 1_000_000)))
-    more = flood.open_sessions(server, 20, receive_bytes=4096)
+    # The disk store streams large values, and so holds less for each reader.
+    more = flood.open_sessions(server, 150 if STORE_SETTINGS else 20, receive_bytes=4096)
     write = frame(1, zkwire.SET_DATA, zkwire.set_data_body("/big", b"m" * 1_000_000))
     for link in more:
         flood.send(link, write + b"".join(frame(xid, zkwire.GET_DATA, read) for xid in range(5)))
