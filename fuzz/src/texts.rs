@@ -2,6 +2,7 @@
 
 use paddock::admin::{Whitelist, recognise};
 use paddock::config::{DigestAlgorithm, Members};
+use paddock::proto::limits::QUOTA_TEXT_BYTES_MAX;
 use paddock::request::auth::{AuthRules, digest_id};
 use paddock::tree::acl::{AclEntry, AclList, Identity, parse_ip_pattern};
 use paddock::tree::path;
@@ -43,8 +44,9 @@ fn paths(text: &str) {
 fn quotas(bytes: &[u8], text: &str) {
     if let Some(track) = StatsTrack::parse(Some(bytes)) {
         let text = track.to_text();
-        let again = StatsTrack::parse(Some(text.as_bytes())).unwrap_or_else(|| panic!("{text:?} came from a quota"));
-        assert_eq!((again.count(), again.bytes()), (track.count(), track.bytes()));
+        let again = StatsTrack::parse(Some(text.as_bytes())).map(|again| (again.count(), again.bytes()));
+        // Each key without a value gets one, so the text can grow beyond the limit.
+        assert_eq!(again, (text.len() <= QUOTA_TEXT_BYTES_MAX).then(|| (track.count(), track.bytes())), "{text:?}");
         let _ = track.changed_by(i64::MAX, i64::MIN);
     }
     let mut index = QuotaIndex::default();
