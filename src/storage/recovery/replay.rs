@@ -81,7 +81,7 @@ struct Replay<'a> {
     /// The newest file.
     newest: Zxid,
     /// Txns above it are not read.
-    limit: Zxid,
+    limit: Option<Zxid>,
     /// Records that the mark does not cover.
     unproven: Vec<Unproven>,
     /// Unreadable bytes behind the last record.
@@ -101,7 +101,7 @@ pub(in crate::storage) fn replay(
     recovered: &mut RecoveryReport,
 ) -> Result<CleanUp, StorageError> {
     let needed = needed_logs(fs, options, logs, recovered.last_zxid)?;
-    let mut replay = Replay::new(fs, options, recovered, Zxid(i64::MAX))?;
+    let mut replay = Replay::new(fs, options, recovered, None)?;
     for (name, file) in needed {
         let mut log = LogReader::open(fs, &options.log_dir.join(file))?;
         replay.file(&mut log, *name, target)?;
@@ -131,7 +131,7 @@ pub(in crate::storage) fn replay_to(
     report: &mut RecoveryReport,
 ) -> Result<(), StorageError> {
     let (logs, base) = (list_logs(fs, &options.log_dir)?, report.last_zxid);
-    let mut replay = Replay::new(fs, options, report, to)?;
+    let mut replay = Replay::new(fs, options, report, Some(to))?;
     for (name, file) in needed_logs(fs, options, &logs, base)?.iter().take_while(|(name, _)| *name <= to) {
         let mut log = LogReader::open(fs, &options.log_dir.join(file))?;
         replay.file(&mut log, *name, target)?;
@@ -164,7 +164,7 @@ impl<'a> Replay<'a> {
         fs: &'a dyn FileSystem,
         options: &'a RecoveryOptions,
         recovered: &'a mut RecoveryReport,
-        limit: Zxid,
+        limit: Option<Zxid>,
     ) -> Result<Self, StorageError> {
         let (snapshots, mark) = (list_snapshots(fs, &options.snap_dir)?, read_mark(fs, &options.log_dir)?);
         let copied = if is_of_other_files(fs, &options.log_dir)? { mark } else { None };
@@ -208,11 +208,11 @@ impl<'a> Replay<'a> {
         }
         let mut behind = None;
         let end = loop {
-            if self.recovered.last_zxid >= self.limit {
+            if self.limit.is_some_and(|limit| self.recovered.last_zxid >= limit) {
                 return Ok(());
             }
             match log.read_next()? {
-                LogEntry::Record { zxid, .. } if zxid > self.limit => return Ok(()),
+                LogEntry::Record { zxid, .. } if self.limit.is_some_and(|limit| zxid > limit) => return Ok(()),
                 LogEntry::Record { offset, zxid, payload } => {
                     if behind.is_none() && self.is_behind_copy(zxid) {
                         if self.options.is_member {
