@@ -364,6 +364,7 @@ impl Core {
             membership: &self.membership,
             timing: &self.timing,
             unreachable: &self.unreachable,
+            aside: self.health.standing_aside(),
             trust: &self.trust,
             accepted_epoch: self.accepted_epoch,
             is_patient: self.is_patient,

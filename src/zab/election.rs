@@ -45,6 +45,8 @@ pub(super) struct ElectionContext<'a> {
     pub(super) timing: &'a Timing,
     /// Peers known to be unreachable.
     pub(super) unreachable: &'a BTreeSet<ServerId>,
+    /// Peers that have failed as leaders, and have said that they stand aside.
+    pub(super) aside: BTreeSet<ServerId>,
     pub(super) trust: &'a Trust,
     pub(super) accepted_epoch: Epoch,
     /// The last election failed: all reachable servers had agreed, and then one of them received a better vote. So this one waits for
@@ -345,7 +347,7 @@ impl Election {
     }
 
     /// A vote that a quorum of this round backs is final after `finalize_wait` without a better one, or when no reachable server is left
-    /// that could send one.
+    /// that would send one.
     fn conclude(&mut self, now_ms: i64, context: &ElectionContext<'_>) -> Option<Elected> {
         let backs = |ballot: &Ballot| ballot.vote == self.proposal && ballot.election_epoch == *context.round;
         let backers: BTreeSet<ServerId> = self.received.iter().filter(|(_, ballot)| backs(ballot)).map(|(&sid, _)| sid).collect();
@@ -364,7 +366,8 @@ impl Election {
             self.final_at_ms = Some(final_at_ms.max(precedence_ends_ms));
             return None;
         }
-        let all_agree = context.membership.participants().iter().all(|sid| backers.contains(sid) || context.unreachable.contains(sid));
+        let is_absent = |sid: &ServerId| context.unreachable.contains(sid) || context.aside.contains(sid);
+        let all_agree = context.membership.participants().iter().all(|sid| backers.contains(sid) || is_absent(sid));
         ((all_agree && !context.is_patient) || now_ms >= final_at_ms).then(|| elected(&self.proposal, *context.round, context))
     }
 

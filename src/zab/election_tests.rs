@@ -34,6 +34,7 @@ impl Voter {
             membership: &self.membership,
             timing: &self.timing,
             unreachable: &self.unreachable,
+            aside: BTreeSet::new(),
             trust: &self.trust,
             accepted_epoch: Epoch(2),
             is_patient: false,

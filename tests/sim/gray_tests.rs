@@ -243,6 +243,19 @@ fn a_leader_that_loses_its_followers_votes_at_once_when_they_are_back() {
 }
 
 #[test]
+fn a_leader_that_was_cut_off_does_not_delay_the_next_elections() {
+    Scene::each(with_health, |scene| {
+        for _ in 0..4 {
+            let others: Vec<usize> = (0..scene.world.nodes.len()).filter(|&node| node != scene.leader).collect();
+            scene.cut(&[scene.leader], &others);
+            scene.expect_leader_among(&scene.followers(), 550);
+            scene.world.network.heal();
+            scene.pass(20_000);
+        }
+    });
+}
+
+#[test]
 fn a_dead_link_between_followers_is_replaced_before_it_is_needed() {
     Scene::some(with_health, |scene| {
         let followers = scene.followers();

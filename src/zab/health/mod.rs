@@ -123,6 +123,12 @@ impl Health {
         self.contacts.get(&sid).is_some_and(Contact::speaks)
     }
 
+    /// The members that have failed as leaders, and whose last pulse says that they do not vote.
+    pub(super) fn standing_aside(&self) -> BTreeSet<ServerId> {
+        let stands_aside = |contact: &Contact| contact.last.is_some_and(|last| last.pulse.is_barred && !last.pulse.would_vote);
+        self.contacts.iter().filter(|(_, contact)| stands_aside(contact)).map(|(&sid, _)| sid).collect()
+    }
+
     /// Something has come from this server over the election port.
     pub(super) fn heard(&mut self, sid: ServerId, is_vote: bool) {
         if let Some(contact) = self.contacts.get_mut(&sid) {

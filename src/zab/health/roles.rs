@@ -72,7 +72,12 @@ impl Zab {
     /// A signal of the election port that concerns health.
     pub(super) fn hears_of_health(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         match (signal.kind, &mut self.role) {
-            (SignalKind::Pulse(pulse), _) => self.core.note_pulse(from, pulse, signal, now_ms, outputs),
+            (SignalKind::Pulse(pulse), _) => {
+                self.core.note_pulse(from, pulse, signal, now_ms, outputs);
+                if !pulse.would_vote && self.core.membership.is_participant(from) {
+                    self.go_on_without(from, now_ms, outputs);
+                }
+            }
             (SignalKind::Resigns, role) => {
                 self.core.health.forget_leader(from, true);
                 if let ZabRole::Learning(learner) = role
@@ -94,6 +99,21 @@ impl Zab {
             _ => {}
         }
         Ok(())
+    }
+
+    /// A voter that stands aside sends no vote, which would have hastened the pre-vote and the election. Its pulse does that instead.
+    fn go_on_without(&mut self, voter: ServerId, now_ms: i64, outputs: &mut Vec<Output>) {
+        match &mut self.role {
+            ZabRole::Learning(learner) => {
+                learner.now_ms = now_ms;
+                learner.ask(voter, &self.core, outputs);
+            }
+            ZabRole::Looking(election) => {
+                let elected = election.decide(now_ms, &mut self.core.election_context(), outputs);
+                self.conclude_election(elected, now_ms, outputs);
+            }
+            _ => {}
+        }
     }
 
     /// The role ends, and a leader has given up its lease: notes why, and decides whether to stand aside.
