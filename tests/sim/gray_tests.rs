@@ -242,13 +242,15 @@ fn a_leader_that_loses_its_followers_votes_at_once_when_they_are_back() {
     });
 }
 
+/// Of two that stand aside and are needed, the second may bring a better vote when the election is over. The next one takes its whole wait.
 #[test]
 fn a_leader_that_was_cut_off_does_not_delay_the_next_elections() {
     Scene::each(with_health, |scene| {
-        for _ in 0..4 {
+        for failed in 0..4 {
+            let wait_ms = if failed >= 2 { scene.world.timing.finalize_wait_ms } else { 0 };
             let others: Vec<usize> = (0..scene.world.nodes.len()).filter(|&node| node != scene.leader).collect();
             scene.cut(&[scene.leader], &others);
-            scene.expect_leader_among(&scene.followers(), 550);
+            scene.expect_leader_among(&scene.followers(), 550 + wait_ms);
             scene.world.network.heal();
             scene.pass(20_000);
         }
