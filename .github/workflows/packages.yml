@@ -1,4 +1,4 @@
-# Builds the packages for x86-64 and arm64 when the tag of a version is pushed, and keeps them as an artifact of the run.
+# Builds the packages for x86-64 and arm64. For a version tag, it also publishes them, with the images and the chart.
 name: packages
 
 on:
@@ -28,8 +28,7 @@ jobs:
           persist-credentials: false
       - name: Check that the tag names the version
         if: github.ref_type == 'tag'
-        run: |
-          grep -Fqx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml || { echo "Cargo.toml has another version than $GITHUB_REF_NAME"; exit 1; }
+        run: packaging/release check "$GITHUB_REF_NAME"
       - uses: ./.github/actions/tools
       - run: apt-get install -y --no-install-recommends podman runc
       - run: make packages
@@ -38,3 +37,29 @@ jobs:
           name: packages
           path: target/packages
           if-no-files-found: error
+          overwrite: true
+
+  # A separate job, so that the build scripts of dependencies never run with write access, and a retry does not build again.
+  publish:
+    if: github.ref_type == 'tag'
+    needs: packages
+    # This runner image includes skopeo and Helm.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    # Two releases at once would race for the tag `latest`.
+    concurrency: publish
+    permissions:
+      contents: write
+      packages: write
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+          path: target/packages
+      - run: packaging/release publish "$GITHUB_REF_NAME" target/packages
+        env:
+          REGISTRY: ghcr.io
+          GITHUB_TOKEN: ${{ github.token }}
