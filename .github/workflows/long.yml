@@ -1,4 +1,4 @@
-# Runs `make long` once a week. A job may take six hours, so eight machines share the targets.
+# Once a week, checks the dependencies for security advisories and runs `make long`.
 name: long
 
 on:
@@ -10,25 +10,72 @@ permissions:
   contents: read
 
 jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/tools
+      - run: tools/lint --advisories
+
+  # Each target gets its own job, so that no combination of targets can exceed a runner's six hours or fill its disk.
+  targets:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        shell: python
+        run: |
+          import json, os, tomllib
+          with open("compat-tests/stages.toml", "rb") as stages, open(os.environ["GITHUB_OUTPUT"], "a") as output:
+              print("names=" + json.dumps(tomllib.load(stages)["long"]), file=output)
+
   long:
+    needs: targets
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     strategy:
       fail-fast: false
+      max-parallel: 8
       matrix:
-        machine: [1, 2, 3, 4, 5, 6, 7, 8]
+        target: ${{ fromJSON(needs.targets.outputs.names) }}
+    env:
+      FUZZ_SECONDS: 300
     container:
       image: rust:1.95-bookworm
       options: --privileged --init
+      # The tests keep container storage in /tmp, and an overlay cannot be written on top of the container's own overlay.
+      volumes: [/tmp]
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
-      - run: make long LONG="--share ${{ matrix.machine }} ${{ strategy.job-total }}"
+      # Under cgroup v2, only a group without processes can pass its controllers on. Later steps follow process 1 into the new group.
+      # compat-tests/lib/memory_limit.py depends on the group's name.
+      - name: Let the tests create cgroups
+        shell: bash
+        run: |
+          cd /sys/fs/cgroup
+          mkdir paddock-job
+          mapfile -t processes <cgroup.procs
+          for process in "${processes[@]}"; do
+            echo "$process" >paddock-job/cgroup.procs || [ ! -d "/proc/$process" ]
+          done
+          read -ra controllers <cgroup.controllers
+          echo "${controllers[@]/#/+}" >cgroup.subtree_control
+      - run: make long LONG=${{ matrix.target }}
       - uses: actions/upload-artifact@v4
         if: always()
         with:
-          name: logs-${{ matrix.machine }}
+          name: logs-${{ matrix.target }}
           path: target/long

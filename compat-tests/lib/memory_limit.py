@@ -6,13 +6,16 @@ import shutil
 import subprocess
 
 MOUNT = pathlib.Path("/sys/fs/cgroup")
+# Under cgroup v2, a group that has processes cannot limit the memory of its children. In a container without systemd,
+# .github/workflows/long.yml therefore moves all processes into this group, which has no limits of its own.
+CONTAINER_LEAF = MOUNT / "paddock-job"
 
 
 @contextlib.contextmanager
 def memory_limit(size, suffix=""):
     """Yields the words before a command that run it within `size` bytes; none where this user can make no group.
 
-    The group lies below that of this process, whose limits therefore stay in force. Its processes must have ended when the block does.
+    The limits of this process's own group stay in force. The new group's processes must have ended when the block does.
     Groups that exist at the same time need a `suffix` each.
     """
     groups = dict(line.split(":", 2)[1:] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())
@@ -21,6 +24,8 @@ def memory_limit(size, suffix=""):
         limit, swap = "memory.limit_in_bytes", "memory.swappiness"
     else:
         parent = MOUNT / groups.get("", "").lstrip("/")
+        if parent == CONTAINER_LEAF:
+            parent = MOUNT
         limit, swap = "memory.max", "memory.swap.max"
     group = parent / f"paddock-{os.getpid()}{suffix}"
     with contextlib.ExitStack() as cleanup:
