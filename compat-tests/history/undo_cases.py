@@ -81,7 +81,7 @@ def busy(server):
 
 def follow_the_page(folder, member):
     """Runs its two commands on a member's host, and returns the first one's output."""
-    look, undo = (shlex.split(block.replace("/etc/zookeeper/zoo.cfg", str(member.config_path)))[1:]
+    look, undo = (shlex.split(block.replace("/etc/paddock/zoo.cfg", str(member.config_path)))[1:]
                   for block in code_blocks(PAGE.read_text()))
     shown = paddock(folder, *look)
     [offered] = scene.undo_commands(shown)

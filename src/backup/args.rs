@@ -30,7 +30,7 @@ const SERVER_HELP: &str = "Source: the ensemble with these client addresses. Its
 const EXAMPLES: &str = "\
 EXAMPLES
   Nightly, on the host of a running or stopped server:
-    paddock backup --config /etc/zookeeper/zoo.cfg --keep 7 /var/backups/zookeeper
+    paddock backup --config /etc/paddock/zoo.cfg --keep 7 /var/backups/zookeeper
   An ensemble, from any host:
     paddock backup --server zk1:2181,zk2:2181,zk3:2181 /var/backups/zookeeper
   A standalone Paddock or ZooKeeper 3.9 server, from any host through its AdminServer:
@@ -91,10 +91,10 @@ pub struct Arguments {
 const RESTORE_EXAMPLES: &str = "\
 EXAMPLES
   One subtree, while the ensemble runs (docs/operating/deleted.md):
-    paddock restore --config /etc/zookeeper/zoo.cfg --path /app --to-time \"10 minutes ago\"     from the log of this member
+    paddock restore --config /etc/paddock/zoo.cfg --path /app --to-time \"10 minutes ago\"       from the log of this member
     paddock restore /var/backups/zookeeper --server zk1:2181 --path /app --into /app.old
   All data (docs/operating/backup.md):
-    paddock restore /var/backups/zookeeper --config /etc/zookeeper/zoo.cfg                     the newest backup in the directory
+    paddock restore /var/backups/zookeeper --config /etc/paddock/zoo.cfg                       the newest backup in the directory
     paddock restore /var/backups/zookeeper --data-dir data --to-time 2026-12-21T09:30:00Z
 
 For all data the server must be stopped, and its data moved away. For an ensemble, restore the same backup, to the same transaction, on

@@ -18,7 +18,7 @@ const COUNT_MIN: usize = 3;
 
 const EXAMPLES: &str = "\
 EXAMPLES
-  paddock purge /etc/zookeeper/zoo.cfg -n 3
+  paddock purge /etc/paddock/zoo.cfg -n 3
   paddock purge /var/lib/zookeeper -n 5
   paddock purge /disk2/log /var/lib/zookeeper -n 3       dataLogDir first
 

@@ -20,7 +20,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 const EXAMPLES: &str = "\
 EXAMPLES
-  paddock scrub /etc/zookeeper/zoo.cfg                       on its host, as a user who may write its dataDir
+  paddock scrub /etc/paddock/zoo.cfg                         on its host, as a user who may write its dataDir
   paddock scrub --admin-server zk1:8080,zk2:8080,zk3:8080    from anywhere, one member after the other
 
 The server reads every file needed for a restart, and rewrites corrupt files from memory. It also does this in the background,

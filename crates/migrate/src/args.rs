@@ -18,7 +18,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(600);
 /// The end of the long help.
 pub const EXAMPLES: &str = "\
 EXAMPLES
-  paddock migrate check zk1:2181,zk2:2181,zk3:2181 --config /etc/zookeeper/zoo.cfg
+  paddock migrate check zk1:2181,zk2:2181,zk3:2181 --config /etc/zookeeper/conf/zoo.cfg
   paddock migrate check zk1:2181,zk2:2181,zk3:2181 --stop-all                with a short stop of all members
   paddock migrate check zk1:2181,zk2:2181,zk3:2181 --to java --release 3.5.9  plan a rollback
   paddock migrate verify zk1:2181,zk2:2181,zk3:2181 --member 1

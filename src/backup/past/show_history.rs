@@ -19,8 +19,8 @@ use crate::times::Times;
 const EXAMPLES: &str = "\
 EXAMPLES
   On the host of any member, as its user or as root:
-    paddock history /app --config /etc/zookeeper/zoo.cfg
-    paddock history /app --config /etc/zookeeper/zoo.cfg --recursive --since \"2 hours ago\"
+    paddock history /app --config /etc/paddock/zoo.cfg
+    paddock history /app --config /etc/paddock/zoo.cfg --recursive --since \"2 hours ago\"
   From anywhere, with admin.changes.enabled=true and PADDOCK_ADMIN_AUTHORIZATION=\"digest USER:PASSWORD\":
     paddock history /app --admin-server zk1:8080
 

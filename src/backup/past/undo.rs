@@ -20,7 +20,7 @@ use crate::shell::subtree::restore::{Deleted, LeftOut, Plan};
 const EXAMPLES: &str = "\
 EXAMPLES
   `paddock history` prints the whole command for each deletion:
-    paddock undo /app --deletion 0x100002a17..0x100002c45 --config /etc/zookeeper/zoo.cfg
+    paddock undo /app --deletion 0x100002a17..0x100002c45 --config /etc/paddock/zoo.cfg
   Only a part of it, from an archive:
     paddock undo /app/config --deletion 0x100002a17..0x100002c45 --from /var/backups/archive --server zk1:2181
 
