@@ -60,7 +60,8 @@ def every_source_undoes_only_the_deletion(folder: pathlib.Path) -> None:
         same(done["created"], ["/shop/id", "/shop/locks", "/shop/ü ?#%'"])
         same((done["left"]["same"], done["left"]["other"]), (["/shop"], ["/shop/again"]))
     for words, code, says in [
-        (shop, 1, "with --auth"),
+        ([*shop, "--dry-run"], 3, "with --auth"),
+        (["history", "/id", *shop[4:]], 0, "`paddock history /`"),
         (["undo", "/kafka", *shop[2:]], 1, "has removed nothing at or below /kafka"),
         ([*shop[:3], "0x7000..0x7001", *shop[4:]], 1, "the log has transactions from 0x1 ("),
         ([*shop[:3], "0x9..0x1", *shop[4:]], 2, "not a deletion"),
@@ -92,10 +93,12 @@ def it_goes_on_beside_another_client_and_after_a_kill(folder: pathlib.Path, coun
         assert select.select([undo.stderr], [], [], SECONDS)[0], "no question came"
         with contextlib.suppress(zk.Refused):
             client.create("/app", b"old")
-        client.create(paths[-1], b"new")
+        client.create(paths[-1], b"new", READABLE)
         os.write(keyboard, b"y\n")
         said = b"".join(undo.communicate(timeout=SECONDS)).decode()
     assert undo.returncode == 0 and f"{paths[-1]}: another client has just created it" in said, said
+    assert f"{paths[-1]} was recreated and has lost its ACL" in said, said
+    client.set_acl(paths[-1], zk.OPEN)
     last = paths[-1].removeprefix("/app")
     same(tree(client, "/app"), before | {last: (b"new", *before[last][1:])})
 

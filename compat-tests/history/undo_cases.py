@@ -27,6 +27,7 @@ import browser
 from programs import curator_jars
 
 PAGE = stage.ROOT / "docs/operating/deleted.md"
+PACKAGED_CONFIG = "/etc/paddock/zoo.cfg"
 AUTH = ("--auth", f"digest:{DEPLOY}")
 ZNODES = int(os.environ.get("ZNODES", "10000"))
 
@@ -81,7 +82,8 @@ def busy(server):
 
 def follow_the_page(folder, member):
     """Runs its two commands on a member's host, and returns the first one's output."""
-    look, undo = (shlex.split(block.replace("/etc/paddock/zoo.cfg", str(member.config_path)))[1:]
+    assert PACKAGED_CONFIG in (stage.ROOT / "packaging/paddock.service").read_text()
+    look, undo = (shlex.split(block.replace(PACKAGED_CONFIG, str(member.config_path)))[1:]
                   for block in code_blocks(PAGE.read_text()))
     shown = paddock(folder, *look)
     [offered] = scene.undo_commands(shown)
@@ -122,7 +124,8 @@ def the_page(folder, count=300, has_curator=False):
     same(client.children("/"), ["app", "other", "zookeeper"])
     if has_curator:
         same(jobs(third, 150, 20, "take"), list(range(100, 170)))
-        print(f"{len(before)} znodes are back, and the culprit is named, after two commands and {seconds:.1f} s; the limit is 60 s")
+        print(f"{len(before)} znodes are back, and the culprit is named, after two commands and {seconds:.1f} s")
+        assert seconds < 60, "the recovery must take less than a minute"
     else:
         same(client.create("/app/queue/qn-", flags=zk.SEQUENTIAL), "/app/queue/qn-0000000150")
     for server in members.servers.values():
@@ -220,7 +223,7 @@ def the_same_undo_into_zookeeper(folder):
     jobs(server, 30, 10)
     delete_all(folder, server)
     words = scene.undo_commands(paddock(folder, "history", "/app", "--config", server.config_path))[0]
-    paddock(folder, *words, code=1, says="nothing was written")
+    paddock(folder, *words, code=3, says="the undo is incomplete")
     paddock(folder, *words, *AUTH)
     same(jobs(server, 40, 10, "take"), list(range(30, 50)))
 

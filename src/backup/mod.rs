@@ -121,10 +121,13 @@ pub fn run_history(arguments: &HistoryArguments) -> ExitCode {
     finish(past::show_history::show(arguments), arguments.json)
 }
 
-/// Brings back what a deletion has removed. Exit codes as for [`run`].
+/// Brings back what a deletion has removed. Exit codes as for [`run`], and 3 for a partial undo.
 #[must_use]
 pub fn run_undo(arguments: &UndoArguments) -> ExitCode {
-    finish(past::undo::undo(arguments), arguments.json)
+    match past::undo::undo(arguments) {
+        Ok((report, status)) => report.print(arguments.json, status),
+        Err(failure) => finish(Err(failure), arguments.json),
+    }
 }
 
 /// Prints changes as they come. Exit codes as for [`run`], and 3 for a gap.
@@ -140,18 +143,19 @@ struct BackupReport {
     notes: Vec<String>,
 }
 
+impl BackupReport {
+    fn print(&self, json: bool, status: ExitCode) -> ExitCode {
+        console::status("");
+        self.notes.iter().for_each(|note| console::message(format_args!("paddock: note: {}", printable(note))));
+        if json { console::finish(format_args!("{:#}\n", self.json), status) } else { console::finish(printable(&self.text), status) }
+    }
+}
+
 fn finish(result: Result<BackupReport>, json: bool) -> ExitCode {
-    console::status("");
     match result {
-        Ok(report) => {
-            report.notes.iter().for_each(|note| console::message(format_args!("paddock: note: {}", printable(note))));
-            if json {
-                console::finish(format_args!("{:#}\n", report.json), ExitCode::SUCCESS)
-            } else {
-                console::finish(printable(&report.text), ExitCode::SUCCESS)
-            }
-        }
+        Ok(report) => report.print(json, ExitCode::SUCCESS),
         Err(failure) => {
+            console::status("");
             console::message(format_args!("paddock: {}", printable(&failure.to_string())));
             match failure {
                 BackupError::Arguments(_) => ExitCode::from(INVALID_INVOCATION),

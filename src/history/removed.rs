@@ -85,6 +85,8 @@ pub(crate) struct Removed {
     pub(crate) znodes: Subtree,
     /// Those ancestors.
     pub(crate) ancestors: BTreeSet<String>,
+    /// The ancestors that a client has deleted too, as they were then. A recreated ancestor may have lost this ACL.
+    pub(crate) deleted_ancestors: Subtree,
     /// Its znodes that were made again, and then deleted by something else.
     pub(crate) deleted_again: BTreeSet<String>,
 }
@@ -128,6 +130,7 @@ impl Removed {
         source.rebuild(Moment::Before(id.first()), &mut state)?;
         let mut selector = Selector { id, root, sessions: Vec::new() };
         let mut znodes = Subtree::below("/", bytes_max);
+        let mut deleted_ancestors = Subtree::below("/", bytes_max);
         let mut deleted_again = BTreeSet::new();
         source.follow(id.first(), &mut |payload| {
             let txn = decode(payload)?;
@@ -138,7 +141,10 @@ impl Removed {
                         keep(&mut znodes, change.path, state.known(change.path));
                         deleted_again.remove(change.path);
                     }
-                    ZnodeAction::Delete { .. } if ancestors.contains(change.path) => {
+                    ZnodeAction::Delete { ref cause } if ancestors.contains(change.path) => {
+                        if cause.is_none() && deleted_ancestors.get(change.path).is_none() {
+                            keep(&mut deleted_ancestors, change.path, state.known(change.path));
+                        }
                         keep(&mut znodes, change.path, state.known(change.path))
                     }
                     // An ephemeral znode of the same name is no decision about the one that was deleted.
@@ -151,7 +157,7 @@ impl Removed {
                 }
                 state.apply(&txn.header, &change);
             }
-            state.check_size().and(znodes.check_size()).map(|()| true)
+            state.check_size().and(znodes.check_size()).and(deleted_ancestors.check_size()).map(|()| true)
         })?;
         ancestors.iter().for_each(|path| keep(&mut znodes, path, state.known(path)));
         let mut unknown = paths.iter().filter(|path| znodes.get(path).is_none());
@@ -162,14 +168,18 @@ impl Removed {
                 unknown.count()
             ));
         }
-        Ok(Self { znodes, ancestors, deleted_again })
+        Ok(Self { znodes, ancestors, deleted_ancestors, deleted_again })
     }
 
     /// The answer of `/v1/past`.
     pub(crate) fn to_json(&self) -> String {
         let ancestors = json!(self.ancestors);
         let again = json!(self.deleted_again);
-        format!("{{\"ancestors\":{ancestors},\"deletedAgain\":{again},\"znodes\":{}}}\n", self.znodes.to_json())
+        let deleted = self.deleted_ancestors.to_json();
+        format!(
+            "{{\"ancestors\":{ancestors},\"deletedAgain\":{again},\"deletedAncestors\":{deleted},\"znodes\":{}}}\n",
+            self.znodes.to_json()
+        )
     }
 
     /// Reads [`Self::to_json`]; `None` if the answer has another form.
@@ -177,7 +187,12 @@ impl Removed {
         let paths = |key: &str| serde_json::from_value(answer[key].clone()).ok();
         let mut znodes = Subtree::below("/", usize::MAX);
         znodes.read_json(&answer["znodes"])?;
-        Some(Self { znodes, ancestors: paths("ancestors")?, deleted_again: paths("deletedAgain")? })
+        let mut deleted_ancestors = Subtree::below("/", usize::MAX);
+        // Servers before 0.5.0 do not send this key.
+        if let Some(list) = answer.get("deletedAncestors") {
+            deleted_ancestors.read_json(list)?;
+        }
+        Some(Self { znodes, deleted_ancestors, ancestors: paths("ancestors")?, deleted_again: paths("deletedAgain")? })
     }
 }
 

@@ -95,7 +95,7 @@ impl Subtree {
         self.znodes
     }
 
-    pub(super) fn get(&self, path: &str) -> Option<&SubtreeZnode> {
+    pub(crate) fn get(&self, path: &str) -> Option<&SubtreeZnode> {
         self.znodes.get(path)
     }
 

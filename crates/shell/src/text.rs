@@ -52,12 +52,20 @@ pub fn stat_json(stat: &Stat) -> Value {
     })
 }
 
-/// Parses an ACL: `scheme:id:perms,…`. The id may contain colons.
+/// Parses an ACL: `scheme:id:perms,…`. The id may contain colons, and an X.509 distinguished name may also contain commas.
 ///
 /// # Errors
 /// The entry that is none, with zkCli's message.
 pub fn parse_acl(text: &str) -> Result<Vec<Acl<'static>>, Failure> {
-    text.split(',').map(parse_acl_entry).collect()
+    let mut entries: Vec<String> = Vec::new();
+    for piece in text.split(',') {
+        let continues_name = piece.split(':').next().is_some_and(|attribute| attribute.contains('='));
+        match entries.last_mut().filter(|entry| continues_name && entry.starts_with("x509:")) {
+            Some(entry) => entry.extend([",", piece]),
+            None => entries.push(piece.to_owned()),
+        }
+    }
+    entries.iter().map(|entry| parse_acl_entry(entry)).collect()
 }
 
 fn parse_acl_entry(text: &str) -> Result<Acl<'static>, Failure> {

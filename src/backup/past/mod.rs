@@ -2,6 +2,7 @@
 
 pub(super) mod changes;
 pub(super) mod go_back;
+mod lost_acls;
 pub(super) mod show_history;
 #[cfg(test)]
 mod tests;

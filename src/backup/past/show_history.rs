@@ -33,7 +33,7 @@ Exit codes: 0 done, 1 failed, 2 wrong arguments.";
 #[command(after_long_help = EXAMPLES)]
 #[command(group = clap::ArgGroup::new("source").args(["config", "from"]))]
 pub struct HistoryArguments {
-    /// The znode, which need not exist any more.
+    /// The full path of the znode, including any chroot. The znode need not exist any more.
     #[arg(value_parser = znode_path)]
     path: String,
     /// Reads the log of the server with this zoo.cfg.
@@ -170,7 +170,12 @@ pub(in crate::backup) fn show(arguments: &HistoryArguments) -> Result<BackupRepo
     console::status("reading the log");
     let mut report = past.report(&query, arguments.all)?;
     report.add_undo_commands(&source);
-    Ok(BackupReport { text: render(&report), notes: report.notes.iter().map(|note| text(note)).collect(), json: to_json(&report) })
+    let mut shown = render(&report);
+    if arguments.path != "/" && report.changes.is_empty() && report.deletions.is_empty() && report.routines.is_empty() {
+        shown += "If the application connects with a chroot, put the chroot before the path. `paddock history /` with the same options \
+                  lists all deletions with their full paths.\n";
+    }
+    Ok(BackupReport { text: shown, notes: report.notes.iter().map(|note| text(note)).collect(), json: to_json(&report) })
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! The plan of an undo: it creates the deleted znodes that are still missing, and changes no znode that exists.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice::from_ref;
 use std::sync::Arc;
 
 use jute::{Decode, Encode, Reader};
 use paddock_client::frames::{self, Reply};
-use paddock_client::session::Session;
+use paddock_client::session::{ANY_VERSION, Session};
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::op_code::OpCode;
 use paddock_proto::records::client::{ExistsRequest, ExistsResponse, GetAclRequest, GetAclResponse, GetDataRequest, GetDataResponse};
@@ -13,6 +14,7 @@ use paddock_proto::records::data::{Acl, Id, Stat};
 
 use super::PastZnode;
 use super::plan::{Plan, RestoreCounts, Write, counter_of};
+use crate::subtree::acl_text;
 use crate::subtree::record::parent;
 use crate::subtree::walk::Znode;
 
@@ -34,6 +36,17 @@ pub struct PresentZnode {
     pub has_past_data: bool,
     /// Its ACL; empty if that cannot be read.
     pub acl: Vec<Acl<'static>>,
+}
+
+impl PresentZnode {
+    /// Whether the ACL is readable and differs from `past`, apart from the order of its entries and from masked password hashes.
+    #[must_use]
+    pub fn has_other_acl(&self, past: &[Acl<'static>]) -> bool {
+        let lacks_any = |list: &[Acl<'static>], entries: &[Acl<'static>]| {
+            entries.iter().any(|entry| !list.iter().any(|listed| acl_text::is_same(from_ref(listed), from_ref(entry))))
+        };
+        !self.acl.is_empty() && (lacks_any(&self.acl, past) || lacks_any(past, &self.acl))
+    }
 }
 
 /// Why an undo leaves a deleted znode out.
@@ -83,7 +96,7 @@ impl Deleted {
         ask(session, OpCode::EXISTS, &Vec::from_iter(self.paths()), |path, reply| {
             if reply.err != ErrorCode::NO_NODE {
                 // Without a stat its counter counts as high enough.
-                let unknown = Stat { cversion: -1, ..Stat::default() };
+                let unknown = Stat { cversion: -1, aversion: ANY_VERSION, ..Stat::default() };
                 let stat = ExistsResponse::decode(&mut Reader::new(reply.body)).map_or(unknown, |response| response.stat);
                 present.insert(path.to_owned(), PresentZnode { stat, ..PresentZnode::default() });
             }
@@ -140,8 +153,8 @@ impl Deleted {
                     writes.push((path.clone(), Write::Create));
                     0
                 }
-                // A later sequential child must not get the name of one that comes back. And an undo may have been killed half way.
-                Some(znode) if children.is_some() || (znode.has_past_data && znode.stat.ephemeral_owner == 0) => counter_of(&znode.stat),
+                // A znode that a client or an interrupted undo has recreated must not issue its old sequence numbers again.
+                Some(znode) if znode.stat.ephemeral_owner == 0 => counter_of(&znode.stat),
                 _ => continue,
             };
             let lacking = i64::from(past.counter) - i64::from(counter) - children.unwrap_or(&0);

@@ -2,8 +2,9 @@
 //!
 //! `plan` lists the necessary writes, `trial` has the server validate them without changing anything, and `write` sends them. Each write
 //! carries the znode version that was compared, so a concurrent change stops the restore, and running it again resumes the work. `missing`
-//! plans an undo, which only creates znodes.
+//! plans an undo, which only creates znodes, and `denied` removes the writes that the undo has no permission for.
 
+mod denied;
 mod missing;
 mod plan;
 pub(super) mod trial;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use paddock_proto::records::data::Acl;
 
 pub use super::record::ZnodeKind;
+pub use denied::DeniedWrites;
 pub use missing::{Deleted, LeftOut, PresentZnode};
 pub use plan::{Options, Plan, RestoreCounts};
 

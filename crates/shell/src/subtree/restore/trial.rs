@@ -17,7 +17,7 @@ const TRIALS_MAX: usize = 2_000;
 
 /// What a write needs of the ACL that guards it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Need {
+pub(super) enum Need {
     /// Only that the server accepts the ACL.
     Valid,
     Create,
@@ -97,7 +97,7 @@ impl Plan {
     }
 
     /// A write that the present ACL of `guard` must allow. Servers check the ACL before the version.
-    fn try_present(&self, session: &mut Session, guard: &str, path: &str, need: Need) -> Result<Option<ErrorCode>, String> {
+    pub(super) fn try_present(&self, session: &mut Session, guard: &str, path: &str, need: Need) -> Result<Option<ErrorCode>, String> {
         let (guard, full) = (full_path(&self.base, guard), full_path(&self.base, path));
         let child = || Part::create(&full_path(&guard, TRIAL_PATH), None, &open_acl(), ZnodeKind::Persistent);
         match need {
@@ -111,7 +111,7 @@ impl Plan {
     }
 
     /// A write that the past ACL of `guard` must allow, on a znode that gets this ACL.
-    fn try_past(&self, session: &mut Session, place: &str, guard: &str, need: Need) -> Result<Option<ErrorCode>, String> {
+    pub(super) fn try_past(&self, session: &mut Session, place: &str, guard: &str, need: Need) -> Result<Option<ErrorCode>, String> {
         let parts = match need {
             Need::Valid | Need::Delete | Need::Admin => Vec::new(),
             Need::Create => filler(place).into_iter().take(1).collect(),
