@@ -62,8 +62,11 @@ def drills_and_strangers_change_nothing(folder: pathlib.Path) -> None:
         heir = Archiver(folder / "heir", [drill], target, *QUICKLY, "--take-over", "line-000001").start()
         heir.wait_restorable(now_ms())
         heir.stop()
+    expected = r" WARN paddock::archive: cannot continue .* Waiting \d+ s .*\n.* WARN .* has a gap(?s:.*) INFO .* stored a base"
+    assert re.search(expected, heir.log()), heir.log()
     with production:
-        assert "add --take-over line-000002" in heir.run(*heir.arguments, code=1)
+        errors = heir.run(*heir.arguments, code=1, RUST_LOG="error")
+    assert re.fullmatch(r"\S+Z ERROR paddock::archive: .* add --take-over line-000002\n", errors), errors
     assert heir.restore()["/w"].data == b"drill" and "verified" in heir.run("archive", "verify", target)
     assert json.loads(heir.run("archive", "list", "--json", target))["keep"] == "30d"
 

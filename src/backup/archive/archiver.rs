@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use serde_json::json;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use super::args::ArchiveArguments;
@@ -20,7 +19,7 @@ use super::store::ObjectStore;
 use super::tail::LineTail;
 use super::{log, retention};
 use crate::backup::members::{FeedFailure, FeedFault, FeedMembers};
-use crate::backup::{BackupError, BackupReport, Result, now_ms};
+use crate::backup::{BackupError, Result, now_ms};
 use crate::ids::Zxid;
 
 /// Time between two requests to a member that had little to send, and after a failure.
@@ -74,7 +73,7 @@ struct Upkeep {
     had_base: bool,
 }
 
-pub(super) fn run(arguments: &ArchiveArguments) -> Result<BackupReport> {
+pub(super) fn run(arguments: &ArchiveArguments) -> Result<()> {
     let members = FeedMembers::new(arguments.admin.addresses(arguments.config.path())?);
     let store = Arc::new(ObjectStore::for_archiver(arguments.target.as_deref().expect("clap demands a target"))?);
     let metrics = Arc::new(ArchiveMetrics { interval: arguments.interval, complete_ms: now_ms().into(), ..ArchiveMetrics::default() });
@@ -85,6 +84,7 @@ pub(super) fn run(arguments: &ArchiveArguments) -> Result<BackupReport> {
         signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(&stop)).map_err(BackupError::new)?;
         signal_hook::flag::register(signal, Arc::clone(&stop)).map_err(BackupError::new)?;
     }
+    log::info(format_args!("Paddock {} is starting to archive to {store}", env!("CARGO_PKG_VERSION")));
     let now = Instant::now();
     let mut archiver = Archiver {
         arguments,
@@ -126,11 +126,13 @@ impl Archiver<'_> {
     fn note<T>(&mut self, task: ArchiveTask, result: std::result::Result<T, impl std::fmt::Display>) -> Option<T> {
         let (failing, name, now) = (&mut self.failing[task as usize], TASK_NAMES[task as usize], Instant::now());
         match &result {
-            Ok(_) => failing.take().into_iter().for_each(|(since, _)| log(format_args!("{name}: works again after {:.0?}", now - since))),
+            Ok(_) => {
+                failing.take().into_iter().for_each(|(since, _)| log::info(format_args!("{name}: works again after {:.0?}", now - since)))
+            }
             Err(error) => {
                 self.metrics.failures[task as usize].fetch_add(1, Relaxed);
                 if failing.is_none_or(|(_, logged)| now - logged >= REPEAT_PERIOD) {
-                    log(format_args!("{name}: {error}"));
+                    log::warn(format_args!("{name}: {error}"));
                     *failing = Some((failing.map_or(now, |(since, _)| since), now));
                 }
             }
@@ -155,7 +157,9 @@ impl Archiver<'_> {
             let is_own = |member: &MemberCopy| member.id.is_none() || tail.copies.has(member);
             match if tail.copies.0.is_empty() { Some(true) } else { self.find_member(is_own)? } {
                 None => return Ok(false),
-                Some(true) => log(format_args!("resuming timeline {}/{} after transaction {}", self.store, tail.line, tail.cursor.zxid)),
+                Some(true) => {
+                    log::info(format_args!("resuming timeline {}/{} after transaction {}", self.store, tail.line, tail.cursor.zxid))
+                }
                 Some(false) => {
                     return self.end_line(
                         tail.line,
@@ -212,7 +216,7 @@ impl Archiver<'_> {
             None => ArchiverPhase::Succeeding(last),
             Some(false) => return Err(owner::foreign(&self.store, last.line, &last.why)),
             Some(true) => {
-                log(format_args!("the archive has a gap: {}. A new timeline begins", last.why));
+                log::warn(format_args!("the archive has a gap: {}. A new timeline begins", last.why));
                 ArchiverPhase::Beginning(last.line.next())
             }
         };
@@ -234,7 +238,7 @@ impl Archiver<'_> {
         }
         match store.create(MARKER, marker.as_bytes()) {
             Ok(is_written) if is_written || store.lacks_conditions() => {
-                log(format_args!("{store} does not support conditional writes (create if absent): never run two archivers on it"));
+                log::warn(format_args!("{store} does not support conditional writes (create if absent): never run two archivers on it"));
             }
             // A full target must get its retention.
             Ok(_) | Err(BackupError::Unavailable(_)) => {}
@@ -282,7 +286,7 @@ impl Archiver<'_> {
             return Ok(());
         };
         (tail.interval, self.next_retention) = (self.arguments.interval, Instant::now());
-        log(format_args!("starting timeline {}/{line} at transaction {zxid}", self.store));
+        log::info(format_args!("starting timeline {}/{line} at transaction {zxid}", self.store));
         self.metrics.gap_ms.store(tail.gap_ms, Relaxed);
         self.phase = ArchiverPhase::Following(Box::new(tail));
         let store = Arc::clone(&self.store);
@@ -305,7 +309,7 @@ impl Archiver<'_> {
         if tail.is_due() || (gap.is_some() && tail.has_news()) {
             let written = self.write(&mut tail);
             if let Err(BackupError::Damaged(why)) = &written {
-                log(why);
+                log::warn(why);
                 return Ok(false);
             }
             is_busy &= self.note(ArchiveTask::Write, written).is_some();
@@ -334,7 +338,7 @@ impl Archiver<'_> {
     fn write(&mut self, tail: &mut LineTail) -> Result<()> {
         self.metrics.written_bytes.fetch_add(tail.write(&self.store)?, Relaxed);
         if let Some(stored) = tail.finish_base(&self.store)? {
-            log(format_args!("stored a base snapshot at transaction {}: {} bytes", stored.id.zxid, stored.bytes));
+            log::info(format_args!("stored a base snapshot at transaction {}: {} bytes", stored.id.zxid, stored.bytes));
             self.metrics.written_bytes.fetch_add(stored.bytes, Relaxed);
             self.note(ArchiveTask::Base, Ok::<(), &str>(()));
             self.base_pause = BASE_PAUSE_FIRST;
@@ -396,15 +400,15 @@ impl Archiver<'_> {
     }
 
     /// Stores what the members have now.
-    fn finish(mut self) -> Result<BackupReport> {
+    fn finish(mut self) -> Result<()> {
         if let ArchiverPhase::Following(mut tail) = std::mem::replace(&mut self.phase, ArchiverPhase::Joining) {
             self.read(&mut tail)?;
             if tail.has_news() {
                 self.write(&mut tail)?;
             }
-            log(format_args!("stopped after transaction {}", tail.cursor.zxid));
+            log::info(format_args!("stopped after transaction {}", tail.cursor.zxid));
         }
-        Ok(BackupReport { text: String::new(), json: json!({}), notes: Vec::new() })
+        Ok(())
     }
 }
 
@@ -415,13 +419,13 @@ fn prune(store: &ObjectStore, wanted: Option<Duration>) -> Result<()> {
     let is_new = recorded.map(|recorded| recorded.as_millis()) != Some(keep.as_millis());
     if is_new {
         let before = recorded.map(|recorded| format!(" (set by --keep; previously {})", retention::words(recorded))).unwrap_or_default();
-        log(format_args!("the retention of {store} is now {}{before}", retention::words(keep)));
+        log::info(format_args!("the retention of {store} is now {}{before}", retention::words(keep)));
     }
     // A full target takes the record only when it has room again.
     let noted = if is_new { retention::record(store, keep) } else { Ok(()) };
     let removed = retention::prune(store, now_ms() - keep.as_millis() as i64, now_ms())?;
     if removed > 0 {
-        log(format_args!("removed {removed} old objects"));
+        log::info(format_args!("removed {removed} old objects"));
     }
     noted
 }

@@ -12,6 +12,7 @@ mod args;
 mod base;
 mod catalog;
 mod feed;
+mod log;
 mod metrics;
 mod owner;
 mod reader;
@@ -23,7 +24,6 @@ mod tail;
 #[cfg(test)]
 mod tests;
 
-use std::fmt::Display;
 use std::process::ExitCode;
 
 pub use args::ArchiveArguments;
@@ -31,8 +31,7 @@ use args::ArchiveCommand;
 pub(super) use reader::Archive;
 use rustix::fs::Mode;
 
-use super::{finish, now_ms, printable};
-use crate::{console, times};
+use super::{BackupError, finish};
 
 /// Archives until SIGTERM or SIGINT, or lists or verifies an archive. Exit codes: 0 done, 1 failed, 2 wrong arguments.
 #[must_use]
@@ -40,13 +39,20 @@ pub fn run_archive(arguments: &ArchiveArguments) -> ExitCode {
     // Values of znodes are often secrets: no other user reads an archive.
     rustix::process::umask(Mode::from_raw_mode(0o077));
     match &arguments.command {
-        None => finish(archiver::run(arguments), false),
+        None => run_archiver(arguments),
         Some(ArchiveCommand::List(source)) => finish(report::list(&source.archive), source.json),
         Some(ArchiveCommand::Verify(source)) => finish(report::verify(&source.archive), source.json),
     }
 }
 
-/// Writes a line of the archiver's log.
-fn log(text: impl Display) {
-    console::message(format_args!("{} {}", times::utc(now_ms()), printable(&text.to_string())));
+fn run_archiver(arguments: &ArchiveArguments) -> ExitCode {
+    log::start();
+    match archiver::run(arguments) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(usage @ BackupError::Arguments(_)) => finish(Err(usage), false),
+        Err(error) => {
+            log::error(error);
+            ExitCode::FAILURE
+        }
+    }
 }

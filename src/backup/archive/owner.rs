@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::catalog::LineId;
 use super::feed::MemberCopy;
+use super::log;
 use super::store::ObjectStore;
 use crate::backup::{BackupError, Result, now_ms};
 use crate::ids::Zxid;
@@ -67,6 +68,12 @@ impl Succession {
         let age_ms = progress["complete_ms"].as_i64().map_or(0, |complete_ms| now_ms().saturating_sub(complete_ms));
         let is_old = age_ms > CLOCK_DIFFERENCE_MAX_MS && Duration::from_millis(age_ms as u64) / 2 > interval;
         let quiet_time = if is_old { Duration::ZERO } else { (2 * interval.min(QUIET_TIME_MAX) + DELAY_MAX).min(QUIET_TIME_MAX) };
+        if !quiet_time.is_zero() {
+            log::warn(format_args!(
+                "cannot continue timeline {store}/{line}: {why}. Waiting {} s to check that no other archiver is writing to it",
+                quiet_time.as_secs()
+            ));
+        }
         Ok(Self { line, why, copies: KnownCopies::of([&start, &progress]), purged, progress, quiet_until: Instant::now() + quiet_time })
     }
 
