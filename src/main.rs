@@ -146,7 +146,10 @@ fn main() -> ExitCode {
     match command {
         Command::Server { arguments, .. } => serve(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
-        Command::Agent(arguments) => paddock_agent::run(&arguments),
+        Command::Agent(arguments) => {
+            start_direct_log();
+            paddock_agent::run(&arguments)
+        }
         Command::Tool(tool) => tool.run(),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Archive(arguments) => backup::run_archive(&arguments),
@@ -248,6 +251,16 @@ fn start_log() -> Option<server::WrongLevel> {
         .with(log.with_writer(|| server::LogOutput).log_internal_errors(false))
         .init();
     wrong
+}
+
+/// Logs like the server, but without its queue, so that no line is lost when the process exits or replaces itself.
+fn start_direct_log() {
+    let (filter, wrong) = server::log_filter(std::env::var_os("RUST_LOG").map(|value| value.to_string_lossy().into_owned()).as_deref());
+    let log = tracing_subscriber::fmt::layer().with_ansi(std::io::stderr().is_terminal());
+    tracing_subscriber::registry().with(filter).with(log.with_writer(std::io::stderr).log_internal_errors(false)).init();
+    if let Some(wrong) = wrong {
+        tracing::warn!("{wrong}");
+    }
 }
 
 fn load(arguments: &[String]) -> Result<Loaded, config::ConfigError> {

@@ -14,9 +14,10 @@ from network import Network, wait
 
 # These leave the master in its term.
 QUIET = ("dumps", "backup_of_master", "flush_on_master", "flush_on_standby", "weak_setting", "persisted_setting", "changed_password",
-         "purged_logs", "stopped_replica", "standby_restarted", "alter_table", "standby_replaced")
+         "purged_logs", "stopped_replica", "standby_restarted", "alter_table", "standby_replaced", "flush_while_paused", "myisam_table")
 # These move the role, by a switch or by a fault.
-MOVING = ("backup_and_switch", "backup_and_failover", "long_write_and_switch", "held_applier_and_failover", "replayed_and_failover")
+MOVING = ("backup_and_switch", "backup_and_failover", "long_write_and_switch", "held_applier_and_failover", "replayed_and_failover",
+          "flush_and_failover")
 FAULTS = ("switch", "master_killed", "master_shut_down", "host_cut_off", "agent_restarted")
 STEPS = (*QUIET, *MOVING, *FAULTS)
 # Longer than the session timeout, and than max_lag.
@@ -85,15 +86,42 @@ class AdministeredPair(Pair):
     def flush_on_standby(self) -> None:
         copies = self.standby.log().count("Filled this database")
         mended = self.standby.log().count("mended")
-        self.standby.sql("FLUSH PRIVILEGES")
-        if self.mode == "auto":
-            wait("the agent mends it", lambda: self.standby.log().count("mended") > mended)
-        else:
-            self.standby.says("only this host has")
-            wait("the advice", lambda: "paddock agent mend db" in self.web.command("status"))
-            assert self.standby.command("mend", "db").startswith("mended ")
+        self.standby.sql("FLUSH SLOW LOGS")
+        wait("the agent mends it", lambda: self.standby.log().count("mended") > mended)
+        # A longer job keeps writing errant transactions during the repairs.
+        self.standby.sql("FLUSH PRIVILEGES; DO SLEEP(0.05);" * 80)
+        self.replicates()
         wait("a standby", self.standby.is_ready)
         assert self.standby.log().count("Filled this database") == copies
+
+    def flush_while_paused(self) -> None:
+        mended = self.standby.log().count("mended")
+        self.web.command("pause", "db")
+        self.standby.says("the role is paused")
+        self.standby.sql("FLUSH PRIVILEGES")
+        self.writes_for(3)
+        assert "paddock agent resume db" in self.web.command("status") and self.standby.log().count("mended") == mended
+        assert self.standby.command("mend", "db").startswith("mended ")
+        self.web.command("resume", "db")
+        wait("a standby", self.standby.is_ready)
+
+    def flush_and_failover(self) -> None:
+        """The master dies before the repair. MariaDB then has acknowledged rows that are only in the standby's relay log."""
+        self.standby.agent.send_signal(signal.SIGSTOP)
+        self.standby.sql("FLUSH SLOW LOGS")
+        self.writes_for(0.3)
+        self.master.kill_server()
+        self.standby.agent.send_signal(signal.SIGCONT)
+        self.fails_over()
+
+    def myisam_table(self) -> None:
+        """Only MySQL cannot copy such a table."""
+        self.master.sql("CREATE TABLE shop.legacy (n INT) ENGINE = MyISAM")
+        if self.is_mysql:
+            wait("the problem", lambda: "not InnoDB: shop.legacy" in self.web.command("status"), pause=2)
+        self.master.sql("DROP TABLE shop.legacy")
+        for host in self.both:
+            self.until_clear(host, "shop.legacy")
 
     def weak_setting(self) -> None:
         for host in self.both:

@@ -42,3 +42,16 @@ tests:
               summary: The agent on bad has reported a problem for 5 minutes.
               description: Run paddock agent status to see the problem, such as an unsafe database setting or a failed reload.
               runbook: docs/agent/reference.md#resolve-a-reported-problem
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_agent_role_login_failing{job="db",instance="bad",role="db"}', values: '0x5 1x4'}
+      - {series: 'paddock_agent_role_login_failing{job="db",instance="good",role="db"}', values: '0x7 1 0'}
+    alert_rule_test:
+      - alertname: PaddockAgentLoginFailing
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: db, instance: bad, role: db}
+            exp_annotations:
+              summary: The agent on bad cannot log in to a database of the role db.
+              description: Correct the credentials before the agent or the database restarts. Run paddock agent status to see the error.
+              runbook: docs/agent/reference.md#the-agent-cannot-log-in

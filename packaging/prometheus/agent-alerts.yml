@@ -26,3 +26,11 @@ groups:
           summary: 'The agent on {{ $labels.instance }} has reported a problem for 5 minutes.'
           description: Run paddock agent status to see the problem, such as an unsafe database setting or a failed reload.
           runbook: docs/agent/reference.md#resolve-a-reported-problem
+      - alert: PaddockAgentLoginFailing
+        expr: 'paddock_agent_role_login_failing == 1'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The agent on {{ $labels.instance }} cannot log in to a database of the role {{ $labels.role }}.'
+          description: Correct the credentials before the agent or the database restarts. Run paddock agent status to see the error.
+          runbook: docs/agent/reference.md#the-agent-cannot-log-in

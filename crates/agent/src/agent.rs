@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use paddock_console::characters::is_unsafe;
 use parking_lot::Mutex;
+use tracing::Level;
 
 use crate::config::Config;
 use crate::records::names::one_line;
@@ -17,10 +18,26 @@ use crate::role::Candidacy;
 use crate::system::clock::Moment;
 use crate::system::slot::SharedFile;
 
-/// Writes a line to the log, which is standard error.
+/// Writes a line to the log at level INFO.
 pub fn log(text: impl std::fmt::Display) {
+    log_at(Level::INFO, text);
+}
+
+pub(crate) fn warn(text: impl std::fmt::Display) {
+    log_at(Level::WARN, text);
+}
+
+/// Writes a line to the log. In a program without a `tracing` subscriber, the line goes to standard error.
+pub(crate) fn log_at(level: Level, text: impl std::fmt::Display) {
     let text = text.to_string().replace(is_unsafe, " ");
-    paddock_console::message(format_args!("{} {text}", paddock_console::times::utc(Moment::now().unix_ms())));
+    match level {
+        _ if !tracing::dispatcher::has_been_set() => {
+            paddock_console::message(format_args!("{} {level} {text}", paddock_console::times::utc(Moment::now().unix_ms())));
+        }
+        Level::ERROR => tracing::error!(target: "paddock::agent", "{text}"),
+        Level::WARN => tracing::warn!(target: "paddock::agent", "{text}"),
+        _ => tracing::info!(target: "paddock::agent", "{text}"),
+    }
 }
 
 /// A running agent.
@@ -97,9 +114,14 @@ impl Agent {
             None => self.problems.lock().remove(part),
         };
         if old != short {
-            log(format_args!("{part}: {}", problem.as_deref().unwrap_or("the problem is resolved")));
+            let level = if problem.is_some() { Level::WARN } else { Level::INFO };
+            log_at(level, format_args!("{part}: {}", problem.as_deref().unwrap_or("the problem is resolved")));
             self.wake();
         }
+    }
+
+    pub(crate) fn has_problem(&self, part: &str) -> bool {
+        self.problems.lock().contains_key(part)
     }
 
     pub(crate) fn problems(&self) -> Vec<String> {

@@ -19,7 +19,7 @@ use paddock_http::{HttpThread, Options, Reply, Request};
 use rustix::process::{Pid, WaitOptions, waitpid};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::agent::{Agent, log};
+use crate::agent::{Agent, log, warn};
 use crate::commands::{Failure, check};
 use crate::config::{Config, addresses};
 use crate::output;
@@ -29,10 +29,11 @@ use crate::records::Condition;
 use crate::role::guard;
 use crate::role::{Candidacy, worker};
 use crate::service;
+use crate::service::database::Database;
 use crate::session::link;
 use crate::system::clock::Moment;
 use crate::system::slot::SharedFile;
-use crate::system::{listen, process};
+use crate::system::{environment, listen, process};
 
 /// How long to wait for a quorum before reporting readiness to systemd anyway, so that an ensemble outage does not block the boot.
 const READY_WAIT: Duration = Duration::from_secs(10);
@@ -84,6 +85,7 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
     let saved = Arc::new(SharedFile::open(&run_dir.join("session"), 0o600)?);
     saved.file.try_lock().map_err(|_| format!("another agent uses {}; stop it, or give each agent its own dir", run_dir.display()))?;
     let port = listen::tcp(config.listen).map_err(|error| cannot_listen(&config, &error))?;
+    environment::publish(&run_dir)?;
     let is_resumed = link::saved_ticket(&config).is_some();
     let http = HttpThread::start()?;
     let (sender, messages) = mpsc::channel();
@@ -167,7 +169,7 @@ fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Ch
     let mut respawn_at = Moment::now();
     let mut is_address_missing = true;
     agent.set_problem("address", addresses::unusable(&agent.config));
-    addresses::missing_service(&agent.config).into_iter().for_each(log);
+    addresses::missing_service(&agent.config).into_iter().for_each(warn);
     loop {
         if is_address_missing {
             let problem = addresses::missing_listener(&agent.config);
@@ -176,7 +178,7 @@ fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Ch
         }
         for ((name, candidacy), guard) in agent.candidacies.iter().zip(guards.iter_mut()) {
             if Moment::now() >= respawn_at && !matches!(guard.try_wait(), Ok(None)) {
-                log(format_args!("role {name}: the guard (watchdog process) has exited; restarting it"));
+                warn(format_args!("role {name}: the guard (watchdog process) has exited; restarting it"));
                 agent.set_problem("guard", guard::spawn(&agent.config, name, candidacy.guard_id).map(|new| *guard = new).err());
                 respawn_at = Moment::now() + TICK / 2;
             }
@@ -221,9 +223,23 @@ fn prepare_reload(agent: &Agent) -> Result<(), String> {
     if let Some(why) = check::ask_servers(&new)?.filter(|_| agent.view().is_fresh(Moment::now())) {
         return Err(new.error("servers", &why));
     }
+    try_databases(agent, &new)?;
     log("reloading");
     if new.identity() != old.identity() || new.run_dir != old.run_dir {
         leave(agent);
+    }
+    Ok(())
+}
+
+/// Fails if the new configuration cannot manage a database that the current one can. A role that has already failed is not tried, so that
+/// a stopped database does not block a reload.
+fn try_databases(agent: &Agent, new: &Config) -> Result<(), String> {
+    for (name, role) in &new.roles {
+        let is_working = agent.candidacies.get(name).is_some_and(|candidacy| candidacy.state.lock().report.state != Condition::Failed);
+        if is_working && let Ok(mut database) = Database::new(role, &new.dir, &new.run_dir) {
+            let _ = systemd::notify("WATCHDOG=1");
+            database.try_configuration().map_err(|why| format!("role {name}: {why}; then reload again"))?;
+        }
     }
     Ok(())
 }

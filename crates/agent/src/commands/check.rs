@@ -5,6 +5,10 @@ use std::path::Path;
 use crate::config::{Config, addresses};
 use crate::service;
 use crate::service::database::Database;
+use crate::system::environment;
+
+pub(super) const SHELL_ONLY: &str =
+    "; the login works only in this shell, because the service does not get its HOME (for ~/.my.cnf), MYSQL_PWD or PATH";
 
 /// Reads the configuration and the files that it names.
 pub(crate) fn load(file: &Path) -> Result<Config, String> {
@@ -27,6 +31,17 @@ pub(crate) fn ask_servers(config: &Config) -> Result<Option<String>, String> {
     }
 }
 
+/// Returns the reason why the agent service cannot log in to a running database.
+pub(super) fn refused_login(config: &Config, database: &Database) -> Option<String> {
+    // The service runs as root, so another user's failure says nothing about it.
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
+    let why = database.refused_login(&|command| environment::imitate_service(&config.run_dir, command))?;
+    let remark = if database.refused_login(&|_| ()).is_none() { SHELL_ONLY } else { "" };
+    Some(format!("the agent service cannot log in: {why}{remark}"))
+}
+
 pub(super) fn run(file: &Path) -> Result<String, String> {
     let config = load(file)?;
     addresses::unusable(&config).map_or(Ok(()), Err)?;
@@ -35,7 +50,11 @@ pub(super) fn run(file: &Path) -> Result<String, String> {
     let missing = [addresses::missing_listener(&config), addresses::missing_service(&config)];
     text.extend(missing.iter().flatten().map(|warning| format!("\nwarning: {warning}")));
     for (name, role) in &config.roles {
-        let warnings = Database::new(role, &config.dir, &config.run_dir).map(|database| database.inspect()).unwrap_or_default();
+        let Ok(database) = Database::new(role, &config.dir, &config.run_dir) else { continue };
+        if let Some(why) = refused_login(&config, &database) {
+            return Err(format!("{}: role {name}: {why}", file.display()));
+        }
+        let warnings = database.inspect();
         text.extend(warnings.iter().map(|warning| format!("\nwarning: role {name}: {warning}")));
     }
     Ok(text)

@@ -33,6 +33,8 @@ use requests::Operator;
 /// Without a command, the agent runs until SIGTERM, which demotes its services and releases its roles. SIGHUP reloads the
 /// configuration. SIGUSR2 makes the agent exit without releasing its roles, for an immediate restart.
 ///
+/// RUST_LOG sets the log level, e.g. RUST_LOG=warn.
+///
 /// Exit codes: 0 success or yes, 1 failure or no, 2 invalid arguments or configuration.
 #[derive(Args, Debug)]
 pub struct Arguments {
@@ -55,8 +57,12 @@ struct RoleArgument {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Shows all roles and hosts.
-    Status,
+    /// Shows all roles and hosts, and each problem with its remedy.
+    Status {
+        /// Also shows replication positions (GTID sets) and fencing tokens.
+        #[arg(long, short)]
+        verbose: bool,
+    },
     /// Switches a role over to a standby without data loss. Waits for long writes, backups and replication lag first.
     Switch {
         #[command(flatten)]
@@ -85,9 +91,9 @@ enum Command {
     ///
     /// The MariaDB and MySQL recipes keep the old data in the role's copy directory. A custom rebuild hook may not keep it.
     Rebuild(RoleArgument),
-    /// Disables failover, switchover and automatic rebuilds for a role. A holder without a quorum is still demoted.
+    /// Disables failover, switchover and automatic repairs for a role. A holder without a quorum is still demoted.
     Pause(RoleArgument),
-    /// Enables failover, switchover and automatic rebuilds again after a pause.
+    /// Enables failover, switchover and automatic repairs again after a pause.
     Resume(RoleArgument),
     /// Exits with status 0 if this host may serve, and with status 1 otherwise.
     MayServe {
@@ -95,7 +101,7 @@ enum Command {
         #[arg(value_parser = names::name)]
         name: String,
     },
-    /// Validates a configuration file, and warns about problems in this host's databases.
+    /// Validates a configuration file, tries the service's database login, and warns about problems in this host's databases.
     Check {
         /// The file to check [default: the value of --config].
         file: Option<PathBuf>,
@@ -171,7 +177,7 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
         return daemon::run(check::load(file).map_err(Failure::Invalid)?).map(|()| String::new());
     };
     let result = match command {
-        Command::Status => return status::run(file, arguments.json),
+        Command::Status { verbose } => return status::run(file, arguments.json, *verbose),
         Command::Powerdns(arguments) => return Ok(powerdns::run(arguments).map(|()| String::new())?),
         Command::Hooks { recipe } => return Ok(database::statements(Flavor::of(recipe))),
         Command::Guard { role, id } => guard::run(file, role, *id).map(|()| String::new())?,
@@ -193,7 +199,7 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
             let name = config()?.name;
             let term = Operator::open(config()?, &target.role)?.active().filter(|term| term.host != name);
             let term = term.ok_or_else(|| "run this on the diverged host, while another host is the active holder".to_owned())?;
-            database.mend(&Call { term: Some(&term), ..Call::PLAIN })?
+            database.mend(&Call { term: Some(&term), ..Call::PLAIN }, true)?
         }
     };
     let text = if arguments.json { json!({ "ok": true, "result": result }).to_string() } else { result };
@@ -203,7 +209,11 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
 fn open_database(file: &Path, name: &str) -> Result<Database, Failure> {
     let config = Config::load(file).map_err(Failure::Invalid)?;
     let role = config.roles.get(name).ok_or_else(|| Failure::Invalid(format!("{} has no [role.{name}]", file.display())))?;
-    Database::new(role, &config.dir, &config.run_dir).map_err(Failure::Invalid)
+    let database = Database::new(role, &config.dir, &config.run_dir).map_err(Failure::Invalid)?;
+    if let Some(why) = check::refused_login(&config, &database).filter(|why| why.ends_with(check::SHELL_ONLY)) {
+        paddock_console::message(format_args!("warning: {why}"));
+    }
+    Ok(database)
 }
 
 /// Reads only the run directory from the configuration. No credential file is opened, so unprivileged users can run `may-serve`.

@@ -10,12 +10,14 @@ use super::Failure;
 use crate::config;
 use crate::config::section::Section;
 use crate::records::view::{RoleView, View};
-use crate::records::{Candidate, Condition};
+use crate::records::{Candidate, Condition, advice};
 use crate::session::reader::Reader;
+
+const COLUMNS: usize = 80;
 
 /// Returns the output of `paddock agent status`. Syntax errors in the configuration file are tolerated, because the command must be able to
 /// show that a reload of that file failed.
-pub(super) fn run(file: &Path, is_json: bool) -> Result<String, Failure> {
+pub(super) fn run(file: &Path, is_json: bool, is_verbose: bool) -> Result<String, Failure> {
     let text = config::read_text(file).map_err(Failure::Invalid)?;
     let top = Section::recover(file, &text);
     let ensemble = config::ensemble(&top).map_err(Failure::Invalid)?;
@@ -32,10 +34,10 @@ pub(super) fn run(file: &Path, is_json: bool) -> Result<String, Failure> {
     let roles = roles.into_iter().map(|(name, (role, _))| (name, role)).collect();
     let view = View { lease: None, roles, hosts: reader.hosts(&mut session, &root)? };
     let _ = session.close();
-    Ok(if is_json { format!("{:#}\n", view.json()) } else { lines(&view).join("\n") + "\n" })
+    Ok(if is_json { format!("{:#}\n", view.json()) } else { lines(&view, is_verbose).join("\n") + "\n" })
 }
 
-fn headline(role: &RoleView) -> String {
+fn headline(role: &RoleView, is_verbose: bool) -> String {
     match (&role.unknown, &role.term, role.token) {
         (Some(why), ..) => format!("unknown: {why}"),
         (_, None, _) => "no holder yet".to_owned(),
@@ -47,7 +49,8 @@ fn headline(role: &RoleView) -> String {
             let address = term.address.as_ref().map(|address| format!(" ({address})")).unwrap_or_default();
             let since = Times::local().own(term.since_ms as i64);
             let remark = if term.is_active { "" } else { "  not active" };
-            format!("term {}  holder {}{address} since {since}  token {token}{remark}", term.number, term.host)
+            let token = if is_verbose { format!("  token {token}") } else { String::new() };
+            format!("term {}  holder {}{address} since {since}{token}{remark}", term.number, term.host)
         }
     }
 }
@@ -55,28 +58,57 @@ fn headline(role: &RoleView) -> String {
 fn details(report: &Candidate) -> String {
     let parts = [
         report.site.as_ref().map(|site| format!("site {site}")),
-        Some(report.position.as_str()).filter(|text| !text.is_empty()).map(|text| format!("position {text}")),
         report.lag.map(|lag| format!("{:.1} s behind", lag.as_secs_f64())),
         report.is_synchronous.map(|waits| format!("commits {} for a standby", if waits { "wait" } else { "do not wait" })),
-        report.busy.as_ref().map(|what| format!("a switch would wait: {what}")),
-        report.reason.as_ref().map(|why| format!("not ready: {why}")),
+        report.reason.as_ref().map(|_| "not ready".to_owned()),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("  ")
 }
 
-fn lines(view: &View) -> Vec<String> {
+/// Breaks a long message only at its semicolons, so that commands and phrases stay intact for pasting and searching.
+fn wrapped(text: &str) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for clause in text.split_inclusive("; ") {
+        match lines.last_mut() {
+            Some(line) if line.len() + clause.len() <= COLUMNS => line.push_str(clause),
+            Some(_) => lines.push(format!("    {clause}")),
+            None => lines.push(clause.to_owned()),
+        }
+    }
+    lines.iter().map(|line| line.trim_end().to_owned()).collect()
+}
+
+fn problems(view: &View, is_verbose: bool) -> Vec<String> {
+    let mut texts = Vec::new();
+    for (name, role) in &view.roles {
+        for advice in advice::of_role(view, name, role) {
+            let report = &role.candidates[advice.host];
+            let kind = if matches!(report.state, Condition::Starting | Condition::Rebuilding) { "note" } else { "problem" };
+            let problem = report.reason.as_ref().filter(|_| is_verbose).unwrap_or(&advice.problem);
+            texts.push(format!("{kind} on {}: role {name}: {problem}", advice.host));
+            texts.extend(advice.remedy.map(|remedy| format!("    {remedy}")));
+        }
+        for (host, report) in &role.candidates {
+            texts.extend(report.busy.iter().map(|what| format!("note on {host}: role {name}: a switch would wait: {what}")));
+        }
+    }
+    for (name, report) in &view.hosts {
+        let problems = report.as_ref().map_or_else(std::slice::from_ref, |report| &report.problems);
+        texts.extend(problems.iter().map(|problem| format!("problem on {name}: {problem}")));
+    }
+    texts.iter().flat_map(|text| wrapped(text)).collect()
+}
+
+fn lines(view: &View, is_verbose: bool) -> Vec<String> {
     let mut lines = Vec::new();
     for (name, role) in &view.roles {
-        lines.push(format!("role {name}  {}{}", headline(role), if role.is_paused { "  paused" } else { "" }));
+        lines.push(format!("role {name}  {}{}", headline(role, is_verbose), if role.is_paused { "  paused" } else { "" }));
         let width = role.candidates.keys().map(String::len).max().unwrap_or(0);
         for (host, report) in &role.candidates {
             lines.push(format!("  {host:width$}  {:10}  {}", report.state.word(), details(report)).trim_end().to_owned());
-        }
-        for (host, _) in role.candidates.iter().filter(|(_, report)| report.state == Condition::Diverged) {
-            lines.push(format!(
-                "  on {host}, `paddock agent mend {name}` tries a repair without copying data; `paddock agent rebuild {name}` \
-                 replaces that host's data with the holder's"
-            ));
+            if is_verbose && !report.position.as_str().is_empty() {
+                lines.push(format!("  {:width$}  position {}", "", report.position));
+            }
         }
     }
     let hosts = || view.hosts.iter().filter_map(|(name, report)| Some((name.as_str(), report.as_ref().ok()?)));
@@ -89,9 +121,57 @@ fn lines(view: &View) -> Vec<String> {
     }
     let names: Vec<&str> = view.hosts.keys().map(String::as_str).collect();
     lines.push(if names.is_empty() { "no agent is connected".to_owned() } else { format!("hosts  {}", names.join(" ")) });
-    for (name, report) in &view.hosts {
-        let problems = report.as_ref().map_or_else(std::slice::from_ref, |report| &report.problems);
-        lines.extend(problems.iter().map(|problem| format!("problem on {name}: {problem}")));
-    }
+    let problems = problems(view, is_verbose);
+    lines.extend((!problems.is_empty()).then(String::new));
+    lines.extend(problems);
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::position::Position;
+    use crate::records::{HostReport, Term};
+
+    const SET: &str = "3e11fa47-71ca-11e1-9e33-c80aa9429562:4-5,8a94f357-aab4-11df-86ab-c80aa9429562:9";
+
+    fn diverged(reason: &str, token: Option<i64>) -> View {
+        let position = Position::from_gtids(SET).unwrap();
+        let report = Candidate { state: Condition::Diverged, position, reason: Some(reason.to_owned()), ..Candidate::default() };
+        let term = Some(Term { host: "db1".to_owned(), is_active: true, ..Term::default() });
+        let role = RoleView { term, token, candidates: [("db2".to_owned(), report)].into(), ..RoleView::default() };
+        View { roles: [("db".to_owned(), role)].into(), ..View::default() }
+    }
+
+    fn commands(view: &View) -> Vec<String> {
+        lines(view, false).join("\n").split('`').skip(1).step_by(2).map(String::from).collect()
+    }
+
+    #[test]
+    fn gtid_sets_appear_only_on_request() {
+        for token in [None, Some(7)] {
+            let view = diverged(&format!("only this host has: {SET}"), token);
+            let short = lines(&view, false);
+            assert!(short.iter().all(|line| line.len() <= COLUMNS), "{short:#?}");
+            assert_eq!(short[1], "  db2  diverged    not ready");
+            assert_eq!(short[4], "problem on db2: role db: only this host has: [3 transactions]");
+            assert_eq!(lines(&view, true).concat().matches(SET).count(), 2);
+            assert_eq!(view.json().to_string().matches(SET).count(), 2);
+        }
+    }
+
+    #[test]
+    fn only_commands_that_can_work_are_advised() {
+        assert_eq!(commands(&diverged("rows", Some(7))), ["paddock agent rebuild db"]);
+        assert_eq!(commands(&diverged("rows", None)), ["paddock agent promote db --accept-loss"]);
+        assert!(commands(&diverged(advice::UNFINISHED_REBUILD, None)).is_empty());
+        assert!(commands(&diverged(advice::NO_REBUILD_HOOK, Some(7))).is_empty());
+        let mut paused = diverged(advice::HARMLESS, None);
+        paused.roles.get_mut("db").unwrap().is_paused = true;
+        assert_eq!(commands(&paused), ["paddock agent resume db"]);
+        let mut uncopied = diverged("rows", Some(7));
+        let problems = vec![format!("service of db: {}: shop.old", advice::UNCOPIED)];
+        uncopied.hosts.insert("db1".to_owned(), Ok(HostReport { problems, ..HostReport::default() }));
+        assert!(commands(&uncopied).is_empty());
+    }
 }

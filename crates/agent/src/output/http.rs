@@ -111,6 +111,8 @@ fn metrics(agent: &Agent) -> String {
     family("role_lag_seconds", "Replication lag of this standby.", roles(&|name| Some(own(name)?.lag?.as_secs_f64())));
     let waits = |name: &str| Some((own(name)?.is_synchronous == Some(true)).into());
     family("role_synchronous", "Whether this host is the holder, and its commits wait for a standby.", roles(&waits));
+    let is_refused = |name: &str| agent.candidacies.contains_key(name).then(|| agent.has_problem(&format!("login of {name}")).into());
+    family("role_login_failing", "Whether a database refuses new logins with this agent's credentials.", roles(&is_refused));
     family("promotions_total", "Promotions of this host.", count(|state| state.promotions));
     family("demotions_total", "Demotions of this host as the holder.", count(|state| state.demotions));
     family("fences_total", "Demotions that failed or took too long.", count(|state| state.fences));

@@ -171,10 +171,19 @@ impl Position {
         self.map_gtids(|(domain, server), sequence| (server != own && is_passed(domain, sequence)).then_some(sequence))
     }
 
-    /// Returns the intersection of two MariaDB positions.
-    pub(crate) fn shared_with(&self, other: &Self) -> Self {
+    /// Returns this position without the errant transactions that `beyond` lists for the same arguments.
+    pub(crate) fn shared_with(&self, other: &Self, origin: u64) -> Self {
+        if let Some(own) = GtidSet::parse(&self.0) {
+            let errant = self.beyond(other, origin).and_then(|list| GtidSet::parse(&list)).unwrap_or_default();
+            return Self(own.without(&errant).to_string());
+        }
         let other = gtids(&other.0).unwrap_or_default();
-        self.map_gtids(|key, sequence| other.get(&key).map(|last| sequence.min(*last)))
+        self.map_gtids(|key, sequence| if key.1 == origin { Some(sequence) } else { other.get(&key).map(|last| sequence.min(*last)) })
+    }
+
+    /// Returns the number of transactions if `text` is a MySQL GTID set that is not empty.
+    pub(crate) fn count_in_gtid_set(text: &str) -> Option<u64> {
+        GtidSet::parse(text)?.0.values().flatten().map(|(first, last)| last - first + 1).reduce(u64::saturating_add)
     }
 
     fn map_gtids(&self, change: impl Fn((u64, u64), u64) -> Option<u64>) -> Self {
@@ -251,7 +260,8 @@ mod tests {
         assert_eq!(set("A:1-5:9").with(&set("A:3-7,B:1")), set("A:1-7:9,B:1"));
         assert_eq!(at("0-1-5").with(&at("0-1-3,0-7-6")), at("0-1-5,0-7-6"));
         assert_eq!(at("0-7-6,0-2-8,0-9-10").applied_part(&at("0-1-9"), 2), at("0-7-6"));
-        assert_eq!(at("0-1-5,0-2-8,0-3-9").shared_with(&at("0-2-4,0-1-20")), at("0-2-4,0-1-5"));
+        assert_eq!(at("0-1-5,0-2-8,0-3-9").shared_with(&at("0-2-4,0-1-2"), 1), at("0-2-4,0-1-5"));
+        assert_eq!(set("A:1-5,B:1-9").shared_with(&set("A:1-3"), crc32fast::hash(B.as_bytes()).into()), set("A:1-3,B:1-9"));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use crate::records::{Action, Candidate, HostReport, Request, Term};
+use crate::records::{Action, Candidate, HostReport, Request, Term, advice};
 use crate::role::rule::Lease;
 use crate::system::clock::Moment;
 
@@ -60,10 +60,11 @@ impl RoleView {
             || self.candidates.values().zip(old.candidates.values()).any(|(new, old)| new.differs(old))
     }
 
-    fn json(&self) -> Value {
+    fn json(&self, view: &View, name: &str) -> Value {
         json!({
             "holder": self.active().map(|term| &term.host), "token": self.token, "term": self.term,
             "paused": self.is_paused, "unknown": self.unknown, "candidates": self.candidates,
+            "problems": advice::of_role(view, name, self),
         })
     }
 }
@@ -98,7 +99,7 @@ impl View {
     }
 
     pub(crate) fn json(&self) -> Value {
-        let roles: Map<_, _> = self.roles.iter().map(|(name, role)| (name.clone(), role.json())).collect();
+        let roles: Map<_, _> = self.roles.iter().map(|(name, role)| (name.clone(), role.json(self, name))).collect();
         let host =
             |report: &Result<HostReport, String>| report.as_ref().map_or_else(|why| json!({ "unknown": why }), |report| json!(report));
         json!({ "roles": roles, "hosts": self.hosts.iter().map(|(name, report)| (name.clone(), host(report))).collect::<Map<_, _>>() })

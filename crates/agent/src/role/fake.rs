@@ -21,7 +21,7 @@ use crate::records::names::Address;
 use crate::records::position::Position;
 use crate::records::view::RoleView;
 use crate::records::{Action, Request, Term};
-use crate::service::{Call, Probe, Replication, Service};
+use crate::service::{Call, Errant, Probe, Replication, Service};
 use crate::session::reader::Versions;
 use crate::system::clock::Moment;
 
@@ -42,6 +42,11 @@ pub struct Database {
     pub began_synchronous: bool,
     pub follows_peer: bool,
     pub instance: u64,
+    /// Whether the database refuses the agent's login. Only `fence` still works.
+    pub is_locked_out: bool,
+    /// Whether the database has an errant transaction that changes no data. As on MariaDB, it blocks promotion if `has_ordered_gtids`.
+    pub has_flushed: bool,
+    pub has_ordered_gtids: bool,
     pub busy: Option<String>,
     /// Whether the next demotion is skipped, as for a server that was master before the agents started. `is_left_on` records that the last
     /// demotion was skipped.
@@ -63,6 +68,10 @@ pub struct Database {
 
 impl Database {
     fn position(&self) -> Position {
+        self.data_position().with(&Position::from_gtids(if self.has_flushed { "9-9-1" } else { "" }).unwrap())
+    }
+
+    fn data_position(&self) -> Position {
         let applied = &self.rows[..self.applies_up_to.unwrap_or(self.rows.len())];
         let last = |host| applied.iter().rposition(|row| row.0 == host).map(|at| format!("0-{}-{}", host + 1, at + 1));
         Position::from_gtids(&[0, 1].map(|host| last(host).unwrap_or_default()).join(",")).unwrap()
@@ -221,7 +230,7 @@ impl WorkerContext for FakeAgent {
         &self.run_dir
     }
 
-    fn log(&self, line: &str) {
+    fn log(&self, _: tracing::Level, line: &str) {
         self.log.lock().push(line.to_owned());
     }
 
@@ -346,6 +355,8 @@ impl FakeService {
         let database = &world.databases[self.host];
         if (call.cancelled)() {
             Err(format!("{name} was cancelled"))
+        } else if database.is_locked_out && name != "fence" {
+            Err("access denied".to_owned())
         } else if database.failing.contains(&name) || (database.is_down && !["demote", "fence"].contains(&name)) {
             Err(format!("{name} failed"))
         } else {
@@ -416,6 +427,10 @@ impl Service for FakeService {
         Ok(())
     }
 
+    fn is_locked_out(&self) -> bool {
+        self.network.world.lock().databases[self.host].is_locked_out
+    }
+
     fn fence(&mut self, call: &Call<'_>) -> Result<(), String> {
         self.enter("fence", call)?.databases[self.host].is_writable = false;
         Ok(())
@@ -425,8 +440,26 @@ impl Service for FakeService {
         true
     }
 
-    fn divergence(&mut self, call: &Call<'_>, probe: &Probe) -> Result<Option<String>, String> {
-        self.enter("divergence", call).map(|_| call.term.and_then(|term| probe.position.beyond(&term.start, term.origin)))
+    fn divergence(&mut self, call: &Call<'_>, _: &Probe) -> Result<Errant, String> {
+        let database = &self.enter("divergence", call)?.databases[self.host];
+        Ok(match call.term.and_then(|term| database.data_position().beyond(&term.start, term.origin)) {
+            Some(list) => Errant::diverged(list),
+            None if database.has_flushed => Errant {
+                divergence: database.has_ordered_gtids.then(|| "flushed".to_owned()),
+                data_position: Some(database.data_position()),
+                needs_mend: true,
+            },
+            None => Errant::default(),
+        })
+    }
+
+    fn mend(&mut self, call: &Call<'_>, has_holder: bool) -> Result<String, String> {
+        let mut world = self.enter("mend", call)?;
+        if !world.databases[self.host].has_ordered_gtids && (!has_holder || world.databases[1 - self.host].is_down) {
+            return Err("the master does not answer".to_owned());
+        }
+        world.databases[self.host].has_flushed = false;
+        Ok("mended".to_owned())
     }
 
     fn follow(&mut self, call: &Call<'_>) -> Result<(), String> {

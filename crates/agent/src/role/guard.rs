@@ -14,8 +14,9 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tracing::Level;
 
-use crate::agent::log;
+use crate::agent::log_at;
 use crate::config::role::Role;
 use crate::config::section::Section;
 use crate::config::{self, Config};
@@ -198,10 +199,13 @@ impl Guard {
             let _lock = std::fs::File::open(&path).inspect(|file| drop(file.try_lock_shared()));
             if fenced(&run_dir, &role) != Some(lease.sent) && !is_superseded(&path, lease) {
                 let result = process::run(program.command().env("PADDOCK_ROLE", &role), limit, &|| false).and_then(Output::success);
-                log(format_args!(
-                    "guard of role {role}: fence has not succeeded; last_resort {}",
-                    result.err().as_deref().unwrap_or("has run")
-                ));
+                log_at(
+                    Level::ERROR,
+                    format_args!(
+                        "guard of role {role}: fence has not succeeded; last_resort {}",
+                        result.err().as_deref().unwrap_or("has run")
+                    ),
+                );
             }
         };
         self.escalation = std::thread::Builder::new().spawn(escalate).ok().map(|thread| (lease, thread));
@@ -228,7 +232,8 @@ impl Guard {
         }
         if is_fence {
             let outcome = result.as_ref().map_or_else(|why| format!("THE SERVICE MAY STILL BE ON: {why}"), |()| "fenced".to_owned());
-            log(format_args!("guard of role {}: the lease has ended; {outcome}", self.role.name));
+            let level = if result.is_ok() { Level::WARN } else { Level::ERROR };
+            log_at(level, format_args!("guard of role {}: the lease has ended; {outcome}", self.role.name));
         }
         result.is_ok()
     }

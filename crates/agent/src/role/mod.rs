@@ -28,7 +28,7 @@ use std::path::Path;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::agent::{Agent, log};
+use crate::agent::{Agent, warn};
 use crate::config::role::Role;
 use crate::system::slot::SharedFile;
 use guard::GuardState;
@@ -61,7 +61,7 @@ impl Candidacy {
         }
         let lease_file = SharedFile::open(&path, 0o600)?;
         let (term_file, known) = TermFile::open(dir, &role.name);
-        state.known = known.inspect_err(|why| log(format_args!("role {}: {why}", role.name))).unwrap_or_default();
+        state.known = known.inspect_err(|why| warn(format_args!("role {}: {why}", role.name))).unwrap_or_default();
         state.saved = state.known.clone();
         Ok(Self {
             role: role.clone(),
@@ -137,6 +137,8 @@ impl Candidacy {
 mod everyday_tests;
 #[cfg(test)]
 mod fake;
+#[cfg(test)]
+mod maintenance_tests;
 #[cfg(test)]
 mod recovery_tests;
 #[cfg(test)]

@@ -10,13 +10,16 @@
 //!         └─ [probe] ─ choose ─┬─ Release ─ release
 //!                              ├─ Promote ─ begin_promote ─ [promote] ─ promoted or promotion_failed
 //!                              ├─ Lead ──── lead ─ [renew]
-//!                              └─ StandBy ─ has_holder ─ [divergence] ─┬─ begin_repair ─ [rebuild or follow] ─ end_repair
+//!                              └─ StandBy ─ has_holder ─ [divergence] ─┬─ begin_mend ─ [mend] ─ end_mend
+//!                                                                      ├─ begin_repair ─ [rebuild or follow] ─ end_repair
 //!                                                                      └─ assess ─ [prepare] ─ claim
 //! ```
 //!
 //! Names in brackets are service calls. The [`State`] is unlocked during those calls, so the session thread may change it.
 
 use std::time::Duration;
+
+use tracing::Level;
 
 use super::known_term::RESTORE_EPOCHS;
 use super::lag::Lag;
@@ -29,7 +32,7 @@ use crate::records::names::one_line;
 use crate::records::position::Position;
 use crate::records::view::RoleView;
 use crate::records::{Action, CHANGES_MAX, Candidate, Cause, Condition, Term};
-use crate::service::{Probe, Replication};
+use crate::service::{Errant, Probe, Replication};
 use crate::system::clock::Moment;
 
 /// Caps the backoff after failed promotions, which starts at two session timeouts and doubles up to 2^6 session timeouts.
@@ -78,6 +81,9 @@ pub(super) enum RoundError {
     /// The service has lost data: its replication position is behind the position that it had when this host became master.
     #[error("{}", Obstacle::LostData(.0))]
     LostData(Position),
+    /// The agent cannot demote the service because of its own configuration.
+    #[error("{0}; this host keeps the role until its database is known to be read-only or stopped")]
+    LockedOut(String),
     #[error("the deadline for demoting the service has passed")]
     TooLate,
     #[error("the term was not saved in time; check the disk of the agent's state directory (dir)")]
@@ -86,7 +92,7 @@ pub(super) enum RoundError {
 
 /// A side effect that the planner requests. The worker performs these in order, after it has unlocked the state.
 pub(super) enum Effect {
-    Log(String),
+    Log(Level, String),
     /// Wakes the session thread, which has a change to write to the ensemble.
     WakeSession,
 }
@@ -112,10 +118,8 @@ pub(super) struct Grant {
 /// An action that gets a standby to replicate from the master.
 #[derive(Clone, Copy)]
 pub(super) enum Repair {
-    /// Copies the master's data. Unless an operator requested the rebuild (`is_asked`), the worker first tries a repair without a copy.
-    Rebuild {
-        is_asked: bool,
-    },
+    /// Copies the master's data.
+    Rebuild,
     Follow,
 }
 
@@ -152,6 +156,11 @@ pub(super) struct Planner<'a> {
     failures: u32,
     /// Describes this host's errant transactions, which the master lacks.
     divergence: Option<String>,
+    /// Since when this host has had errant transactions that `mend` can reconcile. `mend_at` is the earliest time for the next attempt.
+    mendable_since: Option<Moment>,
+    mend_at: Moment,
+    /// Whether the last demotion failed, so that the next one is only a repetition.
+    is_demotion_pending: bool,
     /// The id of the last handled request to rebuild this standby from a copy of the master's data. `rebuild_at` is the earliest time for
     /// an automatic rebuild.
     rebuild_request: Option<u64>,
@@ -183,6 +192,9 @@ impl<'a> Planner<'a> {
             backoff: None,
             failures: 0,
             divergence: None,
+            mendable_since: None,
+            mend_at: Moment(0),
+            is_demotion_pending: false,
             rebuild_request: None,
             rebuild_at: Moment(0),
             rebuild_pause: role.timeout,
@@ -299,20 +311,27 @@ impl<'a> Planner<'a> {
         let mut until = now + self.role.timeout / 4;
         if state.machine.phase() == Phase::On {
             until = state.machine.lease().map_or(now, |(_, lease)| lease.off_at().min(until));
+        } else if let Some((_, lease)) = state.guarded_lease().filter(|(_, lease)| now < lease.fence_at()) {
+            until = lease.fence_at().min(until);
         } else if now < self.fast_probe_until && self.report.state == Condition::Standby && !self.report.is_ready() {
             until = now + FAST_PROBE_INTERVAL;
         }
         state.machine.claim_at().filter(|at| *at > now).map_or(until, |at| at.min(until))
     }
 
-    fn log(&mut self, text: String) {
-        self.effects.push(Effect::Log(text));
+    fn log(&mut self, level: Level, text: String) {
+        self.effects.push(Effect::Log(level, text));
     }
 
     fn set(&mut self, condition: Condition, reason: Option<&str>) {
         let short = reason.map(one_line);
         if self.report.state != condition || self.report.reason != short {
-            self.log(format!("{}{}", condition.word(), reason.map(|why| format!(": {why}")).unwrap_or_default()));
+            let level = match condition {
+                Condition::Failed => Level::ERROR,
+                Condition::Diverged => Level::WARN,
+                _ => Level::INFO,
+            };
+            self.log(level, format!("{}{}", condition.word(), reason.map(|why| format!(": {why}")).unwrap_or_default()));
         }
         self.report.state = condition;
         self.report.reason = short;
@@ -363,7 +382,7 @@ impl Planner<'_> {
         state.machine.promoted();
         state.promotions += 1;
         state.known.is_passed_over = false;
-        self.log(format!("promoted in term {} with token {token}", self.view.number()));
+        self.log(Level::INFO, format!("promoted in term {} with token {token}", self.view.number()));
         self.failures = 0;
         self.is_adopted_writer = false;
         self.divergence = None;
@@ -394,7 +413,7 @@ impl Planner<'_> {
             self.effects.push(Effect::WakeSession);
         }
         if let Some(successor) = self.successor(now) {
-            self.log(format!("handing over to {successor}"));
+            self.log(Level::INFO, format!("handing over to {successor}"));
             state.draft.successor = Some(successor);
             state.machine.resign();
             return None;
@@ -420,7 +439,7 @@ impl Planner<'_> {
     /// the service by force. If that lease is the current one, the service need not be stopped by force again.
     pub fn begin_demote(&self, state: &mut State, fenced: Option<Moment>) {
         state.machine.doubt();
-        state.demotions += u64::from(state.is_guarded && self.report.state != Condition::Starting);
+        state.demotions += u64::from(state.is_guarded && self.report.state != Condition::Starting && !self.is_demotion_pending);
         state.is_guarded &= fenced.is_none() || state.machine.lease().map(|(_, lease)| lease.sent) != fenced;
         state.is_demoting = true;
     }
@@ -436,13 +455,14 @@ impl Planner<'_> {
     /// Records that `demote` failed, and that the service is about to be fenced.
     pub fn begin_fence(&mut self, state: &mut State, error: &RoundError) {
         assert!(state.is_demoting && state.is_guarded, "only a service that this agent has promoted is fenced");
-        self.log(format!("{error}; fencing"));
+        self.log(Level::WARN, format!("{error}; fencing"));
         state.fences += 1;
     }
 
     pub fn end_demote(&mut self, state: &mut State, is_off: bool) {
         assert!(state.is_demoting, "a demotion has begun");
         state.is_demoting = false;
+        self.is_demotion_pending = !is_off;
         if is_off {
             state.machine.demoted();
             self.is_adopted_writer = false;
@@ -484,8 +504,31 @@ impl Planner<'_> {
         is_unlisted && self.memory.followed_at.is_none()
     }
 
-    pub fn set_divergence(&mut self, divergence: Option<String>) {
-        self.divergence = divergence;
+    pub fn set_errant(&mut self, now: Moment, errant: Errant) {
+        self.divergence = errant.divergence;
+        self.mendable_since = errant.needs_mend.then(|| self.mendable_since.unwrap_or(now));
+        // Transactions without data must not make this host look more up to date than the master, which could then not return.
+        if let Some(position) = errant.data_position {
+            self.report.position = position;
+        }
+    }
+
+    /// Whether to reconcile errant transactions that change no data now. Without a master, that is only done if they block a promotion.
+    pub fn begin_mend(&self, state: &State, at: Situation, has_holder: bool) -> bool {
+        let is_current = at.has_quorum() && state.known.is_shown_by(&self.view) && state.view.unknown.is_none();
+        let is_needed = self.mendable_since.is_some() && (has_holder || self.divergence.is_some());
+        is_current && is_needed && !self.view.is_paused && at.now >= self.mend_at
+    }
+
+    pub fn end_mend(&mut self, state: &mut State, now: Moment, summary: Option<String>) {
+        match summary {
+            Some(text) => {
+                self.log(Level::INFO, text);
+                self.mendable_since = None;
+                state.is_woken |= self.divergence.is_some();
+            }
+            None => self.mend_at = now + self.role.timeout / 3,
+        }
     }
 
     /// Decides whether this standby must be rebuilt from a copy of the active master's data, or start to replicate from that master.
@@ -495,8 +538,13 @@ impl Planner<'_> {
         let is_asked = asked.is_some() && asked != self.rebuild_request;
         let needs_copy = self.divergence.is_some() || probe.needs_copy;
         self.rebuild_cooldown.take_if(|(term, until)| *term != self.view.number() || (!needs_copy && now >= *until));
-        let is_due =
-            needs_copy && self.role.rebuilds_itself && !self.view.is_paused && now >= self.rebuild_at && self.rebuild_cooldown.is_none();
+        let awaits_mend = !probe.needs_copy && self.mendable_since.is_some_and(|since| now.since(since) < REBUILD_PAUSE_MAX);
+        let is_due = needs_copy
+            && !awaits_mend
+            && self.role.rebuilds_itself
+            && !self.view.is_paused
+            && now >= self.rebuild_at
+            && self.rebuild_cooldown.is_none();
         // A rebuild replaces data, so check that no new master has been elected since `self.view` was read.
         let is_current = state.known.is_shown_by(&self.view) && state.view.unknown.is_none();
         if is_current && (is_asked || self.divergence.is_none()) {
@@ -507,7 +555,7 @@ impl Planner<'_> {
             self.report.lag = None;
             self.set(Condition::Rebuilding, self.divergence.clone().as_deref());
             self.publish(state);
-            Some(Repair::Rebuild { is_asked })
+            Some(Repair::Rebuild)
         } else if self.divergence.is_some() {
             None
         } else if self.must_follow(now, probe) {
@@ -538,7 +586,7 @@ impl Planner<'_> {
     /// service again immediately.
     pub fn end_repair(&mut self, state: &mut State, now: Moment, repair: Repair, has_succeeded: bool) {
         match repair {
-            Repair::Rebuild { .. } => {
+            Repair::Rebuild => {
                 self.report.reason = None;
                 self.report.rebuilt = self.rebuild_request.unwrap_or_default();
                 self.rebuild_pause = if has_succeeded { self.role.timeout } else { (2 * self.rebuild_pause).min(REBUILD_PAUSE_MAX) };
@@ -566,8 +614,10 @@ impl Planner<'_> {
         self.backoff.take_if(|(until, _)| at.now >= *until);
         let obstacle = succession::obstacle(self.role, &self.view, self.name, &self.report).map(|why| format!("{why}{}", probe.remark));
         match (self.divergence.clone(), self.backoff.clone()) {
+            // The hints name a rebuild, which needs an active holder.
+            (Some(what), _) if self.view.active().is_none() => self.set(Condition::Diverged, Some(&what)),
             (Some(what), _) if state.known.is_passed_over => self.set(Condition::Diverged, Some(&(what + PASSED_OVER_HINT))),
-            (Some(what), _) if self.role.rebuilds_itself && self.rebuild_cooldown.is_some() => {
+            (Some(what), _) if self.role.rebuilds_itself && self.rebuild_cooldown.is_some() && self.mendable_since.is_none() => {
                 self.set(Condition::Diverged, Some(&(what + REBUILD_FUTILE_HINT)));
             }
             (Some(what), _) => self.set(Condition::Diverged, Some(&what)),

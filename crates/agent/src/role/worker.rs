@@ -5,10 +5,12 @@
 
 use std::path::Path;
 
+use tracing::Level;
+
 use super::planner::{Effect, Planner, Repair, RoundError, Situation, Task};
 use super::rule::{Lease, Step};
 use super::{Candidacy, State, guard};
-use crate::agent::{Agent, log};
+use crate::agent::{Agent, log_at};
 use crate::output::answers;
 use crate::records::Condition;
 use crate::records::names::one_line;
@@ -24,7 +26,7 @@ pub(super) trait WorkerContext {
     fn unix_ms(&self) -> u64;
     fn is_stopping(&self) -> bool;
     fn run_dir(&self) -> &Path;
-    fn log(&self, line: &str);
+    fn log(&self, level: Level, line: &str);
     fn set_problem(&self, part: &str, problem: Option<String>);
     fn wake_session(&self);
     /// Rewrites the file from which `paddock agent may-serve` learns whether this host may serve clients.
@@ -48,8 +50,8 @@ impl WorkerContext for Agent {
         &self.config.run_dir
     }
 
-    fn log(&self, line: &str) {
-        log(line);
+    fn log(&self, level: Level, line: &str) {
+        log_at(level, line);
     }
 
     fn set_problem(&self, part: &str, problem: Option<String>) {
@@ -107,7 +109,12 @@ impl<'a> Worker<'a> {
         }
         self.decide(|planner, state, _| planner.publish(state));
         let next = next_step(self.agent, self.candidacy);
-        next == step || (result.is_err() && next != Step::Demote)
+        let may_sleep = next == step || (result.is_err() && next != Step::Demote);
+        if may_sleep {
+            let problem = self.service.login_problem(&Call { term: self.planner.view().term.as_ref(), ..Call::PLAIN });
+            self.agent.set_problem(&format!("login of {}", self.candidacy.role.name), problem);
+        }
+        may_sleep
     }
 
     /// Runs a planner step. The clock is read after locking the state, so that the time is never older than the state.
@@ -129,7 +136,7 @@ impl<'a> Worker<'a> {
     fn apply_effects(&mut self) {
         for notice in self.planner.take_effects() {
             match notice {
-                Effect::Log(text) => self.agent.log(&format!("role {}: {text}", self.candidacy.role.name)),
+                Effect::Log(level, text) => self.agent.log(level, &format!("role {}: {text}", self.candidacy.role.name)),
                 Effect::WakeSession => self.agent.wake_session(),
             }
         }
@@ -180,8 +187,14 @@ impl<'a> Worker<'a> {
             result = self.call_until(&|| is_late() || agent.is_stopping(), |service, call| service.demote(call));
         }
         if let Some(error) = result.as_ref().err().filter(|_| candidacy.is_guarded() && !agent.is_stopping()) {
-            self.decide(|planner, state, _| planner.begin_fence(state, error));
-            result = self.call_until(&|| false, |service, call| service.fence(&Call { note_group: &|_| (), ..*call }));
+            if self.service.is_locked_out() && !is_late() {
+                // No other host can be promoted while this one renews its lease, and the role is not released before the service is off.
+                // If renewals stop, the service is fenced at the usual deadline.
+                result = Err(RoundError::LockedOut(error.to_string()));
+            } else {
+                self.decide(|planner, state, _| planner.begin_fence(state, error));
+                result = self.call_until(&|| false, |service, call| service.fence(&Call { note_group: &|_| (), ..*call }));
+            }
         }
         self.decide_and_save(|planner, state| planner.end_demote(state, result.is_ok()));
         result
@@ -232,8 +245,16 @@ impl<'a> Worker<'a> {
     fn stand_by(&mut self, step: Step, probe: &Probe) -> Result<(), RoundError> {
         let has_holder = self.planner.has_holder(self.agent.situation())?;
         if self.service.compares_positions() || self.planner.needs_divergence_check() {
-            let divergence = self.call(|service, call| service.divergence(call, probe))?;
-            self.planner.set_divergence(divergence);
+            let errant = self.call(|service, call| service.divergence(call, probe))?;
+            if !errant.needs_mend {
+                self.agent.set_problem(&format!("mend of {}", self.candidacy.role.name), None);
+            }
+            let is_diverged = errant.divergence.is_some();
+            self.decide(|planner, _, at| planner.set_errant(at.now, errant));
+            // Mend before reporting a divergence, because the master would stop counting this host as in sync.
+            if self.decide(|planner, state, at| planner.begin_mend(state, at, has_holder)) && self.mend(has_holder) && is_diverged {
+                return Ok(());
+            }
         }
         if has_holder && let Some(repair) = self.decide(|planner, state, at| planner.begin_repair(state, at.now, probe)) {
             return self.repair(repair);
@@ -246,16 +267,17 @@ impl<'a> Worker<'a> {
     }
 
     /// Tries to reconcile this standby's errant transactions, which the master lacks, without copying data. Returns true on success.
-    fn mend(&mut self) -> bool {
-        let done = self.call(|service, call| service.mend(call));
-        done.inspect(|text| self.agent.log(&format!("role {}: {text}", self.candidacy.role.name))).is_ok()
+    fn mend(&mut self, has_holder: bool) -> bool {
+        let result = self.call(|service, call| service.mend(call, has_holder));
+        self.agent.set_problem(&format!("mend of {}", self.candidacy.role.name), result.as_ref().err().map(ToString::to_string));
+        self.decide(|planner, state, at| planner.end_mend(state, at.now, result.as_ref().ok().cloned()));
+        result.is_ok()
     }
 
     fn repair(&mut self, repair: Repair) -> Result<(), RoundError> {
         let result = match repair {
             Repair::Follow => self.call(|service, call| service.follow(call)),
-            Repair::Rebuild { is_asked: false } if self.mend() => Ok(()),
-            Repair::Rebuild { .. } => {
+            Repair::Rebuild => {
                 let result = self.call(|service, call| service.rebuild(call));
                 if result.is_ok() {
                     self.decide(|planner, _, at| planner.copied(at.now));

@@ -12,7 +12,7 @@ use paddock_proto::records::data::Acl;
 use super::Candidacy;
 use super::rule::Lease;
 use super::state::{Handover, Renewal};
-use crate::agent::log;
+use crate::agent::warn;
 use crate::records::view::RoleView;
 use crate::records::{Term, json};
 use crate::session::ensemble::{ensure_path, unless};
@@ -93,7 +93,7 @@ impl Candidacy {
                     ephemerals.iter().for_each(|path| multi.delete(path, ANY_VERSION));
                 })?;
                 if is_done {
-                    log(format_args!("role {}: wrote the record of term {} back to the ensemble", self.role.name, term.number));
+                    warn(format_args!("role {}: wrote the record of term {} back to the ensemble", self.role.name, term.number));
                 }
                 is_done
             }
@@ -123,7 +123,10 @@ impl Candidacy {
         if let Some(stat) = session.exists(&holder, false)?.filter(|stat| stat.mzxid == stamp)
             && self.commit(session, |multi| multi.delete(&holder, stat.version))?
         {
-            log(format_args!("role {}: released the role for failover, because its holder has stopped renewing the lease", self.role.name));
+            warn(format_args!(
+                "role {}: released the role for failover, because its holder has stopped renewing the lease",
+                self.role.name
+            ));
         }
         Ok(())
     }

@@ -6,8 +6,9 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::{Call, Probe, Replication, Service};
+use super::{Call, Errant, Probe, Replication, Service};
 use crate::config::role::Role;
+use crate::records::advice::NO_REBUILD_HOOK;
 use crate::records::position::Position;
 use crate::role::rule::Lease;
 use crate::system::process::{Output, Program, Running};
@@ -98,11 +99,14 @@ impl Service for Hooks {
         false
     }
 
-    fn divergence(&mut self, call: &Call<'_>, _: &Probe) -> Result<Option<String>, String> {
+    fn divergence(&mut self, call: &Call<'_>, _: &Probe) -> Result<Errant, String> {
         match self.output("rejoin", call)? {
-            Some(output) if output.status.code() == Some(DIVERGED) => Ok(Some(format!("only this host has: {}", output.stdout.trim()))),
-            Some(output) => output.success().map(|_| None).map_err(|why| format!("hook rejoin {why}")),
-            None => Ok(None),
+            Some(output) if output.status.code() == Some(DIVERGED) => {
+                let remark = if self.programs.contains_key("rebuild") { String::new() } else { format!("; {NO_REBUILD_HOOK}") };
+                Ok(Errant::diverged(format!("only this host has: {}{remark}", output.stdout.trim())))
+            }
+            Some(output) => output.success().map(|_| Errant::default()).map_err(|why| format!("hook rejoin {why}")),
+            None => Ok(Errant::default()),
         }
     }
 
@@ -112,6 +116,6 @@ impl Service for Hooks {
 
     fn rebuild(&mut self, call: &Call<'_>) -> Result<(), String> {
         (call.progress)("running the rebuild hook");
-        self.run("rebuild", call)?.map(drop).ok_or_else(|| "the role has no rebuild hook".to_owned())
+        self.run("rebuild", call)?.map(drop).ok_or_else(|| NO_REBUILD_HOOK.to_owned())
     }
 }

@@ -70,6 +70,23 @@ pub(crate) struct Probe {
     pub is_adopted_writer: bool,
 }
 
+/// Errant transactions, which a standby has and the master lacks.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Errant {
+    /// Describes the transactions if they prevent replication and promotion.
+    pub divergence: Option<String>,
+    /// If the transactions change no data, the standby's position without them.
+    pub data_position: Option<Position>,
+    /// Whether the transactions change no data, and `mend` has not reconciled them yet.
+    pub needs_mend: bool,
+}
+
+impl Errant {
+    pub fn diverged(description: String) -> Self {
+        Self { divergence: Some(description), ..Self::default() }
+    }
+}
+
 pub(crate) trait Service: Send {
     /// Checks the service's health, and fails if it is unhealthy.
     fn probe(&mut self, call: &Call<'_>) -> Result<Probe, String>;
@@ -85,16 +102,23 @@ pub(crate) trait Service: Send {
     fn renew(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String>;
     /// Makes the service stop acting as master. Succeeds only if the service has certainly done so.
     fn demote(&mut self, call: &Call<'_>) -> Result<(), String>;
+    /// Whether the last `demote` failed because of the agent's own configuration, such as a wrong password. The service may be healthy.
+    fn is_locked_out(&self) -> bool {
+        false
+    }
+    /// Returns the reason why the agent's credentials would fail on a new connection. Must not wait for the service.
+    fn login_problem(&mut self, _call: &Call<'_>) -> Option<String> {
+        None
+    }
     /// Turns the service off by force after `demote` has failed.
     fn fence(&mut self, call: &Call<'_>) -> Result<(), String>;
-    /// Whether `divergence` only compares replication positions that are already known, and is therefore cheap enough to run after every
-    /// health check.
+    /// Whether `divergence` is cheap enough to run after every health check.
     fn compares_positions(&self) -> bool;
     /// Describes the service's errant transactions, which the master lacks.
-    fn divergence(&mut self, call: &Call<'_>, probe: &Probe) -> Result<Option<String>, String>;
+    fn divergence(&mut self, call: &Call<'_>, probe: &Probe) -> Result<Errant, String>;
     fn follow(&mut self, call: &Call<'_>) -> Result<(), String>;
     /// Reconciles this standby's errant transactions, which the master lacks, without copying data. Returns a summary for the operator.
-    fn mend(&mut self, _call: &Call<'_>) -> Result<String, String> {
+    fn mend(&mut self, _call: &Call<'_>, _has_holder: bool) -> Result<String, String> {
         Err("mend is supported only by the mariadb and mysql recipes".to_owned())
     }
     fn rebuild(&mut self, call: &Call<'_>) -> Result<(), String>;

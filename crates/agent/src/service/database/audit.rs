@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::client::{Client, Row};
 use super::process::{Options, ServerProcess};
 use super::{Call, Database};
+use crate::records::advice::UNCOPIED;
 use crate::system::clock::Moment;
 
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -125,12 +126,16 @@ impl Database {
                 Ok(None) => self.audit.running = Some(client),
                 Ok(Some(row)) => {
                     self.audit.found = self.findings(&row, self.audit.options.as_ref());
+                    let uncopied = Some(row.text("uncopied")).filter(|names| !names.is_empty());
+                    self.audit
+                        .found
+                        .extend(uncopied.map(|names| format!("{UNCOPIED}: {names}; convert them with ALTER TABLE on the master")));
                     // Check the settings again sooner while there are warnings, so that a warning disappears soon after its cause is fixed.
                     self.audit.due =
                         self.audit.due.min(Moment::now() + if self.audit.found.is_empty() { INTERVAL } else { self.role.timeout });
                 }
                 // A demotion or restart may have killed the query. Just retry, because the regular health check detects real server
-                // failures.
+                // failures, and `poll_logins` reports a refused login.
                 Err(_) => self.audit.due = self.audit.due.min(Moment::now() + self.role.timeout),
             }
         }
@@ -138,7 +143,7 @@ impl Database {
             let options = ServerProcess::load(&self.process_file()).and_then(|process| process.options(self.dialect, call.cancelled));
             self.audit.options = options.or(self.audit.options.take());
             self.audit.running = self.connect().ok();
-            let statements = self.sql("audit", &[]);
+            let statements = self.sql("audit uncopied", &[]);
             self.audit.running.iter_mut().for_each(|client| client.send(&statements));
             self.audit.due = Moment::now() + if self.warnings().is_empty() { INTERVAL } else { self.role.timeout };
         }

@@ -23,7 +23,7 @@ use rustix::process::Signal;
 use super::copy::{CopyError, CopyPlan, Progress};
 use super::seal::{self, FrameCipher};
 use super::{Call, Database};
-use crate::agent::log;
+use crate::agent::{log, warn};
 use crate::records::position::Position;
 use crate::system::clock::Moment;
 use crate::system::process::{self, Group, POLL, wait_readable};
@@ -224,7 +224,7 @@ impl Database {
             let sent = FrameCipher::new(key).and_then(|mut seal| outgoing_copy.send((host, port), secret, &mut seal, backup, &log_file));
             match sent.unwrap_or_else(|error| Err(error.to_string())) {
                 Ok(()) => log(format_args!("role {role}: sent a physical copy to {host}")),
-                Err(why) => log(format_args!("role {role}: cannot send a physical copy to port {port} of {host}: {why}")),
+                Err(why) => warn(format_args!("role {role}: cannot send a physical copy to port {port} of {host}: {why}")),
             }
         });
     }

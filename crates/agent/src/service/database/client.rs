@@ -144,6 +144,8 @@ pub(super) fn classify(product: &str, text: &str) -> QueryError {
         .find(|line| line.starts_with("ERROR"))
         .or(text.lines().next())
         .unwrap_or("the database client exited without an error message");
+    // The client echoes a misspelled option with its value, which may be the password.
+    let error = error.split_once('=').filter(|(head, _)| head.contains("unknown variable")).map_or(error, |(head, _)| head);
     let remedy = match error.split(' ').nth(1) {
         Some("1045") if error.contains("paddock_replication") => "; password_file must be the same on all hosts",
         Some("1044" | "1045" | "1227" | "1698" | "1524" | "2059" | "2061") => {
@@ -193,5 +195,6 @@ mod tests {
     fn a_message_has_no_statement() {
         let printed = "-----\nCREATE USER u IDENTIFIED BY 'secret'\n-----\nERROR 1064 (42000) at line 1: bad syntax near 'secret'";
         assert_eq!(classify("MariaDB", printed).to_string(), "MariaDB: ERROR 1064 (42000) at line 1: bad syntax");
+        assert!(!classify("MariaDB", "mariadb: unknown variable 'pasword=secret'").to_string().contains("secret"));
     }
 }

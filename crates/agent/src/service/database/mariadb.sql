@@ -187,15 +187,40 @@ state IN ('Commit', 'Commit_implicit', 'Writing to binlog')
 {kill_clients};;
 
 -- [pause]
--- Before the binary log is searched for errant transactions.
-STOP SLAVE;;
+-- No longer run. The name is still accepted in a `statements` file.
 
 -- [forget]
+-- No longer run. The name is still accepted in a `statements` file.
+
+-- [stop_applier]
+-- The receiver keeps running. If both threads were stopped, the next start would drop the relay log with its acknowledged transactions.
+STOP SLAVE SQL_THREAD;;
+
+-- [start_applier]
+START SLAVE SQL_THREAD;;
+
+-- [drop_errant]
 -- Drops errant transactions that have changed no data. The host counts as diverged until `proven`.
+-- The backup lock keeps transactions that the agent has not examined out of the discarded binary log.
+SET SESSION lock_wait_timeout = 1;;
 REPLACE INTO unfinished_rebuild VALUES (1);;
 FOR reader IN (SELECT id FROM information_schema.processlist WHERE command = 'Binlog Dump') DO KILL CONNECTION reader.id; END FOR;;
+BACKUP STAGE START;;
+BACKUP STAGE BLOCK_COMMIT;;
+IF @@gtid_binlog_state <> '{examined}' OR {writable} THEN
+  SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'a session is still writing to this standby';
+END IF;;
 RESET MASTER;;
 SET GLOBAL gtid_binlog_state = '{position}';;
+BACKUP STAGE END;;
+SET SESSION lock_wait_timeout = DEFAULT;;
+
+-- [binlog_state]
+SELECT @@gtid_binlog_state AS state;;
+
+-- [demoted]
+-- As paddock_replication, if the administrator cannot log in.
+SELECT NOT {writable} AND IS_FREE_LOCK('paddock_agent') AS demoted, @@hostname AS hostname, @@pid_file AS pid_file;;
 
 -- [adoption]
 -- A peer is asked for this too.

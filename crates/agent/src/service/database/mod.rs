@@ -12,6 +12,7 @@ mod copy;
 mod dialect;
 mod dump;
 mod events;
+mod login;
 mod mend;
 mod probe;
 mod process;
@@ -29,10 +30,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::{Call, Probe, Service};
-use crate::agent::log;
+use super::{Call, Errant, Probe, Service};
+use crate::agent::{log, log_at};
 use crate::config::read_text;
 use crate::config::role::{DatabaseSettings, Flavor, Recipe, Role};
+use crate::records::advice::UNFINISHED_REBUILD;
 use crate::records::names::Address;
 use crate::role::guard::GuardState;
 use crate::role::rule::Lease;
@@ -82,6 +84,12 @@ pub(crate) struct Database {
     /// The server status that the last health check returned.
     status: Row,
     audit: audit::Audit,
+    /// The trial logins to the local database and to a peer.
+    logins: [login::LoginTrial; 2],
+    /// Why the last health check or demotion failed, if it did.
+    last_error: Option<String>,
+    /// The result of the last search of the binary log for errant transactions.
+    verdict: Option<mend::Verdict>,
     events: events::Events,
     /// The latest backup of this database's files that a peer has asked for.
     outgoing_copy: Option<backup::OutgoingCopy>,
@@ -114,6 +122,9 @@ impl Database {
             ticked_at: Moment(0),
             status: Row::default(),
             audit: audit::Audit::default(),
+            logins: Default::default(),
+            last_error: None,
+            verdict: None,
             events: events::Events::default(),
             outgoing_copy: None,
             stuck_since: None,
@@ -277,14 +288,18 @@ impl Database {
     fn make_read_only(&mut self, is_over: &dyn Fn() -> bool, has_answered: &dyn Fn()) -> Result<(), String> {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
         let mut second = None;
+        let mut refusal = None;
         let kill_at = Moment::now() + COMMIT_GRACE;
         client.send(&self.sql("demote", &[]));
         while client.receive()?.is_none() {
             if is_over() {
-                return Err(format!("{} did not become read-only in time", self.dialect.product));
-            } else if Moment::now() >= kill_at {
+                return Err(refusal.unwrap_or_else(|| format!("{} did not become read-only in time", self.dialect.product)));
+            } else if Moment::now() >= kill_at && refusal.is_none() {
                 second = second.or_else(|| self.connect().ok());
-                second.take_if(|second| second.query(&self.sql("stop_clients", &[]), self.role.timeout, is_over).is_err());
+                let error =
+                    second.as_mut().and_then(|second| second.query(&self.sql("stop_clients", &[]), self.role.timeout, is_over).err());
+                second.take_if(|_| error.is_some());
+                refusal = error.map(String::from).filter(|why| login::is_misconfiguration(why));
                 second.iter().for_each(|_| has_answered());
             }
         }
@@ -303,7 +318,9 @@ impl Database {
         self.outgoing_copy.iter().for_each(|outgoing_copy| outgoing_copy.abort("its database was demoted"));
         // Try twice, because the first attempt may use a connection from before a server restart.
         let mut attempt = || if self.is_down() { Ok(()) } else { self.make_read_only(&is_over, &|| answered.set(Moment::now())) };
-        let result = attempt().or_else(|why| if is_over() { Err(why) } else { attempt() });
+        let result = attempt().or_else(|why| if is_over() || login::is_misconfiguration(&why) { Err(why) } else { attempt() });
+        self.last_error = result.clone().err();
+        let result = result.or_else(|why| if self.has_demoted_itself(&is_over) { Ok(()) } else { Err(why) });
         self.stuck_since = result.is_err().then(|| self.stuck_since.unwrap_or_else(Moment::now));
         result
     }
@@ -318,6 +335,7 @@ impl Database {
         is_synchronous: bool,
         run: &dyn Fn(&mut Self, &str) -> Result<Row, String>,
     ) -> Result<(), String> {
+        self.stuck_since = None;
         let ClockSample { at, clock_ms, ticks, scheduler, uptime_ms, instance } = self.reading;
         let [until_ms, until_uptime_ms] = [clock_ms, uptime_ms].map(|read| read + lease.off_at().since(at).as_millis() as u64);
         let idle_seconds = lease.off_at().remaining().as_millis().div_ceil(1000).max(1);
@@ -346,6 +364,7 @@ impl Service for Database {
     fn probe(&mut self, call: &Call<'_>) -> Result<Probe, String> {
         let was_healthy = std::mem::take(&mut self.is_healthy);
         let probe = self.examine(call);
+        self.last_error = probe.as_ref().err().cloned();
         // A cancelled health check does not indicate that the server is unhealthy.
         self.is_healthy = probe.is_ok() || (was_healthy && (call.cancelled)());
         probe
@@ -362,7 +381,7 @@ impl Service for Database {
         loop {
             let probe = self.probe(call)?;
             if self.is_unfinished() {
-                return Err("its rebuild was not finished".to_owned());
+                return Err(UNFINISHED_REBUILD.to_owned());
             } else if probe.position.covers(&self.status.position(self.dialect.received)?) || (accepts_loss && !self.is_applying()) {
                 return Ok(probe);
             } else if !self.is_applying() || Moment::now() >= deadline || (call.cancelled)() {
@@ -408,6 +427,14 @@ impl Service for Database {
         self.end_adoption()
     }
 
+    fn is_locked_out(&self) -> bool {
+        self.last_error.as_deref().is_some_and(login::is_misconfiguration)
+    }
+
+    fn login_problem(&mut self, call: &Call<'_>) -> Option<String> {
+        self.poll_logins(call)
+    }
+
     fn fence(&mut self, call: &Call<'_>) -> Result<(), String> {
         let Err(why) = self.turn_off(self.role.timeout / 8, self.role.timeout / 8, call) else { return Ok(()) };
         let server = self.dialect.group;
@@ -423,7 +450,7 @@ impl Service for Database {
         };
         process.kill().map_err(|error| format!("{why}; and {server} cannot be killed: {error}"))?;
         self.stuck_since = None;
-        self.log(format_args!("killed {server}: {why}"));
+        log_at(tracing::Level::ERROR, format_args!("role {}: killed {server}: {why}", self.role.name));
         Ok(())
     }
 
@@ -431,21 +458,16 @@ impl Service for Database {
         true
     }
 
-    fn divergence(&mut self, call: &Call<'_>, probe: &Probe) -> Result<Option<String>, String> {
-        if self.is_unfinished() {
-            return Ok(Some("its rebuild was not finished".to_owned()));
-        }
-        let Some(term) = call.term.filter(|term| term.origin != probe.origin) else { return Ok(None) };
-        let known = term.start.with(&term.position).with(&self.received_from(term.address.as_ref(), probe)?);
-        Ok(probe.position.beyond(&known, term.origin).map(|list| format!("only this host has: {list}")))
+    fn divergence(&mut self, call: &Call<'_>, probe: &Probe) -> Result<Errant, String> {
+        self.find_errant(call, probe)
     }
 
     fn follow(&mut self, call: &Call<'_>) -> Result<(), String> {
         self.follow_address(&self.holder(call)?, call)
     }
 
-    fn mend(&mut self, call: &Call<'_>) -> Result<String, String> {
-        self.drop_errant(&self.holder(call)?, call)
+    fn mend(&mut self, call: &Call<'_>, has_holder: bool) -> Result<String, String> {
+        self.drop_errant(call, has_holder)
     }
 
     fn rebuild(&mut self, call: &Call<'_>) -> Result<(), String> {

@@ -183,8 +183,18 @@ state = 'waiting for handler commit'
 CALL kill_clients();;
 
 -- [pause]
--- Before the binary log is searched for errant transactions.
-STOP REPLICA FOR CHANNEL '';;
+-- No longer run. The name is still accepted in a `statements` file.
+
+-- [demoted]
+-- As paddock_replication, if the administrator cannot log in. super_read_only reads as on while another thread still waits to set it.
+SELECT @@super_read_only AND @@read_only AND IS_FREE_LOCK('paddock_agent') AS demoted, @@hostname AS hostname, @@pid_file AS pid_file;;
+
+-- [uncopied]
+-- With each audit: some of the tables whose rows CLONE would not copy.
+SELECT GROUP_CONCAT(name SEPARATOR ', ') AS uncopied FROM (
+  SELECT CONCAT(table_schema, '.', table_name) AS name FROM information_schema.tables
+  WHERE engine <> 'InnoDB' AND table_schema NOT IN {own_schemas} LIMIT 5
+) AS found;;
 
 -- [inject]
 -- On the holder, for each errant transaction of a standby that has changed no data.

@@ -58,7 +58,7 @@ impl Database {
         Ok(Probe {
             position,
             replication: self.replication(),
-            remark: self.remark(),
+            remark: if call.token.is_some() { self.remark() } else { self.remark_advising("rebuild this host once there is a master") },
             warning: Some(self.warnings().join("; ")).filter(|text| !text.is_empty()),
             is_writable: Some(is_writable),
             instance: reading.instance,

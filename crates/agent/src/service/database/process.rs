@@ -15,7 +15,7 @@ use crate::system::slot::SharedFile;
 const PRINT_DEFAULTS_LIMIT: Duration = Duration::from_millis(500);
 
 /// A running `mariadbd` or `mysqld`.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct ServerProcess {
     pid: Pid,
     /// The start time in clock ticks since boot, which detects pid reuse.

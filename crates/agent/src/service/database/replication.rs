@@ -39,16 +39,19 @@ impl Database {
     /// Formats the last replication error with a remedy. The failed SQL statement is left out, because it may contain application data,
     /// which must not reach the znode in which the error is published.
     pub(super) fn remark(&self) -> String {
-        let rebuild = format!("`paddock agent rebuild {}`", self.role.name);
+        self.remark_advising(&format!("run `paddock agent rebuild {}` here", self.role.name))
+    }
+
+    pub(super) fn remark_advising(&self, rebuild: &str) -> String {
         let (error, remedy) = match [self.status.text("Last_SQL_Error"), self.status.text("Last_IO_Error")] {
             ["", ""] => return String::new(),
-            ["", error] if self.needs_copy() => (error, format!("; run {rebuild} here")),
+            ["", error] if self.needs_copy() => (error, format!("; {rebuild}")),
             ["", error] if self.status.text("Last_IO_Errno") == "1045" => {
                 (error, format!("; correct password_file, or run `paddock agent setup {}` on the master", self.role.name))
             }
             ["", error] if self.status.text("Last_IO_Errno") == "2026" => (error, TLS_REMEDY.to_owned()),
             ["", error] => (error, String::new()),
-            [error, _] => (error, format!("; correct that, or run {rebuild} here")),
+            [error, _] => (error, format!("; correct that, or {rebuild}")),
         };
         format!("{remedy} ({})", without_details(error))
     }
