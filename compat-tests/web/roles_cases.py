@@ -84,8 +84,12 @@ def four_hosts(folder):
 
 def the_master_its_standbys_and_the_hosts_that_may_serve(folder):
     with four_hosts(folder) as (page, _, _):
-        for text in ("db2 east", "42 s", "lags more than max_lag"):
+        for text in ("db2 east", "42 s", "Not ready"):
             page.sees(".role table", text)
+        page.sees(".role-notes", "db3: it lags more than max_lag")
+        assert "position" not in page.text(".role")
+        page.click("#positions")
+        page.sees(".role-notes", "db3: position 85")
         page.sees(".changes", "Term 1: db1, first term")
         page.sees("#hosts tr:last-child", "shop: may serve")
 
@@ -105,7 +109,8 @@ def a_failover_is_shown_as_it_happens(folder):
         page.sees(".holder", "db2 is master")
         start("db1", "east", "124")
         page.sees(".role tbody tr:first-child", "diverged")
-        page.sees(".role tbody tr:first-child", "only this host has: rows 121 to 124")
+        page.sees(".role-notes", "only this host has: rows 121 to 124")
+        page.sees(".role-notes", "with a copy from db2")
         page.sees(".changes li:first-child", "db2, failover")
         page.sees(".changes li:last-child", "Term 1: db1, first term")
         page.sees("#hosts tr:last-child", "shop: may serve")

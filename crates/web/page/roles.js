@@ -32,8 +32,8 @@ function describeRole({ unknown, term, token, holder }) {
 }
 
 function candidateRow(name, report, role) {
-  if (!report) return [element("b", {}, name), badge("no agent", "bad"), "–", "–", "The agent is down or partitioned"];
-  const { state, site, lag_ms: lag, position, reason } = report;
+  if (!report) return [element("b", {}, name), badge("no agent", "bad"), "–", "The agent is down or partitioned"];
+  const { state, site, lag_ms: lag, reason } = report;
   const isInStep = role.term && Object.hasOwn(role.term.in_step, name);
   const waits = { true: "Commits wait for a standby", false: element("span", { class: "amber" }, "A failover may lose data: commits do not wait for a standby") };
   const ready = state !== "standby" ? (waits[report.synchronous] ?? "–") : isInStep ? "In sync, eligible for promotion" : role.term ? "Not listed as in sync" : "Ready";
@@ -41,9 +41,24 @@ function candidateRow(name, report, role) {
     [element("b", {}, name), site ? element("span", { class: "muted" }, ` ${site}`) : []],
     badge(state === "active" && name === role.holder ? "master" : state, state === "standby" && reason ? "warning" : CONDITION_TONES[state]),
     lag === null || state === "active" ? "–" : lag ? `${number(lag / 1000)} s` : "none",
-    position ? code(position) : "–",
-    reason ? element("span", { class: CONDITION_TONES[state] === "bad" ? "red" : "amber" }, reason) : ready,
+    reason ? element("span", { class: CONDITION_TONES[state] === "bad" ? "red" : "amber" }, "Not ready") : ready,
   ];
+}
+
+/** The agents put commands between backticks. */
+const withCommands = (text) => text.split("`").map((part, index) => (index % 2 ? code(part) : part));
+
+/** Each problem with its remedy. Positions can be long GTID sets, so they appear only on request. */
+function roleNotes({ problems = [], candidates = {} }) {
+  const showsPositions = byId("positions").checked;
+  const problemNote = ({ host, problem, remedy }) => element("li", {},
+    element("b", { class: CONDITION_TONES[candidates[host].state] === "bad" ? "red" : "amber" }, `${host}: `),
+    withCommands(showsPositions ? candidates[host].reason : problem),
+    remedy ? element("p", { class: "muted" }, withCommands(sentence(remedy))) : []);
+  const positioned = Object.entries(candidates).filter(([, { position }]) => showsPositions && position);
+  const positionNote = ([host, { position }]) => element("li", {}, element("b", {}, `${host}: `), "position ", code(position));
+  const notes = [...problems.map(problemNote), ...positioned.map(positionNote)];
+  return notes.length ? element("ul", { class: "role-notes" }, notes) : [];
 }
 
 function wrappingTable(columns, rows) {
@@ -62,7 +77,8 @@ function roleCard([name, role]) {
     element("div", { class: "bar" }, element("h2", {}, pathLink(`${rolesView.root}/roles/${name}`, name)), state, role.paused ? badge("failover paused", "warning") : []),
     element("div", { class: "now" },
       element("div", { class: "holder" }, element("h3", {}, headline), element("p", { class: "muted" }, detail)),
-      hosts.length ? wrappingTable(["Host", "State", "Lag", "Position", "Details"], hosts.map((host) => candidateRow(host, lookUp(candidates, host), role))) : []),
+      hosts.length ? wrappingTable(["Host", "State", "Lag", "Details"], hosts.map((host) => candidateRow(host, lookUp(candidates, host), role))) : [],
+      roleNotes(role)),
     changes.length ? element("div", { class: "changes" }, element("h3", {}, "Recent changes"), element("ol", {}, changes.map(change))) : []);
 }
 
@@ -72,7 +88,7 @@ function hostRow([name, { unknown, site, addresses = [], serves = {}, problems =
     [element("b", {}, name), site ? element("span", { class: "muted" }, ` ${site}`) : []],
     addresses.length ? code(addresses.join(", ")) : "–",
     services.length ? services.flat() : "–",
-    problems.length ? problems.map((problem) => element("p", { class: "red" }, problem)) : "–",
+    problems.length ? problems.map((problem) => element("p", { class: "red" }, withCommands(problem))) : "–",
   ];
 }
 
@@ -98,6 +114,7 @@ function openRoles(root) {
   loadRoles();
 }
 
+byId("positions").onchange = loadRoles;
 byId("root-form").onsubmit = (event) => {
   event.preventDefault();
   location.hash = `#roles/${encodePath(byId("root").value.trim().replace(/^\/+|\/+$/g, "") || DEFAULT_ROOT.slice(1))}`;
