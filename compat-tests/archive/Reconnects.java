@@ -44,7 +44,7 @@ public final class Reconnects {
     /** Where the proxy leads; 0 in a gap. */
     private volatile int port;
 
-    private final Random random = new Random();
+    private final Random random = "true".equals(System.getenv("QUICK")) ? new Random(1) : new Random();
     private final ZooKeeper writer;
     private final Map<String, String> truth = new HashMap<>();
     private final List<String> expected = new ArrayList<>();
