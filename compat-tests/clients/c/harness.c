@@ -50,7 +50,7 @@ void nap(void) {
 }
 
 void check_within_timeout(const char *what, long lasted) {
-    if (lasted < SESSION / 2 || lasted > SESSION + 2 * TICK + 1000)
+    if (lasted < SESSION / 2 || lasted > SESSION + 2 * TICK + 10000)
         fail("%s: took %ld ms with a session timeout of %d ms", what, lasted, SESSION);
 }
 

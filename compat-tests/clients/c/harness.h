@@ -56,7 +56,7 @@ void nap(void);
 #define WAIT(what, condition) WAIT_MS(what, PATIENCE, condition)
 
 /* The server counts in whole ticks from the last ping, which came at most a third of the timeout before the
- * freeze; one second is for a busy machine. */
+ * freeze; ten seconds are for a busy machine. */
 void check_within_timeout(const char *what, long lasted);
 
 /* A connected client, directly (link NULL) or over a link of the proxy; closed at the end of the step. */

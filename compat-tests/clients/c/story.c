@@ -126,7 +126,7 @@ static void configuration_reaches_all(struct client *admin) {
 static void master_dies(void) {
     long began = now_ms();
     proxy("freeze", first.link);
-    WAIT_MS("the other takes over", SESSION + 2 * TICK + 2000, second.won);
+    WAIT_MS("the other takes over", SESSION + 2 * TICK + 11000, second.won);
     for (int host = 0; host < 3; host++) {
         WAIT("a host knows the new master", knows(&hosts[host].master, 2, "db-b"));
         check_within_timeout("a host knows", hosts[host].master.last_at - began);

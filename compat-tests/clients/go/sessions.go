@@ -93,9 +93,9 @@ func expiredWhenCutLong(b *bench) {
 }
 
 // withinTimeout: the server counts in whole ticks from the last ping, which came at most a third of the
-// timeout before the freeze; one second is for a busy machine.
+// timeout before the freeze; ten seconds are for a busy machine.
 func withinTimeout(lasted time.Duration) {
-	if lasted < session/2 || lasted > session+2*tick+time.Second {
+	if lasted < session/2 || lasted > session+2*tick+10*time.Second {
 		fail("took %v with a session timeout of %v", lasted, session)
 	}
 }

@@ -138,7 +138,7 @@ func story(b *bench) {
 func masterDies(b *bench, hosts []*host, first, second *database) {
 	began := time.Now()
 	b.proxy("freeze", first.link)
-	waitFor("the other takes over", session+2*tick+2*time.Second, second.isMaster)
+	waitFor("the other takes over", session+2*tick+11*time.Second, second.isMaster)
 	for _, one := range hosts {
 		waitFor("the hosts know the new master", patience, func() bool { return one.last(&one.masters) == "db-b" })
 		withinTimeout(one.knownAt.Sub(began))

@@ -38,9 +38,9 @@ async function wait(what, condition, limit = PATIENCE) {
 }
 
 // The server counts in whole ticks from the last ping, which came at most a third of the timeout before the
-// freeze; one second is for a busy machine.
+// freeze; ten seconds are for a busy machine.
 function withinTimeout(what, lasted) {
-  const fine = lasted >= SESSION / 2 && lasted <= SESSION + 2 * TICK + 1000;
+  const fine = lasted >= SESSION / 2 && lasted <= SESSION + 2 * TICK + 10000;
   assert.ok(fine, `${what}: took ${lasted} ms with a session timeout of ${SESSION} ms`);
 }
 

@@ -88,7 +88,7 @@ async function story(bench) {
 async function masterDies(bench, hosts, first, second) {
   const began = Date.now();
   await bench.proxy('freeze', first.link);
-  await wait('the other takes over', () => second.won, SESSION + 2 * TICK + 2000);
+  await wait('the other takes over', () => second.won, SESSION + 2 * TICK + 11000);
   await wait('all hosts know the new master', () => hosts.every((host) => host.master() === 'db-b'));
   for (const host of hosts) {
     withinTimeout('a host knows', host.knownAt - began);

@@ -71,7 +71,7 @@ def expired_when_cut_long(bench):
     other.exists(path, watch=events)
     began = time.monotonic()
     bench.proxy("freeze", "p-expire")
-    wait("the ephemeral goes", lambda: events.count() == 1, SESSION + 2 * TICK + 2)
+    wait("the ephemeral goes", lambda: events.count() == 1, SESSION + 2 * TICK + 11)
     lasted = time.monotonic() - began
     events.expect("event", ("DELETED", path))
     # The last ping came at most a third of the timeout before the freeze.

@@ -152,9 +152,13 @@ pub(super) fn one_of_two_falls_silent(ensemble: &mut Ensemble, server: usize) ->
     let silent = ensemble.open(server, 2, 10 * TICK_MS as i32);
     ensemble.request(server, 1, 1, OpCode::CREATE, create("/heard", 1));
     ensemble.request(server, 2, 1, OpCode::CREATE, create("/silent", 1));
-    for _ in 0..30 {
+    for ticks in 1..=30 {
         heard.touch(ensemble.now_ms);
         ensemble.advance(TICK_MS);
+        // The session expires after its timeout of ten ticks, and at most two ticks later.
+        if !(10..12).contains(&ticks) {
+            assert_eq!(ensemble.has("/silent"), vec![ticks < 10; 3], "after {ticks} ticks");
+        }
     }
     assert_eq!((ensemble.has("/heard"), ensemble.has("/silent")), (vec![true; 3], vec![false; 3]));
     silent

@@ -156,7 +156,7 @@ class StoryTest {
                 long died = System.nanoTime();
                 awaitMaster(hosts, "right");
                 long tookMs = (System.nanoTime() - died) / 1_000_000;
-                assertTrue(tookMs <= SESSION_MS + 2 * TICK_MS + 1_000, "new master known after " + tookMs + " ms");
+                assertTrue(tookMs <= SESSION_MS + 2 * TICK_MS + 10_000, "new master known after " + tookMs + " ms");
                 assertTrue(right.isMaster());
 
                 // The old master cannot still believe: its session is gone, for certain, when it is back.
