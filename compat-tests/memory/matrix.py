@@ -152,7 +152,6 @@ def survives(folder: pathlib.Path, store: str, names: Iterable[str], hold_second
         scene.start_lockers()
         scene.wait_handovers()
         fills = flood(scene, names, store == "disk", hold_seconds)
-        flood_ceiling = number(scene.members[0], "tree_bytes_max")
         elections = sum("LOOKING:" in line and "quorum lost" in line for server in scene.members for line in server.log_text().splitlines())
         flood_kib, scene.peak_kib = scene.peak_kib, 0
         for server in scene.members:
@@ -168,8 +167,14 @@ def survives(folder: pathlib.Path, store: str, names: Iterable[str], hold_second
         scene.wait_serving()
         scene.wait_handovers()
         client = scene.client()
-        # A restart frees what the allocator has wasted, and a ceiling that had fallen rises again.
-        assert passes(client) != fills or (fills and flood_ceiling < number(new, "tree_bytes_max"))
+        # A restart frees memory that the allocator had wasted, so the limit can differ from the limit during the flood.
+        leader = scene.ensemble.servers[scene.ensemble.leader()]
+        assert number(leader, "tree_bytes_max") > 0
+        was_full = is_full(leader)
+        if passes(client):
+            assert not (was_full and is_full(leader)), "a write has exceeded the tree memory limit that the leader reports"
+        else:
+            assert fills, "a write is rejected although no flood has filled the tree"
         assert client.get_data(floods.BIG)[0] == floods.VALUE
         tree_mib, ceiling_mib = (number(new, name) >> 20 for name in ("tree_bytes", "tree_bytes_max"))
         if fills:
