@@ -18,6 +18,7 @@ class Ensemble:
         kinds = [kind] * count if isinstance(kind, str) else kind
         self.ports = {sid: (servers.free_port(), servers.free_port()) for sid in range(1, len(kinds) + 1)}
         common = {"tickTime": "500", "initLimit": "10", "syncLimit": "4", **(settings or {})}
+        common |= stage.ensemble_timeouts(int(common["tickTime"])) | (settings or {})
         self.servers = {}
         for sid, kind in zip(self.ports, kinds):
             server = Server(kind, folder / str(sid), settings={**common, **self.lines(sid)}, **options)

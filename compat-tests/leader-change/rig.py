@@ -11,6 +11,7 @@ import languages
 import servers
 import stage
 from members import Ensemble, wait_for
+from waiting import retry
 
 HERE = pathlib.Path(__file__).resolve().parent
 # ZooKeeper's usual time limits. Frequent snapshots keep a restart short.
@@ -26,19 +27,16 @@ class TooSlow(AssertionError):
 def patient(case):
     """Repeats a case whose only fault may be that of a busy machine. The summary counts it."""
     def run(folder):
-        cause = None
         for attempt in range(REPEATS + 1):
             try:
                 case(folder / str(attempt))
             except TooSlow as slow:
                 if attempt == REPEATS:
                     raise
-                cause = str(slow).splitlines()[0]
+                stage.report_retry(f"{folder.name}: {str(slow).splitlines()[0]}")
                 servers.kill_all()
             else:
                 break
-        if cause:
-            print(f"unsteady: {folder.name}: {cause}", flush=True)
 
     return run
 
@@ -87,7 +85,7 @@ def transfer(ensemble, to, asked=None):
         assert code == 0 or "has not caught up" in said, said
         return code == 0
 
-    wait_for(done, f"the transfer to {to}")
+    retry(done, f"the transfer to {to}")
     assert settle(ensemble) == to
 
 

@@ -26,7 +26,8 @@ POLL_SECONDS = 0.02
 # A connection that is made while the server starts may be accepted and never answered.
 POLL_ANSWER_SECONDS = 0.5
 # Below the range from which the kernel takes the ports of outgoing connections, so that none of those is met.
-PORTS = range(13000, 32000)
+# The Rust tests have the ports from 10000 to 12999, and the stage go-suite has those from 29000 to 31999.
+PORTS = range(13000, 29000)
 # What both kinds get unless a test says otherwise; a value of None in `settings` takes a line away.
 DEFAULTS = {
     "tickTime": "2000",

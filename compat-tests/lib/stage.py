@@ -21,6 +21,7 @@ TESTS = ROOT / "compat-tests"
 DEPS = TESTS / ".deps"
 WORK = TESTS / ".work"
 SKIPPED = 77
+RETRY_PREFIX = "unsteady: "
 
 
 class Missing(Exception):
@@ -74,6 +75,7 @@ class Stage:
         self.keep = keep
         self.passed = self.failed = self.skipped = 0
         self.left_out = left_to_long(name)
+        random.seed(default_seed())
         self.lock = threading.RLock()
         # A terminated stage must still run the interpreter's exit handlers, which end the servers.
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -137,3 +139,25 @@ def skip_stage(name, why):
 def default_seed() -> int:
     """A fixed seed in the gate, so that a rerun cannot hide a failure, and a fresh one elsewhere."""
     return 1 if os.environ.get("QUICK") == "true" else random.SystemRandom().randrange(10**6)
+
+
+def report_retry(cause: str) -> None:
+    """Prints a line that the summary of compat-tests/run counts. It goes to standard error, since some rigs print JSON."""
+    sys.stderr.write(f"{RETRY_PREFIX}{cause}\n")
+
+
+def ensemble_timeouts(tick_ms: int) -> dict[str, str]:
+    """Settings that keep the gate's load from causing elections in the stages that stages.toml marks with `stable_leader`."""
+    if os.environ.get("QUICK") != "true":
+        return {}
+    stages = tomllib.loads((TESTS / "stages.toml").read_text())["stages"]
+    if not stages.get(pathlib.Path(sys.argv[0]).resolve().parent.name, {}).get("stable_leader"):
+        return {}
+    return {
+        # A failed election can last initLimit, so this stays below the time for which cases wait for a leader.
+        "initLimit": str(max(10, 10_000 // tick_ms)),
+        "syncLimit": str(20_000 // tick_ms),
+        # Followers tolerate a paused leader for three times as long.
+        "paddock.leaderTimeoutMs": "2000",
+        "paddock.leaderPlacement": "false",
+    }

@@ -3,6 +3,8 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
+import stage
+
 SECONDS = 20
 PAUSE_SECONDS = 0.05
 
@@ -23,6 +25,14 @@ def wait_for(question: Callable[[], T], what: str, seconds: float = SECONDS, pau
         if time.monotonic() > deadline:
             raise AssertionError(f"{what} did not come in {seconds} s") from failure
         time.sleep(pause)
+
+
+def retry(attempt: Callable[[], T], what: str, seconds: float = SECONDS) -> T:
+    """Like `wait_for`, for an operation that should succeed at once. If it does not, the summary of the gate counts that."""
+    if answer := attempt():
+        return answer
+    stage.report_retry(f"{what} needed more than one attempt")
+    return wait_for(attempt, what, seconds)
 
 
 def eventually(check: Callable[[], T], seconds: float = SECONDS, pause: float = PAUSE_SECONDS, errors: Errors = (AssertionError,)) -> T:

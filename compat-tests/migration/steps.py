@@ -3,6 +3,7 @@ import re
 import shutil
 import time
 
+import stage
 from members import Ensemble, wait_for
 from programs import expect
 from servers import four_letter
@@ -102,4 +103,5 @@ def verified(operator, sid, block, more="", seconds=VERIFY_SECONDS):
         printed, code = operator.do(sid, block, more)
         if code == 0:
             return printed
+        stage.report_retry(f"{block} on member {sid} exited with status {code}")
     return operator.must(sid, block, more)

@@ -5,6 +5,7 @@ import time
 
 import directories
 import machines
+import stage
 import waits
 import writes
 import zkwire as zk
@@ -141,6 +142,7 @@ class Watcher:
                 break
             except writes.LOST_CONNECTION as error:
                 # A busy machine may cause an election.
+                stage.report_retry(f"a read after step {step} of {procedure} failed: {error}")
                 if time.monotonic() > deadline:
                     view, trees = View([], dict.fromkeys(self.fleet.up, f"a read fails: {error}"), []), {}
                     break

@@ -9,6 +9,7 @@ import time
 
 import zkwire as zk
 from members import sync, wait_for
+from waiting import retry
 
 SECONDS = 20
 VALUE_BYTES = 100
@@ -54,7 +55,7 @@ def write(machines, batch, count, acknowledged):
                         raise AssertionError(str(refusal)) from None
                 acknowledged.add(waiting.pop(0))
         return not waiting
-    wait_for(attempt, f"the acknowledgement of batch {batch}", SECONDS)
+    retry(attempt, f"the acknowledgement of batch {batch}", SECONDS)
     wait_for(lambda: all(applied(machine) >= last_zxid for machine in machines), f"batch {batch} on all members", SECONDS)
 
 

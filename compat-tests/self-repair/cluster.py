@@ -11,6 +11,7 @@ import servers
 import stage
 import zkwire as zk
 from members import Ensemble, sync, wait_for
+from waiting import retry
 
 SECONDS = 60
 # Several elections long: a member that has a vote it should not have shows it in this time.
@@ -104,7 +105,9 @@ def insist(server, action):
                 return [action(client)]
         except (OSError, zk.Closed):
             return None
-    return wait_for(attempt, f"an answer of {server.folder}", SECONDS)[0]
+    # Waiting for a server that is still starting is not a retry.
+    wait_for(lambda: server.serves(1) or not server.running(), f"the service of {server.folder}", SECONDS)
+    return retry(attempt, f"an answer of {server.folder}", SECONDS)[0]
 
 
 def pipelined(client, code, bodies):

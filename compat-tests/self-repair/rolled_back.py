@@ -10,6 +10,7 @@ import disks
 import servers
 from cluster import Cluster
 from servers import Server
+from waiting import retry
 
 # Long enough for two rounds of a loop in which empty voters elect a leader and then step down for the survivor.
 STABLE_SECONDS = 10
@@ -137,7 +138,7 @@ def expect_stable_service(voters: list[Server]) -> None:
             time.sleep(0.2)
         return False
 
-    c.wait_for(is_stable, "uninterrupted service by the voters", c.SECONDS)
+    retry(is_stable, "uninterrupted service by the voters", c.SECONDS)
 
 
 def survivor_that_cannot_lead_is_copied_to_the_voters(folder: pathlib.Path, role: str) -> None:
