@@ -161,6 +161,13 @@ mod tests {
     }
 
     #[test]
+    fn a_lagging_standby_gets_a_remedy() {
+        let mut view = diverged(advice::LAGS, Some(7));
+        view.roles.get_mut("db").unwrap().candidates.get_mut("db2").unwrap().state = Condition::Standby;
+        assert!(lines(&view, false).concat().ends_with("raise max_lag"));
+    }
+
+    #[test]
     fn only_commands_that_can_work_are_advised() {
         assert_eq!(commands(&diverged("rows", Some(7))), ["paddock agent rebuild db"]);
         assert_eq!(commands(&diverged("rows", None)), ["paddock agent promote db --accept-loss"]);

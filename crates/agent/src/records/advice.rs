@@ -9,6 +9,7 @@ use super::{Candidate, Condition};
 
 /// Agents publish these phrases in their reports, and the remedy depends on them.
 pub(crate) const UNFINISHED_REBUILD: &str = "its rebuild was not finished";
+pub(crate) const LAGS: &str = "it lags more than max_lag";
 pub(crate) const HARMLESS: &str = "these transactions change no data";
 pub(crate) const NO_REBUILD_HOOK: &str = "the role has no rebuild hook";
 pub(crate) const UNCOPIED: &str = "no copy can be made while these tables are not InnoDB";
@@ -34,6 +35,8 @@ fn remedy(view: &View, name: &str, role: &RoleView, host: &str) -> Option<String
     let reason = report.reason.as_deref()?;
     if role.is_paused && (report.state == Condition::Standby || reason.contains(HARMLESS)) {
         return Some(format!("run `paddock agent resume {name}` when the maintenance is over"));
+    } else if reason.starts_with(LAGS) {
+        return Some("wait until it catches up; check its load and its long transactions, or raise max_lag".to_owned());
     } else if report.state != Condition::Diverged {
         return None;
     }
