@@ -191,8 +191,8 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
         Command::Check { file: given } => check::run(given.as_ref().unwrap_or(file)).map_err(Failure::Invalid)?,
         Command::Adopt(target) => open_database(file, &target.role)?.adoption_steps()?,
         Command::Setup { target, replace_data } => {
-            let holder = || Operator::open(config().ok()?, &target.role).ok()?.active();
-            open_database(file, &target.role)?.setup(*replace_data, &holder)?
+            let read_role = || Some(Operator::open(config().ok()?, &target.role).ok()?.view().clone());
+            open_database(file, &target.role)?.setup(*replace_data, &read_role)?
         }
         Command::Mend(target) => {
             let mut database = open_database(file, &target.role)?;

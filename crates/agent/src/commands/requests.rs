@@ -105,6 +105,10 @@ impl Operator {
         }
     }
 
+    pub fn view(&self) -> &RoleView {
+        &self.role
+    }
+
     /// Returns the record of the current master, if a host has been elected and has promoted its service.
     pub fn active(&self) -> Option<Term> {
         self.role.active().cloned()

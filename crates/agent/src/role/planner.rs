@@ -135,6 +135,8 @@ struct TermState {
     token: Option<i64>,
     followed_at: Option<Moment>,
     failback_since: Option<Moment>,
+    /// Since when this replica has been eligible for the first term.
+    eligible_since: Option<Moment>,
     /// When the promotion started to wait for the local disk. The record that names this host as master must be saved before a promotion.
     unsaved_since: Option<Moment>,
     lag: Lag,
@@ -627,8 +629,18 @@ impl Planner<'_> {
         }
         let accepts_loss = self.view.asked(Action::AcceptLoss).is_some_and(|request| request.host == self.name) && self.backoff.is_none();
         let turn_at = state.machine.claim_at().map(|free| free + succession::claim_delay(self.role, &self.view, self.name, &self.report));
+        let turn_at = turn_at.filter(|_| !self.yields_first_term(at.now, probe));
         let is_wanted = accepts_loss || (self.report.is_ready() && turn_at.is_some_and(|turn| at.now >= turn));
         (step == Step::Claim && is_wanted && at.has_quorum()).then_some(ClaimIntent { accepts_loss })
+    }
+
+    /// Whether this replica still leaves the first term to its source, whose address the application may use. The wait is limited, because
+    /// the source may be ineligible, or a replica itself.
+    fn yields_first_term(&mut self, now: Moment, probe: &Probe) -> bool {
+        let is_replica = matches!(probe.replication, Replication::From(_) | Replication::Connecting(_)) && !self.is_adopted_writer;
+        let yields = is_replica && self.view.term.is_none() && self.role.prefer.is_none() && self.report.is_ready();
+        self.memory.eligible_since = yields.then(|| self.memory.eligible_since.unwrap_or(now));
+        self.memory.eligible_since.is_some_and(|since| now < since + self.role.timeout * 2)
     }
 
     /// Asks the session thread to record this host as the new master, unless the service has restarted since `intent` was decided.

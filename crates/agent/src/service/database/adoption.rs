@@ -1,11 +1,9 @@
 //! Puts a running master and standby under the agents' control without downtime. This module lists the remaining steps for the operator,
 //! and keeps the existing master writable until the agents have elected it. The agent would otherwise demote every database at startup.
 
-use std::fs;
-
-use super::client::{Client, Row};
-use super::{Database, swap};
-use crate::records::names::Address;
+use super::client::Row;
+use super::setup::{READ_ONLY_LINE, Survey};
+use super::{Call, Database, peers, swap};
 
 /// The marker file through which `paddock agent setup` tells the agent that this database was already master and should stay writable.
 const MARK: &str = "adopted-writer";
@@ -29,6 +27,10 @@ struct PairMember {
 }
 
 impl PairMember {
+    fn is_writable(&self) -> bool {
+        self.row.text("writable") == "1"
+    }
+
     fn gtid_step(&self) -> usize {
         GTID_MODES.iter().position(|mode| *mode == self.row.text("gtid_mode")).unwrap_or(GTID_MODES.len() - 1)
     }
@@ -81,79 +83,115 @@ impl Database {
 
     /// Whether to skip this demotion because the server was already master before the agents managed it. Only the first demotion after
     /// startup is skipped, so the agent can still demote the server if another host is elected master.
-    pub(super) fn skips_demotion(&mut self) -> bool {
+    pub(super) fn skips_demotion(&mut self, call: &Call<'_>) -> Result<bool, String> {
+        // `setup` may be running. It writes the marker before the schema, so the marker's absence counts only once the schema exists.
+        if self.adoption == Adoption::Unchecked && call.term.is_none() && call.token.is_none() {
+            match self.connect()?.query("", self.role.timeout / 2, call.cancelled) {
+                Err(why) if why.is_missing_object() => return Err(why.into()),
+                _ => {}
+            }
+        }
         let is_left_on = self.adoption == Adoption::Unchecked && self.state_file(MARK).exists();
         if is_left_on {
             self.adoption = Adoption::LeftOn;
         } else if self.adoption == Adoption::LeftOn {
             self.adoption = Adoption::Over;
         }
-        is_left_on
+        Ok(is_left_on)
     }
 
     pub(super) fn end_adoption(&mut self) -> Result<(), String> {
         self.adoption = Adoption::Over;
-        let path = self.state_file(MARK);
-        if !path.exists() {
-            return Ok(());
-        }
-        let removed = fs::remove_file(&path).and_then(|()| fs::File::open(&self.dir)?.sync_all());
-        removed.map_err(|error| format!("cannot remove {}: {error}", path.display()))
+        swap::remove_durably(&self.state_file(MARK))
     }
 
-    /// Reads a peer's settings as the agent's replication user or, failing that, with this server's existing replication credentials.
-    fn read_peer(&self, peer: &Address, own: &Row) -> Option<Row> {
-        let ask = |client: Result<Client, String>| client.ok()?.query(&self.sql("adoption", &[]), self.role.timeout, &|| false).ok();
-        ask(self.connect_to(peer)).or_else(|| {
-            let text = |column| super::events::from_hex(own.text(column)).filter(|_| own.text("source_host") == peer.host);
-            ask(Client::start(
-                self.remote(&self.settings.client, peer, &text("source_user")?, &text("source_password")?),
-                self.dialect.product,
-            ))
-        })
+    /// Fails if the last master accepts writes although its agent has released the role. That happens when an operator removes the agent,
+    /// and promoting this standby would then create a second master.
+    pub(super) fn require_no_unmanaged_master(&self, call: &Call<'_>) -> Result<(), String> {
+        let is_abandoned = call.term.is_some_and(|term| term.is_final && term.successor.is_none());
+        let Some(last) = self.holder(call).ok().filter(|_| is_abandoned) else { return Ok(()) };
+        let ask = || self.connect_to(&last).ok()?.query(&self.sql("adoption", &[]), self.role.timeout / 4, call.cancelled).ok();
+        if ask().is_some_and(|row| row.text("writable") == "1") {
+            return Err(format!("{last} accepts writes without holding the role; start its agent, or stop this one"));
+        }
+        Ok(())
+    }
+
+    /// Lists the changes to `my.cnf`. A restart must leave the master writable and the standby read-only. `servers` starts with this one.
+    fn option_steps(&self, survey: &Survey, servers: &[PairMember], has_one_writer: bool) -> Vec<String> {
+        let (later, own_lines): (Vec<_>, Vec<_>) =
+            survey.lines.iter().map(String::as_str).filter(|line| !self.is_online(line)).partition(|line| survey.is_for_next_start(line));
+        let mut steps = Vec::new();
+        for (index, server) in servers.iter().enumerate() {
+            let name = &server.name;
+            let mut lines: Vec<_> = server.row.text("needs_restart").split_whitespace().collect();
+            lines.extend(own_lines.iter().filter(|_| index == 0));
+            if lines.is_empty() {
+                steps.extend(later.iter().filter(|_| index == 0).map(|line| format!("on {name}: add {line} to my.cnf; do not restart it")));
+                continue;
+            }
+            lines.push(READ_ONLY_LINE);
+            lines.sort_unstable();
+            lines.dedup();
+            let afterwards = match (server.is_writable(), has_one_writer) {
+                (true, true) => "; then run SET GLOBAL read_only = OFF;",
+                (true, false) => "; then, only if the application writes to it, run SET GLOBAL read_only = OFF;",
+                (false, _) => "",
+            };
+            steps.push(format!("on {name}: add {} to my.cnf, and restart it{afterwards}", lines.join(" ")));
+            // By default, a replica waits for a minute before it reconnects.
+            let replicas = self.role.peers.iter().filter(|peer| index == 0 && peers::is_replica(&survey.own, peer));
+            let own = self.role.address.iter().filter(|_| index > 0 && self.source_of(&survey.own).is_some());
+            steps.extend(replicas.chain(own).map(|replica| format!("on {replica}: STOP REPLICA; START REPLICA;")));
+        }
+        steps
     }
 
     /// Returns the output of `paddock agent adopt`: the steps that remain before the agents can manage this database and its peers.
     pub fn adoption_steps(&self) -> Result<String, String> {
         let survey = self.survey(self.role.hook_timeout)?;
-        let own = self.connect_without_schema(&[])?.query(&self.sql("adoption source_login", &[]), self.role.hook_timeout, &|| false)?;
+        let own = &survey.own;
+        let name = self.role.address.as_ref().map(ToString::to_string).unwrap_or_default();
+        let row = self.connect_without_schema(&[])?.query(&self.sql("adoption", &[]), self.role.hook_timeout, &|| false)?;
+        let mut servers = vec![PairMember { name: name.clone(), row }];
         let mut lines = Vec::new();
-        let mut servers = Vec::new();
         for peer in &self.role.peers {
-            match self.read_peer(peer, &own) {
+            match self.read_peer(peer, own) {
                 Some(row) => servers.push(PairMember { name: peer.to_string(), row }),
                 None => lines.push(format!(
-                    "{peer} cannot be read from here. Run this command there too, and complete each step on both servers before the \
-                     next."
+                    "{peer} cannot be read from here, so it may accept writes or need other steps. Run this command there too, and \
+                     complete each step on both servers before the next."
                 )),
             }
         }
-        servers.insert(0, PairMember { name: self.role.address.as_ref().map(ToString::to_string).unwrap_or_default(), row: own });
-        let (writers, others): (Vec<_>, Vec<_>) = servers.iter().partition(|server| server.row.text("writable") == "1");
+        let has_read_all = lines.is_empty();
+        let is_managed = self.is_managed(own);
+        let (writers, others): (Vec<_>, Vec<_>) = servers.iter().partition(|server| server.is_writable());
+        let is_only_replica = self.source_of(own).is_some() && !self.role.peers.iter().any(|peer| peers::is_replica(own, peer));
+        let master = writers.first().filter(|_| has_read_all && writers.len() == 1 && !(is_only_replica && servers[0].is_writable()));
         let mut steps = Vec::new();
         if writers.len() > 1 {
             steps.push("on the server that receives no application writes: SET GLOBAL read_only = ON;".to_owned());
+        } else if writers.is_empty() && has_read_all && !is_managed {
+            steps.push("only on the server to which the application writes: SET GLOBAL read_only = OFF;".to_owned());
         }
-        for server in &servers {
-            let own_lines = survey.lines.iter().filter(|line| std::ptr::eq(server, &servers[0]) && !self.is_online(line));
-            let mut restart: Vec<_> = server.row.text("needs_restart").split_whitespace().chain(own_lines.map(String::as_str)).collect();
-            restart.sort_unstable();
-            restart.dedup();
-            steps.extend((!restart.is_empty()).then(|| format!("on {}: add {} to my.cnf, and restart it", server.name, restart.join(" "))));
+        let is_replicating = [self.dialect.receiver, self.dialect.applier].iter().all(|column| own.text(column) == "Yes");
+        if let Some(source) = self.source_of(own).filter(|_| !is_replicating && !is_managed) {
+            steps.push(format!("on {name}: replication from {source} is not running {}", self.replication_state(own)));
         }
+        steps.extend(self.option_steps(&survey, &servers, master.is_some()));
         steps.extend(if self.is_mariadb() { Vec::new() } else { online_steps(&servers) });
-        let names = |servers: &[&PairMember]| servers.iter().map(|server| server.name.clone()).collect::<Vec<_>>().join(" and ");
-        let is_managed = self.process_file().exists() && survey.own.count("own_tables") > 0;
         if !is_managed {
-            let order = if writers.len() == 1 && !others.is_empty() {
-                [names(&writers), names(&others)]
-            } else {
-                ["the writer", "the other server"].map(String::from)
-            };
+            let order = master.map_or(vec!["the writer", "the other server"], |master| {
+                std::iter::once(master).chain(&others).map(|server| server.name.as_str()).collect()
+            });
             steps.extend(order.iter().map(|name| format!("on {name}: paddock agent setup {}", self.role.name)));
             steps.push("on both: systemctl enable --now paddock-agent".to_owned());
         }
-        lines.extend((writers.len() == 1).then(|| format!("{} accepts the writes, and will remain the master.", names(&writers))));
+        lines.extend(master.map(|master| format!("{} accepts the writes, and will remain the master.", master.name)));
+        if has_read_all && !is_managed {
+            lines.push("Run this command on the other server too, to check its my.cnf and its replication.".to_owned());
+        }
         lines.extend(steps.is_empty().then(|| "No step is left here: `paddock agent status` shows the pair.".to_owned()));
         lines.extend(steps.iter().zip(1..).map(|(step, number)| format!("{number:2}. {step}")));
         lines.extend(survey.warnings.iter().map(|warning| format!("warning: {warning}")));

@@ -95,8 +95,8 @@ impl Database {
     }
 
     /// Persists `super_read_only`, so that MySQL starts read-only regardless of `my.cnf` and earlier persisted values.
-    pub(super) fn persist_read_only(&self) -> Result<(), String> {
-        let row = self.connect_without_schema(&[])?.query(&self.sql("persist", &[]), self.role.timeout / 6, &|| false);
+    pub(super) fn persist_read_only_within(&self, limit: Duration) -> Result<(), String> {
+        let row = self.connect_without_schema(&[])?.query(&self.sql("persist", &[]), limit, &|| false);
         let is_loaded =
             row.map_err(|why| format!("the database would start writable, and SET PERSIST has failed: {why}"))?.text("is_loaded") == "1";
         if is_loaded {
@@ -112,7 +112,7 @@ impl Database {
         if !self.would_start_writable(&self.status, by_options) {
             self.audit.start_problem = None;
         } else if Moment::now() >= self.audit.persist_at {
-            self.audit.start_problem = self.persist_read_only().err();
+            self.audit.start_problem = self.persist_read_only_within(self.role.timeout / 6).err();
             match self.audit.start_problem {
                 Some(_) => self.audit.persist_at = Moment::now() + INTERVAL,
                 None => self.log("persisted super_read_only, because the database would have started writable"),

@@ -69,6 +69,13 @@ pub(super) enum QueryError {
     TooLong,
 }
 
+impl QueryError {
+    /// Whether the schema or the table does not exist.
+    pub fn is_missing_object(&self) -> bool {
+        matches!(self, Self::Failed(why) if why.contains("ERROR 1049 ") || why.contains("ERROR 1146 "))
+    }
+}
+
 impl From<QueryError> for String {
     fn from(error: QueryError) -> Self {
         error.to_string()

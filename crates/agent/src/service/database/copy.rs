@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::client::Row;
+use super::client::{QueryError, Row};
 use super::dialect::{escaped, series};
 use super::swap::{self, Swap};
 use super::{Call, Database};
@@ -20,6 +20,8 @@ use crate::system::process::{self, Program};
 /// The agent keeps the old data each time it replaces a database with a peer's copy. While such data is on the database's disk, another
 /// copy must leave 1/5 of that disk free.
 const SPARE_DIVISOR: u64 = 5;
+/// The state file that exists from the moment `setup` decides to copy a peer's data until replication is configured.
+const UNFILLED: &str = "unfilled";
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why a peer's data files could not be copied (a physical copy). The old data is untouched in either case.
@@ -90,6 +92,35 @@ pub(super) fn require_free_space(dir: &Path, bytes: u64) -> Result<(), String> {
 }
 
 impl Database {
+    pub(super) fn mark_unfilled(&self) -> Result<(), String> {
+        swap::write_durably(&self.state_file(UNFILLED), "")
+    }
+
+    pub(super) fn mark_filled(&self) -> Result<(), String> {
+        swap::remove_durably(&self.state_file(UNFILLED))
+    }
+
+    /// Fails until `setup` has finished its copy. An empty database could otherwise replay the master's binary log and count as a standby,
+    /// although it lacks all data that is older than the log.
+    pub(super) fn require_filled(&self) -> Result<(), String> {
+        if !self.state_file(UNFILLED).exists() {
+            return Ok(());
+        }
+        Err(format!(
+            "the initial copy is not complete; unless it is still running, run `paddock agent setup {}` on this host",
+            self.role.name
+        ))
+    }
+
+    pub(super) fn explain_login_after_copy(&self, error: QueryError) -> String {
+        let QueryError::LoginRefused(why) = error else { return error.into() };
+        format!(
+            "the copy has replaced this database's accounts with the master's; put the master's administrator password into \
+             defaults_file, and run `paddock agent setup {}` on this host to finish ({why})",
+            self.role.name
+        )
+    }
+
     pub(super) fn run_long(&self, command: &mut Command, cancelled: &dyn Fn() -> bool) -> Result<(), String> {
         let result = process::run(command, self.role.rebuild_timeout, cancelled).and_then(process::Output::success);
         result.map(drop).map_err(|why| format!("{}: {why}", command.get_program().display()))
@@ -132,7 +163,9 @@ impl Database {
             let units = process.units(self.role.hook_timeout)?;
             Some(["stop", "start"].map(|verb| Program([&["systemctl".to_owned(), verb.to_owned()], &units[..]].concat())).into())
         });
-        let starts_scheduler = || process.options(self.dialect, call.cancelled).is_none_or(|options| options.is_on("event-scheduler"));
+        let options = process.options_within(self.role.hook_timeout, self.dialect, call.cancelled);
+        let starts_scheduler = || options.as_ref().is_none_or(|options| options.is_on("event-scheduler"));
+        let starts_read_only = options.as_ref().map(|options| options.is_on(self.dialect.read_only_option));
         let has_events = || {
             let row = self.connect_to(plan.source).ok()?.query(&self.sql("events", &[]), self.role.hook_timeout, call.cancelled).ok()?;
             Some(row.count("enabled_events") > 0)
@@ -145,6 +178,8 @@ impl Database {
             Err(format!("CLONE copies only the data of InnoDB tables; change the engine of {}", peer.text("uncopied")))
         } else if self.is_mariadb() && starts_scheduler() && has_events() != Some(false) {
             Err("the copied events would run on this host when the database starts; remove event-scheduler from my.cnf".to_owned())
+        } else if self.is_mariadb() && starts_read_only == Some(false) {
+            Err("the database would restart as a second writable master; add read-only=1 to my.cnf".to_owned())
         } else {
             control.ok_or_else(|| "the server has no systemd unit, and the role lacks the keys stop and start".to_owned())
         }

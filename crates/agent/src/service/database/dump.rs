@@ -38,6 +38,15 @@ fn tables(one: &Row, other: &Row, differ: impl Fn(&str, &str) -> bool) -> Option
 }
 
 impl Database {
+    /// Whether the tables of this MariaDB server come from a dump that was not completely loaded and verified.
+    pub(super) fn has_unfinished_dump(&self) -> Result<bool, String> {
+        let statement = "SELECT id FROM paddock_agent.unfinished_rebuild;;";
+        match self.connect_without_schema(&[])?.query(statement, self.role.hook_timeout, &|| false) {
+            Err(why) if why.is_missing_object() => Ok(false),
+            row => Ok(!row?.text("id").is_empty()),
+        }
+    }
+
     /// Runs the dump command, and returns the fsynced output file, which only its owner can read.
     fn dump(&self, command: &mut Command, path: &Path, progress: &Progress<'_>) -> Result<File, String> {
         let failed = |error| format!("cannot write {}: {error}", path.display());

@@ -14,11 +14,13 @@ mod dump;
 mod events;
 mod login;
 mod mend;
+mod peers;
 mod probe;
 mod process;
 mod replication;
 mod seal;
 mod setup;
+mod setup_plan;
 mod stall;
 mod swap;
 mod tls;
@@ -99,8 +101,7 @@ pub(crate) struct Database {
     is_healthy: bool,
     stall: stall::Stall,
     adoption: Adoption,
-    /// Whether the peers have already been asked for their replication TLS settings.
-    knows_peer_tls: bool,
+    tls_exchange: tls::Exchange,
     /// Whether the last promotion reached the statements that make the server writable.
     may_be_writable: bool,
 }
@@ -131,7 +132,7 @@ impl Database {
             is_healthy: false,
             stall: stall::Stall::default(),
             adoption: Adoption::Unchecked,
-            knows_peer_tls: false,
+            tls_exchange: tls::Exchange::default(),
             may_be_writable: true,
         })
     }
@@ -371,6 +372,7 @@ impl Service for Database {
     }
 
     fn prepare(&mut self, call: &Call<'_>, accepts_loss: bool) -> Result<Probe, String> {
+        self.require_no_unmanaged_master(call)?;
         let deadline = Moment::now() + self.role.hook_timeout;
         let mut evict_clients_at = Moment::now() + self.role.timeout / 6;
         if self.busy().is_some() {
@@ -417,7 +419,7 @@ impl Service for Database {
     }
 
     fn demote(&mut self, call: &Call<'_>) -> Result<(), String> {
-        if self.skips_demotion() {
+        if self.skips_demotion(call)? {
             return Ok(());
         }
         // Give a healthy server extra time to roll back killed writes. This is safe, because the caller cancels this call once the expired

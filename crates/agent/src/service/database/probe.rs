@@ -18,6 +18,7 @@ const EVENT_SILENCE_MAX: Duration = Duration::from_millis(2500);
 impl Database {
     pub(super) fn examine(&mut self, call: &Call<'_>) -> Result<Probe, String> {
         self.resume_swap(call)?;
+        self.require_filled()?;
         self.status = self.read_status(call)?;
         let row = &self.status;
         let reading = ClockSample {

@@ -78,11 +78,15 @@ impl ServerProcess {
 
     /// Returns the options that the server would get if it restarted with the current option files, or `None` if they are unknown.
     pub fn options(self, dialect: &Dialect, cancelled: &dyn Fn() -> bool) -> Option<Options> {
+        self.options_within(PRINT_DEFAULTS_LIMIT, dialect, cancelled)
+    }
+
+    pub fn options_within(self, limit: Duration, dialect: &Dialect, cancelled: &dyn Fn() -> bool) -> Option<Options> {
         let line = fs::read_to_string(format!("/proc/{}/cmdline", self.pid.as_raw_pid())).ok()?;
         let mut command = Command::new("my_print_defaults");
         command.args(line.split('\0').filter(|word| word.starts_with("--defaults-") || *word == "--no-defaults"));
         command.args(if dialect.group == "mariadbd" { &["--mysqld"][..] } else { &["mysqld", "server"] });
-        let printed = process::run(command.stdin(Stdio::null()), PRINT_DEFAULTS_LIMIT, cancelled).ok()?.success().ok()?;
+        let printed = process::run(command.stdin(Stdio::null()), limit, cancelled).ok()?.success().ok()?;
         // If `usual_option` is missing, `my_print_defaults` did not read the server's own option files, which may be inside a container.
         Some(Options::parse(&format!("{printed}\n{}", line.replace('\0', "\n")))).filter(|options| options.0.contains(dialect.usual_option))
     }

@@ -1,7 +1,7 @@
 //! Interprets a standby's replication status, and points its replication at the master. The master's address comes from a znode, so it must
 //! be checked against `peers` before the agent connects to it.
 
-use super::client::TLS_REMEDY;
+use super::client::{Row, TLS_REMEDY};
 use super::{Call, Database};
 use crate::records::names::Address;
 use crate::records::position::Position;
@@ -10,8 +10,21 @@ use crate::service::{Probe, Replication};
 impl Database {
     /// Returns the configured replication source.
     pub(super) fn source(&self) -> Address {
-        let port = self.status.text(self.dialect.source_port).parse().unwrap_or(0);
-        Address { host: self.status.text(self.dialect.source_host).to_owned(), port }
+        self.source_of(&self.status).unwrap_or(Address { host: String::new(), port: 0 })
+    }
+
+    pub(super) fn source_of(&self, status: &Row) -> Option<Address> {
+        let host = Some(status.text(self.dialect.source_host)).filter(|host| !host.is_empty())?;
+        Some(Address { host: host.to_owned(), port: status.text(self.dialect.source_port).parse().unwrap_or(0) })
+    }
+
+    /// Describes replication that no agent manages yet, with the remedy if it is not running.
+    pub(super) fn replication_state(&self, status: &Row) -> String {
+        let [receiver, applier] = [self.dialect.receiver, self.dialect.applier].map(|column| status.text(column));
+        let error = ["Last_SQL_Error", "Last_IO_Error"].into_iter().map(|column| status.text(column)).find(|error| !error.is_empty());
+        let error = error.map(|error| format!(": {}", without_details(error))).unwrap_or_default();
+        let remedy = if [receiver, applier] == ["Yes"; 2] { "" } else { "; correct any error, and run STOP REPLICA; START REPLICA;" };
+        format!("(receiver {receiver}, applier {applier}{error}){remedy}")
     }
 
     pub(super) fn is_applying(&self) -> bool {
@@ -21,7 +34,10 @@ impl Database {
     pub(super) fn replication(&self) -> Replication {
         let row = &self.status;
         let (column, wanted) = self.dialect.uses_gtids;
-        let has_tls = self.settings.tls.as_ref().is_none_or(|wanted| self.tls_of(row).is_some_and(|tls| tls == *wanted));
+        let has_tls = match &self.settings.tls {
+            Some(wanted) => self.tls_of(row).as_ref() == Some(wanted),
+            None => self.tls().is_none() || self.tls_of(row).is_some(),
+        };
         let is_set_up = row.text(column) == wanted && (row.text("acknowledges") == "1") == self.role.lossless && has_tls;
         match (row.text(self.dialect.receiver), is_set_up && self.is_applying()) {
             ("Yes", true) => Replication::From(self.source()),

@@ -1,45 +1,48 @@
 //! Implements `paddock agent setup` and the database checks of `paddock agent check`.
 //!
-//! `setup` must be safe to repeat, and must not replace a database's existing tables without `--replace-data`.
+//! `setup` first reads all databases, then lets `setup_plan` decide, and only then changes this database. It can be interrupted at any
+//! point, so each protection is stored before the change that needs it.
 
 use std::net::{IpAddr, TcpListener};
 use std::time::Duration;
 
 use super::client::{Client, QueryError, Row};
+use super::peers::{self, Answer, MARKER_PASSWORD};
+use super::setup_plan::{Facts, Holder, Peer, Plan, ServerState, Source};
 use super::{Call, Database, audit};
 use crate::records::Term;
 use crate::records::names::Address;
+use crate::records::view::RoleView;
 use crate::system::clock::Moment;
 
-/// A locked database account that `paddock agent setup` creates. If a peer rejects the replication user, the agent tries this account: an
-/// "account locked" error shows that the peer is set up, but with a different replication password. This account's password is not secret,
-/// and only has to satisfy password policies.
-const MARKER_USER: &str = "paddock_marker";
-const MARKER_PASSWORD: &str = "Locked-account-0";
+/// The `my.cnf` line that makes MariaDB start read-only.
+pub(super) const READ_ONLY_LINE: &str = "read-only=1";
 /// The query timeout for `paddock agent check`. It is short because the command runs on every `systemctl reload`.
 const CHECK_LIMIT: Duration = Duration::from_secs(3);
-
-/// The result of authenticating to the peers as the replication user.
-enum Peers {
-    /// This peer accepted the credentials. The row holds the peer's version, paths, size and replication position.
-    Accepted(Address, Box<Row>),
-    /// This peer is set up, but has a different replication password.
-    OtherPassword(Address),
-    /// No peer is set up, or the peers were set up by a version that did not create the locked account `paddock_marker`, by which a
-    /// completed setup is recognized.
-    Refused,
-}
 
 /// What `paddock agent setup` and `paddock agent check` have found out about this host's database.
 pub(super) struct Survey {
     /// The query results that describe this database: its version, settings, accounts, scheduled events and replication status.
     pub own: Row,
-    peers: Result<Peers, String>,
+    peers: Vec<Answer>,
     /// The lines that must be added to `my.cnf`.
     pub lines: Vec<String>,
     pub warnings: Vec<String>,
     /// Whether MySQL would start writable.
     starts_writable: bool,
+    /// Whether the server's option files could be read.
+    knows_options: bool,
+}
+
+impl Survey {
+    fn peer(&self) -> &Answer {
+        self.peers.first().unwrap_or(&Answer::Refused)
+    }
+
+    /// Whether this `my.cnf` line matters only at the next start, and `setup` can verify it without a restart.
+    pub fn is_for_next_start(&self, line: &str) -> bool {
+        line == READ_ONLY_LINE && self.knows_options
+    }
 }
 
 /// Whether a server with this `bind_address` accepts only local connections.
@@ -47,34 +50,24 @@ fn is_loopback(bind_address: &str) -> bool {
     bind_address.split(',').all(|address| address == "localhost" || address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()))
 }
 
-impl Database {
-    /// Tries the replication credentials on each peer. An unreachable peer is an error, because it may be the one that has the data.
-    fn ask_peers(&self, limit: Duration) -> Result<Peers, String> {
-        let mut found = Peers::Refused;
-        for peer in &self.role.peers {
-            match self.connect_to(peer)?.query(&self.sql("facts", &[]), limit, &|| false) {
-                Ok(facts) => return Ok(Peers::Accepted(peer.clone(), Box::new(facts))),
-                Err(QueryError::LoginRefused(_)) => {}
-                Err(why) => return Err(format!("cannot query the peer {peer}: {why}")),
-            }
-            let marker = self.remote(&self.settings.client, peer, MARKER_USER, MARKER_PASSWORD);
-            if let Err(QueryError::Locked(_)) = Client::start(marker, self.dialect.product)?.query("", limit, &|| false) {
-                found = Peers::OtherPassword(peer.clone());
-            }
-        }
-        Ok(found)
-    }
+fn has_account(own: &Row, address: &Address) -> bool {
+    own.text("user_hosts").split(',').any(|host| host.eq_ignore_ascii_case(&address.host))
+}
 
-    fn missing_lines(&self, own: &Row, starts_read_only: bool, peers: Option<&Peers>) -> Vec<String> {
+impl Database {
+    fn missing_lines(&self, own: &Row, starts_read_only: bool, peers: &[Answer]) -> Vec<String> {
         let mut lines: Vec<String> = own.text("missing").split_whitespace().map(String::from).collect();
         if self.is_mariadb() && !starts_read_only {
-            lines.push(format!("{}=1", self.dialect.read_only_option));
+            lines.push(READ_ONLY_LINE.to_owned());
         }
         if is_loopback(own.text("bind_address")) && self.role.address.as_ref().is_some_and(|address| !is_loopback(&address.host)) {
             lines.push("bind-address=*".to_owned());
         }
-        if let Some(Peers::Accepted(_, peer)) = peers {
-            lines.extend((peer.text("server_id") == own.text("server_id")).then(|| format!("server-id={}", own.count("server_id") + 1)));
+        let ids: Vec<u64> = peers.iter().filter_map(Answer::facts).map(|peer| peer.count("server_id")).collect();
+        if ids.contains(&own.count("server_id")) {
+            lines.extend((own.count("server_id")..u64::MAX).find(|id| !ids.contains(id)).map(|id| format!("server-id={id}")));
+        }
+        if let Some(peer) = peers.iter().find_map(Answer::facts) {
             lines.extend((peer.text("domain") != own.text("domain")).then(|| format!("gtid-domain-id={}", peer.text("domain"))));
         }
         lines
@@ -86,29 +79,33 @@ impl Database {
         let mut plain = Client::start(self.local(&self.settings.client), self.dialect.product)?;
         let untested = self.dialect.check_version(plain.query("SELECT @@version AS version;;", limit, &|| false)?.text("version"))?;
         let mut client = self.connect_without_schema(&[])?;
-        let own = client.query(&self.sql("facts check audit events event_names persisted source", &[]), limit, &|| false)?;
+        let own = client.query(&self.sql("facts check audit events event_names persisted source replicas", &[]), limit, &|| false)?;
         let peers = self.ask_peers(limit);
-        let options = self.server_process(&own).and_then(|process| process.options(self.dialect, &|| false));
+        let options = self.server_process(&own).and_then(|process| process.options_within(limit, self.dialect, &|| false));
         // Once `read_only` was changed at runtime, its startup value is unknown. Assume that an earlier `setup` has checked it.
+        // A MariaDB master must be made writable at runtime, so another restart would not reveal the value: only a warning is possible.
         let started_read_only = match own.text("starts_read_only") {
-            "unknown" => own.count("own_tables") > 0,
+            "unknown" => self.is_mariadb() || own.count("own_tables") > 0,
             told => told != "OFF",
         };
         let starts_read_only = options.as_ref().map_or(started_read_only, |options| options.is_on(self.dialect.read_only_option));
         let starts_writable = self.would_start_writable(&own, Some(starts_read_only));
-        let lines = self.missing_lines(&own, starts_read_only, peers.as_ref().ok());
+        let lines = self.missing_lines(&own, starts_read_only, &peers);
         let mut warnings: Vec<String> =
             untested.into_iter().chain(self.findings(&own, options.as_ref())).chain(audit::unsafe_settings(&own)).collect();
         warnings.extend(self.option_findings(options.as_ref().filter(|_| lines.is_empty()), !own.text("event_names").is_empty()));
         let uncopied = Some(own.text("uncopied")).filter(|names| !names.is_empty());
         warnings.extend(uncopied.map(|names| format!("no copy can be made while these tables are not InnoDB: {names}")));
+        if self.is_mariadb() && options.is_none() && own.text("starts_read_only") == "unknown" && own.count("own_tables") == 0 {
+            warnings.push(format!("the server's option files cannot be read; make sure that my.cnf has {READ_ONLY_LINE}"));
+        }
         let address = self.role.address.iter().filter(|_| lines.is_empty());
         let is_closed = |address: &&Address| {
             self.connect_to(address).is_ok_and(|mut own| matches!(own.query("", limit, &|| false), Err(QueryError::Unreachable(_))))
         };
         warnings
             .extend(address.filter(is_closed).map(|address| format!("no database answers at address {address}, as seen from this host")));
-        Ok(Survey { own, peers, lines, warnings, starts_writable })
+        Ok(Survey { own, peers, lines, warnings, starts_writable, knows_options: options.is_some() })
     }
 
     /// Inspects this database and its peers. If a peer's `setup` has just created the replication user, waits briefly for that user to be
@@ -118,7 +115,7 @@ impl Database {
         loop {
             let survey = self.survey(self.role.hook_timeout)?;
             let is_awaited = survey.own.count("users") == 0 && survey.own.text(self.dialect.applier) == "Yes";
-            if !is_awaited || !matches!(survey.peers, Ok(Peers::Accepted(..))) || Moment::now() >= deadline {
+            if !is_awaited || survey.peer().facts().is_none() || Moment::now() >= deadline {
                 return Ok(survey);
             }
             std::thread::sleep(self.role.timeout / 12);
@@ -131,80 +128,165 @@ impl Database {
 
     /// Returns the warnings for `paddock agent check`. Errors become warnings too, because the database may not be set up yet.
     pub fn inspect(&self) -> Vec<String> {
-        let Survey { own, peers, lines, mut warnings, starts_writable } = match self.survey(CHECK_LIMIT) {
+        let Survey { own, peers, lines, mut warnings, starts_writable, .. } = match self.survey(CHECK_LIMIT) {
             Ok(survey) => survey,
             Err(why) => return vec![why],
         };
         warnings.extend((!lines.is_empty()).then(|| format!("my.cnf lacks {}", lines.join(" "))));
         let persists = "the database would start writable; `setup` and the agent correct that with SET PERSIST_ONLY super_read_only";
         warnings.extend(starts_writable.then(|| persists.to_owned()).into_iter().chain(self.tls_finding(&own)));
-        warnings.extend(match peers {
-            Err(why) => Some(why),
-            Ok(Peers::OtherPassword(peer)) => Some(self.other_password(&peer)),
+        warnings.extend(match peers.into_iter().next().unwrap_or(Answer::Refused) {
+            Answer::Failed(why) => Some(why),
+            Answer::OtherPassword(peer) => Some(self.other_password(&peer)),
             _ if own.count("own_tables") == 0 => Some(format!("`paddock agent setup {}` has not run here", self.role.name)),
-            Ok(Peers::Refused) => Some("no peer accepts the replication user; run `setup` there, with the same password_file".to_owned()),
-            Ok(Peers::Accepted(..)) => None,
+            Answer::Refused => Some("no peer accepts the replication user; run `setup` there, with the same password_file".to_owned()),
+            Answer::Accepted(..) => self.require_filled().err(),
         });
         warnings
     }
 
-    /// Runs `paddock agent setup`, and returns a summary for the operator. `holder` reads the current master's record from the ensemble.
-    pub fn setup(&mut self, replaces_data: bool, holder: &dyn Fn() -> Option<Term>) -> Result<String, String> {
-        let call = Call { progress: &|text| paddock_console::message(text), ..Call::PLAIN };
-        self.resume_swap(&call)?;
-        let Survey { own, peers, lines, mut warnings, starts_writable } = self.settled_survey()?;
-        let (product, group) = (self.dialect.product, self.dialect.group);
+    /// Fails if the server's settings must change before the agent can manage it.
+    fn require_settings(&self, survey: &Survey) -> Result<(), String> {
+        let Survey { own, lines, .. } = survey;
         if !own.text("old_plugins").is_empty() {
             return Err(format!("unload the deprecated plugins {}, and run this command again", own.text("old_plugins")));
-        } else if !lines.is_empty() {
-            let is_online = lines.iter().all(|line| self.is_online(line));
-            let other_way = if is_online {
-                format!("\n`paddock agent adopt {}` prints a way without a restart.", self.role.name)
-            } else {
-                String::new()
-            };
-            return Err(format!(
-                "add these lines to my.cnf, restart {product} and run this again:\n[{group}]\n{}{other_way}",
-                lines.join("\n")
-            ));
-        } else if let Some(why) = audit::filters(&own).filter(|_| self.role.lossless) {
-            return Err(format!("lossless failover cannot be guaranteed; {why}"));
+        } else if lines.is_empty() {
+            let filters = audit::filters(own).filter(|_| self.role.lossless);
+            return filters.map_or(Ok(()), |why| Err(format!("lossless failover cannot be guaranteed; {why}")));
         }
-        self.keep_tls_of(&own)?;
-        let is_writable = own.text("writable") == "1";
-        let is_managed = self.process_file().exists() && own.count("users") > 0 && own.count("own_tables") > 0;
-        let has_other_writer = matches!(&peers, Ok(Peers::Accepted(_, facts)) if facts.text("writable") == "1");
-        // If this database is already the master, record that before creating the agent's schema. Otherwise a running agent would demote
-        // the database as soon as the schema exists.
-        let is_empty_beside_peer = own.count("user_tables") == 0 && matches!(peers, Ok(Peers::Accepted(..)));
-        let remains_master = is_writable && !is_managed && !has_other_writer && !replaces_data && !is_empty_beside_peer;
+        let block = format!("[{}]\n{}", self.dialect.group, lines.join("\n"));
+        if lines.iter().all(|line| survey.is_for_next_start(line)) {
+            return Err(format!("add these lines to my.cnf and run this again; the server can keep running:\n{block}"));
+        }
+        let other_way = if lines.iter().all(|line| self.is_online(line)) {
+            format!("\n`paddock agent adopt {}` prints a way without a restart.", self.role.name)
+        } else if own.count("user_tables") > 0 {
+            format!("\nIf this server is in use, follow `paddock agent adopt {}` instead, which preserves the master.", self.role.name)
+        } else {
+            String::new()
+        };
+        Err(format!("add these lines to my.cnf, restart {} and run this again:\n{block}{other_way}", self.dialect.product))
+    }
+
+    pub(super) fn is_managed(&self, own: &Row) -> bool {
+        self.process_file().exists() && own.count("users") > 0 && own.count("own_tables") > 0
+    }
+
+    fn gather_facts(&self, survey: &Survey, active: Option<&Term>, replaces_data: bool) -> Result<Facts<'_>, String> {
+        let own = &survey.own;
+        let server = |row: &Row| ServerState { is_writable: row.text("writable") == "1", has_data: row.count("user_tables") > 0 };
+        let is_unfinished = self.is_mariadb() && self.has_unfinished_dump()?;
+        let other_holder = active.filter(|term| term.address != self.role.address);
+        let peer = match (survey.peer(), other_holder) {
+            (Answer::Accepted(address, facts), _) => Peer::SetUp(address.to_string(), server(facts)),
+            (Answer::Failed(why), _) => Peer::Unusable(why.clone()),
+            (_, Some(term)) => Peer::Unusable(self.not_admitted(term)),
+            (Answer::OtherPassword(peer), None) => Peer::Unusable(format!(
+                "{}; it must be the same on all hosts. If the file is correct, set that password with ALTER USER for each \
+                 paddock_replication account on the host that was set up first",
+                self.other_password(peer)
+            )),
+            (Answer::Refused, None) => Peer::Refused,
+        };
+        let source = self.source_of(own).map(|address| {
+            let peer = self.role.peers.iter().find(|peer| peers::is_same_server(peer, &address));
+            Source {
+                address: address.to_string(),
+                is_writable: peer.and_then(|peer| self.read_peer(peer, own)).map(|row| row.text("writable") == "1"),
+                is_peer: peer.is_some(),
+                state: self.replication_state(own),
+            }
+        });
+        // The peer was read after this database, so its position includes everything that had been replicated here.
+        let position = own.position("position")?;
+        let peer_position = survey.peer().facts().map(|facts| facts.position("position")).transpose()?.unwrap_or_default();
+        Ok(Facts {
+            role: &self.role.name,
+            own: ServerState { has_data: server(own).has_data && !is_unfinished, ..server(own) },
+            has_diverged: active.is_none() && matches!(&peer, Peer::SetUp(_, peer) if peer.is_writable) && peer_position.lacks(&position),
+            peer,
+            source,
+            holder: active.map_or(Holder::Unknown, |_| if other_holder.is_some() { Holder::OtherHost } else { Holder::ThisHost }),
+            is_managed: self.is_managed(own),
+            has_replica: self.role.peers.iter().any(|peer| peers::is_replica(own, peer)),
+            is_related: own.count("users") > 0 && !is_unfinished && position.is_related_to(&peer_position),
+            replaces_data,
+        })
+    }
+
+    /// Runs `paddock agent setup`, and returns a summary for the operator. `read_role` reads the role's state from the ensemble.
+    pub fn setup(&mut self, replaces_data: bool, read_role: &dyn Fn() -> Option<RoleView>) -> Result<String, String> {
+        let call = Call { progress: &|text| paddock_console::message(text), ..Call::PLAIN };
+        self.resume_swap(&call)?;
+        let survey = self.settled_survey()?;
+        let own = &survey.own;
+        self.require_settings(&survey)?;
+        self.keep_tls_of(own)?;
+        let view = read_role().unwrap_or_default();
+        let facts = self.gather_facts(&survey, view.active(), replaces_data)?;
+        let plan = facts.plan()?;
+        let remains_master = facts.own.is_writable && plan != Plan::Copy && !facts.is_managed && facts.holder == Holder::Unknown;
+        let mut warnings = survey.warnings.clone();
+        warnings.extend((plan == Plan::StandBy && facts.has_diverged).then(|| self.divergence_warning()));
+        if remains_master && let Some(term) = &view.term {
+            warnings.push(self.check_earlier_term(term)?);
+        }
+        match (plan, survey.peer()) {
+            (Plan::Admit, _) => self.check_own_password(own)?,
+            (Plan::Copy, Answer::Accepted(peer, _)) => self.inherit_tls(peer, own)?,
+            (Plan::StandBy, Answer::Accepted(peer, _)) if facts.holder == Holder::OtherHost => self.inherit_tls(peer, own)?,
+            _ => {}
+        }
+        // A copy restarts the server with the master's accounts and events, so the server must already be set to start read-only.
+        if survey.starts_writable {
+            self.persist_read_only_within(self.role.hook_timeout)?;
+        }
+        // A running agent would demote an unmarked database as soon as the agent's schema exists.
         if remains_master {
             self.mark_writer()?;
         }
-        let done = match peers {
-            // On the master, ignore unreachable peers, because a newly added peer may not be running yet.
-            _ if is_writable && is_managed => self.admit_peers(&own),
-            Err(why) => Err(why),
-            Ok(Peers::Accepted(peer, facts)) => self.join(&own, &peer, &facts, replaces_data, &call),
-            Ok(refused) => match (holder(), refused) {
-                (Some(term), _) => Err(self.not_admitted(&term)),
-                (None, Peers::OtherPassword(peer)) => Err(format!("{}; it must be the same on all hosts", self.other_password(&peer))),
-                (None, _) => self.begin(&own),
-            },
+        let mut done = match (plan, survey.peer()) {
+            (Plan::Copy, Answer::Accepted(peer, facts)) => self.fill(peer, facts, &call)?,
+            (Plan::Begin, _) => self.begin(&survey)?,
+            (Plan::Admit, _) => self.admit_peers(own)?,
+            (_, peer) => self.stand_by(peer, view.active())?,
         };
-        let mut done = done.or_else(|why| self.end_adoption().and(Err(why)))?;
-        if starts_writable {
-            self.persist_read_only()?;
-            done += " It now starts read-only, by SET PERSIST_ONLY super_read_only.";
+        self.mark_filled()?;
+        if remains_master && own.count("user_tables") > 0 {
+            done += " This database continues to accept writes, and will be the first master.";
         }
-        if remains_master {
-            done += " It continues to accept writes, and will be the first master.";
+        if survey.starts_writable && plan != Plan::Copy {
+            done += " At its next start, MySQL will be read-only until the agent promotes it.";
         }
-        warnings.extend(self.tls_finding(&own));
+        warnings.extend(self.tls_finding(own));
         let events = Some(own.text("event_names")).filter(|names| !names.is_empty());
         let events =
             events.map(|names| format!("\nThese events will run on the master, and only there; disable any that must not: {names}"));
         Ok(done + &events.unwrap_or_default() + &warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect::<String>())
+    }
+
+    fn divergence_warning(&self) -> String {
+        format!(
+            "this database has transactions that the master lacks, which can block the first election; \
+             `paddock agent setup {} --replace-data` on this host replaces its data with the master's",
+            self.role.name
+        )
+    }
+
+    /// Checks a writable database against the record of agents that managed this role earlier. Returns a warning if the record names this
+    /// host. Fails otherwise, because the agents would treat this database's newer writes as errant.
+    fn check_earlier_term(&self, term: &Term) -> Result<String, String> {
+        let file = self.dir.join(format!("{}.term", self.role.name));
+        let reset = format!("stop all agents, and delete the znode {} and each host's {}", self.role.path, file.display());
+        if term.address == self.role.address {
+            Ok(format!("agents have managed this role before, so writes pause briefly when this agent starts; to avoid that, {reset}"))
+        } else {
+            Err(format!(
+                "this database accepts writes, but the ensemble records {} as the last master; if this database is the master now, \
+                 {reset}; otherwise start that host's agent. Then repeat this command",
+                term.host
+            ))
+        }
     }
 
     fn not_admitted(&self, term: &Term) -> String {
@@ -220,16 +302,23 @@ impl Database {
         Ok(self.sql("user grants", &[("host", &address.host), ("password", &self.password()?), ("marker", &MARKER_PASSWORD)]) + "\n")
     }
 
-    /// On the master, creates replication users for new peers, and grants existing users any privileges that this version needs.
-    fn admit_peers(&self, own: &Row) -> Result<String, String> {
-        let exists = |address: &&Address| own.text("user_hosts").split(',').any(|host| host.eq_ignore_ascii_case(&address.host));
-        let (known, new): (Vec<_>, Vec<_>) = self.role.address.iter().chain(&self.role.peers).partition(exists);
+    /// Fails if this database rejects `password_file`, so that new accounts do not get an outdated password. The login proves this only if
+    /// it comes from the role's own address.
+    fn check_own_password(&self, own: &Row) -> Result<(), String> {
         if let Some(address) = &self.role.address
+            && peers::resolve(&address.host).first().is_some_and(|ip| !ip.is_loopback() && TcpListener::bind((*ip, 0)).is_ok())
+            && has_account(own, address)
             && let Err(QueryError::LoginRefused(_)) = self.connect_to(address)?.query("", self.role.hook_timeout, &|| false)
-            && address.host.parse::<IpAddr>().is_ok_and(|ip| !ip.is_loopback() && TcpListener::bind((ip, 0)).is_ok())
         {
             return Err(format!("{} does not have the replication user's password", self.settings.password_file.display()));
         }
+        Ok(())
+    }
+
+    /// On the master, creates replication users for new peers, and grants existing users any privileges that this version needs.
+    fn admit_peers(&self, own: &Row) -> Result<String, String> {
+        let (known, new): (Vec<_>, Vec<_>) =
+            self.role.address.iter().chain(&self.role.peers).partition(|address| has_account(own, address));
         let grants: String = known.iter().map(|address| self.sql("grants", &[("host", &address.host)]) + "\n").collect();
         self.install(&(grants + &new.iter().map(|address| self.user_statements(address)).collect::<Result<String, _>>()?))?;
         let admitted: String =
@@ -241,61 +330,48 @@ impl Database {
     fn install(&self, statements: &str) -> Result<(), String> {
         let run =
             |statements: &str| Ok::<_, String>(self.connect_without_schema(&[])?.query(statements, self.role.hook_timeout, &|| false)?);
-        let result = run(&format!("{}\n{statements}", self.sql("unlock install", &[])));
-        run(&self.sql("lock", &[])).and(result).map(drop)
+        // The client finishes its batch even if this process is killed, but stops at an SQL error.
+        let lock = self.sql("lock", &[]);
+        let batch = format!("{}\n{}\n{statements}\n{lock}", self.sql("unlock install", &[]), self.publish_tls_statement());
+        run(&batch).inspect_err(|_| drop(run(&lock))).map(drop)
     }
 
     /// Sets up this database as the one that its peers will copy, and creates the replication users. Running this again applies a corrected
     /// password or address.
-    fn begin(&mut self, own: &Row) -> Result<String, String> {
-        // Refuse to run on a standby, because creating the users there would add a transaction that the master lacks.
-        if own.count("users") > 0 && !own.text(self.dialect.source_host).is_empty() && own.text("writable") != "1" {
-            return Err("this database is in use, but no peer accepts the replication user; correct password_file or peers".to_owned());
-        }
-        let users = self.role.address.iter().chain(&self.role.peers).map(|address| self.user_statements(address));
+    fn begin(&self, survey: &Survey) -> Result<String, String> {
+        // This host's account is last, so that a replica accepts this host only once all accounts exist.
+        let users = self.role.peers.iter().chain(&self.role.address).map(|address| self.user_statements(address));
         self.install(&users.collect::<Result<String, _>>()?)?;
-        let remark = if own.count("user_tables") > 0 {
-            ""
-        } else {
-            " It has no tables: if a peer has the data, run this command on that peer first."
-        };
-        Ok(format!(
-            "Created the replication user, since no peer is set up: this is the first database.{remark} Now run this command on the \
-             other hosts."
-        ))
+        Ok(match survey.peer() {
+            Answer::Accepted(peer, _) => {
+                format!("This database is set up, but {peer} was set up before it. Run this command on that host again.")
+            }
+            _ if survey.own.count("user_tables") > 0 => "Created the replication user. Now run this command on the other hosts.".to_owned(),
+            _ => "Created the replication user in this database. It has no tables: if a peer has the data, run this command on that peer, \
+                  and then here again. Otherwise run it on the other hosts."
+                .to_owned(),
+        })
     }
 
-    /// Sets up this database when `peer` is already set up, copying the peer's data if necessary.
-    fn join(&mut self, own: &Row, peer: &Address, facts: &Row, replaces_data: bool, call: &Call<'_>) -> Result<String, String> {
-        let is_installed = self.is_mariadb() && own.count("own_tables") > 0;
-        let limit = self.role.hook_timeout;
-        let is_unfinished = is_installed && !self.query("SELECT id FROM unfinished_rebuild;;", limit, call)?.text("id").is_empty();
-        let has_data = own.count("user_tables") > 0 && !is_unfinished;
-        let peer_has_data = facts.count("user_tables") > 0;
-        // No copy is needed if the databases share GTIDs and the replication user exists here, from an earlier run or by replication.
-        let is_related = own.count("users") > 0 && !is_unfinished && own.position("position")?.is_related_to(&facts.position("position")?);
-        let is_master = own.text("writable") == "1" && own.count("users") > 0 && own.count("own_tables") > 0;
-        if is_master || (is_related && (has_data || !peer_has_data)) {
-            return self.install("").map(|()| "This database is set up.".to_owned());
-        } else if has_data && !peer_has_data {
-            // The empty peer was set up first. When `setup` runs there again, it will copy this database.
-            return self.begin(own).map(|_| format!("This database is set up, and {peer} is empty. Run this command on that host again."));
-        } else if has_data && !replaces_data && own.text(self.dialect.source_host) == peer.host {
-            self.status = Row(own.0.clone());
-            let state = format!("receiver {}, applier {}", own.text(self.dialect.receiver), own.text(self.dialect.applier));
-            return Err(format!(
-                "the replication user has not been replicated from {peer} yet; let replication catch up ({state}){}",
-                self.remark()
-            ));
-        } else if has_data && !replaces_data {
-            return Err(format!(
-                "this database has tables and does not replicate from {peer}; --replace-data replaces all its data, users and \
-                 passwords with the peer's"
-            ));
+    fn stand_by(&mut self, peer: &Answer, active: Option<&Term>) -> Result<String, String> {
+        self.install("")?;
+        if let (Answer::Accepted(peer, _), Err(_)) = (peer, self.require_filled()) {
+            self.follow_address(peer, &Call::PLAIN)?;
         }
+        let advice = active.map(|term| format!(" To add a host or grant new privileges, run this command on the master, {}.", term.host));
+        Ok(format!("This database is set up.{}", advice.unwrap_or_default()))
+    }
+
+    /// Makes this database a read-only replica with a copy of the peer's data.
+    fn fill(&mut self, peer: &Address, facts: &Row, call: &Call<'_>) -> Result<String, String> {
+        self.mark_unfilled()?;
+        self.end_adoption()?;
+        self.connect_without_schema(&[])?.query(&self.sql("refuse_writes", &[]), self.role.hook_timeout, call.cancelled)?;
         self.install("")?;
         let done = self.copy_from_peer(peer, &facts.position("position")?, call)?;
         self.follow_address(peer, call)?;
+        // A dump replaces the accounts without closing the existing connection.
+        self.connect()?.query("", self.role.hook_timeout, call.cancelled).map_err(|why| self.explain_login_after_copy(why))?;
         Ok(format!("{done} Start the agents."))
     }
 }

@@ -4,6 +4,20 @@
 -- [own_schemas]
 ('mysql', 'sys', 'information_schema', 'performance_schema', 'paddock_agent')
 
+-- [replicas]
+SELECT GROUP_CONCAT(host) AS replicas FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%';;
+
+-- [refuse_writes]
+-- Before `setup` copies a peer's data and accounts.
+SET GLOBAL read_only = ON;;
+
+-- [publish_tls]
+-- The TLS file paths and verification mode, which a new host inherits.
+CREATE OR REPLACE SQL SECURITY INVOKER VIEW paddock_agent.tls AS SELECT '{settings}' AS settings;;
+
+-- [published_tls]
+SELECT settings FROM paddock_agent.tls;;
+
 -- [long_write]
 -- A transaction with changes, or a change of a definition, that has run for two seconds.
 SELECT MIN(CONCAT('session ', id, ' of ', user, '@', SUBSTRING_INDEX(host, ':', 1), ' has a long write')) AS long_write

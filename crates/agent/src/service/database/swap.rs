@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::client::QueryError;
 use super::copy::{free_bytes, used_bytes};
 use super::process::ServerProcess;
 use super::{Call, Database};
@@ -60,6 +61,15 @@ pub(super) fn write_durably(path: &Path, text: &str) -> Result<(), String> {
         sync_dir(dir)
     };
     write().map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+pub(super) fn remove_durably(path: &Path) -> Result<(), String> {
+    match fs::remove_file(path) {
+        Err(_) if !path.exists() => Ok(()),
+        removed => removed
+            .and_then(|()| sync_dir(path.parent().unwrap_or(path)))
+            .map_err(|error| format!("cannot remove {}: {error}", path.display())),
+    }
 }
 
 /// Recursively changes the owner of `path` to the owner of the data directory.
@@ -217,9 +227,9 @@ impl Database {
     fn start_server(&mut self, swap: &Swap, call: &Call<'_>) -> Result<(), String> {
         self.control_server("start", &swap.start, call)?;
         let deadline = Moment::now() + self.role.hook_timeout * 2;
-        while let Err(why) = self.query("", self.role.hook_timeout, call) {
-            if Moment::now() >= deadline || (call.cancelled)() {
-                return Err(why);
+        while let Err(why) = self.connect()?.query("", self.role.hook_timeout, call.cancelled) {
+            if matches!(why, QueryError::LoginRefused(_)) || Moment::now() >= deadline || (call.cancelled)() {
+                return Err(self.explain_login_after_copy(why));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -230,9 +240,6 @@ impl Database {
     fn finish_swap(&mut self, swap: &Swap, call: &Call<'_>) -> Result<Option<PathBuf>, String> {
         let journal = self.state_file(JOURNAL);
         let old = swap.part("old");
-        let close_journal = |dir: &Path| {
-            fs::remove_file(&journal).and_then(|()| sync_dir(dir)).map_err(|error| format!("cannot remove {}: {error}", journal.display()))
-        };
         let unfinished = |why| format!("the rebuild is not finished, and the old data is in {}: {why}", old.display());
         (call.progress)("restarting the database with the copy");
         if swap.part("whole").exists() || swap.part("moving").exists() {
@@ -240,7 +247,7 @@ impl Database {
                 // The server is still running on its old data, so cancel the replacement of its files. After other failures, keep the
                 // journal file, from which the replacement is retried.
                 Err(why) if !old.exists() && !(call.cancelled)() && self.listener().is_ok() => {
-                    close_journal(&self.dir)?;
+                    remove_durably(&journal)?;
                     abandon(&swap.data_dir);
                     return Err(why);
                 }
@@ -250,7 +257,7 @@ impl Database {
             chown_to_server(&swap.part(""), &swap.data_dir)?;
         }
         self.start_server(swap, call).map_err(unfinished)?;
-        close_journal(&self.dir)?;
+        remove_durably(&journal)?;
         let kept = match &swap.kept {
             Some(path) if self.move_out(&old, path, call) => Some(path.clone()),
             Some(_) => Some(old),
