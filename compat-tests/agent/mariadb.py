@@ -6,6 +6,7 @@ import re
 import shutil
 import threading
 
+import deps
 import programs
 import pymysql
 from network import ROUTER, Host, wait
@@ -37,6 +38,7 @@ class Database(Host):
     def __init__(self, network, number, lines=None, kind="mariadb"):
         super().__init__(network, f"db{number}", 10 + number)
         self.server, self.cnf, self.recipe = None, self.folder / "my.cnf", kind.split("-")[0]
+        self.kind = kind
         self.home = home = programs.home(kind)
         self.environment["PATH"] = f"{home}/bin:{home}/sbin:{self.environment['PATH']}"
         base = (f"[mysqld]\nuser=root\nbasedir={home}\ndatadir={self.disk}\ntmpdir=/run\nsocket=/run/mysqld/mysqld.sock\n"
@@ -49,7 +51,18 @@ class Database(Host):
         threading.Thread(target=self.supervise, daemon=True).start()
 
     def initialize(self):
-        """Fills an empty data directory, as a package does."""
+        """Fills an empty data directory, as a package does. The cases of a run share one template, because creating it is slow."""
+        template = self.network.folder.parent / f"empty-{self.kind}"
+        with deps.locked(f"agent-{template.parent.name}-{template.name}"):
+            if not template.exists():
+                self.create_system_tables()
+                partial = template.with_name(f"{template.name}-partial")
+                shutil.copytree(self.disk, partial, ignore=shutil.ignore_patterns("auto.cnf"), dirs_exist_ok=True)
+                partial.rename(template)
+                return
+        shutil.copytree(template, self.disk, dirs_exist_ok=True)
+
+    def create_system_tables(self) -> None:
         defaults = f"--defaults-file={self.folder}/empty.cnf"
         if self.recipe == "mariadb":
             self.run("mariadb-install-db", defaults, f"--basedir={self.home}", "--skip-test-db", "--force")

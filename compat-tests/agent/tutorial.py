@@ -8,13 +8,17 @@ from network import Host, active, send, wait
 from pages import blocks_of
 
 
-def execute(host, script):
+def localized(host: Host, script: str) -> str:
+    """Adapts the paths in a block of the manual to the host's directory."""
     script = script.replace("/etc/", f"{host.folder}/etc/").replace("systemctl reload shop", "touch reloaded")
     if "\nrecipe =" in script:
         script = script.replace("\nrecipe =", f'\n{host.control()}password_file = "replication.password"\nrecipe =')
-    script = script.replace("\nservers =", '\ndir = "state"\nrun_dir = "/run/paddock-agent"\nservers =')
+    return script.replace("\nservers =", '\ndir = "state"\nrun_dir = "/run/paddock-agent"\nservers =')
+
+
+def execute(host, script):
     functions = f'paddock() {{ "{stage.paddock_binary()}" "$@"; }}; systemctl() {{ echo "systemctl $*"; }}\n'
-    said = host.run("sh", "-ec", functions + script)
+    said = host.run("sh", "-ec", functions + localized(host, script))
     if "systemctl restart m" in said:
         lacking = host.command("setup", "db", code=1)
         lines = ["log-slave-updates=1"] if host.recipe == "mariadb" else ["plugin-load-add=mysql_clone.so"]
@@ -62,8 +66,6 @@ def run(network, kind):
 
     assert "by a physical copy" in until("agent setup")
     until("[[render]]")
-    if active([db1, db2]) is db2:
-        db1.command("switch", "db")
     all_use(db1)
     assert "holder db1 (10.0.0.11:3306)" in until("agent status")
     until("agent switch")
