@@ -66,7 +66,8 @@ IF EXISTS (SELECT 1 FROM mysql.event WHERE db <> 'paddock_agent' AND status = 'E
 SET GLOBAL event_scheduler = ON;;
 
 -- [event]
-CREATE OR REPLACE EVENT end_lease ON SCHEDULE EVERY 1 SECOND DO run: BEGIN
+-- A restarted agent recreates the event. Without STARTS it would run at once, and the extra tick would shorten the lease by a second.
+CREATE OR REPLACE EVENT end_lease ON SCHEDULE EVERY 1 SECOND STARTS CURRENT_TIMESTAMP + INTERVAL 1 SECOND DO run: BEGIN
   DECLARE CONTINUE HANDLER FOR 1205 BEGIN END;
   SET sql_log_bin = 0, lock_wait_timeout = 0;
   IF NOT {writable} THEN
