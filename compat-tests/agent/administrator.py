@@ -106,8 +106,6 @@ class Administrator:
         host.config.parent.mkdir()
         host.config.with_name("agent.auth").write_text("digest:agent:the-same-on-all")
         host.environment |= {"PADDOCK_AGENT_CONFIG": str(host.config), "MYSQL_UNIX_PORT": "/run/mysqld/mysqld.sock"}
-        # Parsing the system's CA certificates takes most of a client's CPU time.
-        host.environment["SSL_CERT_FILE"] = "/dev/null"
         if has_ca:
             self.install_ca(host)
         if not self.hosts:

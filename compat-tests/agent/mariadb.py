@@ -41,6 +41,8 @@ class Database(Host):
         self.kind = kind
         self.home = home = programs.home(kind)
         self.environment["PATH"] = f"{home}/bin:{home}/sbin:{self.environment['PATH']}"
+        # Parsing the system's CA certificates takes most of a client's CPU time.
+        self.environment["SSL_CERT_FILE"] = "/dev/null"
         base = (f"[mysqld]\nuser=root\nbasedir={home}\ndatadir={self.disk}\ntmpdir=/run\nsocket=/run/mysqld/mysqld.sock\n"
                 f"pid-file=/run/mysqld/mysqld.pid\n{SMALL}{OWN[self.recipe]}")
         (self.folder / "empty.cnf").write_text(base)
