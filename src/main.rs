@@ -31,7 +31,7 @@ const INVALID_INVOCATION: u8 = 2;
 
 /// The commands by task, as `--help` lists them.
 const TASKS: [(&str, &[&str]); 8] = [
-    ("run a server", &["server", "initialize", "config", "entry-point"]),
+    ("run a server", &["server", "dev", "initialize", "config", "entry-point"]),
     ("use znodes", &["cli", "watch", "lock", "elect", "render"]),
     (
         "operate an ensemble",
@@ -75,6 +75,7 @@ enum Command {
         #[arg(long, value_name = "WORD", num_args = 1..)]
         in_place_of: Vec<String>,
     },
+    Dev(paddock_dev::Arguments),
     /// Measures the throughput and latency of a ZooKeeper-compatible ensemble.
     Bench(Box<bench::Arguments>),
     Agent(paddock_agent::Arguments),
@@ -145,6 +146,7 @@ fn main() -> ExitCode {
     }
     match command {
         Command::Server { arguments, .. } => serve(&arguments),
+        Command::Dev(arguments) => paddock_dev::run(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Agent(arguments) => {
             start_direct_log();
@@ -200,7 +202,7 @@ fn may_need_disk_store(command: &Command) -> bool {
         Command::Server { arguments, .. } => load(arguments).is_ok_and(|loaded| loaded.settings.storage.store.on_disk),
         Command::Agent(_) | Command::Archive(_) | Command::Tool(_) | Command::Cli(_) | Command::Bench(_) => false,
         Command::Status(_) | Command::Top(_) | Command::TransferLeader(_) | Command::EntryPoint(_) | Command::Switch(_) => false,
-        Command::Sessions(_) | Command::ExpireSession(_) => false,
+        Command::Sessions(_) | Command::ExpireSession(_) | Command::Dev(_) => false,
         _ => true,
     }
 }

@@ -6,6 +6,7 @@
 pub mod characters;
 pub mod duration;
 pub mod notation;
+pub mod processes;
 pub mod size;
 pub mod switch;
 pub mod systemd;

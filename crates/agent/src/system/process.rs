@@ -168,6 +168,5 @@ pub fn wait_readable(files: &[&dyn AsFd], time: Duration) -> bool {
 
 /// Returns a command that runs this binary from its path. After an upgrade, that is the new version.
 pub fn own_program() -> Command {
-    let path = std::env::current_exe().unwrap_or_default();
-    path.to_str().and_then(|text| text.strip_suffix(" (deleted)")).map_or_else(|| Command::new(&path), Command::new)
+    Command::new(paddock_console::processes::own_binary())
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
+use paddock_console::processes::ignores_hangup;
 use rustix::process::Signal;
 use signal_hook::iterator::Signals;
 
@@ -12,10 +13,8 @@ pub const SUPERVISED: &[Signal] = &[Signal::TERM, Signal::INT, Signal::HUP, Sign
 
 /// Calls `handler` on a dedicated thread whenever one of `signals` arrives. Under `nohup`, SIGHUP stays ignored.
 pub fn handle(signals: &[Signal], handler: Box<dyn Fn(Signal) + Send>) -> io::Result<()> {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok()).unwrap_or(0);
     let mut signals =
-        Signals::new(signals.iter().filter(|signal| **signal != Signal::HUP || ignored & 1 == 0).map(|signal| signal.as_raw()))?;
+        Signals::new(signals.iter().filter(|signal| **signal != Signal::HUP || !ignores_hangup()).map(|signal| signal.as_raw()))?;
     thread::Builder::new()
         .name("signals".to_owned())
         .spawn(move || signals.forever().filter_map(Signal::from_named_raw).for_each(handler))

@@ -8,7 +8,7 @@
 //! them find descendants that left the process group. The kernel also kills the program if its parent dies.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, PipeWriter, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
@@ -18,6 +18,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use paddock_console::processes::{adopt_orphans, children, kill_descendants};
 use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionbio};
 use rustix::process::{self, Pid, Signal, WaitOptions};
 
@@ -34,7 +35,6 @@ const CANNOT_RUN: u8 = 126;
 const NOT_FOUND: u8 = 127;
 /// The maximum sleep between deadline checks. Sleep timers stop while the machine is suspended, but the lease keeps running.
 pub const TICK: Duration = Duration::from_millis(200);
-const REAP_PAUSE: Duration = Duration::from_millis(2);
 
 /// Returns when the user's command that runs under the lock must be killed. Curator and kazoo take the lock as soon as the session expires,
 /// which can happen as early as 3/4 of the timeout after the last renewal. The reason is that the leader may have missed the session's last
@@ -101,38 +101,6 @@ fn command(role: &str, lease: Lease, program: &[OsString]) -> Command {
     let mut command = own_program();
     command.args(["supervise", role, &lease.sent.0.to_string(), &lease.timeout.as_millis().to_string(), "--"]).args(program);
     command
-}
-
-fn adopt_orphans() -> io::Result<()> {
-    process::set_child_subreaper(Some(process::getpid()))?;
-    Ok(())
-}
-
-/// Lists this process's children. Signalling them is safe, because their pids cannot be reused until this process reaps them.
-fn children() -> Vec<Pid> {
-    let any = process::WaitIdOptions::EXITED | process::WaitIdOptions::NOHANG | process::WaitIdOptions::NOWAIT;
-    if process::waitid(process::WaitId::All, any).is_err() {
-        return Vec::new();
-    }
-    let ids =
-        fs::read_dir("/proc").into_iter().flatten().filter_map(|entry| Pid::from_raw(entry.ok()?.file_name().to_str()?.parse().ok()?));
-    ids.filter(|id| process::waitid(process::WaitId::Pid(*id), any).is_ok()).collect()
-}
-
-/// Kills all children except `spared`, including orphans adopted along the way. Blocks until they have all exited.
-fn kill_descendants(spared: &[Pid]) {
-    for round in 1.. {
-        let left: Vec<Pid> = children().into_iter().filter(|id| !spared.contains(id)).collect();
-        if left.is_empty() {
-            return;
-        }
-        for id in left {
-            let _ = process::kill_process_group(id, Signal::KILL);
-            let _ = process::kill_process(id, Signal::KILL);
-            let _ = process::waitpid(Some(id), WaitOptions::NOHANG);
-        }
-        thread::sleep(TICK.min(REAP_PAUSE * round));
-    }
 }
 
 /// Internal: runs the program of `lock` or `elect`.
