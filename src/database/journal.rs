@@ -18,8 +18,8 @@ use crate::storage::divergence;
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH, SOLE_EPOCH};
 use crate::storage::kept_files::Keeping;
 use crate::storage::{
-    Directories, FileSystem, FilesLock, MakeRoom, ReceivedSnapshot, RecoveryOptions, StorageError, Truncation, TxnLog, kept_files, rebuild,
-    remove_if_there, truncate, truncate_and_rebuild,
+    Checkpoint, Directories, FileSystem, FilesLock, MakeRoom, ReceivedSnapshot, RecoveryOptions, StorageError, Truncation, TxnLog,
+    kept_files, rebuild, remove_if_there, truncate, truncate_and_rebuild,
 };
 
 /// With a disk store, snapshots up to this size are scheduled by `snapCount` alone.
@@ -362,6 +362,11 @@ impl Journal {
     /// As [`Self::write`].
     pub fn sync_mark(&mut self) -> Result<(), StorageError> {
         self.log.sync_mark()
+    }
+
+    /// The first half of [`Self::sync_mark`]. The caller syncs the result, and need not hold up the journal meanwhile.
+    pub(crate) fn checkpoint_mark(&mut self, fs: &dyn FileSystem) -> Result<Option<Checkpoint>, StorageError> {
+        self.log.checkpoint_mark(fs)
     }
 
     /// Commits and closes the log.

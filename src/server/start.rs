@@ -15,6 +15,7 @@ use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 
 use super::clock::Clock;
+use super::disk::background_sync;
 use super::disk::log_thread::{self, LogThread};
 use super::disk::purge;
 use super::disk::snapshots::Snapshots;
@@ -180,9 +181,10 @@ fn assemble(
         config_files,
         repair_state: RepairState::default(),
         group: None,
-        probe: (node.ensemble.is_some() && data.settings.log.force_sync).then(|| Probe::new(data.directories.log_dir())),
         warning_threshold_ms: settings.storage.fsync_warning_threshold_ms,
     })?;
+    let probe = (node.ensemble.is_some() && data.settings.log.force_sync).then(|| Probe::new(data.directories.log_dir()));
+    background_sync::start(Arc::clone(&node), &data.fs, probe)?;
     scrub::start(&node, &snapshots, settings.storage.scrub_interval_hours)?;
     Ok(Server { node, data, snapshots, log_thread, received_snapshots })
 }

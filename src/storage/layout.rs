@@ -8,7 +8,7 @@
 //! seal           u64 adler32(all before it)  u32 1  '/'
 //! digest         i64 zxid  i32 version  i64 digest
 //! last_zxid      i64 zxid
-//! synced mark    slot stamp  [rest]  zeros up to 512  files  zeros up to 4096  slot stamp
+//! synced mark    slot stamp  [rest]  zeros up to 512  files  zeros up to 4096  slot stamp  zeros up to 8192  slot stamp
 //! slot           "PDKSYNC2"  i64 name of the log file  u64 offset  i64 last zxid  u32 adler32(all before it)
 //! stamp          u64 time in ns  u32 adler32(slot, time)
 //! rest           the slot again, with "PDKREST1" as its first bytes

@@ -14,7 +14,6 @@ use super::command::Command;
 use super::group_commit::Group;
 use super::restore_job::Prepared;
 use super::snapshots::Snapshots;
-use super::watch::Probe;
 use crate::database::{Journal, Landmarks, REPLAY_THREADS, Truncated, Written, read_ahead};
 use crate::findings::{self, Code};
 use crate::ids::Zxid;
@@ -31,8 +30,8 @@ use crate::storage::kept_files::Keeping;
 use crate::storage::scrub::is_gone;
 use crate::zab::{self, ConfigurationChange, Doubt, StorageOp};
 
-/// Interval between fsyncs of the file that records how much of the txn log is durable. A slow disk may postpone them.
-const MARK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between the checks that no data file has been removed or replaced.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A logged batch with at least this many txns is applied on the client event loop, so that the log thread can write the next batch.
 const LARGE_BATCH: usize = 32;
@@ -53,8 +52,6 @@ pub(in crate::server) struct LogThread {
     pub(in crate::server) repair_state: RepairState,
     /// Set if group commit should wait for more txns before the next batch is written.
     pub(in crate::server) group: Option<Group>,
-    /// A file that is fsynced while idle, to detect a hung disk. `None` on a standalone server, and with `forceSync=no`.
-    pub(in crate::server) probe: Option<Probe>,
     /// `fsync.warningthresholdms`.
     pub(in crate::server) warning_threshold_ms: u64,
 }
@@ -71,22 +68,18 @@ pub(in crate::server) fn start(state: LogThread) -> io::Result<JoinHandle<()>> {
 
 fn run(node: &Node, state: &Mutex<LogThread>) -> Result<(), StorageError> {
     state.lock().begin();
-    let (mut mark_due, mut synced_ms) = (Instant::now() + MARK_INTERVAL, 0);
-    while let Some((mut this, batch)) = node.log.next_batch(state, mark_due) {
+    let mut check_due = Instant::now() + CHECK_INTERVAL;
+    while let Some((mut this, batch)) = node.log.next_batch(state, check_due) {
         this.carry_out_all(&batch)?;
         let restore = node.pending_restore.lock().take();
         if let Some(prepared) = restore {
             this.restore(prepared)?;
         }
         this.answer_scrub()?;
-        if Instant::now() >= mark_due {
-            if node.disk.has_time_to_spare(synced_ms) {
-                this.sync_mark_or_probe()?;
-                synced_ms = node.clock.monotonic().now_ms();
-            }
+        if Instant::now() >= check_due {
             this.check_and_repair_files()?;
             this.snapshots.request_bell.look(this.snapshots.directories.snap_dir());
-            mark_due = Instant::now() + until_next(MARK_INTERVAL);
+            check_due = Instant::now() + until_next(CHECK_INTERVAL);
         }
         if let Some(group) = this.group.take() {
             group.wait(node);
@@ -110,16 +103,6 @@ impl LogThread {
             self.journal.on_full_disk(Arc::new(move |error| purger.purge_full_disk(error)));
         }
         self.journal.note_files();
-    }
-
-    /// Fsyncs the file that records how much of the log is durable or, if that file is unchanged, a scratch file to detect a hung disk.
-    fn sync_mark_or_probe(&mut self) -> Result<(), StorageError> {
-        let synced_ms = self.node.disk.synced_ms();
-        self.journal.sync_mark()?;
-        if let Some(probe) = self.probe.as_mut().filter(|_| self.node.disk.synced_ms() == synced_ms) {
-            probe.sync(&self.node.disk);
-        }
-        Ok(())
     }
 
     fn carry_out_all(&mut self, LogBatch { commands, since_ms }: &LogBatch) -> Result<(), StorageError> {

@@ -1,6 +1,7 @@
 //! Writes the txn log and snapshots, purges old files and restores backups. These block on the disk, so they run outside the replica lock.
 
 pub(super) mod background_drop;
+pub(super) mod background_sync;
 pub(super) mod command;
 mod group_commit;
 pub(super) mod log_thread;

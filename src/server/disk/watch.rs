@@ -1,4 +1,4 @@
-//! Times the log thread's file calls so that other threads can detect a hung disk, which the blocked thread cannot report.
+//! Times the file calls on the log's disk so that other threads can detect a hung disk, which the blocked thread cannot report.
 //!
 //! Each call is timed separately, so that a long operation with many calls, such as installing a snapshot, is not mistaken for a hung disk.
 
@@ -20,25 +20,35 @@ const SLOW_SYNC_MS_MAX: i64 = 3000;
 /// Temporary name of the scratch file that is fsynced to detect a hung disk, on file systems without `O_TMPFILE`.
 const PROBE_NAME: &str = "paddock.probe.tmp";
 
-/// The timing of the log thread's current file call and last fsync, in ms of the monotonic clock.
+/// Who makes a file call. Each caller makes only one call at a time.
+#[derive(Clone, Copy)]
+pub(super) enum Caller {
+    /// The thread that holds the log writer's lock.
+    Log,
+    /// The thread in `background_sync.rs`.
+    Background,
+}
+
+/// The timing of the current file calls and the last fsync, in ms of the monotonic clock.
 pub(in crate::server) struct DiskWatch {
     clock: Uptime,
-    call_ms: AtomicI64,
+    /// Indexed by [`Caller`].
+    call_ms: [AtomicI64; 2],
     synced_ms: AtomicI64,
     sync_took_ms: AtomicI64,
 }
 
 impl DiskWatch {
     pub(in crate::server) fn new(clock: Uptime) -> Arc<Self> {
-        Arc::new(Self { clock, call_ms: NEVER.into(), synced_ms: NEVER.into(), sync_took_ms: 0.into() })
+        Arc::new(Self { clock, call_ms: [NEVER.into(), NEVER.into()], synced_ms: NEVER.into(), sync_took_ms: 0.into() })
     }
 
-    /// The start time of the file call in progress.
+    /// The start time of the oldest file call in progress.
     pub(in crate::server) fn call_ms(&self) -> Option<i64> {
-        Some(self.call_ms.load(Relaxed)).filter(|ms| *ms != NEVER)
+        self.call_ms.iter().map(|ms| ms.load(Relaxed)).filter(|ms| *ms != NEVER).min()
     }
 
-    /// How long the current file call has been running; 0 if there is none.
+    /// How long the oldest current file call has been running; 0 if there is none.
     pub(in crate::server) fn wait_ms(&self) -> i64 {
         self.call_ms().map_or(0, |call_ms| self.clock.now_ms() - call_ms)
     }
@@ -48,7 +58,7 @@ impl DiskWatch {
         Some(self.synced_ms.load(Relaxed)).filter(|ms| *ms != NEVER)
     }
 
-    /// Whether a background fsync is unlikely to delay a write: the disk has been idle for two fsync durations, or ten have passed since
+    /// Whether a background fsync takes little disk time from writes: the disk has been idle for two fsync durations, or ten have passed since
     /// the previous background fsync ended at `last_ms`.
     pub(super) fn has_time_to_spare(&self, last_ms: i64) -> bool {
         let (now_ms, took_ms) = (self.clock.now_ms(), self.sync_took_ms.load(Relaxed));
@@ -56,25 +66,30 @@ impl DiskWatch {
         self.synced_ms().is_none_or(|began_ms| now_ms - began_ms - took_ms >= 2 * usual_ms) || now_ms - last_ms >= 10 * usual_ms
     }
 
-    fn call<T>(&self, call: impl FnOnce() -> T) -> T {
-        self.call_ms.store(self.clock.now_ms(), Relaxed);
+    fn call<T>(&self, caller: Caller, call: impl FnOnce() -> T) -> T {
+        self.call_ms[caller as usize].store(self.clock.now_ms(), Relaxed);
         let result = call();
-        self.call_ms.store(NEVER, Relaxed);
+        self.call_ms[caller as usize].store(NEVER, Relaxed);
         result
     }
 
-    fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        self.call(|| {
+    fn sync(&self, caller: Caller, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.call(caller, || {
             sync()?;
-            self.sync_took_ms.store(self.wait_ms(), Relaxed);
-            self.synced_ms.store(self.call_ms.load(Relaxed), Relaxed);
+            let began_ms = self.call_ms[caller as usize].load(Relaxed);
+            self.sync_took_ms.store(self.clock.now_ms() - began_ms, Relaxed);
+            self.synced_ms.fetch_max(began_ms, Relaxed);
             Ok(())
         })
     }
 
-    /// Wraps `fs` so that its calls are timed. Only one call is tracked, so only one thread at a time may use the wrapper.
+    /// Wraps `fs` so that its calls are timed. Only the holder of the log writer's lock may use the wrapper.
     pub(in crate::server) fn over(self: &Arc<Self>, fs: &Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
-        Arc::new(Timed { inner: Arc::clone(fs), watch: Arc::clone(self) })
+        self.over_for(Caller::Log, fs)
+    }
+
+    pub(super) fn over_for(self: &Arc<Self>, caller: Caller, fs: &Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
+        Arc::new(Timed { inner: Arc::clone(fs), watch: Arc::clone(self), caller })
     }
 }
 
@@ -91,7 +106,7 @@ impl Probe {
 
     /// Writes and syncs one byte. Errors are ignored, because a disk that returns an error is not hung.
     pub(super) fn sync(&mut self, watch: &DiskWatch) {
-        let synced = watch.sync(|| {
+        let synced = watch.sync(Caller::Background, || {
             let file = self.file.take().map_or_else(|| self.open(), Ok)?;
             file.write_all_at(&[0], 0)?;
             file.sync_data()?;
@@ -114,11 +129,12 @@ impl Probe {
 struct Timed<T> {
     inner: T,
     watch: Arc<DiskWatch>,
+    caller: Caller,
 }
 
 impl Timed<Arc<dyn FileSystem>> {
     fn file(&self, open: impl FnOnce() -> io::Result<Box<dyn File>>) -> io::Result<Box<dyn File>> {
-        Ok(Box::new(Timed { inner: self.watch.call(open)?, watch: Arc::clone(&self.watch) }))
+        Ok(Box::new(Timed { inner: self.watch.call(self.caller, open)?, watch: Arc::clone(&self.watch), caller: self.caller }))
     }
 }
 
@@ -126,7 +142,7 @@ impl Timed<Arc<dyn FileSystem>> {
 macro_rules! timed {
     ($(fn $name:ident(&self $(, $argument:ident: $type:ty)*) -> $result:ty;)*) => {
         $(fn $name(&self $(, $argument: $type)*) -> $result {
-            self.watch.call(|| self.inner.$name($($argument),*))
+            self.watch.call(self.caller, || self.inner.$name($($argument),*))
         })*
     };
 }
@@ -162,19 +178,19 @@ impl FileSystem for Timed<Arc<dyn FileSystem>> {
 
 impl File for Timed<Box<dyn File>> {
     fn write_all_at(&mut self, buf: &[u8], offset: u64) -> io::Result<()> {
-        self.watch.call(|| self.inner.write_all_at(buf, offset))
+        self.watch.call(self.caller, || self.inner.write_all_at(buf, offset))
     }
 
     fn allocate(&mut self, len: u64) -> io::Result<()> {
-        self.watch.call(|| self.inner.allocate(len))
+        self.watch.call(self.caller, || self.inner.allocate(len))
     }
 
     fn sync_data(&mut self) -> io::Result<()> {
-        self.watch.sync(|| self.inner.sync_data())
+        self.watch.sync(self.caller, || self.inner.sync_data())
     }
 
     fn set_len(&mut self, len: u64) -> io::Result<()> {
-        self.watch.call(|| self.inner.set_len(len))
+        self.watch.call(self.caller, || self.inner.set_len(len))
     }
 
     timed! {
@@ -195,8 +211,9 @@ mod tests {
     #[test]
     fn a_call_shows_while_it_lasts_and_a_sync_when_it_has_succeeded() {
         let watch = DiskWatch::new(Uptime::start(true));
-        let failed = watch.sync(|| {
-            assert!(watch.call_ms().is_some());
+        let failed = watch.sync(Caller::Background, || {
+            watch.call(Caller::Log, || ());
+            assert!(watch.call_ms().is_some(), "another thread's call does not hide this one");
             Err(io::ErrorKind::StorageFull.into())
         });
         assert!(failed.is_err() && watch.call_ms().is_none() && watch.synced_ms().is_none());

@@ -2,8 +2,9 @@
 //! uses it to distinguish a torn, unacknowledged write from corruption, and a lost log file from one that never existed.
 //!
 //! The mark may lag the log but must never be ahead of it. It is written after each batch's fdatasync, and is itself synced less often. The
-//! latest mark therefore survives a process crash, and the last synced mark survives a power failure. The file has two slots in different
-//! sectors. The last synced slot is not overwritten until the other has been synced, so a torn write leaves a valid mark.
+//! latest mark therefore survives a process crash, and the last synced mark survives a power failure. The file has three slots in different
+//! sectors. Each batch overwrites the *live* slot. A *checkpoint* copies the mark to one of the other two slots, in turn, and syncs the file
+//! while further batches are logged. The previous checkpoint is not touched meanwhile, so torn writes always leave a valid mark.
 //!
 //! In a copy of a running server's files, the mark can be ahead of a log that was copied earlier. Recovery recognizes a copy as follows:
 //!
@@ -29,8 +30,11 @@ use crate::storage::names::{MARK_NAME, log_name};
 /// shows that they existed.
 pub(crate) const WITNESS_NAME: &str = "paddock.marked";
 
-/// The distance in bytes between the two positions stored in `paddock.synced`, chosen so that they never share a sector.
-const SLOT_BYTES: u64 = 4096;
+/// The offsets of the log positions stored in `paddock.synced`, chosen so that they never share a sector. Versions before 0.5.0 read only
+/// the first two.
+const FIRST_CHECKPOINT: u64 = 0;
+const LIVE_SLOT: u64 = 4096;
+const SECOND_CHECKPOINT: u64 = 8192;
 /// Offset of the flag that says that `paddock.synced` was written while the log was closed.
 const REST_OFFSET: u64 = STAMPED_MARK_BYTES as u64;
 /// The offset at which `paddock.synced` stores its own and the log file's inode number and creation time. That sector is written only once.
@@ -39,7 +43,7 @@ const FILES_OFFSET: u64 = 512;
 /// for rounded timestamps and scheduling delays.
 const STAMP_TOLERANCE_NS: u64 = 1_000_000_000;
 
-/// Reads the last synced log position: the later of the two in `paddock.synced`. Returns `None` if the file is missing or neither is valid.
+/// Reads the last synced log position: the latest one in `paddock.synced`. Returns `None` if the file is missing or has no valid one.
 ///
 /// # Errors
 /// When the file exists but cannot be read.
@@ -118,9 +122,9 @@ pub(crate) fn is_of_other_files(fs: &dyn FileSystem, dir: &Path) -> Result<bool,
 /// A log position from `paddock.synced` and its write time in Unix nanoseconds, or `None` if the stored bytes are invalid.
 type Slot = Option<(Mark, Option<u64>)>;
 
-fn read_slots(file: &dyn File, path: &Path) -> Result<[Slot; 2], StorageError> {
-    let mut slots = [None; 2];
-    for (slot, offset) in slots.iter_mut().zip([0, SLOT_BYTES]) {
+fn read_slots(file: &dyn File, path: &Path) -> Result<[Slot; 3], StorageError> {
+    let mut slots = [None; 3];
+    for (slot, offset) in slots.iter_mut().zip([FIRST_CHECKPOINT, LIVE_SLOT, SECOND_CHECKPOINT]) {
         let mut bytes = [0; STAMPED_MARK_BYTES];
         let n = file.read_at(&mut bytes, offset).context("read", path)?;
         *slot = parse_mark(&bytes[..n.min(MARK_BYTES)]).map(|mark| (mark, mark_stamp(&bytes[..n])));
@@ -145,10 +149,24 @@ pub(super) struct MarkFile {
     mark: Mark,
     /// Whether the file system's timestamps agree with this machine's clock.
     has_clock: bool,
-    /// The offset to write next. `paddock.synced` stores the log position in two places, and the other place is already durable, so a torn
-    /// write here leaves a valid position.
+    /// The slot for the next checkpoint. The other checkpoint is already durable, so a torn write here leaves a valid position.
     spare: u64,
+    /// Whether the position has advanced since the last checkpoint.
     is_dirty: bool,
+}
+
+/// A log position that is written to `paddock.synced` but not yet durable. It must be synced before the next checkpoint is written.
+#[must_use]
+pub(crate) struct Checkpoint {
+    file: Box<dyn File>,
+    path: PathBuf,
+}
+
+impl Checkpoint {
+    /// Makes the position survive a power failure. The log may be written meanwhile.
+    pub(crate) fn sync(mut self) -> Result<(), StorageError> {
+        self.file.sync_data().context("sync", &self.path)
+    }
 }
 
 impl MarkFile {
@@ -184,36 +202,55 @@ impl MarkFile {
         let slack_ns = STAMP_TOLERANCE_NS / 2;
         let modified_ns = file.facts().context("stat", &temporary)?.modified_ns;
         let has_clock = (started_ns.saturating_sub(slack_ns)..now_ns() + slack_ns).contains(&modified_ns);
-        let mut created = Self { file, path: temporary.clone(), mark, has_clock, spare: 0, is_dirty: false };
-        created.write(mark)?;
+        let mut created = Self { file, path: temporary.clone(), mark, has_clock, spare: SECOND_CHECKPOINT, is_dirty: false };
+        created.write_slot(FIRST_CHECKPOINT)?;
         created.sync()?;
         fs.rename(&temporary, &path).context("rename", &temporary)?;
         Ok(Self { path, ..created })
     }
 
     /// Records in `paddock.synced` that the log is durable up to `mark`, without an fsync. The update survives a process crash, but needs
-    /// [`Self::sync`] to survive a power failure.
+    /// [`Self::checkpoint`] to survive a power failure.
     ///
     /// # Errors
     /// Any I/O error.
     pub(in crate::storage) fn write(&mut self, mark: Mark) -> Result<(), StorageError> {
         debug_assert!(self.mark <= mark, "the mark never goes back: {:?}, then {mark:?}", self.mark);
-        (self.mark, self.is_dirty) = (mark, true);
-        let written_ns = if self.has_clock { now_ns() } else { u64::MAX };
-        self.file.write_all_at(&stamped_mark_bytes(mark, written_ns), self.spare).context("write", &self.path)
+        self.mark = mark;
+        self.is_dirty = true;
+        self.write_slot(LIVE_SLOT)
     }
 
-    /// Syncs `paddock.synced`, so that the log position last written there survives a power failure.
+    fn write_slot(&mut self, offset: u64) -> Result<(), StorageError> {
+        let written_ns = if self.has_clock { now_ns() } else { u64::MAX };
+        self.file.write_all_at(&stamped_mark_bytes(self.mark, written_ns), offset).context("write", &self.path)
+    }
+
+    /// Writes a checkpoint if the position has advanced. The caller syncs it, through a second handle that is opened in `fs`.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub(in crate::storage) fn checkpoint(&mut self, fs: &dyn FileSystem) -> Result<Option<Checkpoint>, StorageError> {
+        if !self.is_dirty {
+            return Ok(None);
+        }
+        let second_handle = fs.open_write(&self.path).ok().filter(|_| self.file.is_at(&self.path));
+        self.write_slot(self.spare)?;
+        self.spare = SECOND_CHECKPOINT - self.spare;
+        self.is_dirty = false;
+        match second_handle {
+            Some(file) => Ok(Some(Checkpoint { file, path: self.path.clone() })),
+            // Running out of file descriptors may delay a write, but must not leave the position unsynced.
+            None => self.sync().map(|()| None),
+        }
+    }
+
+    /// Syncs `paddock.synced`. Without a checkpoint, the position is safe from torn writes only if no further batch is logged.
     ///
     /// # Errors
     /// Any I/O error.
     pub(in crate::storage) fn sync(&mut self) -> Result<(), StorageError> {
-        if self.is_dirty {
-            self.file.sync_data().context("sync", &self.path)?;
-            self.spare = SLOT_BYTES - self.spare;
-            self.is_dirty = false;
-        }
-        Ok(())
+        self.file.sync_data().context("sync", &self.path)
     }
 
     /// The log position that was last written to `paddock.synced`.

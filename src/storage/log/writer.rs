@@ -9,7 +9,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::mark::{MarkFile, read_mark, replace_mark};
+use super::mark::{Checkpoint, MarkFile, read_mark, replace_mark};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::{File, FileSystem};
@@ -249,8 +249,18 @@ impl TxnLog {
     /// Any I/O error. Every later call fails too.
     pub fn sync_mark(&mut self) -> Result<(), StorageError> {
         self.check()?;
-        let synced = self.mark.as_mut().map_or(Ok(()), MarkFile::sync);
-        synced.or_else(|error| self.fail(error))
+        let checkpoint = self.checkpoint_mark(Arc::clone(&self.fs).as_ref())?;
+        checkpoint.map_or(Ok(()), Checkpoint::sync).or_else(|error| self.fail(error))
+    }
+
+    /// The first half of [`Self::sync_mark`]. The caller syncs the result, and need not hold up the log meanwhile.
+    pub(crate) fn checkpoint_mark(&mut self, fs: &dyn FileSystem) -> Result<Option<Checkpoint>, StorageError> {
+        // Whoever caused an earlier error has already reported it.
+        if self.poison.is_some() {
+            return Ok(None);
+        }
+        let written = self.retry_if_full(|log| log.mark.as_mut().map_or(Ok(None), |mark| mark.checkpoint(fs)));
+        written.or_else(|error| self.fail(error))
     }
 
     /// Commits the pending batch and closes the current file, so that the next batch starts a new file.
@@ -300,7 +310,8 @@ impl TxnLog {
     /// Any I/O error, including one from an earlier call. The pending batch may or may not be durable.
     pub fn close(&mut self) -> Result<(), StorageError> {
         self.roll()?;
-        self.sync_mark()?;
+        // Write no checkpoint, because another thread may still be syncing the previous one.
+        self.mark.as_mut().map_or(Ok(()), MarkFile::sync).or_else(|error| self.fail(error))?;
         if let Some(mark) = self.mark.take().map(|mark| mark.mark())
             && let Err(error) = replace_mark(self.fs.as_ref(), &self.dir, mark)
         {
