@@ -20,6 +20,7 @@ pub mod replica;
 pub mod request;
 pub mod server;
 pub mod session;
+mod spliced;
 pub mod storage;
 mod time_limit;
 pub mod tree;

@@ -117,6 +117,22 @@ impl OutputQueue {
         Some(next)
     }
 
+    /// Returns up to `count` buffers that follow the one being written, for a vectored write. They stay queued until [`Self::written`].
+    pub(super) fn following(&self, count: usize) -> Vec<Bytes> {
+        self.sealed.iter().take(count).cloned().collect()
+    }
+
+    /// Removes the bytes that a vectored write has taken from the buffers returned by [`Self::following`].
+    fn remove_following(&mut self, mut written: usize) {
+        self.sealed_bytes -= written;
+        while let Some(whole) = self.sealed.pop_front_if(|front| front.len() <= written) {
+            written -= whole.len();
+        }
+        if let Some(front) = self.sealed.front_mut() {
+            front.advance(written);
+        }
+    }
+
     fn next(&mut self) -> Option<Bytes> {
         if let Some(bytes) = self.sealed.pop_front() {
             self.sealed_bytes -= bytes.len();
@@ -180,6 +196,10 @@ impl OutputQueue {
     pub(super) fn written(&mut self, mut bytes: Bytes, result: &io::Result<usize>) -> Option<Bytes> {
         debug_assert!(self.is_writing, "one thread writes at a time");
         match result {
+            Ok(written) if *written > bytes.len() => {
+                self.remove_following(written - bytes.len());
+                bytes.clear();
+            }
             Ok(written) => {
                 bytes.advance(*written);
                 self.written_bytes += written;
@@ -192,8 +212,8 @@ impl OutputQueue {
             self.written_bytes = 0;
         }
         if !bytes.is_empty() {
-            // Frees the written part once it is large enough to be worth the copy.
-            if self.written_bytes > SPARE_BYTES_MAX.max(bytes.len() / 2) {
+            // Frees the written part once it is large enough to be worth the copy. Copying a shared payload would free nothing.
+            if self.written_bytes > SPARE_BYTES_MAX.max(bytes.len() / 2) && bytes.is_unique() {
                 bytes = Bytes::copy_from_slice(&bytes);
                 self.written_bytes = 0;
             }
@@ -218,6 +238,27 @@ mod tests {
 
     fn would_block() -> io::Result<usize> {
         Err(io::ErrorKind::WouldBlock.into())
+    }
+
+    #[test]
+    fn a_vectored_write_can_end_at_any_byte() {
+        for step in 1..=9 {
+            let mut queue = OutputQueue::default();
+            for part in ["ab", "cdef", "g", "hi"] {
+                queue.insert(part.into());
+            }
+            queue.queue().push(b'j');
+            let mut sent = Vec::new();
+            let mut next = queue.begin_write();
+            while let Some(bytes) = next {
+                let offered = [bytes.to_vec(), queue.following(2).concat()].concat();
+                let written = step.min(offered.len());
+                sent.extend_from_slice(&offered[..written]);
+                next = queue.written(bytes, &Ok(written));
+            }
+            assert_eq!(sent, b"abcdefghij");
+            assert!(queue.is_idle());
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! `clients/connection/socket.rs`.
 
 use std::future::poll_fn;
-use std::io::{self, Write};
+use std::io::{self, IoSlice, Write};
 use std::net::{Shutdown, TcpStream};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,11 +14,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use paddock_event_loop::{EventLoop, Stream};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::timeout;
 
 use super::output::OutputQueue;
 use super::tls::{Decrypter, RecordWriter, Session};
+
+/// The maximum number of further buffers that one vectored write takes from the output queue.
+const FOLLOWING_MAX: usize = 31;
 
 /// A connection, and the result of its TLS handshake if it has one.
 pub(super) type Connected = (tokio::net::TcpStream, Option<Decrypter>);
@@ -67,7 +70,15 @@ impl Socket {
 
     /// Writes `next` and then the output queue, until the queue is empty or the socket is full. Calls `written` after each write.
     pub(super) fn write<S: AsMut<OutputQueue>>(&self, state: &Mutex<S>, next: Option<Bytes>, written: impl FnMut(&mut S)) {
-        write_queue(|bytes| self.try_write(bytes), state, next, written);
+        let try_write = |bytes: &[u8]| {
+            let following = if self.is_encrypted() { Vec::new() } else { state.lock().as_mut().following(FOLLOWING_MAX) };
+            if following.is_empty() {
+                return self.try_write(bytes);
+            }
+            let slices: Vec<_> = std::iter::once(bytes).chain(following.iter().map(Bytes::as_ref)).map(IoSlice::new).collect();
+            self.stream().write_vectored(&slices)
+        };
+        write_queue(try_write, state, next, written);
     }
 
     /// Writes all of `bytes`, for handshakes that run before the connection has an output queue. Uses a single system call if the socket
@@ -130,6 +141,14 @@ pub(super) fn write_queue<S: AsMut<OutputQueue>>(
 }
 
 impl SocketReader {
+    /// Reads once into the spare capacity of `buffer`, which must have some. Without TLS, this avoids the copy that `AsyncRead` makes.
+    pub(super) async fn read_into(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+        match self.tls {
+            None => poll_fn(|context| self.stream.poll_read_into(context, buffer)).await,
+            Some(_) => self.read_buf(buffer).await,
+        }
+    }
+
     /// Discards input until the peer closes the connection or `limit` expires. Closing a socket with unread input resets the connection,
     /// which could make the peer lose the last bytes sent to it.
     pub(super) async fn drain(self, limit: Duration) {

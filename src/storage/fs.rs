@@ -8,7 +8,7 @@
 
 use std::cell::Cell;
 use std::fs::{self, OpenOptions};
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use rustix::fs::{
     Advice, AtFlags, CWD, FallocateFlags, FlockOperation, SeekFrom, Statx, StatxFlags, fadvise, fallocate, flock, fstatfs, seek, statx,
 };
-use rustix::io::{Errno, retry_on_intr};
+use rustix::io::{Errno, pwritev, retry_on_intr};
 
 /// The `statfs(2)` `f_type` of a FUSE file system.
 const FUSE_MAGIC: u64 = 0x6573_5546;
@@ -138,6 +138,14 @@ pub trait File: Send + Sync {
     /// # Errors
     /// Any I/O error. Some of the bytes may have been written.
     fn write_all_at(&mut self, buf: &[u8], offset: u64) -> io::Result<()>;
+
+    /// Writes all of `slices`, one after the other, at `offset`. May modify `slices` to track its progress.
+    ///
+    /// # Errors
+    /// Any I/O error. Some of the bytes may have been written.
+    fn write_all_vectored_at(&mut self, slices: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
+        self.write_all_at(&slices.iter().map(|slice| &**slice).collect::<Vec<_>>().concat(), offset)
+    }
 
     /// Grows the file to `len` bytes that read as zeros, with blocks reserved if the file system can. Never shrinks.
     ///
@@ -424,6 +432,21 @@ impl File for RealFile {
         self.0.write_all_at(buf, offset)
     }
 
+    fn write_all_vectored_at(&mut self, mut slices: &mut [IoSlice<'_>], mut offset: u64) -> io::Result<()> {
+        assert_may_block();
+        // Skip empty slices, so that a result of zero can only mean a failure.
+        IoSlice::advance_slices(&mut slices, 0);
+        while !slices.is_empty() {
+            let written = retry_on_intr(|| pwritev(&self.0, slices, offset))?;
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            IoSlice::advance_slices(&mut slices, written);
+            offset += written as u64;
+        }
+        Ok(())
+    }
+
     fn allocate(&mut self, len: u64) -> io::Result<()> {
         let old_len = self.0.metadata()?.len();
         if len <= old_len {
@@ -500,6 +523,17 @@ impl File for RealFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The kernel accepts at most 1,024 slices per call, so this write has to be continued.
+    #[test]
+    fn a_partial_vectored_write_is_continued() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("log");
+        let bytes: Vec<u8> = (0..10_000).map(|index| (index % 251) as u8).collect();
+        let mut slices: Vec<_> = bytes.chunks(3).map(IoSlice::new).collect();
+        RealFileSystem.create(&path).and_then(|mut file| file.write_all_vectored_at(&mut slices, 5)).expect("writable");
+        assert_eq!(fs::read(&path).expect("readable")[5..], bytes);
+    }
 
     #[test]
     fn a_file_system_without_locks_does_not_prevent_startup() {

@@ -18,11 +18,14 @@
 //! The payload of a record begins with a TxnHeader, which has the zxid at byte 12.
 //! Sources: `FileTxnLog`, `FileSnap`, `SerializeUtils` of ZooKeeper 3.9; the synced mark is our own.
 
+use bytes::Bytes;
+
 use std::sync::LazyLock;
 
 use super::fs::FileIdentity;
 use crate::ids::Zxid;
 pub use crate::proto::txn::TXN_HEADER_BYTES;
+use crate::spliced::Spliced;
 
 /// First four bytes of a log file: "ZKLG".
 pub const MAGIC_LOG: u32 = 0x5a4b_4c47;
@@ -105,13 +108,25 @@ pub fn file_magic(header: &[u8]) -> Option<u32> {
 
 /// Appends a framed record to `out`. The payload has at most `PAYLOAD_BYTES_MAX` bytes.
 pub fn put_record(out: &mut Vec<u8>, payload: &[u8]) {
-    assert!(payload.len() <= PAYLOAD_BYTES_MAX, "the caller checks the size of a payload");
-    let len = u32::try_from(payload.len()).expect("PAYLOAD_BYTES_MAX fits 32 bits");
     out.reserve(payload.len() + RECORD_OVERHEAD_BYTES);
-    out.extend_from_slice(&u64::from(adler32(payload)).to_be_bytes());
-    out.extend_from_slice(&len.to_be_bytes());
+    put_record_header(out, payload);
     out.extend_from_slice(payload);
     out.push(END_OF_RECORD);
+}
+
+/// Like [`put_record`], but does not copy a large payload.
+pub(super) fn splice_record(out: &mut Spliced, payload: &Bytes) {
+    put_record_header(&mut out.copied, payload);
+    out.push(payload);
+    out.copied.push(END_OF_RECORD);
+}
+
+#[inline]
+fn put_record_header(out: &mut Vec<u8>, payload: &[u8]) {
+    assert!(payload.len() <= PAYLOAD_BYTES_MAX, "the caller checks the size of a payload");
+    let len = u32::try_from(payload.len()).expect("PAYLOAD_BYTES_MAX fits 32 bits");
+    out.extend_from_slice(&u64::from(adler32(payload)).to_be_bytes());
+    out.extend_from_slice(&len.to_be_bytes());
 }
 
 /// The header of a record, unchecked.

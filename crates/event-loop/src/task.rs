@@ -17,7 +17,7 @@ use crate::{EventLoop, Handler, Next, Ready, Registration};
 const READ_BYTES_MAX: usize = 256 << 10;
 
 thread_local! {
-    /// Safe code cannot read into the unused capacity of a caller's buffer, and zeroing that costs more than a copy of what has come.
+    /// Safe code cannot read into the unused capacity of a `BytesMut`, and zeroing that costs more than a copy of what has come.
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES_MAX]);
 }
 
@@ -108,20 +108,36 @@ impl Stream {
     /// # Errors
     /// As the system reports them.
     pub fn poll_read<T>(&self, context: &Context<'_>, bytes_max: usize, take: impl FnOnce(&[u8]) -> T) -> Poll<io::Result<T>> {
+        SCRATCH.with_borrow_mut(|scratch| {
+            let space = &mut scratch[..bytes_max.min(READ_BYTES_MAX)];
+            let read = self.poll_receive(context, space.len(), || (&self.socket).read(space));
+            read.map_ok(|bytes| take(&space[..bytes]))
+        })
+    }
+
+    /// Reads once, directly into the spare capacity of `buffer`, which must have some. Zero bytes mean the end of the input.
+    ///
+    /// # Errors
+    /// As the system reports them.
+    pub fn poll_read_into(&self, context: &Context<'_>, buffer: &mut Vec<u8>) -> Poll<io::Result<usize>> {
+        let space = buffer.capacity() - buffer.len();
+        self.poll_receive(context, space, || Ok(rustix::io::read(&self.socket, rustix::buffer::spare_capacity(buffer))?))
+    }
+
+    /// Calls `receive`, which reads at most `space` bytes, if the socket is readable.
+    fn poll_receive(&self, context: &Context<'_>, space: usize, receive: impl FnOnce() -> io::Result<usize>) -> Poll<io::Result<usize>> {
         let mut waiting = self.waiting.lock();
         if std::mem::take(&mut waiting.must_yield) {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
         // The lock is held through the read, so that an event that comes meanwhile counts for the next one.
-        let read = SCRATCH.with_borrow_mut(|scratch| {
-            let space = &mut scratch[..bytes_max.min(READ_BYTES_MAX)];
-            let bytes = if waiting.ready.is_readable { (&self.socket).read(space)? } else { return Err(io::ErrorKind::WouldBlock.into()) };
+        let read = if waiting.ready.is_readable { receive() } else { Err(io::ErrorKind::WouldBlock.into()) };
+        if let Ok(bytes) = read {
             // A short read has emptied the socket (epoll(7)), so no second call has to find that out.
-            waiting.must_yield = bytes > 0 && bytes == space.len();
+            waiting.must_yield = bytes > 0 && bytes == space;
             waiting.ready.is_readable = bytes == 0 || waiting.must_yield || waiting.ready.is_read_closed;
-            io::Result::Ok(take(&space[..bytes]))
-        });
+        }
         if read.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
             (waiting.ready.is_readable, waiting.reader) = (false, Some(context.waker().clone()));
             return Poll::Pending;

@@ -4,6 +4,7 @@
 //! part of a snapshot. Its content must not be used until the checksum has been verified.
 
 use crate::ids::Zxid;
+use crate::spliced::Spliced;
 use crate::zab::{Packet, PacketError};
 
 /// Type code of the marker packet after which a server sends only checksummed frames.
@@ -24,22 +25,24 @@ pub(super) fn is_begin(packet: &Packet) -> bool {
 /// Appends a frame containing `content` to `out`.
 pub(super) fn put_frame(content: &[u8], out: &mut Vec<u8>) {
     out.reserve(HEAD_BYTES + content.len());
-    out.extend_from_slice(&head_of(content));
+    out.extend_from_slice(&head(content.len(), crc32fast::hash(content)));
     out.extend_from_slice(content);
 }
 
 /// Fills in the header of `frame`, which consists of [`HEAD_BYTES`] reserved bytes followed by the content.
-pub(super) fn complete_frame(frame: &mut [u8]) {
-    let (head, content) = frame.split_at_mut(HEAD_BYTES);
-    head.copy_from_slice(&head_of(content));
+pub(super) fn complete_frame(frame: &mut Spliced) {
+    let mut hasher = crc32fast::Hasher::new();
+    frame.slices(HEAD_BYTES).for_each(|slice| hasher.update(slice));
+    let head = head(frame.len() - HEAD_BYTES, hasher.finalize());
+    frame.copied[..HEAD_BYTES].copy_from_slice(&head);
 }
 
-fn head_of(content: &[u8]) -> [u8; HEAD_BYTES] {
-    let length = u32::try_from(content.len()).expect("limits are far below 2^32");
+fn head(content_bytes: usize, checksum: u32) -> [u8; HEAD_BYTES] {
+    let length = u32::try_from(content_bytes).expect("limits are far below 2^32");
     let mut head = [0; HEAD_BYTES];
     head[..4].copy_from_slice(&length.to_be_bytes());
     head[4..8].copy_from_slice(&(!length).to_be_bytes());
-    head[8..].copy_from_slice(&crc32fast::hash(content).to_be_bytes());
+    head[8..].copy_from_slice(&checksum.to_be_bytes());
     head
 }
 

@@ -1,9 +1,13 @@
 //! Decodes the packets of a quorum connection. Payloads are slices of the read buffer, so they are not copied.
+//!
+//! A large checksummed frame gets a buffer of its own size, into which the socket is read directly.
 
-use bytes::{Buf, BytesMut};
+use bytes::buf::Limit;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::checksums;
 use super::limits::{OUTBOX_BYTES_MAX, PACKET_BYTES_BEYOND_DATA, READ_BYTES};
+use crate::spliced::LARGE_BYTES;
 use crate::zab::{Packet, PacketError, packet_length};
 
 /// Buffers the bytes received on one connection and splits them into packets.
@@ -14,14 +18,24 @@ pub struct PacketDecoder {
     /// Number of bytes at the front of the buffer whose checksum has been verified. `None` until the connection switches to checksummed
     /// frames.
     checked_bytes: Option<usize>,
-    last_frame_bytes: usize,
+    /// The large frame that is being received, if any. `buffer` is empty meanwhile.
+    large_frame: Vec<u8>,
+    /// The usual buffer, while `buffer` holds a large frame. Small payloads keep it alive, so it is used up rather than replaced.
+    usual_buffer: Option<BytesMut>,
+}
+
+/// Where the next received bytes belong.
+pub(super) enum Space<'a> {
+    Usual(Limit<&'a mut BytesMut>),
+    /// The spare capacity of a large frame.
+    Large(&'a mut Vec<u8>),
 }
 
 impl PacketDecoder {
     /// An empty decoder that refuses packets with more than `data_bytes_max` of content.
     #[must_use]
     pub fn new(data_bytes_max: usize) -> Self {
-        Self { buffer: BytesMut::new(), data_bytes_max, checked_bytes: None, last_frame_bytes: 0 }
+        Self { buffer: BytesMut::new(), data_bytes_max, checked_bytes: None, large_frame: Vec::new(), usual_buffer: None }
     }
 
     /// Changes the limit on the content of a packet.
@@ -31,15 +45,43 @@ impl PacketDecoder {
 
     /// The buffer to append received bytes to. It always has free capacity.
     pub fn buffer(&mut self) -> &mut BytesMut {
-        // Growing the buffer copies any incomplete frame. To make that rare, reserve just enough to finish the current frame, and size the
-        // next buffer like the last frame.
-        let frame_bytes = checksums::claimed_bytes(&self.buffer).filter(|_| self.checked_bytes == Some(0)).unwrap_or(0);
-        if (self.buffer.len() + 1..=self.frame_bytes_max()).contains(&frame_bytes) && self.buffer.len() >= checksums::HEAD_BYTES {
-            self.buffer.reserve(frame_bytes - self.buffer.len());
-        } else if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 16 {
-            self.buffer.reserve(self.last_frame_bytes.clamp(READ_BYTES, 2 * OUTBOX_BYTES_MAX));
+        if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 16 {
+            self.buffer.reserve(READ_BYTES);
         }
         &mut self.buffer
+    }
+
+    /// Returns the space for the next read, which is never empty.
+    pub(super) fn space(&mut self) -> Space<'_> {
+        self.adopt_large_frame();
+        if self.checked_bytes == Some(0)
+            && let Some(frame_bytes) = checksums::claimed_bytes(&self.buffer)
+            && (checksums::HEAD_BYTES..frame_bytes).contains(&self.buffer.len())
+            && (LARGE_BYTES..=self.frame_bytes_max()).contains(&frame_bytes)
+        {
+            // Include the next frame's header, so that consecutive large frames need one read each.
+            self.large_frame.reserve_exact(frame_bytes + checksums::HEAD_BYTES);
+            self.large_frame.extend_from_slice(&self.buffer);
+            self.buffer.clear();
+        }
+        if let Some(usual) = self.usual_buffer.take() {
+            let rest = std::mem::replace(&mut self.buffer, usual);
+            self.buffer.extend_from_slice(&rest);
+        }
+        if !self.large_frame.is_empty() {
+            return Space::Large(&mut self.large_frame);
+        }
+        // Bytes that turn out to begin a large frame are copied, so read only a limited number.
+        let bytes_max = if self.checked_bytes.is_some() { LARGE_BYTES } else { usize::MAX };
+        Space::Usual(self.buffer().limit(bytes_max))
+    }
+
+    /// Makes a large frame available for decoding once it is complete.
+    fn adopt_large_frame(&mut self) {
+        if checksums::claimed_bytes(&self.large_frame).is_some_and(|frame_bytes| self.large_frame.len() >= frame_bytes) {
+            let frame = Bytes::from(std::mem::take(&mut self.large_frame));
+            self.usual_buffer = Some(std::mem::replace(&mut self.buffer, frame.into()));
+        }
     }
 
     fn frame_bytes_max(&self) -> usize {
@@ -48,7 +90,7 @@ impl PacketDecoder {
 
     /// Bytes that are not decoded yet.
     pub(super) fn len(&self) -> usize {
-        self.buffer.len()
+        self.buffer.len() + self.large_frame.len()
     }
 
     /// Treats all remaining and future input as checksummed frames.
@@ -59,11 +101,12 @@ impl PacketDecoder {
     /// Returns how many bytes at the front of the buffer are safe to use: the rest of the current verified frame, or all bytes if the
     /// connection has no checksums.
     pub(super) fn usable_bytes(&mut self) -> Result<usize, PacketError> {
+        self.adopt_large_frame();
         while self.checked_bytes == Some(0)
             && let Some(length) = checksums::checked_length(&self.buffer, self.frame_bytes_max())?
         {
             self.buffer.advance(checksums::HEAD_BYTES);
-            (self.checked_bytes, self.last_frame_bytes) = (Some(length), checksums::HEAD_BYTES + length);
+            self.checked_bytes = Some(length);
         }
         Ok(self.checked_bytes.unwrap_or(self.buffer.len()))
     }
@@ -106,8 +149,6 @@ impl PacketDecoder {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
     use crate::ids::Zxid;
 
@@ -208,6 +249,37 @@ mod tests {
                 assert_eq!(unframe(&changed, step), (packets[..before].to_vec(), Some(PacketError::Damaged)), "bit {bit}");
             }
         }
+    }
+
+    #[test]
+    fn large_and_small_frames_mix_and_a_large_payload_stays_where_it_was_read() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let sizes = (0..200).map(|_| random.choice([1, 500, LARGE_BYTES - 33, LARGE_BYTES - 32, 100_000]).expect("sizes"));
+        let packets: Vec<_> =
+            sizes.zip(1..).map(|(size, n)| Packet::Proposal { zxid: Zxid(n), payload: vec![n as u8; size].into() }).collect();
+        let stream = packets.chunks(1).map(|packet| framed(&[&bytes(packet)])).collect::<Vec<_>>().concat();
+        let mut unread = &stream[..];
+        let mut decoder = PacketDecoder::new(1 << 20);
+        let mut found = Vec::new();
+        let mut read_into = std::ptr::null()..std::ptr::null();
+        decoder.begin_frames();
+        while !unread.is_empty() {
+            let arrived = random.choice([1, 11, 5000, 1 << 20]).expect("sizes");
+            match decoder.space() {
+                Space::Usual(mut space) => space.put((&mut unread).take(arrived.min(space.remaining_mut()))),
+                Space::Large(frame) => {
+                    frame.put((&mut unread).take(arrived.min(frame.capacity() - frame.len())));
+                    read_into = frame.as_ptr_range();
+                }
+            }
+            while let Some(packet) = decoder.packet().expect("well formed") {
+                let Packet::Proposal { payload, .. } = &packet else { panic!("{packet:?}") };
+                assert!(payload.len() < 100_000 || read_into.contains(&payload.as_ptr()), "a large payload was copied");
+                assert!(payload.len() > 500 || !read_into.contains(&payload.as_ptr()), "a small payload keeps a large frame alive");
+                found.push(packet);
+            }
+        }
+        assert!(found == packets && decoder.len() == 0);
     }
 
     #[test]

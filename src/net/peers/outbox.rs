@@ -3,12 +3,13 @@
 
 use super::checksums::HEAD_BYTES;
 use super::limits::OUTBOX_BYTES_MAX;
+use crate::spliced::Spliced;
 use crate::zab::{LinkId, Packet};
 
 /// Encoded packets for [`super::Peers::post`], grouped by connection and kept in order.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    links: Vec<(LinkId, Vec<u8>)>,
+    links: Vec<(LinkId, Spliced)>,
     /// Index in `links` of the last packet's connection.
     last: usize,
     bytes: usize,
@@ -19,22 +20,22 @@ impl Outbox {
     pub fn put(&mut self, link: LinkId, packet: &Packet) -> bool {
         let buffer = self.buffer(link);
         if buffer.is_empty() {
-            buffer.resize(HEAD_BYTES, 0);
+            buffer.copied.resize(HEAD_BYTES, 0);
         }
         let before = buffer.len();
-        packet.encode(buffer);
+        packet.splice(buffer);
         let added = buffer.len() - before;
         self.bytes += added;
         self.bytes >= OUTBOX_BYTES_MAX
     }
 
-    fn buffer(&mut self, link: LinkId) -> &mut Vec<u8> {
+    fn buffer(&mut self, link: LinkId) -> &mut Spliced {
         // A broadcast visits the learners in the same order each time, so start the search after the connection used last.
         let (next, count) = (self.last + 1, self.links.len());
         let found = (next..count).chain(0..next.min(count)).find(|&index| self.links[index].0 == link);
         self.last = found.unwrap_or(count);
         if found.is_none() {
-            self.links.push((link, Vec::new()));
+            self.links.push((link, Spliced::default()));
         }
         &mut self.links[self.last].1
     }
@@ -48,12 +49,12 @@ impl Outbox {
     /// Calls `send` with each connection's buffer, which holds space for a frame header followed by the packets. `send` may swap the
     /// buffer, and returns false if the connection has closed. A buffer is kept for reuse only if it was used and its connection is still
     /// open.
-    pub(super) fn post(&mut self, mut send: impl FnMut(LinkId, &mut Vec<u8>) -> bool) {
+    pub(super) fn post(&mut self, mut send: impl FnMut(LinkId, &mut Spliced) -> bool) {
         self.bytes = 0;
         self.links.retain_mut(|(link, buffer)| {
             let keeps_buffer = !buffer.is_empty() && send(*link, buffer);
             buffer.clear();
-            buffer.shrink_to(OUTBOX_BYTES_MAX);
+            buffer.copied.shrink_to(OUTBOX_BYTES_MAX);
             keeps_buffer
         });
     }
@@ -77,7 +78,7 @@ mod tests {
         [commit, ack].iter().for_each(|packet| packet.encode(&mut expected));
         let mut posted = Vec::new();
         outbox.post(|link, bytes| {
-            posted.push((link, bytes[HEAD_BYTES..].to_vec()));
+            posted.push((link, bytes.copied[HEAD_BYTES..].to_vec()));
             link == LinkId(7)
         });
         assert_eq!(posted, [(LinkId(7), expected.clone()), (LinkId(8), expected[expected.len() / 2..].to_vec())]);

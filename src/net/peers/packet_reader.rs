@@ -9,7 +9,7 @@ use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::checksums;
-use super::decoder::PacketDecoder;
+use super::decoder::{PacketDecoder, Space};
 use super::driver::PeerInbox;
 use super::limits::RESOURCE_PAUSE;
 use super::quorum_link::{Link, LinkPhase};
@@ -92,7 +92,7 @@ impl PacketReader {
             let silent_at = self.last_received + limit;
             let Self { reader, decoder, .. } = self;
             tokio::select! {
-                read = timeout_at(silent_at, reader.read_buf(decoder.buffer())), if status.phase == LinkPhase::Open => {
+                read = timeout_at(silent_at, receive(reader, decoder)), if status.phase == LinkPhase::Open => {
                     // A timeout during a snapshot transfer is not an error, because a learner sends nothing while it receives a snapshot.
                     let Ok(read) = read else {
                         if status.is_streaming || self.limit() > limit { continue }
@@ -141,6 +141,14 @@ impl PacketReader {
                 Err(error) => return Err(invalid(error)),
             }
         }
+    }
+}
+
+/// Reads once. Cancelling the future loses no bytes.
+async fn receive(reader: &mut SocketReader, decoder: &mut PacketDecoder) -> io::Result<usize> {
+    match decoder.space() {
+        Space::Usual(mut buffer) => reader.read_buf(&mut buffer).await,
+        Space::Large(frame) => reader.read_into(frame).await,
     }
 }
 

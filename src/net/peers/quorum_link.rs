@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::sync::Notify;
@@ -15,6 +16,7 @@ use super::checksums;
 use super::limits::{CLOSE_WAIT, LINK_BUFFER_BYTES_KEPT, LINK_QUEUE_BYTES_ROOM, OUTBOX_BYTES_MAX, READ_BYTES};
 use crate::net::output::OutputQueue;
 use crate::net::socket::{Socket, SocketReader};
+use crate::spliced::Spliced;
 use crate::zab::LinkId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,27 +94,12 @@ impl Link {
 
     /// Queues `packets`, which holds space for a frame header followed by complete packets. May swap the buffer to avoid a copy. Returns
     /// true if these are the first packets since the last flush.
-    pub(super) fn send(&self, packets: &mut Vec<u8>) -> bool {
+    pub(super) fn send(&self, packets: &mut Spliced) -> bool {
         let mut state = self.state.lock();
         if state.phase != LinkPhase::Open {
             return false;
         }
-        let LinkState { output, after_snapshot, has_frames, .. } = &mut *state;
-        // Start a new buffer: an extra system call is cheaper than copying this much data.
-        if after_snapshot.is_none() && !output.queue().is_empty() && output.queue().len() + packets.len() >= READ_BYTES {
-            output.begin_buffer();
-        }
-        let queue = after_snapshot.as_mut().unwrap_or(output.queue());
-        if *has_frames {
-            checksums::complete_frame(packets);
-        } else {
-            packets.drain(..checksums::HEAD_BYTES);
-        }
-        if queue.is_empty() {
-            std::mem::swap(queue, packets);
-        } else {
-            queue.extend_from_slice(packets);
-        }
+        state.queue(packets);
         let limit = self.queue_bytes_max.load(Relaxed);
         if state.queued_bytes() > limit {
             let address = self.socket.peer_address();
@@ -275,6 +262,41 @@ impl AsMut<OutputQueue> for LinkState {
 }
 
 impl LinkState {
+    fn queue(&mut self, packets: &mut Spliced) {
+        if self.has_frames {
+            checksums::complete_frame(packets);
+        }
+        let unused_head = if self.has_frames { 0 } else { checksums::HEAD_BYTES };
+        if let Some(held) = &mut self.after_snapshot {
+            packets.slices(unused_head).for_each(|slice| held.extend_from_slice(slice));
+        } else if packets.is_contiguous() {
+            packets.copied.drain(..unused_head);
+            self.queue_contiguous(&mut packets.copied);
+        } else {
+            if !self.output.queue().is_empty() {
+                self.output.begin_buffer();
+            }
+            for (copied, payload) in packets.runs(unused_head) {
+                // A slice instead of this copy would keep the outbox's whole buffer alive for a few bytes of headers.
+                self.output.insert(Bytes::copy_from_slice(copied));
+                self.output.insert(payload.cloned().unwrap_or_default());
+            }
+        }
+    }
+
+    fn queue_contiguous(&mut self, packets: &mut Vec<u8>) {
+        // Start a new buffer instead of copying this much data.
+        if !self.output.queue().is_empty() && self.output.queue().len() + packets.len() >= READ_BYTES {
+            self.output.begin_buffer();
+        }
+        let queue = self.output.queue();
+        if queue.is_empty() {
+            std::mem::swap(queue, packets);
+        } else {
+            queue.extend_from_slice(packets);
+        }
+    }
+
     fn queued_bytes(&self) -> usize {
         self.output.len() + self.after_snapshot.as_ref().map_or(0, Vec::len)
     }

@@ -181,6 +181,10 @@ impl File for Timed<Box<dyn File>> {
         self.watch.call(self.caller, || self.inner.write_all_at(buf, offset))
     }
 
+    fn write_all_vectored_at(&mut self, slices: &mut [io::IoSlice<'_>], offset: u64) -> io::Result<()> {
+        self.watch.call(self.caller, || self.inner.write_all_vectored_at(slices, offset))
+    }
+
     fn allocate(&mut self, len: u64) -> io::Result<()> {
         self.watch.call(self.caller, || self.inner.allocate(len))
     }

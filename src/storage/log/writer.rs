@@ -6,14 +6,18 @@
 //! Invariants: zxids increase, and `durable <= last`. The recorded position never moves backwards or past the written records. In a
 //! preallocated file, the records end within the allocated bytes.
 
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::mark::{Checkpoint, MarkFile, read_mark, replace_mark};
 use crate::ids::Zxid;
+use crate::spliced::Spliced;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::{File, FileSystem};
-use crate::storage::layout::{FILE_HEADER_BYTES, Mark, PAYLOAD_BYTES_MAX, log_header, put_record};
+use crate::storage::layout::{FILE_HEADER_BYTES, Mark, PAYLOAD_BYTES_MAX, log_header, put_record, splice_record};
 use crate::storage::names::{MARK_NAME, list_logs, log_name, temporary_log_name};
 
 /// The file is extended when fewer than this many preallocated bytes remain, as in ZooKeeper's `FilePadding`.
@@ -54,6 +58,15 @@ struct Open {
     allocated: u64,
 }
 
+impl Open {
+    fn write(&mut self, batch: &Spliced) -> io::Result<()> {
+        if batch.is_contiguous() {
+            return self.file.write_all_at(&batch.copied, self.position);
+        }
+        self.file.write_all_vectored_at(&mut batch.slices(0).map(IoSlice::new).collect::<Vec<_>>(), self.position)
+    }
+}
+
 /// The log of one data directory.
 pub struct TxnLog {
     fs: Arc<dyn FileSystem>,
@@ -64,7 +77,7 @@ pub struct TxnLog {
     closed: Option<PathBuf>,
     mark: Option<MarkFile>,
     make_room: Option<MakeRoom>,
-    batch: Vec<u8>,
+    batch: Spliced,
     batch_first: Option<Zxid>,
     batch_count: u64,
     /// The last zxid appended.
@@ -79,7 +92,7 @@ impl TxnLog {
     /// Creates a writer that continues after `last`, the newest zxid on disk. The first commit creates a new file.
     #[must_use]
     pub fn new(fs: Arc<dyn FileSystem>, dir: PathBuf, options: TxnLogOptions, last: Zxid) -> Self {
-        let (open, closed, mark, make_room, batch) = (None, None, None, None, Vec::new());
+        let (open, closed, mark, make_room, batch) = (None, None, None, None, Spliced::default());
         Self {
             fs,
             dir,
@@ -144,6 +157,19 @@ impl TxnLog {
     /// # Errors
     /// When the zxid is not after the last one, the payload is too large, or the log failed before.
     pub fn append(&mut self, zxid: Zxid, payload: &[u8]) -> Result<(), StorageError> {
+        self.count_in_batch(zxid, payload)?;
+        put_record(&mut self.batch.copied, payload);
+        Ok(())
+    }
+
+    /// Like [`Self::append`], but does not copy a large payload.
+    pub(crate) fn append_shared(&mut self, zxid: Zxid, payload: &Bytes) -> Result<(), StorageError> {
+        self.count_in_batch(zxid, payload)?;
+        splice_record(&mut self.batch, payload);
+        Ok(())
+    }
+
+    fn count_in_batch(&mut self, zxid: Zxid, payload: &[u8]) -> Result<(), StorageError> {
         self.check()?;
         if zxid <= self.last {
             return self.fail(StorageError::AppendOrder { zxid, last: self.last });
@@ -151,7 +177,6 @@ impl TxnLog {
         if payload.is_empty() || payload.len() > PAYLOAD_BYTES_MAX {
             return self.fail(StorageError::PayloadSize { zxid, size: payload.len(), limit: PAYLOAD_BYTES_MAX });
         }
-        put_record(&mut self.batch, payload);
         self.batch_first.get_or_insert(zxid);
         self.batch_count += 1;
         self.last = zxid;
@@ -170,8 +195,8 @@ impl TxnLog {
             return self.fail(error);
         }
         self.batch.clear();
-        if self.batch.capacity() > KEPT_BYTES {
-            self.batch = Vec::new();
+        if self.batch.copied.capacity() > KEPT_BYTES {
+            self.batch = Spliced::default();
         }
         if self.options.size_limit_bytes.is_some_and(|limit| self.size_bytes() > limit) {
             self.close_file()?;
@@ -191,7 +216,7 @@ impl TxnLog {
             open.allocated = (needed + PADDING_MARGIN_BYTES).div_ceil(step) * step + FILE_HEADER_BYTES as u64;
             self.retry_if_full(|_| open.file.allocate(open.allocated).context("preallocate", &open.path))?;
         }
-        self.retry_if_full(|log| open.file.write_all_at(&log.batch, open.position).context("write", &open.path))?;
+        self.retry_if_full(|log| open.write(&log.batch).context("write", &open.path))?;
         open.position = needed;
         debug_assert!(step == 0 || open.position <= open.allocated, "{} bytes of records in {} allocated", open.position, open.allocated);
         if self.options.force_sync {

@@ -12,6 +12,7 @@ use thiserror::Error;
 use super::authinfo::AuthInfo;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::proto::records::quorum::LearnerInfo;
+use crate::spliced::Spliced;
 
 /// The version of the quorum protocol, the same in both directions since 3.4.
 pub const PROTOCOL_VERSION: i32 = 0x1_0000;
@@ -301,6 +302,25 @@ impl Packet {
 
     /// Appends the bytes of the packet.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        let data = self.encode_head(out);
+        out.extend_from_slice(data.as_deref().unwrap_or_default());
+        self.encode_authinfo(out);
+    }
+
+    /// Like [`Self::encode`], but does not copy a large txn or request.
+    pub(crate) fn splice(&self, out: &mut Spliced) {
+        match self {
+            Self::Proposal { payload, .. } | Self::Inform { payload, .. } | Self::Session(SessionPacket { data: Some(payload), .. }) => {
+                self.encode_head(&mut out.copied);
+                out.push(payload);
+                self.encode_authinfo(&mut out.copied);
+            }
+            _ => self.encode(&mut out.copied),
+        }
+    }
+
+    /// Appends the fixed header, and returns the data that must follow it.
+    fn encode_head(&self, out: &mut Vec<u8>) -> Option<Cow<'_, [u8]>> {
         let (type_code, zxid, data) = self.fields();
         let data_bytes = data.as_ref().map_or(-1, |data| i32::try_from(data.len()).expect("limits are far below 2^31"));
         let mut head = [0; HEAD_BYTES];
@@ -308,7 +328,10 @@ impl Packet {
         head[4..12].copy_from_slice(&zxid.0.to_be_bytes());
         head[12..].copy_from_slice(&data_bytes.to_be_bytes());
         out.extend_from_slice(&head);
-        out.extend_from_slice(data.as_deref().unwrap_or_default());
+        data
+    }
+
+    fn encode_authinfo(&self, out: &mut Vec<u8>) {
         match self {
             Self::Session(SessionPacket { authinfo: Some(authinfo), .. }) => authinfo.encode(out),
             _ => writer::write_int(out, -1),

@@ -184,13 +184,18 @@ impl Connection {
 
     /// Handles the complete frames at the front of `bytes`, as far as limits allow.
     pub(super) fn handle(self: &Arc<Self>, bytes: &[u8]) -> Handled {
+        self.handle_sharing(bytes, None)
+    }
+
+    /// Like [`Self::handle`]. `first_frame` is the first frame of `bytes` in a buffer that its request may keep, instead of a copy.
+    pub(super) fn handle_sharing(self: &Arc<Self>, bytes: &[u8], mut first_frame: Option<Bytes>) -> Handled {
         let mut used = 0;
         loop {
             let phase = self.state.lock().phase;
             let rest = &bytes[used..];
             let handled = match phase {
                 Phase::AwaitingConnect => self.handle_first(rest),
-                Phase::Open => self.handle_requests(rest),
+                Phase::Open => self.handle_requests(rest, first_frame.take().filter(|_| used == 0)),
                 Phase::Connecting => Handled { used: 0, next: Wait::Input },
                 Phase::Closing | Phase::Closed => Handled { used: rest.len(), next: Wait::Input },
             };
@@ -233,7 +238,7 @@ impl Connection {
     }
 
     /// Executes the requests in `bytes` for one time slice.
-    fn handle_requests(self: &Arc<Self>, bytes: &[u8]) -> Handled {
+    fn handle_requests(self: &Arc<Self>, bytes: &[u8], first_frame: Option<Bytes>) -> Handled {
         let reads = self.has_read(bytes);
         let now_ms = self.context.now_ms();
         if reads && !self.context.inbox.is_current(now_ms) {
@@ -241,7 +246,8 @@ impl Connection {
         }
         let on_disk = self.context.fetcher.is_some();
         let tree = (reads || on_disk).then(|| self.context.tree());
-        let bodies = BodyCopier { bytes, frame_bytes_max: self.context.settings.frame_bytes_max, copy: None };
+        let bodies =
+            BodyCopier { bytes, frame_bytes_max: self.context.settings.frame_bytes_max, copy: first_frame.map(|frame| (0, frame)) };
         let mut state = self.state.lock();
         let State { account, identities, .. } = &mut *state;
         let is_limited = account.begin_slice(self, identities, bytes, now_ms);

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use paddock_event_loop::{Handler, Next, Ready};
 
 use super::pause::Pause;
@@ -399,6 +400,13 @@ fn handle_buffered(connection: &Arc<Connection>, buffered: &mut Vec<u8>) -> Wait
     if buffered.is_empty() || connection.is_blocked() {
         return Wait::Input;
     }
+    if let Some(frame_bytes) = large_frame_bytes(buffered) {
+        let buffer = Bytes::from(std::mem::take(buffered));
+        let Handled { used, next } = connection.handle_sharing(&buffer, Some(buffer.slice(..frame_bytes)));
+        // A request that has to wait gets its buffer back without a copy.
+        *buffered = if used == 0 { buffer.into() } else { buffer[used..].to_vec() };
+        return next;
+    }
     let Handled { used, next } = connection.handle(buffered);
     buffered.drain(..used);
     if buffered.is_empty() {
@@ -406,6 +414,13 @@ fn handle_buffered(connection: &Arc<Connection>, buffered: &mut Vec<u8>) -> Wait
         *buffered = Vec::new();
     }
     next
+}
+
+/// Returns the size of the first frame if it is complete and fills most of a large buffer. Its request can then take over the buffer.
+fn large_frame_bytes(buffered: &Vec<u8>) -> Option<usize> {
+    let frame_bytes = 4 + u32::from_be_bytes(*buffered.first_chunk()?) as usize;
+    let is_large = (READ_BUFFER_BYTES..=buffered.len()).contains(&frame_bytes);
+    (is_large && buffered.capacity() <= frame_bytes + READ_BUFFER_BYTES).then_some(frame_bytes)
 }
 
 /// Removes the connection and its watches, and informs the replica. The socket is shut down last, so that a client that reconnects
