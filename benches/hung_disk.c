@@ -1,5 +1,7 @@
 /* Preloaded into a server: no sync returns while the file that HUNG_DISK names exists and is empty.
- * If the file holds a number, each sync takes so many ms longer. If it holds "snapshot", only the syncs of snapshots hang. */
+ * If the file holds a number, each sync takes so many ms longer. If it holds "snapshot", only the syncs of snapshots hang.
+ * If it holds "paddock.synced", only the syncs of that file hang. */
+#include <ctype.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,10 +9,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-static int is_snapshot(int file) {
+static int has_in_name(int file, const char *part) {
     char link[32], path[4096] = {0};
     snprintf(link, sizeof link, "/proc/self/fd/%d", file);
-    return readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/version-2/") && strstr(strrchr(path, '/'), "snapshot");
+    return readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/version-2/") && strstr(strrchr(path, '/'), part);
 }
 
 static int sync_when_well(long call, int file) {
@@ -19,7 +21,7 @@ static int sync_when_well(long call, int file) {
         char text[16] = {0};
         ssize_t length = read(order, text, sizeof text - 1);
         close(order);
-        if (length > 0 && !(strcmp(text, "snapshot") == 0 && is_snapshot(file))) {
+        if (length > 0 && !(isalpha(text[0]) && has_in_name(file, text))) {
             usleep(atoi(text) * 1000);
             break;
         }

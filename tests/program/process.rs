@@ -134,15 +134,38 @@ fn it_opens_as_many_files_as_it_may() {
     assert_eq!(Some(soft), hard.split_whitespace().next());
 }
 
+/// Starts a server whose fsyncs hang as the file `hung` says: see `benches/hung_disk.c`.
+fn start_with_hanging_disk(hung: &Path) -> Server {
+    let library = hung.with_file_name("hung_disk.so");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/hung_disk.c");
+    assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().expect("a C compiler").success());
+    let preload = format!("export LD_PRELOAD='{}' HUNG_DISK='{}'", library.display(), hung.display());
+    start_after(&preload, "preAllocSize=64\n", |_| ())
+}
+
+#[test]
+fn writes_do_not_wait_for_the_fsync_of_the_synced_mark() {
+    let folder = TempDir::new().expect("a temporary folder");
+    let hung = folder.path().join("hung");
+    let mut server = start_with_hanging_disk(&hung);
+    server.await_port();
+    let mut session = Session::open(&[server.host()], Options::default()).expect("it serves");
+    fs::write(&hung, "paddock.synced").expect("the folder can be written");
+    // The finding proves that the fsync has begun and is hanging.
+    while !server.log().contains("[disk-stalled]") {
+        let stat = session.set("/", Some(b"new"), -1).expect("writes continue");
+        assert!(stat.version < 1200, "no stall was reported: {}", server.log());
+        thread::sleep(std::time::Duration::from_millis(50));
+    }
+    session.set("/", Some(b"newer"), -1).expect("writes continue");
+}
+
 /// The thread that has read a lone write syncs it, so another one has to take over.
 #[test]
 fn a_hung_disk_holds_up_no_read_and_no_stop() {
     let folder = TempDir::new().expect("a temporary folder");
-    let (library, hung) = (folder.path().join("hung_disk.so"), folder.path().join("hung"));
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/hung_disk.c");
-    assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().expect("a C compiler").success());
-    let preload = format!("export LD_PRELOAD='{}' HUNG_DISK='{}'", library.display(), hung.display());
-    let mut server = start_after(&preload, "preAllocSize=64\n", |_| ());
+    let hung = folder.path().join("hung");
+    let mut server = start_with_hanging_disk(&hung);
     let hosts = [Host { name: "127.0.0.1".to_owned(), port: server.await_port() }];
     let [mut writer, mut reader] = [(); 2].map(|()| Session::open(&hosts, Options::default()).expect("it serves"));
     fs::write(&hung, "").expect("the folder can be written");

@@ -262,3 +262,34 @@ impl MarkFile {
 fn now_ns() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::RealFileSystem;
+
+    /// Batches are logged during and after each fsync. A power failure then destroys every sector that changed since that fsync began.
+    #[test]
+    fn the_last_synced_checkpoint_survives_torn_writes() {
+        let mark = |number: u64| Mark { log: Zxid(1), offset: number, last: Zxid(number as i64) };
+        let dir = tempfile::tempdir().expect("a directory");
+        let crashed = tempfile::tempdir().expect("a directory");
+        let content = || std::fs::read(dir.path().join(MARK_NAME)).expect("readable");
+        let mut file = MarkFile::create(&RealFileSystem, dir.path(), mark(0)).expect("writable");
+        let mut durable = content();
+        for number in [2, 4, 6, 8] {
+            file.write(mark(number)).expect("writable");
+            let checkpoint = file.checkpoint(&RealFileSystem).expect("writable").expect("the mark has advanced");
+            let syncing = content();
+            file.write(mark(number + 1)).expect("writable");
+            assert_eq!(read_mark(&RealFileSystem, dir.path()).expect("readable"), Some(mark(number + 1)));
+            let mut torn = content();
+            durable.resize(torn.len(), 0);
+            torn.chunks_mut(4096).zip(durable.chunks(4096)).filter(|(now, before)| now != before).for_each(|(now, _)| now.fill(0xff));
+            std::fs::write(crashed.path().join(MARK_NAME), torn).expect("writable");
+            assert_eq!(read_mark(&RealFileSystem, crashed.path()).expect("readable"), Some(mark(number - 2)));
+            checkpoint.sync().expect("a disk");
+            durable = syncing;
+        }
+    }
+}
