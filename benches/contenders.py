@@ -11,7 +11,7 @@ import socket
 import subprocess
 import sys
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 import measure
@@ -104,11 +104,17 @@ class Store(Contender):
 class Keeper(Store):
     """Paddock or ZooKeeper. `kind` is that of `servers.Server`."""
 
-    def __init__(self, kind: str, folder: pathlib.Path, count: int) -> None:
+    def __init__(self, kind: str, folder: pathlib.Path, count: int, prefix: Sequence[str] = ()) -> None:
+        """`prefix` precedes each server's command."""
         if count == 1:
-            self.members = [servers.Server(kind, folder, jvm=measure.JAVA_FLAGS).start()]
+            self.members = [servers.Server(kind, folder, jvm=measure.JAVA_FLAGS)]
         else:
-            self.members = list(Ensemble(kind, folder, count, LIMITS, jvm=measure.JAVA_FLAGS).start().servers.values())
+            self.members = list(Ensemble(kind, folder, count, LIMITS, jvm=measure.JAVA_FLAGS).servers.values())
+        for member in self.members:
+            member.prefix = list(prefix)
+            member.launch()
+        for member in self.members:
+            member.wait_serving()
         self.addresses = [member.address for member in self.members]
 
     def pids(self) -> list[int]:
@@ -228,10 +234,14 @@ class SocketsOnly(Contender):
 
 
 @contextlib.contextmanager
-def running(name: str, folder: pathlib.Path, count: int = 1) -> Iterator[Any]:
+def running(name: str, folder: pathlib.Path, count: int = 1, prefix: Sequence[str] = ()) -> Iterator[Any]:
     """Starts a contender in a new folder, which is removed afterwards. `name` is paddock, released, java, etcd or sockets."""
     folder.mkdir(parents=True)
-    contender = SocketsOnly(folder) if name == "sockets" else Etcd(folder, count) if name == "etcd" else Keeper(name, folder, count)
+    contender: Contender
+    if name == "sockets":
+        contender = SocketsOnly(folder)
+    else:
+        contender = Etcd(folder, count) if name == "etcd" else Keeper(name, folder, count, prefix)
     try:
         yield contender
     finally:
