@@ -17,6 +17,7 @@ SEQUENCES ?= 500
 SEEDS ?= 20000
 REPLICA_SEEDS ?= 1000
 POWER_CUT_IMAGES ?= 400000
+AGENT_FAULTS ?= 200
 # Arguments for the programs of some targets.
 HOSTILE ?= --long
 AGENT ?=
@@ -35,6 +36,8 @@ INSTRUCTIONS ?=
 	sim sim-replicas failover failover-calm gray power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
 	leader-changes self-repair-rounds agent-faults agent-recipes agent-times agent-tutorials hosts-long tenants-long side-by-side-tenants differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
 
+##@ Everyday targets
+
 run: build ## builds and starts a server on port 2181, data in ./data
 	$(PADDOCK) server
 
@@ -49,19 +52,13 @@ check: format lint test ## a quick verdict before a commit: format, clippy and t
 gate: ## all that a change must pass: make test, the linters and the stages; as root; a skipped test fails it
 	.ci/run
 
-long: ## the long tests, one after the other, for many hours; goes on where it stopped; LONG=--help
-	tools/long $(LONG)
-
 build: ## the server, target/release/paddock
 	$(CARGO) build --release --locked
 
 build-disk-store: ## the server with paddock.store=disk, target/disk-store/paddock; needs Maven
 	tools/build-disk-store
 
-build-pgo: ## the server with profile-guided optimization, target/pgo/paddock, for this machine
-	tools/build-pgo
-
-packages: ## tarball, Debian package, RPM, image and chart for x86-64 and arm64, in target/packages; PACKAGES="tarball rpm" CROSS=no for some
+packages: ## tarball, Debian package, RPM, image, chart and SBOM for x86-64 and arm64, in target/packages; PACKAGES="tarball rpm" CROSS=no for some
 ifeq ($(origin PADDOCK),command line)
 	packaging/build $(PADDOCK) target/packages $(PACKAGES)
 else
@@ -80,6 +77,19 @@ fmt: ## formats the Rust code
 
 clean: ## removes what cargo built
 	$(CARGO) clean
+
+##@ Releases
+
+.PHONY: release-check
+release-check: ## the long tests that a release must pass on its own commit; as root, about two hours; resumable
+	packaging/release check
+	tools/long --release $(LONG)
+
+long: ## the long tests, one after the other, for many hours; goes on where it stopped; LONG=--help
+	tools/long $(LONG)
+
+build-pgo: ## the server with profile-guided optimization, target/pgo/paddock, for this machine
+	tools/build-pgo
 
 ##@ Parts of make gate
 
@@ -218,10 +228,10 @@ tenants-long: build ## five real clients held at one request a second for ten se
 hosts-long: build ## 50 agents under 20 changes a second; locks under ROUNDS (20) rounds of ten faults, 2 minutes each
 	compat-tests/hosts/run --long --rounds $(ROUNDS)
 
-agent-faults: build ## 200 faults on MariaDB and on MySQL 8.4, 50 on MySQL 9, 100 deaths of members, PostgreSQL; as root, 45 minutes; AGENT=--help
-	compat-tests/agent/run --long $(AGENT)
-	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-8.4)
-	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-9 --faults 50 --setups 3 --java 0)
+agent-faults: build ## AGENT_FAULTS (200) on MariaDB and on MySQL 8.4, a quarter on MySQL 9; PostgreSQL; as root, 45 minutes; AGENT=--help
+	compat-tests/agent/run --long --faults $(AGENT_FAULTS) $(AGENT)
+	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-8.4 --faults $(AGENT_FAULTS))
+	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-9 --faults $$(($(AGENT_FAULTS) / 4)) --setups 3 --java 0)
 
 agent-recipes: build ## exact and interrupted copies, events, adoption and mistakes in setup, on each tested MariaDB and MySQL; as root, 10 minutes
 	for database in mariadb mariadb-11.8 mysql-8.0 mysql-8.4 mysql-9; do compat-tests/agent/run \
@@ -276,7 +286,7 @@ incidents: build ## 32 incidents whose cause the log and `paddock status` must n
 environments-long: build ## about 200 sets of JVM flags and environment files through ZooKeeper's zkServer.sh and Paddock's
 	compat-tests/environments/run --long
 
-metrics-long: build ## Telegraf's input on `mntr` of Java and Paddock; minutes to build
+metrics-long: build build-disk-store ## Telegraf's input on `mntr` of Java and Paddock; minutes to build
 	compat-tests/metrics/run --long
 
 .PHONY: history-long
