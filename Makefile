@@ -162,7 +162,11 @@ sim: ## simulated ensembles of ordering cores, SEEDS (20000)
 	SIM_SEEDS=$(SEEDS) $(CARGO) test --release --locked --test sim -- --nocapture
 
 sim-replicas: ## simulated ensembles of complete replicas with clients, REPLICA_SEEDS (1000)
-	REPLICA_SEEDS=$(REPLICA_SEEDS) $(CARGO) test --release --locked --test replicas -- --nocapture
+	REPLICA_FIRST_SEED=$${REPLICA_FIRST_SEED:-$$(date +%s)} REPLICA_SEEDS=$(REPLICA_SEEDS) $(CARGO) test --release --locked --test replicas -- --nocapture
+
+.PHONY: properties
+properties: ## the Rust tests, with a fresh seed for the property tests
+	PROPTEST_RNG_SEED=$(shell date +%s) $(CARGO) test --workspace --locked
 
 power-cuts: ## recovery from a million disk images that a power cut could leave
 	POWER_CUT_IMAGES=$(POWER_CUT_IMAGES) $(CARGO) test --release --locked --test recovery power_cuts -- --nocapture
@@ -239,11 +243,15 @@ agent-recipes: build ## exact and interrupted copies, events, adoption and mista
 
 .PHONY: agent-everyday
 agent-everyday: build ## 150 steps of administrators and faults on MariaDB and MySQL 8.4; TLS, new hosts, hung logs, adoption; as root, 30 minutes
-	for database in mariadb mysql-8.4; do compat-tests/agent/run tls hosts_come_and_go hung_log --databases $$database || exit; \
+	for database in mariadb mysql-8.4; do compat-tests/agent/run tls hosts_come_and_go hung_log logins --databases $$database || exit; \
 		compat-tests/agent/run everyday --faults 150 --setups 3 --databases $$database || exit; done
 	compat-tests/agent/run live_pair --databases mysql-8.4
 	compat-tests/agent/run replayed_last --databases mariadb mariadb-11.8
 	compat-tests/agent/run --beside $(or $(RELEASED),$$(compat-tests/upgrade/program.py)) --databases mariadb mysql-8.4
+
+.PHONY: agent-procedures
+agent-procedures: build ## setup, adoption, new hosts, upgrade and removal with seeded slips, 60 runs on MariaDB and on MySQL 8.4; as root, 30 minutes
+	compat-tests/agent/run missteps procedures --resume --databases mariadb mysql-8.4 $(if $(RELEASED),--previous $(RELEASED))
 
 agent-times: build ## seconds without a write after a switch, a dead database and a dead host, MySQL beside MariaDB; as root, 3 minutes
 	compat-tests/agent/run faults --databases mariadb mysql-8.4 --kinds switch master_killed host_dies --setups 1 --java 0 --faults 12
