@@ -76,6 +76,10 @@ fn look(source: &DataPaths, access: &Access) -> std::result::Result<Currency, St
         // Before the first txn of an epoch a server names a zxid that no log has.
         Ok(zxid) => Ok(Currency::Reaches(if zxid.counter() == 0 { Zxid::ZERO } else { zxid })),
         Err(error) if Instant::now() >= deadline => Err(format!("{host} has not answered a sync in {} s: {error}", SYNC_TIMEOUT.as_secs())),
+        // A partitioned member can close connections while `srvr` still shows its role. A missing login gets an error reply instead.
+        Err(error @ (SessionError::NoSession { .. } | SessionError::ConnectionLost { .. })) if source.leader_serves => {
+            by_files(without_service().unwrap_or_else(|| Err(error.to_string())))
+        }
         Err(error) => by_files(without_service().unwrap_or_else(|| {
             Ok(Currency::Unknown(format!("the member refuses a sync request, and may require the SASL options: {error}")))
         })),
