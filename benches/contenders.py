@@ -240,8 +240,10 @@ def running(name: str, folder: pathlib.Path, count: int = 1, prefix: Sequence[st
     contender: Contender
     if name == "sockets":
         contender = SocketsOnly(folder)
+    elif name == "etcd":
+        contender = Etcd(folder, count)
     else:
-        contender = Etcd(folder, count) if name == "etcd" else Keeper(name, folder, count, prefix)
+        contender = Keeper(name, folder, count, prefix)
     try:
         yield contender
     finally:
