@@ -114,7 +114,7 @@ def keyboard_create_delete_and_exact_bytes(folder):
             page.keys(f"/{DOWN}{LEFT}")
             page.sees("#value", "1\r\n2")
             page.click("#delete")
-            page.click("[type=checkbox]")
+            page.click("#dialog [type=checkbox]")
             page.click("#submit")
             page.sees("#name", "/")
             same(sorted(client.children("/")), ["private", "zookeeper"])
