@@ -430,8 +430,14 @@ impl Zab {
             }
             // An operator has told the sender to stop waiting for absent voters (`repair --give-up`). Restart the election, because a voter
             // may be skipped only if it stays silent after that command.
-            SignalKind::Holds(holding) if holding.has_given_up && self.core.eligibility.force_recovery() && self.is_looking() => {
-                return self.vote_changed(now_ms);
+            SignalKind::Holds(holding) if holding.has_given_up => {
+                // An empty server may receive this signal before any vote, and the sender does not repeat it after a restart.
+                if holding.last > Zxid::ZERO && !matches!(self.role, ZabRole::Leading(_) | ZabRole::Learning(_)) {
+                    self.core.eligibility.hears_of_history();
+                }
+                if self.core.eligibility.force_recovery() && self.is_looking() {
+                    return self.vote_changed(now_ms);
+                }
             }
             _ => {}
         }

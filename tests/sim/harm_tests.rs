@@ -1,7 +1,7 @@
 //! Scripted disk fault scenarios that random runs reach too rarely, or that exceed the faults that Paddock guarantees to survive.
 
 use paddock::ids::Epoch;
-use paddock::zab::{HistoryLimits, Notification, ServerState, Timing, Vote, Waiting};
+use paddock::zab::{HistoryLimits, Holding, Notification, ServerState, Signal, SignalKind, Timing, Vote, Waiting};
 
 use super::*;
 
@@ -360,6 +360,25 @@ fn a_server_of_another_history_stays_out_with_its_files() {
             assert!(world.network.streams.len() - connections < 40, "it retries slowly");
             world.input(0, Input::GiveUp);
             world.expect_equal_trees();
+        });
+    }
+}
+
+/// The sender restarts with its readable data, and then no longer reports the operator's decision.
+#[test]
+fn a_wiped_server_keeps_a_forced_recovery_that_is_the_first_thing_it_hears() {
+    for has_given_up in [false, true] {
+        play(3, |world| {
+            world.stop_all_after(200);
+            world.harm_disk(1, Harm::LoseEverything, true);
+            world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
+            world.restart(1);
+            world.pass(100);
+            let kind = SignalKind::Holds(Holding { last: Zxid(0x1_0000_0002), hidden: Zxid::ZERO, has_given_up });
+            world.input(1, Input::Signal { from: ServerId(1), signal: Signal { kind, epoch: Epoch(0), stamp_ms: 2 } });
+            world.restart(0);
+            world.pass(5000);
+            assert_eq!(world.is_leading(0), has_given_up, "{}", world.describe());
         });
     }
 }
