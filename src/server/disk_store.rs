@@ -106,7 +106,7 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
     let mut logged = store.last_logged();
     let run = move || loop {
         let is_idle = std::mem::replace(&mut logged, store.last_logged()) == logged;
-        thread::sleep(if is_idle { CHECK_INTERVAL } else { POLL });
+        store.wait_for_flush(if is_idle { CHECK_INTERVAL } else { POLL });
         if store.take_flush_due() || flushed.elapsed() >= FLUSH_INTERVAL {
             flushed = Instant::now();
             flush(&store, &node, &snapshots);

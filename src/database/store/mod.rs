@@ -19,8 +19,10 @@ pub(super) mod read_ahead;
 pub(super) mod start;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, Thread};
+use std::time::Duration;
 
 use paddock_engine::Engine;
 use parking_lot::Mutex;
@@ -56,6 +58,8 @@ pub struct DiskStore {
     logged: AtomicI64,
     /// A flush is due when the engine has this txn.
     due: AtomicI64,
+    /// The thread that calls [`Self::wait_for_flush`].
+    flusher: OnceLock<Thread>,
     _lock: Box<dyn File>,
 }
 
@@ -110,6 +114,7 @@ impl DiskStore {
             generation: Mutex::new(generation),
             logged: AtomicI64::new(logged.0),
             due: AtomicI64::new(if database.report.txn_count > 0 { logged.0 } else { NEVER }),
+            flusher: OnceLock::new(),
             _lock: lock,
         };
         Ok((Arc::new(store), database))
@@ -153,6 +158,12 @@ impl DiskStore {
         is_due
     }
 
+    /// Waits until a flush is scheduled, or for at most `timeout`. Logs cannot be purged before that flush, so a delay could fill the disk.
+    pub(crate) fn wait_for_flush(&self, timeout: Duration) {
+        self.flusher.get_or_init(thread::current);
+        thread::park_timeout(timeout);
+    }
+
     pub(crate) fn last_logged(&self) -> Zxid {
         Zxid(self.logged.load(SeqCst))
     }
@@ -161,6 +172,9 @@ impl DiskStore {
         self.logged.store(last.0, SeqCst);
         if is_flush_due {
             self.due.fetch_min(last.0, SeqCst);
+            if let Some(flusher) = self.flusher.get() {
+                flusher.unpark();
+            }
         }
     }
 
