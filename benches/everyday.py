@@ -50,7 +50,7 @@ def idle(contender: Contender) -> list[float]:
 
 
 def table(contenders: Mapping[str, Contender], rounds: int, seconds: float) -> list[str]:
-    """The contenders are `paddock` and `java`."""
+    """The contenders are `paddock`, `java` and optionally `released`."""
     for arguments in LOADS.values():
         run(contenders["java"], arguments, seconds)
     titles = ("CPU time of one, µs", "work per CPU second, to ZooKeeper", "p50, µs", "p99, µs")
@@ -61,6 +61,8 @@ def table(contenders: Mapping[str, Contender], rounds: int, seconds: float) -> l
         cpu, p50, p99 = (f"{number(own)} / {number(other)}" for own, other in zip(found["paddock"], found["java"], strict=True))
         ratios.append(found["java"][0] / found["paddock"][0])
         lines.append(row(title, cpu, f"{ratios[-1]:.1f}", p50, p99))
+        if "released" in found:
+            say(f"{title}: {found['released'][0] / found['paddock'][0]:.2f} of released")
     say(f"geometric mean {statistics.geometric_mean(ratios):.2f}, least {min(ratios):.2f}")
     for each in contenders.values():
         each.settle()
