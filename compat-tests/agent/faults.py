@@ -212,6 +212,7 @@ class Pair:
         self.master.server.send_signal(signal.SIGSTOP)
         self.fails_over()
         assert self.master.server.poll() is not None, "fence has left the server running"
+        self.figures["refused starts"] = int(self.master.start_after_killed_shutdown())
 
     def agent_restarted(self):
         """Its successor also notices what my.cnf has lost."""

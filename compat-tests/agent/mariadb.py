@@ -100,6 +100,19 @@ class Database(Host):
         self.launch_server()
         self.await_server()
 
+    def start_after_killed_shutdown(self) -> bool:
+        """Starts the server, with the manual's remedy if MariaDB refuses because of prepared transactions. Returns whether it refused."""
+        log = self.folder / "database.log"
+        known_bytes = log.stat().st_size
+        self.launch_server()
+        wait("the end of crash recovery", lambda: self.server.poll() is not None or self.sql("SELECT 1", code=None) == "1", pause=0.3)
+        has_refused = b"prepared transactions! It means" in log.read_bytes()[known_bytes:]
+        if has_refused:
+            self.run("mariadbd", f"--defaults-file={self.cnf}", "--tc-heuristic-recover=COMMIT", code=1)
+            self.launch_server()
+        self.await_server()
+        return has_refused
+
     def await_server(self):
         wait(f"the database on {self.name}", lambda: self.sql("SELECT 1", code=None) == "1", pause=0.3)
 
