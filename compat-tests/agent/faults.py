@@ -334,6 +334,12 @@ class Pair:
             self.network.set_back(self.first_backup)
 
     def ensemble_copied_back(self):
+        """Unless the master has completed a lease renewal since the backup, this would be an ordinary restart that needs no new term."""
+        def version() -> int:
+            return int(re.search(r"dataVersion = (\d+)", self.network.cli("stat", "/paddock/roles/db/term"))[1])
+
+        before = version()
+        wait("two lease renewals", lambda: version() >= before + 2, pause=0.3)
         with self.recovers(self.master):
             self.network.set_back(self.first_backup, is_copied=True)
 
