@@ -110,9 +110,8 @@ def faked_clock(*variables):
 
 
 def flush_within_a_minute(folder, options):
-    """Without --long a clock that runs ten times as fast shortens the wait."""
+    """Uses the real clock: the store's thread gives the kernel an absolute deadline, which libfaketime does not translate."""
     server = stores.standalone(folder, {"minSessionTimeout": 10**6, "maxSessionTimeout": 10**6})
-    server.prefix = [] if options.long else faked_clock("FAKETIME=+0 x10")
     Ledger(server.start(), options.seed, sizes=(20,)).write(server, 5)
     last = stores.last_zxid(server)
     wait_for(lambda: stores.figure(server, "paddock_store_durable_zxid") >= last, "a flush", stores.SECONDS)
