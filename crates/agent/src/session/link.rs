@@ -5,6 +5,7 @@
 //! The read must follow the renewal, so that the data is at least as recent as the lease under which it is served. The thread never calls a
 //! managed service, so a slow database or hook command cannot delay a renewal.
 
+use std::collections::HashSet;
 use std::net::{IpAddr, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::Ordering;
@@ -35,6 +36,8 @@ use crate::system::slot::SharedFile;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of problem messages that this host publishes in its status znode.
 const PROBLEMS_MAX: usize = 20;
+/// Limits the log and memory use if an error's text differs at each attempt, as the current time in "certificate expired" does.
+const ERRORS_PER_OUTAGE_MAX: usize = 32;
 
 /// The credentials that a restarted agent needs to resume the session.
 #[derive(Serialize, Deserialize)]
@@ -57,10 +60,17 @@ pub(crate) fn saved_ticket(config: &Config) -> Option<Ticket> {
 pub(crate) fn run(agent: &Agent, wake_sender: &UnixDatagram, saved: &SharedFile) -> Result<(), String> {
     let config = &agent.config;
     let mut ticket = saved_ticket(&agent.config);
-    let mut is_reported = false;
+    // The first error of an outage is often only a timeout, so later errors are reported too. Each is reported once, because the errors of
+    // different servers alternate and would flood the log.
+    let mut reported: HashSet<String> = HashSet::new();
     let mut report = |error: Option<&SessionError>| {
-        if std::mem::replace(&mut is_reported, error.is_some()) != error.is_some() {
-            agent.set_problem("ensemble", error.map(ToString::to_string));
+        if let Some(error) = error {
+            if reported.len() < ERRORS_PER_OUTAGE_MAX && reported.insert(error.to_string()) {
+                agent.set_problem("ensemble", Some(error.to_string()));
+            }
+        } else if !reported.is_empty() {
+            reported.clear();
+            agent.set_problem("ensemble", None);
         }
     };
     while !agent.is_stopping() {
