@@ -92,6 +92,7 @@ def restart(network):
     second.says("the role is paused")
     assert "paused" in second.command("switch", "db", code=1)
     assert first.end_agent(signal.SIGTERM) == 0
+    wait("a released role", lambda: json.loads(second.command("status", "--json"))["roles"]["db"]["term"]["released"])
     time.sleep(1)
     assert json.loads(second.command("status", "--json"))["roles"]["db"]["term"]["released"] and not second.is_active()
     second.command("resume", "db")

@@ -8,6 +8,7 @@ import stage
 import stores
 import zkwire as zk
 from ledger import Ledger
+from members import wait_for
 
 MEGABYTE = 1_000_000
 
@@ -51,7 +52,8 @@ def expect_refusal_without_repair(server, *texts):
 def expect_set_aside(server, ledger):
     """It serves the writes of the ledger, or an empty tree without one, and keeps the tables of the store that it has found."""
     tables = {checksum for path, checksum in stores.contents(server.store_dir).items() if path.suffix == ".sst"}
-    assert stores.comes_up(server) and "may be missing" in server.log_text(), server.log_tail()
+    assert stores.comes_up(server), server.log_tail()
+    wait_for(lambda: "may be missing" in server.log_text(), "the warning about missing writes")
     if ledger:
         ledger.check(server)
     else:

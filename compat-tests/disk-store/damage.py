@@ -127,7 +127,8 @@ def expect_repair(server, ledger):
     server.log_path.unlink()
     server.launch()
     wait_for(has_all, "the repair", stores.SECONDS)
-    assert "checksum" in server.log_text() and not (server.store_dir / "damaged").exists()
+    wait_for(lambda: "checksum" in server.log_text(), "the log line about the checksum")
+    assert not (server.store_dir / "damaged").exists()
 
 
 def damaged_store_is_built_from_a_snapshot(folder, options):
@@ -143,7 +144,8 @@ def damaged_store_is_built_from_a_snapshot(folder, options):
     if not serves_all(server, ledger):
         stores.expect_end(server, server.store_dir, "checksum", codes=[stores.REFUSED])
         assert serves_all(server, ledger), server.log_tail()
-    assert "checksum" in server.log_text() and list(server.store_dir.glob("damaged-store/*/*.sst")), server.log_tail()
+    wait_for(lambda: "checksum" in server.log_text(), "the log line about the checksum")
+    assert list(server.store_dir.glob("damaged-store/*/*.sst")), server.log_tail()
     stores.purge_all_snapshots(server, ledger)
     expect_advice(server, ledger, "neither a snapshot nor a leader", "restore a backup")
     stores.expect_refusal(server, server.store_dir, "found no store", "restore a backup")
@@ -169,7 +171,8 @@ def member_repairs_its_store(folder, options):
     assert "snapshot of the leader" not in server.log_text()
     stores.purge_all_snapshots(server, ledger)
     expect_repair(server, ledger)
-    assert "snapshot of the leader" in server.log_text() and kept.exists()
+    wait_for(lambda: "snapshot of the leader" in server.log_text(), "the log line about the leader's snapshot")
+    assert kept.exists()
     ledger.check(server.restart(kill=True))
 
 

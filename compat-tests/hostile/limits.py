@@ -73,13 +73,15 @@ def sockets_before_their_handshake(server):
     expect(flood.outcome(links[0], 0.2), "open")
 
 
-@limit(nio__sessionlessCnxnTimeout="300")
+@limit(nio__sessionlessCnxnTimeout="3000")
 def time_until_a_session(server):
-    link, session = flood.connect(server), flood.open_session(server)
-    flood.send(link, flood.HANDSHAKE[:20])
+    session = flood.open_session(server)
     began = time.monotonic()
-    expect(flood.outcome(link, 5), "closed")
-    assert time.monotonic() - began >= 0.25
+    link = flood.connect(server)
+    flood.send(link, flood.HANDSHAKE[:20])
+    # Shorter than the default timeout of 10 s.
+    expect(flood.outcome(link, 7.5), "closed")
+    assert time.monotonic() - began >= 2.95
     expect(flood.outcome(session, 0.5), "open")
 
 

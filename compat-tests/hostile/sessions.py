@@ -6,7 +6,7 @@ import zkwire
 from flood import frame
 from registry import attack, pick
 
-EXPIRY = {"tickTime": "500", "maxSessionTimeout": "4000"}
+EXPIRY = {"tickTime": "500", "maxSessionTimeout": "10000"}
 
 
 def creating(prefix, names):

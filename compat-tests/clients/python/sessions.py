@@ -67,14 +67,14 @@ def expired_when_cut_long(bench):
     path = f"{ROOT}/expired"
     client, other, events = bench.client("p-expire"), bench.client(), Events()
     session = client.client_id[0]
+    began = time.monotonic()
     client.create(path, ephemeral=True)
     other.exists(path, watch=events)
-    began = time.monotonic()
     bench.proxy("freeze", "p-expire")
     wait("the ephemeral goes", lambda: events.count() == 1, SESSION + 2 * TICK + 11)
     lasted = time.monotonic() - began
     events.expect("event", ("DELETED", path))
-    # The last ping came at most a third of the timeout before the freeze.
+    # The create request renewed the session after `began`.
     check(f"not expired early ({lasted:.2f} s)", lasted >= SESSION / 2, True)
     try:
         answer = client.create_async(f"{path}-late").get(timeout=0.01)

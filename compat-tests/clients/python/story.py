@@ -77,6 +77,8 @@ def story(bench):
 
 def master_dies(hosts, first, second):
     began = time.monotonic()
+    # Renews the session, so that its timeout starts after `began`.
+    first.client.exists(SHOP)
     first.bench.proxy("freeze", first.link)
     check("the other takes over", second.won.wait(SESSION + 2 * TICK + 11), True)
     wait("all hosts know the new master", lambda: all(host.knows(b"db-b") for host in hosts))
