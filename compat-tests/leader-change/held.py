@@ -173,13 +173,15 @@ def sessions_outlive_a_partition(folder: pathlib.Path, timeouts: tuple[int, ...]
             client = ensemble.client(old, timeout * 1000, seconds=SECONDS)
             client.create(f"/{client.timeout_ms}", flags=zk.EPHEMERAL)
             moves[timeout] = pool.submit(move_when_closed, ensemble, old, client)
+        # The partition starts between these two times: the lower bound uses the first, and the upper bound the second.
+        before_cut = time.monotonic()
         began = cut_off(ensemble, old)
         for timeout, move in moves.items():
             waited = move.result() - began
             limit = min(timeout / 2, SYNC_LIMIT_SECONDS)
             report = f"session timeout {timeout} s: disconnected after {waited:.1f} s, expected {limit:.0f} s"
             print(f"       {report}")
-            assert waited > limit - 1.5, report
+            assert move.result() - before_cut > limit - 1.5, report
             if waited > limit + 1.5:
                 raise rig.TooSlow(report)
 

@@ -28,7 +28,8 @@ def acls_and_super_users(site, kind):
 def super_password_needs_its_user(site, kind):
     server = site.server(users("bob"), {"SASLAuthenticationProvider.superPassword": "other"}, kind).start(PATIENCE)
     assert error_of(Client(server).log_in, "super", "other") == AUTH_FAILED
-    assert kind == "java" or "has no effect without the option user_super" in server.log_text()
+    if kind != "java":
+        wait_for_log(server, "has no effect without the option user_super")
 
 
 def names_with_passwords(site, kind):

@@ -51,7 +51,7 @@ def sessions_expire_while_the_data_dirs_are_frozen(folder: Path, settings: dict[
         waiter = ensemble.client(follower)
         for keeper in keepers:
             freeze(keeper)
-        holder = ensemble.client(follower, timeout_ms=3000)
+        holder = ensemble.client(follower, timeout_ms=6000)
         holder.create("/lock", flags=zk.EPHEMERAL)
         assert "lock" in waiter.children("/")
         holder.abandon()

@@ -83,7 +83,8 @@ def expired_certificates_raise_the_alert_once_they_are_in_use(site):
     wait_for(lambda: seconds_left(server, "client_trust") < 0, "the alert")
     wait_for_log(server, "in use has expired")
     server = site.server({"ssl.keyStore.location": str(old.pem)}).start()
-    assert seconds_left(server, "client_key") < 0 and "expired at 2021" in server.log_text()
+    assert seconds_left(server, "client_key") < 0
+    wait_for_log(server, "expired at 2021")
 
 
 def members_use_a_key_for_each_role_and_refuse_a_renewal_that_lacks_one(site):
