@@ -73,7 +73,11 @@ def an_agent_over_tls(scene):
         scene.put("/a", value)
         scene.wait_text("file", f"db1 {value}")
         link.tell("drop")
+    # The error that comes first must not hide the untrusted certificate.
+    link.tell("cut")
     stranger = scene.agent("db2", config + f'ca = "{certificates.Authority(scene.folder, "other").pem}"', link.address)
+    scene.wait_text(stranger.log, "ensemble: ")
+    link.tell("heal")
     scene.wait_text(stranger.log, "certificate")
     scene.run(PADDOCK, "agent", "may-serve", "db", "--config", "db2.toml", code=1)
     scene.run(PADDOCK, "agent", "check", scene.configure("db3", '[tls]\nca = "none.pem"'), code=2, says="none.pem")
