@@ -1,9 +1,11 @@
 """Members with a damaged file get well by themselves, or wait with their files as they are."""
+import contextlib
 import json
 import re
 
 import cluster as c
 import disks
+import zkwire as zk
 from cluster import Cluster
 
 REFUSED = 3
@@ -35,6 +37,12 @@ def damage_log(server):
     return c.contents(server.data_dir / "version-2")
 
 
+def read_corrupt_value(server, path, value):
+    """The read that finds the corruption restarts the server. That lost connection is expected, so it must not count as a retry."""
+    with contextlib.suppress(OSError, zk.Closed), zk.Client(server.host, server.port, seconds=10) as client:
+        assert client.get_data(path)[0] == value
+
+
 def damaged_member(folder, file):
     store, find = FILES[file]
     with Cluster(folder, store, settings={"forceSnapshotSync": "true"} if file == "only snapshot" else {}) as cluster:
@@ -49,7 +57,10 @@ def damaged_member(folder, file):
         disks.flip(find(damaged)) if find else disks.flip_in_table(damaged, written["/item-500"])
         before = c.contents(damaged.data_dir / "version-2")
         written |= c.create(leader, c.values("meanwhile", 10))
-        c.expect_values(written, damaged.start())
+        damaged.start()
+        if file == "table":
+            read_corrupt_value(damaged, "/item-500", written["/item-500"])
+        c.expect_values(written, damaged)
         c.expect_ready(damaged)
         if file in ("log", "only snapshot"):
             c.expect_kept(old_files(damaged), before)
