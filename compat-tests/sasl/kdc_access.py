@@ -158,8 +158,8 @@ def checks_try_the_login(site):
 def shell_without_a_ticket(site):
     cli = ("cli", "--server", site.server(site.keytab("zookeeper/localhost")).start().address)
     valid = site.kdc.ticket_cache("alice")
-    expired = site.kdc.ticket_cache("bob", 1)
-    time.sleep(1)
+    expired = site.kdc.ticket_cache("bob", 3)
+    time.sleep(4)
 
     def cache(path, more=""):
         return f'{KERBEROS_MODULE} useTicketCache=true ticketCache="{path}" {more}'
