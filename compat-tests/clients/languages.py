@@ -1,4 +1,4 @@
-"""Installs and builds what each scenario needs, everything under compat-tests/.deps.
+"""Installs and builds what each scenario needs, under compat-tests/.deps.
 
 Each function takes the language's folder and returns (command line, environment); doing it twice costs nothing.
 """
@@ -81,11 +81,12 @@ def c(source, name="scenario"):
 
 
 def go_environment():
+    """With -trimpath, all checkouts share the entries of Go's build cache."""
     stage.need("go")
     build = HOME / "go"
     build.mkdir(parents=True, exist_ok=True)
-    return {**os.environ, "GOPATH": str(build / "path"), "GOMODCACHE": str(build / "modules"), "GOCACHE": str(build / "cache"),
-            "GOFLAGS": "-mod=readonly -modcacherw -buildvcs=false", "GOTOOLCHAIN": "local"}
+    return {**os.environ, "GOPATH": str(build / "path"), "GOMODCACHE": str(build / "modules"),
+            "GOFLAGS": "-mod=readonly -modcacherw -buildvcs=false -trimpath", "GOTOOLCHAIN": "local"}
 
 
 def go(source, name="scenario"):
