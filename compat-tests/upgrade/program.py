@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A debug build of the last release. As a command it builds it, so that the gate compiles nothing beside its stages."""
+"""A debug build of the last release. The gate runs this file as a command, so that the build is ready before the stage needs it."""
 import pathlib
 import shutil
 import subprocess
