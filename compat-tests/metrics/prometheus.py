@@ -12,6 +12,8 @@ from scraping import SECONDS, Page, request
 
 RULES = stage.ROOT / "packaging/prometheus/alerts.yml"
 RULE_TESTS = sorted(RULES.parent.glob("*.test.yml"))
+# The rule tests evaluate days of samples, which can take over a minute on a busy machine.
+PROMTOOL_SECONDS = 300
 DASHBOARD = stage.ROOT / "packaging/grafana/paddock.json"
 VARIABLES = {"$job": "ensemble", "$instance": ".*", "${prefix}": "", "$__rate_interval": "1m"}
 
@@ -22,7 +24,7 @@ def program(name):
 
 def promtool(*arguments, text=""):
     command = [program("promtool"), *arguments]
-    return subprocess.run(command, input=text, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=SECONDS)
+    return subprocess.run(command, input=text, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=PROMTOOL_SECONDS)
 
 
 class Prometheus:
