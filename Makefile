@@ -114,10 +114,6 @@ engine: ## clippy and tests of the code that only the feature disk-store compile
 programs: build ## the server without and with the disk store
 	tools/build-disk-store || [ $$? -eq 77 ]
 
-.PHONY: build-gate
-build-gate: ## the partly optimized server that the gate's stages test, target/gate/paddock
-	tools/build-gate
-
 released-debug: ## a debug build of the last release, for the stage upgrade
 	compat-tests/upgrade/program.py
 

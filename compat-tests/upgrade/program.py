@@ -1,6 +1,5 @@
 #!/usr/bin/env python3
-"""A debug build of the last release. The gate runs this file as a command, so that the build is ready before the stage needs it."""
-import fcntl
+"""A debug build of the last release. As a command it builds it, so that the gate compiles nothing beside its stages."""
 import pathlib
 import shutil
 import subprocess
@@ -22,14 +21,9 @@ def copy_dependencies(target: pathlib.Path) -> None:
         tests = [name for name in names if "." not in name] if pathlib.Path(folder).name == "deps" else []
         return tests + [name for name in names if name.removeprefix("lib").startswith(OWN_CRATES)]
 
-    built = stage.ROOT / "target" / "debug"
-    if not (built / "deps").is_dir():
-        return
-    # Cargo's own lock keeps other builds from changing the files during the copy.
-    with open(built / ".cargo-lock", "a") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        for part in (".fingerprint", "build", "deps"):
-            shutil.copytree(built / part, target / "debug" / part, ignore=left_out)
+    for part in (".fingerprint", "build", "deps"):
+        if (built := stage.ROOT / "target" / "debug" / part).is_dir():
+            shutil.copytree(built, target / "debug" / part, ignore=left_out)
 
 
 def build(folder: pathlib.Path) -> None:
