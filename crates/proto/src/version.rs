@@ -5,9 +5,9 @@
 const COMPATIBLE_RELEASE: &str = "3.9.6";
 
 /// When this version was released, in the form of ZooKeeper 3.9 (`yyyy-MM-dd HH:mm zone`).
-const RELEASE_DATE: &str = "2026-12-30 00:00 UTC";
+const RELEASE_DATE: &str = "2026-12-31 00:00 UTC";
 
-/// The full version, e.g. `3.9.6-paddock-0.5.0, built on 2026-12-30 00:00 UTC`. In place of ZooKeeper's commit hash stands the
+/// The full version, e.g. `3.9.6-paddock-0.6.0, built on 2026-12-31 00:00 UTC`. In place of ZooKeeper's commit hash stands the
 /// name and version of this server: letters, digits, dots and dashes only, as go-zookeeper's pattern asks.
 #[must_use]
 pub fn full_version() -> String {
