@@ -11,7 +11,7 @@ use crate::tree::stat::OwnerKind;
 
 /// What happens to one znode.
 pub(super) enum ZnodeAction<'a> {
-    /// `parent_cversion` is the parent's count of creates afterwards, or -1 for one more than before.
+    /// `parent_cversion` is the number of children ever created under the parent, including this one. -1 means "increment it".
     Create {
         data: Option<&'a [u8]>,
         acl: &'a [Acl<'a>],
@@ -26,11 +26,11 @@ pub(super) enum ZnodeAction<'a> {
         acl: &'a [Acl<'a>],
         version: i32,
     },
-    /// `cause` is `None` if a client asked for it.
+    /// `cause` is `None` if a client requested the delete.
     Delete {
         cause: Option<&'static str>,
     },
-    /// The end of a session whose ephemerals the txn does not name. It has no path.
+    /// The end of a session, if the txn does not list the session's ephemeral znodes. The change has an empty path.
     CloseSession,
 }
 
@@ -43,7 +43,7 @@ pub(super) fn decode(payload: &[u8]) -> Result<Txn<'_>, String> {
     Txn::decode(payload).map_err(|error| format!("the log has a transaction that cannot be read: {error}. Use another member"))
 }
 
-/// The changes of a txn, in their order. One that failed has none.
+/// Returns the changes of a txn in order. A failed txn has no changes.
 pub(super) fn changes<'a>(txn: &'a Txn<'a>) -> Vec<Change<'a>> {
     let mut all = Vec::new();
     match &txn.body {

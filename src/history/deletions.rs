@@ -19,25 +19,26 @@ use crate::proto::path::{self, is_within};
 use crate::proto::txn::TxnHeader;
 use crate::tree::stat::OwnerKind;
 
-/// A longer pause ends a deletion. A client may have to wait for an election.
+/// A longer pause between two deletes ends a deletion. The limit allows for a client that waits for a leader election.
 const PAUSE_MS_MAX: i64 = 30_000;
-/// Top-level paths of a run, or calls of a series, that are told apart. More are one deletion, with one command to undo it.
+/// Up to this many top-level paths of one session, or sessions of one script, are listed as separate deletions. If there are more, they are
+/// merged into one deletion with one undo command.
 const APART_MAX: usize = 3;
-/// Rounds of creating and deleting that make a routine.
+/// Deletions below a znode count as routine after this many rounds of creating and deleting.
 const ROUNDS_MIN: u64 = 3;
-/// Time between two rounds of sessions that only delete. A quicker series is as likely a script that has gone wrong.
+/// The minimum time between two rounds if the sessions only delete. Faster repetition could equally be a faulty script.
 const VISITS_APART_MS: i64 = 600_000;
-/// A deletion that is so many times larger than the others of its place is no routine.
+/// A deletion is not routine if it exceeds the average size of the other deletions below the same znode by more than this factor.
 const SIZE_FACTOR_MAX: u64 = 10;
-/// Deletions that are remembered: the latest.
+/// The maximum number of deletions kept in memory. The oldest are dropped first.
 const KEPT_MAX: usize = 20_000;
-/// Places that are remembered, and routines in a report.
+/// The maximum number of `DeletionPlace` entries kept in memory.
 const PLACES_MAX: usize = 20_000;
 const ROUTINES_MAX: usize = 5;
 /// Digits at the end of a sequential name.
 const SEQUENCE_DIGITS: usize = 10;
 
-/// Sets of paths hold only this, since a log may name millions.
+/// Sets store this hash instead of the path to save memory, because a log may contain millions of paths.
 fn hash(path: &str) -> u64 {
     FixedState::default().hash_one(path)
 }
@@ -55,22 +56,22 @@ fn top_level(path: &str) -> &str {
 struct Deletion {
     first: TxnHeader,
     last: TxnHeader,
-    /// The txns of the calls of a series but the last, which begins with `last_call`.
+    /// The zxid ranges of all sessions of a series except the last, whose range starts at `last_call`.
     earlier_calls: Vec<(i64, i64)>,
     last_call: i64,
     record: DeletionRecord,
-    /// The znodes that are not known to have been ephemeral.
+    /// The number of deleted znodes that are not known to have been ephemeral.
     lasting: u64,
     previous_path: String,
-    /// Deletes of a name that sorts before the sibling that was deleted just before. A consumer takes its items in order.
+    /// How often a deleted name sorted before the sibling deleted just before it. A queue consumer deletes its items in order.
     steps_back: u64,
     /// Whether the session has written below the same top-level path, as an application does and a shell does not.
     is_resident: bool,
-    /// Whether the session had just begun, as that of a call in a script has.
+    /// Whether the session had just been opened, which is typical of a command run by a script.
     is_call: bool,
-    /// The last create below that top-level path before the deletion.
+    /// The zxid of the last create below the same top-level path before the deletion.
     last_create: i64,
-    /// Whether it has all deletes of its session between its first and its last txn.
+    /// Whether this deletion is the only one that its session made between `first` and `last`.
     is_whole_run: bool,
 }
 
@@ -97,7 +98,7 @@ impl Deletion {
         self.last = *header;
     }
 
-    /// Adds a deletion of other znodes that has begun later.
+    /// Merges a deletion that started later into this one.
     fn join(&mut self, other: &Self) {
         self.widen(&other.record.path);
         self.record.is_sequential &= other.record.is_sequential;
@@ -113,12 +114,14 @@ impl Deletion {
         if self.record.is_whole { parent(&self.record.path) } else { &self.record.path }
     }
 
-    /// What deletions of one routine share. The top-level paths belong to different applications.
+    /// The key that groups the deletions of one routine. Top-level znodes belong to different applications, so their deletions are also
+    /// grouped by session.
     fn key(&self) -> PlaceKey {
         (self.place().to_owned(), self.is_resident, if self.place() == "/" { self.first.client_id } else { 0 })
     }
 
-    /// Whether it is routine whatever else has happened: the work of a queue's consumer, or one znode of an application.
+    /// Whether the deletion is routine regardless of other deletions: a consumer removed queue items, or an application removed a single
+    /// znode.
     fn is_plain_work(&self) -> bool {
         (self.record.is_sequential && self.steps_back * 4 < self.record.count) || (self.record.count == 1 && self.is_resident)
     }
@@ -134,15 +137,15 @@ impl Deletion {
 
 type PlaceKey = (String, bool, i64);
 
-/// The deletions at one place.
+/// Statistics of the deletions that share a `PlaceKey`.
 #[derive(Default)]
 struct DeletionPlace {
     times: u64,
     znodes: u64,
     rounds: u64,
-    /// The end of the last round.
+    /// The last txn of the latest round of creating and deleting.
     round: Option<TxnHeader>,
-    /// Those that were found to be routine.
+    /// The totals of the deletions that were classified as routine.
     routine: RoutineRecord,
 }
 
@@ -157,7 +160,7 @@ impl DeletionPlace {
         }
     }
 
-    /// Whether a deletion that was counted is like the others.
+    /// Whether deletions recur here and `deletion` is not unusually large. `deletion` must already have been passed to `count`.
     fn is_usual(&self, deletion: &Deletion) -> bool {
         let count = deletion.record.count;
         self.rounds >= ROUNDS_MIN && count * (self.times - 1) <= SIZE_FACTOR_MAX * self.znodes.saturating_sub(count)
@@ -170,23 +173,23 @@ impl DeletionPlace {
     }
 }
 
-/// What a session has done below the path.
+/// One session's activity below the queried path.
 #[derive(Default)]
 struct SessionWork {
-    /// The top-level paths below which it has written.
+    /// The hashes of the top-level paths below which the session has written.
     homes: HashSet<u64>,
-    /// Its deletes since its last pause, by top-level path.
+    /// The session's deletes since its last pause, by top-level path.
     run: BTreeMap<String, Deletion>,
     last_delete_ms: i64,
-    /// `None` if it is older than the log.
+    /// When the session was opened, or `None` if that was before the scanned part of the log.
     began_ms: Option<i64>,
 }
 
-/// What a report tells of deletions.
+/// The deletions to show in a report.
 pub(super) struct FoundDeletions {
-    /// The latest, oldest first.
+    /// The latest deletions, oldest first.
     pub(super) listed: Vec<TxnEntry<DeletionRecord>>,
-    /// The number of earlier ones.
+    /// The number of earlier deletions that are not listed.
     pub(super) omitted: usize,
     /// The routines with the latest deletions.
     pub(super) routines: Vec<RoutineRecord>,
@@ -201,7 +204,7 @@ pub(super) struct DeletionFinder {
     lists_routine: bool,
     sessions: HashMap<i64, SessionWork>,
     ephemerals: HashSet<u64>,
-    /// The last create below each top-level path.
+    /// The zxid of the last create below each top-level path, keyed by the path's hash.
     last_creates: HashMap<u64, i64>,
     places: HashMap<PlaceKey, DeletionPlace>,
     kept: VecDeque<Deletion>,
@@ -209,13 +212,14 @@ pub(super) struct DeletionFinder {
 }
 
 impl DeletionFinder {
-    /// Deletions that ended before `since_ms` only tell what is usual. With `lists_routine` each deletion is listed by itself.
+    /// Deletions that ended before `since_ms` are not listed, but help to recognize routines. With `lists_routine`, routine deletions are
+    /// listed too, and deletions are not merged.
     pub(super) fn new(path: &str, since_ms: Option<i64>, lists_routine: bool) -> Self {
         Self { path: path.to_owned(), since_ms: since_ms.unwrap_or(i64::MIN), lists_routine, ..Self::default() }
     }
 
     pub(super) fn take(&mut self, header: &TxnHeader, changes: &[Change<'_>]) {
-        // Nobody has seen a znode that one multi creates and deletes, as an undo does to raise a counter.
+        // Ignore a znode that a multi creates and immediately deletes: no client saw it. An undo does this to raise a sequence counter.
         let is_unseen =
             |pair: &[Change<'_>]| matches!(pair, [Change { action: ZnodeAction::Create { .. }, path }, next] if next.path == *path);
         for (index, change) in changes.iter().enumerate() {
@@ -295,7 +299,7 @@ impl DeletionFinder {
         parts.into_iter().for_each(|part| self.close(part));
     }
 
-    /// Whether it has removed the znode that was asked for, which is never routine.
+    /// Whether the deletion removed the queried znode itself. Such a deletion is never classified as routine.
     fn has_path(&self, deletion: &Deletion) -> bool {
         deletion.record.is_whole && deletion.record.path == self.path
     }
@@ -325,7 +329,7 @@ impl DeletionFinder {
         }
     }
 
-    /// The last `limit` deletions, and the rest in numbers.
+    /// Returns the last `limit` deletions, and counts of the others.
     pub(super) fn finish(mut self, limit: usize) -> FoundDeletions {
         let mut open: Vec<_> =
             self.sessions.iter().filter(|(_, work)| !work.run.is_empty()).map(|(id, work)| (work.last_delete_ms, *id)).collect();
@@ -333,7 +337,7 @@ impl DeletionFinder {
         open.into_iter().for_each(|(_, id)| self.end_run(id));
         let mut listed = Vec::new();
         for mut deletion in std::mem::take(&mut self.kept) {
-            // The first rounds of a routine are known as such only now.
+            // Classify again, because the first rounds of a routine could not be recognized when they were read.
             let has_path = self.has_path(&deletion);
             let place = self.places.entry(deletion.key()).or_default();
             deletion.record.is_routine |= !has_path && place.is_usual(&deletion);
@@ -343,7 +347,7 @@ impl DeletionFinder {
         if !self.lists_routine {
             listed = join_series(listed);
         }
-        // One that has begun early and ended late is among the latest.
+        // Sort by the last txn, so that a deletion that started early and ended late counts as recent.
         listed.sort_by_key(|deletion| (deletion.last.zxid, deletion.first.zxid));
         let latest = listed.split_off(listed.len().saturating_sub(limit));
         let mut by_path = BTreeMap::<String, RoutineRecord>::new();
@@ -362,7 +366,7 @@ impl DeletionFinder {
     }
 }
 
-/// Joins the deletions that a script has made at one place, with a session for each. They are in the order of their first txns.
+/// Merges the deletions that a script made below one znode, each in its own session. `deletions` must be sorted by first zxid.
 fn join_series(deletions: Vec<Deletion>) -> Vec<Deletion> {
     let mut all = Vec::<Vec<Deletion>>::new();
     let mut open = HashMap::<String, usize>::new();
@@ -370,7 +374,7 @@ fn join_series(deletions: Vec<Deletion>) -> Vec<Deletion> {
         let may_join = deletion.is_call && !deletion.is_resident && deletion.is_whole_run && deletion.place() != "/";
         let goes_on = |series: &[Deletion]| {
             let end = series[series.len() - 1].last;
-            // A subtree that is deleted once more has been made again.
+            // If the same subtree is deleted twice, it was recreated in between, so a new series starts.
             let is_repeated = series.iter().any(|call| call.record.is_whole && call.record.path == deletion.record.path);
             !is_repeated
                 && series.len() < RANGES_MAX

@@ -7,36 +7,36 @@ use crate::ids::{SessionId, Zxid};
 use crate::proto::path::is_within;
 use crate::storage::{LogScanner, ScanEnd, StorageError, log_header, put_record, txn_time_ms};
 
-/// Bytes from which a page is full.
+/// A page is full once it reaches this size.
 const PAGE_BYTES: usize = 4 << 20;
-/// Bytes of log that are read for one page, however few of them it gets.
+/// A page also ends after this many bytes of log have been scanned, even if few txns matched.
 const SCANNED_BYTES_MAX: usize = 32 << 20;
 
-/// What a page is to hold.
+/// Selects the content and format of a page.
 #[derive(Clone, Debug)]
 pub struct Selection {
     /// The root of the subtree.
     pub path: String,
-    /// Most txns.
+    /// The maximum number of txns.
     pub limit: usize,
-    /// All txns as a log file, which begins with the txn that the caller has already.
+    /// Whether to return all txns in the log file format, starting with the last txn that the caller already has.
     pub is_raw: bool,
 }
 
-/// A page.
+/// One page of the change feed.
 pub struct FeedPage {
     /// A log file, or JSON objects with commas between them.
     pub body: Vec<u8>,
-    /// The number of new txns in it.
+    /// The number of new txns in `body`.
     pub count: usize,
-    /// The next page begins behind this zxid.
+    /// The next page starts after this zxid.
     pub next: Zxid,
 }
 
 /// Why there is no page.
 #[derive(PartialEq, Eq, Debug)]
 pub enum FeedError {
-    /// The log does not go on from there. It does from this zxid.
+    /// The txns after the requested zxid are missing from the log. The log resumes after the zxid given here.
     Gone(Zxid),
     /// The log cannot be read.
     Unreadable(String),
@@ -48,10 +48,10 @@ impl From<StorageError> for FeedError {
     }
 }
 
-/// The txns behind `after` and up to `applied`: the log may end in txns that are taken back.
+/// Returns a page of the txns after `after`, up to `applied`. Later txns in the log may be uncommitted.
 ///
 /// # Errors
-/// When the first of them is missing. A page ends before a later one that is.
+/// Fails if the first txn is missing or the log cannot be read. If a later txn is missing, the page ends before it.
 pub fn page(log: &mut LogScanner, selection: &Selection, after: Zxid, applied: Zxid) -> Result<FeedPage, FeedError> {
     let mut body = if selection.is_raw { log_header().to_vec() } else { Vec::new() };
     let (mut count, mut scanned, mut failure) = (0, 0, None);
@@ -87,7 +87,7 @@ fn gone(log: &LogScanner, after: Zxid, applied: Zxid) -> FeedError {
     log.behind_gap(after).map_or_else(FeedError::from, |start| FeedError::Gone(start.map_or(applied, |start| start.after.min(applied))))
 }
 
-/// A txn with its changes of a subtree; `None` if it has none.
+/// Converts a txn to JSON, keeping only the changes that may affect the subtree at `root`. Returns `None` if there are none.
 fn to_json(payload: &[u8], root: &str) -> Result<Option<Value>, String> {
     let txn = decode(payload)?;
     let mut changes = changes(&txn);
@@ -97,10 +97,10 @@ fn to_json(payload: &[u8], root: &str) -> Result<Option<Value>, String> {
     Ok((!records.is_empty()).then(|| json!({"zxid": zxid, "time": txn.header.time, "session": session, "changes": records})))
 }
 
-/// The zxid behind which the txns from a time on begin.
+/// Returns the zxid that precedes the first txn at or after `since_ms`.
 ///
 /// # Errors
-/// When the log may lack one of them.
+/// Fails if the log cannot be read, or may be missing a txn from that time on.
 pub fn find_time(log: &mut LogScanner, since_ms: i64, applied: Zxid) -> Result<Zxid, FeedError> {
     let start = log.starts(Zxid::ZERO)?.rfind(|start| !matches!(start, Ok(start) if start.time_ms >= since_ms)).transpose()?;
     let after = start.map_or(Zxid::ZERO, |start| start.after);

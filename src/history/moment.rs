@@ -5,21 +5,21 @@ use std::fmt;
 use crate::ids::Zxid;
 use crate::times;
 
-/// Up to where the history counts.
+/// A point in the transaction history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Moment {
-    /// All of it.
+    /// The end of the history.
     End,
-    /// Up to this txn, and with it.
+    /// Just after this txn.
     Zxid(Zxid),
-    /// Up to this txn, and without it.
+    /// Just before this txn.
     Before(Zxid),
-    /// Up to the first txn that is later than this time, in ms since 1970.
+    /// Just before the first txn that is later than this time, in ms since 1970.
     Time(i64),
 }
 
 impl Moment {
-    /// Whether a txn is past the moment. All behind the first such txn are too, whatever their times.
+    /// Whether a txn comes after the moment. Callers must also exclude all txns after the first such txn, whatever their timestamps.
     #[must_use]
     pub fn excludes(self, zxid: Zxid, time_ms: i64) -> bool {
         match self {
@@ -42,10 +42,10 @@ impl fmt::Display for Moment {
     }
 }
 
-/// A zxid: hexadecimal with `0x`, else decimal.
+/// Parses a zxid, which is hexadecimal with the prefix `0x` and decimal otherwise.
 ///
 /// # Errors
-/// The forms that it may have.
+/// Returns a message that lists the accepted formats.
 pub fn parse_zxid(text: &str) -> Result<Zxid, &'static str> {
     let number = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(hex) => i64::from_str_radix(hex, 16).ok().filter(|_| !hex.starts_with(['+', '-'])),
@@ -54,10 +54,10 @@ pub fn parse_zxid(text: &str) -> Result<Zxid, &'static str> {
     number.filter(|number| *number >= 0).map(Zxid).ok_or("not a zxid. Use a hexadecimal number such as 0x1000000ab, or a decimal number")
 }
 
-/// The first and the last ms of a time as people type it: see [`times::Times::read`].
+/// Parses a time entered by a user, and returns the first and last millisecond that it covers. See [`times::Times::read`].
 ///
 /// # Errors
-/// The forms that it may have.
+/// Returns a message that lists the accepted formats.
 pub fn parse_time(text: &str, now_ms: i64) -> Result<(i64, i64), &'static str> {
     times::Times::local().read(text, now_ms)
 }

@@ -23,17 +23,17 @@ pub(crate) struct ReportRecord {
     pub(crate) deletions: Vec<TxnEntry<DeletionRecord>>,
     /// The number of earlier deletions.
     pub(crate) omitted_deletions: usize,
-    /// What is left out of `deletions` as the work of applications.
+    /// Summaries of the routine deletions by applications, which are omitted from `deletions`.
     pub(crate) routines: Vec<RoutineRecord>,
     pub(crate) omitted_routines: usize,
     pub(crate) notes: Vec<String>,
 }
 
 impl ReportRecord {
-    /// Gives each deletion the command that undoes it. `source` has the options by which that reads the same history.
+    /// Adds the undo command to each deletion. `source` holds the options that make the command read the same history.
     pub(crate) fn add_undo_commands(&mut self, source: &str) {
         for TxnEntry { zxid, what, .. } in &mut self.deletions {
-            // An older member names no deletion.
+            // Older servers do not send a deletion id.
             if what.id.is_empty() {
                 what.id = format!("{zxid}..{}", what.last_zxid);
             }
@@ -44,12 +44,12 @@ impl ReportRecord {
     }
 }
 
-/// A word for `sh`.
+/// Quotes `word` as a single argument for `sh`.
 pub(crate) fn quoted(word: &str) -> String {
     shlex::try_quote(word).unwrap_or_default().into_owned()
 }
 
-/// What has happened, with its txn or the first of its txns.
+/// A change or deletion, with the header fields of its first txn.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 pub(crate) struct TxnEntry<T> {
@@ -78,7 +78,7 @@ pub(crate) struct ChangeRecord {
     pub(crate) op: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) path: Option<String>,
-    /// Why a znode was deleted that no client has asked for.
+    /// Why the znode was deleted, if no client requested the delete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -100,7 +100,7 @@ pub(crate) enum ChangeDetail {
     Aversion(i32),
 }
 
-/// The parts of a znode that a change tells of.
+/// A znode's ACL and data, as far as a change reports them.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 pub(crate) struct ZnodeContent {
@@ -110,7 +110,7 @@ pub(crate) struct ZnodeContent {
     pub(crate) data: Option<ZnodeData>,
 }
 
-/// Text or null; or Base64, for data that is no UTF-8.
+/// A znode's data as text or null, or as Base64 if it is not valid UTF-8.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ZnodeData {
@@ -138,31 +138,31 @@ impl ZnodeData {
 #[derive(Serialize, Deserialize, Default, Clone)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct DeletionRecord {
-    /// Its name for `paddock undo`.
+    /// The value for `paddock undo --deletion`.
     pub(crate) id: String,
-    /// That command.
+    /// The complete `paddock undo` command.
     pub(crate) undo: String,
     pub(crate) last_zxid: String,
     pub(crate) last_time: i64,
-    /// The deepest znode that is, or is above, every deleted one.
+    /// The root of the smallest subtree that contains all deleted znodes.
     pub(crate) path: String,
     pub(crate) count: u64,
-    /// Whether that znode was deleted too.
+    /// Whether `path` itself was deleted too.
     pub(crate) is_whole: bool,
-    /// Whether all had sequential names, as the items that a consumer takes from a queue.
+    /// Whether all deleted znodes had sequential names, as queue items do.
     pub(crate) is_sequential: bool,
-    /// Whether it looks like the work of an application.
+    /// Whether the deletion looks like routine cleanup by an application.
     pub(crate) is_routine: bool,
 }
 
-/// The deletions below one znode that look like the work of an application.
+/// A summary of the deletions below one znode that look like routine cleanup by an application.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct RoutineRecord {
     pub(crate) path: String,
-    /// Their number.
+    /// The number of deletions.
     pub(crate) times: u64,
-    /// That of their znodes.
+    /// The total number of deleted znodes.
     pub(crate) count: u64,
     pub(crate) last_time: i64,
 }
@@ -176,7 +176,7 @@ pub(crate) struct Author {
     pub(crate) member: Option<i64>,
 }
 
-/// The first write of a connection with some identities.
+/// Records the first write that a connection made with a given set of identities.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 pub(crate) struct WriterLine {
@@ -187,14 +187,14 @@ pub(crate) struct WriterLine {
     pub(crate) who: Author,
 }
 
-/// The answer to the question who had some sessions.
+/// The response to a query for the clients that owned certain sessions.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 pub(crate) struct Writers {
     pub(crate) lines: Vec<WriterLine>,
     /// Why some members gave no lines.
     pub(crate) notes: Vec<String>,
-    /// Why the one member that answers cannot read its record.
+    /// In the response of a single member, why that member could not read its records.
     pub(crate) error: Option<String>,
 }
 

@@ -15,14 +15,14 @@ use crate::proto::path::is_within;
 use crate::proto::txn::TxnHeader;
 use crate::tree::stat::OwnerKind;
 
-/// Most ranges of one deletion. They fit a line of a terminal, and a URL.
+/// The maximum number of zxid ranges in a deletion id, chosen so that the id fits in a command line and in a URL.
 pub(super) const RANGES_MAX: usize = 100;
-/// The znodes of the servers themselves.
+/// The subtree that the servers manage themselves.
 pub(crate) const SYSTEM: &str = "/zookeeper";
-/// Memory of a path beside its text, roughly.
+/// The approximate memory overhead of a stored path, excluding its text.
 const PATH_BYTES: usize = 100;
 
-/// The name of a deletion: ranges of txns. Each stands for the deletes in it that the session of its first txn has asked for.
+/// Identifies a deletion by zxid ranges. A range selects the deletes within it that were requested by the session of its first txn.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DeletionId(Vec<(Zxid, Zxid)>);
 
@@ -57,11 +57,11 @@ impl DeletionId {
     }
 }
 
-/// Tells the deletes of a deletion while the txns pass in their order.
+/// Decides which deletes belong to a deletion. Call `begin` for every txn in zxid order, before calling `has` for its changes.
 struct Selector<'a> {
     id: &'a DeletionId,
     root: &'a str,
-    /// The session of each range that has begun, and its last txn.
+    /// The session and last zxid of each range that has started.
     sessions: Vec<(i64, Zxid)>,
 }
 
@@ -81,13 +81,13 @@ impl Selector<'_> {
 
 /// What a deletion has removed.
 pub(crate) struct Removed {
-    /// Its znodes as they were at their deletes, and their other ancestors as they were last.
+    /// The deleted znodes as they were just before their deletion, and their remaining ancestors in their latest known state.
     pub(crate) znodes: Subtree,
-    /// Those ancestors.
+    /// The paths of the ancestors that are not part of the deletion.
     pub(crate) ancestors: BTreeSet<String>,
     /// The ancestors that a client has deleted too, as they were then. A recreated ancestor may have lost this ACL.
     pub(crate) deleted_ancestors: Subtree,
-    /// Its znodes that were made again, and then deleted by something else.
+    /// The deleted znodes that were later recreated, and then deleted again outside this deletion.
     pub(crate) deleted_again: BTreeSet<String>,
 }
 
@@ -122,7 +122,7 @@ fn ancestors_of(paths: &BTreeSet<String>) -> BTreeSet<String> {
 }
 
 impl Removed {
-    /// Reads what the deletion `id` has removed at or below `root`, in at most some multiples of `bytes_max` of memory.
+    /// Finds the znodes that the deletion `id` removed at or below `root`. Memory use is limited to a small multiple of `bytes_max`.
     pub(crate) fn find(source: &mut dyn HistorySource, root: &str, id: &DeletionId, bytes_max: usize) -> Result<Self, String> {
         let paths = paths(source, root, id, bytes_max)?;
         let ancestors = ancestors_of(&paths);
@@ -147,7 +147,7 @@ impl Removed {
                         }
                         keep(&mut znodes, change.path, state.known(change.path))
                     }
-                    // An ephemeral znode of the same name is no decision about the one that was deleted.
+                    // Ignore ephemeral znodes of the same name: deleting one does not show that the original should stay deleted.
                     ZnodeAction::Delete { .. } if state.get(change.path).is_some_and(SubtreeZnode::is_lasting) => {
                         deleted_again.extend(znodes.get(change.path).map(|_| change.path.to_owned()));
                     }
@@ -171,7 +171,7 @@ impl Removed {
         Ok(Self { znodes, ancestors, deleted_ancestors, deleted_again })
     }
 
-    /// The answer of `/v1/past`.
+    /// Builds the response body of `/v1/past`.
     pub(crate) fn to_json(&self) -> String {
         let ancestors = json!(self.ancestors);
         let again = json!(self.deleted_again);
@@ -196,7 +196,8 @@ impl Removed {
     }
 }
 
-/// Takes a later state of a znode. Its counter does not go back: children of an earlier life may come back too.
+/// Stores a later state of a znode, unless that would replace a non-ephemeral znode with an ephemeral one. The sequence counter never
+/// decreases, because the undo may also restore children from before the znode was recreated.
 fn keep(znodes: &mut Subtree, path: &str, later: Option<&SubtreeZnode>) {
     let earlier = znodes.get(path);
     let Some(later) = later.filter(|later| later.is_lasting() || !earlier.is_some_and(SubtreeZnode::is_lasting)) else { return };

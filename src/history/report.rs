@@ -14,11 +14,11 @@ use crate::ids::Zxid;
 use crate::proto::path::is_within;
 use crate::proto::txn::Txn;
 
-/// Bytes of the txns in a report. Older ones are left out.
+/// The maximum total size of the txns in a report. The oldest txns are dropped first.
 const TXN_BYTES_MAX: usize = 16 << 20;
-/// Bytes of the values before them.
+/// The memory limit for reconstructing the previous values.
 const VALUE_BYTES_MAX: usize = 64 << 20;
-/// The log is read from so long before the time that is asked for: a deletion may have begun by then.
+/// Reading starts this long before the requested time, to include the start of a deletion that was already in progress.
 const LEAD_MS: i64 = 600_000;
 
 /// What a report is about.
@@ -30,7 +30,7 @@ pub struct ReportQuery {
     pub is_recursive: bool,
     /// Earlier txns are left out.
     pub since_ms: Option<i64>,
-    /// Most changes, and most deletions.
+    /// The maximum number of changes to list. The same limit applies separately to deletions.
     pub limit: usize,
 }
 
@@ -75,7 +75,7 @@ impl Findings<'_> {
     }
 }
 
-/// The report, without who wrote (`writers::add_to`).
+/// Builds the report as JSON, without the authors of the changes. `writers::add_to` adds those.
 ///
 /// # Errors
 /// When the source cannot be read.
@@ -83,7 +83,7 @@ pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value
     collect(source, query, false).map(|report| to_json(&report))
 }
 
-/// The same as a record. With `lists_routine` it has each deletion by itself, also the work of applications.
+/// Like [`make`], but returns a record. With `lists_routine`, routine deletions are listed too, and deletions are not merged.
 pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord, String> {
     let deletions = DeletionFinder::new(&query.path, query.since_ms, lists_routine);
     let mut found = Findings { query, first_ms: None, txns: VecDeque::new(), kept_changes: 0, kept_bytes: 0, total: 0, deletions };
@@ -107,7 +107,7 @@ pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery, lists
     })
 }
 
-/// The changes of the txns but the first `skipped`.
+/// Lists the matching changes of `txns` with their previous values, omitting the first `skipped` changes.
 fn list(source: &mut dyn HistorySource, query: &ReportQuery, txns: &[Txn<'_>], skipped: usize) -> Vec<TxnEntry<ChangeRecord>> {
     let all: Vec<_> = txns
         .iter()

@@ -1,4 +1,4 @@
-//! Where a history comes from, and the source that reads the files of a data directory or a backup.
+//! The `HistorySource` trait, and its implementation for the files of a data directory or a backup.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,29 +10,30 @@ use crate::storage::{
 };
 use crate::times::Times;
 
-/// Takes a txn, and tells whether it wants the next.
+/// A callback that receives an encoded txn, and returns whether to continue.
 pub type TxnVisitor<'a> = dyn FnMut(&[u8]) -> Result<bool, String> + 'a;
 
-/// Snapshots and the txns behind them. Errors are whole messages: what is there, and what to do.
+/// A source of snapshots and the txns that follow them. Errors are complete user messages that say what is available and what to do.
 pub trait HistorySource {
-    /// Builds the state at a moment, and returns its last txn.
+    /// Rebuilds the state at `moment` in `target`, and returns the zxid of the last txn that it includes.
     ///
     /// # Errors
     /// When the history does not reach the moment.
     fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> Result<Zxid, String>;
 
-    /// Gives the txn `first` and those behind it to `txn`, as far as none is missing.
+    /// Passes the txn `first` and its successors to the visitor, stopping at the first gap.
     ///
     /// # Errors
-    /// When the history does not have that txn, or cannot be read; or the visitor's.
+    /// Fails if the history does not contain `first` or cannot be read, or if the visitor fails.
     fn follow(&mut self, first: Zxid, _txn: &mut TxnVisitor<'_>) -> Result<(), String> {
         Err(format!("this history cannot be read from transaction {first} on"))
     }
 
-    /// Gives every txn to `txn`, from a time or earlier; without one, as far back as is quick. Returns notes on what is left out.
+    /// Passes every txn to `txn`, starting at or before `since_ms`. Without `since_ms`, goes back only as far as can be read quickly.
+    /// Returns notes about the txns that were omitted.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the history cannot be read.
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> Result<Vec<String>, String>;
 }
 
@@ -40,9 +41,9 @@ pub trait HistorySource {
 pub struct Files {
     snap_dir: PathBuf,
     log: LogScanner,
-    /// The last txn that counts.
+    /// Txns after this zxid are ignored.
     pub last: Zxid,
-    /// Bytes of log that a replay without a time reads.
+    /// Roughly how many bytes of log `replay` reads if it is given no start time.
     pub replay_bytes: u64,
 }
 
@@ -51,20 +52,21 @@ fn text(error: StorageError) -> String {
 }
 
 impl Files {
-    /// The files in these folders `version-2`.
+    /// Creates a source that reads these two `version-2` directories.
     #[must_use]
     pub fn new(snap_dir: &Path, log_dir: &Path) -> Self {
         let log = LogScanner::new(Arc::new(RealFileSystem), snap_dir, log_dir);
         Self { snap_dir: snap_dir.to_path_buf(), log, last: Zxid(i64::MAX), replay_bytes: 1 << 30 }
     }
 
-    /// The newest log file that has begun by the moment.
+    /// Finds the newest log file that starts at or before `moment`.
     fn start_by(&self, moment: Moment) -> Result<Option<LogStart>, String> {
         let is_later = |start: &LogStart| start.after >= self.last || moment.excludes(start.after.next(), start.time_ms);
         self.log.starts(Zxid::ZERO).map_err(text)?.rfind(|start| !start.as_ref().is_ok_and(is_later)).transpose().map_err(text)
     }
 
-    /// The same moment by a zxid. The txn behind a time must be there: the files may be those of a member that has fallen behind.
+    /// Converts a time into a zxid. The log must contain a txn after that time, because otherwise the files could belong to a lagging
+    /// member that is missing earlier txns.
     fn resolve(&mut self, moment: Moment) -> Result<Moment, String> {
         let Moment::Time(_) = moment else { return Ok(moment) };
         let (after, mut later) = (self.start_by(moment)?.map_or(Zxid::ZERO, |start| start.after), None);
@@ -76,7 +78,7 @@ impl Files {
         later.filter(|zxid| *zxid <= self.last).map(Moment::Before).ok_or_else(|| self.out_of_reach(moment))
     }
 
-    /// Applies the txns behind `after`. Returns the last one, and whether that is the moment.
+    /// Applies the txns after `after`, up to `moment`. Returns the last zxid applied, and whether `moment` was reached.
     fn advance(&mut self, after: Zxid, moment: Moment, target: &mut Subtree) -> Result<(Zxid, bool), String> {
         let (mut refused, mut outcome, last) = (None, Ok(()), self.last);
         let mut visit = |zxid, payload: &[u8]| {
@@ -96,7 +98,7 @@ impl Files {
         outcome.map(|()| (at, is_reached))
     }
 
-    /// False if the snapshot is damaged, or was purged meanwhile.
+    /// Loads a snapshot into `target`. Returns false if the snapshot is corrupt, or has been purged since it was listed.
     fn load(&self, snapshot: &SnapshotName, target: &mut Subtree) -> Result<bool, String> {
         target.reset(true);
         match read_snapshot(&RealFileSystem, &self.snap_dir.join(&snapshot.name), snapshot.compression, target) {
@@ -109,7 +111,8 @@ impl Files {
         Ok(true)
     }
 
-    /// Builds the state from the log alone, which does for a subtree that was created in it. A disk store may have no snapshot.
+    /// Rebuilds the state from the log alone, because a disk store may have no snapshot. This works if the log contains the creation of the
+    /// subtree.
     fn rebuild_from_log(&mut self, moment: Moment, target: &mut Subtree) -> Result<Option<Zxid>, String> {
         let mut start = self.log.starts(Zxid::ZERO).map_err(text)?.next().transpose().map_err(text)?;
         while let Some(LogStart { after, .. }) = start.filter(|start| !moment.excludes(start.after, 0)) {
@@ -130,7 +133,7 @@ impl Files {
         )
     }
 
-    /// What the files have.
+    /// Describes the zxid and time ranges that the files cover, for an error message.
     fn reach(&mut self) -> Result<String, StorageError> {
         let (times, mut parts) = (Times::local(), Vec::new());
         let mut next = self.log.starts(Zxid::ZERO)?.next().transpose()?;
@@ -152,7 +155,7 @@ impl Files {
         })
     }
 
-    /// Where a replay begins, and whether there is an older log.
+    /// Returns the log file at which a replay starts, and whether older log files exist.
     fn replay_start(&self, since_ms: Option<i64>) -> Result<(Option<LogStart>, bool), StorageError> {
         let (mut chosen, mut bytes) = (None::<LogStart>, 0);
         for start in self.log.starts(Zxid::ZERO)?.rev() {
@@ -176,7 +179,7 @@ impl HistorySource for Files {
             match self.advance(snapshot.zxid, moment, target)? {
                 (last, true) if target.is_exact(last) => return Ok(last),
                 (_, true) => {}
-                // No older snapshot gets further.
+                // The log does not reach the moment, so an older snapshot would fail too.
                 (_, false) => break,
             }
         }

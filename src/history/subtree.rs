@@ -18,42 +18,42 @@ use crate::proto::{open_acl, path};
 use crate::storage::{Restore, Sections, SnapshotAclEntry, SnapshotVisitor};
 use crate::tree::stat::{OwnerKind, OwnerRules, is_ttl_owner};
 
-/// Memory of a znode beside its path, its data and its ACL, roughly.
+/// The approximate memory overhead of a znode, excluding its path, data and ACL.
 const ZNODE_BYTES: usize = 150;
-/// The number of the open ACL in a snapshot.
+/// The id that stands for the open ACL in a snapshot.
 const OPEN_ACL_ID: i64 = -1;
 
 type SharedAcl = Arc<[Acl<'static>]>;
 
-/// A znode.
+/// The reconstructed state of one znode.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SubtreeZnode {
-    /// `None` is null.
+    /// The data, or `None` for null data.
     pub data: Option<Vec<u8>>,
     /// Its ACL.
     pub acl: SharedAcl,
-    /// What ends its life.
+    /// Whether the znode is persistent, ephemeral, a container or a TTL znode.
     pub kind: OwnerKind,
-    /// The number of children that were ever created: the number of the next sequential one.
+    /// The number of children ever created, which is also the next sequence number.
     pub counter: i32,
     /// When it was created, ms since 1970.
     pub created_ms: i64,
 }
 
 impl SubtreeZnode {
-    /// Whether it outlasts the session that has created it.
+    /// Whether the znode outlives the session that created it.
     pub(super) fn is_lasting(&self) -> bool {
         !matches!(self.kind, OwnerKind::Ephemeral(_))
     }
 }
 
-/// The znodes that are kept.
+/// Selects the znodes that a `Subtree` tracks.
 enum Scope {
     Below(String),
     Paths(BTreeSet<String>),
 }
 
-/// The znodes.
+/// A selected part of the tree, rebuilt from a history.
 pub struct Subtree {
     scope: Scope,
     znodes: BTreeMap<String, SubtreeZnode>,
@@ -62,9 +62,9 @@ pub struct Subtree {
     last_acl: SharedAcl,
     bytes: usize,
     bytes_max: usize,
-    /// Whether no znode is missing: it began with a snapshot, or with the creation of its root.
+    /// Whether no znode is missing, because the rebuild started from a snapshot or included the creation of the subtree's root.
     is_whole: bool,
-    /// The latest txn of which the snapshot has a trace. ZooKeeper writes snapshots while it applies txns.
+    /// The latest txn whose effect is visible in the snapshot. ZooKeeper keeps applying txns while it writes a snapshot.
     snapshot_end: Zxid,
 }
 
@@ -73,13 +73,13 @@ fn entry(perms: i32, scheme: Option<String>, id: Option<String>) -> Acl<'static>
 }
 
 impl Subtree {
-    /// The znode `root` and all below it. It fails to grow beyond `bytes_max`.
+    /// Tracks `root` and its descendants. Rebuilding fails if they need more than `bytes_max` of memory.
     #[must_use]
     pub fn below(root: &str, bytes_max: usize) -> Self {
         Self::new(Scope::Below(root.to_owned()), bytes_max)
     }
 
-    /// These znodes, as far as the source tells them.
+    /// Tracks only `paths`. Znodes may be missing or incomplete if the source has no snapshot.
     pub(super) fn of_paths(paths: BTreeSet<String>, bytes_max: usize) -> Self {
         Self::new(Scope::Paths(paths), bytes_max)
     }
@@ -99,18 +99,17 @@ impl Subtree {
         self.znodes.get(path)
     }
 
-    /// The same, unless the source has told only a part of it.
+    /// Like `get`, but returns `None` for a znode whose state is only partly known.
     pub(super) fn known(&self, path: &str) -> Option<&SubtreeZnode> {
         self.get(path).filter(|znode| self.is_whole || znode.created_ms != 0)
     }
 
-    /// Whether this is the state after the txn `last`, which was applied last.
+    /// Whether the subtree is exactly the state after `last`, which must be the last txn applied.
     #[must_use]
     pub fn is_exact(&self, last: Zxid) -> bool {
         (self.is_whole || matches!(self.scope, Scope::Paths(_))) && self.snapshot_end <= last
     }
 
-    /// Fails if it has grown too large.
     pub(super) fn check_size(&self) -> Result<(), String> {
         if self.bytes <= self.bytes_max { Ok(()) } else { Err(Self::too_large(self.bytes_max)) }
     }
@@ -170,7 +169,7 @@ impl Subtree {
             }
             ZnodeAction::Delete { .. } => _ = self.put(path, None),
             ZnodeAction::Set { data, .. } => {
-                // Without a snapshot, this is the first that is known of the znode.
+                // Without a snapshot, this txn may be the first mention of the znode.
                 let first = || SubtreeZnode { data: None, acl: Arc::from([]), kind: OwnerKind::None, counter: 0, created_ms: 0 };
                 let znode = self.put(path, None).or_else(|| (!self.is_whole).then(first));
                 self.put(path, znode.map(|znode| SubtreeZnode { data: data.map(Vec::from), ..znode }));

@@ -39,7 +39,7 @@ fn error() -> Part {
     (OpCode::ERROR, Body::Error(ErrorTxn { err: -118 }))
 }
 
-/// A log whose txn number N has the zxid N and the time N seconds. Each has its session in front of it.
+/// A log in which txn N has zxid N and a timestamp of N seconds. `new` takes pairs of a session id and a txn.
 struct Log(tempfile::TempDir);
 
 impl Log {
@@ -52,7 +52,7 @@ impl Log {
         Self(dir)
     }
 
-    /// An application, a mistake of session 2 from txn 7 on, and what is no change.
+    /// A log with an application's writes, two failed txns, and an accidental deletion by session 2 that starts at txn 7.
     fn sample() -> Self {
         Self::new(vec![
             (1, create("/app", "one")),

@@ -11,38 +11,38 @@ use serde_json::Value;
 
 use super::records::{Author, ReportRecord, TxnEntry, WriterLine, Writers, to_json};
 
-/// The newest file. Older ones end in `.1` and so on.
+/// The name of the current file. Rotated files have the suffixes `.1`, `.2` and so on.
 pub const FILE_NAME: &str = "paddock.writers";
-/// Number of older files.
+/// The number of rotated files to keep.
 pub const BACKUPS: u32 = 3;
-/// Sessions that are asked for at once.
+/// The maximum number of sessions in one query.
 const SESSIONS_MAX: usize = 100;
-/// Bytes of one server's answer. It must fit a frame between members.
+/// The maximum size of one server's response, which must fit in a frame between members.
 const ANSWER_BYTES_MAX: usize = 48 << 10;
-/// More than any line has.
+/// The read limit for one line. Valid lines are shorter.
 const LINE_BYTES_MAX: u64 = 1 << 20;
-/// How much later than a txn its line may seem to be: the clocks are those of two servers.
+/// The tolerated clock skew. A line may appear to be later than its txn, because different servers set the two timestamps.
 const SKEW_MS: i64 = 2_000;
 
-/// The sessions of a report, as far as one question takes them.
+/// Returns the sessions in a report, up to the limit for one query.
 #[must_use]
 pub fn sessions(report: &Value) -> Vec<String> {
     ReportRecord::deserialize(report).unwrap_or_default().sessions()
 }
 
-/// What the files in a data directory have of these sessions, the newest last.
+/// Returns the lines that a data directory holds for `sessions`, oldest first.
 ///
 /// # Errors
-/// When a file is there and cannot be read.
+/// Fails if a file exists but cannot be read.
 pub fn find(data_dir: &Path, sessions: &[String]) -> io::Result<Vec<Value>> {
     Ok(find_lines(data_dir, sessions)?.iter().map(to_json).collect())
 }
 
-/// The same as records.
+/// Like [`find`], but returns records instead of JSON.
 pub(crate) fn find_lines(data_dir: &Path, sessions: &[String]) -> io::Result<Vec<WriterLine>> {
     let wanted: BTreeSet<_> = sessions.iter().take(SESSIONS_MAX).map(String::as_str).collect();
     let path = |number| if number == 0 { data_dir.join(FILE_NAME) } else { data_dir.join(format!("{FILE_NAME}.{number}")) };
-    // Opened from the newest on: a rotation meanwhile then repeats a file, and hides none.
+    // Open the newest file first, so that a concurrent rotation can cause a file to be read twice, but not to be skipped.
     let files: Vec<(PathBuf, _)> = (0..=BACKUPS).map(|number| (path(number), File::open(path(number)))).collect();
     let mut found = Vec::new();
     for (path, file) in files.into_iter().rev() {
@@ -54,7 +54,7 @@ pub(crate) fn find_lines(data_dir: &Path, sessions: &[String]) -> io::Result<Vec
     Ok(found)
 }
 
-/// A line in the files, where all values are texts.
+/// A line as it is stored, with numbers and times as strings.
 #[derive(Deserialize)]
 struct StoredLine {
     session: String,
@@ -79,13 +79,13 @@ fn find_in(file: File, wanted: &BTreeSet<&str>, found: &mut Vec<WriterLine>) -> 
     Ok(())
 }
 
-/// Shortens a list of lines to the size of an answer. The newest line of each session stays before any older one.
+/// Drops lines until the rest fit in one response. The newest line of each session has priority over all older lines.
 #[must_use]
 pub fn bounded(lines: Vec<Value>) -> Vec<Value> {
     bounded_lines(lines.into_iter().flat_map(serde_json::from_value).collect()).iter().map(to_json).collect()
 }
 
-/// The same for records.
+/// Like [`bounded`], but for records instead of JSON.
 pub(crate) fn bounded_lines(lines: Vec<WriterLine>) -> Vec<WriterLine> {
     let mut seen = BTreeSet::new();
     let (newest, older): (Vec<_>, Vec<_>) = lines.into_iter().rev().partition(|line| seen.insert(line.session.clone()));
@@ -109,14 +109,14 @@ pub fn add_to(report: &mut Value, answer: &Value) {
 }
 
 impl ReportRecord {
-    /// Its sessions, as far as one question takes them.
+    /// Returns the sessions in the report, up to the limit for one query.
     pub(crate) fn sessions(&self) -> Vec<String> {
         let mut seen = BTreeSet::new();
         let all = self.deletions.iter().rev().map(|entry| &entry.session).chain(self.changes.iter().rev().map(|entry| &entry.session));
         all.filter(|session| *session != "0x0" && seen.insert(*session)).take(SESSIONS_MAX).cloned().collect()
     }
 
-    /// Names the authors. The notes matter only if one stays unknown.
+    /// Fills in the author of each entry. The notes are added only if an author remains unknown.
     pub(crate) fn add_writers(&mut self, Writers { lines, notes, .. }: Writers) {
         if name_authors(&mut self.deletions, &lines) + name_authors(&mut self.changes, &lines) > 0 {
             self.notes.extend(notes);
@@ -127,7 +127,8 @@ impl ReportRecord {
 /// Returns the number of entries whose client stays unknown.
 fn name_authors<T>(entries: &mut [TxnEntry<T>], lines: &[WriterLine]) -> usize {
     for entry in &mut *entries {
-        // A session may have had several connections, and a connection may have logged in between two writes.
+        // A session can have several lines, because a client can reconnect or authenticate between two writes. Prefer the latest line
+        // before the txn, and otherwise the earliest line after it.
         let rank = |line: &&WriterLine| {
             let line_ms = line.time.unwrap_or(i64::MAX);
             let is_before = line.xid <= Some(entry.xid) && line_ms <= entry.time.saturating_add(SKEW_MS);
