@@ -14,13 +14,13 @@ use crate::history::parse_zxid;
 use crate::ids::Zxid;
 use crate::locate::{AdminArguments, ConfigOption};
 
-/// Seconds for which a member waits for a change.
+/// How long a member waits for a change before it returns an empty page.
 const WAIT_SECONDS: u64 = 5;
-/// Time after which a silent member is given up.
+/// A request fails if the member sends nothing for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(WAIT_SECONDS + 15);
 /// Pause after all members have failed.
 const PAUSE: Duration = Duration::from_millis(250);
-/// Rounds in which one member says that the txns are gone, while others may have them but do not answer.
+/// How many rounds to retry when one member no longer has the txns, but unavailable members might still have them.
 const GONE_ROUNDS_MAX: u32 = 120;
 
 const EXAMPLES: &str = "\
@@ -64,7 +64,8 @@ fn zxid(value: &Value) -> Option<Zxid> {
     parse_zxid(value.as_str()?).ok()
 }
 
-/// Asks until a member has a page. Until one `has_answered`, a failure of all is more likely a wrong address than an election.
+/// Tries the members until one returns a page. If none is reachable and `has_answered` is false, fails at once, because a wrong address is
+/// then more likely than a leader election.
 fn next_page(members: &mut FeedMembers, target: &str, has_answered: bool) -> Result<Value> {
     let mut gone_rounds = 0;
     let mut reported = String::new();

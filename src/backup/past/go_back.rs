@@ -22,10 +22,10 @@ use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts, Zn
 use crate::times;
 use crate::tree::stat::OwnerKind;
 
-/// Writes of each kind that are listed, unless all are asked for.
+/// The maximum number of writes of each kind to list. `--dry-run` lists all of them.
 pub(super) const LISTED_MAX: usize = 10;
 
-/// The servers to write to, and how.
+/// The servers to write to, and the session options.
 pub(super) type Servers = (Vec<Host>, session::Options);
 
 // No doc comment: clap would show it as the description of the command.
@@ -62,7 +62,7 @@ pub(in crate::backup) struct SubtreeArguments {
     pub(in crate::backup) session: SessionArguments,
 }
 
-/// The servers to write to. The environment gives way to `--config`: it may name another ensemble.
+/// Determines the servers to write to. `--config` takes precedence over the environment, which may name another ensemble.
 pub(super) fn servers_of(arguments: &SessionArguments, config: Option<&DataPaths>) -> std::result::Result<Servers, String> {
     let connect = &arguments.connect;
     let (hosts, transport) = match (config.filter(|_| !connect.has_server_option()), &connect.server) {
@@ -95,7 +95,7 @@ pub(super) fn past_znode(SubtreeZnode { data, acl, kind, counter, created_ms }: 
     Some(PastZnode { data, acl, kind, counter, created_ms })
 }
 
-/// The znodes by their paths below the root, and the number of ephemerals that are left out.
+/// Returns the znodes keyed by their paths relative to `root`, and the number of ephemeral znodes that were omitted.
 fn to_restore(subtree: Subtree, root: &str) -> (BTreeMap<String, PastZnode>, usize) {
     let mut znodes = BTreeMap::new();
     let mut ephemerals = 0;
@@ -109,11 +109,11 @@ fn to_restore(subtree: Subtree, root: &str) -> (BTreeMap<String, PastZnode>, usi
     (znodes, ephemerals)
 }
 
-/// Does work in a session of its own: one would not outlast a question to the user.
+/// Runs `work` in a new session. A single shared session could expire while the command waits for the user's confirmation.
 pub(super) fn in_session<T>(servers: &Servers, work: impl FnOnce(&mut Session) -> std::result::Result<T, String>) -> Result<T> {
     let mut session = Session::open(&servers.0, servers.1.clone()).map_err(BackupError::new)?;
     let outcome = work(&mut session);
-    // It has no ephemeral, and ends by itself otherwise.
+    // A failed close is harmless: the session owns no ephemeral znodes, and will expire.
     let _ = session.close();
     outcome.map_err(BackupError::Other)
 }
@@ -137,7 +137,7 @@ pub(super) fn ask_user(question: &str) -> Result<()> {
     if console::read_confirmation().unwrap_or(false) { Ok(()) } else { Err(BackupError::new("nothing was written")) }
 }
 
-/// Returns the file with what was there.
+/// Confirms and executes the plan. If the plan overwrites or deletes znodes, first saves them to a file, and returns its path.
 fn write(plan: &Plan, own: &SubtreeArguments, servers: &Servers) -> Result<Option<PathBuf>> {
     if !own.yes {
         confirm(plan)?;

@@ -32,23 +32,23 @@ use crate::storage::RealFileSystem;
 use crate::storage::directory::VERSION_DIR;
 use crate::storage::snapshot_request::{RequestError, WRITERS};
 
-/// A member reads its log before it sends the first byte.
+/// The read timeout is long because a member scans its log before it sends the first byte.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
-/// Bytes of an answer over HTTP.
+/// The maximum size of an HTTP response.
 const ANSWER_BYTES_MAX: usize = 512 << 20;
-/// Time for the server on this host to ask the other members.
+/// How long to wait while the local server collects client records from the other members.
 const WRITERS_TIME: Duration = Duration::from_secs(10);
 const ONLY_MEMBERS: &str = "only the members record which client owned a session: run this on a member, with --config";
 
-/// A history.
+/// The history that a command reads.
 pub(super) enum Past {
-    /// It is read here. A data directory also tells who wrote.
+    /// This process reads the history. `data_dir`, if present, provides the records of which client owned each session.
     Local { source: Box<dyn HistorySource>, data_dir: Option<PathBuf> },
-    /// A member reads its own.
+    /// A member reads its own history, and responds over HTTP.
     Member(Address),
 }
 
-/// One backup, or a folder of them.
+/// One backup, or a directory of backups.
 struct Backups(PathBuf);
 
 fn files_of(backup: &Path) -> Files {
@@ -74,16 +74,16 @@ impl HistorySource for Backups {
     }
 }
 
-/// A text as a part of a URL.
+/// Percent-encodes `text` for use in a URL path.
 fn url_encoded(text: &str) -> PercentEncode<'_> {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_');
     utf8_percent_encode(text, ESCAPED)
 }
 
-/// What `--admin-server` names, as `Past::open` takes it.
+/// Converts the value of `--admin-server` into an argument for `Past::open`.
 fn place_of(urls: &str, tls: &TlsArguments) -> Result<PathBuf> {
     let url = first_reachable(urls, tls);
-    // The option still takes all that --from does, of which it was a second name.
+    // The option used to be an alias of --from, so it still accepts the same values.
     if url.contains("://") || Path::new(url).exists() {
         return Ok(url.into());
     }
@@ -105,7 +105,7 @@ fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Re
         (400, Some(message)) if message.contains("is unknown or given twice") => {
             format!("{message}. The server's version is too old for this: run the command on a member's host, with --config")
         }
-        // Version 0.2.0 takes the URL for that of a znode. Its refusal has the same status and name, and differs only in this text.
+        // Version 0.2.0 treats the URL as a znode path. Only the message distinguishes its error: the status and error name are the same.
         (_, Some(message)) if head.status != 404 && !message.starts_with("data over HTTP") => message.to_owned(),
         (status, _) => format!("HTTP status {status}: the server is ZooKeeper or Paddock before 0.3.0, and has no history over HTTP"),
     };
@@ -124,7 +124,7 @@ impl Past {
         Ok(Self::Local { source: Box::new(Files::new(&options.snap_dir, &options.log_dir)), data_dir: Some(paths.data_dir.clone()) })
     }
 
-    /// Whatever a command line names.
+    /// Opens a source given on the command line: a URL, an archive, a zoo.cfg, one or more backups, or a data directory.
     pub(super) fn open(place: &Path, tls: &TlsArguments) -> Result<Self> {
         if let Some(url) = place.to_str().filter(|url| url.starts_with("http://") || url.starts_with("https://")) {
             let tls = TlsArguments { tls: Some(url.starts_with("https")), ..tls.clone() };
@@ -146,7 +146,7 @@ impl Past {
         Err(BackupError::new(format!("{} holds no history: give {kinds}", place.display())))
     }
 
-    /// The subtree at a moment, and the last txn before it.
+    /// Returns the subtree at `moment`, and the zxid of the last txn that it includes.
     pub(super) fn subtree(&mut self, path: &str, moment: Moment) -> Result<(Subtree, Zxid)> {
         let mut subtree = Subtree::below(path, usize::MAX);
         let last = match self {
@@ -178,7 +178,7 @@ impl Past {
         }
     }
 
-    /// The history of a path, with who wrote as far as that is known.
+    /// Returns the history of a path, including the author of each change where known.
     pub(super) fn report(&mut self, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord> {
         match self {
             Self::Member(member) => {
@@ -203,7 +203,7 @@ impl Past {
     }
 }
 
-/// The lines of all members if the server of this directory runs, else its own.
+/// Returns the client records of all members, or only those in `data_dir` if its server cannot be asked.
 fn find_writers(data_dir: &Path, sessions: &[String]) -> Writers {
     if sessions.is_empty() {
         return Writers::default();

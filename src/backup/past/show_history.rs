@@ -64,7 +64,7 @@ pub struct HistoryArguments {
     tls: TlsArguments,
 }
 
-/// A text of a client, which must not begin a line of its own.
+/// Replaces newlines in text supplied by a client, so that the text cannot forge a line of output.
 fn text(text: &str) -> String {
     text.replace('\n', "\u{fffd}")
 }

@@ -22,16 +22,16 @@ use crate::proto::txn::{self, Body, TxnHeader};
 use crate::shell::subtree::restore::PresentZnode;
 use crate::storage::{Restore, Sections, SnapshotVisitor};
 
-/// The sessions of applications are 1 to 3, each with its top-level path.
+/// The top-level paths of the three applications, which use the sessions 1 to 3.
 const HOMES: [&str; 3] = ["/kafka", "/shop", "/shop2"];
 const UNDO_SESSION: i64 = 9;
-/// The sessions that delete by mistake are this and later ones.
+/// Sessions with this id or a higher one make the accidental deletions.
 const CULPRIT: i64 = 0x100;
 
 #[derive(Clone, PartialEq, Debug, Default)]
 struct Znode {
     data: Vec<u8>,
-    /// Those of its one ACL entry.
+    /// The permissions of the znode's only ACL entry.
     perms: i32,
     owner: i64,
     counter: i32,
@@ -46,9 +46,9 @@ struct World {
     log: Vec<Vec<u8>>,
     now_ms: i64,
     snapshot: (usize, Tree),
-    /// What the culprits have deleted, and nobody has made again.
+    /// The accidentally deleted znodes that no application has recreated. The undo must restore them.
     owed: Tree,
-    /// All that they have deleted.
+    /// The paths of all accidentally deleted znodes, except ephemeral ones.
     lost: BTreeSet<String>,
 }
 
@@ -114,7 +114,7 @@ impl World {
         self.tree.range(prefix.clone()..).next().is_some_and(|(next, _)| next.starts_with(&prefix))
     }
 
-    /// False if a server would refuse it.
+    /// Returns false if a server would reject the create.
     fn create(&mut self, session: i64, path: &str, znode: Znode) -> bool {
         if self.tree.contains_key(path) || self.tree.get(parent(path)).is_none_or(|parent| parent.owner != 0) {
             return false;
@@ -130,7 +130,7 @@ impl World {
         true
     }
 
-    /// A znode whose value no other has had.
+    /// Returns a znode with unique data.
     fn fresh(&self) -> Znode {
         Znode { data: self.log.len().to_string().into(), perms: 31, ..Znode::default() }
     }
@@ -139,7 +139,7 @@ impl World {
         paths.iter().for_each(|path| _ = self.create(session, path, self.fresh()));
     }
 
-    /// One txn, without the deletes that a server would refuse.
+    /// Deletes `paths` in one txn, skipping those that a server would refuse to delete.
     fn delete(&mut self, session: i64, paths: &[impl AsRef<str>]) {
         let mut parts = Vec::new();
         for path in paths.iter().map(AsRef::as_ref) {
@@ -171,7 +171,7 @@ impl World {
         self.append(session, OpCode::CLOSE_SESSION, &Body::CloseSession(Some(CloseSessionTxn { paths2_delete: Some(owned) })));
     }
 
-    /// One step of an application.
+    /// Performs one random operation as one of the applications.
     fn work(&mut self, random: &mut Rng) {
         let session = random.i64(1..=3);
         let home = HOMES[session as usize - 1];
@@ -200,7 +200,7 @@ impl World {
         }
     }
 
-    /// Deletes below some roots, wholly or in part, in one call or many, while the applications work.
+    /// Deletes all or part of some random subtrees, in one or many sessions, while the applications keep writing.
     fn accident(&mut self, random: &mut Rng) {
         let (mut session, is_scripted, is_partial) = (CULPRIT, random.u8(..3) == 0, random.u8(..3) == 0);
         for _ in 0..random.u8(1..=5) {
@@ -229,7 +229,7 @@ impl World {
         report
     }
 
-    /// Runs a printed command, and is killed after `writes_max` writes. Returns the number of its writes.
+    /// Simulates a printed undo command that is killed after `writes_max` writes. Returns the number of writes that it planned.
     fn undo(&mut self, command: &str, writes_max: usize) -> usize {
         let words: Vec<_> = command.split(' ').collect();
         let ["paddock", "undo", path, "--deletion", id, ref rest @ ..] = words[..] else { panic!("{command}") };
@@ -257,18 +257,18 @@ impl World {
         writes.len()
     }
 
-    /// The commands that `history /` prints for the culprits, in its order.
+    /// Returns the undo commands that `history /` prints for the accidental deletions, in the printed order.
     fn commands(&mut self) -> Vec<String> {
         let is_culprit = |session: &str| session.len() >= format!("{CULPRIT:#x}").len();
         let all = self.history("/", true, usize::MAX);
-        // Taking items from a queue in their order is a consumer's work, whoever does it. Only --all lists that.
+        // Deleting queue items in order counts as routine for any session, so only --all lists such a deletion.
         let is_hidden = all.deletions.iter().any(|entry| is_culprit(&entry.session) && entry.what.is_sequential && entry.what.is_routine);
         let report = if is_hidden { all } else { self.history("/", false, usize::MAX) };
         report.deletions.into_iter().rev().filter(|entry| is_culprit(&entry.session)).map(|entry| entry.what.undo).collect()
     }
 }
 
-/// Returns the number of znodes that had to come back.
+/// Runs one seed, and returns the number of znodes that the undo had to restore.
 fn run(seed: u64) -> usize {
     let (mut world, random) = (World::new(), &mut Rng::with_seed(seed));
     (0..random.usize(20..120)).for_each(|_| world.work(random));

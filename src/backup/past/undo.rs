@@ -76,7 +76,7 @@ pub struct UndoArguments {
     session: SessionArguments,
 }
 
-/// What an undo is to bring back.
+/// The znodes that an undo should restore.
 pub(super) struct UndoScope {
     pub(super) deleted: Deleted,
     ephemerals: usize,
@@ -101,7 +101,7 @@ impl UndoScope {
     }
 }
 
-/// The deleted znodes that are not created, by the reason.
+/// The deleted znodes that the undo does not recreate, grouped by reason.
 #[derive(Default)]
 struct Left {
     back: Vec<String>,
