@@ -1,6 +1,6 @@
-//! `paddock snapshot compare`: which znodes of two trees differ, and in what.
+//! `paddock snapshot compare`: lists the znodes that differ between two snapshots, and how they differ.
 //!
-//! Of each znode three hashes are kept, of its data, ACL and stat, so the snapshots may be larger than memory.
+//! Only hashes of each znode's data, ACL and stat are kept, so the snapshots may be larger than memory.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -50,7 +50,7 @@ fn hash(value: impl std::hash::Hash) -> u64 {
     FixedState::with_seed(0).hash_one(value)
 }
 
-/// The hash of the ACL that is in no file: everything to all clients.
+/// The hash of the open ACL, `world:anyone:cdrwa`, which snapshots do not store.
 fn open_acl() -> u64 {
     hash([(31, Some("world"), Some("anyone"))].as_slice())
 }
@@ -119,7 +119,8 @@ fn below(outline: &Outline, id: u32) -> String {
     }
 }
 
-/// Adds the children of both znodes, those of the same name as a pair; the first one last, since it is taken next.
+/// Pushes the children of both znodes onto the stack `pairs`, pairing equal names. They are pushed in reverse, so that they are popped in
+/// name order.
 fn push_children(left: &Outline, one: u32, right: &Outline, other: u32, pairs: &mut Vec<(Option<u32>, Option<u32>)>) {
     let start = pairs.len();
     let (mut ones, mut others) = (left.children(one).iter().copied().peekable(), right.children(other).iter().copied().peekable());

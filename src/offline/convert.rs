@@ -22,7 +22,7 @@ use crate::storage::{
 };
 use crate::tree::stat::OwnerKind;
 
-/// Writes the new file, and says where it is.
+/// Writes the converted file, and prints its path.
 pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let SnapshotConvert { file, to, output, without_digest } = arguments;
     let zxid = zxid_in_name(file).ok_or_else(|| {
@@ -52,7 +52,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mu
     Ok(OK)
 }
 
-/// Writes the znodes that outlast their session, without those of the server itself.
+/// Exports all znodes except ephemeral znodes and the `/zookeeper` subtree.
 fn write_json(fs: &dyn FileSystem, file: &Path, compression: Compression, target: &Path) -> Result<(), ToolError> {
     let temporary = target.with_added_extension("tmp");
     let output = BufWriter::new(OpenOptions::new().write(true).create_new(true).open(&temporary).context("create", &temporary)?);

@@ -61,15 +61,15 @@ fn store_dir(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<PathBuf, 
     })
 }
 
-/// Leaves the log out: its end may not be committed.
+/// Writes a snapshot of a stopped server's disk store. The log is not replayed, because its last txns may be uncommitted.
 fn write_stopped(fs: &Arc<dyn FileSystem>, options: &RecoveryOptions, settings: &DatabaseSettings) -> Result<Zxid, StorageError> {
     let mut found = inspect_either(fs.as_ref(), options, settings, Extent::Store)?;
     let Some(engine) = found.tree.engine() else {
-        // The store is outdated, and a newer snapshot is there.
+        // The store is outdated, and a newer snapshot already exists.
         return Ok(found.report.snapshot.unwrap_or_default());
     };
     let is_exact = Head::read(engine.as_ref()).is_ok_and(|head| !head.is_fuzzy);
-    // A snapshot without sections is read as one that may show later txns.
+    // Omit the trailing sections if the store is fuzzy. Readers then assume that the snapshot may include later txns.
     let settings = DatabaseSettings {
         with_digest: settings.with_digest && is_exact,
         with_last_zxid: settings.with_last_zxid && is_exact,
@@ -80,7 +80,8 @@ fn write_stopped(fs: &Arc<dyn FileSystem>, options: &RecoveryOptions, settings: 
     Ok(found.report.last_zxid)
 }
 
-/// Reads every znode of the store, and compares their digest with the log. Returns whether it is sound, and the result as text and as JSON.
+/// Reads every znode of the store, and compares their digest with the log. Returns whether the store is intact, and the report as text and
+/// as JSON.
 pub(super) fn verify(fs: &dyn FileSystem, data_dir: &Path) -> Result<(bool, String, Value), ToolError> {
     let options = RecoveryOptions::new(data_dir, &log_dir_of_last_run(fs, data_dir)?, false);
     let store = store_dir(fs, &options)?;

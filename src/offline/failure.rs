@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use crate::storage::StorageError;
 
-/// All is well.
+/// Success.
 pub(super) const OK: u8 = 0;
 /// A file is damaged, trees differ, or a server cannot start.
 pub(super) const DAMAGED: u8 = 1;
@@ -15,13 +15,13 @@ pub(super) const INVALID_INVOCATION: u8 = 2;
 /// A file cannot be read or written.
 pub(super) const UNREADABLE: u8 = 3;
 
-/// The reason.
+/// An error that stops an offline tool.
 #[derive(Debug, Error)]
 pub enum ToolError {
-    /// The arguments are wrong, as far as only the files show it.
+    /// An argument is invalid in a way that the command line parser cannot detect.
     #[error("{0}")]
     Arguments(String),
-    /// A file is damaged, or the disk refuses.
+    /// A file is corrupt, or a disk operation failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The files are not in the state that the tool needs.
@@ -43,7 +43,7 @@ impl ToolError {
         }
     }
 
-    /// Whether only the reader of the output has gone, as in `paddock … | head`.
+    /// Whether the error only means that the reader closed the output pipe, as in `paddock … | head`.
     #[must_use]
     pub fn is_closed_pipe(&self) -> bool {
         matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)

@@ -49,7 +49,6 @@ struct ComparerOptions {
     interactive: bool,
 }
 
-/// Runs the tool.
 pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let options = match ComparerOptions::try_parse_from(arguments) {
         Ok(options) => options,
@@ -104,14 +103,14 @@ impl SizedTree {
         printer.print("\n")
     }
 
-    /// Number of descendants as a signed number, for differences.
+    /// Returns the subtree's data size and number of descendants, as signed numbers so that they can be subtracted.
     fn sizes(&self, id: u32) -> (i64, i64) {
         (self.outline.total_bytes(id) as i64, self.outline.below(id) as i64)
     }
 }
 
-/// The znodes of each depth, sorted by path. The paths themselves are not needed: two of them differ first in those of their parents, each with
-/// the slash that follows.
+/// Returns the znodes at each depth, sorted by path. Full paths need not be built: sorting by path is the same as sorting by the parent's
+/// path with a trailing slash, and then by name.
 fn levels(outline: &Outline) -> Vec<Vec<u32>> {
     let mut levels = vec![vec![ROOT]];
     let mut parents = vec![ROOT];
@@ -138,7 +137,7 @@ fn java_children(outline: &Outline, id: u32) -> Vec<u32> {
     children
 }
 
-/// `String.compareTo`.
+/// Compares like Java's `String.compareTo`.
 fn java_order(one: &str, other: &str) -> Ordering {
     one.encode_utf16().cmp(other.encode_utf16())
 }

@@ -50,7 +50,6 @@ struct ToolkitOptions {
     files: Vec<PathBuf>,
 }
 
-/// Runs the tool.
 pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let options = match ToolkitOptions::try_parse_from(arguments) {
         Ok(options) => options,
@@ -95,7 +94,7 @@ fn decode_zxid(text: &str) -> Result<Zxid, ToolError> {
     Ok(Zxid(if text.starts_with('-') { -number } else { number }))
 }
 
-/// Printing, and perhaps the copy with right checksums.
+/// Prints a log. With `--recover`, also writes a copy with corrected checksums.
 struct Dump<'a> {
     times: Times,
     options: &'a ToolkitOptions,
@@ -128,7 +127,7 @@ impl Dump<'_> {
                 return Ok(OK);
             }
             if record.has_end != Some(true) {
-                // The transactions before it are kept.
+                // Keep the recovery file, which holds the txns before the partial record.
                 self.fixed.map_or(Ok(()), NewLog::finish)?;
                 console::message("Last transaction was partial.");
                 return Ok(DAMAGED);
@@ -144,7 +143,7 @@ impl Dump<'_> {
         Ok(OK)
     }
 
-    /// Prints a record, and copies it. False: the user has aborted.
+    /// Prints a record, and with `--recover` copies it. Returns false if the user aborted.
     fn record(&mut self, record: &RawRecord<'_>, file: &Path, printer: &mut Printer<'_>) -> Result<bool, ToolError> {
         let mut line = String::new();
         let decoded = java_txn::append(&mut line, record.payload, &self.times);
@@ -208,7 +207,7 @@ struct NewLog {
 }
 
 impl NewLog {
-    /// Begins it with the header of another one. An existing file is not touched.
+    /// Creates the file with the header of the log `like`. Fails if the file exists.
     fn create(path: &Path, like: &Path) -> io::Result<Self> {
         let mut header = [0; 16];
         io::Read::read_exact(&mut std::fs::File::open(like)?, &mut header)?;

@@ -57,11 +57,11 @@ pub(super) fn format(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut 
     Ok(OK)
 }
 
-/// Reads the file twice: the number of znodes comes first.
+/// Reads the file twice, because the output starts with the number of znodes.
 fn print_details(fs: &dyn FileSystem, file: &Path, dumps_data: bool, printer: &mut Printer<'_>) -> Result<(), ToolError> {
     let compression = compression_of(fs, file)?;
     let mut count = 0_u64;
-    // Damage is reported when the znodes before it are printed.
+    // Ignore errors here. The second pass reports corruption after it has printed the preceding znodes.
     let _ = read_snapshot(fs, file, compression, &mut EachStat(|_| count += 1));
     // ZooKeeper's table of znodes has the root twice.
     printer.print(&format!("ZNode Details (count={}):\n", count + 1))?;
@@ -129,7 +129,7 @@ fn print_json(outline: &Outline, printer: &mut Printer<'_>) -> io::Result<()> {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
     printer.print(&format!("[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\"timestamp\":{now_ms}}}"))?;
     let mut inode = 1000_u64;
-    // A znode to be printed, or the end of the list of a parent.
+    // `Some` is a znode to print, and `None` closes a parent's list of children.
     let mut waiting = vec![Some(ROOT)];
     while let Some(next) = waiting.pop() {
         let Some(id) = next else {

@@ -11,10 +11,10 @@ use crate::proto::records::txn::{MultiTxn, TxnHeader};
 use crate::proto::txn::{Body, Txn, TxnError};
 use crate::times::Times;
 
-/// Appends the line of a txn, which may have line feeds in it, and ends it.
+/// Appends the text of a txn, ending in a newline. The text may span several lines.
 ///
 /// # Errors
-/// When the payload is no txn.
+/// Fails if the payload is not a valid txn.
 pub(super) fn append(out: &mut String, payload: &[u8], times: &Times) -> Result<(), TxnError> {
     let mut reader = Reader::new(payload).written_by_server();
     let header = TxnHeader::decode(&mut reader)?;
@@ -76,7 +76,7 @@ fn push_body(out: &mut String, body: &Body<'_>) {
         }
         Body::Check(txn) => writeln!(out, "{},{}", string(txn.path.as_deref()), txn.version),
         Body::Error(txn) => writeln!(out, "{}", txn.err),
-        // It is printed by `push_multi`, which needs the bytes of its parts.
+        // `push_multi` prints multis, because it needs the raw bytes of their operations.
         Body::Multi(_) => Ok(()),
     };
 }

@@ -16,7 +16,7 @@ use crate::proto::txn::{Body, Txn};
 use crate::storage::{FileSystem, LogEnd, LogEntry, LogReader};
 use crate::times::Times;
 
-/// Prints the files. Damage is reported on standard error, and the next file goes on.
+/// Prints the files. Reports corruption on standard error, and continues with the next file.
 pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let times = Times::local();
     let mut code = OK;
@@ -99,7 +99,7 @@ fn print(txn: &Txn<'_>, arguments: &LogPrint, times: &Times, printer: &mut Print
     printer.print(&line)
 }
 
-/// The data of a change; `None` where it has none.
+/// Returns the data that a change writes: `None` if the txn type has no data, and `Some(None)` for null data.
 fn data_of<'a>(body: &'a Body<'_>) -> Option<Option<&'a [u8]>> {
     match body {
         Body::Create(txn) => Some(txn.data.as_deref()),

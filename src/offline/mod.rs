@@ -34,7 +34,7 @@ use printer::{Printer, one_line};
 use crate::console;
 use crate::storage::FileSystem;
 
-/// Runs `paddock log`. Exit codes: 0 all is well, 1 damage, 2 wrong arguments, 3 a file cannot be read.
+/// Runs `paddock log`. Exit codes: 0 success, 1 corruption, 2 wrong arguments, 3 a file cannot be read.
 #[must_use]
 pub fn run_log(arguments: &LogArguments) -> ExitCode {
     let prints = !matches!(arguments.action, LogAction::Verify(_));
@@ -68,7 +68,7 @@ pub fn run_repair(arguments: &RepairArguments) -> ExitCode {
     run(false, |fs, printer| repair::run(fs, arguments, printer))
 }
 
-/// Runs a tool. `prints`: it prints while it reads, so that no progress may be shown in between.
+/// Runs a tool. Set `prints` if the tool prints while it reads, so that no progress line is mixed into its output.
 fn run(prints: bool, tool: impl FnOnce(&dyn FileSystem, &mut Printer<'_>) -> Result<u8, ToolError>) -> ExitCode {
     let fs = progress::file_system(prints);
     let mut output = console::buffered();
@@ -79,7 +79,7 @@ fn run(prints: bool, tool: impl FnOnce(&dyn FileSystem, &mut Printer<'_>) -> Res
         Ok(code) => ExitCode::from(code),
         Err(failure) if failure.is_closed_pipe() => ExitCode::from(OK),
         Err(failure) => {
-            // What was printed before belongs to the result.
+            // The output from before the failure is still valid.
             let _ = output.flush();
             console::fail(one_line(&failure.to_string()), failure.exit_code())
         }

@@ -1,6 +1,6 @@
-//! Outline of a tree in memory: names, and sizes of data instead of the data itself.
+//! An in-memory outline of a tree, which stores each znode's name and data size but not its data.
 //!
-//! About 60 bytes and the name for each znode, so the snapshot may be larger than memory. Znodes are numbered in the order of the file, in which
+//! A znode takes about 60 bytes plus its name, so the snapshot may be larger than memory. Znodes are numbered in file order, in which
 //! parents come before their children.
 
 use std::hash::BuildHasher;
@@ -21,11 +21,10 @@ struct OutlineEntry {
     data_bytes: u64,
     /// Bytes of data of the znode and of all below it.
     total_bytes: u64,
-    /// Znodes below it.
+    /// The number of descendants.
     below: u64,
 }
 
-/// The outline.
 pub(super) struct Outline {
     names: String,
     nodes: Vec<OutlineEntry>,
@@ -33,24 +32,24 @@ pub(super) struct Outline {
     index: HashTable<u32>,
     /// The znodes sorted by parent and name.
     sorted: Vec<u32>,
-    /// Where the children of each znode begin in `sorted`; one more at the end.
+    /// The index in `sorted` of each znode's first child, followed by the length of `sorted`.
     first: Vec<u32>,
-    /// Parent of the last znode: the next one is often its sibling.
+    /// The path and number of the last added znode's parent, cached because the next znode is often a sibling.
     recent: (String, u32),
 }
 
 impl Outline {
-    /// An outline of the root.
+    /// Creates an outline that contains only the root.
     pub(super) fn new() -> Self {
         let root = OutlineEntry { parent: ROOT, name_bytes: 0, name_at: 0, data_bytes: 0, total_bytes: 0, below: 0 };
         let (index, recent) = (HashTable::new(), (String::new(), ROOT));
         Self { names: String::new(), nodes: vec![root], index, sorted: Vec::new(), first: Vec::new(), recent }
     }
 
-    /// Adds a znode of a snapshot, and gives its number.
+    /// Adds a znode of a snapshot, and returns its number.
     ///
     /// # Errors
-    /// When its parent is missing, or it is there already: the snapshot is damaged.
+    /// Fails if the path is invalid or a duplicate, or if its parent is missing. The snapshot is then corrupt.
     pub(super) fn add(&mut self, path: &str, data_bytes: usize) -> Result<u32, String> {
         if path.is_empty() {
             self.nodes[ROOT as usize].data_bytes = data_bytes as u64;
@@ -80,7 +79,7 @@ impl Outline {
         Ok(id)
     }
 
-    /// Sorts the children and sums up the sizes, once all znodes are there.
+    /// Sorts the children and sums up the sizes. Call this once, after adding all znodes.
     pub(super) fn finish(&mut self) {
         for id in (0..self.nodes.len()).rev() {
             let node = &mut self.nodes[id];
@@ -115,13 +114,11 @@ impl Outline {
         &self.sorted[self.first[id as usize] as usize..self.first[id as usize + 1] as usize]
     }
 
-    /// The child of this name.
     pub(super) fn child(&self, parent: u32, name: &str) -> Option<u32> {
         let is_it = |&id: &u32| self.nodes[id as usize].parent == parent && self.name(id) == name;
         self.index.find(hash(parent, name), is_it).copied()
     }
 
-    /// The znode of a path.
     pub(super) fn find(&self, path: &str) -> Option<u32> {
         path.trim_matches('/').split('/').filter(|name| !name.is_empty()).try_fold(ROOT, |parent, name| self.child(parent, name))
     }
@@ -131,12 +128,12 @@ impl Outline {
         name_of(&self.names, &self.nodes[id as usize])
     }
 
-    /// The parent; the root is its own.
+    /// The root is its own parent.
     pub(super) fn parent(&self, id: u32) -> u32 {
         self.nodes[id as usize].parent
     }
 
-    /// The path; that of the root is empty.
+    /// Returns the znode's path, which is empty for the root.
     pub(super) fn path(&self, id: u32) -> String {
         let mut names = Vec::new();
         let mut current = id;
@@ -147,7 +144,6 @@ impl Outline {
         names.iter().rev().fold(String::new(), |path, name| path + "/" + name)
     }
 
-    /// Bytes of its data.
     pub(super) fn data_bytes(&self, id: u32) -> u64 {
         self.nodes[id as usize].data_bytes
     }
@@ -157,7 +153,7 @@ impl Outline {
         self.nodes[id as usize].total_bytes
     }
 
-    /// Number of znodes below it.
+    /// The number of descendants.
     pub(super) fn below(&self, id: u32) -> u64 {
         self.nodes[id as usize].below
     }

@@ -5,19 +5,19 @@ use std::io::{self, Write};
 
 use paddock_console::characters::escaped;
 
-/// The output.
+/// Writes the output of an offline tool.
 pub struct Printer<'a> {
     output: &'a mut dyn Write,
     is_terminal: bool,
 }
 
 impl<'a> Printer<'a> {
-    /// An output that may be a terminal.
+    /// Creates a printer. `is_terminal` says whether `output` is a terminal.
     pub fn new(output: &'a mut dyn Write, is_terminal: bool) -> Self {
         Self { output, is_terminal }
     }
 
-    /// Writes text that has no control characters but line feeds.
+    /// Writes `text` unescaped, so it must contain no control characters other than newlines.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -25,7 +25,7 @@ impl<'a> Printer<'a> {
         self.output.write_all(text.as_bytes())
     }
 
-    /// Makes all text visible, before a question is asked.
+    /// Flushes the output, for example before a prompt.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -33,8 +33,7 @@ impl<'a> Printer<'a> {
         self.output.flush()
     }
 
-    /// Writes text as one of ZooKeeper's tools writes it: a terminal gets escapes for control characters, a file or another program gets them as
-    /// they are.
+    /// Writes output that must match one of ZooKeeper's tools. Control characters are escaped only if the output is a terminal.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -43,14 +42,14 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// A JSON value in one line, in which every character can be seen.
+/// Formats a JSON value as one line, escaping unprintable characters.
 #[must_use]
 pub fn json_line(value: &serde_json::Value) -> String {
-    // Such characters stand in strings only.
+    // Unprintable characters can occur only inside JSON strings, where escapes are valid.
     crate::console::characters::json_escaped(&value.to_string(), false) + "\n"
 }
 
-/// A text in one line, in which every character can be seen: others become escapes as in Rust and JavaScript, `\n` and `\u{1b}`.
+/// Formats `text` as one line, escaping unprintable characters as Rust and JavaScript do: `\n`, `\u{1b}`.
 #[must_use]
 pub fn one_line(text: &str) -> Cow<'_, str> {
     escaped(text, false)

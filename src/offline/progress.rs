@@ -10,10 +10,10 @@ use parking_lot::Mutex;
 use crate::console;
 use crate::storage::{FileSystem, Purpose, RealFileSystem, WatchedFileSystem};
 
-/// Time until the first line, and between two.
+/// The delay before the progress line appears, and between its updates.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// The line of progress. It is erased at the end.
+/// The progress line, which is erased when this value is dropped.
 struct ProgressLine {
     next: Instant,
     is_shown: bool,
@@ -27,7 +27,8 @@ impl Drop for ProgressLine {
     }
 }
 
-/// The real file system, which shows how far a file is read. `prints`: the tool prints while it reads, and the line must not disturb that.
+/// Returns the real file system, wrapped to show read progress if standard error is a terminal. Set `prints` if the tool prints while it
+/// reads. Progress is then shown only if standard output is redirected.
 pub(super) fn file_system(prints: bool) -> Box<dyn FileSystem> {
     if !io::stderr().is_terminal() || (prints && io::stdout().is_terminal()) {
         return Box::new(RealFileSystem);

@@ -16,15 +16,14 @@ use crate::storage::{FileSystem, SnapshotAclEntry, SnapshotVisitor, compression_
 use crate::times::Times;
 use crate::tree::stat::OwnerKind;
 
-/// The ACL that needs no mention.
+/// The default ACL, which the text output omits.
 pub(super) const OPEN: &str = "world:anyone:cdrwa";
 
-/// The ACLs of a snapshot by their numbers. The number -1 is not in the file: it stands for everything to all clients.
+/// A snapshot's ACLs by id. The id -1 stands for the open ACL, and is not stored in the file.
 #[derive(Default)]
 pub(super) struct Acls(HashMap<i64, Vec<String>>);
 
 impl Acls {
-    /// Adds one.
     pub(super) fn put(&mut self, id: i64, entries: &[SnapshotAclEntry]) {
         let text = |(perms, scheme, id): &SnapshotAclEntry| acl_entry(*perms, scheme.as_deref(), id.as_deref());
         self.0.insert(id, entries.iter().map(text).collect());
@@ -36,12 +35,12 @@ impl Acls {
     }
 }
 
-/// Prints the snapshot. What stands before damage is printed.
+/// Prints the snapshot. If it is corrupt, everything before the corruption is printed.
 pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotPrint, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let compression = compression_of(fs, &arguments.file)?;
     let mut lines = Lines { arguments, printer, times: Times::local(), acls: Acls::default(), found: false, failed: Ok(()) };
     let read = read_snapshot(fs, &arguments.file, compression, &mut lines);
-    // A failed write has ended the reading.
+    // Report an output error first, because it also makes the read fail.
     lines.failed?;
     read?;
     if lines.found { Ok(OK) } else { Err(ToolError::Arguments(format!("there is no znode {}", one_line(&arguments.path)))) }
@@ -106,7 +105,7 @@ impl Lines<'_, '_> {
 
 impl SnapshotVisitor for Lines<'_, '_> {
     fn session(&mut self, id: i64, timeout_ms: i32) {
-        // Sessions belong to the whole tree.
+        // Sessions are printed only if the whole tree is requested.
         if self.failed.is_err() || self.arguments.path != "/" {
             return;
         }

@@ -1,4 +1,4 @@
-//! Checks of single files: every checksum, and whether the content makes sense.
+//! Verifies the checksums and the consistency of individual log and snapshot files.
 
 use std::path::Path;
 
@@ -22,10 +22,10 @@ use crate::tree::path::is_excluded_from_digest;
 use crate::tree::stat::StatFields;
 use crate::zab::follows;
 
-/// Number of places reported for a file at most.
+/// The maximum number of faults reported for one file.
 const FAULTS_MAX: usize = 100;
 
-/// A place in a log that is no sound txn.
+/// A corrupt record or a gap in a log file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fault {
     /// Where it begins in the file, in bytes.
@@ -39,18 +39,18 @@ pub struct Fault {
 pub struct LogFacts {
     /// The first and the last txn.
     pub zxids: Option<(Zxid, Zxid)>,
-    /// Number of sound txns.
+    /// The number of records with a valid checksum.
     pub txn_count: u64,
-    /// Where the last sound record ends, in bytes.
+    /// The byte offset at which the last intact record ends.
     pub end: u64,
-    /// Damage, in the order of the file; the first 100 places.
+    /// The first 100 faults, in file order.
     pub faults: Vec<Fault>,
 }
 
-/// Reads a log file to its end, also behind damage.
+/// Reads a whole log file, continuing past corrupt records.
 ///
 /// # Errors
-/// When the disk cannot read it. Damage is no error.
+/// Fails if the file cannot be read. Corruption is reported in the result instead.
 pub fn log(fs: &dyn FileSystem, path: &Path) -> Result<LogFacts, StorageError> {
     let mut log = LogReader::open(fs, path)?;
     let mut facts = LogFacts::default();
@@ -86,16 +86,17 @@ pub fn log(fs: &dyn FileSystem, path: &Path) -> Result<LogFacts, StorageError> {
     Ok(facts)
 }
 
-/// What the digest in a snapshot says about its tree.
+/// The result of comparing a snapshot's stored digest with its tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DigestCheck {
-    /// It is right.
+    /// The digest matches the tree.
     Right,
-    /// It is that of another tree; or it fits, but the txn of the same zxid in the server's log has another one.
+    /// The digest does not match the tree, or differs from the digest that the server's log has for the same zxid.
     Wrong,
-    /// It is that of a later txn: a ZooKeeper server has written the snapshot while it went on. Only the log behind it shows whether it is right.
+    /// The digest belongs to this later txn, because ZooKeeper kept applying txns while it wrote the snapshot. Checking the digest would
+    /// require the log.
     Later(Zxid),
-    /// There is none.
+    /// The snapshot has no usable digest.
     Missing,
 }
 
@@ -112,14 +113,14 @@ pub struct SnapshotFacts {
     pub data_bytes: u64,
     /// The digest of its tree.
     pub digest: u64,
-    /// Whether it is the one that the file names.
+    /// Whether `digest` matches the digest stored in the file.
     pub digest_check: DigestCheck,
 }
 
-/// Reads a snapshot, and checks all checksums, that its znodes are a tree, and the digest. Memory follows the names of the znodes, not their data.
+/// Reads a snapshot, and verifies its checksums, tree structure and digest. Only znode names are held in memory, not their data.
 ///
 /// # Errors
-/// When the file is damaged, or the disk cannot read it. A wrong digest is no error.
+/// Fails if the file is corrupt or cannot be read. A digest mismatch is reported in the result instead.
 pub fn snapshot(fs: &dyn FileSystem, path: &Path) -> Result<SnapshotFacts, StorageError> {
     let mut tree = Digested { outline: Outline::new(), session_count: 0, data_bytes: 0, digest: 0 };
     let sections = read_snapshot(fs, path, compression_of(fs, path)?, &mut tree)?;
@@ -140,7 +141,7 @@ pub fn snapshot(fs: &dyn FileSystem, path: &Path) -> Result<SnapshotFacts, Stora
     })
 }
 
-/// The digest of a txn in the log of the server in whose directory a snapshot is.
+/// If `snapshot` is in a server's data directory, returns the digest of the txn `zxid` from that server's log.
 fn digest_in_log(fs: &dyn FileSystem, snapshot: &Path, zxid: Zxid) -> Option<u64> {
     let snapshot = std::path::absolute(snapshot).ok()?;
     let data_dir = snapshot.parent().filter(|dir| dir.ends_with(VERSION_DIR))?.parent()?;
@@ -154,7 +155,7 @@ pub(super) fn zxid_in_name(path: &Path) -> Option<Zxid> {
 
 fn check_digest(sections: Sections, zxid: Option<Zxid>, digest: u64) -> DigestCheck {
     match sections.digest {
-        // The first snapshot of a ZooKeeper server has zeros.
+        // ZooKeeper writes a zero zxid and digest in a server's first snapshot.
         None | Some((Zxid::ZERO, _, 0)) => DigestCheck::Missing,
         Some((_, version, _)) if version != DIGEST_VERSION => DigestCheck::Missing,
         Some((_, _, value)) if value as u64 == digest => DigestCheck::Right,
@@ -188,7 +189,7 @@ impl SnapshotVisitor for Digested {
     }
 }
 
-/// `paddock log verify`: the files one by one, and whether each follows the one before it.
+/// `paddock log verify`: verifies each file, and checks that no txns are missing between consecutive files.
 pub(super) fn run_logs(fs: &dyn FileSystem, arguments: &Verify, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let (mut code, mut last): (u8, Option<Zxid>) = (OK, None);
     for file in &arguments.files {

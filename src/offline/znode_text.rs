@@ -14,7 +14,7 @@ pub(super) fn acl(acl: Option<&[Acl<'_>]>) -> Vec<String> {
     acl.unwrap_or_default().iter().map(|acl| acl_entry(acl.perms, acl.id.scheme.as_deref(), acl.id.id.as_deref())).collect()
 }
 
-/// Data in one line: text in quotes, or base64 where it is none.
+/// Formats data as one line: quoted if it is valid UTF-8, and as Base64 otherwise.
 #[must_use]
 pub(super) fn data(data: Option<&[u8]>) -> String {
     match (data, data.map(std::str::from_utf8)) {
@@ -24,7 +24,7 @@ pub(super) fn data(data: Option<&[u8]>) -> String {
     }
 }
 
-/// The kind of a znode, given its stored owner. TTL znodes are known whatever the settings of the server were.
+/// Derives a znode's kind from its owner field. TTL znodes are recognized regardless of the server's settings.
 #[must_use]
 pub(super) fn kind(owner: i64) -> OwnerKind {
     OwnerRules { extended_types: true, ..OwnerRules::default() }.kind(owner)

@@ -1,7 +1,7 @@
-//! `paddock migrate files`: adapts the files of a stopped member to a move from or to an old release of ZooKeeper.
+//! `paddock migrate files`: converts the files of a stopped member for a migration from or to an old ZooKeeper release.
 //!
-//! Each file is translated by itself, and no txn is folded into a snapshot. So members that stopped at different txns get the same
-//! history, and a leader can still truncate one that was not committed. A run that is cut short leaves whole files, and can be repeated.
+//! Each file is converted separately, and no txn is merged into a snapshot. Members that stopped at different txns therefore get the same
+//! history, and a leader can still truncate an uncommitted txn. An interrupted run leaves intact files, and can be repeated.
 
 mod old_txn;
 #[cfg(test)]
@@ -30,7 +30,7 @@ use crate::storage::{
 use crate::tree::data_tree::DataTree;
 use crate::tree::stat::{CONTAINER_OWNER, is_ttl_owner};
 
-/// The first release that knows multi.
+/// The first release that supports multi.
 const OLDEST: Release = Release(3, 4, 0);
 
 /// Arguments of `paddock migrate`.
@@ -119,7 +119,7 @@ fn check_settings(release: Release, has_dynamic_file: bool) -> Result<(), ToolEr
     Ok(())
 }
 
-/// A ZooKeeper server takes no lock on its files, so only its port shows it.
+/// ZooKeeper does not lock its files, so a running server can be detected only by its port.
 fn refuse_running_server(network: &NetworkSettings) -> Result<(), ToolError> {
     let address = (network.client_port_address.as_deref().unwrap_or("0.0.0.0"), network.client_port);
     if network.has_client_port && TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
@@ -128,8 +128,8 @@ fn refuse_running_server(network: &NetworkSettings) -> Result<(), ToolError> {
     Ok(())
 }
 
-/// Writes the empty tree, on which ZooKeeper 3.4 replays a log without a snapshot. A start does not assume that tree by itself, since
-/// with later releases such a directory has lost its snapshots.
+/// Writes a snapshot of the empty tree, onto which ZooKeeper 3.4 replays a log that has no snapshot. Paddock does not assume an empty tree
+/// at startup, because in later releases a log without a snapshot means that snapshots were lost.
 fn write_first_snapshot(
     fs: &Arc<dyn FileSystem>,
     options: &RecoveryOptions,
@@ -141,7 +141,7 @@ fn write_first_snapshot(
     }
     let Some((first, name)) = list_logs(fs.as_ref(), log_dir)?.into_iter().next() else { return Ok(None) };
     let log = log_dir.join(name);
-    // Paddock never has a log without a snapshot or a store, and a history begins with the first txn of an epoch.
+    // Snapshots were lost if Paddock wrote this log, or if the log does not start with the first txn of an epoch.
     if log_dir.join(MARK_NAME).exists() || first.counter() > 1 {
         return Err(ToolError::Unfit(format!(
             "{} has lost its snapshots: ZooKeeper 3.4 did not begin its history with {}. Restore them; or, if the other members are \
@@ -164,11 +164,11 @@ fn translate_all(
     settings: &DatabaseSettings,
     release: Release,
 ) -> Result<Vec<PathBuf>, StorageError> {
-    // As a start does, this finds damage, completes what a crash has left, and marks a disk store as outdated.
+    // Run startup recovery, which detects corruption, completes operations interrupted by a crash, and marks a disk store as outdated.
     drop(database::restore(fs, directories, settings, 0)?);
     let snap_dir = directories.snap_dir();
     let log_dir = directories.log_dir();
-    // The mark names an offset, and the records become shorter.
+    // The marker files store a log offset, which becomes invalid when the translated records are shorter.
     for name in [WITNESS_NAME, MARK_NAME] {
         remove_if_there(fs.as_ref(), log_dir, name)?;
         fs.sync_dir(log_dir).context("sync", log_dir)?;
@@ -183,7 +183,8 @@ fn translate_all(
     Ok(changed)
 }
 
-/// ZooKeeper 3.4 takes the owner of a container or a TTL znode for a session that has ended, and removes the znode without a txn.
+/// Makes containers and TTL znodes persistent. ZooKeeper 3.4 would mistake their owner field for an expired session, and delete them
+/// without a txn.
 fn owner_for_34(owner: i64) -> i64 {
     if owner == CONTAINER_OWNER || is_ttl_owner(owner) { 0 } else { owner }
 }
@@ -200,7 +201,7 @@ fn translate_snapshot(
     let mut differs = is_compressed;
     let mut visitor = EachStat(|stat: StatPersisted| differs |= owner(stat.ephemeral_owner) != stat.ephemeral_owner);
     match read_snapshot(fs.as_ref(), &original, snapshot.compression, &mut visitor) {
-        // Every server skips it.
+        // Servers skip a corrupt snapshot, so it needs no translation.
         Err(StorageError::SnapshotDamaged { .. }) => return Ok(None),
         read => read?,
     };

@@ -9,9 +9,9 @@ use crate::proto::op_code::OpCode;
 use crate::proto::records::txn::{CreateContainerTxn, CreateTtlTxn, CreateTxn};
 use crate::proto::txn::{self, Body, Txn, TxnHeader};
 
-/// The payload for `release`; `None` if it stays as it is.
+/// Returns the payload translated for `release`, or `None` if it needs no change.
 pub(super) fn translate(payload: &[u8], release: Release) -> Option<Vec<u8>> {
-    // What cannot be decoded was not written by Paddock.
+    // Paddock cannot have written a txn that it cannot decode, so leave such a txn unchanged.
     let Txn { header, body, digest } = Txn::decode(payload).ok()?;
     let original = (OpCode(header.type_), body);
     let translated = match original.clone() {

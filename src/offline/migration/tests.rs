@@ -1,4 +1,4 @@
-//! Tests of the files for old releases. compat-tests/migration gives such files to the releases themselves.
+//! Tests the file conversion for old ZooKeeper releases. compat-tests/migration runs the real releases on converted files.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ use crate::storage::{LogEntry, LogReader};
 use crate::tree::stat::OwnerRules;
 
 const V34: Release = Release(3, 4, 6);
-/// Stands for the type of a closeSession with its list.
+/// A pseudo txn type that `Member::types` reports for a closeSession with a path list.
 const LISTED_CLOSE: i32 = -111;
 const V35: Release = Release(3, 5, 9);
 
@@ -29,7 +29,7 @@ struct Member {
 }
 
 impl Member {
-    /// One with a log that begins at the txn `first`, and no snapshot.
+    /// Creates a member whose log starts at the txn `first`, and that has no snapshot.
     fn with_log(first: i64) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
@@ -44,7 +44,7 @@ impl Member {
         Self { options: RecoveryOptions::new(folder.path(), folder.path(), false), fs, directories, settings, _folder: folder }
     }
 
-    /// One that also has an empty snapshot, and a compressed one of its last txn.
+    /// Creates a member with a log, an empty snapshot, and a compressed snapshot at its last txn.
     fn with_snapshots() -> Self {
         let member = Self::with_log(0x1_0000_0001);
         write_first_snapshot(&member.fs, &member.options, &member.settings).expect("writable");
@@ -64,7 +64,7 @@ impl Member {
         self.options.snap_dir.join(&list_snapshots(self.fs.as_ref(), &self.options.snap_dir).expect("listed")[0].name)
     }
 
-    /// The number of znodes with an owner in the newest snapshot, which has to be plain.
+    /// Counts the znodes that have an owner in the newest snapshot, which must be uncompressed.
     fn owned_count(&self) -> usize {
         let mut count = 0;
         let mut visitor = EachStat(|stat: StatPersisted| count += usize::from(stat.ephemeral_owner != 0));
@@ -72,7 +72,7 @@ impl Member {
         count
     }
 
-    /// The types in the log; those of a multi follow its own.
+    /// Returns the txn types in the log. A multi is followed by the types of its operations.
     fn types(&self) -> Vec<i32> {
         let mut log = LogReader::open(self.fs.as_ref(), &self.options.log_dir.join("log.100000001")).expect("readable");
         let mut types = Vec::new();
