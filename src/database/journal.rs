@@ -103,10 +103,10 @@ impl Journal {
         Self { store: Some((store, flush)), ..self }
     }
 
-    /// Writes a batch and makes it durable; `None` for an empty one. `snapshot_bytes` is the size that a snapshot would have now.
+    /// Writes a batch and makes it durable. Returns `None` for an empty batch. `snapshot_bytes` estimates the current size of a snapshot.
     ///
     /// # Errors
-    /// Any error of the disk. It is final: nothing may be acknowledged any more.
+    /// Fails on any disk error. The error is fatal: the server must not acknowledge any further txns.
     pub fn write<'a>(
         &mut self,
         batch: impl IntoIterator<Item = (Zxid, &'a Bytes)>,
@@ -364,7 +364,7 @@ impl Journal {
         self.log.sync_mark()
     }
 
-    /// The first half of [`Self::sync_mark`]. The caller syncs the result, and need not hold up the journal meanwhile.
+    /// Like [`Self::sync_mark`], but leaves the sync to the caller, so that the journal is not blocked during it.
     pub(crate) fn checkpoint_mark(&mut self, fs: &dyn FileSystem) -> Result<Option<Checkpoint>, StorageError> {
         self.log.checkpoint_mark(fs)
     }

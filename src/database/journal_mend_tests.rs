@@ -128,7 +128,7 @@ fn txns(counters: std::ops::RangeInclusive<i64>) -> Vec<(Zxid, Bytes)> {
     counters.map(zxid).map(|zxid| (zxid, [&[0; 12][..], &zxid.0.to_be_bytes(), &[7; 30]].concat().into())).collect()
 }
 
-/// A member in epoch 1 with the first snapshot, and its log in a directory of its own.
+/// A member in epoch 1 with an initial snapshot and a separate log directory.
 struct Member {
     dir: tempfile::TempDir,
     failing: Failing,

@@ -10,7 +10,7 @@ use crate::tree::data_tree::DataTree;
 
 /// The maximum number of znodes to compare.
 const LANDMARKS_MAX: usize = 16;
-/// A longer list of children is not read.
+/// No landmarks are collected if the root has more children than this.
 const CHILDREN_MAX: u32 = 100_000;
 
 /// Some persistent znodes at the top of a tree, each with the zxid and the time of its creation.

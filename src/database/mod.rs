@@ -1,9 +1,9 @@
-//! Durable state of one server: transaction log, snapshots and epochs, as plain calls without threads, clock or sockets.
+//! A server's durable state: transaction log, snapshots and epochs. The interface is synchronous, and uses no clock or sockets.
 //!
-//! A start calls [`restore`] once. After that the log thread writes through a [`Journal`], and the snapshot thread through a
+//! Startup calls [`restore`] once. After that the log thread writes through a [`Journal`], and the snapshot thread through a
 //! [`SnapshotJob`]. Offline tools read with [`inspect`], which changes nothing.
 //!
-//! With the znodes on disk a start calls [`DiskStore::restore`] instead. Only reading ahead uses threads.
+//! With the disk store, startup calls [`DiskStore::restore`] instead. Its read-ahead is the only part that starts threads.
 
 mod journal;
 mod journal_mend;

@@ -26,7 +26,7 @@ pub struct RestoredDatabase {
     pub tree: DataTree,
     /// The sessions with their timeouts in ms.
     pub sessions: Vec<(SessionId, i32)>,
-    /// Files used, txns replayed, damage skipped.
+    /// Which files were used, how many txns were replayed, and which corruption was skipped.
     pub report: RecoveryReport,
     /// How often a digest on disk did not match the tree.
     pub digest_mismatches: u64,
@@ -60,8 +60,8 @@ impl RestoredDatabase {
     }
 }
 
-/// Reads the state back and repairs what a crash leaves: a torn end of the log, temporary files, an unfinished truncation or installation.
-/// `seed` keys the hashes.
+/// Recovers the state from disk, and cleans up after a crash: a torn log tail, temporary files, or an unfinished truncation or snapshot
+/// installation. `seed` seeds the hash tables.
 ///
 /// # Errors
 /// When something durable is missing or damaged.

@@ -94,7 +94,7 @@ impl Salvage {
         Ok(of_files)
     }
 
-    /// The last txn of the store; `None` if there is none that belongs to these files.
+    /// Returns the store's last zxid, or `None` if no store belongs to these files.
     fn end_of_store(&self, store: &StoreDir, link: &StoreLink) -> Result<Option<Zxid>, StorageError> {
         let is_other_log =
             |name| Anchor::of_log(self.fs.as_ref(), &self.options.log_dir, name).is_ok_and(|found| found.is_some() && found != link.anchor);

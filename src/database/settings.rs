@@ -16,7 +16,7 @@ pub struct DatabaseSettings {
     pub snap_count: Option<u64>,
     /// `snapSizeLimitInKb`, in bytes: a snapshot is also due after a random number of log bytes between half of this and this.
     pub snap_bytes: Option<u64>,
-    /// Bytes of znodes written to a snapshot under one hold of the tree's read lock.
+    /// How many bytes of znodes a snapshot encodes each time it takes the tree's read lock.
     pub slice_bytes: usize,
     /// How snapshots are compressed.
     pub compression: Compression,
@@ -32,7 +32,7 @@ pub struct DatabaseSettings {
     pub trust_empty: bool,
     /// Whether the server is an ensemble member. A member must not start from copied files that lack txns of the original.
     pub is_member: bool,
-    /// How many of the newest txns a start keeps in memory, for learners.
+    /// How many of the newest txns recovery keeps in memory, for synchronizing learners.
     pub kept: HistoryLimits,
     /// How many watch events the tree keeps for clients that reconnect; `None` for none.
     pub watch_replay: Option<ReplayLimits>,

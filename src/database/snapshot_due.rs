@@ -1,6 +1,6 @@
 //! Schedule of snapshots.
 
-/// Txns between two snapshots without `snapCount`.
+/// The number of txns between two snapshots if `snapCount` is unset.
 const SNAP_COUNT_DEFAULT: u64 = 100_000;
 /// The log size that triggers a snapshot if `snapCount` is unset. Startup replays this much in about a second.
 const SNAP_BYTES_DEFAULT: u64 = 256 << 20;

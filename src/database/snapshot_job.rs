@@ -1,4 +1,4 @@
-//! Snapshot of the tree, written slice by slice while requests go on.
+//! Writes a snapshot of the tree in slices, while the server keeps processing requests.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl SnapshotJob {
     /// Writes the next slice. Returns whether there are more.
     ///
     /// # Errors
-    /// When the disk refuses, or the tree was replaced or is wrong.
+    /// Fails if the write fails, or if the tree was replaced or is corrupt.
     pub fn step(&mut self) -> Result<bool, StorageError> {
         let Some(walk) = &self.walk else { return Ok(false) };
         let walked = walk.advance(self.slice_bytes, &mut self.slice);
@@ -77,7 +77,7 @@ impl SnapshotJob {
     /// Writes the remaining slices and makes the snapshot durable. Returns its zxid and path.
     ///
     /// # Errors
-    /// When the disk refuses. The snapshot does not exist then.
+    /// Fails if a step or a disk operation fails. The snapshot is then not created.
     pub fn finish(mut self) -> Result<(Zxid, PathBuf), StorageError> {
         while self.step()? {}
         Ok((self.zxid, self.writer.finish(self.sections)?))
@@ -115,7 +115,7 @@ pub(crate) fn write_tree(
     writer.finish(sections(settings, &start))
 }
 
-/// A walk over the tree of one zxid. While it lives, the tree keeps the old form of each znode that changes and was not visited yet.
+/// A walk over the tree as of one zxid. Until it is dropped, the tree keeps the old state of each unvisited znode that changes.
 pub(crate) struct TreeWalk {
     pub(crate) shared: Arc<Shared>,
     pub(crate) id: WalkId,

@@ -26,7 +26,7 @@ pub(crate) struct Upload {
 }
 
 impl Upload {
-    /// Checks the whole file before it takes memory for the tree.
+    /// Validates the whole file before allocating memory for the tree.
     pub(crate) fn load(
         fs: &Arc<dyn FileSystem>,
         path: &Path,

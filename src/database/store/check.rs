@@ -32,7 +32,7 @@ impl DiskStore {
         folder
     }
 
-    /// The engine's folder, if it was removed or emptied.
+    /// Returns the engine's directory if it was removed or emptied.
     pub(crate) fn lost(&self) -> Option<PathBuf> {
         Some(self.folder()).filter(|folder| matches!(self.dir.fs.exists(&folder.join("CURRENT")), Ok(false)))
     }

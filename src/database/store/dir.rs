@@ -22,7 +22,7 @@ const GENERATION_PREFIX: &str = "generation.";
 /// The file in which a running server records corruption. Startup does not read the engine's tables, so it would not notice otherwise.
 const DAMAGE_NOTE_NAME: &str = "damaged";
 const DAMAGE_NOTE_BYTES_MAX: usize = 64 << 10;
-/// The folder with the store that the last repair has replaced.
+/// The directory that preserves the store that the last repair replaced.
 const KEPT_FOLDER: &str = "damaged-store";
 /// The engine key that holds the database id and the generation number. It is written last, and marks the generation as complete.
 const SEAL_KEY: &[u8] = b"i";

@@ -15,22 +15,22 @@ pub trait Engines: Send + Sync {
     /// Creates an empty engine and makes its directory entry durable.
     fn create(&self, dir: &Path) -> Result<Arc<dyn Engine>, String>;
 
-    /// An existing engine.
+    /// Opens an existing engine.
     fn open(&self, dir: &Path) -> Result<Arc<dyn Engine>, EngineError>;
 
-    /// As [`Self::open`], without a change of its files.
+    /// Like [`Self::open`], but does not modify the engine's files.
     fn open_to_read(&self, dir: &Path) -> Result<Arc<dyn Engine>, EngineError> {
         self.open(dir)
     }
 
-    /// The folders in a directory; none if it is missing.
+    /// Lists the subdirectories of `store_dir`. The list is empty if `store_dir` does not exist.
     fn list(&self, store_dir: &Path) -> Result<Vec<PathBuf>, String>;
 
     /// Removes an engine. If the engine is open, removal is deferred until its last user drops it.
     fn remove(&self, dir: &Path) -> Result<(), String>;
 }
 
-/// Engines on the disk.
+/// The RocksDB implementation of `Engines`.
 pub(crate) struct RealEngines {
     budget: Budget,
     on_failure: OnFailure,

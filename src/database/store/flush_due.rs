@@ -1,4 +1,4 @@
-//! Schedule of the flushes of a disk store, which bounds the time of the replay after a crash.
+//! Schedules disk store flushes, which limit the time that log replay takes after a crash.
 
 use crate::proto::op_code::OpCode;
 
@@ -11,12 +11,12 @@ const SEEN_WORDS: usize = 1 << 13;
 /// Offset of the type in a txn. The record follows it.
 const TYPE_OFFSET: usize = 28;
 
-/// Counts the bytes of the log, and the different znodes that its replay would read.
+/// Counts the log bytes since the last flush, and the distinct znodes that replaying them would read.
 pub(in crate::database) struct FlushDue {
     bytes_max: u64,
     bytes: u64,
     cost: u64,
-    /// A bit for each hash of a path.
+    /// A bit set of the paths counted so far, indexed by path hash.
     seen: Vec<u64>,
 }
 
@@ -60,7 +60,7 @@ impl FlushDue {
         *word |= bit;
     }
 
-    /// Whether a flush is due. If so, the count begins anew.
+    /// Returns whether a flush is due, and if so resets the counts.
     pub(in crate::database) fn take(&mut self) -> bool {
         let is_due = self.bytes >= self.bytes_max || self.cost >= COST_MAX;
         if is_due {

@@ -17,7 +17,7 @@ use crate::database::settings::DatabaseSettings;
 use crate::ids::Zxid;
 use crate::storage::{FileSystem, RealFileSystem, RecoveryOptions, RecoveryReport, StorageError, StoreIdentity, StoreLink, list_snapshots};
 
-/// Memory of a tool for the caches of a store.
+/// The disk store's cache size in offline tools.
 const TOOL_CACHE_BYTES: u64 = 256 << 20;
 /// Threads that read ahead in a replay. They wait for the disk most of the time.
 pub(crate) const REPLAY_THREADS: usize = 16;
@@ -31,7 +31,8 @@ pub(crate) enum Extent {
     All,
 }
 
-/// As [`inspect`], but from the disk store if a start would use one. Damage that its engine finds later ends the process with code 1.
+/// Like [`inspect`], but reads the disk store if startup would use it. If the engine later detects corruption, the process exits with
+/// status 1.
 pub(crate) fn inspect_either(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,

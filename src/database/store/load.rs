@@ -15,7 +15,7 @@ use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{Fetch, Loader};
 use crate::tree::stat::StatFields;
 
-/// Bytes of txns whose znodes are read together: some 10,000 small ones.
+/// Znodes are prefetched for this many bytes of txns at a time, which is about 10,000 small txns.
 const READ_AHEAD_BYTES: usize = 2 << 20;
 /// The number of znodes or txns between two progress messages.
 const PROGRESS_STEP: u64 = 500_000;
@@ -29,7 +29,7 @@ pub(super) struct StoreLoad<'a> {
     /// The generation being built, if any. An existing generation receives replayed txns only when they no longer fit in memory, because
     /// they may still be truncated.
     built: Option<Generation>,
-    /// The first error of a call that cannot return one.
+    /// An error deferred from a visitor method that cannot return errors.
     failure: Option<StorageError>,
     waiting: Vec<(Zxid, Vec<u8>)>,
     waiting_bytes: usize,
@@ -67,7 +67,7 @@ impl<'a> StoreLoad<'a> {
         }
     }
 
-    /// The state after all txns.
+    /// Applies the remaining txns, and returns the resulting state.
     pub(in crate::database) fn finish(mut self, report: RecoveryReport) -> RestoredDatabase {
         self.apply_waiting();
         self.target.finish(report)

@@ -47,7 +47,7 @@ use start::{StartedStore, StoreStart};
 /// The value of `DiskStore::due` while no flush is scheduled.
 const NEVER: i64 = i64::MAX;
 
-/// A disk store. Its directory is locked while this lives.
+/// An open disk store. Its directory stays locked until this value is dropped.
 pub struct DiskStore {
     dir: StoreDir,
     files: Arc<FilesLock>,

@@ -8,7 +8,7 @@ use crate::tree::disk::Fetch;
 
 /// The minimum number of znodes that justifies starting another thread.
 const ZNODES_PER_THREAD: usize = 64;
-/// Txns whose znodes are read together.
+/// The number of txns whose znodes are prefetched at a time.
 const TXNS_AT_ONCE: usize = 10_000;
 
 /// Splits a fetch across threads and runs it. Returns the parts for the caller to add to the cache.
@@ -26,7 +26,7 @@ pub(super) fn run_in_parts(fetch: Fetch, threads_max: usize) -> Vec<Fetch> {
     parts
 }
 
-/// Brings the znodes of these txns into the cache, as far as it holds them.
+/// Prefetches the znodes that these txns need, as far as they fit in the cache.
 pub(crate) fn read_ahead(shared: &Shared, payloads: &[Bytes], threads_max: usize) {
     for payloads in payloads.chunks(TXNS_AT_ONCE) {
         let mut fetch = Fetch::default();

@@ -280,7 +280,7 @@ impl StoreDir {
             return Err(StorageError::store_damaged(&self.settings.dir, &problem, advice));
         }
         match found.differs_at {
-            // Zxids do not show that the end of an epoch is missing, and the store may be the only copy of it.
+            // Zxids cannot reveal that the last txns of an epoch are missing, and the store may hold their only copy.
             Some(zxid) if link.anchor.is_some() && self.generations()?.contains(&link.generation) => {
                 Err(self.mismatch(&format!("{reason}; snapshots and log produce a tree that does not match the digest of {zxid}")))
             }
