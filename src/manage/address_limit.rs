@@ -12,7 +12,8 @@ use crate::console;
 
 const SMALL_RESERVATIONS: [(&str, &str); 2] = [("MALLOC_ARENA_MAX", "1"), ("MIMALLOC_ARENA_RESERVE", "32MiB")];
 
-/// Runs the program again with small reservations. Returns if it has no limit on addresses, has these variables already, or cannot.
+/// Re-executes the binary with small reservations. Returns if the address space is unlimited, if the variables are already set, or if the
+/// exec fails.
 pub fn fit_into_address_limit() {
     let is_limited = [Resource::As, Resource::Data].into_iter().any(|resource| getrlimit(resource).current.is_some());
     let missing: Vec<_> = SMALL_RESERVATIONS.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()).collect();

@@ -10,11 +10,11 @@ use std::process::{Command, ExitCode};
 
 use crate::console;
 
-/// The path of that program.
+/// The path of the binary that includes the disk store.
 pub struct DiskProgram(PathBuf);
 
 impl DiskProgram {
-    /// `None` if it is not installed, or if this program has the feature itself.
+    /// Returns `None` if that binary is not installed, or if the running binary already includes the disk store.
     #[must_use]
     pub fn find() -> Option<Self> {
         let own = std::env::current_exe().ok().filter(|_| !paddock_engine::IS_AVAILABLE)?;
@@ -22,10 +22,11 @@ impl DiskProgram {
         prefix.join("lib/paddock/paddock").canonicalize().ok().filter(|path| *path != own).map(Self)
     }
 
-    /// Tries whether it starts, since there is no way back from [`Self::exec`]. If not, each refusal of a disk store gives the reason.
+    /// Tests whether the binary starts, because [`Self::exec`] allows no fallback. If it does not, records the cause for later error
+    /// messages about the disk store.
     #[must_use]
     pub fn loads(&self) -> bool {
-        // Another error, such as a limit on processes, says nothing about the libraries.
+        // A failure to spawn, for example because of a process limit, does not mean that the libraries are unusable.
         let Some(failed) = Command::new(&self.0).arg("--version").output().ok().filter(|output| !output.status.success()) else {
             return true;
         };
@@ -35,7 +36,7 @@ impl DiskProgram {
         false
     }
 
-    /// Runs it in this process, with the same arguments. Returns only if that fails.
+    /// Replaces this process with the binary, passing the same arguments. Returns only if that fails.
     #[must_use]
     pub fn exec(&self) -> ExitCode {
         let mut arguments = std::env::args_os();

@@ -13,16 +13,17 @@ use crate::console;
 
 const NAMES: [&str; 3] = [DEBIANS, "zookeeper-env.sh", "java.env"];
 const DEBIANS: &str = "environment";
-/// Set by the script when it has read a file.
+/// The environment variable that marks the files as already read.
 const IS_READ: &str = "PADDOCK_ENV_READ";
-/// Standard output and the working directory belong to the command, whatever the files do.
+/// Sources the files, and then runs the command. Their output goes to standard error, and the working directory is restored.
 const SCRIPT: &str = concat!(
     "paddock_start=$PWD\n{\n",
     include_str!("../../bin/zkEnv.sh"),
     "} >&2\n[ \"$PWD\" = \"$paddock_start\" ] || cd \"$paddock_start\" || exit\nPADDOCK_ENV_READ=true exec \"$0\" \"$@\"\n"
 );
 
-/// The names of the files that `zkEnv.sh` reads in a folder. Debian's sets `ZOOMAIN`, which tells it from others such as `/etc/environment`.
+/// Returns the names of the files that `zkEnv.sh` reads in `folder`. Debian's `environment` is recognized by its `ZOOMAIN` line, which
+/// unrelated files such as `/etc/environment` lack.
 pub(super) fn names_in(folder: &Path) -> Vec<&'static str> {
     let sets_main =
         |text: Vec<u8>| String::from_utf8_lossy(&text).lines().any(|line| line.trim_start_matches("export ").starts_with("ZOOMAIN="));
@@ -31,7 +32,7 @@ pub(super) fn names_in(folder: &Path) -> Vec<&'static str> {
     NAMES.into_iter().filter(is_read).collect()
 }
 
-/// The files of one server, which this process has yet to read.
+/// A server's environment files that this process has not applied yet.
 pub struct EnvFiles {
     config: PathBuf,
     folder: PathBuf,
@@ -51,7 +52,7 @@ impl EnvFiles {
         Some(Self { config, folder, is_named })
     }
 
-    /// Reads them, and runs the command of this process again. Returns only if that fails.
+    /// Sources the files in a shell, which then re-executes this command. Returns only if that fails.
     #[must_use]
     pub fn exec(&self) -> ExitCode {
         let error = self.check_owners().err().unwrap_or_else(|| self.exec_shell());
@@ -59,7 +60,7 @@ impl EnvFiles {
         console::fail(format_args!("cannot read {names} in {}: {error}", self.folder.display()), super::INVALID_INVOCATION)
     }
 
-    /// Anybody can put a file beside `/tmp/zoo.cfg`, and it would run with the rights of this user.
+    /// Rejects files with an untrusted owner. Anyone could put a file next to `/tmp/zoo.cfg`, and it would run with this user's privileges.
     fn check_owners(&self) -> io::Result<()> {
         let owner = |path: &Path| path.symlink_metadata().ok().map(|metadata| metadata.uid());
         let trusted = [Some(0), Some(rustix::process::geteuid().as_raw()), owner(&self.config), owner(&self.folder)];
@@ -78,7 +79,7 @@ impl EnvFiles {
             Ok(program) => program,
             Err(error) => return error,
         };
-        // Under sshd, bash would read ~/.bashrc.
+        // Without --norc, bash would read ~/.bashrc when run by sshd.
         for (shell, options) in [("bash", &["--norc", "-c"][..]), ("/bin/sh", &["-c"])] {
             let mut command = Command::new(shell);
             command.args(options).arg(SCRIPT).arg(&program).args(std::env::args_os().skip(1));

@@ -77,7 +77,8 @@ fn peer_ports(Settings { ensemble, peers, storage, .. }: &Settings) -> Option<Ob
     obstacle
 }
 
-/// A name may resolve by the time of the start, and a service may have more privileges than this command.
+/// Whether the server would get the same error. Other errors may not recur: a name may resolve by the time the server starts, and the
+/// service may have more privileges than this command.
 fn is_final(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::AddrNotAvailable)
 }

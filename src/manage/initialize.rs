@@ -1,4 +1,4 @@
-//! `paddock initialize`: makes the data directories of a new server, with its id and the file that allows an empty database.
+//! `paddock initialize`: creates a new server's data directories, its `myid` file, and the marker file that allows an empty database.
 
 use std::fs;
 use std::io;
@@ -29,7 +29,7 @@ pub struct Initialize {
     force: bool,
 }
 
-/// Makes the directories, and says what was done.
+/// Creates the directories, and prints what was done.
 #[must_use]
 pub fn initialize(arguments: &Initialize) -> ExitCode {
     let Some(storage) = examine(&arguments.config).map(|examined| examined.settings.storage) else { return ExitCode::FAILURE };
@@ -54,7 +54,7 @@ pub fn initialize(arguments: &Initialize) -> ExitCode {
     console::finish(said, code)
 }
 
-/// Of the store's directory only its own files go: it may be the root of a disk.
+/// Like `make`, but also removes the disk store. Only the store's own files are deleted, because its directory may be a mount point.
 fn make_with_store(data_dir: &Path, log_dir: &Path, store_dir: &Path, arguments: &Initialize) -> Result<(), String> {
     let entries = store_dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
     let parts: Vec<PathBuf> = entries.filter(|path| path.ends_with(IDENTITY_NAME) || generation_number(path).is_some()).collect();
@@ -91,7 +91,7 @@ fn make(data_dir: &Path, log_dir: &Path, arguments: &Initialize) -> Result<(), S
     write(MARKER_NAME, String::new())
 }
 
-/// Removes a file or a directory with all that is in it, if there is one.
+/// Removes a file, or a directory and its contents. A missing path is not an error.
 fn remove(path: &Path) -> io::Result<()> {
     let removed = match fs::symlink_metadata(path) {
         Ok(found) if found.is_dir() => fs::remove_dir_all(path),

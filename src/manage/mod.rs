@@ -39,12 +39,12 @@ pub use transfer_leader::{TransferLeader, transfer_leader};
 /// Wrong arguments or a bad configuration, as for `paddock server`.
 const INVALID_INVOCATION: u8 = 2;
 
-/// Reads a `zoo.cfg`, also one with which a server would not start.
+/// Reads a `zoo.cfg`, even if its settings would prevent the server from starting.
 fn examine(file: &std::path::Path) -> Option<Examined> {
     config::examine(file, &config::environment()).map_err(|error| console::message(format_args!("paddock: {error}"))).ok()
 }
 
-/// Prints the optional features of this program, one a line, and why one that is installed is missing.
+/// Prints this binary's optional features, one per line. If the disk store is installed but cannot be loaded, reports why.
 #[must_use]
 pub fn features() -> ExitCode {
     if paddock_engine::load_failure().is_some() {

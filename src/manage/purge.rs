@@ -76,7 +76,7 @@ pub fn purge(arguments: &Purge) -> ExitCode {
     }
 }
 
-/// A line for each removed file.
+/// Purges the files, and returns a line of output for each removed file.
 fn remove(log_dir: &Path, data_dir: &Path, count: usize) -> Result<String, String> {
     let (log_dir, snap_dir) = (log_dir.join(VERSION_DIR), data_dir.join(VERSION_DIR));
     for dir in [&log_dir, &snap_dir] {
@@ -106,7 +106,7 @@ fn dates(dirs: &[&Path]) -> Vec<(PathBuf, String)> {
     entries.filter_map(|entry| Some((entry.path(), date(entry.metadata().ok()?.modified().ok()?)?))).collect()
 }
 
-/// When a file was written, as ZooKeeper's script prints it.
+/// Formats a modification time as ZooKeeper's script does.
 fn date(time: SystemTime) -> Option<String> {
     let since = time.duration_since(UNIX_EPOCH).ok()?;
     Some(Times::local().medium(i64::try_from(since.as_millis()).ok()?))

@@ -57,7 +57,7 @@ pub fn scrub(arguments: &Scrub) -> ExitCode {
             Ok(text) => said.extend(text.lines().map(|line| format!("{}: {}\n", address.origin(), printable(line)))),
             Err(reason) => {
                 console::message(format_args!("paddock: {address} has not finished a scrub. {}", printable(&reason)));
-                // The next scrub could take a second member out of the quorum.
+                // Stop here, because the next scrub could take a second member out of the quorum.
                 return console::finish(said, ExitCode::FAILURE);
             }
         }
@@ -74,7 +74,7 @@ fn ask_admin_server(address: &Address) -> Result<String, String> {
     report(&String::from_utf8_lossy(&body)).map_err(|reason| reason + &login)
 }
 
-/// Asks by a file in the data directory, which needs no AdminServer.
+/// Requests the scrub through a file in the data directory, so that no AdminServer is needed.
 fn scrub_by_files(config: &Path) -> ExitCode {
     let Some(data_dir) = examine(config).map(|examined| examined.settings.storage.data_dir) else { return ExitCode::FAILURE };
     let answer = SCRUBS.ask(&RealFileSystem, &data_dir, &[], Duration::MAX).map_err(|error| match error {

@@ -15,7 +15,7 @@ use crate::console;
 use crate::locate::LocalPorts;
 use crate::server::Credentials;
 
-/// zkServer.sh runs the check before each start, which a silent KDC must not delay for long.
+/// zkServer.sh runs this check before each start, so an unresponsive KDC must not delay it for long.
 const KDC_TRIAL_LIMIT: Duration = Duration::from_secs(10);
 
 /// Checks a zoo.cfg, its key stores and its JAAS file, or prints one of its settings.
@@ -44,7 +44,7 @@ pub struct ShowSettings {
     memory: bool,
 }
 
-/// Prints one setting, or what a start would say about all of them.
+/// Prints one setting or the memory limits, or checks the configuration as startup would.
 #[must_use]
 pub fn show_settings(arguments: &ShowSettings) -> ExitCode {
     let Some(file) = &arguments.config else {
@@ -53,7 +53,8 @@ pub fn show_settings(arguments: &ShowSettings) -> ExitCode {
     };
     let Some(examined) = examine(file) else { return ExitCode::FAILURE };
     match &arguments.key {
-        // ZooKeeper's scripts read the file as UTF-8 and its server as ISO-8859-1. The scripts need their reading, for the pid file.
+        // ZooKeeper's scripts read the file as UTF-8, but its server uses ISO-8859-1. Print the UTF-8 form, which the scripts need to
+        // locate the pid file.
         Some(key) => match examined.values.get(key) {
             Some(value) => console::finish(format_args!("{}\n", as_typed(value)), ExitCode::SUCCESS),
             None => ExitCode::FAILURE,
@@ -65,7 +66,7 @@ pub fn show_settings(arguments: &ShowSettings) -> ExitCode {
     }
 }
 
-/// The key of each limit on memory, its value in force, and its meaning.
+/// Formats a table with the key, effective value and meaning of each memory limit.
 fn memory_table(settings: &Settings) -> String {
     let plan = MemoryPlan::of(settings);
     let size = |key, bytes: u64, what: &str| (key, bytes, format!("{:.1} MiB: {what}", bytes as f64 / f64::from(1 << 20)));
@@ -106,7 +107,7 @@ fn check(examined: &Examined, arguments: &ShowSettings) -> ExitCode {
     }
 }
 
-/// A running server holds its own ports. It may also be the ZooKeeper server that Paddock is about to replace.
+/// Skips the checks if a server is running, because it holds the ports. That may be the ZooKeeper server that Paddock will replace.
 fn passes_host_checks(settings: &Settings) -> bool {
     if local_findings::is_running(&settings.storage.data_dir) == Some(true) {
         return true;

@@ -64,13 +64,13 @@ pub struct Status {
     tls: TlsArguments,
 }
 
-/// What a server that runs has told.
+/// A running server's response to `srvr`.
 enum SrvrAnswer {
     Serves {
         mode: String,
         kind: Kind,
     },
-    /// This line stands in place of the mode.
+    /// The server is running but reports no mode. This line is printed instead of the mode.
     Runs(&'static str),
     /// The server answered, but the check fails for this reason.
     Refuses(&'static str),
@@ -86,7 +86,7 @@ impl HistoryReach {
         time_limit::run(local_findings::DISK_WAIT, move || KeptHistory::since(&RealFileSystem, &snap_dir, &log_dir).ok())?.map(Self)
     }
 
-    /// It takes `mntr` in the server's whitelist.
+    /// Requires `mntr` in the server's whitelist.
     fn of_server(host: &Host, transport: &Transport) -> Option<Self> {
         let Answer::Text(text) = words::ask_host(host, transport, "mntr") else { return None };
         let seconds: u32 = text.lines().find_map(|line| line.strip_prefix("zk_paddock_history_since_seconds\t"))?.parse().ok()?;
@@ -101,7 +101,7 @@ impl HistoryReach {
     }
 }
 
-/// One server, and what it has told or why it has not.
+/// The result of querying one server.
 struct Asked {
     host: Host,
     is_tls: bool,
@@ -148,12 +148,12 @@ pub fn status(arguments: &Status) -> ExitCode {
 }
 
 impl Status {
-    /// Health checks and zkServer.sh pass one of these options.
+    /// False for health checks and zkServer.sh, which pass `--live` or `--no-version`.
     fn wants_details(&self) -> bool {
         !self.no_version && !self.live
     }
 
-    /// The ports to ask, and whether with TLS.
+    /// Returns the addresses to query, each with a flag that says whether to use TLS.
     fn ports(&self, examined: Option<&Examined>) -> Result<Vec<(Host, bool)>, LocateError> {
         let connect = ConnectArguments { server: self.server.clone(), ..ConnectArguments::default() };
         match examined {
@@ -210,7 +210,7 @@ impl Asked {
         }
     }
 
-    /// The first and the last line are those of zkServer.sh, which scripts cut out.
+    /// The first and last lines must match the output of zkServer.sh, because scripts parse them.
     fn to_text(&self, with_version: bool) -> String {
         let Host { name, port } = &self.host;
         let mut text = format!("Client port found: {port}. Client address: {name}. Client SSL: {}.\n", self.is_tls);
@@ -248,7 +248,7 @@ impl Asked {
     }
 }
 
-/// Why the running member has no vote. Its answer to `srvr` is ZooKeeper's, and does not tell.
+/// Reads why the running member is not voting. Its `srvr` response has ZooKeeper's format, which does not include the reason.
 fn waiting(data_dir: &Path) -> Option<String> {
     let text = whole_file::read(&RealFileSystem, &data_dir.join(directory::WAITING_NAME), WAITING_BYTES_MAX).ok()?;
     // A killed server leaves the file behind.
@@ -271,17 +271,17 @@ fn without_port(arguments: &Status, examined: Option<&Examined>) -> ExitCode {
     )
 }
 
-/// Asks with a client's stores if options or JVM flags name any, else with the server's own.
+/// Connects with the client's key and trust stores if options or JVM flags specify any, and otherwise with the server's own.
 fn ask_with_tls(host: &Host, arguments: &Status, examined: Option<&Examined>, findings: &mut Vec<String>) -> Result<SrvrAnswer, String> {
     let properties = paddock_properties::flags::client_properties();
-    // The host is mostly localhost, which certificates rarely name; and the question is no secret.
+    // Skip hostname verification: the host is usually localhost, which certificates rarely include, and the request is not secret.
     let tls = TlsArguments { tls: Some(true), tls_any_host: true, ..arguments.tls.clone() };
     let has_stores =
         tls.tls_ca.is_some() || tls.tls_cert.is_some() || Options::from_properties("zookeeper.ssl.", &properties).trust_store.is_some();
     let Some(examined) = examined.filter(|_| !has_stores) else { return ask(host, &tls.transport_with(&properties)?, arguments, findings) };
     let own = Options { verify_server_name: false, require_crl: false, ..Options::from_properties("ssl.", &examined.values) };
     let mut attempt = |options: &Options| ask(host, &Transport::tls(options).map_err(|error| error.to_string())?, arguments, findings);
-    // The trust store is for clients, and need not have the CA of the server.
+    // The trust store verifies clients and may lack the server's CA, so fall back to trusting the server's key store.
     attempt(&own).or_else(|why| attempt(&Options { trust_store: own.key_store.clone(), ..own }).map_err(|_| why))
 }
 
@@ -314,7 +314,7 @@ fn ask(host: &Host, transport: &Transport, arguments: &Status, findings: &mut Ve
     }
 }
 
-/// What a member finds wrong. ZooKeeper and earlier releases close the connection at this word.
+/// Fetches a member's findings with the four-letter word `hlth`. ZooKeeper and older Paddock releases just close the connection.
 fn public_findings(host: &Host, transport: &Transport) -> Vec<String> {
     let Answer::Text(text) = words::ask_host(host, transport, "hlth") else { return Vec::new() };
     text.lines().filter_map(|line| line.strip_prefix("Finding: ")).map(|finding| printable(finding).to_string()).collect()

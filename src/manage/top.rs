@@ -1,4 +1,4 @@
-//! `paddock top`: asks one member's AdminServer who loads the ensemble, and prints the tables.
+//! `paddock top`: asks one member's AdminServer which clients and paths cause the most load, and prints the tables.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -13,9 +13,9 @@ use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
 use crate::console::{self, duration};
 use crate::locate::{ADMIN_DEFAULT, AdminArguments, LocateError, ZooCfg};
 
-/// A server counts the largest subtrees for 20 s at most.
+/// Long enough for the server's scan for the largest subtrees, which takes up to 20 s.
 const SILENCE_MAX: Duration = Duration::from_secs(40);
-/// Rows of each table if all are shown.
+/// The default number of rows per table when all tables are shown.
 const OVERVIEW_LIMIT: &str = "5";
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
@@ -83,9 +83,9 @@ pub struct Top {
 }
 
 impl Top {
-    /// The command with its query.
+    /// Builds the AdminServer command, including its query string.
     fn command(&self) -> Result<String, String> {
-        // The count of the subtrees reads the whole tree, which is too much to repeat unasked.
+        // The size table scans the whole tree, so --every omits it unless it is requested.
         let all = TABLES.into_iter().filter(|table| *table != "size" || self.every.is_none());
         let by = if self.by.is_empty() { all.collect::<Vec<_>>().join(",") } else { self.by.join(",") };
         let limit = self.limit.clone().or_else(|| self.by.is_empty().then(|| OVERVIEW_LIMIT.to_owned()));
@@ -99,7 +99,7 @@ impl Top {
     }
 }
 
-/// Prints the tables, once or until the reader has gone.
+/// Prints the tables once, or with `--every` until standard output is closed.
 #[must_use]
 pub fn top(arguments: &Top) -> ExitCode {
     let command = match arguments.command() {
@@ -144,7 +144,7 @@ fn ask(address: &Address, command: &str) -> Result<Value, String> {
     }
 }
 
-/// A client's text with the characters escaped that could steer a terminal.
+/// Escapes terminal control characters in text supplied by a client.
 pub(super) fn printable(text: &str) -> String {
     console::characters::json_escaped(text, false)
 }
@@ -180,7 +180,7 @@ fn rows(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The key comes last, so that no length or content of it can shift or fake a figure.
+/// The key is the last column, so that a long or malicious key cannot shift or imitate the numbers.
 fn line([share, cost, requests, bytes, events]: [&str; 5], key: &str) -> String {
     format!("{share:>5} {cost:>10} {requests:>11} {bytes:>11} {events:>9}  {key}\n")
 }

@@ -11,7 +11,7 @@ use crate::client::admin_server::{AUTHORIZATION, Exchange};
 use crate::console;
 use crate::locate::{ADMIN_DEFAULT, AdminArguments, ConfigOption};
 
-/// A member answers within 20 s, unless another command of an operator is running.
+/// A member responds within 20 s, unless another operator command is running.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 const EXAMPLES: &str = "\
@@ -40,7 +40,7 @@ pub struct TransferLeader {
     admin: AdminArguments,
 }
 
-/// Prints who leads now, or why the leader has stayed.
+/// Requests a leadership transfer, and prints the new leader or the reason for the failure.
 #[must_use]
 pub fn transfer_leader(arguments: &TransferLeader) -> ExitCode {
     let addresses = match arguments.admin.addresses(arguments.config.path()) {

@@ -10,7 +10,7 @@ use super::{at, dpkg, exists, read, scripts, step};
 use crate::config;
 use crate::manage::env_files;
 
-/// Where Bigtop, Ambari's stacks, Debian, and most users of the two tarballs install it.
+/// The usual ZooKeeper directories of Bigtop, Ambari's stacks, Debian, and the ZooKeeper and Kafka tarballs.
 const USUAL_FOLDERS: [&str; 6] = [
     "/usr/lib/zookeeper",
     "/usr/bigtop/current/zookeeper-server",
@@ -22,7 +22,7 @@ const USUAL_FOLDERS: [&str; 6] = [
 const DEBIAN_FOLDER: &str = "/usr/share/zookeeper";
 pub const DEBIAN_CONF: &str = "/etc/zookeeper/conf";
 const DEBIAN_INIT_SCRIPT: &str = "/etc/init.d/zookeeper";
-/// Only some releases of `zookeeperd` have a unit.
+/// Only some releases of the `zookeeperd` package include a systemd unit.
 const DEBIAN_UNIT: &str = "/lib/systemd/system/zookeeper.service";
 const DEBIAN_DROP_IN: &str = "/etc/systemd/system/zookeeper.service.d/paddock.conf";
 const NAMED_CONFS: &str = ".paddock-config-dirs";
@@ -41,21 +41,21 @@ pub enum Layout {
 #[derive(Debug)]
 pub struct Installation {
     pub layout: Layout,
-    /// The folder of its scripts, without links.
+    /// The canonical path of the script directory.
     pub bin: PathBuf,
-    /// The folders of its configuration, without links: those that were ever named, and then its own.
+    /// The canonical configuration directories: all that were ever passed to `--config-dir`, followed by the installation's own.
     pub confs: Vec<PathBuf>,
     /// The content that the file `named_confs` should have.
     pub named: Vec<u8>,
-    /// Each script with the name of Paddock's that takes its place. The first one starts the server.
+    /// Each script, with the name of the Paddock script that replaces it. The first one starts the server.
     pub scripts: Vec<(PathBuf, &'static str)>,
-    /// Files that define the service, each with its text for Paddock. For dpkg they are configuration, which cannot be diverted.
+    /// The files that define the service, each with its replacement text. dpkg treats them as conffiles, which cannot be diverted.
     pub services: Vec<(PathBuf, &'static str)>,
     pub is_of_dpkg: bool,
 }
 
 impl Installation {
-    /// The one in `folder`, or the only one in the usual places.
+    /// Finds the installation in `folder`, or else the only installation in the usual directories.
     pub fn find(folder: Option<&Path>, conf: Option<&Path>) -> io::Result<Self> {
         let bin = match folder {
             Some(folder) => bin_of(folder).ok_or_else(|| {
@@ -92,12 +92,13 @@ impl Installation {
         Ok(Self { layout, bin, confs, named, scripts, services, is_of_dpkg })
     }
 
-    /// The list of the folders that `--config-dir` has named, so that the way back misses none.
+    /// The file that lists the directories passed to `--config-dir`, so that a rollback finds all of them.
     pub fn named_confs(&self) -> PathBuf {
         self.bin.join(NAMED_CONFS)
     }
 
-    /// The files that ZooKeeper's own scripts run before Java. A link is left alone: it may lead to a file that others use.
+    /// The `java.env` files that ZooKeeper's scripts source before they start Java. Symlinks are skipped, because their targets may be
+    /// shared with other software.
     pub fn java_envs(&self) -> impl Iterator<Item = PathBuf> {
         self.confs.iter().map(|conf| conf.join("java.env")).filter(|path| self.layout == Layout::Apache && !path.is_symlink())
     }
@@ -152,7 +153,7 @@ impl Installation {
         Ok(())
     }
 
-    /// The id of a server that these scripts have started.
+    /// Returns the process id of a running Paddock server that these scripts started.
     pub fn running_paddock(&self) -> Option<String> {
         let words = |process: &Path, name| fs::read(process.join(name)).unwrap_or_default();
         let names_bin = |word: &[u8]| {
@@ -198,15 +199,16 @@ fn debian_services() -> Vec<(PathBuf, &'static str)> {
     services
 }
 
-/// The names of the `-D` flags in a script that have an effect on Paddock. Its own scripts set `datadir.autocreate` as ZooKeeper's do.
+/// Returns the names of the `-D` flags in a script that affect Paddock. `datadir.autocreate` is excluded, because Paddock's scripts set it
+/// as ZooKeeper's do.
 fn settings_in(script: &Path) -> io::Result<BTreeSet<String>> {
     let text = String::from_utf8_lossy(&read(script)?.unwrap_or_default()).into_owned();
-    // ZooKeeper's script has an example of flags for TLS in a message.
+    // Skip `echo` lines, because ZooKeeper's script prints example TLS flags.
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#') && !line.starts_with("echo "));
     let flags = lines.flat_map(|line| line.split("-D").skip(1)).filter_map(|flag| flag.split_once('='));
     let counts = |(name, rest): &(&str, &str)| {
         let value = rest.split([' ', '\t', '"', '\'']).next().unwrap_or_default();
-        // A value may be a variable of the script, so a key counts unless no value at all is taken without a remark.
+        // The value may be a shell variable, so also try typical values. The key has an effect if any is accepted without a remark.
         let has_effect = |key| [value, "true", "1048576"].iter().any(|value| config::remark(key, value).is_none());
         config::key_of_property(name).is_some_and(|key| key != "datadir.autocreate" && has_effect(key))
     };

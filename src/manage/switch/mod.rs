@@ -57,7 +57,7 @@ enum Target {
     Java,
 }
 
-/// Lists the changes, and makes them.
+/// Lists the changes, and applies them after confirmation.
 #[must_use]
 pub fn switch(arguments: &Switch) -> ExitCode {
     match run(arguments) {
@@ -66,7 +66,7 @@ pub fn switch(arguments: &Switch) -> ExitCode {
     }
 }
 
-/// Returns the last line.
+/// Returns the message to print at the end.
 fn run(arguments: &Switch) -> io::Result<String> {
     let installation = Installation::find(arguments.folder.as_deref(), arguments.config_dir.as_deref())?;
     let lock = File::open(&installation.bin).map_err(at(&installation.bin))?;
@@ -97,7 +97,8 @@ fn run(arguments: &Switch) -> io::Result<String> {
     if !arguments.yes {
         confirm()?;
     }
-    // Debian's init script would not see that server, and ZooKeeper's scripts do not wait for its end: two servers would use the data.
+    // Debian's init script would not detect a running Paddock server, and ZooKeeper's scripts would not wait for it to exit. Two servers
+    // could then use the same data.
     if let Some(pid) = installation.running_paddock().filter(|_| arguments.to == Target::Java) {
         return Err(io::Error::other(format!("nothing was changed: Paddock runs as process {pid}; stop the server first")));
     }
@@ -124,7 +125,7 @@ fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// The content of a file; `None` if there is none.
+/// Reads a file, or returns `None` if it does not exist.
 fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match std::fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -132,7 +133,7 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// Whether the name is taken, also by a link that leads nowhere.
+/// Whether the path exists, even as a dangling symlink.
 fn exists(path: &Path) -> bool {
     path.symlink_metadata().is_ok()
 }

@@ -59,7 +59,7 @@ fn examine(installation: &Installation, words: &[String]) -> Option<Examined> {
     installation.confs.iter().find_map(|conf| config::examine(&conf.join(name), &environment).ok())
 }
 
-/// Describes what `bin/zkServer.sh` and `bin/zookeeper-server-start.sh` do.
+/// Describes where `bin/zkServer.sh` or `bin/zookeeper-server-start.sh` sends the server log.
 fn server_log(layout: Layout, words: &[String]) -> String {
     if layout == Layout::Kafka {
         return "The server log goes to standard error, or with -daemon to zookeeper.out in LOG_DIR. Log4j settings have no effect.".into();

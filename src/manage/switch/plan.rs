@@ -30,7 +30,7 @@ pub fn to_paddock(installation: &Installation, paddock: &Paddock) -> io::Result<
     Ok(steps)
 }
 
-/// In the opposite order, so that no service of ours calls a script of ZooKeeper.
+/// Undoes the steps of `to_paddock` in reverse order, so that Paddock's service files never call ZooKeeper's scripts.
 pub fn to_java(installation: &Installation) -> io::Result<Vec<FileStep>> {
     let mut steps = remove_leftovers(installation);
     for path in installation.java_envs() {
@@ -89,7 +89,7 @@ fn put_back(path: &Path, is_of_dpkg: bool) -> io::Result<Vec<FileStep>> {
     Ok(step.into_iter().chain(is_diverted.then(|| FileStep::Undivert(path.into()))).collect())
 }
 
-/// Our lines come first, so that no `return` skips them.
+/// Puts the hook at the top of the file, so that no `return` can skip it.
 fn add_hook(path: PathBuf, hook: &str) -> io::Result<Vec<FileStep>> {
     let present = read(&path)?;
     let rest = without_hook(present.as_deref().unwrap_or_default()).map_err(at(&path))?;
@@ -104,7 +104,7 @@ fn add_hook(path: PathBuf, hook: &str) -> io::Result<Vec<FileStep>> {
     Ok(steps)
 }
 
-/// What the operator has changed since the switch stays.
+/// Removes the hook, but keeps any edits that the operator has made since the switch.
 fn remove_hook(path: PathBuf) -> io::Result<Vec<FileStep>> {
     let old = read(&kept(&path))?;
     let remove_old = old.is_some().then(|| FileStep::Remove(kept(&path)));

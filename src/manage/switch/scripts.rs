@@ -6,7 +6,7 @@ use std::{env, io};
 
 use super::installation::{DEBIAN_CONF, Layout};
 
-/// The scripts of `bin/` that have ZooKeeper's names, the one for the server first. ZooKeeper's `zkEnv.sh` stays: others source it.
+/// The ZooKeeper scripts that are replaced, starting with the server's. `zkEnv.sh` is not replaced, because other scripts source it.
 pub const OF_ZOOKEEPER: [&str; 8] = [
     "zkServer.sh",
     "zkServer-initialize.sh",
@@ -18,10 +18,10 @@ pub const OF_ZOOKEEPER: [&str; 8] = [
     "zkTxnLogToolkit.sh",
 ];
 pub const OF_KAFKA: &str = "zookeeper-server-start.sh";
-/// From the folder of the program: in the tarball, in a Debian package or RPM, and in a clone.
+/// The location of Paddock's scripts relative to the binary's directory: in the tarball, in a Debian package or RPM, and in a git clone.
 const SCRIPT_FOLDERS: [&str; 3] = [".", "../share/paddock/bin", "../../bin"];
 
-/// The beginning of a line by which every later release knows a file of ours.
+/// A line with this prefix marks a file that `paddock switch` wrote. Later releases must recognize it, so it must not change.
 const MARK: &str = "# Written by paddock switch.";
 const HOOK_BEGIN: &str = "# Begin of the lines of paddock switch.";
 const HOOK_END: &str = "# End of the lines of paddock switch.\n";
@@ -33,14 +33,14 @@ ExecStart=
 ExecStart=/usr/share/zookeeper/bin/zkServer.sh start-foreground ${ZOOCFG}
 ";
 
-/// The installed Paddock, as words for a shell.
+/// The shell-quoted paths of Paddock's binary and script directory.
 pub struct Paddock {
     program: String,
     scripts: String,
 }
 
 impl Paddock {
-    /// This program and its scripts. Everybody who can run the scripts in `bin` must be able to run them.
+    /// Locates this binary and its scripts. Every user who can run the scripts in `bin` must also be able to run these.
     pub fn find(bin: &Path) -> io::Result<Self> {
         let program = env::current_exe()?;
         let mut folders = SCRIPT_FOLDERS.iter().filter_map(|folder| program.with_file_name(folder).canonicalize().ok());
@@ -76,7 +76,7 @@ impl Paddock {
         Ok(Self { program: quoted(program)?, scripts: quoted(scripts)? })
     }
 
-    /// The text that runs Paddock's script `name`.
+    /// Returns a wrapper script that runs Paddock's script `name`.
     pub fn stub(&self, name: &str, layout: Layout) -> String {
         let Self { program, scripts } = self;
         let conf = if layout == Layout::Debian { format!("export ZOOCFGDIR=\"${{ZOOCFGDIR:-{DEBIAN_CONF}}}\"\n") } else { String::new() };
@@ -87,7 +87,8 @@ impl Paddock {
         )
     }
 
-    /// Lines for `java.env`. Paddock's `zkEnv.sh` sets `paddock_file` while it reads the file; ZooKeeper's has taken `--config` away.
+    /// Returns the lines for `java.env` that redirect ZooKeeper's scripts to Paddock's. They do nothing under Paddock's `zkEnv.sh`, which
+    /// sets `paddock_file`. They export `ZOOCFGDIR`, because ZooKeeper's `zkEnv.sh` has already consumed `--config`.
     pub fn hook(&self) -> String {
         let Self { program, scripts } = self;
         let names = OF_ZOOKEEPER.map(|name| format!(":{name}")).join(" | ");
@@ -104,7 +105,7 @@ pub fn is_ours(text: &[u8]) -> bool {
     text.split(|byte| *byte == b'\n').any(|line| line.starts_with(MARK.as_bytes()))
 }
 
-/// The text of `java.env` without our lines; `None` if it has none.
+/// Returns the text of `java.env` without the hook, or `None` if it has no hook.
 pub fn without_hook(text: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let find = |mark: &str| text.windows(mark.len()).position(|window| window == mark.as_bytes());
     match (find(HOOK_BEGIN), find(HOOK_END)) {
@@ -148,7 +149,7 @@ fn quoted(path: &Path) -> io::Result<String> {
     word.map(Into::into).ok_or_else(|| io::Error::other(format!("{} is not UTF-8: install Paddock elsewhere", path.display())))
 }
 
-/// The first of `path` and its folders that other users may not enter or run.
+/// Returns `path` or its nearest ancestor that other users lack execute permission for.
 fn closed_part(path: &Path) -> Option<PathBuf> {
     path.ancestors().find(|part| part.metadata().is_ok_and(|metadata| metadata.mode() & 1 == 0)).map(Path::to_owned)
 }

@@ -11,7 +11,7 @@ use super::{dpkg, exists};
 
 #[derive(Debug)]
 pub enum FileStep {
-    /// Gives the file a second name, so that its owner, times and attributes come back with it.
+    /// Saves the file as a hard link, so that restoring it also restores its owner, timestamps and attributes.
     Keep(PathBuf),
     Divert(PathBuf),
     /// Replaces or creates the file; `what` describes the new content.
@@ -25,12 +25,12 @@ pub enum FileStep {
     Remove(PathBuf),
 }
 
-/// Where the old file is. The name is hidden, or systemd would take a kept init script for another service.
+/// The path of the saved original. The file is hidden, because systemd would treat a saved init script as another service.
 pub fn kept(path: &Path) -> PathBuf {
     beside(path, "before-paddock")
 }
 
-/// Where the new file is while it is written.
+/// The temporary path of a new file while it is being written.
 pub fn unfinished(path: &Path) -> PathBuf {
     beside(path, "paddock-new")
 }
@@ -47,7 +47,7 @@ impl FileStep {
             Self::Undivert(path) => return dpkg::change("--remove", path, &kept(path)),
             Self::Keep(path) => remove(&kept(path)).and_then(|()| fs::hard_link(path, kept(path))).map(|()| path),
             Self::Write { path, text, .. } => write(path, text).map(|()| path),
-            // A rename does nothing if both are names of one file.
+            // A rename does nothing if both paths are hard links to the same file, so remove the saved path explicitly.
             Self::Restore(path) => fs::rename(kept(path), path).and_then(|()| remove(&kept(path))).map(|()| path),
             Self::Remove(path) => remove(path).map(|()| path),
         }?;
@@ -77,7 +77,7 @@ fn remove(path: &Path) -> io::Result<()> {
     if exists(path) { fs::remove_file(path) } else { Ok(()) }
 }
 
-/// The new file gets owner and mode of the old one: `java.env` may hold passwords.
+/// The new file gets the owner and mode of the old one, because `java.env` may contain passwords.
 fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     let old = path.metadata().or_else(|_| kept(path).metadata()).ok();
     fs::create_dir_all(path.parent().unwrap_or(path))?;

@@ -13,7 +13,7 @@ use super::plan;
 use super::scripts::Paddock;
 use super::step::{FileStep, kept, unfinished};
 
-/// As ZooKeeper's script: it reads `java.env`, and has flags of its own.
+/// Imitates ZooKeeper's `zkServer.sh`, which sources `java.env` and sets its own flags.
 const SERVER: &str = "#!/bin/sh\nZOOBINDIR=${0%/*}\n. \"$ZOOBINDIR/../conf/java.env\"\n# -Djute.maxbuffer=1\n\
                       echo -Dzookeeper.superUser=x >/dev/null\n\
                       A=1 echo java -Dzookeeper.log.dir=x -Dzookeeper.datadir.autocreate=false -Dzookeeper.jmx.log4j.disable=$JMXLOG4J\n";
@@ -24,7 +24,7 @@ struct Site {
 }
 
 impl Site {
-    /// Paddock's `zkServer.sh` prints what it gets, from a folder whose name means much to a shell.
+    /// Installs a fake Paddock `zkServer.sh` that prints its arguments, in a directory whose name contains shell metacharacters.
     fn new(files: &[(&str, &str)]) -> Self {
         let root = TempDir::new().unwrap();
         let own = root.path().join("it's $HOME `a` \"b\"");
