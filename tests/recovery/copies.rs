@@ -13,17 +13,17 @@ use super::random::Random;
 use super::server::{Server, Setup};
 use crate::sim_fs::{Image, SimFileSystem};
 
-/// Copies made by the test; more with `COPIES=N`.
+/// The default number of copies to test. `COPIES=N` overrides it.
 const COPIES: u64 = 300;
 
-/// A server at work.
+/// A running server with its expected history.
 struct Life {
     sim: SimFileSystem,
     server: Server,
     history: History,
     random: Random,
     acknowledged: Zxid,
-    /// Whether old files are purged. A purge late in a copy could remove the log behind all snapshots that the copy has.
+    /// Whether old files are purged. Off during most of a copy, because a purge could remove the logs that the copied snapshots need.
     purges: bool,
 }
 
@@ -36,7 +36,7 @@ impl Life {
         (Self { sim, server, history: History::new(), random, acknowledged: Zxid::ZERO, purges: true }, setup)
     }
 
-    /// Clients write, snapshots are taken, old files are purged.
+    /// Runs `steps` rounds of client writes, snapshots and purges.
     fn go_on(&mut self, steps: u64) {
         for _ in 0..steps {
             for _ in 0..self.random.below(4) {
@@ -51,7 +51,7 @@ impl Life {
         }
     }
 
-    /// Copies all files in an order of their own, while the server goes on.
+    /// Copies all files in a randomly chosen order, while the server keeps running.
     fn copy(&mut self, setup: &Setup) -> Image {
         let dirs: Vec<PathBuf> = ["/data/version-2", "/logs/version-2"].map(PathBuf::from).to_vec();
         let list = |dir: &PathBuf| self.sim.list(dir).unwrap_or_default().into_iter().map(|name| dir.join(name)).collect::<Vec<_>>();
@@ -66,7 +66,7 @@ impl Life {
         if setup.log_dir != "/data" {
             image.dirs.extend(["/logs", "/logs/version-2"].map(PathBuf::from));
         }
-        // What a program reads at once: a multiple of a sector.
+        // The read size of the copying program, which is a multiple of the sector size.
         let chunk = self.random.one_of(&[512, 1024, 4096]);
         for path in paths {
             if let Some(bytes) = self.copy_file(&path, chunk) {

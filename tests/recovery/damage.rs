@@ -23,12 +23,12 @@ struct Rest {
     state: State,
 }
 
-/// A server's life with two snapshots, three log files, and a clean end, a kill, or a kill in the middle of a log file.
+/// Builds a standalone server's data directory from two runs. The second run ends in a clean stop if `is_clean`, and else in a kill.
 fn rest(compression: Compression, is_clean: bool) -> Rest {
     rest_of(false, compression, is_clean)
 }
 
-/// The same; a member begins an epoch with each run, and another in the middle of each log file.
+/// Like `rest`, but optionally for an ensemble member, which begins an epoch at the start and in the middle of each run.
 fn rest_of(is_member: bool, compression: Compression, is_clean: bool) -> Rest {
     let log = TxnLogOptions { prealloc_size_bytes: 600, size_limit_bytes: None, force_sync: true };
     let setup = Setup { is_member, ..Setup::new(log, compression, 1000) };
@@ -70,7 +70,7 @@ impl Rest {
         Ok((start.report.last_zxid, State::of(&start.tree, start.sessions.iter().copied())))
     }
 
-    /// Checks that a start finds the complete state, or refuses and names a file in the directory.
+    /// Checks that startup either recovers the complete state, or fails with a message that names a path in the data directory.
     fn judge(&self, sim: &SimFileSystem, what: &str) -> (Outcome, String) {
         match self.start(sim) {
             Ok(found) => {
@@ -136,7 +136,7 @@ fn every_flipped_bit() {
     }
 }
 
-/// Once the log goes on in a new file, a torn end in the one before would be damage.
+/// Removing a torn log tail must be durable, because the tail would count as corruption once the log continues in a new file.
 #[test]
 fn a_torn_end_that_was_cut_off_does_not_come_back() {
     let mut rest = rest(Compression::None, false);
@@ -207,7 +207,7 @@ fn every_file_forbidden() {
     }
 }
 
-/// A server was started as root once. The log goes on in a new file.
+/// A log file may be read-only because the server was once started as root. The server must still start, and use a new log file.
 #[test]
 fn log_files_of_another_user() {
     for is_clean in [true, false] {
@@ -274,7 +274,7 @@ fn a_directory_in_use() {
     assert_eq!(rest.judge(&sim, "free again").0, Outcome::Served);
 }
 
-/// Zxids do not show that a whole epoch is missing, and the store still has it.
+/// Zxids cannot reveal that the log is missing a whole epoch. The store still has that epoch, and must be kept.
 #[test]
 fn a_store_is_not_replaced_by_a_tree_that_lacks_an_epoch() {
     let log = TxnLogOptions { prealloc_size_bytes: 600, size_limit_bytes: None, force_sync: true };

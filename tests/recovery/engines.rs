@@ -1,4 +1,5 @@
-//! Engines on the simulated file system: each is a model whose keys are saved in one file, so that images of the disk include them.
+//! Disk store engines for the simulated file system. Each is an in-memory model that saves its keys in one file, so that disk images
+//! include them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::random::Random;
 
-/// What a thread unwinds with when its engine cannot write: the process would end there.
+/// The panic payload of an engine that cannot write. A real server would exit at that point.
 pub struct EngineFailure;
 
 /// The engines of one process.
@@ -68,7 +69,7 @@ impl Engines for SimEngines {
         Ok(engine)
     }
 
-    /// What is found becomes durable, as RocksDB syncs a new manifest.
+    /// Opening makes the existing state durable, as RocksDB does by syncing a new manifest.
     fn open(&self, dir: &Path) -> Result<Arc<dyn Engine>, EngineError> {
         let engine = self.engine(dir, &self.read(dir).map_err(|error| EngineError::Io(error.to_string()))?);
         engine.sync().map_err(|error| EngineError::Io(error.to_string()))?;
@@ -96,7 +97,7 @@ impl SimEngine {
             [&key.len().to_be_bytes(), key, &value.len().to_be_bytes(), value].iter().for_each(|part| saved.extend_from_slice(part));
             true
         });
-        // A crash in a rename may have left the engine's file with this name too.
+        // A crash during a rename may have left `next` as a second link to the engine's file.
         if self.fs.exists(&next)? {
             self.fs.remove(&next)?;
         }
@@ -140,7 +141,7 @@ impl Engine for SimEngine {
         has_room
     }
 
-    /// RocksDB also flushes by itself.
+    /// Saves at random, because RocksDB also flushes without being asked.
     fn write(&self, batch: &Batch) {
         self.model.write(batch);
         if self.random.lock().once_in(4) {

@@ -17,13 +17,13 @@ use super::server::{Server, Setup};
 use super::stride::stride;
 use crate::sim_fs::{Disk, Fault, Faults, SimFileSystem, images};
 
-/// Images that are tried after a fault.
+/// The maximum number of power-cut images to check after each fault.
 const IMAGES_PER_FAULT: u64 = 12;
 
 /// How a run with a fault ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum End {
-    /// The run ended before the fault.
+    /// The run reported no error.
     Untouched,
     /// The failed operation was not essential.
     WentOn,
@@ -60,7 +60,7 @@ impl Life {
         Arc::new(self.sim.clone())
     }
 
-    /// A start, work with snapshots and a purge, a restart, work again. An error is one that ends the process.
+    /// Runs the server twice, with writes, snapshots and purges. Returns an error if a real server would have exited.
     fn run(&mut self) -> Result<(), StorageError> {
         for _ in 0..2 {
             let (mut server, last) = Server::start(self.fs(), &self.setup, NOW)?;
@@ -89,13 +89,13 @@ impl Life {
         if round % 4 == 3 {
             server.rest()?;
         }
-        // What follows the server can do without.
+        // The server keeps running if any of these operations fails.
         let optional = [server.begin_snapshot(), server.step_snapshot(), server.finish_snapshot(), server.purge().map(|_| ())];
         self.went_on |= optional.iter().any(Result::is_err);
         Ok(())
     }
 
-    /// A fault that has passed does not bring the log back to life.
+    /// Checks that a failed log keeps rejecting writes, even after the fault is gone.
     fn nothing_more_is_acknowledged(&mut self, server: &mut Server, first: &StorageError) {
         self.sim.set_faults(Faults::default());
         for _ in 0..3 {
@@ -117,7 +117,7 @@ impl Life {
         assert_eq!(Some(state), self.history.state(last), "{what}: the state at {last}");
     }
 
-    /// The process is gone: what the kernel has comes back, and what a power cut leaves.
+    /// Checks recovery after the process has ended: from the page cache as after a kill, and from the images that a power cut could leave.
     fn check_what_is_left(&mut self, what: &str) {
         let mut disk = Disk::from_image(&SimFileSystem::empty_image());
         self.sim.take_journal().iter().for_each(|op| disk.apply(op));
@@ -131,7 +131,7 @@ impl Life {
         self.check(&self.fs(), what);
         let (server, last) = Server::start(self.fs(), &self.setup, NOW).unwrap_or_else(|error| panic!("{what}: {error}"));
         drop(server);
-        // A failed fsync leaves records that the kernel shows and the disk does not have: once served they must stay.
+        // After a failed fsync, records may be in the page cache but not on disk. Once a restart has served them, they must be durable.
         self.acked = last;
         self.sim.take_journal().iter().for_each(|op| disk.apply(op));
         images(&disk, IMAGES_PER_FAULT, &mut |limit| random.below(limit), |image| {
@@ -157,7 +157,7 @@ fn live(seed: u64, change: u64, fault: Fault) -> End {
     end
 }
 
-/// Every change of a run fails in every way.
+/// Injects each of `faults` at the file system changes of a run, one at a time.
 fn sweep(seed: u64, faults: &[Fault]) {
     let mut untroubled = Life::new(seed, None);
     untroubled.run().expect("no fault");
@@ -174,11 +174,11 @@ fn sweep(seed: u64, faults: &[Fault]) {
     }
     println!("seed {seed}, {faults:?}: {changes} changes: stopped {stopped}, went on {went_on}, untouched {untouched}");
     assert!(stopped > 0);
-    // On a full disk a server goes on only after the last few changes, which a stride can miss.
+    // A run survives a full disk only if the disk fills up during its last few changes, which the stride can skip.
     assert!(went_on > 0 || (stride() > 1 && matches!(faults[0], Fault::Full(_))));
 }
 
-/// An epoch is the old one or the new one at every moment, and the new one once `write` returned.
+/// The epoch file always holds an old or the new epoch, and holds the new epoch once the write has succeeded.
 #[test]
 fn epochs_survive_power_cuts_and_faults() {
     let dir = Path::new("/");
@@ -207,7 +207,7 @@ fn epochs_survive_power_cuts_and_faults() {
     }
 }
 
-/// A Java server that takes over does not start where the log ends in a later epoch than the one adopted (ZOOKEEPER-2354).
+/// ZooKeeper refuses to start on files whose log ends in a later epoch than `currentEpoch` (ZOOKEEPER-2354).
 #[test]
 fn an_epoch_is_adopted_before_its_first_txn_is_logged() {
     let (sim, setup) = (SimFileSystem::new(), setup(0));
@@ -243,7 +243,7 @@ fn the_disk_is_full_from_every_change_on() {
     (6..9).for_each(|seed| sweep(seed, &[Fault::Full(0), Fault::Full(100)]));
 }
 
-/// An older version left the lock file empty, and the disk of the snapshots is full: a purge must have its turn.
+/// An older version left the lock file empty, and the snapshot disk is full. The directories must still open, so that a purge can run.
 #[test]
 fn a_full_disk_does_not_keep_the_directories_closed() {
     let setup = Setup { log_dir: "/logs", ..setup(0) };

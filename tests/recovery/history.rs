@@ -51,12 +51,12 @@ fn hash_below(tree: &DataTree, path: &str, hasher: &mut DefaultHasher) {
     }
 }
 
-/// How owners are read in these tests: with TTL znodes.
+/// These tests enable TTL znodes.
 pub const RULES: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
 
 /// All txns so far, and the state after each.
 pub struct History {
-    /// An empty one is none, but the stamp of a snapshot.
+    /// An empty payload is not a txn, but marks a snapshot zxid added by `stamp`.
     txns: Vec<(Zxid, Bytes)>,
     states: BTreeMap<Zxid, State>,
     tree: DataTree,
@@ -71,7 +71,7 @@ impl History {
         Self { txns: Vec::new(), states, tree, sessions: BTreeMap::new() }
     }
 
-    /// A txn is proposed.
+    /// Appends a proposed txn, and records the resulting state.
     pub fn push(&mut self, zxid: Zxid, payload: &Bytes) {
         assert!(follows(self.last(), zxid), "{zxid} after {}", self.last());
         let txn = Txn::decode(payload).expect("our own txn");
@@ -96,12 +96,12 @@ impl History {
         self.txns.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
     }
 
-    /// How many txns there are behind one.
+    /// Counts the txns after `zxid`.
     pub fn count_above(&self, zxid: Zxid) -> u64 {
         self.txns.iter().rev().take_while(|(other, _)| *other > zxid).count() as u64
     }
 
-    /// Where the history could end up to a txn: with nothing, or with any txn.
+    /// Returns the zxids to which the history could be truncated: zero, and every zxid up to `last`.
     pub fn ends(&self, last: Zxid) -> Vec<Zxid> {
         let zxids = self.txns.iter().map(|(zxid, _)| *zxid).take_while(|zxid| *zxid <= last);
         std::iter::once(Zxid::ZERO).chain(zxids).collect()
@@ -113,13 +113,13 @@ impl History {
         known.take(txns.len()).eq(txns.iter().rev())
     }
 
-    /// What a leader sends that has no more than this.
+    /// Returns the snapshot that a leader with this history would send.
     pub fn stream(&mut self) -> Vec<u8> {
         let sessions: Vec<(SessionId, i32)> = self.sessions.iter().map(|(&id, &timeout_ms)| (id, timeout_ms)).collect();
         stream(&mut self.tree, &sessions)
     }
 
-    /// A snapshot of all this stands for the beginning of a later epoch, as a Java leader's does.
+    /// Gives the current state the zxid that begins a later epoch, as a ZooKeeper leader's snapshot does.
     pub fn stamp(&mut self, zxid: Zxid) {
         assert!(zxid > self.last(), "{zxid} after {}", self.last());
         let state = self.states[&self.last()];
@@ -141,7 +141,7 @@ impl History {
         beginning
     }
 
-    /// Everything behind a txn is forgotten: it did not survive.
+    /// Discards the txns after `last`, which did not survive a crash.
     pub fn cut(&mut self, last: Zxid) {
         *self = self.up_to(last);
     }

@@ -8,17 +8,17 @@ use std::time::Instant;
 
 use super::workload::{Counts, Workload};
 
-/// Images of the fixed and of the fresh seeds each, when nothing else is asked for.
+/// The default number of disk images that each test checks.
 const IMAGES: u64 = 1_000;
-/// Images at one moment of a long workload at most. Few, so that many workloads with many settings are seen.
+/// The maximum number of images per crash point in a long workload. It is low, so that a run covers many workloads and settings.
 const IMAGES_PER_MOMENT: u64 = 8;
 /// Steps of a long workload.
 const STEPS: u64 = 150;
-/// Images at one moment of a short workload at most: nearly always all there are.
+/// The maximum number of images per crash point in a short workload, which is nearly always enough for all possible images.
 const IMAGES_PER_MOMENT_EXHAUSTIVE: u64 = 3_000;
 /// Steps of a short workload.
 const STEPS_EXHAUSTIVE: u64 = 12;
-/// Images at one moment of a workload with a disk store at most: the oldest, the newest and a random one.
+/// The maximum number of images per crash point with a disk store: the oldest state, the newest state and a random one.
 const IMAGES_PER_MOMENT_DISK_STORE: u64 = 3;
 
 fn run(seed: u64, steps: u64, images_per_moment: u64) -> Counts {
@@ -51,7 +51,7 @@ fn wanted() -> u64 {
     std::env::var("POWER_CUT_IMAGES").ok().and_then(|text| text.parse().ok()).unwrap_or(IMAGES)
 }
 
-/// Workloads with seeds in a row until so many images are built.
+/// Runs workloads with consecutive seeds until at least `images` images have been checked.
 fn run_until(what: &str, first_seed: u64, images: u64, steps: u64, images_per_moment: u64) {
     let started = Instant::now();
     let mut counts = Counts::default();

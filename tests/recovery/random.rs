@@ -1,4 +1,4 @@
-//! Random numbers from a seed that is printed (splitmix64), and random writes as clients send them.
+//! A seeded random number generator (splitmix64), and a generator of random client writes.
 
 use jute::Encode;
 use paddock::proto::op_code::OpCode;
@@ -24,12 +24,12 @@ impl Random {
         self.number() % limit
     }
 
-    /// True once in `n` times.
+    /// Returns true with a probability of 1 in `n`.
     pub fn once_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 
-    /// One of several.
+    /// Picks a random element.
     pub fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.below(all.len() as u64) as usize]
     }
@@ -59,7 +59,7 @@ fn acl(random: &mut Random) -> Option<Vec<Acl<'static>>> {
     Some(list)
 }
 
-/// Mostly small; now and then over several sectors, now and then null.
+/// Random znode data: usually small, sometimes several sectors long, and sometimes null.
 fn data(random: &mut Random) -> Option<std::borrow::Cow<'static, [u8]>> {
     let len = match random.below(12) {
         0 => return None,
@@ -119,7 +119,7 @@ fn multi(random: &mut Random) -> Vec<u8> {
     out
 }
 
-/// A write of a client: its op and its body.
+/// Returns the opcode and body of a random write request.
 pub fn write(random: &mut Random) -> (OpCode, Vec<u8>) {
     match random.below(12) {
         0 | 1 => (OpCode::MULTI, multi(random)),

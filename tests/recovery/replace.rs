@@ -20,9 +20,9 @@ use super::stride::stride;
 use crate::sim_fs::{Disk, Fault, Faults, Image, SimFileSystem, images};
 
 const NOW: Now = Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 };
-/// Images at one moment at most: nearly always all there are.
+/// The maximum number of images per crash point, which is nearly always enough for all possible images.
 const IMAGES_PER_MOMENT: u64 = 400;
-/// One image in so many is cut a second time, while it recovers.
+/// One in this many recoveries is interrupted by a second power cut.
 const SECOND_CUT_ONCE_IN: usize = 7;
 /// One image in this many is inspected before the start.
 const INSPECTED_ONCE_IN: usize = 8;
@@ -33,11 +33,11 @@ struct Rest {
     setup: Setup,
     history: History,
     last: Zxid,
-    /// What a start found on each image, by the image's fingerprint: cuts at two moments often leave the same.
+    /// Caches recovery results by image fingerprint, because different crash points often leave the same image.
     found: RefCell<HashMap<u128, Found>>,
 }
 
-/// What a start finds.
+/// The last zxid and the state after recovery.
 type Found = (Zxid, State);
 
 fn setup(compression: Compression, log_dir: &'static str) -> Setup {
@@ -45,12 +45,12 @@ fn setup(compression: Compression, log_dir: &'static str) -> Setup {
     Setup { log_dir, ..Setup::new(log, compression, 1000) }
 }
 
-/// Of a server that begins an epoch with each run, and one more in the middle of each.
+/// Makes the setup that of an ensemble member, which begins an epoch at the start and in the middle of each run.
 fn member(setup: Setup) -> Setup {
     Setup { is_member: true, ..setup }
 }
 
-/// A life with several log files and a snapshot in each of three runs.
+/// Builds a data directory with several log files and snapshots by running a server three times.
 fn rest(seed: u64, setup: Setup) -> Rest {
     let (sim, mut history, mut random) = (SimFileSystem::new(), History::new(), Random(seed));
     for run in 0..3 {
@@ -65,7 +65,7 @@ fn rest(seed: u64, setup: Setup) -> Rest {
             server.log(&mut history).expect("a sound disk");
         }
         if run == 2 {
-            // The mark of a killed run, and room that was allocated ahead.
+            // Kill the last run, so that it leaves the `paddock.synced` of a running server and preallocated space in the log.
             sim.kill();
             std::mem::forget(server);
         } else {
@@ -77,7 +77,7 @@ fn rest(seed: u64, setup: Setup) -> Rest {
     Rest { image: Image { files: sim.files(), dirs }, setup, history, last, found: RefCell::default() }
 }
 
-/// The directory of a member after its first start with a disk store, and the zxid of that store. The log behind it is not committed.
+/// Returns a member's directory after its first start with a disk store, and the store's zxid. Later txns in the log are uncommitted.
 fn rest_with_disk_store(seed: u64, setup: Setup) -> (Rest, Zxid) {
     let mut rest = rest(seed, member(setup));
     rest.setup.store = Some(rest.setup.random_store(&mut Random(seed)));
@@ -88,7 +88,7 @@ fn rest_with_disk_store(seed: u64, setup: Setup) -> (Rest, Zxid) {
     (rest, start.tree.disk_figures().expect("a disk store").written_zxid)
 }
 
-/// Starts on the files; with `inspects`, an inspection must find the same before.
+/// Recovers from the files. With `inspects`, also checks that an offline inspection finds the same state.
 fn find(setup: &Setup, sim: &SimFileSystem, inspects: bool) -> Result<Found, StorageError> {
     let (_, start) =
         if inspects { inspect_and_recover(setup, sim) } else { setup.recover(&(Arc::new(sim.clone()) as Arc<dyn FileSystem>)) }?;
@@ -96,7 +96,7 @@ fn find(setup: &Setup, sim: &SimFileSystem, inspects: bool) -> Result<Found, Sto
     Ok((start.report.last_zxid, State::of(&start.tree, start.sessions.iter().copied())))
 }
 
-/// A snapshot of another history, as a leader sends it, and what it stands for.
+/// Returns the snapshot that a leader with a different history would send, with its zxid and state.
 fn stream(seed: u64) -> (Vec<u8>, Found) {
     let other = rest(seed, setup(Compression::None, DATA_DIR));
     let fs: Arc<dyn FileSystem> = Arc::new(SimFileSystem::from_image(&other.image));
@@ -108,7 +108,7 @@ fn stream(seed: u64) -> (Vec<u8>, Found) {
 /// The directories and the disk store of a server.
 type Opened = (Directories, Option<Arc<DiskStore>>);
 
-/// A replacement of the history.
+/// An operation that replaces the history.
 #[derive(Clone)]
 enum Act {
     Truncate(Zxid),
@@ -116,7 +116,7 @@ enum Act {
 }
 
 impl Act {
-    /// Does it. `None`: it was refused.
+    /// Performs the operation, and returns the new state, or `None` if the operation was refused.
     fn run(&self, fs: &Arc<dyn FileSystem>, (directories, store): &Opened, rest: &Rest) -> Result<Option<Restored>, StorageError> {
         let mut journal = rest.setup.journal(fs, directories, store.clone(), rest.last);
         match self {
@@ -135,14 +135,14 @@ impl Act {
     }
 }
 
-/// One act on one directory, checked at every moment.
+/// Checks recovery at the crash points of one operation on one data directory.
 struct Check<'a> {
     rest: &'a Rest,
     old: Found,
     new: Found,
     random: Random,
     images: Cell<u64>,
-    /// Images that came back as the history before, and as the one after.
+    /// How many images recovered to the old history, and how many to the new one.
     outcomes: Cell<(u64, u64)>,
 }
 
@@ -170,7 +170,7 @@ impl<'a> Check<'a> {
         self.outcomes.set(if is_old { (old + 1, new) } else { (old, new + 1) });
     }
 
-    /// Starts on the image; some starts are cut off in turn.
+    /// Recovers from the image. Some recoveries are also checked under a second power cut.
     fn start(&self, image: &Image, what: &str) -> Found {
         let starts = self.rest.found.borrow().len();
         let sim = SimFileSystem::from_image(image);
@@ -182,7 +182,7 @@ impl<'a> Check<'a> {
         found
     }
 
-    /// The power goes again while a start recovers: what it had found is what every later one finds.
+    /// Checks that a second power cut during recovery does not change the recovered state.
     fn check_second_cut(&self, image: &Image, sim: &SimFileSystem, found: Found, what: &str) {
         let mut disk = Disk::from_image(image);
         let mut random = self.random.clone();
@@ -199,7 +199,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Every image of every moment of an act that succeeds.
+    /// Runs `act` without faults, and checks the images that a power cut during or after it could leave.
     fn power_cuts(&mut self, act: &Act, what: &str) {
         let (sim, fs) = self.sim();
         let directories = self.open(&fs);
@@ -224,7 +224,7 @@ impl<'a> Check<'a> {
         assert_eq!(left.filter(|name| name.starts_with("paddock-")).count(), 0, "{what}: nothing is left over");
     }
 
-    /// With a disk store there are more moments, and each start costs more.
+    /// Lowers the image limit for a disk store, which has more crash points and slower recoveries.
     fn limit(&self, images: u64) -> u64 {
         if self.rest.setup.store.is_some() { (images / 40).max(2) } else { images }
     }
@@ -236,7 +236,7 @@ impl<'a> Check<'a> {
         (directories, store)
     }
 
-    /// Every change of an act fails in a way: the process ends, and a start finds the one history or the other.
+    /// Injects `fault` at each file system change of `act` in turn. Recovery must then find either the old or the new history.
     fn faults(&mut self, act: &Act, fault: Fault, no_links: bool, what: &str) {
         let mut change = 0;
         loop {
@@ -271,13 +271,13 @@ fn describe(image: &Image) -> String {
     image.files.iter().map(|(path, bytes)| format!("  {} {} bytes\n", path.display(), bytes.len())).collect()
 }
 
-/// Directories of servers that stood alone, and of members.
+/// The setups to test: three standalone servers and two ensemble members.
 fn places() -> [Setup; 5] {
     let [plain, apart] = [setup(Compression::None, DATA_DIR), setup(Compression::Gzip, "/logs")];
     [plain.clone(), apart.clone(), setup(Compression::Snappy, DATA_DIR), member(plain), member(apart)]
 }
 
-/// Every target of a truncation, from nothing to everything but the last txn.
+/// Returns a truncation, with its expected result, for every zxid from zero to the second-to-last txn.
 fn targets(rest: &Rest) -> impl Iterator<Item = (Act, Found)> {
     let ends = rest.history.ends(rest.last.previous());
     ends.into_iter().map(|to| (Act::Truncate(to), (to, rest.history.state(to).expect("it was"))))
@@ -305,7 +305,7 @@ fn installations_survive_power_cuts() {
         let rest = rest(seed as u64 + 4, setup);
         let (bytes, (_, state)) = stream(seed as u64 + 9);
         let ends = rest.history.ends(rest.last);
-        // Below everything, in the middle, between the newest snapshot and the end of the log, at the end, and of a later epoch.
+        // Snapshot zxids: the first txn, the middle, between the newest snapshot and the log's end, the last txn, and a later epoch.
         for zxid in [ends[1], ends[ends.len() / 2], ends[ends.len() - 2], rest.last, Zxid(0x9_0000_0007)] {
             let mut check = Check::new(&rest, (zxid, state));
             check.power_cuts(&Act::Install(zxid, bytes.clone()), &format!("{seed}, {zxid} installed"));
@@ -351,7 +351,7 @@ fn replacements_with_a_disk_store_survive_power_cuts_and_faults() {
     }
 }
 
-/// Where files cannot have two names, an installation that a kill cuts short is completed too.
+/// Recovery also completes an interrupted snapshot installation on a file system without hard links.
 #[test]
 fn installations_without_links_survive_kills() {
     let rest = rest(13, setup(Compression::None, DATA_DIR));
@@ -370,7 +370,7 @@ fn foreign_log(zxid: Zxid) -> Arc<Vec<u8>> {
     sim.files().remove(Path::new(&format!("/log.{:x}", zxid.0))).expect("there")
 }
 
-/// A Java server passes over what was cut short, and goes on from there. What it acknowledged is there when this one is back.
+/// ZooKeeper ignores an interrupted truncation or installation, and keeps writing. Its txns must survive when Paddock starts again.
 #[test]
 fn what_another_server_did_meanwhile_stays() {
     let (rest, (bytes, _)) = (rest(17, member(setup(Compression::None, "/logs"))), stream(18));
@@ -397,7 +397,7 @@ fn what_another_server_did_meanwhile_stays() {
     }
 }
 
-/// A snapshot that rots while its installation is cut short must not take the rest with it.
+/// If the snapshot of an interrupted installation becomes corrupt, recovery must not delete the old history.
 #[test]
 fn a_rotten_snapshot_does_not_replace_anything() {
     let rest = rest(15, setup(Compression::None, DATA_DIR));
@@ -412,7 +412,7 @@ fn a_rotten_snapshot_does_not_replace_anything() {
     assert_eq!(found.0, rest.last);
 }
 
-/// What a start reads after a refused truncation, and after a snapshot that does not load, is what was there; the log goes on.
+/// A refused truncation, and a snapshot that cannot be loaded, must leave the state and the files unchanged.
 #[test]
 fn what_is_refused_leaves_everything_as_it_is() {
     let rest = rest(16, setup(Compression::None, DATA_DIR));

@@ -34,7 +34,7 @@ use crate::sim_fs::SimFileSystem;
 pub struct Setup {
     /// `dataLogDir`; `dataDir` is `/data`.
     pub log_dir: &'static str,
-    /// Whether the server is an ensemble of one: an epoch begins with each start, and with each new role.
+    /// Whether the server is a one-member ensemble, which begins a new epoch after each start and each election.
     pub is_member: bool,
     /// Settings of log, snapshots and recovery.
     pub database: DatabaseSettings,
@@ -48,7 +48,7 @@ pub const DATA_DIR: &str = "/data";
 pub const STORE_DIR: &str = "/store";
 
 impl Setup {
-    /// A random one, with small files so that rolls and snapshots come often.
+    /// A random setup, with low limits so that log rolls and snapshots are frequent.
     pub fn random(random: &mut Random) -> Self {
         let log = TxnLogOptions {
             prealloc_size_bytes: random.one_of(&[0, 1000, 8192]),
@@ -60,7 +60,7 @@ impl Setup {
         Self { log_dir: random.one_of(&[DATA_DIR, DATA_DIR, "/logs"]), ..Self::new(log, compression, snap_count) }
     }
 
-    /// A plain one.
+    /// A standalone setup with the memory store and a single data directory.
     pub fn new(log: TxnLogOptions, compression: Compression, snap_count: u64) -> Self {
         let database = DatabaseSettings {
             log,
@@ -92,7 +92,7 @@ impl Setup {
         }
     }
 
-    /// Reads everything back with the store that is set up.
+    /// Recovers the database with the configured store.
     pub fn restore(
         &self,
         fs: &Arc<dyn FileSystem>,
@@ -108,10 +108,10 @@ impl Setup {
         store.into_iter().fold(Journal::new(Arc::clone(fs), directories, &self.database, last, 1), Journal::with_store)
     }
 
-    /// Opens the directories and reads everything back.
+    /// Opens the directories and recovers the database.
     ///
     /// # Errors
-    /// As a start refuses.
+    /// When a real server would refuse to start.
     pub fn recover(&self, fs: &Arc<dyn FileSystem>) -> Result<(Directories, RestoredDatabase), StorageError> {
         let directories = Directories::open(fs, Path::new(DATA_DIR), Path::new(self.log_dir), true)?;
         let (_, start) = self.restore(fs, &directories)?;
@@ -119,15 +119,15 @@ impl Setup {
     }
 }
 
-/// Inspects the data of a server as an offline tool does, and then starts it: both must find the same, and the inspection must not have
-/// changed anything.
+/// Inspects the data as an offline tool does, and then recovers it. Both must find the same state, and the inspection must not modify any
+/// file.
 ///
 /// # Errors
-/// As a start refuses.
+/// When a real server would refuse to start.
 pub fn inspect_and_recover(setup: &Setup, sim: &SimFileSystem) -> Result<(Directories, RestoredDatabase), StorageError> {
     let fs: Arc<dyn FileSystem> = Arc::new(sim.clone());
     let options = RecoveryOptions::new(Path::new(DATA_DIR), Path::new(setup.log_dir), setup.database.trust_empty);
-    // The tools open a disk store with the real engine.
+    // A simulated disk store cannot be inspected, because the tools use the real engine.
     if setup.store.is_some() || ![&options.snap_dir, &options.log_dir].into_iter().all(|dir| fs.exists(dir).unwrap_or(false)) {
         return setup.recover(&fs);
     }
@@ -155,7 +155,7 @@ pub fn inspect_and_recover(setup: &Setup, sim: &SimFileSystem) -> Result<(Direct
     recovered
 }
 
-/// The replica of a server, with what the disk holds.
+/// Creates the replica from the recovered state.
 fn replica(
     fs: &dyn FileSystem,
     setup: &Setup,
@@ -195,7 +195,7 @@ fn replica(
     Ok(Replica::member(settings, (ensemble, recovered), Arc::clone(shared), sessions, now))
 }
 
-/// What comes out of a turn.
+/// Collects the effects of a replica turn.
 struct Sink<'a> {
     history: &'a mut History,
     appended: &'a mut Vec<(Zxid, Bytes)>,
@@ -249,7 +249,7 @@ pub struct Server {
     journal: Journal,
     store: Option<Arc<DiskStore>>,
     snapshot: Option<SnapshotJob>,
-    /// One is taken as soon as this server serves.
+    /// Whether to take a snapshot as soon as the server is serving.
     is_snapshot_wanted: bool,
     waiting: Vec<(Zxid, Bytes)>,
     outputs: Vec<Output>,
@@ -259,10 +259,10 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts one: recovery, the first snapshot if it is due, a new log. Gives the last zxid found.
+    /// Recovers the database, and takes an initial snapshot if one is needed. Returns the server and the last recovered zxid.
     ///
     /// # Errors
-    /// As a start refuses.
+    /// When a real server would refuse to start.
     pub fn start(fs: Arc<dyn FileSystem>, setup: &Setup, now: Now) -> Result<(Self, Zxid), StorageError> {
         let directories = Directories::open(&fs, Path::new(DATA_DIR), Path::new(setup.log_dir), true)?;
         let (store, start) = setup.restore(&fs, &directories)?;
@@ -318,13 +318,13 @@ impl Server {
             }
         }
         if std::mem::take(&mut self.is_snapshot_wanted) {
-            // It goes on without, as with any other.
+            // A failed snapshot is not fatal.
             let _ = self.begin_snapshot().and_then(|()| self.finish_snapshot());
         }
         Ok(())
     }
 
-    /// The role ends, and with it the service of all clients: when it leads again, the log goes on in the same file with the next epoch.
+    /// Steps down and drops all client connections. After the next `lead`, the log continues in the same file with a new epoch.
     ///
     /// # Errors
     /// When the epochs cannot be read.
@@ -342,13 +342,13 @@ impl Server {
         (tree.last_zxid(), State::of(&tree, self.replica.sessions().iter()))
     }
 
-    /// Some milliseconds pass; sessions may expire.
+    /// Advances the clock by `ms`, which may expire sessions.
     pub fn pass(&mut self, ms: i64, history: &mut History) {
         self.now = Now { wall_ms: self.now.wall_ms + ms, monotonic_ms: self.now.monotonic_ms + ms };
         self.handle(vec![Input::Tick], history);
     }
 
-    /// The time.
+    /// The simulated time.
     pub fn now(&self) -> Now {
         self.now
     }
@@ -358,7 +358,7 @@ impl Server {
         self.replica.handle(self.now, inputs, &mut sink);
     }
 
-    /// A client does something: opens a session, writes, closes; or a container is swept.
+    /// Submits a random input: opening or closing a session, a write, or the removal of a container.
     pub fn client(&mut self, random: &mut Random, history: &mut History) {
         let connections: Vec<ConnectionId> = self.sessions.keys().copied().collect();
         let input = match random.below(20) {
@@ -395,19 +395,19 @@ impl Server {
         let Some(written) = self.journal.write(batch.iter().map(|(zxid, payload)| (*zxid, payload)), || 0)? else { return Ok(None) };
         self.handle(vec![Input::Zab(zab::Input::Persisted(written.last))], history);
         if written.is_snapshot_due && self.snapshot.is_none() {
-            // A snapshot that fails is told to the operator; the server goes on.
+            // A real server only logs a failed snapshot, and keeps running.
             let _ = self.begin_snapshot();
         }
         Ok(Some(written.last))
     }
 
-    /// Logs all proposed txns, which no other server gets: they are not committed.
+    /// Logs all proposed txns without committing them, as if no other server had received them.
     pub fn log_alone(&mut self) -> Result<(), StorageError> {
         let batch = std::mem::take(&mut self.waiting);
         self.journal.write(batch.iter().map(|(zxid, payload)| (*zxid, payload)), || 0).map(drop)
     }
 
-    /// Applies all proposed txns, which other servers have logged and this one never will.
+    /// Commits all proposed txns without logging them, as if a quorum of other servers had logged them.
     pub fn commit_unlogged(&mut self, history: &mut History) {
         if let Some((last, _)) = std::mem::take(&mut self.waiting).pop() {
             self.handle(vec![Input::Zab(zab::Input::Persisted(last))], history);
@@ -419,13 +419,13 @@ impl Server {
         self.store.as_ref().map_or(Ok(()), |store| store.flush())
     }
 
-    /// Does what the threads of a disk store do: they repeat a refused write, and flush when it is due.
+    /// Does the work of the disk store's background threads: retries a refused write, and flushes if a flush is due.
     pub fn tend_store(&self) -> Result<(), StorageError> {
         self.shared.tree.write().write_layer();
         if self.store.as_ref().is_some_and(|store| store.take_flush_due()) { self.flush() } else { Ok(()) }
     }
 
-    /// The mark is synced, as the log thread does when it is idle.
+    /// Syncs `paddock.synced`, as the log thread does when it is idle.
     ///
     /// # Errors
     /// When the disk fails.
@@ -477,7 +477,7 @@ impl Server {
         Ok(())
     }
 
-    /// Old files are purged.
+    /// Purges old files, and returns how many were removed.
     ///
     /// # Errors
     /// When the disk fails.
@@ -486,8 +486,8 @@ impl Server {
             .map(|removed| removed.len())
     }
 
-    /// The history is truncated, as a leader demands of a follower; a snapshot at work is given up. False when that is refused. The server
-    /// is of no use then: its replica stands alone, and knows nothing of it.
+    /// Truncates the history as a follower does, aborting any snapshot in progress. Returns false if the truncation is refused. The replica
+    /// is not updated, so the server must be restarted afterwards.
     ///
     /// # Errors
     /// When the disk fails.
@@ -497,13 +497,13 @@ impl Server {
         Ok(!matches!(self.journal.truncate(to, applied)?, Truncated::Refused(_)))
     }
 
-    /// The whole history is replaced by what a leader sends; a snapshot at work is given up. The server is of no use then.
+    /// Replaces the history with a leader's snapshot, aborting any snapshot in progress. The server must be restarted afterwards.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn install(&mut self, zxid: Zxid, stream: &[u8]) -> Result<(), StorageError> {
         self.snapshot = None;
-        // A leader's snapshot is of no later epoch than the one that was promised to it.
+        // A real follower has accepted the leader's epoch before it receives the snapshot.
         let last = self.shared.tree.read().last_zxid();
         if Epochs::read(self.fs.as_ref(), self.directories.snap_dir(), last)?.accepted < Some(zxid.epoch()) {
             self.journal.store_accepted_epoch(zxid.epoch())?;
@@ -513,7 +513,7 @@ impl Server {
         Ok(())
     }
 
-    /// An orderly end.
+    /// Shuts down cleanly.
     ///
     /// # Errors
     /// When the disk fails.
@@ -523,7 +523,7 @@ impl Server {
     }
 }
 
-/// Takes the snapshot that a leader sends.
+/// Receives a leader's snapshot from `stream`.
 ///
 /// # Errors
 /// When the disk fails.

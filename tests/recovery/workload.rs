@@ -19,15 +19,15 @@ const LOG_HEADER_BYTES: u64 = 16;
 /// Statistics of the runs.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Counts {
-    /// Lives.
+    /// Workloads that were run.
     pub workloads: u64,
     /// Images that were recovered.
     pub images: u64,
-    /// Moments of which all images were built, torn at every byte.
+    /// Crash points at which all images were checked, with writes torn at every byte.
     pub every_byte: u64,
-    /// Moments of which all images were built, torn at every sector.
+    /// Crash points at which all images were checked, with writes torn at every sector.
     pub every_sector: u64,
-    /// Moments of which a random choice of images was built.
+    /// Crash points at which a random sample of images was checked.
     pub sampled: u64,
     /// Txns.
     pub txns: u64,
@@ -43,12 +43,12 @@ pub struct Counts {
     pub epochs: u64,
     /// Changes from one store to the other.
     pub store_changes: u64,
-    /// Images that have a history only with their disk store.
+    /// Images that have no snapshot, and can be recovered only with their disk store.
     pub without_snapshot: u64,
 }
 
 impl Counts {
-    /// Both together.
+    /// Returns the sum of both counts.
     pub fn plus(self, other: Self) -> Self {
         Self {
             workloads: self.workloads + other.workloads,
@@ -77,24 +77,25 @@ pub struct Workload {
     history: History,
     /// The last txn that was acknowledged or visible to clients.
     acked: Zxid,
-    /// The history is being replaced by one that ends here, with this state.
+    /// During a truncation or installation, the last zxid and the state of the new history.
     replacing: Option<(Zxid, State)>,
-    /// The epochs that a member has promised and adopted.
+    /// The member's `acceptedEpoch` and `currentEpoch`, which must never decrease.
     epochs: Epochs,
     images_per_moment: u64,
-    /// How many times a recovery is itself cut short.
+    /// How many more nested power cuts may interrupt a recovery.
     depth: u32,
     /// Whether the server has a disk store most of the time.
     uses_disk_store: bool,
-    /// What was found.
+    /// The statistics so far.
     pub counts: Counts,
 }
 
-/// A loss, or another violation: in words.
+/// The description of a lost write or another violated invariant.
 pub type Violation = String;
 
 impl Workload {
-    /// A workload on an empty disk. At each moment so many images are built at most. Even seeds are of a member, with several epochs.
+    /// Creates a workload on an empty disk, which checks up to `images_per_moment` images per crash point. Even seeds simulate an ensemble
+    /// member with several epochs.
     pub fn new(seed: u64, images_per_moment: u64) -> Self {
         let mut random = Random(seed);
         let setup = Setup { is_member: seed.is_multiple_of(2), ..Setup::random(&mut random) };
@@ -105,7 +106,7 @@ impl Workload {
         Self { random, setup, sim, disk, history, acked, replacing, epochs, images_per_moment, depth: 1, uses_disk_store: false, counts }
     }
 
-    /// The same with a disk store.
+    /// Like `new`, but with a disk store.
     pub fn with_disk_store(seed: u64, images_per_moment: u64) -> Self {
         let mut workload = Self { uses_disk_store: true, ..Self::new(seed, images_per_moment) };
         workload.setup.store = Some(workload.setup.random_store(&mut workload.random));
@@ -116,7 +117,7 @@ impl Workload {
         Arc::new(self.sim.clone())
     }
 
-    /// Runs so many steps.
+    /// Runs `steps` random steps.
     ///
     /// # Errors
     /// The first violation.
@@ -127,7 +128,7 @@ impl Workload {
             self.absorb()?;
         }
         if self.setup.is_member && self.setup.store.is_some() {
-            // Too rare among the random steps of a few workloads.
+            // Always test this case, because a short run would rarely choose it at random.
             self.outrun_log(server)?;
         }
         Ok(())
@@ -143,7 +144,7 @@ impl Workload {
         self.lead(server)
     }
 
-    /// A member begins an epoch. What it has promised then must never be forgotten.
+    /// Lets a member begin a new epoch, and records the epochs that every later recovery must find.
     fn lead(&mut self, mut server: Server) -> Result<Server, Violation> {
         server.lead(&mut self.history).map_err(told)?;
         self.absorb()?;
@@ -192,7 +193,7 @@ impl Workload {
         Ok(server)
     }
 
-    /// An operator changes `paddock.store`; away from the disk store, after a snapshot.
+    /// Restarts with the other `paddock.store`. Leaving the disk store requires a snapshot first.
     fn change_store(&mut self, mut server: Server) -> Result<Server, Violation> {
         if self.setup.store.is_some() {
             server.begin_snapshot().and_then(|()| server.finish_snapshot()).map_err(told)?;
@@ -203,7 +204,7 @@ impl Workload {
         self.restart(server)
     }
 
-    /// A member replays txns that were never committed, and flushes. They must not reach the engine: a leader takes them back.
+    /// Restarts a member with uncommitted txns, flushes, and then truncates them. This works only if they have not reached the engine.
     fn take_back(&mut self, mut server: Server) -> Result<Server, Violation> {
         let (now, to) = (server.now(), self.acked);
         (0..3).for_each(|_| server.client(&mut self.random, &mut self.history));
@@ -217,7 +218,7 @@ impl Workload {
         }
     }
 
-    /// A member ends with txns in its disk store that its log lacks.
+    /// Restarts a member whose disk store has txns that its log lacks.
     fn outrun_log(&mut self, mut server: Server) -> Result<Server, Violation> {
         (0..3).for_each(|_| server.client(&mut self.random, &mut self.history));
         server.commit_unlogged(&mut self.history);
@@ -235,14 +236,14 @@ impl Workload {
         self.ack(last)
     }
 
-    /// Another epoch begins while the process goes on.
+    /// Begins a new epoch without a restart.
     fn resign(&mut self, mut server: Server) -> Result<Server, Violation> {
         self.log(&mut server)?;
         server.resign().map_err(told)?;
         self.lead(server)
     }
 
-    /// A clean stop, or a kill with a snapshot at work perhaps, and a start on what the kernel has.
+    /// Restarts after a clean stop or a kill, possibly during a snapshot. Unsynced data survives in the page cache.
     fn restart(&mut self, server: Server) -> Result<Server, Violation> {
         let now = server.now();
         if self.random.once_in(2) {
@@ -255,7 +256,7 @@ impl Workload {
         self.start(now)
     }
 
-    /// The power goes while a batch is written, perhaps torn; the life goes on from an image.
+    /// Cuts the power while a batch is being written, and continues the workload from a random resulting image.
     fn power_cut(&mut self, mut server: Server) -> Result<Server, Violation> {
         for _ in 0..self.random.below(4) {
             server.client(&mut self.random, &mut self.history);
@@ -275,7 +276,7 @@ impl Workload {
         self.start(server.now())
     }
 
-    /// A leader takes txns back that nobody else has.
+    /// Truncates the history to a random zxid, as a leader may request.
     fn truncate(&mut self, server: Server) -> Result<Server, Violation> {
         let to = self.any_end();
         let next = self.history.up_to(to);
@@ -284,7 +285,7 @@ impl Workload {
         Ok(server)
     }
 
-    /// A leader sends its whole state: that of an earlier txn, perhaps as the beginning of a later epoch.
+    /// Installs a leader's snapshot of a random earlier state, sometimes under the zxid that begins a later epoch.
     fn install(&mut self, server: Server) -> Result<Server, Violation> {
         let of = self.any_end();
         let mut next = self.history.up_to(of);
@@ -303,7 +304,8 @@ impl Workload {
         ends[self.random.below(ends.len() as u64) as usize]
     }
 
-    /// The history is replaced by another, unless that is refused: at each moment it is the one or the other. Then the process is killed.
+    /// Runs `act`, which replaces the history with `next` or refuses to, and checks that every crash point recovers to the old or the new
+    /// history. Then kills and restarts the server.
     fn replace(
         &mut self,
         mut server: Server,
@@ -330,7 +332,7 @@ impl Workload {
         self.check_images()
     }
 
-    /// Takes in what happened to the file system; after each change every image must recover.
+    /// Applies the recorded file system changes to the disk model, and checks recovery after each change.
     fn absorb(&mut self) -> Result<(), Violation> {
         for op in self.sim.take_journal() {
             self.disk.apply(&op);
@@ -385,14 +387,14 @@ impl Workload {
         if self.setup.store.is_some() { self.check_without_store(image) } else { Ok(()) }
     }
 
-    /// A server that knows nothing of the disk store finds all that was acknowledged, or no snapshot and refuses to start.
+    /// A server that ignores the disk store must either find all acknowledged txns, or find no snapshot and refuse to start.
     fn check_without_store(&mut self, image: &Image) -> Result<(), Violation> {
         let mut image = image.clone();
         image.files.remove(&snap_dir().join(STORE_LINK_NAME));
         let fs: Arc<dyn FileSystem> = Arc::new(SimFileSystem::from_image(&image));
         let checked = match (Setup { store: None, ..self.setup.clone() }).recover(&fs) {
             Ok((_, start)) => self.check(start.report.last_zxid, State::of(&start.tree, start.sessions.iter().copied())),
-            // ZooKeeper would load it, and overlook a gap in the log.
+            // A failure is acceptable only without a snapshot. ZooKeeper would load the snapshot and not notice a gap in the log.
             Err(error) if image.files.keys().any(|path| path.to_string_lossy().contains("/snapshot.")) => Err(error.to_string()),
             Err(_) => {
                 self.counts.without_snapshot += 1;
@@ -402,7 +404,7 @@ impl Workload {
         checked.map_err(|violation| format!("without the disk store: {violation}"))
     }
 
-    /// A recovery removes the torn end: no later file may follow it.
+    /// Checks that recovery removed the torn log tail, because no later log file may follow one.
     fn check_cut(&self, fs: &Arc<dyn FileSystem>) -> Result<(), Violation> {
         let (_, again) = self.setup.recover(fs).map_err(|error| format!("no recovery after a recovery: {error}"))?;
         match again.report.cut_bytes {
@@ -411,7 +413,7 @@ impl Workload {
         }
     }
 
-    /// The power goes again, in the middle of the recovery.
+    /// Checks a second power cut at each step of the recovery.
     fn check_second_cut(&mut self, image: &Image, sim: &SimFileSystem) -> Result<(), Violation> {
         let (outer, limit) = (std::mem::replace(&mut self.disk, Disk::from_image(image)), self.images_per_moment);
         (self.depth, self.images_per_moment) = (self.depth - 1, limit.min(8));
@@ -424,14 +426,14 @@ impl Workload {
         outcome.map_err(|violation| format!("after a second power cut: {violation}"))
     }
 
-    /// A member never forgets what it has promised or adopted.
+    /// Checks that `acceptedEpoch` and `currentEpoch` have not decreased.
     fn check_epochs(&self, fs: &dyn FileSystem, last: Zxid) -> Result<(), Violation> {
         let found = Epochs::read(fs, &snap_dir(), last).map_err(|error| format!("no epochs: {error}"))?;
         let is_kept = found.accepted >= self.epochs.accepted && found.current >= self.epochs.current;
         if is_kept { Ok(()) } else { Err(format!("{found:?} came back after {:?}", self.epochs)) }
     }
 
-    /// A recovered state is one that was, and not older than what was acknowledged.
+    /// Checks that a recovered state occurs in the history, and includes all acknowledged txns.
     fn check(&self, last: Zxid, state: State) -> Result<(), Violation> {
         if self.replacing == Some((last, state)) {
             return Ok(());
@@ -461,7 +463,7 @@ fn describe(image: &Image) -> String {
     image.files.iter().map(line).collect()
 }
 
-/// A log file has its header before it gets its name: otherwise a Java server does not start on these files.
+/// Checks that no log file exists without its header, because ZooKeeper would not start with such a file.
 fn check_headers(fs: &dyn FileSystem, places: &[&str]) -> Result<(), Violation> {
     for dir in places.iter().map(|place| Path::new(place).join("version-2")) {
         let logs = fs.list(&dir).unwrap_or_default().into_iter().filter(|name| name.starts_with("log."));
