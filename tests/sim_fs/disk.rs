@@ -23,7 +23,7 @@ pub enum Op {
     Rename(PathBuf, PathBuf, FileId),
     /// Bytes are written.
     Write(FileId, u64, Arc<[u8]>),
-    /// The file is cut, or grows with zeros.
+    /// The file is truncated, or extended with zeros.
     SetLen(FileId, u64),
     /// The content is durable.
     Sync(FileId),
@@ -33,7 +33,7 @@ pub enum Op {
     SyncDir(PathBuf),
 }
 
-/// Content that is durable, and the writes and cuts behind it that may or may not have reached the disk, in their order.
+/// A file's durable content, and the later writes and length changes, in order, which may or may not have reached the disk.
 #[derive(Clone, Default, Debug)]
 struct Content {
     durable: Arc<Vec<u8>>,
@@ -51,9 +51,9 @@ struct Pending {
 enum Fate {
     /// The next sync makes it durable.
     Open,
-    /// A failed sync dropped it: no later one makes it durable, and yet it may have reached the disk.
+    /// A failed sync dropped the change. It may have reached the disk, but no later sync makes it durable.
     Doubtful,
-    /// Durable, but after a change that is not.
+    /// Durable, but still pending because it must be applied after a `Doubtful` change.
     Sure,
 }
 
@@ -63,7 +63,7 @@ enum Change {
     SetLen(u64),
 }
 
-/// A name in a directory: the file to which it durably refers, and those to which it referred since.
+/// A directory entry: the file that it durably refers to, and its later, unsynced targets.
 #[derive(Clone, Debug)]
 struct Entry {
     durable: Option<FileId>,
@@ -79,12 +79,12 @@ pub struct Disk {
     dirs: BTreeMap<PathBuf, bool>,
 }
 
-/// A decision about what survives.
+/// One decision about which unsynced data survives a power cut.
 #[derive(Clone, Copy, Debug)]
 pub enum Choice {
     /// One of several possibilities: the first is the durable one, the last the newest.
     OneOf(u64),
-    /// Number of bytes of a sector, from its beginning, that were written.
+    /// How many leading bytes of a write to one sector survive, up to this number.
     BytesOf(u64),
 }
 
@@ -121,7 +121,7 @@ pub struct Image {
 }
 
 impl Image {
-    /// Equal for equal images alone, as far as 128 bits can tell.
+    /// A 128-bit hash of the image.
     pub fn fingerprint(&self) -> u128 {
         let half = |seed: u8| {
             let mut hasher = DefaultHasher::new();
@@ -151,7 +151,7 @@ impl Disk {
         disk
     }
 
-    /// Takes in a change.
+    /// Records a change.
     pub fn apply(&mut self, op: &Op) {
         match op {
             Op::MakeDir(path) => {
@@ -193,7 +193,7 @@ impl Disk {
         }
     }
 
-    /// An image of the disk. Each directory, each name, each sector of each write and each change of a length is chosen on its own.
+    /// Builds one image. `choose` decides separately for each unsynced directory, directory entry, written sector and length change.
     pub fn image(&self, choose: Choose<'_>) -> Image {
         let mut image = Image::default();
         for (dir, is_durable) in &self.dirs {
@@ -214,7 +214,7 @@ impl Disk {
         image
     }
 
-    /// The content with all changes, as a process sees it that starts after the previous one was killed.
+    /// The image with all changes applied, which is what a process sees after its predecessor was killed.
     pub fn everything(&self) -> Image {
         self.image(&mut |choice| choice.most())
     }
@@ -260,7 +260,7 @@ impl Change {
     }
 }
 
-/// Each sector is old, or new up to some byte; the file may be longer without the bytes being there.
+/// Applies a torn write. In each sector, only a prefix of the new bytes survives. The file may also grow without receiving the data.
 fn survive_write(bytes: &mut Vec<u8>, offset: u64, new: &[u8], choose: Choose<'_>) {
     let end = offset + new.len() as u64;
     let mut start = offset;
@@ -276,7 +276,7 @@ fn survive_write(bytes: &mut Vec<u8>, offset: u64, new: &[u8], choose: Choose<'_
     }
 }
 
-/// Writes as a file takes it: a gap reads as zeros.
+/// Writes `new` at `offset`, filling any gap with zeros as a file does.
 pub fn write(bytes: &mut Vec<u8>, offset: u64, new: &[u8]) {
     let (start, end) = (offset as usize, offset as usize + new.len());
     if new.is_empty() {
@@ -288,8 +288,8 @@ pub fn write(bytes: &mut Vec<u8>, offset: u64, new: &[u8]) {
     bytes[start..end].copy_from_slice(new);
 }
 
-/// The images that a power cut could leave, each at most once: all of them if they are no more than a limit, otherwise the plain ones
-/// (nothing and everything that is not sure) and a random choice.
+/// Calls `each` with the images that a power cut could leave. Enumerates them all if there are at most about `limit`. Otherwise uses the
+/// images with none and with all of the unsynced changes, plus a random sample.
 pub fn images(disk: &Disk, limit: u64, random: &mut impl FnMut(u64) -> u64, mut each: impl FnMut(Image)) -> Enumerated {
     for (whole_sectors, found) in [(false, Enumerated::EveryByte), (true, Enumerated::EverySector)] {
         let mut all = Vec::new();
@@ -311,7 +311,8 @@ pub fn images(disk: &Disk, limit: u64, random: &mut impl FnMut(u64) -> u64, mut 
     Enumerated::Sampled
 }
 
-/// The choices of one image, and the way to the next: an odometer whose wheels come and go.
+/// Enumerates all combinations of choices, depth first. `wheels` holds the current and largest answer for each choice. Its length varies,
+/// because earlier answers determine which choices follow.
 struct Odometer {
     wheels: Vec<(u64, u64)>,
     next: usize,
@@ -350,13 +351,13 @@ impl Odometer {
     }
 }
 
-/// How completely the images of a moment were built.
+/// How thoroughly `images` covered the possible images.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Enumerated {
-    /// All of them, torn at every byte.
+    /// All images, with writes torn at every byte.
     EveryByte,
-    /// All of them, torn at every sector.
+    /// All images, with writes torn at every sector.
     EverySector,
-    /// A random choice.
+    /// A random sample.
     Sampled,
 }

@@ -48,22 +48,22 @@ pub enum Fault {
 /// The faults of a file system.
 #[derive(Clone, Default, Debug)]
 pub struct Faults {
-    /// The change, counted from 0, at which something goes wrong, and what.
+    /// The number of the change that fails, counted from 0, and how it fails.
     pub at_change: Option<(u64, Fault)>,
-    /// Sectors that cannot be read: a file, and an offset in the sector.
+    /// An unreadable sector, given as a file and any file offset within that sector.
     pub unreadable: Option<(PathBuf, u64)>,
-    /// A file or directory that may not be used.
+    /// A file or directory to which access is denied.
     pub forbidden: Option<PathBuf>,
     /// Hard links are not supported.
     pub no_links: bool,
-    /// A file of another user: it can be read and synced.
+    /// A file that can be read and synced but not written, as if another user owned it.
     pub read_only: Option<PathBuf>,
     /// How long each operation of a kind takes.
     pub delays: Vec<(Kind, Duration)>,
 }
 
 impl Faults {
-    /// The outcome of the change with this number. An error comes with the number of bytes that are written all the same.
+    /// Decides whether the change `number` fails. An error includes how many bytes are written before the failure.
     pub fn change(&self, number: u64, kind: Kind, path: &Path) -> Result<(), (u64, io::Error)> {
         if self.forbids(path) {
             return Err((0, ErrorKind::PermissionDenied.into()));
@@ -83,7 +83,7 @@ impl Faults {
         self.forbidden.as_deref() == Some(path)
     }
 
-    /// How many of `n` bytes at an offset can be read; an error if not even the first.
+    /// Returns how many of the `n` bytes at `offset` are readable, or an error if the first byte is not.
     pub fn readable(&self, path: &Path, offset: u64, n: u64) -> io::Result<u64> {
         let Some((_, bad)) = self.unreadable.as_ref().filter(|(file, _)| file == path) else { return Ok(n) };
         let sector = bad / super::disk::SECTOR_BYTES * super::disk::SECTOR_BYTES;

@@ -51,7 +51,7 @@ impl SimFileSystem {
         Self(Arc::new(Mutex::new(state)))
     }
 
-    /// The same files as a program copied them to another place.
+    /// Like `from_image`, but the files get a new identity, as if they had been copied.
     pub fn from_copy(image: &Image) -> Self {
         let copy = Self::from_image(image);
         copy.0.lock().copy_number = 1;
@@ -68,7 +68,7 @@ impl SimFileSystem {
         Self::from_image(&Self::empty_image())
     }
 
-    /// Kills the process that uses it: its locks are released.
+    /// Releases all locks, as when the process is killed.
     pub fn kill(&self) {
         self.0.lock().locks.clear();
     }
@@ -93,7 +93,7 @@ impl SimFileSystem {
         self.0.lock().elapsed
     }
 
-    /// Flips bits of a byte, as a decaying disk does.
+    /// Flips the bits of `mask` in one byte, to simulate disk corruption.
     pub fn rot(&self, path: &Path, offset: u64, mask: u8) {
         let mut state = self.0.lock();
         let id = state.names[path];
@@ -132,7 +132,7 @@ impl State {
         if self.faults.forbids(path) { Err(ErrorKind::PermissionDenied.into()) } else { Ok(()) }
     }
 
-    /// Counts a change and asks for its fault.
+    /// Counts a change, and returns its injected fault, if any.
     fn change(&mut self, kind: Kind, path: &Path) -> Result<(), (u64, io::Error)> {
         self.elapsed += self.faults.delay(kind);
         self.change_count += 1;
@@ -285,7 +285,7 @@ impl FileSystem for SimFileSystem {
 }
 
 impl SimFile {
-    /// Counts a change of this file; an error if it was opened for reading, or if a fault says so.
+    /// Counts a change to this file. Fails if the file was opened read-only, or if a fault is injected.
     fn change(&self, state: &mut State, kind: Kind) -> Result<(), (u64, io::Error)> {
         if !self.is_writable && kind != Kind::Sync {
             return Err((0, ErrorKind::PermissionDenied.into()));
