@@ -1,4 +1,4 @@
-//! Checksums on quorum links, and the reports of a link that is busy (docs/protocol/quorum.md §4.4, §7.8).
+//! Tests checksums on quorum links, and `LinkBusy` reports (docs/protocol/quorum.md §4.4, §7.8).
 
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -7,7 +7,7 @@ use paddock::zab::{Input, LinkId, NetworkOp, Packet};
 
 use crate::harness::*;
 
-/// A leader, and a learner that has offered checksums: its raw link, and the name of that at the leader.
+/// Returns a leader, the raw connection of a learner that has offered checksums, and the leader's id for that link.
 async fn offered() -> (Server, Raw, LinkId) {
     let members = members(1..=2);
     let leader = start(2, &members).await;

@@ -56,7 +56,7 @@ async fn only_the_newest_vote_is_kept_for_an_unreachable_peer() {
     assert_eq!(votes, 1);
 }
 
-/// All forms of the greeting. The connection that a larger sid made is kept, until it makes another.
+/// Tries every greeting format. A connection from a larger sid is kept until that server opens a new one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_larger_sid_keeps_its_connection() {
     let members = members([1, 5]);
@@ -183,7 +183,7 @@ async fn a_port_that_is_taken_is_an_error_with_its_address() {
     assert!(error.to_string().contains(&election_port(&members, 1).to_string()), "{error}");
 }
 
-/// Two addresses of one machine, one of them IPv6 if available. With all IPs one socket serves both.
+/// The servers connect over IPv6 if it is available. A server that listens on all IPs must also accept IPv4.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_meet_over_either_kind_of_address() {
     let has_ipv6 = std::net::TcpListener::bind(("::1", 0)).is_ok();
@@ -204,7 +204,7 @@ async fn servers_meet_over_either_kind_of_address() {
     let _by_ipv4 = Raw::connect(election_port(&members, 2)).await;
 }
 
-/// A peer whose name cannot be resolved, and one that accepts no connection: the others connect to each other.
+/// Two servers must connect although a third has an unresolvable name and a fourth never accepts connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zookeeper_3756_3320_peers_that_cannot_be_found_keep_nobody_waiting() {
     let mut members = members(1..=4);
@@ -222,7 +222,7 @@ async fn zookeeper_3756_3320_peers_that_cannot_be_found_keep_nobody_waiting() {
     drop(deaf);
 }
 
-/// ZOOKEEPER-3188, 3720: a server before 3.6 refuses the form with several addresses.
+/// ZOOKEEPER-3188, 3720: ZooKeeper before 3.6 rejects the multi-address greeting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zookeeper_3188_3720_greetings_have_the_form_of_one_address_unless_told_otherwise() {
     let config = paddock::config::Settings::embedded_default(std::path::Path::new("."));

@@ -36,7 +36,7 @@ pub struct Inbox {
     inputs: Mutex<Vec<Input>>,
     news: Notify,
     pub is_full: AtomicBool,
-    /// Whether `Input::LinkBusy` is kept. It depends on the speed of the machine.
+    /// Whether to record `Input::LinkBusy`. Off by default, because its occurrence depends on the machine's speed.
     pub keeps_busy: AtomicBool,
     /// A learner's non-blocking socket, and whether it was open when the end of a link was reported.
     pub watched: Mutex<Option<(std::net::TcpStream, bool)>>,
@@ -90,19 +90,19 @@ impl Inbox {
     }
 }
 
-/// Destination of a snapshot of known length, which may be marked as bad by its first byte.
+/// Receives a snapshot of known length, and rejects it if its first byte is `BAD`.
 pub struct Sink {
     pub length: usize,
     got: Vec<u8>,
     shelf: Arc<Shelf>,
 }
 
-/// Numbers of received snapshots.
+/// Records the outcome of snapshot transfers.
 #[derive(Default)]
 pub struct Shelf {
-    /// Complete ones.
+    /// The contents of the complete snapshots.
     pub complete: Mutex<Vec<Vec<u8>>>,
-    /// Incomplete ones.
+    /// Whether a `Sink` has been dropped.
     pub dropped: AtomicBool,
     pub changed: Notify,
 }
@@ -132,7 +132,7 @@ impl SnapshotSink for Sink {
 /// A snapshot that begins with this byte is refused.
 pub const BAD: u8 = 0xbb;
 
-/// Snapshots have as many bytes as the counter of their zxid says.
+/// Creates sinks that take the counter of the snapshot's zxid as its length in bytes.
 pub struct Factory(pub Arc<Shelf>);
 
 impl SnapshotFactory for Factory {
@@ -242,7 +242,7 @@ impl Server {
     }
 }
 
-/// Number of a learner's link to its leader.
+/// The id that the tests use for a learner's link to its leader.
 pub const LINK: LinkId = LinkId(1);
 
 /// Connects a learner to a leader and sends its first packet.

@@ -7,7 +7,7 @@ use paddock::zab::{Input, NetworkOp, Packet};
 
 use crate::harness::*;
 
-/// A server whose election port still serves.
+/// Checks that the election port still accepts a connection and a vote.
 async fn serves(server: &Server, port: u16) {
     server.inbox.clear();
     let mut raw = Raw::connect(port).await;
@@ -56,7 +56,7 @@ async fn connections_without_a_handshake_time_out() {
     assert!(!server.inbox.all().iter().any(|input| matches!(input, Input::LearnerConnected(_))));
 }
 
-/// A port that is about to be opened.
+/// Connects to a port, retrying until it is open.
 pub async fn connect_when_open(port: u16) -> Raw {
     soon("an open port", async {
         loop {
@@ -189,7 +189,7 @@ async fn a_learner_that_does_not_read_is_disconnected() {
     .await;
 }
 
-/// While the inbox is full, a flood of packets waits at the sender.
+/// While the inbox is full, the server stops reading, so backpressure blocks the sender.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn links_are_not_read_while_the_inbox_is_full() {
     use std::sync::atomic::Ordering::SeqCst;
@@ -219,7 +219,7 @@ async fn links_are_not_read_while_the_inbox_is_full() {
     server.inbox.until("the rest", |inputs| (inputs.len() > taken).then_some(())).await;
 }
 
-/// A leader played by the test, and a learner's link to it.
+/// Makes `learner` connect to `listener` as its leader, and returns the leader's end of the connection.
 async fn false_leader(learner: &Server, listener: &tokio::net::TcpListener) -> Raw {
     learner.inbox.clear();
     learner.peers.carry_out(&NetworkOp::ConnectLeader { link: LINK, leader: ServerId(2) });

@@ -19,13 +19,13 @@ use crate::harness::*;
 #[derive(Debug, Default)]
 struct Fake {
     known: Mutex<BTreeMap<String, u8>>,
-    /// Names whose look-ups do not end.
+    /// Names whose lookups hang.
     hanging: Mutex<BTreeSet<String>>,
     delay: Duration,
 }
 
 impl Fake {
-    /// Knows the names of these servers, each with the last number of an address 127.0.0.N.
+    /// For each pair `(sid, n)`, resolves that server's hostname to `127.0.0.n`.
     fn new(known: impl IntoIterator<Item = (i64, u8)>) -> Arc<Self> {
         let known = known.into_iter().map(|(sid, last)| (host(sid), last)).collect();
         Arc::new(Self { known: Mutex::new(known), ..Self::default() })
@@ -55,7 +55,7 @@ fn host(sid: i64) -> String {
     format!("server-{sid}.test")
 }
 
-/// Members with names.
+/// Creates members that have hostnames instead of IP addresses.
 fn named(sids: impl IntoIterator<Item = i64>) -> Addresses {
     let mut members = members(sids);
     members.iter_mut().for_each(|(sid, addresses)| addresses[0].host = host(sid.0));
@@ -66,7 +66,7 @@ async fn start_named(sid: i64, members: &Addresses, resolver: &Arc<Fake>) -> Ser
     start_with(PeerSettings { resolver: resolver.clone(), ..settings(sid, members) }).await
 }
 
-/// Connects to a leader once: false when it refuses.
+/// Makes one attempt to connect to a leader, and returns whether it succeeded.
 async fn connects(learner: &Server, leader: i64) -> bool {
     learner.inbox.clear();
     learner.peers.carry_out(&NetworkOp::ConnectLeader { link: LINK, leader: ServerId(leader) });
@@ -99,7 +99,7 @@ async fn look_ups_may_take_longer_than_every_limit() {
     follow(&learner, 2).await;
 }
 
-/// The leader has to listen on an address of its own name, and its learners have to find it.
+/// Cached addresses are needed on both sides: the leader binds to its own hostname, and learners connect to that hostname.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_addresses_count_while_no_name_server_answers() {
     for hangs in [true, false] {
@@ -108,7 +108,7 @@ async fn the_last_addresses_count_while_no_name_server_answers() {
         let (learner, leader) = (start_named(1, &members, &resolvers[0]).await, start_named(2, &members, &resolvers[1]).await);
         learner.reachable(2).await;
         leader.reachable(1).await;
-        // A look-up that has just ended is not repeated.
+        // Wait, because a very recent lookup would not be repeated.
         tokio::time::sleep(Duration::from_millis(300)).await;
         for resolver in &resolvers {
             resolver.known.lock().clear();
@@ -120,7 +120,7 @@ async fn the_last_addresses_count_while_no_name_server_answers() {
         drop(learner);
         leader.unreachable(1).await;
         leader.inbox.clear();
-        // It knows nothing of the other: that has to connect to it.
+        // This learner cannot resolve the leader's name, so the leader must connect to it.
         let _learner = start_named(1, &members, &Fake::new([(1, 1)])).await;
         leader.reachable(1).await;
         resolvers.iter().for_each(|resolver| resolver.hangs([]));
@@ -154,7 +154,7 @@ async fn a_name_without_an_answer_keeps_no_other_address_waiting() {
         addresses.push(MemberAddress { host: host(9), quorum_port, election_port });
     }
     let (of_learner, of_leader) = (Fake::new([(1, 1), (2, 1)]), Fake::new([(1, 1), (2, 1)]));
-    // Longer than the test waits: an attempt that waited for the name would fail it.
+    // These timeouts exceed the test's own, so the test fails if a connection attempt waits for the hanging lookup.
     let patient = PeerSettings { connect_timeout_ms: 600_000, leader_connect_timeout_ms: 600_000, ..settings(1, &members) };
     let learner = start_with(PeerSettings { resolver: of_learner.clone(), ..patient }).await;
     let leader = start_named(2, &members, &of_leader).await;

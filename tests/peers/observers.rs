@@ -8,7 +8,7 @@ use paddock::zab::{CloseReason, Input, NetworkOp, Packet};
 use crate::harness::*;
 use crate::hostile::connect_when_open;
 
-/// Two members that agree on the port.
+/// Returns an observer master port, and a function that builds the settings of two members that use it.
 fn agreed() -> (u16, impl Fn(i64) -> PeerSettings) {
     let (members, port) = (members(1..=2), free_port());
     (port, move |sid| PeerSettings { observer_master_port: Some(port), ..settings(sid, &members) })

@@ -45,7 +45,7 @@ async fn an_absent_leader_is_reported_and_a_late_one_is_found() {
     let leader = start(2, &members).await;
     learner.reachable(2).await;
     learner.inbox.clear();
-    // `zab` would use another number for the next link. The first one has ended, so this test can use it again.
+    // `zab` would use a new link id. The test can reuse the id, because the first link is closed.
     learner.peers.carry_out(&NetworkOp::ConnectLeader { link: LINK, leader: ServerId(2) });
     leader.peers.carry_out(&NetworkOp::OpenQuorumPort);
     learner.inbox.until("an answer", |inputs| (!inputs.is_empty()).then_some(())).await;
@@ -55,7 +55,7 @@ async fn an_absent_leader_is_reported_and_a_late_one_is_found() {
     learner.inbox.expect(Input::LeaderConnected(LINK)).await;
 }
 
-/// The close frees the learner from its grant.
+/// Closing the link releases the learner from its lease promise, so the leader must learn of it first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_end_of_a_link_is_reported_before_the_learner_sees_it() {
     for is_command in [true, false] {
@@ -103,12 +103,12 @@ async fn the_output_queue_of_a_slow_learner_is_dropped() {
     let mut raw = connect_when_open(quorum_port(&members, 2)).await;
     raw.write_packets(&[introduction()]).await;
     let link = leader.learner().await;
-    // 23 MB: several times what the sockets hold.
+    // 23 MB, which is several times the size of the socket buffers.
     (0..200_000).for_each(|counter| leader.send_to_learner(link, proposal(counter)));
     leader.peers.flush();
     leader.peers.carry_out(&NetworkOp::CloseLearner(link, CloseReason::Silent));
     let mut received = Vec::new();
-    // Bytes that have arrived are followed by a reset, or by an end if none were in transit.
+    // Ignore the result: the stream ends with a reset, or with a normal close if no bytes were in transit.
     let _ = soon("the end of the link", raw.stream.read_to_end(&mut received)).await;
     assert!(received.len() < 12_000_000, "{} bytes", received.len());
 }

@@ -25,7 +25,7 @@ async fn heartbeats_pass_a_full_inbox_and_are_repeated_for_a_busy_replica() {
 async fn a_probe_fails_only_if_the_kernel_accepts_no_connection() {
     let members = members(1..=2);
     let follower = start(1, &members).await;
-    // Like a paused leader, it accepts the link and nothing after it.
+    // Like a paused leader, this listener accepts the link, and then leaves further connections in the kernel's backlog.
     let port = tokio::net::TcpListener::bind(("127.0.0.1", quorum_port(&members, 2))).await.expect("a free port");
     follower.peers.carry_out(&NetworkOp::ConnectLeader { link: LINK, leader: ServerId(2) });
     let _link = soon("the link", port.accept()).await.expect("a connection");

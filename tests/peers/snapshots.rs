@@ -15,7 +15,7 @@ struct Slices {
     at: usize,
 }
 
-/// Size that divides no buffer size.
+/// An odd size, so that slices do not align with any buffer.
 const SLICE_BYTES: usize = 100_003;
 
 impl SnapshotSource for Slices {
@@ -100,7 +100,7 @@ async fn a_bad_snapshot_ends_the_link() {
     leader.inbox.expect(Input::LearnerDisconnected(link)).await;
 }
 
-/// More of a history is queued only while the output queue is short.
+/// The leader queues more history for a learner only while that learner's output queue is short.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn room_comes_when_the_learner_has_read() {
     let members = members(1..=2);
