@@ -32,7 +32,7 @@ fn json(output: &Output) -> Value {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
-/// Checks what holds for every sound result, and that it has these kinds of operations.
+/// Checks the invariants of a successful result, and that it contains exactly these kinds of operations.
 fn assert_sound(result: &Value, kinds: &[&str]) {
     assert!(result["operations"].as_u64() > Some(0), "{result:#}");
     assert_eq!((&result["failures"], &result["disorder"]), (&0.into(), &0.into()), "{result:#}");
@@ -46,7 +46,7 @@ fn assert_sound(result: &Value, kinds: &[&str]) {
     }
 }
 
-/// A number of operations ends each run, since a busy machine may complete none in a given time.
+/// Each run is limited by an operation count, because a busy machine may complete no operation within a fixed time.
 #[test]
 fn every_workload_measures_and_leaves_nothing_behind() {
     let server = start();
@@ -141,7 +141,7 @@ fn a_server_that_dies_costs_silence_and_reconnects_but_not_the_run() {
     server.await_serving();
     let down = died.elapsed();
     let zxid = |server: &Server| server.srvr().and_then(|answer| answer.lines().find(|line| line.starts_with("Zxid")).map(str::to_owned));
-    // The load is back when the zxid moves beyond what reopening the sessions brings.
+    // The load has resumed once the zxid has advanced more often than reopening the sessions would explain.
     let deadline = Instant::now() + TIMEOUT;
     let (mut moves, mut last) = (0, zxid(&server));
     while moves < 50 {

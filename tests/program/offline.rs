@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::launcher::{LOG, PADDOCK, Server, paddock};
 
-/// The files of a server, which `tests/released` keeps compressed twice.
+/// Unpacks a data directory from `tests/released`, where the files are gzipped twice.
 fn server(kind: &str) -> TempDir {
     let dir = tempfile::tempdir().expect("a directory");
     let from = Path::new("tests/released/0.1.0").join(kind).join("data/version-2");
@@ -35,7 +35,7 @@ fn server(kind: &str) -> TempDir {
     dir
 }
 
-/// Makes a copied data directory one of its own, as the first start on it does: in a copy a log may end anywhere.
+/// Runs recovery once, so that the directory no longer counts as a copy. In a copy, a truncated log is not treated as corruption.
 fn adopt(data_dir: &Path) {
     let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
     let directories = Directories::open(&fs, data_dir, data_dir, false).expect("a data directory");
@@ -82,7 +82,7 @@ fn damage_in_a_log_is_reported_at_its_record() {
         let facts = verify::log(&RealFileSystem, path).expect("readable");
         let whole = offsets.iter().skip(1).filter(|end| **end <= len).count() as u64;
         let behind = offsets.iter().rfind(|offset| **offset <= len).copied().unwrap_or(0) as usize;
-        // The first bytes of a record are zeros, as is the space behind the last one.
+        // A record starts with zeros, so a file truncated within them looks like a log with preallocated space.
         let is_sound = sound[behind..len as usize].iter().all(|byte| *byte == 0);
         assert_eq!((facts.txn_count, facts.faults.is_empty()), (whole, is_sound), "{len} bytes");
     }
@@ -102,14 +102,14 @@ fn damage_in_a_snapshot_is_noticed_at_every_byte() {
             fs::write(path, &damaged).expect("writable");
             match verify::snapshot(&RealFileSystem, path) {
                 Err(StorageError::SnapshotDamaged { .. }) => {}
-                // The headers of the compressed forms have bytes without a meaning for the content.
+                // The compression headers contain bytes that do not affect the content.
                 Ok(found) => assert!(kind != "standalone" && found == facts, "{kind}, byte {at}"),
                 Err(error) => panic!("{kind}, byte {at}: {error}"),
             }
             fs::write(path, &sound[..at]).expect("writable");
             match verify::snapshot(&RealFileSystem, path) {
                 Err(StorageError::SnapshotDamaged { offset, .. }) => assert!(kind != "standalone" || offset <= at as u64),
-                // A file that ends behind a seal is whole, as ZooKeeper's older versions write it.
+                // A file that ends right after a section's checksum is valid, because older ZooKeeper versions write no further sections.
                 found => assert_eq!(found.expect("whole").znode_count, facts.znode_count, "{kind}, {at} bytes"),
             }
         }
@@ -126,7 +126,8 @@ fn repair(dir: &TempDir, flags: &[&str]) -> (Option<i32>, Value) {
     (output.status.code(), report)
 }
 
-/// Damages a server's files: nothing is changed without `--yes`, nor anything lost without `--accept-loss`. Gives the last report.
+/// Applies `damage` to a server's files and repairs them. Checks that nothing changes without `--yes`, and that no data is lost without
+/// `--accept-loss`. Returns the report of the repair.
 fn assert_repaired(kind: &str, is_lossy: bool, damage: impl FnOnce(&TempDir)) -> Value {
     let dir = server(kind);
     damage(&dir);
@@ -149,7 +150,6 @@ fn assert_repaired(kind: &str, is_lossy: bool, damage: impl FnOnce(&TempDir)) ->
     report
 }
 
-/// Changes a file.
 fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = fs::read(path).expect("readable");
     change(&mut bytes);
@@ -240,7 +240,7 @@ fn a_member_fetches_everything_again() {
     assert_eq!(fs::read_dir(dir.path().join("repair-1")).expect("copies").count(), 5);
 }
 
-/// Runs the program in a directory, and gives its exit code and all that it has printed.
+/// Runs `paddock` in `dir`, and returns its exit status and all of its output.
 fn run(dir: &TempDir, arguments: &str) -> (i32, String) {
     let output = Command::new(PADDOCK).current_dir(dir).args(arguments.split(' ')).output().expect("it runs");
     (output.status.code().expect("it ends by itself"), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
@@ -252,7 +252,7 @@ fn assert_ends(dir: &TempDir, arguments: &str, code: i32, part: &str) {
     assert!(found == code && text.contains(part), "{arguments} ended with {found}: {text}");
 }
 
-/// Writes a `zoo.cfg` whose data directory is `dir`: that of a standalone server, or of a member whose two peers never come.
+/// Writes a `zoo.cfg` with `dir` as its data directory, for a standalone server or for a member whose two peers never start.
 fn configure(dir: &TempDir, is_member: bool) {
     let mut text = "dataDir=.\nclientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\ninitLimit=5\nsyncLimit=5\n".to_owned();
     for id in (1..=3).filter(|_| is_member) {
@@ -269,7 +269,7 @@ fn start(dir: &TempDir) -> Server<PathBuf> {
     server
 }
 
-/// A stopped standalone server with `/limit`. After a restart that is in a snapshot as well as in the log.
+/// Creates the files of a stopped standalone server with the znode `/limit`. With `is_restarted`, a snapshot also contains the znode.
 fn with_limit(is_restarted: bool) -> TempDir {
     let dir = tempfile::tempdir().expect("a directory");
     configure(&dir, false);
@@ -282,7 +282,7 @@ fn with_limit(is_restarted: bool) -> TempDir {
     dir
 }
 
-/// Changes the value so that Adler-32 stays the same.
+/// Corrupts the value of `/limit` without changing its Adler-32 checksum.
 fn garble(path: &Path) {
     edit(path, |bytes| {
         let at = bytes.windows(5).position(|window| window == b"=5550").expect("the value");
@@ -342,7 +342,7 @@ fn a_wrong_log_is_accepted_only_with_its_loss() {
     assert_serves(&dir, "=6360");
 }
 
-/// Earlier versions wrote such a snapshot after a start on a wrong log.
+/// Earlier versions wrote such a snapshot after starting from a corrupt log.
 #[test]
 fn a_snapshot_with_the_digest_of_its_wrong_tree_is_found_out_by_the_log() {
     let dir = with_limit(false);

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::launcher::{LOG, PADDOCK, Server, TIMEOUT, configured};
 
-/// None of them has an address of this machine.
+/// An ensemble in which no member has an address on this machine.
 const UNREACHABLE_MEMBERS: &str = "initLimit=5\nsyncLimit=5\nelectionPortBindRetry=0\nserver.1=192.0.2.1:2888:3888\n\
                                    server.2=192.0.2.2:2888:3888\nserver.3=192.0.2.3:2888:3888\n";
 
@@ -38,7 +38,7 @@ fn start_after(command: &str, lines: &str, prepare: impl FnOnce(&Path)) -> Serve
 fn while_it_reads_its_data() {
     for signal in [Signal::TERM, Signal::INT] {
         let mut server = start("", |data| {
-            // Whoever opens it waits for a writer.
+            // Opening a FIFO without a writer blocks, which keeps the server in recovery.
             mknodat(CWD, data.join("version-2/log.1"), FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).expect("a pipe");
         });
         server.wait_until(|server| server.path("data/version-2/paddock.lock").exists());
@@ -46,7 +46,7 @@ fn while_it_reads_its_data() {
     }
 }
 
-/// `jstack` and `jcmd` send SIGQUIT, a terminal that closes sends SIGHUP; log rotation is fond of SIGUSR1.
+/// `jstack` and `jcmd` send SIGQUIT, a closing terminal sends SIGHUP, and log rotation often sends SIGUSR1.
 #[test]
 fn signals_that_do_not_stop_it() {
     let signals = [
@@ -74,9 +74,7 @@ fn while_it_cannot_listen_for_the_other_servers() {
     assert_eq!(server.stop(Signal::TERM), Some(0));
 }
 
-/// What a member has logged may not be committed. A Java server that takes its place, and is told to truncate, would load it again from a
-/// snapshot (ZOOKEEPER-1549).
-/// A ZooKeeper server that was not stopped works on these files, and knows nothing of our lock.
+/// The port may belong to a ZooKeeper server that is still using these files, and that ignores Paddock's lock.
 #[test]
 fn whoever_listens_on_its_port_keeps_its_data_untouched() {
     let other = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -110,11 +108,11 @@ fn a_member_takes_no_snapshot_of_what_may_be_taken_back() {
     assert_eq!(names(&member), ["snapshot.0"]);
 }
 
-/// The disk that takes the log is full, or the program behind the pipe is gone: what is said is lost, and nothing else.
+/// If the server's log output goes to a full disk or a closed pipe, only the messages are lost.
 #[test]
 fn while_its_log_takes_nothing() {
     let mut server = start("", |data| symlink("/dev/full", data.with_file_name(LOG)).expect("a link"));
-    // It has the file open. Here it would be read for ever.
+    // The server already has /dev/full open. Replace the link, because reading the log through it would never end.
     fs::remove_file(server.path(LOG)).and_then(|()| fs::write(server.path(LOG), "")).expect("the folder can be written");
     server.wait_until(|server| {
         let has_ended = server.has_exited();
@@ -123,7 +121,7 @@ fn while_its_log_takes_nothing() {
     assert_eq!(server.stop(Signal::TERM), Some(0));
 }
 
-/// What a shell or a service gives is the lower limit; a JVM takes what is allowed.
+/// The server raises its soft limit on open files to the hard limit, as the JVM does.
 #[test]
 fn it_opens_as_many_files_as_it_may() {
     let mut server = start_after("ulimit -Sn 64", "", |_| ());
@@ -160,7 +158,7 @@ fn writes_do_not_wait_for_the_fsync_of_the_synced_mark() {
     session.set("/", Some(b"newer"), -1).expect("writes continue");
 }
 
-/// The thread that has read a lone write syncs it, so another one has to take over.
+/// The thread that reads an unbatched write also syncs it, so another thread must take over its connections.
 #[test]
 fn a_hung_disk_holds_up_no_read_and_no_stop() {
     let folder = TempDir::new().expect("a temporary folder");
@@ -179,7 +177,7 @@ fn a_hung_disk_holds_up_no_read_and_no_stop() {
     assert!(writing.join().expect("no panic").is_err(), "nothing was acknowledged");
 }
 
-/// Asks for a session; whether it was given one.
+/// Requests a session, and returns whether the server granted it.
 fn begins_session(mut client: &TcpStream) -> bool {
     let (timeout_ms, password_bytes) = (60_000_i32.to_be_bytes(), 16_i32.to_be_bytes());
     let request = [&44_i32.to_be_bytes()[..], &[0; 12], &timeout_ms, &[0; 8], &password_bytes, &[0; 16]].concat();
@@ -187,7 +185,7 @@ fn begins_session(mut client: &TcpStream) -> bool {
     client.write_all(&request).is_ok() && client.read_exact(&mut [0; 40]).is_ok()
 }
 
-/// Whoever collects its log stands still: the pipe is full, and a write there would not return.
+/// The log collector has stalled, so the pipe fills up and any write to it blocks.
 #[test]
 fn while_nobody_reads_its_log() {
     let folder = configured("maxClientCnxns=0\n");
@@ -208,7 +206,7 @@ fn while_nobody_reads_its_log() {
     assert!(log.count() > 100, "it said much, and was not heard");
 }
 
-/// The next log file needs one: without it the server would end.
+/// Clients must not use up the file descriptors, because the server would exit if it could not open its next log file.
 #[test]
 fn clients_leave_it_open_files() {
     let mut server = start_after("ulimit -n 100", "maxClientCnxns=0\n", |_| ());
@@ -220,7 +218,7 @@ fn clients_leave_it_open_files() {
     assert_eq!(server.stop(Signal::TERM), Some(0));
 }
 
-/// Whoever says nothing makes room, where few files may be open too.
+/// Connections that send nothing are closed to admit new clients, even under a low limit on open files.
 #[test]
 fn a_silent_crowd_keeps_nobody_out() {
     let mut server = start_after("ulimit -n 100", "maxClientCnxns=0\nnio.sessionlessCnxnTimeout=600000\n", |_| ());

@@ -100,7 +100,7 @@ fn credentials_are_given_again_after_a_reconnect() {
     assert!(matches!(Session::open(&[server.host()], unknown), Err(SessionError::AuthFailed { .. })));
 }
 
-/// What a program does that waits for something else: another thread calls `wait` behind a mutex.
+/// An otherwise idle program keeps its session alive by calling `wait` regularly, typically from another thread through a mutex.
 #[test]
 fn a_session_lives_by_its_pings_and_ends_without_them() {
     let server = start();
@@ -122,7 +122,7 @@ fn a_session_lives_by_its_pings_and_ends_without_them() {
         thread::sleep(timeout / 40);
     }
     assert!(session.exists("/kept", false).expect("answered").is_some());
-    // The server has closed its connection; the next one says why.
+    // The first call finds the connection closed. The second reconnects, and learns that the session has expired.
     assert!(matches!(forgotten.get("/", false), Err(SessionError::ConnectionLost { .. } | SessionError::Refused { .. })));
     assert!(matches!(forgotten.get("/", false), Err(SessionError::Expired(_))));
 }
@@ -131,7 +131,7 @@ fn a_session_lives_by_its_pings_and_ends_without_them() {
 fn a_session_moves_on_from_servers_that_are_gone_or_silent() {
     let server = start();
     drop(open(&server, &Options::default()));
-    // It accepts connections, and never answers.
+    // This listener accepts connections but never responds.
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let silent = Host { name: "127.0.0.1".to_owned(), port: listener.local_addr().expect("an address").port() };
     let gone = Host { name: "127.0.0.1".to_owned(), port: 1 };

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::launcher::PADDOCK;
 
-/// Installs Paddock behind two links, and the outline of a ZooKeeper. The invalid `tickTime` makes a server exit after reporting its settings.
+/// Installs Paddock behind two symlinks, and a stub of ZooKeeper. The invalid `tickTime` makes a server exit after reporting its settings.
 const INSTALL: &str = r#"mkdir -p first links zk/bin zk/conf etc
     cp -R "$SOURCE/bin" first; ln "$BINARY" first/bin/paddock || cp "$BINARY" first/bin/paddock
     ln -s first current; ln -s ../current/bin/paddock links/paddock
