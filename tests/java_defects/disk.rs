@@ -38,7 +38,7 @@ fn settings(digest_enabled: bool) -> DatabaseSettings {
     }
 }
 
-/// The znodes of a tree with one more, and one session.
+/// Builds a snapshot body with the system znodes, `znode` and one session.
 fn body(znode: &str, session: i64) -> Vec<u8> {
     let mut body = Vec::new();
     body.extend_from_slice(&1_i32.to_be_bytes());
@@ -75,7 +75,7 @@ fn start(directories: &Directories, digest_enabled: bool) -> RestoredDatabase {
     restore(&fs(), directories, &settings(digest_enabled), 1).expect("sound")
 }
 
-/// A Java server reads the end of a snapshot by its own settings, and not those of a server that had others.
+/// ZooKeeper expects the trailing sections that its own settings would write, so it cannot read a snapshot written with other settings.
 #[test]
 fn u2_a_snapshot_is_read_whatever_sections_its_writer_was_told_to_write() {
     for digest in [None, Some((Zxid(4), 2, 77))] {
@@ -101,7 +101,7 @@ fn u9_a_snapshot_that_is_passed_over_leaves_nothing_behind() {
     let damaged = write_snapshot(directories.snap_dir(), 7, &body("/residue", 99), sections);
     write_log(directories.log_dir(), 5, 8);
     let mut bytes = std::fs::read(&damaged).expect("readable");
-    // The seal behind the last znode: everything before it is taken in by then.
+    // Corrupt the checksum after the last znode, so that all znodes are loaded before the error is detected.
     let seal = bytes.len() - 8;
     bytes[seal] ^= 1;
     std::fs::write(&damaged, bytes).expect("writable");

@@ -32,7 +32,7 @@ pub fn newleader(epoch: i64) -> Packet {
     Packet::NewLeader { epoch: Epoch(epoch), config: Some(Bytes::new()) }
 }
 
-/// A disk with a history up to `last`, all of it adopted.
+/// The recovered state of a server whose history ends at `last`, and whose epoch files both hold the epoch of `last`.
 pub fn disk(last: Zxid) -> Recovered {
     let epoch = Some(last.epoch());
     Recovered { accepted_epoch: epoch, current_epoch: epoch, last_zxid: last, ..Recovered::default() }
@@ -74,12 +74,12 @@ impl Server {
         &self.outputs
     }
 
-    /// A packet of the leader.
+    /// Delivers a packet from the leader.
     pub fn hear(&mut self, packet: Packet) -> &[Output] {
         self.input(Input::LeaderPacket(self.link, packet))
     }
 
-    /// Several packets; what comes of the last is kept.
+    /// Delivers several packets from the leader. Only the outputs for the last packet are kept.
     pub fn hear_all(&mut self, packets: impl IntoIterator<Item = Packet>) {
         for packet in packets {
             self.hear(packet);
@@ -102,7 +102,7 @@ impl Server {
         self.hear(Packet::LeaderInfo { epoch: Epoch(epoch), version: 0x1_0000, is_paddock: false });
     }
 
-    /// A follower of server 3, a Java server that leads in epoch 2, up to its promise. Its own history ends in `last`.
+    /// A follower whose history ends at `last`, and that has just sent ACKEPOCH to server 3, a ZooKeeper leader in epoch 2.
     pub fn promised(last: Zxid) -> Self {
         let mut server = Self::start(1, disk(last), false);
         server.find_leader(2);
@@ -111,7 +111,7 @@ impl Server {
         server
     }
 
-    /// The same, serving.
+    /// Like `promised`, but the follower has synchronized and is serving.
     pub fn serving(last: Zxid) -> Self {
         let mut server = Self::promised(last);
         server.hear_all([Packet::Diff { zxid: last }, newleader(2)]);
@@ -126,7 +126,7 @@ impl Server {
         self.input(Input::LeaderDisconnected(self.link))
     }
 
-    // What was put out by the last call.
+    // Accessors for the outputs of the last call.
 
     pub fn told_leader(&self) -> Vec<Packet> {
         let told = |output: &Output| if let Output::Network(NetworkOp::ToLeader(_, packet)) = output { Some(packet.clone()) } else { None };
@@ -152,7 +152,7 @@ impl Server {
             .collect()
     }
 
-    /// The votes for itself: what it says of its own history, and of the epoch.
+    /// The zxid and epoch of each vote sent to server 2.
     pub fn votes(&self) -> Vec<(Zxid, Epoch)> {
         let vote = |output: &Output| match output {
             Output::Network(NetworkOp::Notify { notification, to: ServerId(2) }) => {
@@ -163,15 +163,15 @@ impl Server {
         self.outputs.iter().filter_map(vote).collect()
     }
 
-    /// Why it looks for a leader.
+    /// The reason why the server has started to look for a leader, if it has.
     pub fn looking(&self) -> Option<Reason> {
         let reason = |output: &Output| if let Output::Role(RoleChange::Looking { reason }) = output { Some(*reason) } else { None };
         self.outputs.iter().find_map(reason)
     }
 
-    // A leader.
+    // Helpers for a server that is the leader.
 
-    /// Server 3, elected by all with a history up to 1:9, has asked server 1 at `link` for its promise of epoch 2.
+    /// Server 3 as the newly elected leader with a history up to zxid 1:9. It has proposed epoch 2 to server 1 on `link`.
     pub fn leading(link: LinkId, reads_disk: bool) -> Self {
         let mut server = Self::start(3, disk(zxid(1, 9)), reads_disk);
         let vote = Vote { leader: ServerId(3), zxid: zxid(1, 9), peer_epoch: Epoch(1) };
@@ -184,7 +184,7 @@ impl Server {
         server
     }
 
-    /// The same, established: 1 serves, with all of the history.
+    /// Like `leading`, but server 1 has synchronized, and the leader can propose.
     pub fn established(link: LinkId, reads_disk: bool) -> Self {
         let mut server = Self::leading(link, reads_disk);
         server.promise(link, zxid(1, 9));
@@ -212,7 +212,7 @@ impl Server {
         self.says(link, Packet::AckEpoch { last_zxid, current_epoch: Some(Epoch(1)) });
     }
 
-    /// A packet of a learner.
+    /// Delivers a packet from a learner.
     pub fn says(&mut self, learner: LinkId, packet: Packet) -> &[Output] {
         self.input(Input::LearnerPacket(learner, packet))
     }

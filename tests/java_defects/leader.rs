@@ -8,7 +8,7 @@ use crate::harness::*;
 const FIRST: LinkId = LinkId(7);
 const SECOND: LinkId = LinkId(8);
 
-/// Server 2 joins a leader that is established with server 1, and has everything but its ack of NEWLEADER.
+/// A leader that has a quorum with server 1. Server 2 is joining, and has not yet acknowledged NEWLEADER.
 fn with_a_second_learner() -> Server {
     let mut server = Server::established(FIRST, false);
     server.introduce(2, SECOND);
@@ -21,7 +21,7 @@ fn slice(zxids: &[Zxid]) -> Option<HistorySlice> {
     Some(HistorySlice { begins_exactly: true, base: None, txns: zxids.iter().map(|&zxid| (zxid, txn())).collect() })
 }
 
-/// Some releases let the ack of a proposal overtake that of NEWLEADER, and a Java leader takes it for a broken one.
+/// Some ZooKeeper releases can acknowledge a proposal before NEWLEADER, which a ZooKeeper leader treats as a protocol error.
 #[test]
 fn zookeeper_4685_an_ack_that_comes_before_that_of_newleader_counts_behind_it() {
     let mut server = with_a_second_learner();
@@ -34,8 +34,8 @@ fn zookeeper_4685_an_ack_that_comes_before_that_of_newleader_counts_behind_it() 
     assert!(server.told(SECOND).starts_with(&[Packet::UpToDate]));
 }
 
-/// A commit between NEWLEADER and UPTODATE brings learners of many releases down. And the last of them must not be missed (the model's
-/// finding of a stale zxid in UPTODATE).
+/// A COMMIT between NEWLEADER and UPTODATE makes the learners of many releases disconnect. All delayed commits must follow UPTODATE,
+/// because UPTODATE does not carry the latest committed zxid.
 #[test]
 fn zookeeper_4394_commits_wait_until_the_learner_has_uptodate() {
     let mut server = with_a_second_learner();
@@ -50,7 +50,7 @@ fn zookeeper_4394_commits_wait_until_the_learner_has_uptodate() {
     assert_eq!(server.told(SECOND), [Packet::UpToDate, commit(2, 1), commit(2, 2)]);
 }
 
-/// The model's finding: what is proposed between a learner's promise and its NEWLEADER must reach it.
+/// A txn proposed while a learner is joining must reach that learner. A model of the published protocol revealed this gap.
 #[test]
 fn what_is_proposed_while_a_learner_joins_reaches_it() {
     let mut server = Server::established(FIRST, false);
@@ -84,7 +84,7 @@ fn zookeeper_3104_nothing_stands_between_a_snapshot_and_what_it_lacks() {
     assert_eq!(server.told(SECOND), rest);
 }
 
-/// The log on disk ends where the memory begins, or is read on: Java sends NEWLEADER over the gap.
+/// The leader must keep reading its log until it reaches the in-memory history. ZooKeeper can skip the txns in between.
 #[test]
 fn zookeeper_2418_no_gap_is_left_between_the_log_and_the_memory() {
     let mut server = Server::established(FIRST, true);
@@ -128,7 +128,7 @@ fn zookeeper_2846_u4_nobody_gets_what_lies_behind_a_hole() {
     }
 }
 
-/// 335, 1081, 1082: an epoch that no quorum has stored could have two leaders.
+/// ZOOKEEPER-335, 1081, 1082: an epoch that no quorum has stored could have two leaders.
 #[test]
 fn zookeeper_1081_a_leader_serves_when_a_quorum_with_itself_has_adopted_the_epoch() {
     let mut server = Server::leading(FIRST, false);
@@ -145,7 +145,7 @@ fn zookeeper_1081_a_leader_serves_when_a_quorum_with_itself_has_adopted_the_epoc
     assert!(!server.zab.is_serving(), "nobody else has");
 }
 
-/// A server that comes back before its old connection is missed.
+/// A learner reconnects before the leader has noticed that its old connection is dead.
 #[test]
 fn zookeeper_2164_a_learner_that_connects_again_takes_the_place_of_its_older_link() {
     let mut server = Server::established(FIRST, false);
@@ -156,7 +156,7 @@ fn zookeeper_2164_a_learner_that_connects_again_takes_the_place_of_its_older_lin
     assert_eq!((server.told(SECOND), server.zab.is_serving()), (vec![Packet::UpToDate], true));
 }
 
-/// It acked a txn, and comes back from an older image of its disk: what it had counts no more.
+/// A learner acknowledges a txn, and then reconnects with an older disk image. Its earlier ACK must no longer count.
 #[test]
 fn an_ack_is_good_until_the_learner_comes_anew() {
     let mut server = Server::established(FIRST, false);
@@ -171,7 +171,7 @@ fn an_ack_is_good_until_the_learner_comes_anew() {
     assert_eq!(server.delivered(), [zxid(2, 1)]);
 }
 
-/// docs/protocol/quorum.md §14.3: TRUNC to an absent target, or over a later snapshot, is where Java learners go wrong.
+/// ZooKeeper learners mishandle a TRUNC whose target is not in their log, or precedes their snapshot (docs/protocol/quorum.md §14.3).
 #[test]
 fn u1_1549_a_java_learner_ahead_of_the_history_gets_a_snapshot_above_its_tail() {
     let mut server = Server::established(FIRST, true);

@@ -5,7 +5,8 @@ use paddock::zab::{Input, NetworkOp, Notification, Output, Packet, Reason, Recov
 
 use crate::harness::*;
 
-/// 3911, 4646, 3023, 4785 are acks of NEWLEADER before the txns behind them were durable; 335 one before the epoch was.
+/// In ZOOKEEPER-3911, 4646, 3023 and 4785, a learner acknowledged NEWLEADER before the received txns were durable. In ZOOKEEPER-335, it did
+/// so before the epoch was durable.
 #[test]
 fn zookeeper_3911_newleader_is_acked_when_its_history_is_durable() {
     let mut server = Server::promised(zxid(1, 4));
@@ -20,7 +21,7 @@ fn zookeeper_3911_newleader_is_acked_when_its_history_is_durable() {
     assert_eq!(server.told_leader(), [ack(2, 0)]);
 }
 
-/// Java wrote the epoch first: after a crash a server with less outvotes those with more.
+/// ZooKeeper stored the epoch first, so after a crash a server with missing txns could win the election.
 #[test]
 fn zookeeper_4643_the_epoch_is_written_behind_its_history() {
     let mut server = Server::promised(zxid(1, 4));
@@ -57,7 +58,7 @@ fn zookeeper_4394_a_commit_between_newleader_and_uptodate_is_carried_out() {
     assert!(server.zab.is_serving());
 }
 
-/// 3.9.3 leaves holes in what it gives to others.
+/// ZooKeeper 3.9.3 can send its learners a history with gaps.
 #[test]
 fn zookeeper_4925_a_leader_with_a_hole_in_its_history_is_left() {
     for hole in [proposal(1, 7), proposal(2, 2), commit(1, 6)] {
@@ -78,8 +79,11 @@ fn zookeeper_2355_the_zxid_of_diff_is_no_txn() {
     assert_eq!(server.votes(), [(zxid(1, 4), Epoch(1))]);
 }
 
-/// 1154: the vote lagged the log. 4882: a txn is applied whose own write is in flight, or has failed. 4712, 4502, 4541: the log of the role
-/// before is still being written.
+/// Covers three ZooKeeper defects:
+///
+/// * 1154: a vote carried an older zxid than the log.
+/// * 4882: a txn was applied although its log write was unfinished or had failed.
+/// * 4712, 4502, 4541: the previous role was still writing to the log.
 #[test]
 fn zookeeper_1154_4712_4882_a_vote_tells_all_that_is_logged_and_waits_until_it_is_durable() {
     let mut server = Server::serving(zxid(1, 4));
@@ -93,7 +97,7 @@ fn zookeeper_1154_4712_4882_a_vote_tells_all_that_is_logged_and_waits_until_it_i
     assert_eq!(server.votes(), [(zxid(2, 2), Epoch(2))], "applied or not");
 }
 
-/// Java acks into a link that is closed, and falls over.
+/// ZooKeeper exits if it sends an ACK on a closed connection.
 #[test]
 fn zookeeper_4409_a_disk_that_answers_behind_the_end_of_the_link_does_no_harm() {
     let mut server = Server::serving(zxid(1, 4));
@@ -119,7 +123,7 @@ fn zookeeper_5094_what_follows_a_truncation_is_history_when_it_is_durable() {
     assert_eq!(server.votes(), [(zxid(2, 1), Epoch(2))]);
 }
 
-/// U5: what came before NEWLEADER is in the log, not only in a snapshot without fsync.
+/// The txns received before NEWLEADER must be durable in the log. ZooKeeper stores them only in an unsynced snapshot.
 #[test]
 fn u5_newleader_is_not_acked_before_the_truncation_and_what_follows_it_are_durable() {
     let mut server = Server::promised(zxid(1, 9));
@@ -149,7 +153,7 @@ fn zookeeper_3642_a_snapshot_is_history_when_it_is_installed() {
     assert_eq!(server.votes(), [(zxid(1, 9), Epoch(1))]);
 }
 
-/// What a Java leader proposes while it writes its fuzzy snapshot comes once more behind it.
+/// Txns that a ZooKeeper leader proposes while it writes a fuzzy snapshot are sent again after that snapshot.
 #[test]
 fn what_a_snapshot_holds_already_may_be_proposed_again() {
     let mut server = Server::promised(zxid(1, 4));
@@ -164,7 +168,7 @@ fn what_a_snapshot_holds_already_may_be_proposed_again() {
     assert_eq!(server.appended(), [zxid(2, 4)]);
 }
 
-/// A Java leader gives the zxid of the txn before to a request that it cannot decode.
+/// A ZooKeeper leader reuses the previous zxid for a request that it cannot decode.
 #[test]
 fn u6_a_zxid_that_is_proposed_twice_is_logged_and_applied_once() {
     let mut server = Server::serving(zxid(1, 4));
@@ -197,8 +201,8 @@ fn u1_a_truncation_that_is_refused_is_followed_by_a_snapshot_and_by_nothing_else
     }
 }
 
-/// A Java leader tells a follower that comes back to truncate what it has proposed itself and not applied yet, then proposes it again. But
-/// it commits by the acks from before: if the follower dropped it, a quorum might not have it any more.
+/// A ZooKeeper leader tells a reconnecting follower to truncate proposals that the leader has not applied yet, and then sends them again.
+/// But it still counts the follower's earlier ACKs, so truncating could leave a committed txn without a quorum.
 #[test]
 fn u22_what_its_leader_has_proposed_stays_though_it_says_to_truncate_it() {
     let mut restarted = Server::start(1, disk(zxid(2, 3)), false);
@@ -216,7 +220,7 @@ fn u22_what_its_leader_has_proposed_stays_though_it_says_to_truncate_it() {
     }
 }
 
-/// What was logged and not applied is applied before anything is served on top of it.
+/// Txns that were logged but not applied must be applied before the server serves clients.
 #[test]
 fn zookeeper_2845_a_new_leader_applies_what_it_has_logged() {
     let mut server = Server::serving(zxid(1, 4));
@@ -230,7 +234,7 @@ fn zookeeper_2845_a_new_leader_applies_what_it_has_logged() {
     assert!(!server.zab.is_serving());
 }
 
-/// The same of a follower that follows again: a DIFF goes on where its log ends.
+/// A follower that rejoins must also apply its logged txns first, because a DIFF continues from the end of its log.
 #[test]
 fn zookeeper_2845_a_follower_applies_what_it_has_logged_before_a_diff() {
     let mut server = Server::serving(zxid(1, 4));
@@ -246,7 +250,7 @@ fn zookeeper_2845_a_follower_applies_what_it_has_logged_before_a_diff() {
     assert_eq!(server.delivered(), [zxid(2, 3)]);
 }
 
-/// A Java server is raised from the dead by another thread that sets its state.
+/// In ZooKeeper, another thread can overwrite a fatal error state, so that the server keeps running.
 #[test]
 fn zookeeper_4203_a_server_that_stopped_stays_stopped() {
     let mut server = Server::serving(zxid(1, 4));
@@ -265,7 +269,7 @@ fn zookeeper_4203_a_server_that_stopped_stays_stopped() {
     assert_eq!((server.zab.wake_ms(), server.zab.is_serving()), (None, false));
 }
 
-/// A crash between the history of an epoch and the file that says that it was adopted. A Java server does not start with that.
+/// The server crashed after storing an epoch's txns, but before storing `currentEpoch`. ZooKeeper cannot start from that state.
 #[test]
 fn u3_1653_2354_an_epoch_whose_history_is_durable_is_adopted_at_the_start() {
     let crashed =
@@ -285,7 +289,7 @@ fn u3_1653_2354_an_epoch_whose_history_is_durable_is_adopted_at_the_start() {
     assert_eq!(server.votes(), [(zxid(2, 3), Epoch(2))]);
 }
 
-/// 2307: the value in memory was changed before the file.
+/// ZooKeeper updated the accepted epoch in memory before it wrote the file.
 #[test]
 fn zookeeper_2307_an_epoch_is_promised_when_its_file_is_written() {
     let mut server = Server::start(1, disk(zxid(1, 4)), false);
@@ -296,7 +300,7 @@ fn zookeeper_2307_an_epoch_is_promised_when_its_file_is_written() {
     assert_eq!((server.zab.accepted_epoch(), server.told_leader().len()), (Epoch(2), 1));
 }
 
-/// A server that does not tell the new epoch keeps new servers from finding a quorum that agrees.
+/// If followers do not report the new epoch, a joining server cannot find a quorum of matching votes.
 #[test]
 fn zookeeper_1805_1818_whoever_follows_says_the_epoch_in_which_it_follows() {
     let mut server = Server::serving(zxid(1, 4));
@@ -311,7 +315,6 @@ fn zookeeper_1805_1818_whoever_follows_says_the_epoch_in_which_it_follows() {
     assert_eq!((answer.state, answer.vote.leader, answer.vote.peer_epoch), (ServerState::Following, ServerId(3), Epoch(2)));
 }
 
-/// As many ways to synchronize as there are, and after each the follower serves what the leader has.
 #[test]
 fn every_way_to_synchronize_ends_in_the_history_of_the_leader() {
     for mode in [SyncMode::Diff, SyncMode::Trunc, SyncMode::Snap] {
@@ -338,7 +341,7 @@ fn every_way_to_synchronize_ends_in_the_history_of_the_leader() {
     }
 }
 
-/// Java wrote it in the character set of its platform, and counted characters.
+/// ZooKeeper encoded the configuration in the platform's character set, and gave its length in characters.
 #[test]
 fn zookeeper_4787_the_configuration_in_a_notification_is_utf_8() {
     let text = "server.1=m\u{fc}nchen:2888:3888:participant";

@@ -44,7 +44,7 @@ fn payload(zxid: i64, session: i64, op: OpCode, body: &Body<'_>) -> Vec<u8> {
     encode(&TxnHeader { client_id: session, cxid: 1, zxid, time: 100 + zxid, type_: op.0 }, body, None)
 }
 
-/// A life: sessions come and go, a znode is deleted and made again, and what is below it too.
+/// A log in which sessions open and close, and a znode and its child are deleted and recreated.
 fn life() -> Vec<Vec<u8>> {
     let session = Body::CreateSession(records::CreateSessionTxn { time_out: 4000 });
     let close = Body::CloseSession(Some(records::CloseSessionTxn { paths2_delete: Some(vec![Some("/p/e".into())]) }));
@@ -73,8 +73,8 @@ fn state(restored: Restored) -> (u64, Vec<(SessionId, i32)>, Zxid) {
     (tree.digest(), sessions, tree.last_zxid())
 }
 
-/// 3144: sessions. 3145, 3249: ephemerals and closed sessions. 3125: pzxid and cversion. The digest tells of all of them. From every point
-/// at which an image can have been begun and ended, up to every end of the log.
+/// The defects affected sessions (3144), ephemeral znodes and closed sessions (3145, 3249), and pzxid and cversion (3125). The test
+/// compares digests and sessions for every combination of snapshot start, snapshot end and log end.
 #[test]
 fn zookeeper_3125_3144_3145_3249_a_replay_over_a_fuzzy_image_gives_the_same_state() {
     let life = life();
@@ -94,7 +94,7 @@ fn zookeeper_3125_3144_3145_3249_a_replay_over_a_fuzzy_image_gives_the_same_stat
     }
 }
 
-/// Java moved its last zxid in the middle of a multi, and named a snapshot by it that holds the first part only.
+/// ZooKeeper advanced its last zxid in the middle of a multi, so a snapshot with that zxid could contain only part of the multi.
 #[test]
 fn zookeeper_3127_a_multi_of_which_an_image_holds_a_part_is_whole_again() {
     let parts = || vec![(OpCode::CREATE, create("/m", 1, false)), (OpCode::CREATE, create("/m/a", 1, false))];
@@ -144,7 +144,7 @@ fn zookeeper_4026_u7_a_multi_is_applied_whole_or_refused() {
     assert_eq!((tree.find("/m"), tree.last_zxid()), (None, Zxid(0)));
 }
 
-/// A log that an old leader has poisoned with a check is read, by a server to which Java's can be moved over.
+/// An old ZooKeeper leader can log a check outside a multi, which ZooKeeper cannot read back. Paddock must accept such a log.
 #[test]
 fn zookeeper_2623_a_check_in_the_log_changes_nothing_and_an_unknown_txn_is_refused() {
     let check = Body::Check(records::CheckVersionTxn { path: Some("/a".into()), version: 1 });
@@ -159,7 +159,7 @@ fn load(restored: &mut Restored, path: &str, acl: i64) {
     restored.znode(path, None, acl, StatFields::default()).expect("it fits");
 }
 
-/// The map of ACLs and what refers to it are counted anew: Java lost a list that was in use, or kept one that was not.
+/// ACL reference counts are recomputed from the znodes. ZooKeeper could drop an ACL that was in use, or keep an unused one.
 #[test]
 fn zookeeper_3306_4846_uses_of_acls_are_counted_by_what_the_znodes_say() {
     let mut image = restored();
@@ -177,7 +177,7 @@ fn zookeeper_3306_4846_uses_of_acls_are_counted_by_what_the_znodes_say() {
     assert_eq!((tree.acls().contains(AclId(5)), tree.acls().contains(AclId(9))), (true, false));
 }
 
-/// The image is ahead of the log: it has a list that a later txn set. Java's create kept it.
+/// The fuzzy snapshot already has the znode, with an ACL that a later txn set. ZooKeeper kept that ACL when it replayed the create.
 #[test]
 fn zookeeper_4689_4846_a_create_over_a_znode_of_the_image_has_its_own_acl() {
     let mut image = restored();
@@ -194,7 +194,7 @@ fn zookeeper_4689_4846_a_create_over_a_znode_of_the_image_has_its_own_acl() {
     assert!(!tree.acls().contains(AclId(5)), "it is not in use any more");
 }
 
-/// Java fails to load such an image, or opens the znode to all.
+/// ZooKeeper either fails to load such a snapshot, or opens the znode to everyone.
 #[test]
 fn zookeeper_4689_an_acl_that_the_map_does_not_hold_allows_nobody() {
     let mut image = restored();
@@ -203,7 +203,7 @@ fn zookeeper_4689_an_acl_that_the_map_does_not_hold_allows_nobody() {
         load(&mut image, path, id);
     }
     image.snapshot_loaded(Zxid(7), None);
-    // A new list does not get the id that the znode has.
+    // A new ACL must not reuse the dangling id of `/a`.
     image.txn(&payload(8, FIRST, OpCode::CREATE, &create("/b", 1, false))).expect("a txn");
     let tree = tree_of(image);
     let anyone = [Identity::new("ip", "127.0.0.1"), Identity::new("digest", "a:b")];

@@ -6,13 +6,13 @@ use std::fs;
 
 const PAGE: &str = "docs/internals/java-defects.md";
 
-/// A line for each row or heading of the page, below it an indented line for each of its tests.
+/// Has one line per row or heading of the page, followed by an indented line for each of its tests.
 const TESTS: &str = include_str!("tests.txt");
 
-/// Begins the last column of a defect in a feature that Paddock does not have; it needs no test.
+/// A row whose last column starts with this text concerns a feature that Paddock lacks, and needs no test.
 const NOT_AVAILABLE: &str = "not available";
 
-/// The numbers of ZOOKEEPER-NNNN, and our own findings.
+/// The expected entries: ZOOKEEPER-NNNN issue numbers, and the defects found by this project, which start with U.
 const ENTRIES: &str = "335 1081 1082 1154 1156 1549 2832 4837 U1 5094 2355 2678 3911 4646 3023 4643 4685 4785 4394 4925 3642 3104 3306 4689 \
      4846 U11 5010 2418 2846 U4 4352 3526 U8 2845 4712 4502 4541 4409 3701 4882 4203 1277 4883 2789 U6 2623 4026 U7 3127 3144 3145 3249 3125 \
      4743 4306 1653 2307 2354 4269 U3 1732 1805 1818 2164 3769 3756 3320 3188 3720 3829 2959 4787 4886 2836 3240 261 U2 U5 U9 U10 U12 U13 U14 U15 \
