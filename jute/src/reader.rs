@@ -189,8 +189,8 @@ impl<'a> Reader<'a> {
         Ok(Some(elements))
     }
 
-    /// Number of elements to allocate before the first is read: as many as fit in the size of the remaining frame. A false count then costs
-    /// no more memory than the frame itself; a true one of tiny elements costs a reallocation.
+    /// Limits a vector's initial allocation to the size of the remaining frame. A forged count then costs no more memory than the frame
+    /// itself, at the price of reallocating for elements that are larger in memory than on the wire.
     #[inline]
     fn capacity_max<T>(&self) -> usize {
         self.remaining() / size_of::<T>().max(1)

@@ -13,7 +13,7 @@ pub trait Encode {
     /// Appends the jute encoding to `out`.
     fn encode(&self, out: &mut Vec<u8>);
 
-    /// The jute encoding as a vector of its own.
+    /// Returns the jute encoding in a new vector.
     fn to_vec(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(RECORD_CAPACITY);
         self.encode(&mut out);

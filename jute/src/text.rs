@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-/// The first byte of a UTF-8 sequence of four bytes is at least this; no other byte of valid UTF-8 is.
+/// In valid UTF-8, only the first byte of a four-byte sequence has this value or a higher one.
 const LEAD_OF_FOUR: u8 = 0xf0;
 /// Length of a code point above U+FFFF as a server writes it.
 const SURROGATE_PAIR_BYTES: usize = 6;
@@ -20,8 +20,8 @@ pub fn decode_lenient(bytes: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// Decodes text that a server wrote: as [`decode_lenient`], but a pair of surrogates becomes its code point. Java replaces the pair here
-/// too, so that a text it received from a client is a different one after a restart.
+/// Decodes text that a server wrote. Unlike [`decode_lenient`], this joins each surrogate pair into its code point. ZooKeeper replaces such
+/// pairs instead, so a client's text can change when ZooKeeper restarts.
 #[inline]
 #[must_use]
 pub fn decode_written(bytes: &[u8]) -> Cow<'_, str> {
@@ -56,8 +56,8 @@ fn replace_malformed(bytes: &[u8], pair: impl Fn(&[u8]) -> Option<char>) -> Stri
     text
 }
 
-/// Number of bytes at the front of `rest` that Java replaces by a single U+FFFD. It is the number that the Unicode standard recommends
-/// (`recommended`), except that Java takes the three bytes of an encoded surrogate, or those present, as one part.
+/// Returns how many bytes at the front of `rest` Java replaces with one U+FFFD. This is the length that Unicode recommends (`recommended`),
+/// except that Java treats an encoded surrogate, even a truncated one, as a single malformed sequence.
 fn malformed_length(rest: &[u8], recommended: usize) -> usize {
     match *rest {
         [0xed, 0xa0..=0xbf, 0x80..=0xbf, ..] => 3,
@@ -70,7 +70,7 @@ fn malformed_length(rest: &[u8], recommended: usize) -> usize {
 #[inline]
 #[must_use]
 pub fn has_supplementary(text: &str) -> bool {
-    // A maximum, not a search: without an early exit the loop runs on vector registers.
+    // Take the maximum instead of searching, because a loop without an early exit can be vectorized.
     text.bytes().fold(0, u8::max) >= LEAD_OF_FOUR
 }
 

@@ -1,4 +1,4 @@
-//! Errors of a schema, each with its place in the file.
+//! Schema errors, each with its location in the file.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -36,14 +36,14 @@ pub enum Error {
     /// An included file cannot be read.
     #[error("{place}: include of {}: {source}", file.display())]
     Include {
-        /// Where the include stands.
+        /// The location of the include.
         place: Place,
         /// The file included.
         file: PathBuf,
         /// The error of the operating system.
         source: std::io::Error,
     },
-    /// The text is not in the language.
+    /// A syntax error.
     #[error("{place}: expected {expected}, found {found}")]
     Syntax {
         /// Where the unexpected text begins.
@@ -56,7 +56,7 @@ pub enum Error {
     /// A module, class or field without a doc comment.
     #[error("{place}: `{name}` has no doc comment")]
     Undocumented {
-        /// Where the name stands.
+        /// The location of the name.
         place: Place,
         /// The name.
         name: String,
@@ -64,25 +64,25 @@ pub enum Error {
     /// Two items have the same name, perhaps only after the conversion to a Rust name.
     #[error("{place}: `{name}` is already at {first}")]
     Duplicate {
-        /// Where the second stands.
+        /// The location of the second item.
         place: Place,
-        /// The name of the second.
+        /// The name of the second item.
         name: String,
-        /// Where the first stands.
+        /// The location of the first item.
         first: Place,
     },
     /// A name reserved by the language or by the generated code.
     #[error("{place}: `{name}` is a reserved name")]
     Reserved {
-        /// Where the name stands.
+        /// The location of the name.
         place: Place,
         /// The name.
         name: String,
     },
-    /// A type that no visible class has, neither in this file nor in an included one.
+    /// A type name that matches no class in this file or in an included file.
     #[error("{place}: no class `{name}` in this file or the included ones")]
     UnknownType {
-        /// Where the type stands.
+        /// The location of the type name.
         place: Place,
         /// The type.
         name: String,
@@ -93,13 +93,13 @@ pub enum Error {
     Cycle {
         /// Where the cycle closes.
         place: Place,
-        /// The names on the cycle, the first one at the end again.
+        /// The names in the cycle, with the first name repeated at the end.
         path: Vec<String>,
     },
-    /// A vector of classes without content: the length of the input would not bound its count.
+    /// A vector of a class whose encoding is empty. The input length would not limit the number of its elements.
     #[error("{place}: a vector of `{name}`, which has no fields")]
     EmptyElement {
-        /// Where the vector stands.
+        /// The location of the vector.
         place: Place,
         /// The element.
         name: String,

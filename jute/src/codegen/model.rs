@@ -63,10 +63,10 @@ pub(super) struct Traits {
 }
 
 impl Traits {
-    /// Of a record without fields.
+    /// The traits of a record without fields.
     pub(super) const EMPTY: Self = Self { borrows: false, vectors: false, floats: false, size_min: 0 };
 
-    /// Of something that contains both.
+    /// Returns the traits of a record that contains both types.
     pub(super) fn and(self, other: Self) -> Self {
         Self {
             borrows: self.borrows || other.borrows,
@@ -83,7 +83,6 @@ impl Traits {
 }
 
 impl Shape {
-    /// The traits of the type.
     pub(super) fn traits(&self) -> Traits {
         match self {
             Self::Primitive(primitive) => primitive.traits(),

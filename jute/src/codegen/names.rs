@@ -38,8 +38,8 @@ fn capitalized(word: &str) -> String {
     first.to_ascii_uppercase() + &rest.to_ascii_lowercase()
 }
 
-/// The words of a name. One begins at a capital behind anything else, and at the last capital of a row that goes on in lower
-/// case: `setACLTxn` is `set`, `ACL`, `Txn`.
+/// Splits a name into words: `setACLTxn` becomes `set`, `ACL`, `Txn`. A word starts after an underscore, at a capital that follows a
+/// non-capital, and at a capital that precedes a lowercase letter.
 fn words(name: &str) -> Vec<String> {
     let characters: Vec<char> = name.chars().collect();
     let mut words = vec![String::new()];

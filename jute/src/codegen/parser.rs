@@ -144,7 +144,7 @@ fn list<'a, T>(item: impl Fn(&'a str) -> Parsed<'a, T>, input: &'a str) -> Parse
     }
 }
 
-/// Skips blanks, then runs the parser; where it does not match, the file is refused for want of `expected`.
+/// Skips whitespace and comments, then runs `parser`. A mismatch becomes a fatal syntax error that names `expected`.
 fn expect<'a, T>(
     expected: &'static str,
     mut parser: impl Parser<&'a str, Output = T, Error = Unexpected>,
@@ -180,7 +180,7 @@ fn identifier(input: &str) -> Parsed<'_, &str> {
     recognize(pair(first, take_while(|c: char| c.is_ascii_alphanumeric() || c == '_'))).parse(input)
 }
 
-/// The lines of a doc comment, without slashes and the blank behind them; none if there is no such comment.
+/// Parses an optional doc comment, and returns its lines without the leading slashes and space.
 fn doc(input: &str) -> Parsed<'_, Vec<String>> {
     list(doc_line, input).and_then(|(rest, lines)| Ok((blank(rest)?.0, lines)))
 }
@@ -190,7 +190,7 @@ fn doc_line(input: &str) -> Parsed<'_, String> {
     Ok((rest, line.trim_end().to_owned()))
 }
 
-/// Blanks and comments, but not doc comments.
+/// Skips whitespace and comments, but not doc comments.
 fn blank(input: &str) -> Parsed<'_, ()> {
     let ordinary = (not((tag("///"), not(char('/')))), tag("//"), line);
     let block = (tag("/*"), cut(|rest| comment_end(input, rest)));

@@ -15,7 +15,7 @@ pub(super) fn resolve(sources: &[Source]) -> Result<Model, Error> {
     Ok(Model { modules })
 }
 
-/// A class, and where it stands.
+/// A class with the file and module that define it.
 #[derive(Clone, Copy)]
 struct Located<'a> {
     file: usize,
@@ -67,7 +67,7 @@ fn documented(source: &Source, doc: &[String], name: &Name) -> Result<(), Error>
     Ok(())
 }
 
-/// Names that must differ.
+/// Detects duplicate names.
 #[derive(Default)]
 struct Unique {
     places: HashMap<String, Place>,

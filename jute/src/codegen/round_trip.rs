@@ -8,8 +8,8 @@ use super::syntax::Primitive;
 /// Number of strategies in one tuple: proptest supports at most 12.
 const TUPLE_LENGTH_MAX: usize = 10;
 
-/// Strategies for what the strategies of records are made of. Text stays below U+10000: what is above does not come back as it
-/// was (see `jute::text`), so it has a test of its own.
+/// The strategies for strings, buffers and vectors. Strings stay below U+10000, because higher code points do not survive a round trip (see
+/// `jute::text`) and are tested separately.
 const PRELUDE: &str = "\
 /// A proptest strategy for each record.
 pub mod strategies {
@@ -70,7 +70,7 @@ fn strategy_source(source: &mut Source, module: &RustModule, record: &Record) {
     source.line("}");
 }
 
-/// The items as a tuple; of tuples, if there are too many for one.
+/// Formats the items as a tuple, using nested tuples if there are too many.
 fn tuple(items: Vec<String>) -> String {
     if items.len() <= TUPLE_LENGTH_MAX {
         return format!("({},)", items.join(", "));

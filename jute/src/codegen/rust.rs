@@ -20,7 +20,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Appends a line. One that opens a brace moves the following ones in, one that closes a brace moves itself out.
+    /// Appends a line. A trailing `{` or `(` increases the indentation, and a leading `}` or `)` decreases it.
     pub(super) fn line(&mut self, line: &str) {
         if line.starts_with(['}', ')']) {
             self.depth -= 1;
@@ -158,7 +158,7 @@ fn decode_source(source: &mut Source, record: &Record) {
     source.line("}");
 }
 
-/// A list of one lifetime, if there is one.
+/// Returns `lifetime` in angle brackets if the type borrows, and an empty string otherwise.
 pub(super) fn lifetime(borrows: bool, lifetime: &str) -> String {
     if borrows { format!("<{lifetime}>") } else { String::new() }
 }
@@ -181,7 +181,7 @@ impl Shape {
         }
     }
 
-    /// Whether the type names `Cow` where it is written.
+    /// Whether the generated Rust type mentions `Cow`, which the module must then import.
     fn holds_primitive_text(&self) -> bool {
         match self {
             Self::Primitive(Primitive::Ustring | Primitive::Buffer) => true,
@@ -190,7 +190,7 @@ impl Shape {
         }
     }
 
-    /// An expression for the value without borrows.
+    /// Returns an expression that converts `value` to its owned form.
     fn owned(&self, value: &str) -> String {
         match self {
             shape if !shape.traits().borrows => value.to_owned(),

@@ -1,10 +1,10 @@
 //! The syntax tree of a schema file, before name resolution.
 
-/// A place in the text, as the number of bytes from there to the end: a parser knows this without the whole text.
+/// A position in the text, counted in bytes from the end, because a parser sees only the remaining input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark(pub(super) usize);
 
-/// A name, and where it stands.
+/// A name with its position.
 #[derive(Clone, Debug)]
 pub(super) struct Name {
     pub(super) text: String,
@@ -18,7 +18,7 @@ pub(super) struct File {
     pub(super) modules: Vec<Module>,
 }
 
-/// A module. `doc` is empty where there is none, here and below.
+/// A module. As in `Class` and `Field`, `doc` is empty if there is no doc comment.
 #[derive(Clone, Debug)]
 pub(super) struct Module {
     pub(super) doc: Vec<String>,
@@ -26,7 +26,7 @@ pub(super) struct Module {
     pub(super) classes: Vec<Class>,
 }
 
-/// A class: what becomes a record.
+/// A class, from which a record is generated.
 #[derive(Clone, Debug)]
 pub(super) struct Class {
     pub(super) doc: Vec<String>,
@@ -50,7 +50,7 @@ pub(super) enum Type {
     Class(Name),
 }
 
-/// The types that need no class.
+/// The built-in types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Primitive {
     Boolean,

@@ -14,7 +14,7 @@ fn generated(files: &[(&str, &str)]) -> Result<Generated, Error> {
     generate(&[dir.path().join(files[0].0)])
 }
 
-/// Line and column of the error, and its message without the file.
+/// Returns the message of the schema's error, starting at the line number, and the error itself.
 fn refusal(body: &str) -> (String, Error) {
     let error = generated(&[("m.jute", &format!("{MODULE}{body}"))]).expect_err("refused");
     let text = error.to_string();
