@@ -12,7 +12,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         println!("cargo:rerun-if-changed={file}");
     }
     let calls = jute::codegen::generate(&files)?.round_trip;
-    // check_record!(name, path, strategy);
+    // Each call has the form `check_record!(name, path, strategy);`.
     let paths = calls.lines().filter_map(|line| line.strip_prefix("check_record!(")?.split(", ").nth(1));
     let checks: String = paths.map(|path| format!("    check!({path}),\n")).collect();
     let list = format!("const CHECKS: &[Check] = &[\n{checks}];\n");

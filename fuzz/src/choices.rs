@@ -1,4 +1,4 @@
-//! A source of decisions, taken from the fuzzer's bytes: a mutation of the input becomes another scenario.
+//! Derives a scenario's decisions from the fuzzer's input, so that each mutation of the input yields a different scenario.
 
 /// Bytes that are consumed from the front. When none are left, every choice is 0.
 #[derive(Clone, Debug)]
@@ -36,19 +36,19 @@ impl<'a> Choices<'a> {
         of[self.below(of.len())]
     }
 
-    /// A number of two bytes.
+    /// Reads a big-endian 16-bit number.
     pub fn short(&mut self) -> u16 {
         u16::from_be_bytes([self.byte(), self.byte()])
     }
 
-    /// The next bytes, fewer at the end.
+    /// Takes the next `n` bytes, or as many as remain.
     pub fn take(&mut self, n: usize) -> &'a [u8] {
         let (taken, rest) = self.rest.split_at(n.min(self.rest.len()));
         self.rest = rest;
         taken
     }
 
-    /// Bytes after their length of two bytes.
+    /// Reads a two-byte length, and takes that many bytes.
     pub fn block(&mut self) -> &'a [u8] {
         let length = usize::from(self.short());
         self.take(length)

@@ -32,7 +32,7 @@ fn configuration(text: &[u8]) {
     match Members::parse(text) {
         Ok((members, version)) => {
             let told = members.text(version);
-            // A backslash in a name escapes what follows it.
+            // Text with a backslash need not survive the round trip, because the parser treats the backslash as an escape.
             let again = Members::parse(told.as_bytes()).ok().filter(|_| !told.contains('\\'));
             assert!(
                 again.is_none_or(|(again, read)| (again.servers, read) == (members.servers, version)),

@@ -137,7 +137,7 @@ fn payloads() -> Vec<Vec<u8>> {
     bodies.iter().enumerate().map(encode).collect()
 }
 
-/// Every form of a greeting and of a vote, and every packet, each with an unusual division into pieces.
+/// Seeds with every greeting format, vote format and packet type, and with various chunk sizes.
 fn peers() -> Vec<Vec<u8>> {
     let at = |host: &str, port| HostPort { host: host.to_owned(), port };
     let greeting = Greeting { sid: ServerId(2), addresses: vec![at("10.0.0.2", 3888), at("fe80::1", 3888), at("0.0.0.0", 1)] };
@@ -216,7 +216,7 @@ fn snapshots() -> Vec<Seed> {
         file.resize(length + 1, 0);
         fs.open(&path).expect("it was written").read_at(&mut file[1..], 0).expect("memory is readable");
         if codec == Compression::None {
-            // Without header, seals and sections it is a body to be sealed.
+            // Strip the header, checksums and trailing sections, to get a seed for the mode that wraps a bare body.
             let body = [&[0x81], &file[17..file.len() - (13 * 3 + 20 + 8)]].concat();
             seeds.push(("snapshot", "body".to_owned(), body));
         }

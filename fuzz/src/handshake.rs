@@ -25,7 +25,7 @@ static STORES: LazyLock<Arc<Tls>> = LazyLock::new(|| {
     Arc::new(Tls::load(options).expect("the store of this target is valid"))
 });
 
-/// Where the bytes go.
+/// Where in the connection the fuzzer's bytes are sent.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
     First,
@@ -40,7 +40,7 @@ pub fn run(data: &[u8]) {
     let place = choices.pick(&[Place::First, Place::BehindHandshake, Place::InsideRecords]);
     let piece_bytes = usize::from(choices.byte()).pow(2) + 1;
     let bytes = choices.rest().to_vec();
-    // With one slot, the next client is served only if it was given back.
+    // With a single handshake slot, the next client is served only if the fuzzed connection has released the slot.
     let tls = ClientTls::new(Arc::clone(&STORES), &TlsSettings { handshakes_max: 1, ..TlsSettings::default() });
     let clients = move |address| {
         let answer = exchange(address, place, bytes.chunks(piece_bytes));
@@ -63,7 +63,7 @@ fn connect(address: SocketAddr) -> StreamOwned<ClientConnection, TcpStream> {
     StreamOwned::new(ClientConnection::new(STORES.client(), address.ip().into()).expect("a valid configuration"), socket)
 }
 
-/// Sends the pieces and the end of the input. Returns what came back, without decrypting it.
+/// Sends the pieces, and shuts down the sending side. Returns the server's response without decrypting it.
 fn exchange<'a>(address: SocketAddr, place: Place, mut pieces: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut stream = connect(address);
     if place != Place::First {

@@ -14,7 +14,7 @@ use crate::restore;
 /// The first 16 bytes of a log file.
 const HEADER: &[u8; 16] = b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
 
-/// The log file of a sequence of payloads, each after its length of two bytes.
+/// Builds a log file from a sequence of payloads, each prefixed with a two-byte length.
 #[must_use]
 pub fn framed(payloads: &[u8]) -> Vec<u8> {
     let mut choices = Choices::new(payloads);

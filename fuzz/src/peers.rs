@@ -50,7 +50,7 @@ fn votes(bytes: &[u8], chunk: usize) {
     assert!(whole.signals.iter().all(|signal| parts.signals.contains(signal)));
     assert_eq!(Notifications { signals: whole.signals.clone(), ..parts }, whole);
     let Some(newest) = whole.newest else { return };
-    // An encoded notification has the newest form.
+    // Encoding always uses the newest format, so compare the content but not the version.
     let frame = notification_frame(&newest);
     let again = take_notifications(&mut BytesMut::from(&frame[..])).newest.expect("it was one");
     assert_eq!((again.state, again.vote, again.election_epoch), (newest.state, newest.vote, newest.election_epoch));
@@ -83,7 +83,7 @@ fn packets(bytes: &[u8], chunk: usize) {
     let bytes = encoded(&packets);
     let (again, error) = decoded(std::iter::once(&bytes[..]));
     assert_eq!((again.len(), error), (packets.len(), None), "what was read can be written");
-    // A code point above U+FFFF is written as two surrogates, which Java and Paddock read as two replacement characters: those are stable.
+    // Code points above U+FFFF become replacement characters in the first round trip, as in Java, so compare the second.
     let bytes = encoded(&again);
     assert_eq!(encoded(&decoded(std::iter::once(&bytes[..])).0), bytes, "and says the same");
 }

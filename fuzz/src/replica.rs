@@ -50,7 +50,7 @@ const PATHS: [&str; 16] = [
     "/c",
 ];
 
-/// The state around the replica: the effects it requested, and the answers it owes.
+/// The replica's environment, which records its effects and the replies that are still outstanding.
 #[derive(Default)]
 struct World {
     log: Vec<(Zxid, Bytes)>,
@@ -145,7 +145,7 @@ fn settings(local_sessions: LocalSessions) -> ReplicaSettings {
 pub fn run(data: &[u8]) {
     let shared = Arc::new(Shared::new(DataTree::new(SEED, RULES, true), SEED));
     let now = Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 };
-    // Taken from the length, so that the bytes of the corpus keep their meaning.
+    // Derive this from the length, because consuming a byte would change the meaning of the existing corpus.
     let local_sessions = [LocalSessions::Off, LocalSessions::Kept, LocalSessions::Upgraded][data.len() % 3];
     let mut scenario = Scenario {
         replica: Replica::standalone(settings(local_sessions), Arc::clone(&shared), &[], now),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use paddock_sasl::quorum::Packet;
 use paddock_sasl::{Client, Jaas, Port, Server};
 
-/// No input logs in or passes for a server: it cannot know the nonces.
+/// No input may authenticate as a client or as a server, because the fuzzer cannot know the nonces.
 pub fn run(data: &[u8]) {
     if let Err(error) = Jaas::parse(data, "jaas.conf", &BTreeMap::new()) {
         assert!(error.to_string().starts_with("JAAS file jaas.conf:"), "{error}");

@@ -35,7 +35,7 @@ use crate::restore::{self, RULES, SEED};
 
 /// Time limit of any answer, generous enough for a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
-/// Wait for an answer to bytes that may not have one.
+/// How long to wait for a response to bytes that the server may not answer.
 const MOMENT: Duration = Duration::from_millis(1);
 /// The limit on frames: low, so that inputs reach it.
 const FRAME_BYTES_MAX: usize = 4096;
@@ -221,7 +221,7 @@ pub(crate) fn with_server(tls: Option<(Arc<ClientTls>, Incoming)>, clients: impl
         clients(address).await;
     });
     drop(runtime);
-    // The tasks were dropped before they ended: connections, their context and the table hold references to each other.
+    // The tasks were dropped before they could clean up, so break the reference cycle between connections, context and table.
     for connection in table.all() {
         table.remove(connection.id(), connection.address().ip());
     }
@@ -252,7 +252,7 @@ async fn scenario(address: SocketAddr, choices: &mut Choices<'_>) {
             2 if !clients.is_empty() => {
                 let index = choices.below(clients.len());
                 let mut client = clients.swap_remove(index);
-                // Any bytes are answered, or the connection ends.
+                // Send arbitrary bytes. The server may respond or close the connection.
                 let _ = client.send(choices.block()).await;
                 client.read_for_a_moment().await;
             }
@@ -272,7 +272,7 @@ async fn scenario(address: SocketAddr, choices: &mut Choices<'_>) {
     }
 }
 
-/// Sends bytes that are no handshake.
+/// Opens a connection, and sends arbitrary bytes instead of a handshake.
 async fn raw(address: SocketAddr, choices: &mut Choices<'_>) {
     let mut client = Client::connect(address).await;
     let _ = client.send(choices.block()).await;
@@ -357,7 +357,7 @@ impl Client {
         if choices.below(2) == 0 { self.settle().await } else { Ok(()) }
     }
 
-    /// Waits for every answer, and for that of a ping after them.
+    /// Sends a ping, and waits for all outstanding replies.
     async fn settle(&mut self) -> io::Result<()> {
         self.send_frame(&records::RequestHeader { xid: -2, type_: 11 }.to_vec(), usize::MAX).await?;
         self.owed.push(-2);
@@ -387,7 +387,7 @@ impl Client {
             if xid != -1 {
                 assert_eq!(self.owed.remove(0), xid, "replies come in the order of the requests");
             }
-            // Events of setWatches have the zxid -1, replies to auth 0.
+            // Skip the events from setWatches, which have zxid -1, and auth replies, which have zxid 0.
             if zxid > 0 {
                 assert!(zxid >= self.seen, "the zxid of a connection never goes back");
                 self.seen = zxid;
@@ -398,7 +398,7 @@ impl Client {
 
 const PATHS: [&str; 8] = ["/a", "/b", "/a/b", "/a/c", "/", "", "/zookeeper/config", "/b/"];
 
-/// A request that is answered.
+/// Generates a request to which the server is expected to reply.
 fn request(choices: &mut Choices<'_>) -> (i32, Vec<u8>) {
     let path = choices.pick(&PATHS);
     let flag = choices.below(2) == 1;

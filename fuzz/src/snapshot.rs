@@ -15,7 +15,7 @@ use crate::restore;
 
 const CODECS: [Compression; 3] = [Compression::None, Compression::Gzip, Compression::Snappy];
 
-/// The first byte selects the form, and whether the rest is a file or only its body.
+/// The first byte selects the compression, and whether the rest is a whole file or only its body.
 pub fn run(data: &[u8]) {
     let Some((&which, rest)) = data.split_first() else { return };
     let codec = CODECS[usize::from(which) % CODECS.len()];
@@ -33,7 +33,7 @@ pub fn run(data: &[u8]) {
     assert_eq!(sessions_again, sessions);
 }
 
-/// The snapshot file with this body.
+/// Writes a snapshot file with this body and valid checksums.
 #[must_use]
 pub fn sealed(body: &[u8], codec: Compression, sections: Sections) -> (Arc<dyn FileSystem>, PathBuf) {
     let fs: Arc<dyn FileSystem> = Arc::new(MemoryFs::default());

@@ -8,11 +8,11 @@ use std::sync::LazyLock;
 use paddock_tls::store::Contents;
 use paddock_tls::{AltName, Certificate, Crl, Options, Store, Tls, is_distinguished_name};
 
-/// Rounds of key derivation; the seeds need few.
+/// The limit on key derivation rounds, which is enough for the seeds.
 const ROUNDS_MAX: u32 = 64;
 const PASSWORD: &str = "changeit";
 
-/// Trusts one certificate, which is no CA.
+/// A TLS configuration that trusts a single certificate, which is not a CA.
 static SERVER: LazyLock<Tls> = LazyLock::new(|| {
     let store = |name| {
         let path = format!("{}/../crates/tls/fixtures/{name}", env!("CARGO_MANIFEST_DIR")).into();
@@ -21,7 +21,7 @@ static SERVER: LazyLock<Tls> = LazyLock::new(|| {
     Tls::load(Options { key_store: store("rsa.jks"), trust_store: store("trust.jks"), ..Options::new("ssl.") }).expect("the fixture loads")
 });
 
-/// A store of any format; the targets differ in their corpus.
+/// Decodes a key store of any format. The `pem`, `pkcs12` and `jks` targets differ only in their corpus.
 pub fn store(data: &[u8]) {
     // Without a password the digest of a JKS store is not checked.
     for contents in [PASSWORD, ""].into_iter().filter_map(|password| Contents::decode(data, password, ROUNDS_MAX).ok()) {
@@ -32,7 +32,7 @@ pub fn store(data: &[u8]) {
     }
 }
 
-/// A peer's chain with revocation lists, or what a distribution point answers.
+/// Treats the input as a peer's certificate chain with revocation lists, and as the response of a CRL distribution point.
 pub fn chain(data: &[u8]) {
     paddock_tls::fuzz::chain(data);
     paddock_tls::fuzz::download(data);

@@ -53,7 +53,7 @@ fn receive(stream: &[u8], piece: usize) -> Option<(usize, Arrived)> {
     None
 }
 
-/// The digest of the state that a start restores after the installation; `None` if it does not load.
+/// Installs the snapshot, checks that recovery restores it, and returns its digest. Returns `None` if the snapshot does not load.
 fn installed((fs, received): Arrived) -> Option<u64> {
     let mut target = restore::target();
     received.load(&mut target).ok()?;

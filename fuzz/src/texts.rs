@@ -32,7 +32,7 @@ fn paths(text: &str) {
         assert!(!name.contains('/'));
     }
     let ancestors: Vec<&str> = path::ancestors(text).take(10_000).collect();
-    // Each ancestor is scanned from its beginning, which takes quadratic time.
+    // Skip long paths, because validating every ancestor takes quadratic time.
     if valid && text != "/" && text.len() < 500 {
         assert_eq!(ancestors.last(), Some(&"/"));
         assert_eq!(ancestors.len(), text.matches('/').count());

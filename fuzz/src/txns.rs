@@ -20,7 +20,7 @@ impl Observer for Watched {
     }
 }
 
-/// A sequence of payloads, each after its length of two bytes.
+/// The input is a sequence of payloads, each prefixed with a two-byte length.
 pub fn run(data: &[u8]) {
     let mut choices = Choices::new(data);
     let mut state = small_tree();
