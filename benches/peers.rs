@@ -14,10 +14,10 @@ use paddock::zab::{Input, Introduction, LinkId, NetworkOp, Packet};
 use paddock_test_ports::free_port;
 use tokio::runtime::{Builder, Runtime};
 
-/// Proposals of one measurement, and of one turn of the replica.
+/// The number of proposals per measurement. They are flushed in batches of `TURN`.
 const PROPOSALS: usize = 20_000;
 const TURN: usize = 100;
-/// Bytes of a txn: a small setData.
+/// A payload of the size of a small setData txn.
 const PAYLOAD: [u8; 200] = [7; 200];
 
 /// Counts the packets that came from a leader, and keeps the last link of a learner.
@@ -73,7 +73,7 @@ fn wait(until: impl Fn() -> bool) {
     }
 }
 
-/// Connects a learner; gives the leader's name of the link.
+/// Connects a learner, and returns the leader's id for the link.
 fn join(learner: &(Arc<Peers>, Arc<Counter>), sid: i64, leader: &Counter) -> LinkId {
     let (peers, inbox) = learner;
     while inbox.is_connected.load(SeqCst) == 0 {

@@ -1,4 +1,4 @@
-//! Benchmarks of requests: a read from its bytes to its answer inside its lock, and the checks of a write.
+//! Benchmarks of request processing: the work that a read does under the tree lock, and the validation of a write.
 
 mod world;
 
@@ -75,7 +75,7 @@ fn prepare(c: &mut Criterion) {
                     over_quota: &mut Vec::new(),
                 };
                 let is_prepared = prepare.write(write).is_ok();
-                // As after its apply: nothing stays pending.
+                // Mark the txn as applied, so that pending changes do not accumulate.
                 overlay.applied(zxid, tree.digest());
                 assert!(is_prepared, "{name} is accepted");
             });

@@ -9,7 +9,7 @@ use paddock::tree::digest::{node_digest, restated};
 use paddock::tree::stat::StatFields;
 use paddock::tree::watch::{EventType, WatchTable, modes};
 
-/// Paths in each round, so that the caches do not hold the one that is asked for.
+/// The number of paths to cycle through, so that the requested znode is unlikely to be in the CPU cache.
 const PATHS: u64 = 4_096;
 
 fn look_up(c: &mut Criterion) {
