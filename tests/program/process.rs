@@ -87,6 +87,8 @@ fn whoever_listens_on_its_port_keeps_its_data_untouched() {
     assert_eq!(left, ["snapshot.5.tmp"]);
 }
 
+/// A member's logged txns may be uncommitted. If a ZooKeeper server took over the files and truncated those txns, it would restore them
+/// from the snapshot (ZOOKEEPER-1549).
 #[test]
 fn a_member_takes_no_snapshot_of_what_may_be_taken_back() {
     let names = |server: &Server| {

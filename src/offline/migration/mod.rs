@@ -168,7 +168,7 @@ fn translate_all(
     drop(database::restore(fs, directories, settings, 0)?);
     let snap_dir = directories.snap_dir();
     let log_dir = directories.log_dir();
-    // The marker files store a log offset, which becomes invalid when the translated records are shorter.
+    // `paddock.synced` stores a log offset, which becomes invalid when the translated records are shorter.
     for name in [WITNESS_NAME, MARK_NAME] {
         remove_if_there(fs.as_ref(), log_dir, name)?;
         fs.sync_dir(log_dir).context("sync", log_dir)?;
