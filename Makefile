@@ -44,12 +44,12 @@ run: build ## builds and starts a server on port 2181, data in ./data
 run-ensemble: build ## three servers on client ports 2181 to 2183 (FIRST_PORT), data in ./data-ensemble; Ctrl-C stops them
 	tools/run-ensemble $(PADDOCK)
 
-test: ## the Rust tests, with Rust, a C compiler and make alone
+test: ## the Rust tests; needs only Rust, a C compiler and make
 	$(CARGO) test --workspace --locked --no-fail-fast
 
-check: format lint test ## a quick verdict before a commit: format, clippy and the Rust tests
+check: format lint test ## a quick check before a commit: format, clippy and the Rust tests
 
-gate: ## all that a change must pass: make test, the linters and the stages; as root; a skipped test fails it
+gate: ## everything that a change must pass: make test, the linters and the integration tests; as root; a skipped test fails it
 	.ci/run
 
 build: ## the server, target/release/paddock
@@ -58,7 +58,7 @@ build: ## the server, target/release/paddock
 build-disk-store: ## the server with paddock.store=disk, target/disk-store/paddock; needs Maven
 	tools/build-disk-store
 
-packages: ## tarball, Debian package, RPM, image, chart and SBOM for x86-64 and arm64, in target/packages; PACKAGES="tarball rpm" CROSS=no for some
+packages: ## tarball, deb, RPM, image, chart and SBOM for x86-64 and arm64, in target/packages; select with PACKAGES="tarball rpm" CROSS=no
 ifeq ($(origin PADDOCK),command line)
 	packaging/build $(PADDOCK) target/packages $(PACKAGES)
 else
@@ -85,7 +85,7 @@ release-check: ## the long tests that a release must pass on its own commit; as 
 	packaging/release check
 	tools/long --release $(LONG)
 
-long: ## the long tests, one after the other, for many hours; goes on where it stopped; LONG=--help
+long: ## all long tests in sequence; many hours; resumable; LONG=--help
 	tools/long $(LONG)
 
 build-pgo: ## the server with profile-guided optimization, target/pgo/paddock, for this machine
@@ -93,7 +93,7 @@ build-pgo: ## the server with profile-guided optimization, target/pgo/paddock, f
 
 ##@ Parts of make gate
 
-format: ## the Rust code is formatted
+format: ## checks the formatting of the Rust code
 	$(CARGO) fmt --all --check
 
 lint: ## clippy
@@ -106,45 +106,45 @@ lint-scripts: ## ruff, mypy, go vet and shellcheck on newer scripts; actionlint;
 unit: test
 
 # Exit code 77: RocksDB cannot be fetched here.
-engine: ## clippy and tests of the code that only the feature disk-store compiles
+engine: ## clippy and tests for the code that needs the disk-store feature
 	tools/with-rocksdb $(CARGO) clippy -p paddock-engine --features disk-store --all-targets --locked -- -D warnings || [ $$? -eq 77 ]
 	tools/with-rocksdb $(CARGO) test -p paddock-engine --features disk-store --locked || [ $$? -eq 77 ]
 
 # Exit code 77: RocksDB cannot be fetched here.
-programs: build ## the server without and with the disk store
+programs: build ## both server binaries: with and without the disk store
 	tools/build-disk-store || [ $$? -eq 77 ]
 
-released-debug: ## a debug build of the last release, for the stage upgrade
+released-debug: ## a debug build of the last release, for the upgrade tests
 	compat-tests/upgrade/program.py
 
 ##@ Measurements
 
-bench: ## criterion benches of single parts; BENCH="--bench tree look-up" runs some of them
+bench: ## criterion microbenchmarks; select with BENCH="--bench tree look-up"
 	$(CARGO) bench --locked $(BENCH)
 
-side-by-side: build ## beside ZooKeeper and etcd, into docs/performance.md; 30 minutes; SIDE_BY_SIDE=--help
+side-by-side: build ## compares with ZooKeeper and etcd, and updates docs/performance.md; 30 minutes; SIDE_BY_SIDE=--help
 	benches/side-by-side $(SIDE_BY_SIDE)
 
-side-by-side-tls: build ## one server beside ZooKeeper through mutual TLS; SIDE_BY_SIDE=--help
+side-by-side-tls: build ## compares a standalone server with ZooKeeper over mutual TLS; SIDE_BY_SIDE=--help
 	benches/tls $(SIDE_BY_SIDE)
 
 side-by-side-ensemble: build ## three servers with an observer, and with a follower that catches up; SIDE_BY_SIDE=--help
 	benches/ensemble $(SIDE_BY_SIDE)
 
 .PHONY: side-by-side-memory
-side-by-side-memory: build ## the most that ZooKeeper serves in 512 MiB, for nine loads, and Paddock in the same; as root; SIDE_BY_SIDE=--help
+side-by-side-memory: build ## compares what ZooKeeper and Paddock can serve in 512 MiB, for nine workloads; as root; SIDE_BY_SIDE=--help
 	benches/memory $(SIDE_BY_SIDE)
 
-side-by-side-tenants: build ## a quiet client beside five floods, with a control and beside ZooKeeper; SIDE_BY_SIDE=--help
+side-by-side-tenants: build ## a quiet client's latency under five heavy loads, against an idle server and ZooKeeper; SIDE_BY_SIDE=--help
 	benches/tenants $(SIDE_BY_SIDE)
 
-failover: build ## time without a write when the leader falls silent, into docs/performance.md; as root; FAILOVER=--help
+failover: build ## write downtime when the leader stops responding; updates docs/performance.md; as root; FAILOVER=--help
 	benches/failover faults $(FAILOVER)
 
 failover-calm: build ## an hour of pauses, slow disks and busy cores, which must cause no election; as root
 	benches/failover calm $(FAILOVER)
 
-gray: build ## half-alive members and distant sites beside ZooKeeper, into docs/operating/sites.md; as root, 5 hours, resumes; GRAY=--help
+gray: build ## gray failures and distant sites vs ZooKeeper, into docs/operating/sites.md; as root, 5 hours, resumable; GRAY=--help
 	benches/gray $(GRAY)
 
 side-by-side-disk-store: build-disk-store ## 100 million znodes in 8 GiB; as root, 2 hours, 35 GB of disk; SIDE_BY_SIDE=--help
@@ -155,13 +155,13 @@ instructions: build ## instructions per get, set and create (callgrind); INSTRUC
 
 ##@ Long tests of the code
 
-docs: ## the documentation of the code builds without warnings
+docs: ## checks that rustdoc builds without warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked
 
-sim: ## simulated ensembles of ordering cores, SEEDS (20000)
+sim: ## simulates ensembles of Zab state machines, with SEEDS (20000) seeds
 	SIM_SEEDS=$(SEEDS) $(CARGO) test --release --locked --test sim -- --nocapture
 
-sim-replicas: ## simulated ensembles of complete replicas with clients, REPLICA_SEEDS (1000)
+sim-replicas: ## simulates ensembles of complete replicas with clients, with REPLICA_SEEDS (1000) seeds
 	REPLICA_FIRST_SEED=$${REPLICA_FIRST_SEED:-$$(date +%s)} REPLICA_SEEDS=$(REPLICA_SEEDS) $(CARGO) test --release --locked --test replicas -- --nocapture
 
 .PHONY: properties
@@ -172,25 +172,25 @@ power-cuts: ## recovery from a million disk images that a power cut could leave
 	POWER_CUT_IMAGES=$(POWER_CUT_IMAGES) $(CARGO) test --release --locked --test recovery power_cuts -- --nocapture
 
 .PHONY: sweeps
-sweeps: ## recovery from damage at every byte, and from faults and power cuts at every change of the files; make test tries each seventh
+sweeps: ## recovery from corruption at every byte, and from faults and power cuts at every file change; make test tries one in seven
 	SWEEP_STRIDE=1 $(CARGO) test --release --locked --test recovery -- damage faults replace
 
 mistakes: ## makes deliberate mistakes in a copy of the code; the tests must catch each
 	tests/mistakes/run
 
-mistakes-simulated: ## the same, with the simulations alone
+mistakes-simulated: ## like mistakes, but runs only the simulations
 	tests/mistakes/run --simulated
 
 fuzz: ## each fuzz target for FUZZ_SECONDS (900)
 	fuzz/run
 
-fuzz-corpus: ## writes the generated part of the fuzzing corpus again
+fuzz-corpus: ## regenerates the seeds of the fuzzing corpus
 	$(CARGO) run --locked -p paddock-fuzz --example corpus
 
 ##@ Long tests of whole servers
 
 # A stage that cannot run says what is missing and is skipped; in the gate nothing may be skipped.
-compat: programs ## the stages, with the cases that make gate leaves out: compat-tests/README.md
+compat: programs ## the integration tests, including cases that make gate omits; see compat-tests/README.md
 	compat-tests/run
 
 kills: build ## kills a server under load KILLS (300) times and checks every history; 20 minutes
@@ -202,22 +202,22 @@ datadir-long: build ## data directories of three versions of ZooKeeper, in all c
 install-long: build ## cargo install, also from the URL of this repository
 	compat-tests/install/run --long
 
-disk-store-long: build build-disk-store ## the disk store under 300 kills, flipped bits, full disks and changes of the store
+disk-store-long: build build-disk-store ## the disk store under 300 kills, flipped bits, full disks and switches between the stores
 	compat-tests/disk-store/run --long
 
-compat-disk-store: build-disk-store ## the stages of make gate with the disk store and no cache; STAGES="java chaos" for some
+compat-disk-store: build-disk-store ## the integration tests of make gate with the disk store and no cache; select with STAGES="java chaos"
 	TEST_STORE=disk PADDOCK=$(CURDIR)/target/disk-store/paddock compat-tests/run $(STAGES)
 
 ensemble-chaos: build ## ensembles of three and five servers under faults for CHAOS_SECONDS (3600); as root in network namespaces
 	compat-tests/chaos/ensemble
 
-compositions: build ## faults in every mixture of three Java and Paddock servers, COMPOSITIONS (200) rounds
+compositions: build ## faults in every three-server mix of ZooKeeper and Paddock, for COMPOSITIONS (200) rounds
 	compat-tests/chaos/compositions --rounds $(COMPOSITIONS)
 
 leader-changes: build ## CHANGES (100) kills, stops and transfers of the leader under CLIENTS (1000); Curator and ClickHouse; as root, 15 minutes
 	compat-tests/leader-change/run --long
 
-self-repair-rounds: build build-disk-store ## wiped and damaged members under load: REPAIR_ROUNDS (300), and MIXED_ROUNDS (50) beside Java and released ones
+self-repair-rounds: build build-disk-store ## wiped and corrupt members under load: REPAIR_ROUNDS (300); mixed ensembles: MIXED_ROUNDS (50)
 	compat-tests/self-repair/rounds --rounds $(REPAIR_ROUNDS)
 	compat-tests/self-repair/rounds --rounds $(MIXED_ROUNDS) --beside java
 	compat-tests/self-repair/rounds --rounds $(MIXED_ROUNDS) --beside released $(if $(RELEASED),--released $(RELEASED))
@@ -226,23 +226,23 @@ self-repair-rounds: build build-disk-store ## wiped and damaged members under lo
 procedures: build build-disk-store ## SEQUENCES (500) of operators' procedures, with ZooKeeper as the control; PROCEDURES=--help
 	compat-tests/procedures/run --count $(SEQUENCES) $(if $(RELEASED),--released $(RELEASED)) $(PROCEDURES)
 
-tenants-long: build ## five real clients held at one request a second for ten session timeouts; shares of two floods
+tenants-long: build ## five real clients throttled to one request per second for ten session timeouts; fairness between two heavy tenants
 	compat-tests/tenants/run --long
 
 hosts-long: build ## 50 agents under 20 changes a second; locks under ROUNDS (20) rounds of ten faults, 2 minutes each
 	compat-tests/hosts/run --long --rounds $(ROUNDS)
 
-agent-faults: build ## AGENT_FAULTS (200) on MariaDB and on MySQL 8.4, a quarter on MySQL 9; PostgreSQL; as root, 45 minutes; AGENT=--help
+agent-faults: build ## AGENT_FAULTS (200) faults on MariaDB and MySQL 8.4, fewer on MySQL 9; PostgreSQL; as root, 45 minutes; AGENT=--help
 	compat-tests/agent/run --long --faults $(AGENT_FAULTS) $(AGENT)
 	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-8.4 --faults $(AGENT_FAULTS))
 	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-9 --faults $$(($(AGENT_FAULTS) / 4)) --setups 3 --java 0)
 
-agent-recipes: build ## exact and interrupted copies, events, adoption and mistakes in setup, on each tested MariaDB and MySQL; as root, 10 minutes
+agent-recipes: build ## database copies, scheduled events, adoption and setup errors, on each tested MariaDB and MySQL; as root, 10 minutes
 	for database in mariadb mariadb-11.8 mysql-8.0 mysql-8.4 mysql-9; do compat-tests/agent/run \
 		exact interrupted adoption mistakes waiting_commits crashed_events tutorials --databases $$database || exit; done
 
 .PHONY: agent-everyday
-agent-everyday: build ## 150 steps of administrators and faults on MariaDB and MySQL 8.4; TLS, new hosts, hung logs, adoption; as root, 30 minutes
+agent-everyday: build ## 150 operator actions and faults on MariaDB and MySQL 8.4; TLS, new hosts, hung logs, adoption; as root, 30 minutes
 	for database in mariadb mysql-8.4; do compat-tests/agent/run tls hosts_come_and_go hung_log logins --databases $$database || exit; \
 		compat-tests/agent/run everyday --faults 150 --setups 3 --databases $$database || exit; done
 	compat-tests/agent/run live_pair --databases mysql-8.4
@@ -250,10 +250,10 @@ agent-everyday: build ## 150 steps of administrators and faults on MariaDB and M
 	compat-tests/agent/run --beside $(or $(RELEASED),$$(compat-tests/upgrade/program.py)) --databases mariadb mysql-8.4
 
 .PHONY: agent-procedures
-agent-procedures: build ## setup, adoption, new hosts, upgrade and removal with seeded slips, 60 runs on MariaDB and on MySQL 8.4; as root, 30 minutes
+agent-procedures: build ## agent procedures with random operator errors, 60 runs each on MariaDB and MySQL 8.4; as root, 30 minutes
 	compat-tests/agent/run missteps procedures --resume --databases mariadb mysql-8.4 $(if $(RELEASED),--previous $(RELEASED))
 
-agent-times: build ## seconds without a write after a switch, a dead database and a dead host, MySQL beside MariaDB; as root, 3 minutes
+agent-times: build ## write downtime after a switchover, a database crash and a host failure, on MySQL and MariaDB; as root, 3 minutes
 	compat-tests/agent/run faults --databases mariadb mysql-8.4 --kinds switch master_killed host_dies --setups 1 --java 0 --faults 12
 
 agent-tutorials: build ## the tutorials for MariaDB and MySQL, word for word, on eight hosts with systemd; as root
@@ -263,13 +263,13 @@ soak: build ## 2,000 sessions for SOAK_SECONDS (1800): memory and open files sta
 	compat-tests/chaos/soak
 
 .PHONY: memory-long
-memory-long: build build-disk-store ## each flood and all at once against members in control groups of MEMORY_MIB (192), with both stores
+memory-long: build build-disk-store ## memory-exhausting loads, alone and combined, in cgroups of MEMORY_MIB (192), with both stores
 	compat-tests/memory/run --long
 
 hostile: build ## attacks by clients, larger than in make gate; HOSTILE=--table compares with ZooKeeper
 	compat-tests/hostile/run $(HOSTILE)
 
-tls: build ## TLS in every composition of ZooKeeper and Paddock, with rolling restarts; four minutes
+tls: build ## TLS in every mix of ZooKeeper and Paddock servers, with rolling restarts; four minutes
 	compat-tests/tls/run --long
 	compat-tests/tls-chains/run --long
 
@@ -279,11 +279,11 @@ sasl: build ## four clients with passwords and Kerberos against ZooKeeper and Pa
 tls-clients: build ## six clients through TLS against nine setups of ZooKeeper and Paddock; a minute
 	compat-tests/tls-clients/run --long
 
-differential-long: build ## a million random requests to Java and Paddock, compared; half an hour
+differential-long: build ## compares ZooKeeper's and Paddock's responses to a million random requests; half an hour
 	compat-tests/differential/run --long
 
 .PHONY: archive-long
-archive-long: build ## four object stores and a mount, 100 restores after kills, the loss in a disaster, the archiver under load, 200 reconnects; 20 minutes
+archive-long: build ## four object stores and a mount, 100 restores after kills, data loss in a disaster, load, 200 reconnects; 20 minutes
 	compat-tests/archive/run --long
 
 .PHONY: incidents
@@ -294,11 +294,11 @@ incidents: build ## 32 incidents whose cause the log and `paddock status` must n
 environments-long: build ## about 200 sets of JVM flags and environment files through ZooKeeper's zkServer.sh and Paddock's
 	compat-tests/environments/run --long
 
-metrics-long: build build-disk-store ## Telegraf's input on `mntr` of Java and Paddock; minutes to build
+metrics-long: build build-disk-store ## Telegraf's input plugin against `mntr` of ZooKeeper and Paddock; takes minutes to build
 	compat-tests/metrics/run --long
 
 .PHONY: history-long
-history-long: build build-disk-store ## undo on a model (10000 cases), with both stores (UNDOS, 100) and into ZooKeeper; a tree from the feed after WRITES (1000000) writes
+history-long: build build-disk-store ## undo on a model, both stores (UNDOS, 100) and ZooKeeper; a change feed of WRITES (1000000) writes
 	UNDO_CASES=10000 $(CARGO) test --locked --lib backup::past
 	compat-tests/history/run --long
 
@@ -309,22 +309,22 @@ migration: build ## moves an ensemble of Java servers to Paddock and back under 
 	compat-tests/migration/run --rounds $(ROUNDS)
 
 .PHONY: migration-releases
-migration-releases: build ## five moves there and back from each old release, rolling and with a stop; resumes where it was stopped
+migration-releases: build ## five migrations and rollbacks for each old ZooKeeper release, both rolling and with downtime; resumable
 	compat-tests/migration/run --releases --rounds 5
 
 # The three Java servers have heaps of 3 GB; each member needs some 2 GB of disk.
-migration-large: build ## the same once with two million znodes and 10,000 sessions
+migration-large: build ## one migration and rollback with two million znodes and 10,000 sessions
 	compat-tests/migration/run --large
 
 packages-long: ## from a fresh clone: containers, the Debian package under systemd; as root
 	$(if $(filter file,$(origin PADDOCK)),env -u PADDOCK) compat-tests/packages/run --long
 
 .PHONY: platforms
-platforms: ## of that only the packages with glibc 2.17, for arm64 under qemu, and the RPM under systemd; as root
+platforms: ## the part of packages-long that tests glibc 2.17, arm64 under qemu, and the RPM under systemd; as root
 	compat-tests/packages/run --long platform
 
 .PHONY: kubernetes
-kubernetes: build ## image and chart under a kubelet: install, upgrade, lost claims, the takeover from Bitnami's chart; as root, 20 minutes
+kubernetes: build ## image and chart under a kubelet: install, upgrade, lost PVCs, migration from Bitnami's chart; as root, 20 minutes
 	$(if $(RELEASED),RELEASED=$(RELEASED)) compat-tests/kubernetes/run
 
 .PHONY: hadoop
