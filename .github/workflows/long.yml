@@ -79,3 +79,7 @@ jobs:
         with:
           name: logs-${{ matrix.target }}
           path: target/long
+      - uses: ./.github/actions/keep-logs
+        if: failure()
+        with:
+          name: test-logs-${{ matrix.target }}

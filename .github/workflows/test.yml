@@ -29,3 +29,9 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/tools
       - run: .ci/run
+        # This is below the job's limit, so that the logs of a hung run are uploaded too.
+        timeout-minutes: 80
+      - uses: ./.github/actions/keep-logs
+        if: failure()
+        with:
+          name: test-logs

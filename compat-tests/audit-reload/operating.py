@@ -40,7 +40,7 @@ def refused(call, *arguments, **named):
         call(*arguments, **named)
     except zk.Refused as error:
         return error.code
-    except (zk.Closed, ConnectionError):
+    except (zk.Closed, zk.Expired, ConnectionError):
         return "closed"
     raise AssertionError(f"{call.__name__}{arguments} was not refused")
 

@@ -3,6 +3,7 @@ import threading
 import time
 
 import zkwire as zk
+from members import wait_for
 
 SESSION_MS = 10000
 RETRY_SECONDS = 0.05
@@ -22,6 +23,10 @@ class Writer(threading.Thread):
         self.failure = None
         self.ends = threading.Event()
         self.session = (0, bytes(16))
+
+    def start(self):
+        super().start()
+        wait_for(lambda: self.acknowledged or not self.is_alive(), "the first acknowledged write", 60)
 
     def run(self):
         sids = list(self.ensemble.servers)
@@ -69,6 +74,10 @@ class Creator(threading.Thread):
         self.acknowledged = []
         self.number = 0
         self.ends = threading.Event()
+
+    def start(self):
+        super().start()
+        wait_for(lambda: self.acknowledged or not self.is_alive(), "the first acknowledged write", 60)
 
     def run(self):
         sids = list(self.ensemble.servers)

@@ -51,8 +51,10 @@ def refuses(ensemble, sid, session):
     try:
         ensemble.client(sid, session=session).abandon()
         return False
-    except zk.Closed as closed:
-        return "is not known" in str(closed)
+    except zk.Expired:
+        return True
+    except zk.Closed:
+        return False
 
 
 def last_zxid(ensemble, sid):

@@ -26,7 +26,7 @@ def refuses(server, client_is_patient, session=(0, bytes(16))):
     try:
         zk.Client(server.host, server.port, 4000, session, 5, read_only=client_is_patient).abandon()
         return False
-    except (OSError, zk.Closed):
+    except (OSError, zk.Closed, zk.Expired):
         return True
 
 

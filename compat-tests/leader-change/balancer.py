@@ -52,7 +52,7 @@ class Clients:
                 try:
                     self.hold(zk.Client(servers.HOST, self.port, SESSION_MS, key.data.session))
                     self.moved += 1
-                except (OSError, zk.Closed) as error:
+                except (OSError, zk.Closed, zk.Expired) as error:
                     self.failures.append(f"a reconnect: {error!r}")
 
     def open_sessions(self) -> None:

@@ -21,6 +21,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from xml.etree import ElementTree
 
+import failures
 import servers
 import stage
 from waiting import wait_for
@@ -56,6 +57,7 @@ def run_case(case: Case, folder: pathlib.Path, keep: bool) -> None:
         case(folder)
     finally:
         servers.kill_all()
+    failures.check()
     if not keep:
         shutil.rmtree(folder, ignore_errors=True)
 
@@ -107,7 +109,7 @@ def main(cases: Cases, long_cases: Cases = (), *, parser: argparse.ArgumentParse
     offered = list(known if options.long else short)
     if substrings:
         chosen = [title for title in offered if not words or any(word in title for word in words)]
-        unknown = [] if chosen else options.names
+        unknown = [] if chosen else words
     else:
         chosen = words or offered
         unknown = [word for word in words if word not in known]

@@ -16,6 +16,7 @@ import subprocess
 import time
 
 import deps
+import failures
 import stage
 
 HOST = "127.0.0.1"
@@ -92,11 +93,17 @@ def four_letter(server, word, seconds=5):
 
 def launch(command, folder, log_path, **streams):
     """Starts a process that does not outlive this one; what it says goes to its log but for the given `streams`."""
+    failures.scan_log(log_path)
     with open(log_path, "ab") as log:
         streams = {"stdin": subprocess.DEVNULL, "stdout": log, **streams}
         process = subprocess.Popen(command, cwd=folder, stderr=log, start_new_session=own_sessions, **streams)
     _launched.append(process)
     return process
+
+
+def launched():
+    """The processes that `launch` has started so far."""
+    return list(_launched)
 
 
 class Server:
@@ -125,6 +132,7 @@ class Server:
             shutil.rmtree(self.folder, ignore_errors=True)
         self.folder.mkdir(parents=True, exist_ok=True)
         self.log_path = self.folder / "server.log"
+        failures.scan_log(self.log_path)
         self.config_path = self.folder / "zoo.cfg"
         # The server rewrites it: the first one is the last that is written here.
         self.keeps_config = False
@@ -229,6 +237,8 @@ class Server:
             return self.process.wait(seconds)
         except subprocess.TimeoutExpired:
             raise ServerError(f"{self.kind} server still runs after {seconds} s\n{self.log_tail()}") from None
+        finally:
+            failures.scan_log(self.log_path)
 
     def _end(self, sign, seconds):
         if self.process is None:
@@ -249,12 +259,14 @@ class Server:
     def __exit__(self, *_):
         if self.running():
             self.kill()
+        failures.scan_log(self.log_path)
 
 
 @atexit.register
-def kill_all():
-    """Kills every server of this process that still runs."""
+def kill_all(spare=()):
+    """Kills every server of this process that still runs, except for the processes in `spare`."""
     for process in list(_launched):
-        if process.poll() is None:
+        if process not in spare and process.poll() is None:
             process.kill()
             process.wait(STOP_SECONDS)
+    failures.scan_logs()

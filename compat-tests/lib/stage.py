@@ -14,7 +14,8 @@ import sys
 import threading
 import time
 import tomllib
-import traceback
+
+import failures
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TESTS = ROOT / "compat-tests"
@@ -22,6 +23,8 @@ DEPS = TESTS / ".deps"
 WORK = TESTS / ".work"
 SKIPPED = 77
 RETRY_PREFIX = "unsteady: "
+# The name of the running stage. pytest sets it before each test.
+current = pathlib.Path(sys.argv[0]).resolve().parent.name
 
 
 class Missing(Exception):
@@ -77,10 +80,18 @@ class Stage:
         self.left_out = left_to_long(name)
         random.seed(default_seed())
         self.lock = threading.RLock()
+        self.titles = []
+        self.active = []
+        failures.watch_threads()
         # A terminated stage must still run the interpreter's exit handlers, which end the servers.
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+        signal.signal(signal.SIGTERM, self.terminate)
         shutil.rmtree(self.work, ignore_errors=True)
         self.work.mkdir(parents=True)
+
+    def terminate(self, *_):
+        for title in list(self.active):
+            os.write(2, f"FAILED {title}: terminated\n".encode())
+        sys.exit(143)
 
     def case(self, title, function, *arguments, **named):
         """Runs one case; an exception is a failure, Missing a skip. Returns what the case returned, or None."""
@@ -89,16 +100,21 @@ class Stage:
                 print(f"long   {title}", flush=True)
             return None
         began = time.monotonic()
+        self.titles.append(title)
+        self.active.append(title)
         try:
             answer = function(*arguments, **named)
+            failures.check()
         except Missing as missing:
             self.skip(title, missing)
             return None
-        except Exception:
+        except Exception as error:
             with self.lock:
                 self.failed += 1
-                print(f"FAILED {title}\n{traceback.format_exc()}", flush=True)
+                print(f"FAILED {title}\n{failures.describe(error, time.monotonic() - began)}", flush=True)
             return None
+        finally:
+            self.active.remove(title)
         with self.lock:
             self.passed += 1
             print(f"ok     {title} ({time.monotonic() - began:.1f} s)", flush=True)
@@ -113,10 +129,15 @@ class Stage:
                 self.skipped += 1
                 print(f"skip   {title}: {why}", flush=True)
 
-    def finish(self):
-        """Prints the last line and ends the process with the stage's exit code."""
-        if self.passed + self.failed + self.skipped == 0:
-            self.failed = 1
+    def finish(self, selection=""):
+        """Prints the last line and ends the process with the stage's exit code. Some case's title must contain `selection`."""
+        # The exit handlers kill the servers, so a thread that fails from now on does not indicate a fault.
+        threading.excepthook = threading.__excepthook__
+        if late := failures.take():
+            self.failed += 1
+            print(f"FAILED {self.name}: after the last case\n{late}", flush=True)
+        if self.passed + self.failed + self.skipped == 0 or (selection and not any(selection in title for title in self.titles)):
+            self.failed += 1
             print(f"FAILED {self.name}: the selection has no case", flush=True)
         if self.failed == 0 and not self.keep:
             shutil.rmtree(self.work, ignore_errors=True)
@@ -151,7 +172,7 @@ def ensemble_timeouts(tick_ms: int) -> dict[str, str]:
     if os.environ.get("QUICK") != "true":
         return {}
     stages = tomllib.loads((TESTS / "stages.toml").read_text())["stages"]
-    if not stages.get(pathlib.Path(sys.argv[0]).resolve().parent.name, {}).get("stable_leader"):
+    if not stages.get(current, {}).get("stable_leader"):
         return {}
     return {
         # A failed election can last initLimit, so this stays below the time for which cases wait for a leader.

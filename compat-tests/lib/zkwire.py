@@ -34,11 +34,15 @@ class Refused(Exception):
 
 
 class Closed(Exception):
-    """The server closed the connection, or the session is gone."""
+    """The server closed the connection."""
 
 
-class Expired(Closed):
+class Expired(Exception):
     """The session that the client came with is gone."""
+
+
+class WrongXid(Exception):
+    """A reply does not belong to the oldest unanswered request."""
 
 
 def buffer(value):
@@ -147,6 +151,8 @@ class Client:
         self._send(body)
         reader = Reader(self._frame())
         _, self.timeout_ms, session_id = struct.unpack(">iiq", reader.take(16))
+        if self.timeout_ms <= 0 and not session[0]:
+            raise Closed("the server refused a new session")
         if self.timeout_ms <= 0:
             raise Expired(f"session 0x{session[0]:x} is not known to the server")
         self.session = (session_id, reader.buffer())
@@ -189,7 +195,7 @@ class Client:
         xid = self.submit(code, body)
         reply = self.receive()
         if reply.xid != xid:
-            raise Closed(f"reply to {reply.xid}, expected {xid}")
+            raise WrongXid(f"reply to {reply.xid}, expected {xid}")
         if reply.error != 0:
             raise Refused(reply.error, what)
         return reply

@@ -1,0 +1,148 @@
+"""The pytest plug-in of the process tests: selection, shared fixtures, failure reports and the summary line."""
+import collections
+import os
+import pathlib
+import random
+import signal
+import time
+from collections.abc import Generator, Iterator
+
+import failures
+import pytest
+
+from . import Ensemble, Server, servers, stage, zk
+
+LONG_SECONDS = 6 * 3600
+STARTED = pytest.StashKey[float]()
+
+# Assertions in the helper modules of a stage also show their values.
+pytest.register_assert_rewrite("compat-tests")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--long", action="store_true", help="also run the tests that are marked as long")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config: pytest.Config) -> None:
+    # A terminated run must still stop its servers.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if not config.option.basetemp:
+        # pytest empties this directory, so stages that run in parallel need one each.
+        first = pathlib.Path(config.args[0].partition("::")[0]).resolve()
+        config.option.basetemp = stage.WORK / "pytest" / (first if first.is_dir() else first.parent).name
+        config.option.basetemp.parent.mkdir(parents=True, exist_ok=True)
+
+
+def is_selected(item: pytest.Item) -> bool:
+    named = {argument.partition("::")[2] for argument in item.config.args}
+    if named & {item.name, item.name.partition("[")[0]}:
+        return True
+    if item.get_closest_marker("long"):
+        return item.config.getoption("long")
+    return not (item.get_closest_marker("slow") and os.environ.get("QUICK") == "true")
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
+    items[:] = filter(is_selected, items)
+    for item in items:
+        if item.get_closest_marker("long") and not item.get_closest_marker("timeout"):
+            item.add_marker(pytest.mark.timeout(LONG_SECONDS))
+
+
+def checked_phase() -> Generator[None, None, None]:
+    try:
+        yield
+    except stage.Missing as missing:
+        pytest.skip(str(missing))
+    finally:
+        failures.check()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None, None, None]:
+    stage.current = item.path.parent.name
+    item.stash[STARTED] = time.monotonic()
+    seed = int(os.environ.get("SEED") or stage.default_seed())
+    random.seed(seed)
+    item.add_report_section("setup", "seed", f"SEED={seed}")
+    yield from checked_phase()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None, None, None]:
+    yield from checked_phase()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown() -> Generator[None, None, None]:
+    yield from checked_phase()
+
+
+def forbid_skip_in_ci(report: pytest.TestReport | pytest.CollectReport) -> None:
+    if report.skipped and stage.in_ci():
+        report.outcome = "failed"
+        report.longrepr = f"A skip is a failure with CI=true: {report.longreprtext}"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    report = yield
+    forbid_skip_in_ci(report)
+    return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    forbid_skip_in_ci(report)
+    if report.failed:
+        tails = failures.log_tails(time.monotonic() - item.stash[STARTED])
+        report.sections += [(f"end of {path}", text) for path, text in tails.items()]
+    return report
+
+
+def pytest_unconfigure(config: pytest.Config) -> None:
+    """Prints the last line in the form that compat-tests/run and tools/long read. A stage script counts with all its cases."""
+    terminal = config.pluginmanager.get_plugin("terminalreporter")
+    counts: collections.Counter[str] = collections.Counter()
+    for category in ("passed", "failed", "error", "skipped"):
+        for report in terminal.stats.get(category, []):
+            counts.update(dict(getattr(report, "user_properties", ())).get("cases", {report.outcome: 1}))
+    if counts:
+        terminal.write_line(f"{counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _kill_processes_of_module() -> Iterator[None]:
+    yield
+    servers.kill_all()
+
+
+@pytest.fixture(autouse=True)
+def _kill_processes_of_test(tmp_path: pathlib.Path) -> Iterator[None]:
+    """Depends on `tmp_path`, so that the processes end before pytest removes their files."""
+    shared = servers.launched()
+    yield
+    servers.kill_all(spare=shared)
+
+
+@pytest.fixture
+def server(tmp_path: pathlib.Path) -> Server:
+    """A running standalone Paddock server."""
+    return Server("paddock", tmp_path / "server").start()
+
+
+@pytest.fixture
+def client(server: Server) -> Iterator[zk.Client]:
+    """A session on `server`."""
+    session = zk.Client(server.host, server.port)
+    yield session
+    session.abandon()
+
+
+@pytest.fixture
+def ensemble(tmp_path: pathlib.Path) -> Ensemble:
+    """Three running Paddock servers that have elected a leader."""
+    return Ensemble("paddock", tmp_path / "ensemble").start()
