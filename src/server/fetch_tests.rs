@@ -16,7 +16,7 @@ use super::disk::command::Command;
 use super::event_writer::EventWriter;
 use super::node::Node;
 use super::repair::Repairs;
-use super::{settings, timers};
+use super::{settings, sweep};
 use crate::admin::{FourLetterWords, Word};
 use crate::config::{MemoryPlan, Settings};
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -414,7 +414,7 @@ fn the_sweep_removes_a_container_that_is_not_cached() {
     let (stalled, count) = (server.engine.disk.write(), || server.node.shared.tree.read().node_count());
     let before = count();
     sweep.container_check_interval_ms = 1;
-    server.runtime.spawn(timers::sweep(Arc::clone(&server.node), sweep, server.context.fetcher.clone()));
+    server.runtime.spawn(sweep::run(Arc::clone(&server.node), sweep, server.context.fetcher.clone()));
     until(|| server.figures().open_views == 1);
     client.call(set("/hot", b"meanwhile"));
     drop(stalled);

@@ -20,6 +20,7 @@ mod queues;
 mod repair;
 mod settings;
 mod start;
+mod sweep;
 #[cfg(test)]
 mod testing;
 mod timers;

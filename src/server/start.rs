@@ -38,7 +38,7 @@ use super::process::{notify, open_files};
 use super::repair::recover::{Data, RecoveredData, recover};
 use super::repair::rewrite::RepairState;
 use super::repair::{Repairs, scrub};
-use super::{disk_store, http, memory, settings, timers};
+use super::{disk_store, http, memory, settings, sweep, timers};
 use crate::admin::CommandResponder;
 use crate::config::{Loaded, MemoryPlan, Settings, Values, settle_nearby};
 use crate::database::{Journal, RestoredDatabase};
@@ -322,7 +322,7 @@ async fn serve(
 fn start_timers(node: &Arc<Node>, data: &Data, settings: &Settings, fetcher: Option<Arc<Fetcher>>) {
     tokio::spawn(timers::tick(Arc::clone(node), i64::from(settings.session.tick_time_ms)));
     tokio::spawn(memory::watch(Arc::clone(node)));
-    tokio::spawn(timers::sweep(Arc::clone(node), settings.tree.clone(), fetcher));
+    tokio::spawn(sweep::run(Arc::clone(node), settings.tree.clone(), fetcher));
     if let Some((period, purger)) =
         settings.storage.purge_interval().zip(purge::Purger::new(&data.fs, &data.directories, &settings.storage))
     {

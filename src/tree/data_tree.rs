@@ -529,6 +529,10 @@ impl DataTree {
         self.ephemerals.get(&session.0).into_iter().flat_map(|owned| &owned.ids).map(|&id| self.store.path(id))
     }
 
+    pub(crate) fn ephemeral_count_of(&self, session: SessionId) -> usize {
+        self.ephemerals.get(&session.0).map_or(0, |owned| owned.ids.len())
+    }
+
     /// Bytes of the list of a session's ephemerals.
     #[must_use]
     pub fn ephemeral_bytes_of(&self, session: SessionId) -> usize {
@@ -544,21 +548,6 @@ impl DataTree {
     #[must_use]
     pub fn ephemeral_count(&self) -> usize {
         self.ephemerals.values().map(|owned| owned.ids.len()).sum()
-    }
-
-    /// Containers and TTL znodes that may be due for removal at `now_ms` (docs/protocol/client.md §6.5), by path, at most `most` of them.
-    /// A container that never had a child is kept for `never_used_ms`, for ever if that is 0.
-    #[must_use]
-    pub fn reapable(&self, now_ms: i64, never_used_ms: i64, most: usize) -> Vec<String> {
-        if let Some(frozen) = self.freeze() {
-            return frozen.reapable(now_ms, never_used_ms, most);
-        }
-        let due = self.containers.iter().chain(&self.ttls).filter(|&&id| {
-            let stat = self.store.stat(id);
-            self.store.child_count(id) == 0
-                && self.rules.kind(stat.ephemeral_owner).is_due(now_ms - stat.mtime, stat.cversion, never_used_ms)
-        });
-        due.take(most).map(|&id| self.store.path(id)).collect()
     }
 
     /// All paths that have a quota.

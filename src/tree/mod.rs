@@ -16,6 +16,7 @@ mod path_arena;
 mod path_table;
 pub mod quota;
 mod quota_usage;
+pub(crate) mod reaping;
 pub mod recent_events;
 pub mod scan;
 mod slab;

@@ -11,6 +11,7 @@ use crate::tree::acl::{AclId, AclList, AclTable};
 use crate::tree::data_tree::DataTree;
 use crate::tree::digest::node_digest;
 use crate::tree::path;
+use crate::tree::reaping::DUE_BYTES_MAX;
 use crate::tree::stat::{CONTAINER_OWNER, OwnerRules};
 
 /// Receives a znode, and returns whether it wants the next.
@@ -189,14 +190,16 @@ impl FrozenTree {
     #[must_use]
     pub fn reapable(&self, now_ms: i64, never_used_ms: i64, most: usize) -> Vec<String> {
         let mut due = Vec::new();
+        let mut path_bytes = 0;
         // Containers and TTL znodes have negative owner values.
         self.scan(&layout::number_key(OWNED, CONTAINER_OWNER), &[OWNED + 1], &mut |key, mut value| {
             let entry = layout::split_number_key(key).zip(layout::take_numbers(&mut value));
             let ((owner, path), [mtime, cversion, child_count]) = sound(&*self.engine, key, entry);
             if due.len() < most && child_count == 0 && self.rules.kind(owner).is_due(now_ms - mtime, cversion as i32, never_used_ms) {
                 due.push(path.to_owned());
+                path_bytes += path.len();
             }
-            due.len() < most
+            due.len() < most && path_bytes < DUE_BYTES_MAX
         });
         due
     }
