@@ -154,6 +154,10 @@ impl PendingGrowth {
         }
     }
 
+    pub(super) fn shrink_to(&mut self, kept: usize) {
+        self.changes.shrink_to(kept);
+    }
+
     /// Whether a refusal is to be logged. `now_ms` is the leader's clock.
     pub(super) fn may_warn(&mut self, now_ms: i64) -> bool {
         let is_due = !self.warned_ms.is_some_and(|warned_ms| (0..WARNING_INTERVAL_MS).contains(&(now_ms - warned_ms)));

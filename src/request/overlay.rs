@@ -116,6 +116,8 @@ pub struct Overlay {
     owned: BTreeSet<(i64, u64)>,
     /// The pending growth of each owner's list of znode paths, in bytes. Zero entries are removed.
     listed_bytes: BTreeMap<i64, i64>,
+    /// The sessions whose applied ephemerals a pending close deletes, each with the number of one change of that close.
+    closed: BTreeMap<i64, u64>,
     hasher: FixedState,
     digest: u64,
     undo: Option<Mark>,
@@ -142,6 +144,7 @@ impl Overlay {
             newest: HashTable::new(),
             owned: BTreeSet::new(),
             listed_bytes: BTreeMap::new(),
+            closed: BTreeMap::new(),
             hasher,
             digest,
             undo: None,
@@ -176,8 +179,12 @@ impl Overlay {
             return self.change(number).record.clone();
         }
         let znode = tree.get(key)?;
+        let stat = znode.stat_fields();
+        if self.closed.contains_key(&stat.ephemeral_owner) {
+            return None;
+        }
         Some(Record {
-            stat: znode.stat_fields(),
+            stat,
             child_count: znode.child_count(),
             acl: Arc::clone(znode.acl()),
             data_len: znode.data_len(),
@@ -212,6 +219,31 @@ impl Overlay {
         self.changes.push_back(PendingChange { zxid, path, hash, owner, listed_bytes, record: new, before });
     }
 
+    /// Treats the owner's applied znodes as deleted by the most recent change. `digest` is the sum of their digests.
+    pub(super) fn hide_ephemerals(&mut self, owner: i64, digest: u64) {
+        self.closed.insert(owner, self.numbers().end - 1);
+        self.digest = self.digest.wrapping_sub(digest);
+    }
+
+    /// Forgets what was attached to changes that are no longer pending.
+    #[inline]
+    fn keep_only_pending(&mut self) {
+        let pending = self.numbers();
+        if !self.closed.is_empty() {
+            self.closed.retain(|_, number| pending.contains(number));
+        }
+        self.usage.keep_only(pending.clone());
+        self.growth.keep_only(pending);
+    }
+
+    /// Releases the unused capacity beyond `kept` changes that a burst has left.
+    pub(crate) fn shrink_to(&mut self, kept: usize) {
+        self.changes.shrink_to(kept);
+        self.newest.shrink_to(kept, |&number| self.changes[(number - self.first) as usize].hash);
+        self.usage.shrink_to(kept);
+        self.growth.shrink_to(kept);
+    }
+
     /// Charges the most recent change's growth to a quota.
     pub(super) fn count_usage(&mut self, quota: &str, growth: Growth) {
         self.usage.add(self.numbers().end - 1, quota, growth);
@@ -240,7 +272,7 @@ impl Overlay {
         self.undo.is_some()
     }
 
-    fn numbers(&self) -> Range<u64> {
+    pub(super) fn numbers(&self) -> Range<u64> {
         self.first..self.first + self.changes.len() as u64
     }
 
@@ -303,8 +335,7 @@ impl Overlay {
                 }
             }
         }
-        self.usage.keep_only(self.numbers());
-        self.growth.keep_only(self.numbers());
+        self.keep_only_pending();
         self.digest = mark.digest;
     }
 
@@ -320,8 +351,7 @@ impl Overlay {
         self.changes.drain(..count);
         self.first += count as u64;
         self.paths.forget_before(self.changes.front().map_or(self.paths.end(), |change| change.path.start));
-        self.usage.keep_only(self.numbers());
-        self.growth.keep_only(self.numbers());
+        self.keep_only_pending();
         if self.changes.is_empty() {
             debug_assert!(self.newest.is_empty() && self.owned.is_empty() && self.listed_bytes.is_empty(), "an index outlives its changes");
             self.digest = tree_digest;
@@ -405,6 +435,18 @@ mod tests {
             assert_eq!([zxid - 3, zxid - 2].map(|zxid| overlay.record(&tree, &path(zxid)).is_some()), [false, zxid > 2]);
             assert!(overlay.paths.text.len() < 2 * PATH_BYTES_KEPT);
         }
+    }
+
+    #[test]
+    fn shrinking_after_a_burst_keeps_the_pending_changes() {
+        let tree = DataTree::new(1, OwnerRules::default(), true);
+        let mut overlay = Overlay::new(1, tree.digest());
+        (0..10_000).for_each(|index| overlay.put(Zxid(1), &format!("/{index}"), None, None));
+        overlay.put(Zxid(2), "/zookeeper", None, None);
+        overlay.applied(Zxid(1), tree.digest());
+        overlay.shrink_to(10);
+        assert!(overlay.changes.capacity() + overlay.newest.capacity() < 50);
+        assert!(overlay.record(&tree, "/zookeeper").is_none());
     }
 
     #[test]

@@ -2,7 +2,6 @@
 //! (docs/protocol/client.md §4.3, `PrepRequestProcessor`).
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 
 use super::auth::AuthRules;
 use super::decode::{Write, is_ephemeral, is_sequential};
@@ -137,7 +136,7 @@ impl Prepare<'_> {
         if self.rules.skip_acl || record.acl.allows(wanted, self.identities) { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
     }
 
-    fn existing(&self, path: &str) -> Result<Record, ErrorCode> {
+    pub(super) fn existing(&self, path: &str) -> Result<Record, ErrorCode> {
         self.overlay.record(self.tree, path).ok_or(ErrorCode::NO_NODE)
     }
 
@@ -169,7 +168,7 @@ impl Prepare<'_> {
         if matches!(self.tree.rules().kind(parent.stat.ephemeral_owner), OwnerKind::Ephemeral(_)) {
             return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
         }
-        if matches!(self.tree.rules().kind(owner), OwnerKind::Ephemeral(_)) {
+        if matches!(self.tree.rules().kind(owner), OwnerKind::Ephemeral(_)) && self.rules.close_session_txn {
             self.check_ephemerals(&path)?;
         }
         let growth = Growth { znodes: 1, bytes: data.as_deref().map_or(0, <[u8]>::len) as i64 };
@@ -208,7 +207,7 @@ impl Prepare<'_> {
             let session = self.session;
             let text = format!(
                 "a create is refused: the paths of the ephemeral znodes of session {session} would total {bytes} bytes, but jute.maxbuffer \
-                 allows {limit}. Use more sessions"
+                 allows {limit}. Use more sessions, or set closeSessionTxn.enabled=false on all servers"
             );
             findings::count(Code::RequestTooLarge, &text);
             self.rules.limit_error()
@@ -281,10 +280,14 @@ impl Prepare<'_> {
         Ok((OpCode::DELETE, Body::Delete(records::DeleteTxn { path: Some(path) })))
     }
 
-    fn note_deleted(&mut self, parent_path: &str, parent: Record, path: &str, node: &Record) {
+    pub(super) fn note_children_deleted(&mut self, parent_path: &str, parent: Record, count: u32) {
         let stat = StatFields { pzxid: self.zxid.0.max(parent.stat.pzxid), ..parent.stat };
-        let child_count = parent.child_count.saturating_sub(1);
+        let child_count = parent.child_count.saturating_sub(count);
         self.restate(parent_path, parent, stat, child_count);
+    }
+
+    pub(super) fn note_deleted(&mut self, parent_path: &str, parent: Record, path: &str, node: &Record) {
+        self.note_children_deleted(parent_path, parent, 1);
         self.overlay.put(self.zxid, path, Some(node.into()), None);
         self.overlay.count_growth(-self.footprint_of(path, parent_path.len(), node));
         self.note_usage(path, Growth { znodes: -1, bytes: -(node.data_len as i64) });
@@ -364,27 +367,6 @@ impl Prepare<'_> {
         self.allowed(&node, perms::READ)?;
         let version = next_version(node.stat.version, request.version)?;
         Ok((OpCode::CHECK, Body::Check(records::CheckVersionTxn { path: Some(path), version })))
-    }
-
-    /// Closes the session and deletes its ephemerals: the applied ones, with pending creates and without pending deletes.
-    fn close_session(&mut self) -> Body<'static> {
-        let mut paths: BTreeSet<String> = self.tree.ephemerals_of(self.session);
-        for (path, will_exist) in self.overlay.changes_of(self.session.0) {
-            if will_exist {
-                paths.insert(path.to_owned());
-            } else {
-                // Another session may have recreated the path, and then owns it.
-                paths.remove(path);
-            }
-        }
-        for path in &paths {
-            let parent_path = path::split(path).map_or("", |(parent, _)| parent);
-            if let (Ok(parent), Ok(node)) = (self.existing(parent_path), self.existing(path)) {
-                self.note_deleted(parent_path, parent, path, &node);
-            }
-        }
-        let paths2_delete = Some(paths.into_iter().map(|path| Some(path.into())).collect());
-        Body::CloseSession(self.rules.close_session_txn.then_some(records::CloseSessionTxn { paths2_delete }))
     }
 
     /// Enforces hard limits; soft ones refuse nothing (docs/protocol/client.md §9).
@@ -544,6 +526,33 @@ mod tests {
         assert_eq!(close.paths2_delete, Some(vec![Some("/mine".into()), Some("/pending".into())]));
     }
 
+    #[test]
+    fn a_pending_close_hides_its_ephemerals_with_one_change_per_parent() {
+        let mut bench = Bench::new(WriteRules { close_session_txn: true, ..WriteRules::default() });
+        bench.apply(create("/a", b"", 0));
+        bench.apply(create("/lock", b"", 1));
+        (0..100).for_each(|_| bench.apply(create("/a/", b"data", 3)));
+        bench.prepare(SESSION, Write::CloseSession).expect("a close never fails");
+        assert_eq!(bench.overlay.numbers().count(), 2);
+        let other = SessionId(8);
+        assert_eq!(bench.prepare(other, set("/lock", b"")).err(), Some(ErrorCode::NO_NODE));
+        bench.prepare(other, create("/lock", b"", 1)).expect("the path is free");
+        bench.prepare(other, delete("/a")).expect("the parent is empty");
+        let digest = bench.overlay.digest();
+        let Ok((_, Body::CloseSession(Some(again)))) = bench.prepare(SESSION, Write::CloseSession) else { panic!("a close txn") };
+        assert_eq!(again.paths2_delete, Some(Vec::new()), "a repeated close must not delete the new holder's lock");
+        assert_eq!(bench.overlay.digest(), digest);
+    }
+
+    #[test]
+    fn without_a_list_in_the_close_txn_ephemerals_have_no_size_limit() {
+        let mut bench = Bench::new(WriteRules { close_session_txn: false, ..WriteRules::default() });
+        let path = format!("/{}", "x".repeat(EPHEMERAL_BYTES_PER_SESSION_MAX / 1000));
+        (0..1100).for_each(|_| bench.apply(create(&path, b"", 3)));
+        bench.apply(Write::CloseSession);
+        assert_eq!(bench.tree.ephemeral_count(), 0);
+    }
+
     /// Applies a create as any leader could have made it, with the name as it is.
     fn apply_create(bench: &mut Bench, path: &str, parent_c_version: i32) {
         let (kind, Body::Create(made)) = bench.prepare(SESSION, create(path, b"", 0)).expect("free") else { panic!("a create") };
@@ -595,7 +604,7 @@ mod tests {
 
     #[test]
     fn the_ephemerals_of_a_session_have_a_limit() {
-        let mut bench = Bench::new(WriteRules::default());
+        let mut bench = Bench::new(WriteRules { close_session_txn: true, ..WriteRules::default() });
         let name = |first: char, len: usize| format!("/{first}{}", "x".repeat(len - 2));
         for first in 'a'..='g' {
             bench.apply(create(&name(first, EPHEMERAL_BYTES_PER_SESSION_MAX / 8 - 4), b"", 1));

@@ -58,6 +58,10 @@ impl PendingUsage {
         true
     }
 
+    pub(super) fn shrink_to(&mut self, kept: usize) {
+        self.changes.shrink_to(kept);
+    }
+
     fn may_warn(&mut self, quota: &str, now_ms: i64) -> bool {
         let is_recent = |warned_ms: &i64| (0..WARNING_INTERVAL_MS).contains(&(now_ms - warned_ms));
         if self.warned_ms.get(quota).is_some_and(is_recent) {

@@ -19,6 +19,9 @@ use crate::proto::records::data::{Acl, Stat};
 use crate::proto::records::txn as records;
 use crate::proto::txn::{Body, Txn, TxnHeader};
 
+/// A closeSession without a list builds this many paths at a time, because its session may own most of the tree.
+const UNLISTED_PATHS_MAX: usize = 1024;
+
 /// Where to find the ACL that decides who may receive a watch event.
 #[derive(Clone, Copy)]
 enum Guarded<'a> {
@@ -258,10 +261,13 @@ impl DataTree {
             }
         }
         let pzxid = listed.and_then(|_| self.history_before(zxid)).unwrap_or(zxid);
-        let owned: BTreeSet<String> = self.ephemerals_of(SessionId(header.client_id));
-        for path in &owned {
-            if self.apply_delete(zxid, pzxid, path, observer) == Applied::Deleted {
-                observer.ephemeral_deleted(SessionId(header.client_id), path, zxid);
+        let session = SessionId(header.client_id);
+        for _ in 0..self.ephemeral_count_of(session).div_ceil(UNLISTED_PATHS_MAX) {
+            let owned: BTreeSet<String> = self.ephemeral_paths(session).take(UNLISTED_PATHS_MAX).collect();
+            for path in &owned {
+                if self.apply_delete(zxid, pzxid, path, observer) == Applied::Deleted {
+                    observer.ephemeral_deleted(session, path, zxid);
+                }
             }
         }
         self.apply_session(header, None)
