@@ -66,6 +66,9 @@ impl Replica {
             }
             slice_bytes += payload.len();
             let txn = Txn::decode(payload).expect("a committed txn was encoded by a server");
+            if matches!(txn.body, Body::CloseSession(None)) {
+                slice_bytes += tree.ephemeral_bytes_of(SessionId(txn.header.client_id));
+            }
             if !self.apply_one(&mut tree, &mut watches, &txn, now, effects) {
                 effects.foreign_txn(&txn.body, payload.len());
             }

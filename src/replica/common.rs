@@ -22,6 +22,8 @@ pub(super) struct Common {
     pub(super) sessions: SessionTable,
     pub(super) local_sessions: LocalSessionTable,
     pub(super) syncs: Syncs,
+    /// The estimated memory of the session closes that this server proposes at a time while it leads.
+    pub(super) close_batch_bytes: usize,
     pub(super) last_client: LastClient,
     /// The id of the latest sync passed to Zab. Ids are never reused, so a late confirmation cannot match a newer sync.
     last_sync: SyncId,
@@ -43,6 +45,7 @@ impl Common {
             sessions: table,
             local_sessions: LocalSessionTable::new(settings.local_sessions, settings.server_id, settings.tick_time_ms, now),
             syncs: Syncs::default(),
+            close_batch_bytes: super::leader::closes::BATCH_BYTES,
             last_client: LastClient::default(),
             last_sync: SyncId(0),
             over_quota: Vec::new(),

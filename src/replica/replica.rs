@@ -118,6 +118,17 @@ impl Replica {
         Self::new(common, Role::Idle { looking_since_ms: None }, shared)
     }
 
+    /// Makes this server propose one session close at a time, so that a simulation with few znodes exercises the queue of closes.
+    #[doc(hidden)]
+    pub fn close_sessions_one_by_one(&mut self) {
+        self.common.close_batch_bytes = 1;
+    }
+
+    /// Whether session closes are waiting to be proposed. Each call of [`Self::handle`] tries to propose them.
+    pub(crate) fn has_queued_closes(&self) -> bool {
+        matches!(&self.role, Role::Leading(leading) if !leading.closes.is_empty())
+    }
+
     fn new(common: Common, role: Role, shared: Arc<Shared>) -> Self {
         Self {
             shared,

@@ -5,6 +5,7 @@
 
 use super::effects::Effects;
 use super::input::Now;
+use super::leader::propose::RequestId;
 use super::leader::{LeaderTurn, Leading};
 use super::learner::Learning;
 use super::read_only::ReadOnly;
@@ -107,7 +108,7 @@ impl Replica {
         match &mut self.role {
             Role::Leading(leading) => {
                 let step = &mut Step::new(now, &tree, &self.shared, effects);
-                LeaderTurn { leading, common: &mut self.common, step }.propose_close(session);
+                LeaderTurn { leading, common: &mut self.common, step }.request_close(RequestId::of_server(session));
             }
             Role::Learning(_) => self.common.forward(&Forwarded::close(session), now),
             Role::Idle { .. } | Role::ReadOnly(_) => {}

@@ -17,6 +17,9 @@ use crate::ids::{ConnectionId, SessionId};
 use crate::proto::op_code::OpCode;
 use crate::zab::{ConfigurationChange, Output};
 
+/// The capacity, in entries, that a reused table keeps after a burst.
+const CAPACITY_KEPT: usize = 4096;
+
 impl Replica {
     /// Handles a batch of inputs in their order.
     pub fn handle(&mut self, now: Now, inputs: impl IntoIterator<Item = Input>, effects: &mut impl Effects) {
@@ -40,6 +43,7 @@ impl Replica {
             if self.common.outputs.is_empty() {
                 self.apply_delivered(&shared, now, effects);
                 self.send_validations(now);
+                self.propose_closes(&shared, now, effects);
             }
             // Resume connections only when no output is pending, because a pending output could end the role again.
             if self.common.outputs.is_empty() && !self.kept.is_empty() {
@@ -88,6 +92,7 @@ impl Replica {
             }
             Input::Tick => {
                 self.handshakes.forget_answered(step.effects);
+                self.shrink_tables();
                 self.expire_sessions(step);
             }
             Input::Zab(input) => self.common.handle_zab(check_proposal(input), step.now),
@@ -235,6 +240,24 @@ impl Replica {
         {
             let applied = self.shared.tree.read().last_zxid();
             leading.send_validations(applied, &mut self.common, now);
+        }
+    }
+
+    fn propose_closes(&mut self, shared: &Shared, now: Now, effects: &mut impl Effects) {
+        if let Role::Leading(leading) = &mut self.role
+            && !leading.closes.is_empty()
+        {
+            let tree = shared.tree.read();
+            LeaderTurn { leading, common: &mut self.common, step: &mut Step::new(now, &tree, shared, effects) }.propose_closes();
+        }
+    }
+
+    fn shrink_tables(&mut self) {
+        self.common.outputs.shrink_to(CAPACITY_KEPT);
+        self.spare.shrink_to(CAPACITY_KEPT);
+        self.delivered.shrink_to(CAPACITY_KEPT);
+        if let Role::Leading(leading) = &mut self.role {
+            leading.shrink_to(CAPACITY_KEPT);
         }
     }
 

@@ -17,10 +17,11 @@ use crate::config::{MemoryPlan, Settings};
 use crate::database::{
     DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_damage,
 };
-use crate::replica::Replica;
+use crate::replica::{Input, Replica};
 use crate::storage::scrub::is_gone;
 use crate::storage::snapshot_request::SNAPSHOTS;
 use crate::storage::{ForbidFileCalls, RealFileSystem, StorageError};
+use crate::zab;
 
 const FLUSH_BYTES: u64 = 64 << 20;
 const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
@@ -106,7 +107,12 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
     let mut logged = store.last_logged();
     let run = move || loop {
         let is_idle = std::mem::replace(&mut logged, store.last_logged()) == logged;
-        store.wait_for_flush(if is_idle { CHECK_INTERVAL } else { POLL });
+        // Session closes pause during a write stall, and an idle replica gets no other input that would tell it when the stall ends.
+        let has_queued_closes = node.view_replica(Replica::has_queued_closes);
+        if has_queued_closes {
+            node.submit(vec![Input::Zab(zab::Input::Tick)]);
+        }
+        store.wait_for_flush(if is_idle && !has_queued_closes { CHECK_INTERVAL } else { POLL });
         if store.take_flush_due() || flushed.elapsed() >= FLUSH_INTERVAL {
             flushed = Instant::now();
             flush(&store, &node, &snapshots);

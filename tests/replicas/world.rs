@@ -435,6 +435,9 @@ impl World {
         self.say(|| format!("{node} starts at {}", recovered.last_zxid));
         let mut replica = Replica::member(settings, (ensemble, recovered), Arc::clone(&shared), &sessions, self.clock());
         replica.note_findings(&zab::StartFindings { has_diverged: disk.has_diverged, ..Default::default() }, self.clock());
+        if node > 0 {
+            replica.close_sessions_one_by_one();
+        }
         if self.holds_connections {
             replica.hold_connections();
         }

@@ -14,7 +14,7 @@ use crate::replica::clients::syncs::SyncFor;
 use crate::replica::common::Common;
 use crate::replica::input::Now;
 use crate::replica::session_packets::{self, Forwarded};
-use crate::request::decode::{self, Write};
+use crate::request::decode;
 use crate::session::Owner;
 use crate::zab::{self, LinkId, SessionPacket, SessionPacketKind};
 
@@ -41,9 +41,12 @@ impl Leading {
 
 impl<E> LeaderTurn<'_, '_, E> {
     pub(in crate::replica) fn learner_packet(&mut self, link: LinkId, packet: &SessionPacket) {
-        if !self.common.zab.can_propose() {
-            return;
+        if self.common.zab.can_propose() && !self.hold_packet(link, packet) {
+            self.process_packet(link, packet);
         }
+    }
+
+    pub(super) fn process_packet(&mut self, link: LinkId, packet: &SessionPacket) {
         match packet.kind {
             SessionPacketKind::Request => self.forwarded(link, packet),
             SessionPacketKind::Ping => self.touch_sessions(link, packet),
@@ -78,6 +81,9 @@ impl<E> LeaderTurn<'_, '_, E> {
             // This server has just lost its leadership, so the learner's connection is already being closed.
             return;
         }
+        if self.leading.closes.hold_validation(session, link) {
+            return;
+        }
         let owner = Owner::Learner(link.0);
         let (is_valid, record) = match (kept, self.common.sessions.get(session).filter(|cell| !cell.is_closing())) {
             (Some(seen), _) => (self.claim_kept(session, seen, owner), None),
@@ -100,12 +106,7 @@ impl<E> LeaderTurn<'_, '_, E> {
         match request.op {
             OpCode::SYNC => self.confirm(AwaitingQuorum::Sync(SyncFor::Learner(link))),
             OpCode::CREATE_SESSION => self.create_session(link, &request),
-            OpCode::CLOSE_SESSION => {
-                if let Some(cell) = self.common.sessions.get(request.session) {
-                    cell.set_closing();
-                }
-                self.propose_write(request.id(), Requester::SERVER, Write::CloseSession);
-            }
+            OpCode::CLOSE_SESSION => self.request_close(request.id()),
             _ => self.write(link, &request, packet),
         }
     }

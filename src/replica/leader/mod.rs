@@ -1,6 +1,7 @@
 //! The leader role, which a standalone server also uses: proposes writes, and opens, resumes and expires sessions. Replies must leave in
 //! zxid order. Syncs and session resumptions first wait for a quorum to confirm the leadership, since a deposed leader has stale data.
 
+pub(super) mod closes;
 mod learner_requests;
 pub(super) mod moves;
 pub(super) mod propose;
@@ -32,6 +33,7 @@ use crate::session::{Owner, SessionCell};
 use crate::tree::apply::Applied;
 use crate::tree::footprint::Footprint;
 use crate::zab::{self, LinkId, SyncId};
+use closes::{Cause, Closes};
 use learner_requests::Validation;
 use propose::{RequestId, Requester, TxnEncoder};
 
@@ -76,6 +78,7 @@ pub(super) struct Leading {
     pending_quorum: BTreeMap<SyncId, AwaitingQuorum>,
     /// Requests that arrived when this server could no longer propose. They may be resubmitted to the next leader.
     too_late: Vec<Request>,
+    pub(super) closes: Closes,
     encoder: TxnEncoder,
     /// Some writes may exceed the memory limit by a fixed reserve. This is the tree size at which the reserve starts, as last told to Zab.
     published_base: Option<Footprint>,
@@ -90,6 +93,7 @@ impl Leading {
             validations: VecDeque::new(),
             pending_quorum: BTreeMap::new(),
             too_late: Vec::new(),
+            closes: Closes::default(),
             encoder: TxnEncoder::default(),
             published_base: None,
         }
@@ -105,7 +109,14 @@ impl Leading {
                 Origin::OpenSession { connection, .. } => drop(handshakes.insert(connection)),
             }
         }
-        (unanswered, self.too_late, handshakes)
+        (unanswered, self.closes.into_requests().chain(self.too_late).collect(), handshakes)
+    }
+
+    /// Releases the unused capacity beyond `kept` entries that a burst has left in each table.
+    pub(super) fn shrink_to(&mut self, kept: usize) {
+        self.overlay.shrink_to(kept);
+        self.in_flight.shrink_to(kept);
+        self.validations.shrink_to(kept);
     }
 
     pub(super) fn pending_sync_count(&self) -> usize {
@@ -207,6 +218,13 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         if !self.common.is_known_here(request.session.id()) || (is_close && self.close_local(request)) {
             return None;
         }
+        if let Some(cause) = self.leading.closes.cause(request.session.id()) {
+            // No reply may precede the queued close. If this client requested the close, its connection must stay open for that reply.
+            if !matches!(cause, Cause::Own(_)) {
+                self.step.effects.close(request.connection);
+            }
+            return None;
+        }
         if !is_close && !request.session.claim(Owner::Here) {
             // The session has reconnected to another server, so this connection is obsolete.
             self.step.effects.close(request.connection);
@@ -234,6 +252,10 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         };
         if is_close {
             request.session.set_closing();
+            if self.close_must_wait(request.session.id()) {
+                self.leading.closes.push(request.session.id(), Cause::Own(Box::new(request.clone())));
+                return None;
+            }
         }
         self.propose_request(request, checked)
     }
@@ -354,28 +376,31 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
 
     /// Extends the sessions whose clients are waiting to reconnect. A stalled disk can delay that for longer than the session timeout.
     fn touch_awaiting_quorum(&self) {
-        for awaiting in self.leading.pending_quorum.values() {
-            let session = match awaiting {
-                AwaitingQuorum::ResumeSession(claim) if password::matches(claim.session, &claim.password) => claim.session,
-                AwaitingQuorum::ValidateSession { session, .. } => *session,
-                _ => continue,
-            };
+        let unconfirmed = self.leading.pending_quorum.values().filter_map(|awaiting| match awaiting {
+            AwaitingQuorum::ResumeSession(claim) if password::matches(claim.session, &claim.password) => Some(claim.session),
+            AwaitingQuorum::ValidateSession { session, .. } => Some(*session),
+            _ => None,
+        });
+        for session in unconfirmed.chain(self.leading.closes.reconnecting()) {
             if let Some(cell) = self.common.sessions.get(session) {
                 cell.touch(self.step.now.monotonic_ms);
             }
         }
     }
 
-    /// Proposes closing the expired global sessions. Only the leader may expire them.
+    /// Starts closing the expired global sessions. Only the leader may expire them.
     pub(super) fn expire_sessions(&mut self) {
         self.touch_awaiting_quorum();
         for cell in self.common.sessions.expired(self.step.now.monotonic_ms) {
             if !self.common.zab.can_propose() {
                 return;
             }
-            self.step.effects.session_expired(&cell);
-            cell.set_closing();
-            self.propose_close(cell.id());
+            // A session whose timeout has changed can be returned twice.
+            if !cell.is_closing() {
+                cell.set_closing();
+                self.leading.closes.push(cell.id(), Cause::Expiry);
+            }
         }
+        self.propose_closes();
     }
 }

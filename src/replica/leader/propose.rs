@@ -147,6 +147,9 @@ impl<E> LeaderTurn<'_, '_, E> {
             return self.propose_error(id, ErrorCode::UNIMPLEMENTED);
         }
         let (before, is_close) = (self.leading.overlay.mark(), matches!(write, Write::CloseSession));
+        if is_close {
+            self.count_close(id.session);
+        }
         let prepared = match &write {
             Write::Reconfig(request) => {
                 self.common.next_configuration(request).and_then(|text| self.prepare(id.session, requester).configuration(text))
@@ -187,12 +190,6 @@ impl<E> LeaderTurn<'_, '_, E> {
             self.leading.published_base = base;
             self.common.zab.set_reserve_base(false, bytes.whole);
             self.common.zab.set_reserve_base(true, bytes.pinned);
-        }
-    }
-
-    pub(in crate::replica) fn propose_close(&mut self, session: SessionId) {
-        if self.common.zab.can_propose() {
-            self.propose_write(RequestId::of_server(session), Requester::SERVER, Write::CloseSession);
         }
     }
 

@@ -1,5 +1,6 @@
 //! Tests of ensembles of replicas in memory.
 
+mod close_tests;
 mod defect_tests;
 mod ensemble_tests;
 mod hostile_tests;
