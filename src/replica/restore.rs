@@ -12,6 +12,9 @@ use crate::tree::recent_events::ReplayLimits;
 use crate::tree::stat::{OwnerRules, StatFields};
 use crate::zab::Configuration;
 
+/// Replay checks for fragmentation after this many bytes of txns. A restart must not need more memory than the running server did.
+const FRAGMENTATION_CHECK_BYTES: usize = 1 << 20;
+
 /// The tree and sessions while they are being rebuilt from disk.
 pub struct Restored {
     seed: u64,
@@ -25,6 +28,8 @@ pub struct Restored {
     differs_at: Option<Zxid>,
     succeeded: Option<Configuration>,
     watch_replay: Option<ReplayLimits>,
+    /// The bytes of txns replayed since the last check for fragmentation.
+    unchecked_bytes: usize,
 }
 
 impl Restored {
@@ -43,6 +48,7 @@ impl Restored {
             differs_at: None,
             succeeded: None,
             watch_replay: None,
+            unchecked_bytes: 0,
         }
     }
 
@@ -171,6 +177,11 @@ impl Restored {
             self.succeeded = configuration::of_tree(&self.tree);
         }
         self.tree.apply(&txn, &mut ());
+        self.unchecked_bytes += payload.len();
+        if self.unchecked_bytes >= FRAGMENTATION_CHECK_BYTES {
+            self.unchecked_bytes = 0;
+            self.tree.defragment_at_once();
+        }
         if self.snapshot_digest.is_some() {
             self.check_snapshot_digest();
         } else {

@@ -74,6 +74,7 @@ fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartE
     configured_filter(settings.logs.level.as_deref()).map_or_else(|wrong| tracing::warn!("{wrong}"), set_filter);
     let started = Instant::now();
     open_files::raise_limit();
+    memory::allocator::share_pages();
     let plan = memory::plan(&settings);
     let repairs = Repairs::new(&settings, file.as_deref());
     let mut builder = thread_limits::runtime(settings.limits.threads, plan.memory_bytes);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 
 use super::footprint::Footprint;
+use super::size_classes::Occupancy;
 pub use crate::proto::perms;
 use crate::proto::records::data::Acl;
 
@@ -250,14 +251,14 @@ pub struct AclTable {
     /// The most recently interned list. Checking it first is fast because most znodes share one ACL.
     last: u32,
     /// The memory of all lists.
-    bytes: i64,
+    pub(super) occupancy: Occupancy,
 }
 
 impl Default for AclTable {
     fn default() -> Self {
         let everyone = AclEntry { perms: perms::ALL, who: Identity::new("world", "anyone") };
         let open = Arc::new(AclList::new(vec![everyone]));
-        Self { by_id: BTreeMap::new(), by_entries: BTreeMap::new(), open, next_id: 1, last: 0, bytes: 0 }
+        Self { by_id: BTreeMap::new(), by_entries: BTreeMap::new(), open, next_id: 1, last: 0, occupancy: Occupancy::default() }
     }
 }
 
@@ -315,7 +316,7 @@ impl AclTable {
     pub fn put(&mut self, id: u32, entries: Vec<AclEntry>) {
         // A damaged snapshot may have an id twice.
         self.forget(id);
-        self.bytes += Footprint::of_acl(&entries).whole;
+        self.occupancy.add(Footprint::of_acl(&entries).whole as usize);
         self.by_entries.insert(entries.clone(), id);
         self.by_id.insert(id, Interned { list: Arc::new(AclList::new(entries)), use_count: 0 });
         self.next_id = self.next_id.max(id + 1);
@@ -356,7 +357,7 @@ impl AclTable {
 
     fn forget(&mut self, id: u32) {
         let Some(interned) = self.by_id.remove(&id) else { return };
-        self.bytes -= Footprint::of_acl(interned.list.entries()).whole;
+        self.occupancy.remove(Footprint::of_acl(interned.list.entries()).whole as usize);
         if self.by_entries.get(interned.list.entries()) == Some(&id) {
             self.by_entries.remove(interned.list.entries());
         }
@@ -364,7 +365,25 @@ impl AclTable {
 
     /// The memory of all lists, bytes.
     pub(super) fn bytes(&self) -> i64 {
-        self.bytes
+        self.occupancy.bytes() as i64
+    }
+
+    /// Copies about `bytes_max` of lists into new allocations, starting at id `first`. Returns the id to continue at, if lists remain.
+    pub(super) fn reallocate_from(&mut self, first: u32, bytes_max: usize) -> Option<u32> {
+        let mut bytes = 0;
+        for (&id, interned) in self.by_id.range_mut(first..) {
+            if bytes >= bytes_max {
+                return Some(id);
+            }
+            let entries = interned.list.entries();
+            bytes += Footprint::of_acl(entries).whole as usize;
+            let key = entries.to_vec();
+            if let Some(indexed) = self.by_entries.remove(entries) {
+                self.by_entries.insert(key, indexed);
+            }
+            interned.list = Arc::new(AclList::new(entries.to_vec()));
+        }
+        None
     }
 
     /// The memory that a list of [`Self::list_of`] would add to the table.

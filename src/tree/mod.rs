@@ -5,6 +5,7 @@
 pub mod acl;
 pub mod apply;
 pub mod data_tree;
+mod defragment;
 pub mod digest;
 pub mod disk;
 pub mod footprint;
@@ -19,6 +20,7 @@ mod quota_usage;
 pub(crate) mod reaping;
 pub mod recent_events;
 pub mod scan;
+mod size_classes;
 mod slab;
 pub mod snapshot_walk;
 pub mod stat;

@@ -13,6 +13,7 @@ use super::acl::AclId;
 use super::digest;
 use super::path;
 use super::path_table::PathTable;
+use super::size_classes::{ClassSet, SizeClasses};
 use super::slab::{NONE, Slab};
 use super::stat::StatFields;
 
@@ -83,6 +84,7 @@ pub struct NewNode<'a> {
 pub struct Store {
     nodes: Slab<StoredZnode>,
     more: Slab<More>,
+    pub(super) payloads: SizeClasses,
     by_path: PathTable,
     hash: FixedState,
     data_size: u64,
@@ -101,6 +103,7 @@ impl Store {
         let mut store = Self {
             nodes: Slab::new(),
             more: Slab::new(),
+            payloads: SizeClasses::new(),
             by_path: PathTable::new(),
             hash: FixedState::with_seed(seed),
             data_size: 0,
@@ -216,6 +219,7 @@ impl Store {
         let mut payload = Vec::with_capacity(name.len() + data.len());
         payload.extend_from_slice(name.as_bytes());
         payload.extend_from_slice(data);
+        self.payloads.allocated(payload.len());
         let flags = if new.data.is_none() { NULL_DATA } else { 0 } | if new.in_digest { IN_DIGEST } else { 0 };
         let hash = self.hash_of(new.path);
         let id = self.nodes.insert(StoredZnode {
@@ -275,6 +279,7 @@ impl Store {
         assert!(id != ROOT && self.child_count(id) == 0, "only a childless znode other than the root is removed");
         let path_len = self.path_len(id);
         let node = self.nodes.remove(id.0);
+        self.payloads.freed(node.payload.len());
         let name_len = (node.name_and_flags & NAME_LENGTH) as usize;
         self.data_size -= (path_len + node.payload.len() - name_len) as u64;
         self.prefix_bytes -= (path_len - name_len) as u64;
@@ -372,7 +377,7 @@ impl Store {
 
     /// Replaces data and stat fields. `path` is the znode's own, for the digest.
     pub fn set_data(&mut self, id: NodeId, path: &str, data: Option<&[u8]>, stat: &StatFields) {
-        let node = self.node_mut(id);
+        let node = self.nodes.get_mut(id.0).expect("a node id names a live node");
         let name_len = (node.name_and_flags & NAME_LENGTH) as usize;
         let bytes = data.unwrap_or_default();
         let old_len = node.payload.len() - name_len;
@@ -382,6 +387,8 @@ impl Store {
             let mut payload = Vec::with_capacity(name_len + bytes.len());
             payload.extend_from_slice(&node.payload[..name_len]);
             payload.extend_from_slice(bytes);
+            self.payloads.freed(node.payload.len());
+            self.payloads.allocated(payload.len());
             node.payload = payload.into_boxed_slice();
         }
         node.name_and_flags = node.name_and_flags & !NULL_DATA | if data.is_none() { NULL_DATA } else { 0 };
@@ -533,6 +540,23 @@ impl Store {
     #[must_use]
     pub fn data_size(&self) -> u64 {
         self.data_size
+    }
+
+    /// An upper bound on the memory that defragmentation would release.
+    pub(super) fn reclaimable_bytes(&self) -> usize {
+        self.payloads.reclaimable_bytes() + self.nodes.reclaimable_bytes() + self.more.reclaimable_bytes()
+    }
+
+    /// Packs the chunk with this index in both slabs. Returns false if neither has such a chunk.
+    pub(super) fn pack_chunk(&mut self, index: usize) -> bool {
+        self.nodes.pack(index) | self.more.pack(index)
+    }
+
+    /// Moves the name and data in a slot to a new allocation, if their size is in one of the classes. Returns the bytes copied.
+    pub(super) fn reallocate_payload(&mut self, slot: NodeId, classes: ClassSet) -> usize {
+        let Some(node) = self.nodes.get_mut(slot.0).filter(|node| classes.contains_size(node.payload.len())) else { return 0 };
+        node.payload = Box::from(&*node.payload);
+        node.payload.len()
     }
 
     /// Bytes of all last names and data.

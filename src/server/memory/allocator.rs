@@ -4,7 +4,7 @@
 use std::ffi::c_long;
 use std::sync::LazyLock;
 
-use mimalloc::sys::mi_option_purge_delay;
+use mimalloc::sys::{mi_option_page_max_reclaim, mi_option_purge_delay};
 
 use super::{SPARE_BYTES, gauge, look_interval};
 use crate::config::MemoryPlan;
@@ -12,6 +12,14 @@ use crate::server::clock::until_next;
 
 /// How long the allocator keeps freed memory before returning it to the kernel, as configured at startup.
 static USUAL_DELAY_MS: LazyLock<c_long> = LazyLock::new(|| mimalloc::option_get(mi_option_purge_delay));
+
+/// How many partly used pages of one size class a thread may keep for itself. mimalloc's default is unlimited.
+const PAGES_PER_THREAD_MAX: c_long = 4;
+
+/// Makes partly used pages available to all threads. Only a page's owner can fill or release it, but any thread may apply txns.
+pub(in crate::server) fn share_pages() {
+    mimalloc::option_set(mi_option_page_max_reclaim, PAGES_PER_THREAD_MAX);
+}
 
 /// Makes the allocator return freed memory to the kernel without delay while memory is low. Returns the resident bytes afterwards.
 pub(super) fn pace(plan: &MemoryPlan, resident: impl Fn() -> usize) -> usize {

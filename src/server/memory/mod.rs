@@ -1,6 +1,7 @@
 //! Measures the server's memory use, adjusts the limits that depend on it, and warns before the tree reaches its memory limit.
 
 pub(super) mod allocator;
+mod defragment;
 mod room;
 
 use std::fs::File;
@@ -18,6 +19,7 @@ use crate::net::Reading;
 use crate::proto::error_code::ErrorCode;
 use crate::server::clock::until_next;
 use crate::zab::Ceiling;
+use defragment::Defragmenter;
 use room::{Allotment, Usage};
 
 /// The server warns at this percentage of the tree's memory limit. Keep it equal to the alert in packaging/prometheus.
@@ -155,11 +157,13 @@ impl Node {
     }
 }
 
-/// Measures memory use periodically, and warns while the tree is close to its memory limit.
+/// Measures memory use periodically, starts defragmentation, and warns while the tree is close to its memory limit.
 pub(super) async fn watch(node: Arc<Node>) {
+    let mut defragmenter = Defragmenter::default();
     loop {
         allocator::collect();
         node.regulate_memory();
+        defragmenter.start_if_needed(&node);
         let tree_use = node.tree_use();
         let (percent, (member, bytes_max)) = (tree_use.percent().unwrap_or(0), tree_use.ceiling.unwrap_or((ServerId(0), 0)));
         let text = || {
