@@ -23,9 +23,15 @@ pub(in crate::replica) const BATCH_BYTES: usize = 1 << 20;
 /// The estimated memory that an uncommitted close needs for its session and for each ephemeral, excluding the paths.
 const ENTRY_BYTES: usize = 256;
 
+/// Above this size, held packets are processed even if their closes overfill the batch. The leader cannot stop reading from the learners
+/// instead, because it needs their ACKs to start the next batch.
+const HELD_BYTES_MAX: usize = 8 << 20;
+
 /// Why a session is closed, which determines who gets a reply.
 pub(super) enum Cause {
     Expiry,
+    /// An expiry that an operator has requested.
+    Operator,
     /// A request from a client of this server.
     Own(Box<Request>),
     /// A request with this cxid, from a learner or from the server itself.
@@ -45,8 +51,9 @@ pub(in crate::replica) struct Closes {
     /// Expiries and requests have separate queues, so that a client does not wait for a mass expiry. Both may name proposed closes.
     expired: VecDeque<SessionId>,
     requested: VecDeque<SessionId>,
-    /// Learners' packets in arrival order. The learners' limits on outstanding requests bound this queue.
+    /// Learners' packets in arrival order.
     held: VecDeque<(LinkId, SessionPacket)>,
+    held_bytes: usize,
     batch_bytes: usize,
     /// The last txn of the current batch. The next batch starts when this txn is applied.
     batch_end: Zxid,
@@ -107,6 +114,10 @@ impl<E> LeaderTurn<'_, '_, E> {
 
     /// Adds the close that is about to be proposed to the current batch.
     pub(super) fn count_close(&mut self, session: SessionId) {
+        // Closes without ephemerals never wait. If they extended a full batch, a steady stream of them would keep that batch from ending.
+        if self.unapplied_close_bytes() >= self.common.close_batch_bytes {
+            return;
+        }
         let tree = self.step.tree;
         let bytes = (1 + tree.ephemeral_count_of(session)) * ENTRY_BYTES + 2 * tree.ephemeral_bytes_of(session);
         self.leading.closes.batch_bytes = self.unapplied_close_bytes() + bytes;
@@ -134,14 +145,16 @@ impl<E> LeaderTurn<'_, '_, E> {
         if packet.kind == SessionPacketKind::Ping || (closes.is_empty() && self.batch_has_room()) {
             return false;
         }
-        let must_wait = !closes.held.is_empty() || forwarded(packet).is_some_and(|request| self.request_must_wait(&request));
+        let must_wait = !closes.held.is_empty() || self.packet_must_wait(packet);
         if must_wait {
+            self.leading.closes.held_bytes += held_bytes(packet);
             self.leading.closes.held.push_back((link, packet.clone()));
         }
         must_wait
     }
 
-    fn request_must_wait(&self, request: &Forwarded) -> bool {
+    fn packet_must_wait(&self, packet: &SessionPacket) -> bool {
+        let Some(request) = forwarded(packet) else { return false };
         let is_delayed_close = request.op == OpCode::CLOSE_SESSION && self.close_must_wait(request.session);
         self.leading.closes.cause(request.session).is_some() || (is_delayed_close && !self.common.zab.reaches_only_paddock())
     }
@@ -156,7 +169,9 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
             for session in [closes.requested.pop_front(), closes.expired.pop_front()].into_iter().flatten() {
                 self.propose_queued(session);
             }
+            self.release_ready_packets();
         }
+        self.release_ready_packets();
         let closes = &mut self.leading.closes;
         if closes.is_empty() {
             closes.expired.shrink_to_fit();
@@ -165,14 +180,30 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         }
     }
 
+    fn release_ready_packets(&mut self) {
+        while let Some((_, packet)) = self.leading.closes.held.front()
+            && (!self.packet_must_wait(packet) || self.leading.closes.held_bytes > HELD_BYTES_MAX)
+            && self.common.zab.can_propose()
+        {
+            self.release_packet();
+        }
+    }
+
     /// Processes the oldest held packet. If the packet's session has a queued close, proposes that close instead, ahead of its turn.
     fn release_packet(&mut self) {
+        let Some((_, packet)) = self.leading.closes.held.front() else { return };
+        let must_wait = self.packet_must_wait(packet);
+        let session = forwarded(packet).map(|request| request.session);
         let closes = &mut self.leading.closes;
-        let request = closes.held.front().and_then(|(_, packet)| forwarded(packet));
-        if let Some(request) = request.filter(|request| closes.queued.contains_key(&request.session)) {
-            self.propose_queued(request.session);
-        } else if let Some((link, packet)) = closes.held.pop_front() {
+        if session.is_none_or(|session| !closes.queued.contains_key(&session))
+            && let Some((link, packet)) = closes.held.pop_front()
+        {
+            closes.held_bytes -= held_bytes(&packet);
             self.process_packet(link, &packet);
+        }
+        // A packet that is released early may itself have queued the close, which the next packet must not overtake.
+        if let Some(session) = session.filter(|_| must_wait) {
+            self.propose_queued(session);
         }
     }
 
@@ -183,7 +214,7 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         let Some(close) = self.leading.closes.queued.remove(&session) else { return };
         let mut id = RequestId::of_server(session);
         match close.cause {
-            Cause::Expiry => {
+            Cause::Expiry | Cause::Operator => {
                 if let Some(cell) = self.common.sessions.get(session) {
                     self.step.effects.session_expired(cell);
                 }
@@ -203,4 +234,8 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
 
 fn forwarded(packet: &SessionPacket) -> Option<Forwarded> {
     if packet.kind == SessionPacketKind::Request { Forwarded::read(packet) } else { None }
+}
+
+fn held_bytes(packet: &SessionPacket) -> usize {
+    size_of::<SessionPacket>() + packet.data.as_ref().map_or(0, |data| data.len())
 }

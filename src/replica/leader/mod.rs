@@ -398,7 +398,8 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
             // A session whose timeout has changed can be returned twice.
             if !cell.is_closing() {
                 cell.set_closing();
-                self.leading.closes.push(cell.id(), Cause::Expiry);
+                let has_timed_out = cell.deadline_ms() < self.step.now.monotonic_ms;
+                self.leading.closes.push(cell.id(), if has_timed_out { Cause::Expiry } else { Cause::Operator });
             }
         }
         self.propose_closes();

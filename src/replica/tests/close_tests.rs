@@ -30,8 +30,9 @@ fn connect(ensemble: &mut Ensemble, server: usize) -> Vec<SessionId> {
 fn expire(ensemble: &mut Ensemble, sessions: &[SessionId]) {
     let leader = ensemble.leader();
     for &session in sessions {
-        assert!(ensemble.nodes[leader].replica.common.sessions.force_expiry(session));
+        ensemble.nodes[leader].replica.common.sessions.resume(session, 1, ensemble.now_ms);
     }
+    ensemble.now_ms += TICK_MS;
     ensemble.give(leader, Input::Tick);
 }
 
@@ -100,7 +101,7 @@ fn the_requests_of_a_zookeeper_follower_keep_their_order() {
     connect(&mut ensemble, java);
     close(&mut ensemble, java);
     ensemble.request(java, QUIET, 1, OpCode::CREATE, create("/quiet", 0));
-    for _ in 0..CROWD.len() / 2 {
+    for _ in 1..CROWD.len() / 2 {
         assert_eq!(proposed(&ensemble), 2);
         assert_eq!(ensemble.told(java, QUIET), []);
         commit_batch(&mut ensemble);
@@ -145,4 +146,45 @@ fn small_closes_do_not_wait_for_each_other() {
     ensemble.acks_wait = true;
     close(&mut ensemble, 0);
     assert_eq!(proposed(&ensemble), CROWD.len());
+}
+
+#[test]
+fn a_stream_of_short_sessions_does_not_delay_expiry() {
+    let mut ensemble = Ensemble::serving(3, 0);
+    let leader = ensemble.leader();
+    ensemble.open(leader, 50, TIMEOUT_MS);
+    let sessions = connect(&mut ensemble, leader);
+    expire(&mut ensemble, &sessions);
+    // The followers have acknowledged the first batch, but do not receive the close that follows it.
+    ensemble.held.extend(ensemble.learners());
+    ensemble.request(leader, 50, 1, OpCode::CLOSE_SESSION, Vec::new());
+    commit_batch(&mut ensemble);
+    assert_eq!(proposed(&ensemble), 1 + 2);
+    finish(&mut ensemble);
+}
+
+#[test]
+fn a_request_of_an_expired_session_delays_other_clients_by_one_batch() {
+    let mut ensemble = Ensemble::serving(3, 0);
+    let follower = ensemble.learners()[0];
+    let sessions = connect(&mut ensemble, follower);
+    expire(&mut ensemble, &sessions);
+    ensemble.request(follower, LAST, 2, OpCode::CREATE, create("/late", 1));
+    (0..20).for_each(|xid| ensemble.request(follower, QUIET, xid, OpCode::CREATE, create("/quiet-", 2)));
+    commit_batch(&mut ensemble);
+    commit_batch(&mut ensemble);
+    assert_eq!(ensemble.told(follower, QUIET).len(), 20);
+    finish(&mut ensemble);
+}
+
+#[test]
+fn large_requests_do_not_pile_up_behind_a_queued_close() {
+    let mut ensemble = Ensemble::serving(3, 0);
+    let follower = ensemble.learners()[0];
+    let sessions = connect(&mut ensemble, follower);
+    expire(&mut ensemble, &sessions);
+    ensemble.request(follower, LAST, 2, OpCode::CREATE, create("/late", 1));
+    (0..9).for_each(|xid| ensemble.request(follower, QUIET, xid, OpCode::CREATE, create(&"x".repeat(1_000_000), 0)));
+    assert_eq!(proposed(&ensemble), 3 + 1 + 9);
+    finish(&mut ensemble);
 }
