@@ -30,6 +30,7 @@ pub struct Restored {
     watch_replay: Option<ReplayLimits>,
     /// The bytes of txns replayed since the last check for fragmentation.
     unchecked_bytes: usize,
+    peak_tree_bytes: usize,
 }
 
 impl Restored {
@@ -49,6 +50,7 @@ impl Restored {
             succeeded: None,
             watch_replay: None,
             unchecked_bytes: 0,
+            peak_tree_bytes: 0,
         }
     }
 
@@ -180,7 +182,7 @@ impl Restored {
         self.unchecked_bytes += payload.len();
         if self.unchecked_bytes >= FRAGMENTATION_CHECK_BYTES {
             self.unchecked_bytes = 0;
-            self.tree.defragment_at_once();
+            self.tree.defragment_beyond_peak(&mut self.peak_tree_bytes);
         }
         if self.snapshot_digest.is_some() {
             self.check_snapshot_digest();

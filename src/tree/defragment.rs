@@ -27,9 +27,16 @@ impl DataTree {
     /// Whether a pass is worth its cost, on a server with this much free memory. More free memory lets more waste accumulate, up to the
     /// tree's own size.
     pub(crate) fn is_fragmented(&self, free_bytes: usize) -> bool {
-        let used = self.store.len() * ZNODE_BYTES as usize + self.store.payload_bytes() as usize + self.acls.bytes() as usize;
-        let tolerated = (free_bytes / 4).clamp(used / 32, used).max(RECLAIMABLE_BYTES_MIN);
-        self.store.reclaimable_bytes() + self.acls.occupancy.reclaimable_bytes() > tolerated
+        self.wastes_more_than((free_bytes / 4).min(self.used_bytes()))
+    }
+
+    fn used_bytes(&self) -> usize {
+        self.store.len() * ZNODE_BYTES as usize + self.store.payload_bytes() as usize + self.acls.bytes() as usize
+    }
+
+    fn wastes_more_than(&self, bytes: usize) -> bool {
+        let always_tolerated = (self.used_bytes() / 32).max(RECLAIMABLE_BYTES_MIN);
+        self.store.reclaimable_bytes() + self.acls.occupancy.reclaimable_bytes() > bytes + always_tolerated
     }
 
     pub(crate) fn begin_defragmentation(&mut self) -> Pass {
@@ -53,9 +60,11 @@ impl DataTree {
         pass.next_slot < self.store.slot_count()
     }
 
-    /// Runs a whole pass if the tree is fragmented. This is for a tree that serves no clients yet.
-    pub(crate) fn defragment_at_once(&mut self) {
-        if self.is_fragmented(0) {
+    /// Runs a whole pass if the tree and its waste together exceed `peak_bytes`, which tracks the largest tree that a call has seen. This
+    /// is for log replay, where that much memory is known to be available and no client waits.
+    pub(crate) fn defragment_beyond_peak(&mut self, peak_bytes: &mut usize) {
+        *peak_bytes = self.used_bytes().max(*peak_bytes);
+        if self.wastes_more_than(*peak_bytes - self.used_bytes()) {
             let mut pass = self.begin_defragmentation();
             while self.defragment(&mut pass) {}
         }
