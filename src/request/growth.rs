@@ -150,7 +150,7 @@ fn written_path<'a>(body: &'a Body<'_>) -> Option<&'a str> {
         Body::CreateTtl(txn) => txn.path.as_deref(),
         Body::SetData(txn) => txn.path.as_deref(),
         Body::SetAcl(txn) => txn.path.as_deref(),
-        _ => None,
+        Body::Delete(_) | Body::CreateSession(_) | Body::CloseSession(_) | Body::Check(_) | Body::Error(_) | Body::Multi(_) => None,
     }
 }
 
