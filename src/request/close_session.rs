@@ -8,10 +8,17 @@ use std::collections::BTreeMap;
 
 use super::prepare::Prepare;
 use super::quota_check::Growth;
+use crate::findings::{self, Code};
+use crate::proto::error_code::ErrorCode;
 use crate::proto::records::txn::CloseSessionTxn;
 use crate::proto::txn::Body;
+use crate::tree::data_tree::listed_bytes;
 use crate::tree::footprint::Footprint;
 use crate::tree::path;
+
+/// A disk store deletes a session's ephemerals in one write, which needs about seven copies of their paths. The paths may therefore take
+/// only this fraction of its memory limit.
+const DISK_STORE_SHARE: i64 = 16;
 
 /// The combined effect of deleting a session's applied ephemerals.
 #[derive(Default)]
@@ -27,6 +34,25 @@ fn parent_of(path: &str) -> &str {
 }
 
 impl Prepare<'_> {
+    /// Checks that every server could still close the session if it owned one more ephemeral, at `path`.
+    pub(super) fn check_ephemerals(&self, path: &str) -> Result<(), ErrorCode> {
+        let session = self.session;
+        let bytes = (self.tree.ephemeral_bytes_of(session) + listed_bytes(path)) as i64 + self.overlay.ephemeral_bytes_of(session.0);
+        let Err(limit) = self.rules.sizes.check(bytes.max(0) as usize, |sizes| sizes.ephemerals, self.readers) else { return Ok(()) };
+        let disk_limit = (self.readers.ceiling().pinned / DISK_STORE_SHARE).max(limit as i64);
+        let reason = if self.rules.close_session_txn {
+            format!("jute.maxbuffer allows {limit}. Use more sessions, or set closeSessionTxn.enabled=false on all servers")
+        } else if bytes > disk_limit {
+            format!("the disk store's memory allows {disk_limit}. Use more sessions, or give the servers more memory")
+        } else {
+            return Ok(());
+        };
+        let text =
+            format!("a create is refused: the paths of the ephemeral znodes of session {session} would total {bytes} bytes, but {reason}");
+        findings::count(Code::RequestTooLarge, &text);
+        Err(self.rules.limit_error())
+    }
+
     /// Closes the session and deletes its ephemerals: the applied ones, with pending creates and without pending deletes.
     pub(super) fn close_session(&mut self) -> Body<'static> {
         let mut listed = self.rules.close_session_txn.then(Vec::new);

@@ -18,7 +18,7 @@ use crate::proto::records::data::Acl;
 use crate::proto::records::txn as records;
 use crate::proto::txn::Body;
 use crate::tree::acl::{Identity, perms};
-use crate::tree::data_tree::{DataTree, listed_bytes};
+use crate::tree::data_tree::DataTree;
 use crate::tree::digest::{node_digest, restated};
 use crate::tree::path;
 use crate::tree::stat::{CONTAINER_OWNER, OwnerKind, StatFields, TTL_MS_MAX, ttl_owner};
@@ -168,7 +168,7 @@ impl Prepare<'_> {
         if matches!(self.tree.rules().kind(parent.stat.ephemeral_owner), OwnerKind::Ephemeral(_)) {
             return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
         }
-        if matches!(self.tree.rules().kind(owner), OwnerKind::Ephemeral(_)) && self.rules.close_session_txn {
+        if matches!(self.tree.rules().kind(owner), OwnerKind::Ephemeral(_)) {
             self.check_ephemerals(&path)?;
         }
         let growth = Growth { znodes: 1, bytes: data.as_deref().map_or(0, <[u8]>::len) as i64 };
@@ -196,22 +196,6 @@ impl Prepare<'_> {
         let bytes: usize = fixed.iter().map(|entry| 12 + text_bytes(&entry.id.scheme) + text_bytes(&entry.id.id)).sum();
         self.acl_bytes_left = self.acl_bytes_left.checked_sub(bytes).ok_or(ErrorCode::INVALID_ACL)?;
         Ok(fixed)
-    }
-
-    /// Keeps the list of the session's ephemerals within the size that a closeSession txn can hold.
-    fn check_ephemerals(&self, path: &str) -> Result<(), ErrorCode> {
-        let applied = self.tree.ephemeral_bytes_of(self.session) as i64;
-        let bytes = applied + self.overlay.ephemeral_bytes_of(self.session.0) + listed_bytes(path) as i64;
-        let checked = self.rules.sizes.check(bytes.max(0) as usize, |sizes| sizes.ephemerals, self.readers);
-        checked.map_err(|limit| {
-            let session = self.session;
-            let text = format!(
-                "a create is refused: the paths of the ephemeral znodes of session {session} would total {bytes} bytes, but jute.maxbuffer \
-                 allows {limit}. Use more sessions, or set closeSessionTxn.enabled=false on all servers"
-            );
-            findings::count(Code::RequestTooLarge, &text);
-            self.rules.limit_error()
-        })
     }
 
     /// The owner stored in the new znode. Checks flags and TTL (`validateCreateRequest`).

@@ -351,11 +351,11 @@ impl<'a> ReadContext<'a> {
     fn get_ephemerals(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let prefix = records::GetEphemeralsRequest::decode(reader)?.prefix_path.unwrap_or_default();
         let all = matches!(prefix.trim(), "" | "/");
-        let owned = self.tree.ephemerals_of(self.session);
-        let found: Vec<&String> = owned.iter().filter(|path| all || path.starts_with(&*prefix)).collect();
+        let mut found: Vec<String> = self.tree.ephemeral_paths(self.session).filter(|path| all || path.starts_with(&*prefix)).collect();
+        found.sort_unstable();
         (found.len() as i32).encode(out);
         for path in found {
-            writer::write_ustring(out, Some(path));
+            writer::write_ustring(out, Some(&path));
         }
         Ok(())
     }

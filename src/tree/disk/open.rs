@@ -43,15 +43,16 @@ fn pair(key: &[u8], mut value: &[u8]) -> Option<(i64, i64)> {
     Some((split_number_key(key)?.0, layout::take_numbers::<1>(&mut value)?[0]))
 }
 
-/// The paths of all ephemerals. Containers and TTL znodes, of which there may be any number, are skipped unread.
-fn ephemeral_paths(engine: &dyn Engine, rules: OwnerRules) -> Vec<String> {
-    let (view, mut paths, mut next) = (engine.view(), Vec::new(), Some(0));
+/// Visits the paths of all ephemerals. Containers and TTL znodes, of which there may be any number, are skipped unread.
+fn visit_ephemerals(engine: &dyn Engine, rules: OwnerRules, mut visit: impl FnMut(&str)) {
+    let view = engine.view();
+    let mut next = Some(0);
     while let Some(first) = next.take() {
         view.scan(&layout::number_key(OWNED, first), &[OWNED + 1], &mut |key, _| {
             let (owner, path) = sound(engine, key, split_number_key(key));
             let last_skipped = match rules.kind(owner) {
                 OwnerKind::Ephemeral(_) => {
-                    paths.push(path.to_owned());
+                    visit(path);
                     return true;
                 }
                 OwnerKind::Ttl(_) => owner | TTL_MS_MAX,
@@ -61,7 +62,6 @@ fn ephemeral_paths(engine: &dyn Engine, rules: OwnerRules) -> Vec<String> {
             false
         });
     }
-    paths
 }
 
 impl DataTree {
@@ -71,22 +71,33 @@ impl DataTree {
     /// When the engine holds no store that this program can read.
     pub fn open(engine: Arc<dyn Engine>, options: DiskOptions) -> Result<(Self, Vec<(SessionId, i32)>), HeadError> {
         let mut tree = Self::open_without_sessions(&engine, options)?;
-        let mut paths = ephemeral_paths(&*engine, options.rules);
-        paths.sort_unstable();
-        for paths in paths.chunks(EPHEMERALS_PER_FETCH) {
-            let mut fetch = Fetch::default();
-            paths.iter().for_each(|path| tree.need(path, Need::Stat, &mut fetch));
-            fetch.run();
-            tree.admit(fetch);
-            for path in paths {
-                sound(&*engine, path.as_bytes(), tree.load(path));
+        let mut paths = Vec::new();
+        visit_ephemerals(&*engine, options.rules, |path| {
+            paths.push(path.to_owned());
+            if paths.len() == EPHEMERALS_PER_FETCH {
+                tree.load_ephemerals(&*engine, std::mem::take(&mut paths));
             }
-        }
+        });
+        tree.load_ephemerals(&*engine, paths);
         tree.disk_and_slab().0.waits = 0.into();
         let mut sessions: Vec<_> =
             entries(&*engine, SESSION, pair).into_iter().map(|(id, timeout_ms)| (SessionId(id), timeout_ms as i32)).collect();
         sessions.sort_unstable();
         Ok((tree, sessions))
+    }
+
+    fn load_ephemerals(&mut self, engine: &dyn Engine, mut paths: Vec<String>) {
+        if paths.is_empty() {
+            return;
+        }
+        paths.sort_unstable();
+        let mut fetch = Fetch::default();
+        paths.iter().for_each(|path| self.need(path, Need::Stat, &mut fetch));
+        fetch.run();
+        self.admit(fetch);
+        for path in paths {
+            sound(engine, path.as_bytes(), self.load(&path));
+        }
     }
 
     pub(super) fn open_without_sessions(engine: &Arc<dyn Engine>, options: DiskOptions) -> Result<Self, HeadError> {
