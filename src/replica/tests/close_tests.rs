@@ -17,11 +17,12 @@ const TIMEOUT_MS: i32 = 1_000_000;
 
 /// Connects the clients to one server, and returns the sessions of the crowd. From then on, the leader receives no ACKs.
 fn connect(ensemble: &mut Ensemble, server: usize) -> Vec<SessionId> {
+    ensemble.nodes.iter_mut().for_each(|node| node.replica.common.close_batch_bytes = 1000);
     ensemble.open(server, QUIET, TIMEOUT_MS);
     let mut sessions = Vec::new();
     for slot in CROWD {
         sessions.push(ensemble.open(server, slot, TIMEOUT_MS).id());
-        ensemble.request(server, slot, 1, OpCode::CREATE, create(&format!("/{slot}{}", "x".repeat(300_000)), 1));
+        ensemble.request(server, slot, 1, OpCode::CREATE, create(&format!("/{slot}"), 1));
     }
     ensemble.acks_wait = true;
     sessions
