@@ -81,7 +81,7 @@ clean: ## removes what cargo built
 ##@ Releases
 
 .PHONY: release-check
-release-check: ## the long tests that a release must pass on its own commit; as root, about two hours; resumable
+release-check: ## the long tests that a release must pass on its own commit; as root, about 2.5 hours; resumable
 	packaging/release check
 	tools/long --release $(LONG)
 
@@ -261,6 +261,15 @@ agent-tutorials: build ## the tutorials for MariaDB and MySQL, word for word, on
 
 soak: build ## 2,000 sessions for SOAK_SECONDS (1800): memory and open files stay flat
 	compat-tests/chaos/soak
+
+# Each target has its own directory, so that both can run at the same time.
+SOAK_ENSEMBLE = mkdir -p compat-tests/.work && compat-tests/pytest --long --basetemp=compat-tests/.work/$@ compat-tests/chaos/test_soak.py
+.PHONY: soak-ensemble soak-disk-store
+soak-ensemble: build ## three servers in cgroups, with mass expiries, crashes and restarts for SOAK_SECONDS (1800); as root
+	$(SOAK_ENSEMBLE) -k '[memory]'
+
+soak-disk-store: build-disk-store ## soak-ensemble with the disk store
+	$(SOAK_ENSEMBLE) -k '[disk]'
 
 .PHONY: memory-long
 memory-long: build build-disk-store ## memory-exhausting loads, alone and combined, in cgroups of MEMORY_MIB (192), with both stores

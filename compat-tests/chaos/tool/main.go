@@ -21,9 +21,9 @@ func fatal(format string, arguments ...any) {
 }
 
 func main() {
-	commands := map[string]func([]string){"load": load, "check": check, "soak": soak}
+	commands := map[string]func([]string){"load": load, "check": check, "soak": soak, "fleet": runFleet}
 	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
-		fatal("load, check or soak expected")
+		fatal("load, check, soak or fleet expected")
 	}
 	commands[os.Args[1]](os.Args[2:])
 }

@@ -21,6 +21,7 @@ import zkwire as zk
 from checking import run_paddock, same
 from custom_ensemble import CustomEnsemble
 from members import Ensemble, sync
+from memory_limit import memory_limit
 from monitoring import mntr
 from servers import Server, four_letter, free_port
 from waiting import eventually, retry, wait_for
@@ -29,5 +30,6 @@ from .writer import Writer
 
 __all__ = [
     "CustomEnsemble", "Ensemble", "Server", "Writer", "admin_http", "certificates", "debian", "deps", "eventually", "fences", "four_letter",
-    "free_port", "languages", "mntr", "monitoring", "retry", "run_paddock", "same", "servers", "stage", "sync", "wait_for", "zk",
+    "free_port", "languages", "memory_limit", "mntr", "monitoring", "retry", "run_paddock", "same", "servers", "stage", "sync",
+    "wait_for", "zk",
 ]
