@@ -80,10 +80,15 @@ impl Word {
         if self == Self::Stmk { 8 } else { 0 }
     }
 
-    /// Whether it lists or counts what there may be many of.
+    /// Whether the word may produce a long answer, or wait for the disk or the replica.
     #[must_use]
     pub fn may_take_long(self) -> bool {
-        matches!(self, Self::Cons | Self::Dump | Self::Hlth | Self::Mntr | Self::Stat | Self::Wchc | Self::Wchp | Self::Wchs)
+        self.is_list() || matches!(self, Self::Conf | Self::Dirs | Self::Hlth | Self::Mntr)
+    }
+
+    /// Whether the word visits every connection, session or watch.
+    pub(crate) fn is_list(self) -> bool {
+        matches!(self, Self::Cons | Self::Crst | Self::Dump | Self::Stat | Self::Wchc | Self::Wchp)
     }
 }
 

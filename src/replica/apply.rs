@@ -23,6 +23,8 @@ use crate::zab::follows;
 
 /// After applying this many bytes of txns, the write lock is released briefly so that reads can proceed.
 const SLICE_BYTES: usize = 256 << 10;
+/// Notifying one watcher counts as this many bytes towards [`SLICE_BYTES`].
+const NOTIFICATION_BYTES: usize = 32;
 
 /// Turns changes to the tree into watch events.
 struct Fire<'a, E> {
@@ -72,6 +74,7 @@ impl Replica {
             if !self.apply_one(&mut tree, &mut watches, &txn, now, effects) {
                 effects.foreign_txn(&txn.body, payload.len());
             }
+            slice_bytes += watches.take_fired_count() * NOTIFICATION_BYTES;
         }
         if let Role::Leading(leading) = &mut self.role {
             leading.overlay.applied(tree.last_zxid(), tree.digest());

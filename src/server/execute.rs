@@ -1,10 +1,12 @@
 //! Executes the replies, packets and disk operations that the replica produces. The replica is locked, so disk work is only queued.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use foldhash::fast::FixedState;
 use parking_lot::MutexGuard;
 
 use super::disk::command::Command;
@@ -24,6 +26,9 @@ use crate::tree::watch::{EventType, Watcher};
 use crate::zab::{
     ConfigurationChange, FailoverOp, LearnerOp, LinkId, NetworkOp, Packet, RoleChange, SessionPacket, SessionPacketKind, StorageOp,
 };
+
+/// The length from which the list of notified connections takes no more duplicates. A shorter list is not worth the check.
+const NOTIFIED_UNCHECKED_MAX: usize = 4096;
 
 /// Counts the work that an observer master does for its observers during one batch of inputs.
 #[derive(Default)]
@@ -71,6 +76,8 @@ pub(super) struct Execute<'a> {
     commands: Vec<Command>,
     to_freeze: Vec<LinkId>,
     touched: Touched,
+    /// Watchers that are known to be in `touched`. A new connection in the same slot cannot set a watch before this batch ends.
+    notified: Option<HashSet<Watcher, FixedState>>,
     closed: Vec<Arc<Connection>>,
     opened: Vec<(ConnectionId, Arc<SessionCell>)>,
     now_ms: i64,
@@ -92,6 +99,7 @@ impl<'a> Execute<'a> {
             commands: Vec::new(),
             to_freeze: Vec::new(),
             touched: Touched::default(),
+            notified: None,
             closed: Vec::new(),
             opened: Vec::new(),
             now_ms,
@@ -252,7 +260,9 @@ impl Effects for Execute<'_> {
         for &watcher in watchers {
             if let Some(connection) = self.node.table.in_slot(watcher) {
                 sent += u64::from(connection.event(&frame, acl));
-                self.touched.notified.push(connection);
+                if self.touched.notified.len() < NOTIFIED_UNCHECKED_MAX || self.notified.get_or_insert_default().insert(watcher) {
+                    self.touched.notified.push(connection);
+                }
             }
         }
         self.node.stats.add_sent(sent);

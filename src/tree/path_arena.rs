@@ -1,11 +1,11 @@
 //! An arena of paths: many paths in few buffers, each addressed by 32 bits. An allocation for each path would double its memory.
 //!
-//! It grows and is compacted a chunk at a time, so it never needs much more memory than it has.
+//! The arena grows and is compacted one chunk at a time, so that no change takes long or needs much additional memory.
 
 /// Alignment of the entries in bytes: 32 bits address 8 GiB.
 const UNIT_BYTES: usize = 2;
 /// Size of a chunk. A longer path has a chunk of its own.
-const CHUNK_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 256 << 10;
 const UNITS_PER_CHUNK: usize = CHUNK_BYTES / UNIT_BYTES;
 /// Marker in place of a short length: four bytes of length follow.
 const LONG: u16 = u16::MAX;
@@ -18,8 +18,20 @@ const CHUNKS_FULL: usize = u32::MAX as usize / UNITS_PER_CHUNK / 2;
 /// Paths, and the garbage that removed ones have left.
 #[derive(Default)]
 pub(super) struct PathArena {
-    chunks: Vec<Vec<u8>>,
+    chunks: Vec<PathChunk>,
+    /// The indexes of the chunks without an allocation.
+    vacant: Vec<usize>,
+    /// The chunk that receives new paths.
+    current: Option<usize>,
+    /// The chunk at which the next search for garbage starts.
+    cursor: usize,
     bytes: usize,
+    garbage_bytes: usize,
+}
+
+#[derive(Default)]
+struct PathChunk {
+    entries: Vec<u8>,
     garbage_bytes: usize,
 }
 
@@ -35,11 +47,9 @@ impl PathArena {
     /// Far beyond [`Self::is_full`]: the caller must check that first.
     pub(super) fn insert(&mut self, path: &[u8]) -> u32 {
         let bytes = entry_bytes(path.len());
-        if self.chunks.last().is_none_or(|last| last.len() + bytes > CHUNK_BYTES) {
-            self.chunks.push(Vec::with_capacity(if self.chunks.is_empty() { bytes } else { bytes.max(CHUNK_BYTES) }));
-        }
-        let index = self.chunks.len() - 1;
-        let chunk = &mut self.chunks[index];
+        let fitting = self.current.filter(|&index| self.chunks[index].entries.len() + bytes <= CHUNK_BYTES);
+        let index = fitting.unwrap_or_else(|| self.add_chunk(bytes));
+        let chunk = &mut self.chunks[index].entries;
         let at = u32::try_from(index * UNITS_PER_CHUNK + chunk.len() / UNIT_BYTES).expect("paths are limited to what 32 bits address");
         let length = u32::try_from(path.len()).expect("a path came in a frame");
         if length < LONG.into() {
@@ -54,9 +64,22 @@ impl PathArena {
         at
     }
 
+    #[cold]
+    fn add_chunk(&mut self, bytes: usize) -> usize {
+        let index = self.vacant.pop().unwrap_or_else(|| {
+            self.chunks.push(PathChunk::default());
+            self.chunks.len() - 1
+        });
+        self.chunks[index].entries.reserve_exact(bytes.max(CHUNK_BYTES));
+        if bytes <= CHUNK_BYTES {
+            self.current = Some(index);
+        }
+        index
+    }
+
     /// Returns the path at an offset that `insert` returned.
     pub(super) fn get(&self, at: u32) -> &[u8] {
-        let entry = &self.chunks[at as usize / UNITS_PER_CHUNK][at as usize % UNITS_PER_CHUNK * UNIT_BYTES..];
+        let entry = &self.chunks[at as usize / UNITS_PER_CHUNK].entries[at as usize % UNITS_PER_CHUNK * UNIT_BYTES..];
         let (short, rest) = entry.split_first_chunk().expect("an entry begins with its length");
         match u16::from_le_bytes(*short) {
             LONG => {
@@ -67,9 +90,22 @@ impl PathArena {
         }
     }
 
-    /// Removes a path. Its bytes remain until [`Self::compact`].
+    /// Removes a path. Its bytes remain until its chunk has no path left.
     pub(super) fn remove(&mut self, at: u32) {
-        self.garbage_bytes += entry_bytes(self.get(at).len());
+        let bytes = entry_bytes(self.get(at).len());
+        let index = at as usize / UNITS_PER_CHUNK;
+        let chunk = &mut self.chunks[index];
+        chunk.garbage_bytes += bytes;
+        self.garbage_bytes += bytes;
+        if chunk.garbage_bytes == chunk.entries.len() {
+            self.bytes -= chunk.garbage_bytes;
+            self.garbage_bytes -= std::mem::take(&mut chunk.garbage_bytes);
+            chunk.entries.clear();
+            if self.current != Some(index) {
+                chunk.entries = Vec::new();
+                self.vacant.push(index);
+            }
+        }
     }
 
     /// The memory of paths and garbage.
@@ -79,7 +115,7 @@ impl PathArena {
 
     /// Whether no more paths should be added.
     pub(super) fn is_full(&self) -> bool {
-        self.chunks.len() > CHUNKS_FULL
+        self.chunks.len() - self.vacant.len() > CHUNKS_FULL
     }
 
     /// Whether more than half is garbage.
@@ -87,18 +123,24 @@ impl PathArena {
         self.garbage_bytes > GARBAGE_BYTES_FREE && self.garbage_bytes > self.bytes / 2
     }
 
-    /// Copies the live paths and updates their offsets. `places` must yield each live offset exactly once.
-    pub(super) fn compact<'a>(&mut self, places: impl Iterator<Item = &'a mut u32>) {
-        let mut by_chunk: Vec<Vec<&mut u32>> = self.chunks.iter().map(|_| Vec::new()).collect();
-        places.for_each(|place| by_chunk[*place as usize / UNITS_PER_CHUNK].push(place));
-        let mut compact = Self::default();
-        for (index, places) in by_chunk.into_iter().enumerate() {
-            for place in places {
-                *place = compact.insert(self.get(*place));
-            }
-            self.chunks[index] = Vec::new();
-        }
-        *self = compact;
+    /// Selects a chunk that is mostly garbage, and returns the offsets of its paths, including the removed ones. The caller frees the
+    /// chunk by passing each live offset to [`Self::relocate`].
+    pub(super) fn begin_compaction(&mut self) -> Vec<u32> {
+        let is_sparse = |&index: &usize| self.chunks[index].garbage_bytes > self.chunks[index].entries.len() / 2;
+        let Some(index) = (self.cursor..self.chunks.len()).chain(0..self.cursor).find(is_sparse) else { return Vec::new() };
+        self.cursor = index;
+        self.current.take_if(|current| *current == index);
+        let first = (index * UNITS_PER_CHUNK) as u32;
+        let end = first + (self.chunks[index].entries.len() / UNIT_BYTES) as u32;
+        let next = |&at: &u32| Some(at + (entry_bytes(self.get(at).len()) / UNIT_BYTES) as u32).filter(|&next| next < end);
+        std::iter::successors(Some(first), next).collect()
+    }
+
+    /// Moves a path to the current chunk, and returns its new offset.
+    pub(super) fn relocate(&mut self, at: u32) -> u32 {
+        let path = self.get(at).to_vec();
+        self.remove(at);
+        self.insert(&path)
     }
 }
 
@@ -126,7 +168,8 @@ mod tests {
             arena.remove(place);
         }
         assert!(arena.is_wasteful());
-        arena.compact(places.iter_mut().rev());
+        assert_eq!(arena.begin_compaction()[6_000..], places);
+        places.iter_mut().for_each(|place| *place = arena.relocate(*place));
         assert!(!arena.is_wasteful());
         assert_eq!(arena.bytes(), full * 4 / 10);
         for (index, &place) in places.iter().enumerate() {
@@ -137,7 +180,8 @@ mod tests {
     #[test]
     fn a_little_garbage_stays() {
         let mut arena = PathArena::default();
-        let place = arena.insert(b"/a");
+        arena.insert(b"/");
+        let place = arena.insert(b"/removed");
         arena.remove(place);
         assert!(!arena.is_wasteful());
     }

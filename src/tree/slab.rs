@@ -169,13 +169,6 @@ impl<T> Slab<T> {
         })
     }
 
-    /// All live values.
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        self.chunks
-            .iter_mut()
-            .flat_map(|chunk| chunk.packed.as_mut().map_or(&mut chunk.slots, |packed| &mut packed.values).iter_mut().flatten())
-    }
-
     /// The ids below [`Self::slot_count`] of empty slots. Reads no value.
     pub(super) fn vacant(&self) -> impl Iterator<Item = u32> + '_ {
         self.chunks.iter().enumerate().flat_map(|(index, chunk)| {

@@ -3,7 +3,7 @@
 //! One entry per path with the modes of each watcher. Java's two tables are views of it: the data table shows `DATA`, `PERSISTENT` and
 //! `RECURSIVE`, the child table `CHILD` and `PERSISTENT`. A watcher is a connection's slot; its watches end with the connection.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -25,6 +25,8 @@ const CHECKED_PATHS_MAX: usize = 8;
 const WATCH_BYTES: usize = 24;
 const PATH_BYTES: usize = 24;
 const CROWD_BYTES: usize = 96;
+/// A closed connection with at most this many watches loses them at once, which costs less than deferring their removal.
+const REMOVED_AT_ONCE_MAX: usize = 8;
 
 /// A watching connection, by its slot.
 pub type Watcher = u32;
@@ -51,8 +53,27 @@ enum Watchers {
     Many(u32),
 }
 
-/// The watchers of a path that has had several at once, with their modes.
-type Crowds = Slab<BTreeMap<Watcher, u8>>;
+/// The watchers of a path that has had several at once.
+struct Crowd {
+    modes: BTreeMap<Watcher, u8>,
+    /// How many of the watchers are in the data table.
+    data_count: usize,
+}
+
+type Crowds = Slab<Crowd>;
+
+/// Returns 1 if a watch with these modes is in the data table, and otherwise 0.
+fn data_count_of(modes: u8) -> usize {
+    usize::from(modes & modes::DATA_TABLE != 0)
+}
+
+/// Updates the number of data watches of a path or connection after one watch has changed its modes from `old` to `new`.
+/// `nonempty_count` is the number of paths or connections that have any data watch.
+fn recount(data_count: &mut usize, nonempty_count: &mut usize, old: u8, new: u8) {
+    *nonempty_count -= usize::from(*data_count > 0);
+    *data_count = *data_count + data_count_of(new) - data_count_of(old);
+    *nonempty_count += usize::from(*data_count > 0);
+}
 
 struct WatchedPath {
     /// The path's offset in the arena.
@@ -130,6 +151,7 @@ impl WatchQuota {
 #[derive(Default)]
 struct Held {
     ids: BTreeSet<u32>,
+    data_count: usize,
     path_bytes: usize,
     /// The tenant quota that these watches are charged to.
     quota: Option<Arc<WatchQuota>>,
@@ -141,6 +163,16 @@ impl Held {
             quota.count.fetch_sub(count as u64, Relaxed);
         }
     }
+}
+
+/// The watches of closed connections, which are removed in steps so that other clients do not wait.
+#[derive(Default)]
+struct DeadWatches {
+    /// The path ids that remain for each watcher. An id is stale if its watch has fired in the meantime.
+    ids: BTreeMap<Watcher, btree_set::IntoIter<u32>>,
+    count: usize,
+    /// The watchers whose last watch has been removed since the last [`WatchTable::sweep`].
+    finished: Vec<Watcher>,
 }
 
 /// Limits on watches. A watch is a pair of connection and path, and a path counts once for each connection. The limits on all connections
@@ -181,6 +213,10 @@ pub struct WatchTable {
     data_count: usize,
     child_count: usize,
     recursive_count: usize,
+    data_path_count: usize,
+    data_watcher_count: usize,
+    fired_count: usize,
+    dead: DeadWatches,
     /// The replay counters live here because the tree's recent events are discarded when the tree is replaced.
     pub replays: ReplayCounts,
     /// The error code for a watch that exceeds its tenant's limit.
@@ -235,6 +271,10 @@ impl WatchTable {
             data_count: 0,
             child_count: 0,
             recursive_count: 0,
+            data_path_count: 0,
+            data_watcher_count: 0,
+            fired_count: 0,
+            dead: DeadWatches::default(),
             replays: ReplayCounts::default(),
             limit_error: ErrorCode::QUOTA_EXCEEDED,
             memory_bytes: Arc::default(),
@@ -252,12 +292,17 @@ impl WatchTable {
 
     /// Adds modes to a watch, or sets it. The path is taken as it is: it need not exist nor be valid.
     pub fn add(&mut self, watcher: Watcher, path: &str, added: u8) {
+        if self.dead.count > 0 {
+            // Otherwise, clients that reconnect could add watches faster than their old ones are removed.
+            self.remove_dead(1);
+        }
         let id = self.find(path).unwrap_or_else(|| self.add_path(watcher, path));
         let watchers = &mut self.paths.get_mut(id).expect("the table names live paths").watchers;
         let old = watchers.modes(&self.crowds, watcher);
-        watchers.set(&mut self.crowds, watcher, old | added);
+        watchers.set(&mut self.crowds, &mut self.data_path_count, watcher, old | added);
         self.count(old, old | added);
         let held = self.by_watcher.entry(watcher).or_default();
+        recount(&mut held.data_count, &mut self.data_watcher_count, old, old | added);
         if held.ids.insert(id) {
             held.path_bytes += path.len();
             if let Some(quota) = &held.quota {
@@ -301,7 +346,8 @@ impl WatchTable {
 
     /// Publishes the memory use and checks the invariants after a change.
     fn changed(&self) {
-        let bytes = self.pair_count * WATCH_BYTES + self.paths.len() * PATH_BYTES + self.crowds.len() * CROWD_BYTES + self.arena.bytes();
+        let watch_count = self.pair_count + self.dead.count;
+        let bytes = watch_count * WATCH_BYTES + self.paths.len() * PATH_BYTES + self.crowds.len() * CROWD_BYTES + self.arena.bytes();
         self.memory_bytes.store(bytes, Relaxed);
         self.check();
     }
@@ -314,7 +360,7 @@ impl WatchTable {
     /// Checks in builds with debug assertions that each watch is known by its path and by its connection, and is counted. Large tables are
     /// not checked: that takes time proportional to their size.
     fn check(&self) {
-        if !cfg!(debug_assertions) || self.paths.len() > CHECKED_PATHS_MAX {
+        if !cfg!(debug_assertions) || self.paths.len() > CHECKED_PATHS_MAX || self.dead.count > 0 {
             return;
         }
         let (mut pairs, mut path_bytes, mut counts) = (0, 0, [0; 3]);
@@ -412,12 +458,11 @@ impl WatchTable {
             return;
         }
         let path_bytes = self.arena.get(watched.path).len();
-        let is_unwatched = watched.watchers.set(&mut self.crowds, watcher, new);
+        let is_unwatched = watched.watchers.set(&mut self.crowds, &mut self.data_path_count, watcher, new);
         self.count(old, new);
-        if new == 0
-            && let Some(held) = self.by_watcher.get_mut(&watcher)
-        {
-            if held.ids.remove(&id) {
+        if let Some(held) = self.by_watcher.get_mut(&watcher) {
+            recount(&mut held.data_count, &mut self.data_watcher_count, old, new);
+            if new == 0 && held.ids.remove(&id) {
                 held.path_bytes -= path_bytes;
                 held.release(1);
                 self.path_bytes -= path_bytes;
@@ -441,20 +486,87 @@ impl WatchTable {
         self.by_path.remove(hash(&self.hash, self.arena.get(watched.path)), id, hash_of);
         self.arena.remove(watched.path);
         if self.arena.is_wasteful() {
-            self.arena.compact(self.paths.iter_mut().map(|watched| &mut watched.path));
+            self.compact_one_chunk();
         }
+    }
+
+    #[cold]
+    fn compact_one_chunk(&mut self) {
+        let offsets = self.arena.begin_compaction();
+        let id_at = |at| {
+            let is_it = |id| self.paths.get(id).is_some_and(|watched| watched.path == at);
+            self.by_path.find(hash(&self.hash, self.arena.get(at)), is_it)
+        };
+        let live: Vec<u32> = offsets.into_iter().filter_map(id_at).collect();
+        for id in live {
+            let watched = self.paths.get_mut(id).expect("the table names live paths");
+            watched.path = self.arena.relocate(watched.path);
+        }
+    }
+
+    /// Stops counting a connection's watches against any limit, and returns their path ids.
+    fn detach(&mut self, watcher: Watcher) -> BTreeSet<u32> {
+        let held = self.by_watcher.remove(&watcher).unwrap_or_default();
+        self.path_bytes -= held.path_bytes;
+        held.release(held.ids.len());
+        self.pair_count -= held.ids.len();
+        self.data_watcher_count -= usize::from(held.data_count > 0);
+        held.ids
     }
 
     /// Ends all watches of a connection, in time proportional to their number.
     pub fn remove_watcher(&mut self, watcher: Watcher) {
-        let Some(held) = self.by_watcher.remove(&watcher) else { return };
-        self.path_bytes -= held.path_bytes;
-        held.release(held.ids.len());
-        self.pair_count -= held.ids.len();
-        for id in held.ids {
+        for id in self.detach(watcher) {
             self.remove_modes(id, watcher, u8::MAX);
         }
         self.changed();
+    }
+
+    /// Ends the watches of a closed connection in constant time, and returns whether they are already removed. If not, they can still
+    /// fire, so `watcher` must not be reused until [`Self::sweep`] has returned it.
+    pub(crate) fn close_watcher(&mut self, watcher: Watcher) -> bool {
+        if self.by_watcher.get(&watcher).is_none_or(|held| held.ids.len() <= REMOVED_AT_ONCE_MAX) {
+            self.remove_watcher(watcher);
+            return true;
+        }
+        let ids = self.detach(watcher);
+        self.dead.count += ids.len();
+        self.dead.ids.insert(watcher, ids.into_iter());
+        false
+    }
+
+    /// Whether [`Self::sweep`] has yet to return a closed watcher.
+    pub(crate) fn needs_sweep(&self) -> bool {
+        self.dead.count > 0 || !self.dead.finished.is_empty()
+    }
+
+    /// Removes up to `count` watches of closed connections. Returns the watchers that may be reused now.
+    pub(crate) fn sweep(&mut self, count: usize) -> Vec<Watcher> {
+        self.remove_dead(count);
+        self.changed();
+        std::mem::take(&mut self.dead.finished)
+    }
+
+    #[inline(never)]
+    fn remove_dead(&mut self, count: usize) {
+        for _ in 0..count {
+            let Some(mut entry) = self.dead.ids.last_entry() else { return };
+            let watcher = *entry.key();
+            let id = entry.get_mut().next().expect("an entry is removed with its last id");
+            if entry.get().len() == 0 {
+                entry.remove();
+                self.dead.finished.push(watcher);
+            }
+            self.dead.count -= 1;
+            if self.paths.get(id).is_some() {
+                self.remove_modes(id, watcher, u8::MAX);
+            }
+        }
+    }
+
+    /// Returns the number of notifications since the last call.
+    pub(crate) fn take_fired_count(&mut self) -> usize {
+        std::mem::take(&mut self.fired_count)
     }
 
     /// Notifies every watcher that an event concerns, once each, and consumes one-shot watches (docs/protocol/client.md §7.2).
@@ -471,6 +583,7 @@ impl WatchTable {
         if event != EventType::NodeChildrenChanged && self.recursive_count > 0 {
             self.add_recursive(path, &mut told);
         }
+        self.fired_count += told.len();
         told.into_iter().for_each(&mut notify);
     }
 
@@ -511,7 +624,17 @@ impl WatchTable {
     /// Paths in the data table.
     #[must_use]
     pub fn data_path_count(&self) -> usize {
-        self.paths.iter().filter(|(_, watched)| !watched.watchers.with(&self.crowds, modes::DATA_TABLE).is_empty()).count()
+        self.data_path_count
+    }
+
+    /// Connections in the data table.
+    pub(crate) fn data_watcher_count(&self) -> usize {
+        self.data_watcher_count
+    }
+
+    /// The average length of a watch's path.
+    pub(crate) fn mean_path_bytes(&self) -> usize {
+        self.path_bytes / self.pair_count.max(1)
     }
 
     fn path(&self, watched: &WatchedPath) -> &str {
@@ -551,7 +674,7 @@ impl Watchers {
                     0
                 }
             }
-            Self::Many(crowd) => crowds.get(*crowd).and_then(|crowd| crowd.get(&watcher)).copied().unwrap_or(0),
+            Self::Many(crowd) => crowds.get(*crowd).and_then(|crowd| crowd.modes.get(&watcher)).copied().unwrap_or(0),
         }
     }
 
@@ -566,30 +689,30 @@ impl Watchers {
             }
             Self::Many(crowd) => {
                 let crowd = crowds.get(*crowd).expect("a path names its crowd");
-                crowd.iter().filter(|(_, modes)| *modes & wanted != 0).map(|(&watcher, _)| watcher).collect()
+                crowd.modes.iter().filter(|(_, modes)| *modes & wanted != 0).map(|(&watcher, _)| watcher).collect()
             }
         }
     }
 
     /// Sets a watcher's modes; true when no watcher is left.
-    fn set(&mut self, crowds: &mut Crowds, watcher: Watcher, new: u8) -> bool {
+    fn set(&mut self, crowds: &mut Crowds, data_path_count: &mut usize, watcher: Watcher, new: u8) -> bool {
         match self {
             Self::One(one, modes) if *one == watcher => {
+                recount(&mut data_count_of(*modes), data_path_count, *modes, new);
                 *modes = new;
                 new == 0
             }
             Self::One(one, modes) => {
-                *self = Self::Many(crowds.insert(BTreeMap::from([(*one, *modes), (watcher, new)])));
+                let mut crowd = Crowd { modes: BTreeMap::from([(*one, *modes), (watcher, new)]), data_count: data_count_of(*modes) };
+                recount(&mut crowd.data_count, data_path_count, 0, new);
+                *self = Self::Many(crowds.insert(crowd));
                 false
             }
             Self::Many(crowd) => {
                 let crowd = crowds.get_mut(*crowd).expect("a path names its crowd");
-                if new == 0 {
-                    crowd.remove(&watcher);
-                } else {
-                    crowd.insert(watcher, new);
-                }
-                crowd.is_empty()
+                let old = if new == 0 { crowd.modes.remove(&watcher) } else { crowd.modes.insert(watcher, new) };
+                recount(&mut crowd.data_count, data_path_count, old.unwrap_or(0), new);
+                crowd.modes.is_empty()
             }
         }
     }
@@ -718,5 +841,80 @@ mod tests {
         table.remove_watcher(1);
         table.remove_watcher(7);
         assert_eq!((table.total(), table.by_watcher.len(), table.paths.len()), (0, 0, 0));
+    }
+
+    #[test]
+    fn totals_and_events_match_a_model_while_connections_close() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut table = WatchTable::new(1);
+        let mut model = BTreeMap::<(Watcher, String), u8>::new();
+        let mut closed = BTreeSet::new();
+        for _ in 0..20_000 {
+            let watcher = random.u32(..6);
+            let path = format!("/{}", random.u32(..40));
+            let mode = 1 << random.u8(..3);
+            match random.u32(..100) {
+                0..10 => table.sweep(3).iter().for_each(|watcher| assert!(closed.remove(watcher))),
+                10..25 => {
+                    let mut notified = fired(&mut table, EventType::NodeDeleted, &path);
+                    notified.retain(|watcher| !closed.contains(watcher));
+                    assert_eq!(notified, Vec::from_iter(model.keys().filter(|key| key.1 == path).map(|key| key.0)));
+                    model.iter_mut().filter(|(key, _)| key.1 == path).for_each(|(_, held)| *held &= modes::PERSISTENT);
+                }
+                _ if closed.contains(&watcher) => {}
+                25..28 => {
+                    closed.extend((!table.close_watcher(watcher)).then_some(watcher));
+                    model.retain(|key, _| key.0 != watcher);
+                }
+                28..40 => {
+                    table.remove(watcher, &path, mode);
+                    *model.entry((watcher, path)).or_default() &= !mode;
+                }
+                _ => {
+                    table.add(watcher, &path, mode);
+                    *model.entry((watcher, path)).or_default() |= mode;
+                }
+            }
+            model.retain(|_, held| *held != 0);
+            let data = || model.iter().filter(|(_, held)| **held & modes::DATA_TABLE != 0).map(|(key, _)| key);
+            assert_eq!(table.pair_count, model.len());
+            assert_eq!(table.data_watcher_count(), BTreeSet::from_iter(data().map(|key| key.0)).len());
+            assert_eq!(table.needs_sweep(), !closed.is_empty());
+            if closed.is_empty() {
+                assert_eq!(table.data_total(), data().count());
+                assert_eq!(table.data_path_count(), BTreeSet::from_iter(data().map(|key| &key.1)).len());
+            }
+        }
+    }
+
+    #[test]
+    fn a_client_that_reconnects_neither_grows_the_table_nor_exceeds_a_limit() {
+        let mut table = WatchTable::new(1);
+        table.set_limits(WatchLimits { watches_max: 2000, ..WatchLimits::NONE });
+        for watcher in 0..3 {
+            for index in 0..2000 {
+                table.add(watcher, &format!("/{watcher}/{index}"), modes::DATA);
+                assert!(table.total() <= 2000 && !table.is_beyond_limits(watcher));
+            }
+            assert!(!table.close_watcher(watcher));
+        }
+        assert_eq!(table.sweep(500), [0, 1]);
+        assert_eq!(table.total(), 1500);
+    }
+
+    #[test]
+    fn paths_are_compacted_in_small_steps_around_surviving_watches() {
+        let mut table = WatchTable::new(1);
+        let path = |index: u32| format!("/{index:0197}");
+        (0..20_000).for_each(|index| table.add(index % 20, &path(index), modes::DATA));
+        (1..20).for_each(|watcher| assert!(!table.close_watcher(watcher)));
+        let full_bytes = table.arena.bytes();
+        while table.needs_sweep() {
+            let before = table.arena.bytes();
+            table.sweep(1);
+            assert!(before - table.arena.bytes() < full_bytes / 10);
+        }
+        assert!(table.arena.bytes() <= full_bytes / 10);
+        assert!((0..20_000).step_by(20).all(|index| table.modes(0, &path(index)) == modes::DATA));
     }
 }

@@ -18,6 +18,7 @@ use super::stats::ServerStats;
 use super::table::ConnectionTable;
 use super::tenants::lanes::LANE_COUNT;
 use super::threads;
+use super::word_queue::WordQueue;
 use crate::admin::FourLetterWords;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::net::fetcher::Fetcher;
@@ -140,6 +141,8 @@ pub struct Context {
     pub(super) sasl: Option<Arc<ClientLogin>>,
     /// The queue that lets only one connection at a time run an expensive read.
     pub(super) slow_requests: SlowRequests,
+    /// Slow four-letter words. Lists have their own queue, so that `mntr` does not wait for a long list.
+    pub(super) word_queues: [WordQueue; 2],
     pub(super) lanes: [parking_lot::Mutex<Option<Arc<EventLoop>>>; LANE_COUNT],
     /// The most recently accepted connections, oldest first. A connection that drops off this list before sending a handshake is closed.
     newest: parking_lot::Mutex<VecDeque<ConnectionId>>,
@@ -178,6 +181,7 @@ impl Context {
             stall_search_ms: i64::MIN.into(),
             last_expiry_ms: i64::MIN.into(),
             slow_requests,
+            word_queues: Default::default(),
             lanes,
             newest,
         }

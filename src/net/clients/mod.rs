@@ -18,6 +18,8 @@ mod table;
 mod tenants;
 mod threads;
 mod tls;
+mod watch_sweep;
+mod word_queue;
 
 pub(crate) use budget::Reading;
 pub use connection::Connection;

@@ -2,19 +2,17 @@
 //! requests.
 //!
 //! The permit goes to tenants in round-robin order, and to each tenant's connections in FIFO order. Releasing it wakes the next connection.
+//! Waiting connections do not poll, so a connection that starts to wait for anything else must call [`Context::return_ticket`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
 
+use super::connection::wake::TaskWaker;
 use super::context::Context;
 use super::tenants::Tenant;
-use crate::ids::ConnectionId;
-
-/// How long a free permit is reserved for the first waiting connection. That connection may never claim it, for example if its socket is
-/// full.
-const RESERVED_MS: i64 = 20;
 
 /// A position in the queue for expensive reads: a round-robin round and a serial number. Each tenant gets one request per round.
 pub(super) type Ticket = (u64, u64);
@@ -22,12 +20,10 @@ pub(super) type Ticket = (u64, u64);
 #[derive(Default)]
 struct PermitQueue {
     is_taken: bool,
-    waiting: BTreeMap<Ticket, ConnectionId>,
+    waiting: BTreeMap<Ticket, Arc<TaskWaker>>,
     tickets_issued: u64,
     /// The round of the last request that got the permit.
     round: u64,
-    /// When the free permit was reserved for the first waiting connection.
-    reserved_ms: i64,
 }
 
 impl PermitQueue {
@@ -36,13 +32,19 @@ impl PermitQueue {
         self.tickets_issued += 1;
         (round.max(self.round) + 1, self.tickets_issued)
     }
+
+    fn wake_next(&self) {
+        if let Some(waker) = self.waiting.values().next().filter(|_| !self.is_taken) {
+            waker.notify_one();
+        }
+    }
 }
 
 /// Lets one connection at a time run an expensive read, and queues the other connections.
 #[derive(Default)]
 pub(super) struct SlowRequests(Mutex<PermitQueue>);
 
-/// The right to execute a slow request. It must not be dropped while the state of a connection is locked.
+/// The right to execute a slow request.
 pub(super) struct SlowPermit<'a>(&'a Context);
 
 impl Context {
@@ -56,20 +58,12 @@ impl Context {
     }
 
     /// Acquires the exclusive right to run an expensive read, if no such read is running and this connection is next. Otherwise returns
-    /// `None` and leaves the queue position in `ticket`; the connection retries when woken or after a delay.
-    pub(super) fn begin_slow_request(&self, id: ConnectionId, ticket: &mut Option<Ticket>, now_ms: i64) -> Option<SlowPermit<'_>> {
+    /// `None` and leaves the queue position in `ticket`; `waker` is notified when the connection is next.
+    pub(super) fn begin_slow_request(&self, waker: &Arc<TaskWaker>, ticket: &mut Option<Ticket>) -> Option<SlowPermit<'_>> {
         let mut queue = self.slow_requests.0.lock();
         let own = *ticket.get_or_insert_with(|| queue.issue(0));
-        queue.waiting.insert(own, id);
-        if queue.is_taken {
-            return None;
-        }
-        let is_first = |queue: &PermitQueue| queue.waiting.keys().next() == Some(&own);
-        if !is_first(&queue) && now_ms - queue.reserved_ms > RESERVED_MS {
-            queue.waiting.pop_first();
-            queue.reserved_ms = now_ms;
-        }
-        if !is_first(&queue) {
+        if queue.is_taken || queue.waiting.keys().next().is_some_and(|first| *first < own) {
+            queue.waiting.insert(own, Arc::clone(waker));
             return None;
         }
         queue.waiting.remove(&own);
@@ -78,22 +72,19 @@ impl Context {
         Some(SlowPermit(self))
     }
 
-    /// Removes a closed connection's ticket from the queue.
+    /// Removes a connection from the queue. The connection can later resume its position with the same ticket.
     pub(super) fn return_ticket(&self, ticket: Ticket) {
-        self.slow_requests.0.lock().waiting.remove(&ticket);
+        let mut queue = self.slow_requests.0.lock();
+        if queue.waiting.remove(&ticket).is_some() {
+            queue.wake_next();
+        }
     }
 }
 
 impl Drop for SlowPermit<'_> {
     fn drop(&mut self) {
-        let context = self.0;
-        let mut queue = context.slow_requests.0.lock();
+        let mut queue = self.0.slow_requests.0.lock();
         queue.is_taken = false;
-        queue.reserved_ms = context.now_ms();
-        let next = queue.waiting.values().next().copied();
-        drop(queue);
-        if let Some(connection) = next.and_then(|id| context.table.get(id)) {
-            connection.wake.notify_one();
-        }
+        queue.wake_next();
     }
 }

@@ -1,7 +1,7 @@
-//! The table of client connections, indexed by slot. Slots are reused, so messages that may outlive a connection also carry the slot's
+//! The table of client connections, indexed by slot. Slots are reused, so messages that may outlive a connection also carry its
 //! generation. Watches store only the slot, and must be removed before the slot is freed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -21,7 +21,9 @@ struct Slot {
 #[derive(Default)]
 struct Inner {
     slots: Vec<Slot>,
-    free: Vec<u32>,
+    /// The lowest free slot is used first, so that `slots` can shrink after a burst of connections.
+    free: BTreeSet<u32>,
+    next_generation: u32,
     per_address: BTreeMap<IpAddr, usize>,
     count: usize,
 }
@@ -60,25 +62,31 @@ impl ConnectionTable {
         }
         inner.count += 1;
         inner.per_address.insert(address, here + 1);
-        let slot = inner.free.pop().unwrap_or_else(|| {
+        let slot = inner.free.pop_first().unwrap_or_else(|| {
             inner.slots.push(Slot::default());
             inner.slots.len() as u32 - 1
         });
-        let entry = &mut inner.slots[slot as usize];
-        let connection = make(ConnectionId { slot, generation: entry.generation });
-        entry.connection = Some(Arc::clone(&connection));
+        let generation = inner.next_generation;
+        inner.next_generation = generation.wrapping_add(1);
+        let connection = make(ConnectionId { slot, generation });
+        inner.slots[slot as usize] = Slot { generation, connection: Some(Arc::clone(&connection)) };
         Some(connection)
     }
 
     /// Frees a connection's slot. Remove its watches first, or the next connection in that slot would inherit them.
     pub fn remove(&self, id: ConnectionId, address: IpAddr) {
-        let mut inner = self.write();
-        let slot = &mut inner.slots[id.slot as usize];
-        if slot.generation != id.generation || slot.connection.take().is_none() {
-            return;
+        if self.unregister(id, address) {
+            self.free_slot(id.slot);
         }
-        slot.generation = slot.generation.wrapping_add(1);
-        inner.free.push(id.slot);
+    }
+
+    /// Removes a connection, but reserves its slot until [`Self::free_slot`] is called. Returns false if the connection is unknown.
+    pub(super) fn unregister(&self, id: ConnectionId, address: IpAddr) -> bool {
+        let mut inner = self.write();
+        let slot = inner.slots.get_mut(id.slot as usize).filter(|slot| slot.generation == id.generation);
+        if slot.and_then(|slot| slot.connection.take()).is_none() {
+            return false;
+        }
         inner.count -= 1;
         if let Some(here) = inner.per_address.get_mut(&address) {
             *here -= 1;
@@ -86,6 +94,25 @@ impl ConnectionTable {
                 inner.per_address.remove(&address);
             }
         }
+        true
+    }
+
+    /// Lets a new connection use the slot of an unregistered one.
+    pub(super) fn free_slot(&self, slot: u32) {
+        let Inner { slots, free, .. } = &mut *self.write();
+        free.insert(slot);
+        while free.last().is_some_and(|&last| last as usize + 1 == slots.len()) {
+            free.pop_last();
+            slots.pop();
+        }
+        if slots.len() < slots.capacity() / 4 {
+            slots.shrink_to(2 * slots.len());
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn capacity(&self) -> usize {
+        self.read().slots.capacity()
     }
 
     /// The connection with this id, if it is open.

@@ -13,12 +13,18 @@ use crate::replica::Input;
 pub(super) enum FirstMessage {
     /// More bytes are needed.
     Incomplete,
-    /// A four-letter word: its answer is queued, and the connection closes.
+    /// A four-letter word: the connection closes after the answer.
     Word,
-    /// An expensive four-letter word that must be retried later, because the server runs only one expensive request at a time.
-    Busy,
     /// The bytes are not a four-letter word, so they are a frame's length prefix.
     Frame,
+}
+
+/// The progress of a four-letter word that a background thread answers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SlowWord {
+    Queued,
+    /// The handshake timeout no longer applies, because a long list may take longer.
+    Started,
 }
 
 impl Connection {
@@ -35,21 +41,36 @@ impl Connection {
         if words.allows(word) && rest.len() < word.argument_bytes() {
             return FirstMessage::Incomplete;
         }
-        let begin = || self.context.begin_slow_request(self.id(), &mut self.state.lock().ticket, self.context.now_ms());
-        let permit = word.may_take_long().then(begin);
-        if matches!(permit, Some(None)) {
-            return FirstMessage::Busy;
-        }
         self.context.stats.add_received(1, first.len() as u64);
         self.state.lock().stats.received += 1;
-        let answer = words.answer(word, argument.filter(|_| word.argument_bytes() > 0));
+        if word.may_take_long() && words.allows(word) {
+            self.state.lock().slow_word = Some(SlowWord::Queued);
+            self.context.queue_word(self.id(), word);
+        } else {
+            self.answer_word(word, argument.filter(|_| word.argument_bytes() > 0));
+        }
+        FirstMessage::Word
+    }
+
+    /// Answers a word on behalf of the connection's task, which is waiting.
+    pub(in crate::net::clients) fn answer_queued_word(&self, word: Word) {
+        self.state.lock().slow_word = Some(SlowWord::Started);
+        self.answer_word(word, None);
+        // Flushing enforces the memory limits before the next answer is built.
+        self.flush();
+        self.wake.notify_one();
+    }
+
+    fn answer_word(&self, word: Word, argument: Option<[u8; 8]>) {
+        let answer = self.context.words.answer(word, argument);
         self.context.stats.add_sent(1);
         let mut state = self.state.lock();
         debug_assert_eq!(state.output.len(), 0, "a word is the first and only request of a connection");
-        *state.output.queue() = answer;
-        self.count_memory(&mut state);
-        state.begin_closing();
-        FirstMessage::Word
+        if state.phase != Phase::Closed {
+            *state.output.queue() = answer;
+            self.count_memory(&mut state);
+            state.begin_closing();
+        }
     }
 
     /// Checks a ConnectRequest. Returns the input that asks the replica for the session, or closes the connection.

@@ -262,6 +262,18 @@ impl Connection {
         }
     }
 
+    /// Writes queued watch events while txns are still being applied, because one batch can fire more events than fit into memory. Closes
+    /// the connection if its events cannot be sent and a server-wide limit is exceeded.
+    #[cold]
+    pub(super) fn send_events_early(&self) {
+        let (next, phase) = self.begin_flush();
+        self.socket.write(&self.state.0, next, phase == Phase::Closing, |state| self.written(state));
+        let mut state = self.state.lock();
+        if state.output.len() > FREE_BYTES {
+            self.close_if_beyond(&mut state, self.context.output_limit());
+        }
+    }
+
     /// Closes the connection if any of three limits is exceeded: the caller's limit `first`, the server-wide output limit or the memory
     /// limit. Uses the last memory measurement, because measuring is not allowed while the caller holds locks.
     #[inline(never)]

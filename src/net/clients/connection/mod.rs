@@ -28,6 +28,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::context::Context;
+use super::memory_use::FREE_BYTES;
 use super::namespaces::{Direction, Namespaces};
 use super::slow_requests::Ticket;
 use super::stats::Done;
@@ -57,6 +58,7 @@ use crate::tree::apply::Applied;
 use crate::tree::store::NodeId;
 use crate::tree::watch::WatchExcess;
 use disk_wait::DiskWait;
+use handshake::SlowWord;
 use memory::MemoryShares;
 use pause::Pause;
 use socket::ClientSocket;
@@ -120,8 +122,7 @@ pub(super) struct State {
     heard_ms: i64,
     /// The bytes read under each top-level znode, batched for the `read_per_namespace` metric.
     pub(super) namespaces: Namespaces,
-    /// The connection is no longer in the table, and its watches are removed.
-    has_left: bool,
+    slow_word: Option<SlowWord>,
     /// The last pending request will close the connection, so no later request may be executed.
     has_final_request: bool,
     /// The connection's position in the queue for expensive reads, which the server runs one at a time.
@@ -168,7 +169,7 @@ impl Connection {
             is_handshake_held: false,
             heard_ms: 0,
             namespaces: Namespaces::new(Direction::Read),
-            has_left: false,
+            slow_word: None,
             has_final_request: false,
             ticket: None,
             grown_reads: 0,
@@ -274,21 +275,17 @@ impl Connection {
         true
     }
 
-    /// Removes a closed connection's watches and its entry in the connection table. Repeated calls do nothing.
+    /// Removes a closed connection from the connection table, and starts to remove its watches. Repeated calls do nothing.
     pub fn leave(&self) {
-        let has_left = std::mem::replace(&mut self.state.lock().has_left, true);
-        if has_left {
-            return;
+        if self.context.table.unregister(self.id, self.address.ip()) {
+            self.context.release_slot(self.id.slot);
         }
-        let _tree = self.context.tree();
-        self.context.shared.watches.lock().remove_watcher(self.id.slot);
-        self.context.table.remove(self.id, self.address.ip());
     }
 
     /// Closes the connection if the client has not sent a handshake yet, and returns whether it did so.
     pub(super) fn close_before_handshake(&self) -> bool {
         let mut state = self.state.lock();
-        let is_waiting = state.phase == Phase::AwaitingConnect;
+        let is_waiting = state.phase == Phase::AwaitingConnect && state.slow_word != Some(SlowWord::Started);
         if is_waiting {
             state.phase = Phase::Closed;
             self.wake.notify_one();
@@ -461,6 +458,11 @@ impl Connection {
             self.record_sample(&mut state, Work::Event(frame), 1, frame.len(), self.context.now_ms());
         }
         self.check_output(&mut state, before);
+        drop(state);
+        // Check once per `FREE_BYTES` of backlog. Smaller amounts can wait for the flush, which closes the largest backlog first.
+        if before > 0 && before % FREE_BYTES + frame.len() >= FREE_BYTES && self.context.holds_much_output() {
+            self.send_events_early();
+        }
         true
     }
 

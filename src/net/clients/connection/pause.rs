@@ -7,7 +7,8 @@
 //! | space in its socket | `Writable` | any | the event loop; a thread that finds the socket full tells the task first (`written`) |
 //! | other tasks to run | `Turn` | | nothing: the task is already in the run queue |
 //! | memory, a leader, a lease, the end of a disk store write stall | `Retry` | | its own timer |
-//! | the permit for slow requests | `Retry` | | the holder (`SlowPermit`), or its own timer |
+//! | the permit for slow requests | `Permit` | | the holder (`SlowPermit`), or the connection that leaves the queue before it |
+//! | the answer to a slow four-letter word | `Wake` | | the thread that answers (`answer_queued_word`) |
 //! | its tenant's rate limit | `Held` | | its own timer; the event loop, for pings; a configuration reload |
 //! | space in the heavy tenants' write window | `Held` | | the thread that frees the space (`WriteWindow::release`), or its own timer |
 //! | its session to open, with requests already buffered | `Input`, `Wake` | [`Pause::Handshake`] | the replica's thread (`opened`) |

@@ -142,8 +142,10 @@ pub(in crate::net::clients) enum Wait {
     Input,
     /// The task yields, and continues after the other ready tasks have run.
     Turn,
-    /// A short delay before retrying, for example while memory is low, another slow request is running, or an election is in progress.
+    /// A short delay before retrying, for example while memory is low or an election is in progress.
     Retry,
+    /// The permit for slow requests.
+    Permit,
     /// The end of throttling: the connection's tenant has exceeded its rate limit or has too many outstanding writes.
     Held,
     /// A wake-up from the thread that ends the connection's [`Pause`].
@@ -211,7 +213,6 @@ impl Connection {
         let after = |used, next| Handled { used, next };
         match self.four_letter_word(bytes) {
             FirstMessage::Incomplete => return after(0, Wait::Input),
-            FirstMessage::Busy => return after(0, Wait::Retry),
             FirstMessage::Word => return after(bytes.len(), Wait::Input),
             FirstMessage::Frame => {}
         }
@@ -392,8 +393,8 @@ impl Connection {
                 return Some(Wait::Retry);
             }
             state.ticket.get_or_insert_with(|| self.context.slow_ticket(&state.account.tenant));
-            turn.permit = self.context.begin_slow_request(self.id(), &mut state.ticket, turn.now_ms);
-            return turn.permit.is_none().then_some(Wait::Retry);
+            turn.permit = self.context.begin_slow_request(&self.wake, &mut state.ticket);
+            return turn.permit.is_none().then_some(Wait::Permit);
         }
         None
     }

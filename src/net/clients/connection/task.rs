@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use paddock_event_loop::{Handler, Next, Ready};
 
+use super::handshake::SlowWord;
 use super::pause::Pause;
 use super::requests::{Handled, Wait};
 use super::wake::TaskWaker;
@@ -155,8 +156,8 @@ impl ConnectionTask {
             Wait::Input => return self.read(),
             Wait::Turn => {}
             // The server is not reading from the client, so the client's silence must not expire its session.
-            Wait::Retry if has_passed(self.retry_at) => self.connection.heard(),
-            Wait::Retry | Wait::Wake => return Poll::Pending,
+            Wait::Retry | Wait::Permit if has_passed(self.retry_at) => self.connection.heard(),
+            Wait::Retry | Wait::Permit | Wait::Wake => return Poll::Pending,
             Wait::Held => {
                 if self.is_throttled && !self.read_while_throttled() {
                     self.connection.context.stats.count_drop();
@@ -272,12 +273,21 @@ impl ConnectionTask {
         self.retry_at = None;
         match wait {
             Wait::Retry => self.retry_at = Some(Instant::now() + RETRY_PAUSE),
+            Wait::Permit => self.await_permit(),
             Wait::Held => self.begin_hold(),
             // Throttling searches the buffer for pings. Input read in these states is not searched, so the next search must cover it all.
             Wait::Input | Wait::Writable => self.unscanned_bytes = usize::MAX,
             Wait::Turn | Wait::Wake => {}
         }
         wait != Wait::Writable || self.awaits_writable || self.await_writable().is_ok()
+    }
+
+    /// Keeps the session alive while the client's pings are not being read.
+    #[inline(never)]
+    fn await_permit(&mut self) {
+        self.connection.heard();
+        let timeout_ms = self.connection.session().map_or(0, |session| session.timeout_ms().unsigned_abs());
+        self.retry_at = Some(Instant::now() + RETRY_PAUSE.max(Duration::from_millis(u64::from(timeout_ms) / 4)));
     }
 
     #[inline(never)]
@@ -307,15 +317,19 @@ impl ConnectionTask {
             Wait::Input => has_input,
             Wait::Writable => self.ready.is_writable || (has_input && self.may_read_ahead()),
             Wait::Held => has_input && self.may_read_while_throttled(),
-            Wait::Retry | Wait::Wake => false,
+            Wait::Retry | Wait::Permit | Wait::Wake => false,
         };
         if is_due || self.ready.is_woken { Next::Again } else { Next::Wait(self.deadline.into_iter().chain(self.retry_at).min()) }
     }
 
     /// Whether the current phase has timed out. Counts a handshake timeout in the metrics.
-    fn expires(&self) -> bool {
+    fn expires(&mut self) -> bool {
         let is_over = has_passed(self.deadline);
         if is_over && self.phase == Phase::AwaitingConnect {
+            if self.connection.state.lock().slow_word == Some(SlowWord::Started) {
+                self.deadline = None;
+                return false;
+            }
             self.connection.context.stats.count_sessionless_expired();
         }
         is_over
@@ -352,11 +366,13 @@ fn has_passed(time: Option<Instant>) -> bool {
 impl Connection {
     /// Returns the connection's phase, what its task must wait for, and the event loop on which it should run. Called after
     /// [`Self::handle`] has returned `next` with `buffered` bytes unprocessed, and the output has been flushed.
-    fn wait_after(&self, next: Wait, buffered: usize) -> (Phase, Wait, Lane) {
+    pub(super) fn wait_after(&self, next: Wait, buffered: usize) -> (Phase, Wait, Lane) {
         let mut state = self.state.lock();
         let wait = match (state.phase, next) {
             _ if state.output.is_blocked() => Wait::Writable,
-            (Phase::Open | Phase::AwaitingConnect, Wait::Turn | Wait::Retry | Wait::Held) => next,
+            (Phase::Open | Phase::AwaitingConnect, Wait::Turn | Wait::Retry | Wait::Permit | Wait::Held) => next,
+            // Do not read: `nc` closes its sending side after the word, and still expects the answer.
+            (Phase::AwaitingConnect, _) if state.slow_word.is_some() => Wait::Wake,
             (Phase::AwaitingConnect, _) => Wait::Input,
             // The disk fetch has already finished. Process the requests that waited for it before reading more.
             (Phase::Open, Wait::Wake) if !state.must_wait() && self.context.fetcher.is_some() => Wait::Turn,
@@ -374,6 +390,10 @@ impl Connection {
                 Wait::Wake
             }
         };
+        if let Some(ticket) = state.ticket.filter(|_| wait != Wait::Permit) {
+            self.context.return_ticket(ticket);
+            state.ticket.take_if(|_| wait == Wait::Input);
+        }
         if wait != Wait::Held {
             state.account.leave_window_queue(self.context.tenants());
         }

@@ -1,6 +1,7 @@
 //! Tests of one connection, mostly at its limits.
 
 mod budget;
+mod bursts;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -50,6 +51,8 @@ struct StuckReplica {
     is_behind: Mutex<bool>,
     has_no_leader: Mutex<bool>,
     epoch: Mutex<Epoch>,
+    /// `wchc` blocks while a test holds this lock.
+    list_gate: Mutex<()>,
 }
 
 impl Inbox for StuckReplica {
@@ -79,12 +82,15 @@ impl Inbox for StuckReplica {
 }
 
 impl FourLetterWords for StuckReplica {
-    fn allows(&self, _: Word) -> bool {
-        false
+    fn allows(&self, word: Word) -> bool {
+        matches!(word, Word::Wchc | Word::Mntr)
     }
 
-    fn answer(&self, _: Word, _: Option<[u8; 8]>) -> Vec<u8> {
-        Vec::new()
+    fn answer(&self, word: Word, _: Option<[u8; 8]>) -> Vec<u8> {
+        if word == Word::Wchc {
+            drop(self.list_gate.lock());
+        }
+        word.name().into()
     }
 }
 
@@ -349,8 +355,8 @@ fn a_slow_request_begins_a_time_slice_and_is_not_queued_behind_a_write() {
     assert_eq!(connection.handle(&frames), after(12, Wait::Turn), "others have their turn before the slow one");
     assert_eq!(connection.handle(&frames[12..]), after(16, Wait::Turn), "one in a turn");
     {
-        let _others = fixture.context.begin_slow_request(connection.id(), &mut None, 0).expect("the permit is free");
-        assert_eq!(connection.handle(&frames[28..]), after(0, Wait::Retry), "another connection has the permit");
+        let _others = fixture.context.begin_slow_request(&connection.wake, &mut None).expect("the permit is free");
+        assert_eq!(connection.handle(&frames[28..]), after(0, Wait::Permit), "another connection has the permit");
     }
     assert_eq!(connection.handle(&frames[28..]), after(16, Wait::Input));
     let frames = [frame(OpCode::SET_DATA, 4), frame(OpCode::EXISTS, 4), frame(OpCode::GET_EPHEMERALS, 4)].concat();
@@ -417,14 +423,13 @@ fn the_slow_request_permit_is_granted_in_fifo_order() {
     let connections = [fixture.session(), fixture.session(), fixture.session()];
     let context = &fixture.context;
     let mut tickets = [None; 3];
-    let mut begin = |index: usize, later_ms| context.begin_slow_request(connections[index].id(), &mut tickets[index], later_ms);
-    let permit = begin(0, 0).expect("it is free");
-    assert!(begin(1, 0).is_none() && begin(2, 0).is_none());
+    let mut begin = |index: usize| context.begin_slow_request(&connections[index].wake, &mut tickets[index]);
+    let permit = begin(0).expect("it is free");
+    assert!(begin(1).is_none() && begin(2).is_none());
     drop(permit);
     assert_eq!(connections.each_ref().map(|connection| was_woken(connection)), [false, true, false]);
-    assert!(begin(0, 0).is_none() && begin(2, 0).is_none(), "it is kept for the first in the queue");
-    assert!(begin(1, 0).is_some() && was_woken(&connections[2]));
-    assert!(begin(0, context.now_ms() + 1000).is_some(), "one that does not come loses its turn");
+    assert!(begin(0).is_none() && begin(2).is_none(), "it is kept for the first in the queue");
+    assert!(begin(1).is_some() && was_woken(&connections[2]));
 }
 
 #[test]
