@@ -77,6 +77,7 @@ pub fn answer(word: Word, view: &dyn ServerView, whitelist: &Whitelist, trace_ma
         Word::TelnetClose => Ok(()),
         Word::Hash if !view.is_serving() => out.write_str(NOT_SERVING),
         _ if !view.is_serving() => writeln!(out, "{NOT_SERVING}"),
+        _ if let Some(reason) = view.refusal(word) => writeln!(out, "{reason}"),
         _ => write_serving(&mut out, word, view),
     };
     written.expect("writing into a string cannot fail");

@@ -5,6 +5,10 @@ use rustix::process::{Resource, getrlimit};
 
 /// Open file descriptors; -1 where the system does not tell.
 pub(crate) fn open_file_descriptors() -> i64 {
+    // Since Linux 6.2, the directory's size is the count, which saves listing one entry per connection.
+    if let Ok(count @ 1..) = std::fs::metadata("/proc/self/fd").map(|dir| dir.len()) {
+        return count as i64;
+    }
     // The listing itself needs one, which is closed again when we have counted it.
     std::fs::read_dir("/proc/self/fd").map_or(-1, |entries| entries.count() as i64 - 1)
 }

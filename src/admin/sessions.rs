@@ -1,11 +1,13 @@
 //! The report behind `paddock sessions`: sessions with their clients and ephemeral znodes. Its size is bounded, whatever clients create.
 
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::SessionId;
 use crate::tree::data_tree::DataTree;
 use crate::tree::path;
-use crate::tree::scan::BYTES_PER_UNIT;
+use crate::tree::scan::{BYTES_PER_UNIT, STEP_UNITS};
+use crate::tree::store::ROOT;
 
 /// Sessions in one response. Their ids and addresses must fit into one query between servers.
 const SESSIONS_MAX: usize = 200;
@@ -87,20 +89,31 @@ pub(crate) struct SessionReport {
 
 impl SessionReport {
     /// Adds a session if it matches the filter. Returns the work done, in the units of `STEP_UNITS`.
-    pub(crate) fn offer(&mut self, filter: &Filter, tree: &DataTree, session: SessionId, timeout_ms: i32) -> usize {
+    pub(crate) fn offer(&mut self, filter: &Filter, tree: &RwLock<DataTree>, session: SessionId, timeout_ms: i32) -> usize {
         if filter.session.is_some_and(|wanted| wanted != session) {
             return 1;
         }
         let mut row = SessionRow { id: session.to_string(), timeout_ms, ..SessionRow::default() };
         let limit = if filter.session.is_some() { ZNODES_MAX } else { ZNODES_LISTED };
         let mut units = 1;
-        for path in tree.ephemeral_paths(session) {
-            units += 2 + path.len() / BYTES_PER_UNIT;
-            let Some(stat) = filter.covers(&path).then(|| tree.get(&path)).flatten().map(|znode| znode.stat()) else { continue };
-            let shown = path[..path.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
-            let znode = Ephemeral { is_truncated: shown.len() < path.len(), path: shown, created_ms: stat.ctime, czxid: stat.czxid };
-            insert_sorted(&mut row.ephemerals, znode, limit, |znode| znode.czxid);
-            row.ephemeral_count += 1;
+        let mut next = Some(ROOT);
+        // A session can own very many znodes, so the lock is released after each step.
+        while let Some(first) = next.take() {
+            let tree = tree.read();
+            let step_end = units + STEP_UNITS;
+            for (_, id) in tree.ephemerals_from((session, first)).take_while(|&(owner, _)| owner == session) {
+                if units >= step_end {
+                    next = Some(id);
+                    break;
+                }
+                let path = tree.path(id);
+                units += 2 + path.len() / BYTES_PER_UNIT;
+                let Some(stat) = filter.covers(&path).then(|| tree.stat_fields(id)) else { continue };
+                let shown = path[..path.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
+                let znode = Ephemeral { is_truncated: shown.len() < path.len(), path: shown, created_ms: stat.ctime, czxid: stat.czxid };
+                insert_sorted(&mut row.ephemerals, znode, limit, |znode| znode.czxid);
+                row.ephemeral_count += 1;
+            }
         }
         if filter.path.is_none() {
             self.next = (self.sessions.len() + 1 >= SESSIONS_MAX).then(|| row.id.clone());

@@ -7,6 +7,7 @@ use super::environment::Environment;
 use super::histogram::Histogram;
 use super::metrics::Metrics;
 use super::stats::ResettableStats;
+use super::word::Word;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::version::full_version;
 use crate::tree::watch::{ReplayCounts, WatchQuota};
@@ -410,6 +411,11 @@ pub trait ServerView {
 
     /// Every open client connection, the asking one included.
     fn connections(&self) -> Vec<ConnectionView>;
+
+    /// Explains why `word` cannot be answered now, if its answer would not fit into memory.
+    fn refusal(&self, _word: Word) -> Option<String> {
+        None
+    }
 
     /// Totals of the data watches.
     fn watch_summary(&self) -> WatchSummary;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use paddock_engine::{Budget, EngineError};
 
+use super::disk::listing_cache::ListingCache;
 use super::disk::purge::make_room;
 use super::disk::snapshots::Snapshots;
 use super::node::Node;
@@ -105,6 +106,7 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
     let mut looked = None::<Instant>;
     let has_schedule = has_schedule(settings);
     let mut logged = store.last_logged();
+    let has_requests = ListingCache::default();
     let run = move || loop {
         let is_idle = std::mem::replace(&mut logged, store.last_logged()) == logged;
         // Session closes pause during a write stall, and an idle replica gets no other input that would tell it when the stall ends.
@@ -137,7 +139,8 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
             looked = Some(Instant::now());
             keep_history(&node, &snapshots);
         }
-        if !SNAPSHOTS.waiting(snapshots.fs.as_ref(), snapshots.directories.snap_dir()).is_empty() {
+        let dir = snapshots.directories.snap_dir();
+        if has_requests.get(&[dir], SystemTime::now(), || Some(!SNAPSHOTS.waiting(snapshots.fs.as_ref(), dir).is_empty())) == Some(true) {
             let (node, snapshots) = (Arc::clone(&node), snapshots.clone());
             spawn_once(&mut answering, "snapshot", Box::new(move || answer_request(&node, &snapshots)));
         }

@@ -248,6 +248,12 @@ impl SessionTable {
         later.map(|(&id, entry)| (id, entry.cell.timeout_ms(), entry.connection))
     }
 
+    /// The sessions with a higher id than `after`, each with whether its createSession is applied.
+    pub(crate) fn cells_after(&self, after: Option<SessionId>) -> impl Iterator<Item = (Arc<SessionCell>, bool)> {
+        let later = self.sessions.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        later.map(|(_, entry)| (Arc::clone(&entry.cell), entry.is_created))
+    }
+
     /// The sessions that have a connection here.
     pub fn connected(&self) -> impl Iterator<Item = &Arc<SessionCell>> {
         self.sessions.values().filter(|entry| entry.connection.is_some()).map(|entry| &entry.cell)

@@ -45,6 +45,8 @@ pub struct DataTree {
     /// all requests and a client could trigger it repeatedly.
     pub(super) subtree_sizes: BTreeMap<NodeId, (i64, i64)>,
     pub(super) ephemerals: BTreeMap<i64, Owned>,
+    ephemeral_count: usize,
+    ephemeral_path_bytes: usize,
     pub(super) pinned: Pinned,
     pub(super) containers: BTreeSet<NodeId>,
     pub(super) ttls: BTreeSet<NodeId>,
@@ -132,6 +134,8 @@ impl DataTree {
             quotas: QuotaIndex::default(),
             subtree_sizes: BTreeMap::new(),
             ephemerals: BTreeMap::new(),
+            ephemeral_count: 0,
+            ephemeral_path_bytes: 0,
             pinned: Pinned::default(),
             containers: BTreeSet::new(),
             ttls: BTreeSet::new(),
@@ -205,7 +209,8 @@ impl DataTree {
             }
             OwnerKind::Ephemeral(session) => {
                 let owned = self.ephemerals.entry(session).or_default();
-                owned.ids.insert(id);
+                self.ephemeral_count += usize::from(owned.ids.insert(id));
+                self.ephemeral_path_bytes += path.len();
                 owned.listed_bytes += listed_bytes(path);
             }
             _ => {}
@@ -358,7 +363,8 @@ impl DataTree {
             }
             OwnerKind::Ephemeral(session) => {
                 if let Some(owned) = self.ephemerals.get_mut(&session) {
-                    owned.ids.remove(&id);
+                    self.ephemeral_count -= usize::from(owned.ids.remove(&id));
+                    self.ephemeral_path_bytes -= path.len();
                     owned.listed_bytes -= listed_bytes(path);
                     if owned.ids.is_empty() {
                         self.ephemerals.remove(&session);
@@ -547,12 +553,30 @@ impl DataTree {
     /// Number of ephemerals of all sessions.
     #[must_use]
     pub fn ephemeral_count(&self) -> usize {
-        self.ephemerals.values().map(|owned| owned.ids.len()).sum()
+        self.ephemeral_count
+    }
+
+    /// The total length of the paths of all ephemerals.
+    pub(crate) fn ephemeral_path_bytes(&self) -> usize {
+        self.ephemeral_path_bytes
+    }
+
+    /// The ephemerals from a position on, ordered by session and id. The tree may change between calls.
+    pub(crate) fn ephemerals_from(&self, (first_session, first_id): (SessionId, NodeId)) -> impl Iterator<Item = (SessionId, NodeId)> {
+        self.ephemerals.range(first_session.0..).flat_map(move |(&session, owned)| {
+            let first = if session == first_session.0 { first_id } else { ROOT };
+            owned.ids.range(first..).map(move |&id| (SessionId(session), id))
+        })
     }
 
     /// All paths that have a quota.
     pub fn quota_paths(&self) -> impl Iterator<Item = &str> {
         self.quotas.iter()
+    }
+
+    /// The paths with a quota that sort after `after`.
+    pub(crate) fn quota_paths_after(&self, after: &str) -> impl Iterator<Item = &String> + use<'_> {
+        self.quotas.iter_after(after)
     }
 
     /// The limits and the usage of the quota that a path falls under.

@@ -89,6 +89,7 @@ impl DataTree {
                 OwnerKind::Ephemeral(session) => drop(owned.entry(session).or_default().insert(id)),
             }
         }
+        assert_eq!(self.ephemeral_count(), owned.values().map(BTreeSet::len).sum::<usize>(), "every ephemeral is counted");
         assert!(self.containers == containers && self.ttls == ttls, "containers and TTL znodes are in their indexes");
         assert!(
             self.ephemerals.iter().map(|(session, owned)| (session, &owned.ids)).eq(&owned),

@@ -1,6 +1,7 @@
 //! Quotas: the text of the quota nodes, and the set of paths that have one (docs/protocol/client.md §9).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use super::path;
 use crate::proto::limits::QUOTA_TEXT_BYTES_MAX;
@@ -138,6 +139,10 @@ impl QuotaIndex {
             return None;
         }
         std::iter::once(path).chain(path::ancestors(path)).find(|candidate| self.paths.contains(*candidate))
+    }
+
+    pub(super) fn iter_after(&self, after: &str) -> impl Iterator<Item = &String> + use<'_> {
+        self.paths.range::<str, _>((Bound::Excluded(after), Bound::Unbounded))
     }
 
     /// All paths with a quota.

@@ -4,6 +4,7 @@ pub(super) mod background_drop;
 pub(super) mod background_sync;
 pub(super) mod command;
 mod group_commit;
+pub(super) mod listing_cache;
 pub(super) mod log_thread;
 pub(super) mod purge;
 mod request_bell;

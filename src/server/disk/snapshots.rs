@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex};
 
+use super::listing_cache::ListingCache;
 use super::purge::Purger;
 use super::request_bell::RequestBell;
 use crate::database::{DatabaseSettings, DiskStore, SnapshotJob};
@@ -44,6 +45,7 @@ pub(in crate::server) struct Snapshots {
     /// Requests from the scrub (the background integrity check) to the log thread.
     pub(in crate::server) questions: Arc<Questions>,
     pub(in crate::server) request_bell: Arc<RequestBell>,
+    newest: Arc<ListingCache<Option<(Zxid, String)>>>,
     work: Arc<Mutex<SnapshotWork>>,
     ended: Arc<Condvar>,
 }
@@ -61,7 +63,18 @@ impl Snapshots {
     /// Creates a handle that starts no snapshot until [`Self::allow`] is called.
     pub(in crate::server) fn new(fs: Arc<dyn FileSystem>, directories: Arc<Directories>, settings: Arc<DatabaseSettings>) -> Self {
         let (questions, request_bell) = Default::default();
-        Self { fs, directories, settings, store: None, purger: None, questions, request_bell, work: Arc::default(), ended: Arc::default() }
+        Self {
+            fs,
+            directories,
+            settings,
+            store: None,
+            purger: None,
+            questions,
+            request_bell,
+            newest: Arc::default(),
+            work: Arc::default(),
+            ended: Arc::default(),
+        }
     }
 
     /// Allows snapshots, and starts any that was deferred. The caller guarantees that only committed txns are applied from now on.
@@ -140,9 +153,10 @@ impl Snapshots {
     /// The zxid of the newest snapshot on disk, and its time in seconds since 1970.
     pub(in crate::server) fn newest(&self) -> Option<(Zxid, i64)> {
         let dir = self.directories.snap_dir();
-        let newest = list_snapshots(self.fs.as_ref(), dir).ok()?.into_iter().max_by_key(|snapshot| snapshot.zxid)?;
-        let modified = dir.join(newest.name).metadata().and_then(|file| file.modified()).ok()?;
-        Some((newest.zxid, modified.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64))
+        let list = || Some(list_snapshots(self.fs.as_ref(), dir).ok()?.into_iter().map(|snapshot| (snapshot.zxid, snapshot.name)).max());
+        let (zxid, name) = self.newest.get(&[dir], SystemTime::now(), list)??;
+        let modified = dir.join(name).metadata().and_then(|file| file.modified()).ok()?;
+        Some((zxid, modified.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64))
     }
 
     fn end(&self) {

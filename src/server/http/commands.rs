@@ -11,6 +11,7 @@ use super::json::{Fields, Json, fields};
 use super::scrape_cache::ScrapeCache;
 use super::transfer::Transfers;
 use super::{Services, ensemble_reports, reports};
+use crate::admin::{ServerView, recognise};
 use Action::{Change, Report, Slow};
 
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
@@ -67,7 +68,8 @@ const COMMANDS: &[(&[&str], Action)] = &[
 /// Handles the requests under `admin.commandURL`.
 pub(super) struct Commands {
     services: Arc<Services>,
-    slow_turn: Arc<Semaphore>,
+    /// Slow commands run one at a time. Lists have their own permit, so that totals do not wait for a long list.
+    slow_turns: [Arc<Semaphore>; 2],
     transfers: Transfers,
     monitor: ScrapeCache,
 }
@@ -116,7 +118,7 @@ pub(super) fn respond(status: u16, fields: Fields) -> Response {
 impl Commands {
     pub(super) fn new(services: Arc<Services>) -> Self {
         let transfers = Transfers::new(Arc::clone(&services));
-        Self { slow_turn: Arc::new(Semaphore::new(1)), monitor: ScrapeCache::default(), transfers, services }
+        Self { slow_turns: std::array::from_fn(|_| Arc::new(Semaphore::new(1))), monitor: ScrapeCache::default(), transfers, services }
     }
 
     pub(super) async fn route(&self, request: Request) -> Response {
@@ -148,7 +150,7 @@ impl Commands {
         match action {
             Report(report) => answer(names[0], report(services)),
             Action::Monitor => self.monitor().await,
-            Slow(report) => self.slow(names[0], report).await,
+            Slow(report) => self.slow(names, report).await,
             _ if request.may_be_cross_site() => {
                 failure(403, name, &format!("refused a possible cross-site request; in a browser, follow the link at {base}/"))
             }
@@ -168,9 +170,15 @@ impl Commands {
         Response::new(200, "application/json", self.monitor.get(make).await)
     }
 
-    async fn slow(&self, name: &'static str, report: fn(&Services) -> Fields) -> Response {
-        let (turn, services) = (Arc::clone(&self.slow_turn).acquire_owned().await, Arc::clone(&self.services));
+    async fn slow(&self, names: &[&'static str], report: fn(&Services) -> Fields) -> Response {
+        let name = names[0];
+        let list = names.iter().find_map(|name| recognise(name.as_bytes().try_into().ok()?)).filter(|word| word.is_list());
+        let turn = Arc::clone(&self.slow_turns[usize::from(list.is_some())]).acquire_owned().await;
+        let services = Arc::clone(&self.services);
         blocking(move || {
+            if let Some(reason) = list.and_then(|word| services.view.refusal(word)) {
+                return failure(503, name, &reason);
+            }
             let started = Instant::now();
             let fields = report(&services);
             let rest = (started.elapsed() * REST_FACTOR).min(Duration::from_secs(2));

@@ -1,6 +1,5 @@
 //! Exchanges JSON queries with the other servers, so that any server can show the whole ensemble in commands and on the web page.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,6 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Services, authorization};
 use crate::admin::ServerView;
+use crate::admin::sessions::parse_id;
 use crate::admin::top::{self, Query};
 use crate::config::HostPort;
 use crate::ids::SessionId;
@@ -61,10 +61,12 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
             query.map_or(Value::Null, |query| load(services, &query))
         }
         Some("sessions") => {
-            let wanted: BTreeSet<_> = question["ids"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-            let connections = services.node.table.all();
-            let all = connections.iter().filter_map(|connection| Some((connection.session()?.id().to_string(), connection.address())));
-            all.filter(|(id, _)| wanted.contains(id.as_str())).map(|(id, address)| (id, address.to_string())).collect()
+            let wanted = question["ids"].as_array().into_iter().flatten().filter_map(|id| parse_id(id.as_str()?).ok());
+            let connected: Vec<_> = services.node.view_sessions(|global, local| {
+                wanted.filter_map(|id| Some((id, global.connection(id).or_else(|| local?.connection(id))?))).collect()
+            });
+            let address = |connection| Some(services.node.table.get(connection)?.address().to_string());
+            connected.into_iter().filter_map(|(id, connection)| Some((id.to_string(), address(connection)?))).collect()
         }
         Some("writers") => {
             super::writers::own(services, &serde_json::from_value::<Vec<_>>(question["sessions"].clone()).unwrap_or_default())

@@ -30,7 +30,7 @@ pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Resul
         let batch: Vec<_> = node.view_sessions(|global, _| global.iter_after(filter.after).take(STEP_UNITS / 8).collect());
         let mut units = 0;
         for &(session, timeout_ms, _) in &batch {
-            units += report.offer(&filter, &node.shared.tree.read(), session, timeout_ms);
+            units += report.offer(&filter, &node.shared.tree, session, timeout_ms);
             filter.after = Some(session);
             if units >= STEP_UNITS || report.next.is_some() {
                 break;

@@ -1,8 +1,10 @@
 //! Lets operators inspect and control a running server, through metrics, configuration reloads and admin operations.
 
 mod backlog;
+mod directory_size;
 pub(super) mod findings;
 mod limits;
+mod lists;
 pub(super) mod operations;
 pub(super) mod reload;
 mod store_metrics;

@@ -5,27 +5,30 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::time::SystemTime;
 
 use parking_lot::Mutex;
 
 use super::backlog;
+use super::directory_size::DirectorySize;
 use super::limits;
+use super::lists;
 use super::store_metrics;
 use crate::admin::view::{
     ConfView, ConnectionExpiryView, ConnectionView, DirectorySizes, EnsembleView, ExpiryBucket, GlobalSessionsView, HealthView,
     LeadershipView, LearnerView, Mode, ProposalSizes, QueueView, QuotaView, SessionCounts, SessionsView, StoreView, TenantView, TreeStats,
     WaitingView, WatchSummary,
 };
-use crate::admin::{Metrics, ResettableStats, ServerView};
+use crate::admin::{Metrics, ResettableStats, ServerView, Word};
 use crate::config::Settings;
 use crate::ids::{SessionId, Zxid};
 use crate::net::{Connection, Inbox};
 use crate::server::clock::until_next;
 use crate::server::clock::wall_ms;
+use crate::server::disk::listing_cache::ListingCache;
 use crate::server::ensemble::{findings, waiting};
 use crate::server::node::Node;
 use crate::session::SessionTable;
-use crate::storage::directory::size_bytes;
 use crate::storage::kept_history::KeptHistory;
 use crate::storage::{Directories, FileSystem};
 use crate::time_limit::OnDemand;
@@ -46,6 +49,8 @@ pub(in crate::server) struct NodeView {
     /// The `paddock repair` command line shown to operators. It is cached, because building it accesses the configuration file.
     repair_command: String,
     history_since_seconds: AtomicU64,
+    history_since_ms: ListingCache<Option<i64>>,
+    directory_sizes: Arc<[DirectorySize; 2]>,
     /// Client threads ask for these sizes, and must not hang with the file system.
     directory_bytes: OnDemand<[u64; 2]>,
 }
@@ -63,12 +68,15 @@ impl NodeView {
             tick_time_ms: i64::from(settings.session.tick_time_ms),
             started_ms,
             history_since_seconds: AtomicU64::new(0),
+            history_since_ms: ListingCache::default(),
+            directory_sizes: Arc::default(),
             directory_bytes: OnDemand::default(),
         }
     }
 
     fn look_at_history(&self) {
-        let since_ms = KeptHistory::since(self.fs.as_ref(), &self.snap_dir, &self.log_dir).ok().flatten();
+        let list = || KeptHistory::since(self.fs.as_ref(), &self.snap_dir, &self.log_dir).ok();
+        let since_ms = self.history_since_ms.get(&[&self.snap_dir, &self.log_dir], SystemTime::now(), list).flatten();
         self.history_since_seconds.store(since_ms.map_or(0, |ms| ms.unsigned_abs() / 1000), Relaxed);
     }
 
@@ -281,44 +289,43 @@ impl ServerView for NodeView {
         self.node.table.all().iter().map(|connection| connection.view()).collect()
     }
 
+    fn refusal(&self, word: Word) -> Option<String> {
+        lists::refusal(&self.node.shared, word, self.node.stats.budget.room())
+    }
+
     fn watch_summary(&self) -> WatchSummary {
         let _tree = self.node.shared.tree.read();
         let watches = self.node.shared.watches.lock();
         WatchSummary {
-            connection_count: watches.data_watches().count() as u64,
+            connection_count: watches.data_watcher_count() as u64,
             path_count: watches.data_path_count() as u64,
             watch_count: watches.data_total() as u64,
         }
     }
 
     fn watches_by_session(&self) -> Vec<(SessionId, Vec<String>)> {
-        let by_slot: Vec<(u32, Vec<String>)> = {
-            let _tree = self.node.shared.tree.read();
-            let watches = self.node.shared.watches.lock();
-            watches.data_watches().map(|(slot, paths)| (slot, paths.into_iter().map(str::to_owned).collect())).collect()
-        };
-        let session_of = |slot| self.node.table.in_slot(slot).and_then(|connection| connection.session());
-        by_slot.into_iter().filter_map(|(slot, paths)| Some((session_of(slot)?.id(), paths))).collect()
+        lists::by_session(lists::data_watches(&self.node))
     }
 
     fn watches_by_path(&self) -> Vec<(String, Vec<SessionId>)> {
         let mut by_path: BTreeMap<String, Vec<SessionId>> = BTreeMap::new();
-        for (session, paths) in self.watches_by_session() {
-            for path in paths {
-                by_path.entry(path).or_default().push(session);
-            }
+        for (session, path) in lists::data_watches(&self.node) {
+            by_path.entry(path).or_default().push(session);
         }
         by_path.into_iter().collect()
     }
 
     fn sessions(&self) -> SessionsView {
         let expires = matches!(self.mode(), Mode::Standalone | Mode::Leader);
-        self.node.view_sessions(|global, local| {
-            let buckets = |table: &SessionTable| self.buckets(table.cells().map(|cell| (cell.deadline_ms(), cell.id())));
-            let global =
-                if expires { GlobalSessionsView::ByExpiry(buckets(global)) } else { GlobalSessionsView::ById(global.iter().collect()) };
-            SessionsView { local: local.map(buckets), global }
-        })
+        let buckets = |is_local| self.buckets(lists::sessions(&self.node, is_local).map(|(cell, _)| (cell.deadline_ms(), cell.id())));
+        let global = if expires {
+            GlobalSessionsView::ByExpiry(buckets(false))
+        } else {
+            let created = lists::sessions(&self.node, false).filter(|&(_, is_created)| is_created);
+            GlobalSessionsView::ById(created.map(|(cell, _)| (cell.id(), cell.created_timeout_ms())).collect())
+        };
+        let has_local = self.node.view_sessions(|_, local| local.is_some());
+        SessionsView { local: has_local.then(|| buckets(true)), global }
     }
 
     fn connections_by_expiry(&self) -> Vec<ExpiryBucket<ConnectionExpiryView>> {
@@ -333,8 +340,12 @@ impl ServerView for NodeView {
     }
 
     fn ephemerals(&self) -> Vec<(SessionId, Vec<String>)> {
-        let tree = self.node.shared.tree.read();
-        tree.ephemeral_owners().map(|session| (session, tree.ephemerals_of(session).into_iter().collect())).collect()
+        let mut groups = lists::by_session(lists::ephemerals(&self.node.shared));
+        for (_, paths) in &mut groups {
+            paths.sort_unstable();
+            paths.dedup();
+        }
+        groups
     }
 
     fn digests(&self) -> Vec<(Zxid, u64)> {
@@ -352,18 +363,20 @@ impl ServerView for NodeView {
     fn directory_sizes(&self) -> DirectorySizes {
         let fs = Arc::clone(&self.fs);
         let dirs = [self.snap_dir.clone(), self.log_dir.clone()];
-        let [snap_bytes, log_dir_bytes] = self.directory_bytes.get(move || dirs.map(|dir| size_bytes(fs.as_ref(), &dir).unwrap_or(0)));
+        let sizes = Arc::clone(&self.directory_sizes);
+        let [snap_bytes, log_dir_bytes] = self.directory_bytes.get(move || {
+            let snap_bytes = sizes[0].bytes(fs.as_ref(), &dirs[0]);
+            [snap_bytes, if dirs[0] == dirs[1] { snap_bytes } else { sizes[1].bytes(fs.as_ref(), &dirs[1]) }]
+        });
         let engine = self.node.shared.tree.read().engine().cloned();
         let store_bytes = engine.map_or(0, |engine| engine.figures().disk_bytes);
         DirectorySizes { data_dir_bytes: snap_bytes + store_bytes, log_dir_bytes }
     }
 
     fn quotas(&self) -> Vec<QuotaView> {
-        let tree = self.node.shared.tree.read();
         let mut by_namespace: BTreeMap<String, QuotaView> = BTreeMap::new();
         let limit = |hard: i64, soft: i64| if hard > -1 { hard } else { soft };
-        for path in tree.quota_paths() {
-            let Some((_, limits, usage)) = tree.quota_of(path) else { continue };
+        for (path, (limits, usage)) in lists::quotas(&self.node.shared) {
             let namespace = path.split('/').nth(1).unwrap_or_default().to_owned();
             let view = by_namespace.entry(namespace.clone()).or_insert(QuotaView { namespace, ..QuotaView::default() });
             view.count_limit += limit(limits.count_hard_limit(), limits.count());

@@ -14,6 +14,7 @@ use serde_json::json;
 
 use crate::database::{Promised, TreeWalk};
 use crate::server::disk::command::Command;
+use crate::server::disk::listing_cache::listing_interval;
 use crate::server::disk::snapshots::Snapshots;
 use crate::server::node::Node;
 use crate::storage::directory::size_bytes;
@@ -81,7 +82,9 @@ pub(in crate::server) fn start(node: &Arc<Node>, snapshots: &Snapshots, interval
         if let Err(reason) = pass(&node, &snapshots, &pace) {
             tracing::info!(reason, "the scrub is postponed");
         }
-        rest = rest_after(read.load(Relaxed), started.elapsed(), interval);
+        // Each pass also lists all old files.
+        let rest_min = listing_interval(&[snapshots.directories.snap_dir(), snapshots.directories.log_dir()]).min(interval / 2);
+        rest = rest_after(read.load(Relaxed), started.elapsed(), interval).max(rest_min);
     };
     thread::Builder::new().name("scrub".to_owned()).spawn(run).map(drop)
 }

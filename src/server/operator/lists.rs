@@ -1,0 +1,206 @@
+//! Lists all watches, ephemeral znodes, quotas or sessions for monitoring commands, without blocking requests.
+//!
+//! Each list is copied in short steps, between which no lock is held. It is therefore not a snapshot: it contains every entry that exists
+//! throughout, and may or may not contain an entry that is added or removed in the meantime.
+
+use std::sync::Arc;
+
+use crate::admin::Word;
+use crate::ids::SessionId;
+use crate::replica::Shared;
+use crate::server::node::Node;
+use crate::session::SessionCell;
+use crate::tree::quota::StatsTrack;
+use crate::tree::scan::{BYTES_PER_UNIT, STEP_UNITS};
+use crate::tree::store::{NodeId, ROOT};
+use crate::tree::watch::modes;
+
+/// The work of copying one entry apart from its path, in the units of [`STEP_UNITS`].
+const ENTRY_UNITS: usize = 8;
+/// The approximate memory of a listed entry apart from its path.
+const ENTRY_BYTES: usize = 48;
+/// A listed path is in memory once as an entry, and twice while the response buffer grows.
+const PATH_COPIES: usize = 3;
+
+/// Concatenates the results of `step`, up to the first empty one.
+fn in_steps<T>(step: impl FnMut() -> Vec<T>) -> impl Iterator<Item = T> {
+    std::iter::repeat_with(step).take_while(|entries| !entries.is_empty()).flatten()
+}
+
+/// Takes as many paths and their values as fit into one step, and at least one.
+fn one_step<T>(entries: impl Iterator<Item = (String, T)>) -> Vec<(String, T)> {
+    let mut units = 0;
+    let fits = |(path, _): &(String, T)| {
+        let has_room = units < STEP_UNITS;
+        units += ENTRY_UNITS + path.len() / BYTES_PER_UNIT;
+        has_room
+    };
+    entries.take_while(fits).collect()
+}
+
+/// The data watches, ordered by connection.
+pub(super) fn data_watches(node: &Node) -> impl Iterator<Item = (SessionId, String)> {
+    let mut after = None;
+    let all = in_steps(move || {
+        let _tree = node.shared.tree.read();
+        let watches = node.shared.watches.lock();
+        // Resolve the slot under the lock, because another connection may have it afterwards.
+        let copy = |(position, path, modes): ((u32, u32), &str, u8)| {
+            (path.to_owned(), (position, node.table.in_slot(position.0).filter(|_| modes & modes::DATA_TABLE != 0)))
+        };
+        let entries = one_step(watches.iter_after(after).map(copy));
+        after = entries.last().map(|(_, (position, _))| *position);
+        entries
+    });
+    all.filter_map(|(path, (_, connection))| Some((connection?.session()?.id(), path)))
+}
+
+/// The ephemeral znodes, ordered by session.
+pub(super) fn ephemerals(shared: &Shared) -> impl Iterator<Item = (SessionId, String)> {
+    let mut from = (SessionId(i64::MIN), ROOT);
+    let all = in_steps(move || {
+        let tree = shared.tree.read();
+        let entries = one_step(tree.ephemerals_from(from).map(|position| (tree.path(position.1), position)));
+        from = entries.last().map_or(from, |&(_, (session, id))| (session, NodeId(id.0 + 1)));
+        entries
+    });
+    all.map(|(path, (session, _))| (session, path))
+}
+
+/// The path, limits and usage of each quota.
+pub(super) fn quotas(shared: &Shared) -> impl Iterator<Item = (String, (StatsTrack, StatsTrack))> {
+    let mut after = String::new();
+    let all = in_steps(move || {
+        let tree = shared.tree.read();
+        let copy = |path: &String| (path.clone(), tree.quota_of(path).map(|(_, limits, usage)| (limits, usage)));
+        let entries = one_step(tree.quota_paths_after(&after).map(copy));
+        after = entries.last().map(|(path, _)| path.clone()).unwrap_or_default();
+        entries
+    });
+    all.filter_map(|(path, quota)| Some((path, quota?)))
+}
+
+/// The local or the global sessions, each with whether its createSession is applied.
+pub(super) fn sessions(node: &Node, is_local: bool) -> impl Iterator<Item = (Arc<SessionCell>, bool)> {
+    let mut after = None;
+    in_steps(move || {
+        let entries: Vec<_> = node.view_sessions(|global, local| {
+            let table = if is_local { local } else { Some(global) };
+            table.into_iter().flat_map(|table| table.cells_after(after)).take(STEP_UNITS / ENTRY_UNITS).collect()
+        });
+        after = entries.last().map(|(cell, _)| cell.id());
+        entries
+    })
+}
+
+/// Groups consecutive paths of the same session.
+pub(super) fn by_session(entries: impl Iterator<Item = (SessionId, String)>) -> Vec<(SessionId, Vec<String>)> {
+    let mut groups: Vec<(SessionId, Vec<String>)> = Vec::new();
+    for (session, path) in entries {
+        match groups.last_mut() {
+            Some((last, paths)) if *last == session => paths.push(path),
+            _ => groups.push((session, vec![path])),
+        }
+    }
+    groups
+}
+
+/// Explains why `word` is refused, if building its list would take more than `free_bytes` of memory.
+pub(super) fn refusal(shared: &Shared, word: Word, free_bytes: usize) -> Option<String> {
+    let (count, path_bytes, alternative) = match word {
+        Word::Dump => {
+            let tree = shared.tree.read();
+            (tree.ephemeral_count(), tree.ephemeral_path_bytes(), "`paddock sessions`")
+        }
+        Word::Wchc | Word::Wchp => {
+            let _tree = shared.tree.read();
+            let watches = shared.watches.lock();
+            let path_count = if word == Word::Wchc { watches.data_total() } else { watches.data_path_count() };
+            let group_count = if word == Word::Wchc { watches.data_watcher_count() } else { path_count };
+            (watches.data_total() + 2 * group_count, path_count * watches.mean_path_bytes(), "wchs or the web page")
+        }
+        _ => return None,
+    };
+    let bytes = count * ENTRY_BYTES + path_bytes * PATH_COPIES;
+    (bytes > free_bytes).then(|| {
+        format!(
+            "{} is not executed because its list needs about {} MiB of memory, and the server has {} MiB free. Use {alternative}, or give \
+             the server more memory (paddock.memory).",
+            word.name(),
+            bytes.div_ceil(1 << 20),
+            free_bytes >> 20
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::admin::sessions::{Filter, SessionReport};
+    use crate::proto::op_code::OpCode;
+    use crate::proto::records::txn::CreateTxn;
+    use crate::proto::txn::{Body, Txn, TxnHeader};
+    use crate::tree::data_tree::DataTree;
+    use crate::tree::stat::OwnerRules;
+
+    fn empty() -> Shared {
+        Shared::new(DataTree::new(1, OwnerRules::default(), true), 1)
+    }
+
+    /// A long path, so that few znodes fill a step.
+    fn path(index: i64) -> String {
+        format!("/{index:04000}")
+    }
+
+    /// Creates a znode, which is ephemeral unless `owner` is 0.
+    fn create(shared: &Shared, path: &str, owner: i64) {
+        let mut tree = shared.tree.try_write().expect("a list holds no lock between its steps");
+        let create = CreateTxn { path: Some(path.into()), data: None, acl: None, ephemeral: owner != 0, parent_c_version: -1 };
+        let header = TxnHeader { client_id: owner, cxid: 1, zxid: tree.last_zxid().0 + 1, time: 1, type_: OpCode::CREATE.0 };
+        tree.apply(&Txn { header, body: Body::Create(create), digest: None }, &mut ());
+    }
+
+    #[test]
+    fn ephemerals_are_listed_once_while_writes_continue() {
+        let shared = empty();
+        let mut expected: BTreeSet<_> = (0..200).map(|index| (SessionId(index % 2 * 10 - 5), path(index))).collect();
+        expected.iter().for_each(|(session, path)| create(&shared, path, session.0));
+        let mut list = ephemerals(&shared);
+        assert_eq!(list.next(), expected.pop_first());
+        create(&shared, "/late", 9);
+        expected.insert((SessionId(9), "/late".to_owned()));
+        assert!(list.eq(expected));
+        assert_eq!(Vec::from_iter(by_session(ephemerals(&shared)).iter().map(|(_, paths)| paths.len())), [100, 100, 1]);
+        let mut report = SessionReport::default();
+        assert!(report.offer(&Filter::default(), &shared.tree, SessionId(5), 1000) > 2 * STEP_UNITS);
+        assert_eq!(report.sessions[0].ephemeral_count, 100);
+    }
+
+    #[test]
+    fn quotas_are_listed_once_across_steps() {
+        let shared = empty();
+        for path in (0..80).map(path) {
+            create(&shared, &path, 0);
+            for child in ["", "/zookeeper_limits", "/zookeeper_stats"] {
+                create(&shared, &format!("/zookeeper/quota{path}{child}"), 0);
+            }
+        }
+        assert!(quotas(&shared).map(|(path, _)| path).eq((0..80).map(path)));
+    }
+
+    #[test]
+    fn only_a_list_that_does_not_fit_into_memory_is_refused() {
+        let shared = empty();
+        for index in 0..100 {
+            create(&shared, &path(index.into()), 1);
+            shared.watches.lock().add(index, &path(0), modes::DATA);
+        }
+        let refused =
+            |free_bytes| [Word::Dump, Word::Wchc, Word::Wchp, Word::Wchs].map(|word| refusal(&shared, word, free_bytes).is_some());
+        assert_eq!(refused(2_000_000), [false; 4]);
+        assert_eq!(refused(400_000), [true, true, false, false]);
+        assert_eq!(refused(4000), [true, true, true, false]);
+    }
+}
