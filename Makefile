@@ -227,10 +227,10 @@ procedures: build build-disk-store ## SEQUENCES (500) of operators' procedures, 
 	compat-tests/procedures/run --count $(SEQUENCES) $(if $(RELEASED),--released $(RELEASED)) $(PROCEDURES)
 
 tenants-long: build ## five real clients throttled to one request per second for ten session timeouts; fairness between two heavy tenants
-	compat-tests/tenants/run --long
+	compat-tests/pytest compat-tests/tenants --long
 
 hosts-long: build ## 50 agents under 20 changes a second; locks under ROUNDS (20) rounds of ten faults, 2 minutes each
-	compat-tests/hosts/run --long --rounds $(ROUNDS)
+	ROUNDS=$(ROUNDS) compat-tests/pytest compat-tests/hosts --long -m long
 
 agent-faults: build ## AGENT_FAULTS (200) faults on MariaDB and MySQL 8.4, fewer on MySQL 9; PostgreSQL; as root, 45 minutes; AGENT=--help
 	compat-tests/agent/run --long --faults $(AGENT_FAULTS) $(AGENT)
@@ -279,14 +279,14 @@ hostile: build ## attacks by clients, larger than in make gate; HOSTILE=--table 
 	compat-tests/hostile/run $(HOSTILE)
 
 tls: build ## TLS in every mix of ZooKeeper and Paddock servers, with rolling restarts; four minutes
-	compat-tests/tls/run --long
-	compat-tests/tls-chains/run --long
+	compat-tests/pytest compat-tests/tls --long
+	compat-tests/pytest compat-tests/tls-chains --long
 
 sasl: build ## four clients with passwords and Kerberos against ZooKeeper and Paddock, and mixed ensembles; three minutes
-	compat-tests/sasl/run --long
+	compat-tests/pytest compat-tests/sasl --long
 
 tls-clients: build ## six clients through TLS against nine setups of ZooKeeper and Paddock; a minute
-	compat-tests/tls-clients/run --long
+	compat-tests/pytest compat-tests/tls-clients --long
 
 differential-long: build ## compares ZooKeeper's and Paddock's responses to a million random requests; half an hour
 	compat-tests/differential/run --long
@@ -301,18 +301,18 @@ incidents: build ## 32 incidents whose cause the log and `paddock status` must n
 
 .PHONY: environments-long
 environments-long: build ## about 200 sets of JVM flags and environment files through ZooKeeper's zkServer.sh and Paddock's
-	compat-tests/environments/run --long
+	compat-tests/pytest compat-tests/environments --long
 
 metrics-long: build build-disk-store ## Telegraf's input plugin against `mntr` of ZooKeeper and Paddock; takes minutes to build
-	compat-tests/metrics/run --long
+	compat-tests/pytest compat-tests/metrics --long -m long
 
 .PHONY: history-long
 history-long: build build-disk-store ## undo on a model, both stores (UNDOS, 100) and ZooKeeper; a change feed of WRITES (1000000) writes
 	UNDO_CASES=10000 $(CARGO) test --locked --lib backup::past
-	compat-tests/history/run --long
+	compat-tests/pytest compat-tests/history --long
 
 web-long: build ## the web page in Chromium, also with a million children; keeps the screenshots
-	compat-tests/web/run --long --keep
+	compat-tests/pytest compat-tests/web --long
 
 migration: build ## moves an ensemble of Java servers to Paddock and back under load, ROUNDS (20) times
 	compat-tests/migration/run --rounds $(ROUNDS)

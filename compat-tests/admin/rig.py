@@ -1,4 +1,4 @@
-"""Servers with an AdminServer on loopback that end with their case, and requests to them."""
+"""Servers with an AdminServer on loopback, and requests to them."""
 import http.client
 import itertools
 import json
@@ -6,9 +6,7 @@ import pathlib
 import re
 import socket
 
-import zkwire as zk
-from members import Ensemble
-from servers import HOST, Server, free_port
+from testkit import HOST, Ensemble, Server, free_port, zk
 
 SECONDS = 60
 BY_IP = {"Authorization": "ip"}
@@ -25,7 +23,6 @@ class Rig:
 
     def server(self, settings=None, kind="paddock", start=True):
         server = Server(kind, self.folder / f"{kind}-{next(self.numbers)}", {**admin_settings(), **(settings or {})})
-        self.stack.callback(server.kill)
         return server.start() if start else server
 
     def ensemble(self, kind="paddock", count=3, observer=None, settings=None):
@@ -34,7 +31,6 @@ class Rig:
             server.settings.update({**admin_settings(), **(settings or {}), "peerType": "observer" if sid == observer else None})
             if observer:
                 server.settings[f"server.{observer}"] += ":observer"
-            self.stack.callback(server.kill)
         return ensemble.start()
 
     def client(self, server, **options):

@@ -4,11 +4,7 @@ import os
 import re
 import signal
 
-import servers
-import zkwire as zk
-from admin_http import digest, fetch
-from members import wait_for
-from monitoring import mntr
+from testkit import digest, fetch, mntr, servers, wait_for, zk
 
 SECONDS = 60
 SUPER = "super:xyzzy"

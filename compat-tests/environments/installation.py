@@ -3,10 +3,7 @@ import os
 import pathlib
 import subprocess
 
-import runner
-import servers
-import stage
-import zkwire
+from testkit import servers, stage, wait_for, zk
 
 SCRIPTS = stage.ROOT / "bin"
 SECONDS = 60
@@ -47,7 +44,7 @@ class Installation:
         """The process once it serves, or None if it ends."""
         command = command or (SCRIPTS / "zkServer.sh", "--config", self.conf, "start-foreground")
         process = servers.launch(list(map(str, command)), self.conf, self.log, env=self.variables | more)
-        runner.wait_for(lambda: process.poll() is not None or self.serves(), "the start", SECONDS)
+        wait_for(lambda: process.poll() is not None or self.serves(), "the start", SECONDS)
         return process if process.poll() is None else None
 
     def serves(self):
@@ -57,10 +54,10 @@ class Installation:
             return False
 
     def demands_login(self):
-        client = zkwire.Client(servers.HOST, self.port)
+        client = zk.Client(servers.HOST, self.port)
         try:
             client.get_data("/")
-        except (zkwire.Refused, zkwire.Closed, ConnectionError):
+        except (zk.Refused, zk.Closed, ConnectionError):
             return True
         finally:
             client.abandon()

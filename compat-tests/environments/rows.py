@@ -3,7 +3,7 @@ import itertools
 import shlex
 from typing import NamedTuple
 
-from installation import REQUIRE
+from .installation import REQUIRE
 
 USER = "-Dzookeeper.superUser="
 # Paddock does what ZooKeeper does: it starts with the same settings, or neither starts.

@@ -8,11 +8,7 @@ import subprocess
 from collections.abc import Iterable
 from typing import Any
 
-import servers
-import zkwire as zk
-from admin_http import admin_settings, digest, fetch
-from checking import run_paddock
-from runner import Ensemble
+from testkit import Ensemble, admin_settings, digest, fetch, run_paddock, servers, zk
 
 SECONDS = 120
 DEPLOY, SUPER = "deploy:secret", "super:open sesame"

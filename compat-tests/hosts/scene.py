@@ -1,5 +1,6 @@
 """The server, agents and commands of one case, all on loopback and ended with the case."""
 import contextlib
+import fcntl
 import functools
 import itertools
 import json
@@ -9,16 +10,19 @@ import signal
 import socket
 import subprocess
 
-import debian
-import members
-import servers
-import stage
-from fences import code_blocks
+import testkit
 from kazoo.client import KazooClient
-from proxy import Proxy
+from testkit import code_blocks, debian, servers, stage
+from testkit.script_helpers import Proxy
 
 PADDOCK = str(stage.paddock_binary())
 SECONDS = 60
+# It outlives TERM and has a descendant in another session. All its processes share a file lock, which the kernel frees with the last.
+STUBBORN = """exec 9>>"$0"; flock -n 9 || echo "$PADDOCK_TOKEN" >>overlaps; trap 'echo TERM' TERM; (setsid sleep 300 &)
+echo "$PADDOCK_TOKEN $PPID $$ $1" >>"$0"; for _ in 1 2 3; do sleep 100 & wait; done"""
+PATIENT = ("--session-timeout", "30s")
+
+wait_for = functools.partial(testkit.wait_for, seconds=SECONDS)
 logging.getLogger("kazoo").setLevel(logging.CRITICAL)
 
 
@@ -27,15 +31,20 @@ def packages():
     return debian.unpacked("hosts", "nginx", "pdns-server", "pdns-backend-pipe", *libraries)
 
 
-def wait_for(question, what):
-    return members.wait_for(question, what, SECONDS)
-
-
 def read(path):
     try:
         return path.read_text()
     except FileNotFoundError:
         return ""
+
+
+def is_alive(file):
+    with open(file) as handle:
+        try:
+            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False
 
 
 def lines(path):
@@ -71,9 +80,11 @@ def end(process):
 
 
 class Scene(contextlib.ExitStack):
-    def __init__(self, folder, options):
+    def __init__(self, folder, kind):
         super().__init__()
-        self.folder, self.options, self.numbers = folder, options, itertools.count()
+        self.folder = folder
+        self.kind = kind
+        self.numbers = itertools.count()
         self.settings = {}
         (folder / "bin").mkdir(parents=True)
         (folder / "bin" / "paddock").symlink_to(PADDOCK)
@@ -81,7 +92,7 @@ class Scene(contextlib.ExitStack):
     @functools.cached_property
     def server(self):
         settings = {"tickTime": "500", "maxSessionTimeout": "60000", "forceSync": "no", **self.settings}
-        return self.enter_context(servers.Server(self.options.kind, self.folder / "server", settings))
+        return self.enter_context(servers.Server(self.kind, self.folder / "server", settings))
 
     @functools.cached_property
     def address(self):
@@ -93,6 +104,12 @@ class Scene(contextlib.ExitStack):
         client.start(SECONDS)
         self.callback(client.stop)
         return client
+
+    def start_ensemble(self, build=testkit.Ensemble):
+        """Replaces the standalone server with three members that have the default tick."""
+        ensemble = build(self.kind, self.folder, settings={"tickTime": "2000", "syncLimit": "5"}).start()
+        self.address = ",".join(server.address for server in ensemble.servers.values())
+        return ensemble
 
     def put(self, path, data=""):
         data = data.encode() if isinstance(data, str) else data

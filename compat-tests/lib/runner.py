@@ -1,13 +1,4 @@
-"""The command line and the loop of a stage, with the helpers that most cases need.
-
-A stage is an executable `compat-tests/NAME/run` whose first comment says what it tests:
-
-    sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-    import runner
-
-    def survives_a_restart(folder): ...
-
-    runner.main([survives_a_restart])
+"""The command line and the loop of a stage script. New tests use pytest instead; see CONTRIBUTING.md.
 
 A case gets an empty folder, and fails by an exception. Its servers are ended for it. The folder of a failed case stays in `.work/NAME`.
 """
@@ -31,7 +22,7 @@ sys.path.append(str(stage.TESTS / "ensemble"))
 from custom_ensemble import CustomEnsemble
 from members import Ensemble
 
-__all__ = ["CustomEnsemble", "Ensemble", "by_group", "by_name", "command_line", "main", "wait_for", "with_arguments"]
+__all__ = ["CustomEnsemble", "Ensemble", "by_name", "command_line", "main", "wait_for"]
 
 Case = Callable[[pathlib.Path], object]
 Cases = Iterable[Case] | Mapping[str, Case]
@@ -39,16 +30,6 @@ Cases = Iterable[Case] | Mapping[str, Case]
 
 def by_name(cases: Cases) -> dict[str, Case]:
     return dict(cases) if isinstance(cases, Mapping) else {case.__name__: case for case in cases}
-
-
-def by_group(groups: Mapping[str, Iterable[Case]]) -> dict[str, Case]:
-    """Gives each case a title of the form "group: name of the function"."""
-    return {f"{group}: {case.__name__.removeprefix('case_').replace('_', ' ')}": case for group, cases in groups.items() for case in cases}
-
-
-def with_arguments(play: Callable[..., object], rows: Iterable[tuple]) -> dict[str, Case]:
-    """Turns each row (function, "a", "b") into a case "function-a-b" that calls `play(function, ["a", "b"], folder)`."""
-    return {"-".join([function.__name__, *arguments]): functools.partial(play, function, arguments) for function, *arguments in rows}
 
 
 def run_case(case: Case, folder: pathlib.Path, keep: bool) -> None:
@@ -87,7 +68,7 @@ def command_line() -> argparse.ArgumentParser:
 
 
 def main(cases: Cases, long_cases: Cases = (), *, parser: argparse.ArgumentParser | None = None, substrings: bool = False,
-         managed: bool = True, jobs: int = 1, name: str | None = None) -> None:
+         managed: bool = True, jobs: int = 1) -> None:
     """Runs the cases that the command line selects, and ends the process.
 
     long_cases  run only with --long, or by name unless `substrings` is set
@@ -95,7 +76,6 @@ def main(cases: Cases, long_cases: Cases = (), *, parser: argparse.ArgumentParse
     substrings  a CASE on the command line selects every title that contains it
     managed     if false, each case creates its own folder and stops its own servers, so cases can share a process or run in parallel
     jobs        the number of cases that run in parallel
-    name        the name of the stage and its work directory; the default is the name of the script's directory
     """
     assert jobs == 1 or not managed, "the end of a managed case would kill the servers of the parallel cases"
     short = by_name(cases)
@@ -115,7 +95,7 @@ def main(cases: Cases, long_cases: Cases = (), *, parser: argparse.ArgumentParse
         unknown = [word for word in words if word not in known]
     if unknown:
         parser.error(f"no such case: {', '.join(unknown)}; --list names them")
-    running = stage.Stage(name or pathlib.Path(sys.argv[0]).resolve().parent.name, options.keep)
+    running = stage.Stage(stage.current, options.keep)
     suite = ElementTree.Element("testsuite", name=running.name)
     elements = {title: ElementTree.SubElement(suite, "testcase", name=title, time="0.000") for title in dict.fromkeys(chosen)}
 

@@ -1,10 +1,10 @@
 """Servers with metrics, and their pages as data."""
 import re
+import subprocess
 import urllib.error
 import urllib.request
 
-import deps
-from servers import HOST, free_port
+from testkit import HOST, CustomEnsemble, Server, debian, deps, free_port, stage, zk
 
 PROVIDER = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 # The provider only exports what the server registers, so its version need not be the server's.
@@ -15,6 +15,11 @@ PROVIDER_JARS = (
 SAMPLE = re.compile(r"(\w+)(?:\{(.*)\})? (\S+)")
 LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)",')
 SECONDS = 60
+# The rule tests evaluate days of samples, which can take over a minute on a busy machine.
+PROMTOOL_SECONDS = 300
+OBSERVER = 3
+AWKWARD = 'a"b\\c} 1,é'
+MANUAL = stage.ROOT / "docs/reference/metrics.md"
 
 
 def fetch_provider(folder):
@@ -73,3 +78,34 @@ class Page:
 
     def value(self, name, **labels):
         return self.values[(name, *sorted((key, str(value)) for key, value in labels.items()))]
+
+
+class Members(CustomEnsemble):
+    """Voters and one observer. A stopped learner is not dropped for two minutes."""
+
+    def __init__(self, kind, folder, count):
+        super().__init__(kind, folder, count, {"initLimit": "240", "syncLimit": "240", "maxSessionTimeout": "600000"}, observers=[OBSERVER])
+
+    def lines(self, sid):
+        return super().lines(sid) | {"peerType": "observer" if sid == OBSERVER else "participant"}
+
+
+def load(server):
+    with zk.Client(HOST, server.port) as client:
+        client.set_data("/app", b"x" * 10)
+        client.get_data("/app")
+
+
+def start_disk_store(folder):
+    server = with_metrics(Server("paddock", folder, {"paddock.store": "disk", "paddock.storeCache": "32MiB"}))
+    server.command = lambda: [str(stage.disk_store_binary()), "server", str(server.config_path)]
+    return server.start()
+
+
+def program(name):
+    return debian.unpacked("prometheus", "prometheus") / "usr/bin" / name
+
+
+def promtool(*arguments, text=""):
+    command = [program("promtool"), *arguments]
+    return subprocess.run(command, input=text, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=PROMTOOL_SECONDS)

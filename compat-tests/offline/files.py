@@ -1,9 +1,8 @@
 """Data directories of Java 3.8, Java 3.9 and the server under test, each with snapshots in all three forms."""
 import random
 
-import workload
-import zkwire as zk
-from servers import Server
+from testkit import Server, zk
+from testkit.script_helpers import workload
 
 CODECS = ("", "gz", "snappy", "")
 TRAFFIC = 300

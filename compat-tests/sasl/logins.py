@@ -5,13 +5,8 @@ import itertools
 import os
 import re
 
-import debian
-import foreign
-import secured
-import servers
-import stage
-import zkwire as zk
-from kdc import Kdc
+from testkit import Ensemble, Kdc, commands, debian, secured, servers, stage, zk
+from testkit.secured import KINDS
 
 SASL = 102
 NO_AUTH, INVALID_ACL, AUTH_FAILED, SASL_REQUIRED = -102, -114, -115, -124
@@ -26,6 +21,7 @@ SETTINGS = {
     "maxSessionTimeout": str(secured.PATIENCE * 1000),
 }
 REQUIRED = {"sessionRequireClientSASLAuth": "true"}
+STEPS = [f"quorum.auth.{name}" for name in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")]
 CREATOR = [(31, "auth", "")]
 
 
@@ -79,7 +75,7 @@ class Site:
 
     def paddock(self, *words, says="", fails=False, **variables):
         """Runs a command, checks its outcome, and returns what it printed."""
-        done = foreign.run(stage.paddock_binary(), *words, env=os.environ | {"KRB5_CONFIG": str(self.krb5_conf)} | variables)
+        done = commands.run(stage.paddock_binary(), *words, env=os.environ | {"KRB5_CONFIG": str(self.krb5_conf)} | variables)
         output = done.stdout + done.stderr
         assert done.returncode >= 0 and bool(done.returncode) == fails and says in output and PASSWORD not in output, done
         return output
@@ -100,3 +96,12 @@ class Client(secured.Client):
         self.step(f'charset=utf-8,username="{user}",realm="zk-sasl-md5",nonce="{nonce}",nc=00000001,cnonce="own",qop=auth,'
                   f'digest-uri="zookeeper/zk-sasl-md5",response={response},authzid="{act_as}"')
         return self
+
+
+def new_ensemble(site, letters, mechanism, settings=None):
+    """Members that require SASL of each other, not started."""
+    server, learner = (users("zk"), password("zk")) if mechanism == "digest" else [site.keytab(f"zk/{servers.HOST}")] * 2
+    common = {"initLimit": "60", "syncLimit": "40", "quorum.auth.kerberos.servicePrincipal": "zk/_HOST", **dict.fromkeys(STEPS, "true")}
+    properties = site.properties(Server=users("alice", "bob"), QuorumServer=server, QuorumLearner=learner)
+    kinds = [KINDS[letter] for letter in letters]
+    return Ensemble(kinds, site.folder, settings=SETTINGS | common | (settings or {}), properties=properties)

@@ -65,6 +65,7 @@ def test_each_fault_fails_only_its_own_test(tmp_path):
         assert f"test_{name} FAILED" in done.stdout
         assert explanation in done.stdout
     assert done.stdout.splitlines()[-1] == f"{len(FAULTS)} passed, {len(FAULTS)} failed, 0 skipped"
+    assert len(list(tmp_path.glob(".tmp/test[0-9]*"))) == len(FAULTS), "only failed tests keep their files"
 
 
 @pytest.mark.parametrize(("body", "explanation"), FAULTS.values(), ids=FAULTS)

@@ -7,8 +7,7 @@ import select
 import subprocess
 import time
 
-import deps
-import stage
+from testkit import deps, stage
 
 MAIN = "org.apache.zookeeper.ZooKeeperMain"
 ENVIRONMENT = {**os.environ, "LC_ALL": "C.UTF-8", "TZ": "UTC"}

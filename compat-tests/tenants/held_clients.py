@@ -4,18 +4,9 @@ Each program in clients/ takes ADDRESS and PATH, asks for a session timeout of 6
 once. It prints `reply` for each answer, and `lost` for an error or a lost connection.
 """
 import pathlib
-import sys
 import time
 
-import deps
-import runner
-import servers
-import stage
-import zkwire
-
-sys.path.append(str(stage.TESTS / "clients"))
-
-import languages
+from testkit import deps, languages, servers, stage, wait_for, zk
 
 SOURCES = pathlib.Path(__file__).resolve().parent / "clients"
 TIMEOUT_SECONDS = 6
@@ -42,7 +33,7 @@ def check(server: servers.Server, commands: dict[str, list[str]]) -> None:
     """No client loses its connection in ten timeouts. Killed then, each loses its lock after about one."""
     logs = {name: server.folder / f"{name}.log" for name in commands}
     processes = [servers.launch([*command, server.address, f"/{name}"], server.folder, logs[name]) for name, command in commands.items()]
-    observer = zkwire.Client(server.host, server.port, 60_000)
+    observer = zk.Client(server.host, server.port, 60_000)
 
     def locks() -> set[str]:
         return set(observer.children("/")) & commands.keys()
@@ -50,7 +41,7 @@ def check(server: servers.Server, commands: dict[str, list[str]]) -> None:
     def said(word: str) -> dict[str, int]:
         return {name: log.read_text().splitlines().count(word) for name, log in logs.items()}
 
-    runner.wait_for(lambda: locks() == commands.keys(), "the locks", 60)
+    wait_for(lambda: locks() == commands.keys(), "the locks", 60)
     before, began = said("reply"), time.monotonic()
     while time.monotonic() - began < TIMEOUTS * TIMEOUT_SECONDS:
         assert locks() == commands.keys() and not any(said("lost").values()), said("lost")
@@ -61,5 +52,5 @@ def check(server: servers.Server, commands: dict[str, list[str]]) -> None:
     for process in processes:
         process.kill()
     began = time.monotonic()
-    runner.wait_for(lambda: not locks(), "the end of the locks", TIMEOUT_SECONDS + SLACK_SECONDS)
+    wait_for(lambda: not locks(), "the end of the locks", TIMEOUT_SECONDS + SLACK_SECONDS)
     print(f"  killed, all have lost their locks after {time.monotonic() - began:.1f} s of a timeout of {TIMEOUT_SECONDS} s")

@@ -5,7 +5,7 @@ import itertools
 import pathlib
 import time
 
-from certificates import openssl
+from testkit import certificates
 
 CA = "basicConstraints=critical,CA:TRUE\n"
 KEYS = {
@@ -77,8 +77,9 @@ class Issuer:
     def _key(self, kind, owner):
         path = self.folder / f"{kind}-{owner}.key"
         algorithm, *options = KEYS[kind]
-        openssl("genpkey", "-algorithm", algorithm, *(word for option in options for word in ("-pkeyopt", option)), "-out", path)
-        openssl("pkey", "-in", path, "-pubout", "-out", path.with_suffix(".public"))
+        words = [word for option in options for word in ("-pkeyopt", option)]
+        certificates.openssl("genpkey", "-algorithm", algorithm, *words, "-out", path)
+        certificates.openssl("pkey", "-in", path, "-pubout", "-out", path.with_suffix(".public"))
         return path
 
     def _chain(self, descriptions):
@@ -102,13 +103,13 @@ class Issuer:
         signer = self.twin(issuer) if wanted.is_forged else issuer
         if wanted.valid:
             request = own.certificate.with_suffix(".csr")
-            openssl("req", "-new", "-key", own.key, "-subj", subject, "-out", request)
+            certificates.openssl("req", "-new", "-key", own.key, "-subj", subject, "-out", request)
             options += ["-in", request, "-startdate", stamp(wanted.valid[0]), "-enddate", stamp(wanted.valid[1]), "-notext", "-preserveDN"]
             self.ca("", *options, *(["-cert", signer.certificate] if signer else ["-selfsign"]), "-keyfile", (signer or own).key)
         else:
             options += ["-subj", subject, "-set_serial", str(number), *wanted.signing.split()]
             by_ca = signer and ["-force_pubkey", own.key.with_suffix(".public"), "-CA", signer.certificate, "-CAkey", signer.key]
-            openssl("x509", "-new", *options, *(by_ca or ["-key", own.key]))
+            certificates.openssl("x509", "-new", *options, *(by_ca or ["-key", own.key]))
         if wanted.list and not wanted.list.is_missing:
             self.publish(wanted.list, number, issuer, list_path, list_url)
         return own
@@ -132,4 +133,4 @@ class Issuer:
             f"[ca]\ndefault_ca=own\n[own]\ndatabase={self.folder}/index\nnew_certs_dir={self.folder}\nserial={self.folder}/serial\n"
             f"rand_serial=yes\ndefault_md=sha256\npolicy=any\n[any]\nO=optional\nCN=optional\n{sections}"
         )
-        openssl("ca", "-batch", "-config", config, *options)
+        certificates.openssl("ca", "-batch", "-config", config, *options)

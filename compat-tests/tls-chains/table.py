@@ -1,7 +1,7 @@
 """Chains and key stores, with what ZooKeeper 3.9.6 on Java 17 and Paddock make of them."""
 import dataclasses
 
-from issuing import CA, Certificate, List
+from .issuing import CA, Certificate, List
 
 # The roles in which a chain is accepted.
 BOTH = frozenset({"client", "server"})

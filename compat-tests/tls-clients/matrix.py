@@ -4,10 +4,9 @@ import http.server
 import threading
 from typing import NamedTuple
 
-import foreign
-import zkwire
-from certificates import Authority, openssl
-from servers import HOST, Server, free_port
+from testkit import HOST, Server, certificates, free_port
+
+from . import foreign
 
 KINDS = ("java", "paddock")
 USUAL = "right missing expired revoked foreign wrong-name"
@@ -57,7 +56,7 @@ class QuietFiles(http.server.SimpleHTTPRequestHandler):
 class Matrix:
     def __init__(self, folder, setups):
         self.folder, self.setups, self.servers = folder, setups, {}
-        self.ca, other = Authority(folder), Authority(folder, "other")
+        self.ca, other = certificates.Authority(folder), certificates.Authority(folder, "other")
         # Java downloads the revocation list that a certificate names.
         published = folder / "published"
         published.mkdir()
@@ -80,7 +79,7 @@ class Matrix:
 
     def signed_again(self, name, *signer):
         leaf = self.issue(name)
-        openssl("x509", "-req", "-in", leaf.key.with_suffix(".csr"), *signer, "-out", leaf.certificate)
+        certificates.openssl("x509", "-req", "-in", leaf.key.with_suffix(".csr"), *signer, "-out", leaf.certificate)
         leaf.pem.write_text(leaf.key.read_text() + leaf.certificate.read_text())
         return leaf
 
@@ -96,46 +95,8 @@ class Matrix:
                     "ssl.crl.location": self.crl if "ssl.crl" in setup.settings else None,
                 }
                 self.servers[name, kind] = Server(kind, self.folder / name / kind, settings | setup.settings).start()
-        return True
+        return self
 
     def attempt(self, setup, kind, certificate="right"):
         address = f"{HOST}:{self.servers[setup, kind].settings['secureClientPort']}"
         return foreign.Attempt(address, self.ca.pem, None if certificate == "missing" else self.leaves[certificate].pem)
-
-    def compare(self, client):
-        expected = {
-            (name, kind, certificate): outcome
-            for name, setup in self.setups.items()
-            for outcome in ("served", "refused")
-            for certificate in getattr(setup, outcome).split()
-            for kind in KINDS
-            # The C client cannot start without a certificate, and Paddock's refuses to with an expired one.
-            if (client, certificate) not in ((foreign.c, "missing"), (foreign.paddock, "expired"))
-        }
-        if client is foreign.c:
-            # It checks no host names.
-            expected.update({case: "served" for case in expected if case[0] == "wrong-name server"})
-        if client is foreign.java_3_8:
-            # Its default is TLS 1.2 alone.
-            expected.update({case: "refused" for case in expected if case[0] == "1.3"})
-        found = dict(zip(expected, client([self.attempt(*case) for case in expected]), strict=True))
-        wrong = {case: outcome for case, outcome in found.items() if outcome != expected[case]}
-        assert not wrong, wrong
-        print(f"       {len(found) // len(KINDS)} outcomes alike")
-
-    def identities(self):
-        for number, subject in enumerate(SUBJECTS):
-            self.leaves[subject] = self.issue(f"subject-{number}", subject)
-            java, ours = (sorted(foreign.shell(self.attempt("mutual", kind, subject), "whoami").stdout.splitlines()) for kind in KINDS)
-            assert java == ours and any(line.startswith("x509: ") for line in ours), (java, ours)
-
-    def acl_ids(self):
-        accepted = {kind: set() for kind in KINDS}
-        for kind in KINDS:
-            with zkwire.Client(HOST, self.servers["mutual", kind].port) as client:
-                for number, name in enumerate(ACL_IDS):
-                    client.submit(zkwire.CREATE, zkwire.create_body(f"/id-{number}", acl=[(31, "x509", name)]))
-                    if client.receive().error == 0:
-                        accepted[kind].add(name)
-        java, ours = accepted.values()
-        assert java == ours and "CN=a" in ours and "alice" not in ours, f"Java alone: {java - ours}, Paddock alone: {ours - java}"

@@ -5,10 +5,7 @@ import contextlib
 import http.client
 import json
 
-import servers
-import zkwire as zk
-from admin_http import admin_settings, digest
-from members import Ensemble
+from testkit import Ensemble, admin_settings, digest, servers, zk
 
 SECONDS = 60
 ALICE, BOB = "alice:sécret", "bob:builder"

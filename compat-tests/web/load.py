@@ -5,9 +5,9 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 
-import zkwire as zk
-from fixtures import SECONDS
-from servers import Server
+from testkit import Server, zk
+
+from .fixtures import SECONDS
 
 Requests = Sequence[tuple[int, bytes]]
 

@@ -3,6 +3,7 @@ import collections
 import os
 import pathlib
 import random
+import shutil
 import signal
 import time
 from collections.abc import Generator, Iterator
@@ -11,8 +12,10 @@ import failures
 import pytest
 
 from . import Ensemble, Server, servers, stage, zk
+from .browser import Browser
 
 LONG_SECONDS = 6 * 3600
+SEED = int(os.environ.get("SEED") or stage.default_seed())
 STARTED = pytest.StashKey[float]()
 
 # Assertions in the helper modules of a stage also show their values.
@@ -21,6 +24,8 @@ pytest.register_assert_rewrite("compat-tests")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--long", action="store_true", help="also run the tests that are marked as long")
+    parser.addoption("--keep", action="store_true", help="keep the files of tests that passed")
+    parser.addoption("--kind", choices=("paddock", "java"), default="paddock", help="the server of the stages `terminal` and `hosts`")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -64,9 +69,8 @@ def checked_phase() -> Generator[None, None, None]:
 def pytest_runtest_setup(item: pytest.Item) -> Generator[None, None, None]:
     stage.current = item.path.parent.name
     item.stash[STARTED] = time.monotonic()
-    seed = int(os.environ.get("SEED") or stage.default_seed())
-    random.seed(seed)
-    item.add_report_section("setup", "seed", f"SEED={seed}")
+    random.seed(SEED)
+    item.add_report_section("setup", "seed", f"SEED={SEED}")
     yield from checked_phase()
 
 
@@ -114,6 +118,20 @@ def pytest_unconfigure(config: pytest.Config) -> None:
         terminal.write_line(f"{counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped")
 
 
+@pytest.fixture
+def tmp_path(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[pathlib.Path]:
+    """An empty directory, which remains if the test fails.
+
+    pytest's own fixture puts the test's name into the path. Servers log their paths, so that name could satisfy a search of the log.
+    """
+    path = tmp_path_factory.mktemp(f"test{request.session.items.index(request.node)}", numbered=False)
+    request.node.add_report_section("setup", "tmp_path", str(path))
+    failed_before = request.session.testsfailed
+    yield path
+    if request.session.testsfailed == failed_before and not request.config.getoption("keep"):
+        shutil.rmtree(path, ignore_errors=True)
+
+
 @pytest.fixture(scope="module", autouse=True)
 def _kill_processes_of_module() -> Iterator[None]:
     yield
@@ -122,10 +140,16 @@ def _kill_processes_of_module() -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def _kill_processes_of_test(tmp_path: pathlib.Path) -> Iterator[None]:
-    """Depends on `tmp_path`, so that the processes end before pytest removes their files."""
-    shared = servers.launched()
+    """Runs before `tmp_path` is removed. It spares the servers of module fixtures, even if the test has restarted them."""
+    shared = [process.args for process in servers.launched() if process.poll() is None]
     yield
-    servers.kill_all(spare=shared)
+    servers.kill_all(spare=[process for process in servers.launched() if process.args in shared])
+
+
+@pytest.fixture(scope="session")
+def seed() -> int:
+    """The seed of this run, which each failure report shows."""
+    return SEED
 
 
 @pytest.fixture
@@ -146,3 +170,11 @@ def client(server: Server) -> Iterator[zk.Client]:
 def ensemble(tmp_path: pathlib.Path) -> Ensemble:
     """Three running Paddock servers that have elected a leader."""
     return Ensemble("paddock", tmp_path / "ensemble").start()
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+    """Headless Chromium. Its directory, which has the screenshots, remains after the run."""
+    chromium = Browser(tmp_path_factory.mktemp("browser"))
+    yield chromium
+    chromium.quit()

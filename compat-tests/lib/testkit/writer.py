@@ -81,9 +81,9 @@ class Writer:
         if self._failure:
             raise self._failure
 
-    def verify(self) -> None:
-        """Asserts that every running server has all acknowledged znodes. This requires that `write` returns the path that it created."""
-        paths = list(self.acknowledged)
+    def verify(self, paths: list[str] | None = None) -> None:
+        """Asserts that every running server has the created `paths`, which by default are the results of `write`."""
+        paths = list(self.acknowledged if paths is None else paths)
         assert len(set(paths)) == len(paths), "a path was created twice, so its first znode was lost"
         running = [server for server in self._servers if server.running()]
         assert running, "no server is running"

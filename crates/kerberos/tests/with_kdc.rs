@@ -1,6 +1,6 @@
 //! Initiator and acceptor with MIT's KDC, which compat-tests/lib/kdc.py installs and starts.
 //!
-//! `cargo test` needs Rust alone, so it leaves these tests out. `compat-tests/sasl/run library` runs them.
+//! `cargo test` needs Rust alone, so it leaves these tests out. `compat-tests/pytest -k kerberos_crate` runs them.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};

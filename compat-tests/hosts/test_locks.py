@@ -1,0 +1,217 @@
+"""`paddock lock`, `elect` and `watch`, beside kazoo and Curator."""
+import os
+import signal
+import subprocess
+
+from kazoo.security import make_digest_acl
+from testkit import deps, servers, stage
+from testkit.script_helpers import curator_jars
+
+from .scene import PADDOCK, PATIENT, SECONDS, STUBBORN, Link, blocks, end, is_alive, lines, read, wait_for
+
+
+def hold(scene, path, *options):
+    """Holds the lock until its input is closed."""
+    return scene.start(PADDOCK, "lock", path, *PATIENT, *options, "--", "sh", "-c", "echo held; cat", stdin=subprocess.PIPE)
+
+
+def queued(scene, path, count):
+    wait_for(lambda: len(scene.zk.get_children(path)) == count, f"{count} znodes below {path}")
+
+
+def test_curator_and_the_commands_exclude_each_other(scene):
+    jars = f"{curator_jars()}/*:{deps.java_server()}/*"
+    log = f"-Dlogback.configurationFile={deps.HERE / 'logback.xml'}"
+    curator = scene.start("java", *deps.SMALL_JVM, log, "-Dcompat.log=ERROR", "-cp", jars, stage.TESTS / "hosts" / "Contender.java",
+                          scene.address, stdin=subprocess.PIPE, bufsize=0)
+    first, leader = hold(scene, "/lock"), scene.start(PADDOCK, "elect", "/latch", "--value", "one", *PATIENT)
+    scene.wait_text(first.out, "held")
+    scene.wait_text(leader.out, "elected")
+    curator.stdin.write(b"try\njoin\nacquire\n")
+    scene.wait_text(curator.out, "try false")
+    queued(scene, "/lock", 3)
+    last = hold(scene, "/lock")
+    queued(scene, "/lock", 5)
+    assert "acquire" not in read(curator.out)
+    first.stdin.close()
+    scene.wait_text(curator.out, "acquire done")
+    scene.run(PADDOCK, "lock", "/lock", "--wait", "0", *PATIENT, "--", "true", code=75, says="held by")
+    assert read(last.out) == ""
+    queued(scene, "/latch", 4)
+    curator.stdin.write(b"release\nleader\nawait\n")
+    scene.wait_text(last.out, "held")
+    scene.wait_text(curator.out, "leader one false")
+    follower = scene.start(PADDOCK, "elect", "/latch", "--value", "two", *PATIENT)
+    scene.wait_text(follower.out, "one")
+    end(leader)
+    scene.wait_text(curator.out, "await done")
+    scene.wait_text(follower.out, "curator")
+    curator.stdin.write(b"leave\n")
+    scene.wait_text(follower.out, "elected")
+    assert [line["leader"] for line in lines(follower.out)] == ["one", "curator", "two"]
+    assert (leader.returncode, [line["event"] for line in lines(leader.out)]) == (0, ["elected", "resigned"])
+    shared = ("/slots", "--slots=2", "--semaphore=curator")
+    scene.wait_text((holder := hold(scene, *shared)).out, "held")
+    curator.stdin.write(b"lease\ntry-lease\n")
+    scene.wait_text(curator.out, "lease done\ntry-lease false")
+    scene.run(PADDOCK, "lock", *shared, "--wait=0", *PATIENT, "--", "true", code=75, says="held by")
+    curator.stdin.write(b"lease\n")
+    queued(scene, "/slots/leases", 3)
+    scene.run(PADDOCK, "lock", *shared, "--wait=0", *PATIENT, "--", "true", code=75, says="held by")
+    holder.stdin.close()
+    scene.wait_text(curator.out, "false\nlease done")
+
+
+def test_slots_are_shared_with_kazoo(scene):
+    shared = ("/slots", "--slots=2", "--semaphore=kazoo")
+    scene.wait_text((first := hold(scene, *shared)).out, "held")
+    scene.run(PADDOCK, "lock", "/slots", "--slots=3", "--semaphore=kazoo", *PATIENT, "--", "true", code=125, says="was created with 2")
+    one, other = (scene.zk.Semaphore("/slots", "kazoo", max_leases=2) for _ in range(2))
+    assert one.acquire(timeout=SECONDS) and not other.acquire(blocking=False)
+    scene.run(PADDOCK, "lock", *shared, "--wait=0", *PATIENT, "--", "true", code=75, says="held by")
+    second = hold(scene, *shared)
+    queued(scene, "/slots-__lock__", 2)
+    one.release()
+    scene.wait_text(second.out, "held")
+    first.stdin.close()
+    assert other.acquire(timeout=SECONDS) and len(other.lease_holders()) == 2
+
+
+def test_kazoo_and_the_commands_exclude_each_other(scene):
+    lock = scene.zk.Lock("/lock", "kazoo")
+    with lock:
+        scene.run(PADDOCK, "lock", "/lock", "--slots", "3", "--wait", "200ms", *PATIENT, "--", "true", code=75, says='held by "kazoo"')
+        leader = scene.start(PADDOCK, "elect", "/lock", "--value", "web1", *PATIENT)
+        scene.wait_text(leader.out, "kazoo")
+        assert scene.zk.Election("/lock").contenders() == ["kazoo", "web1"]
+    scene.wait_text(leader.out, "elected")
+    assert not lock.acquire(blocking=False)
+    holder = hold(scene, "/lock")
+    end(leader)
+    scene.wait_text(holder.out, "held")
+    assert not lock.acquire(blocking=False)
+    assert not scene.zk.Lock("/lock", extra_lock_patterns=["-lock-"]).acquire(blocking=False)
+    holder.stdin.close()
+    assert holder.wait(SECONDS) == 0 and lock.acquire(blocking=False)
+
+
+def test_the_program_is_dead_before_kazoo_has_the_lock(scene):
+    link = Link(scene.server.port)
+    faults = {
+        "killed": lambda holder, _: os.killpg(holder.pid, signal.SIGKILL),
+        "stopped": lambda holder, _: os.killpg(holder.pid, signal.SIGSTOP),
+        "supervisor-killed": lambda _, supervisor: os.kill(supervisor, signal.SIGKILL),
+        "cut-supervisor-stopped": lambda _, supervisor: os.kill(supervisor, signal.SIGSTOP),
+        "cut": lambda *_: link.tell("freeze"),
+    }
+    holders, alive = {}, {}
+    for name, fault in faults.items():
+        address = link.address if name.startswith("cut") else scene.address
+        options = ("--server", address, "--session-timeout", "9s")
+        holders[name] = scene.start(PADDOCK, "lock", f"/{name}", *options, "--", "sh", "-c", STUBBORN, name)
+        scene.wait_text(name, "\n")
+        assert is_alive(scene.folder / name)
+        scene.zk.handler.spawn(scene.zk.Election(f"/{name}").run, lambda name: alive.update({name: is_alive(scene.folder / name)}), name)
+        fault(holders[name], int(read(scene.folder / name).split()[1]))
+    wait_for(lambda: len(alive) == len(faults), "kazoo's turn")
+    assert not any(alive.values()), alive
+    for name, holder in holders.items():
+        holder.send_signal(signal.SIGCONT)
+        assert holder.wait(SECONDS) == (-signal.SIGKILL if name == "killed" else 76), name
+        assert "supervisor" in name or "TERM" in read(holder.out), name
+
+
+def test_the_program_ends_with_both_processes_and_with_its_znode(scene):
+    holder = scene.start(PADDOCK, "lock", "/a", "--", "sh", "-c", "exec 9>a; flock 9; trap '' TERM; echo $PPID; exec sleep 300")
+    scene.wait_text(holder.out, "\n")
+    holder.send_signal(signal.SIGSTOP)
+    os.kill(int(read(holder.out)), signal.SIGKILL)
+    holder.kill()
+    wait_for(lambda: not is_alive(scene.folder / "a"), "the program's end")
+    holder = scene.start(PADDOCK, "lock", "/b", "--", "sh", "-c", STUBBORN, "b")
+    scene.wait_text("b", "\n")
+    scene.zk.delete("/b/" + scene.zk.get_children("/b")[0])
+    assert holder.wait(SECONDS) == 76 and not is_alive(scene.folder / "b")
+
+
+def test_a_lock_outlasts_its_timeout_and_broken_connections(scene):
+    link = Link(scene.server.port)
+    holder = scene.start(PADDOCK, "lock", "/lock", "--server", link.address, "--session-timeout", "9s", "--", "sleep", "300")
+    name = wait_for(lambda: scene.zk.exists("/lock") and scene.zk.get_children("/lock"), "the znodes")[0]
+    for version in (2, 5, 9):
+        wait_for(lambda version=version: scene.zk.exists(f"/lock/{name}").version >= version, "proofs")
+        link.tell("drop")
+    end(holder)
+    assert holder.returncode == 143
+    queued(scene, "/lock", 0)
+
+
+def test_slots_limit_the_number_of_holders(scene):
+    holders = [hold(scene, "/lock", "--slots", "2") for _ in range(2)]
+    for holder in holders:
+        scene.wait_text(holder.out, "held")
+    for slots in "23":
+        scene.run(PADDOCK, "lock", "/lock", "--slots", slots, "--wait", "0", *PATIENT, "--", "true", code=75, says="held by")
+    third = hold(scene, "/lock", "--slots", "2")
+    queued(scene, "/lock", 6)
+    holders[1].stdin.close()
+    scene.wait_text(third.out, "held")
+
+
+def test_streams_and_exit_statuses_pass_through_as_the_manual_says(scene):
+    lock = (PADDOCK, "lock", "/a/b", *PATIENT, "--")
+    assert scene.run(*lock, "echo", "$HOME; *", "--", "--help") == "$HOME; * -- --help\n"
+    assert scene.run(*lock, "sh", "-c", "cat; exec 9>left; flock 9; setsid sleep 300 & exit 7", text="input", code=7) == "input"
+    assert not is_alive(scene.folder / "left")
+    assert int(scene.run(*lock, "printenv", "PADDOCK_TOKEN")) < int(scene.run(*lock, "printenv", "PADDOCK_TOKEN"))
+    scene.run(*lock, "echo a", code=127, says="sh -c")
+    scene.run(*lock, "./left", code=126, says="cannot run")
+    for arguments in (["a"], ["/"], ["/a/../b"], ["/a", "--slots=0"], ["/a", "--wait=5"], ["/a", "--auth=x"], ["/a", "--server=:"]):
+        scene.run(PADDOCK, "lock", *arguments, "--", "true", code=2)
+    scene.run(PADDOCK, "lock", "/a", f"--server=127.0.0.1:{servers.free_port()}", "--wait=0", "--", "true", code=75, says="cannot connect")
+    scene.zk.create("/secret", acl=[make_digest_acl("ann", "word", all=True)])
+    scene.run(PADDOCK, "lock", "/secret", "--", "true", code=125, says="--auth")
+    scene.run(PADDOCK, "lock", "/a", "--sasl-user=ann", "--sasl-password=word", "--", "true", code=125, says="SASL")
+    scene.run(PADDOCK, "watch", "/secret", code=1, says="/secret: no permission")
+    scene.run(PADDOCK, "lock", "/secret", "--auth", "digest:ann:word", "--", "true")
+    scene.run(PADDOCK, "lock", "/c", "--server", f"{scene.address}/a", "--", "true")
+    assert scene.zk.exists("/a/c")
+    scene.run(PADDOCK, "lock", "/c", "--server", f"{scene.address}/missing", "--", "true", code=125, says="/missing")
+    said = scene.run("sh", "-ec", blocks("docs/agent/locks.md", "sh")[0])
+    assert all(word in said for word in ("backup with token", "deploying", "elected", "leading", "resigned")), said
+
+
+def changes(file):
+    return [[(change["type"], change["path"]) for change in line["changes"]] for line in lines(file) if line["event"] == "changed"]
+
+
+def test_watch_says_what_differs_after_a_gap(scene):
+    link = Link(scene.server.port)
+    watch = scene.start(PADDOCK, "watch", "/shop", "--recursive", "--server", link.address)
+    scene.wait_text(watch.out, "initial")
+    with scene.zk.transaction() as multi:
+        for path in ("/shop", "/shop/a", "/shop/b"):
+            multi.create(path)
+    assert wait_for(lambda: changes(watch.out), "a change") == [[("created", "/shop"), ("created", "/shop/a"), ("created", "/shop/b")]]
+    link.tell("freeze")
+    scene.put("/shop/a", "1")
+    scene.put("/shop/a", b"\xff")
+    scene.zk.delete("/shop/b")
+    scene.wait_text(watch.out, "stale")
+    link.tell("heal")
+    scene.wait_text(watch.out, '"base64":"/w=="')
+    assert changes(watch.out)[1:] == [[("deleted", "/shop/b"), ("changed", "/shop/a")]]
+
+
+def test_watch_runs_one_program_at_a_time(scene):
+    scene.put("/rate", "0")
+    program = "mkdir running || touch overlaps; cat; until [ -e go ]; do sleep 0.1; done; rmdir running; exit 1"
+    watch, once = scene.start(PADDOCK, "watch", "/rate", "--", "sh", "-c", program), scene.start(PADDOCK, "watch", "/rate", "--once")
+    scene.wait_text(watch.out, "initial")
+    wait_for(lambda: scene.put("/rate", "1") or once.poll() == 0, "the end of --once")
+    assert len(lines(once.out)) == len(lines(watch.out)) == 1
+    scene.put("/rate/child")
+    (scene.folder / "go").touch()
+    scene.wait_text(watch.out, '"children":["child"]')
+    assert "failed" in read(watch.log) and not (scene.folder / "overlaps").exists()
+    scene.wait_text(scene.start(PADDOCK, "watch", "/rate", "--timeout", "100ms", "--", "sleep", "300").log, "was killed")
