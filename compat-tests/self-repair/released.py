@@ -6,7 +6,7 @@ import subprocess
 import languages
 import stage
 
-COMMIT = "7cfd61f9"
+COMMIT = "4c90948f"
 
 
 def program():

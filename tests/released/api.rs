@@ -10,3 +10,4 @@ fn any<T>() -> T {
 
 include!("511c716/api.rs.in");
 include!("7cfd61f9/api.rs.in");
+include!("4c90948f/api.rs.in");

@@ -7,6 +7,7 @@ mod data;
 mod inputs;
 mod program;
 mod repaired;
+mod state_files;
 mod surface;
 mod switch;
 

@@ -23,14 +23,19 @@ fn unpack_member(member: &Path) -> TempDir {
     folder
 }
 
-/// Starts a member of an ensemble of three in each folder.
-fn start(folders: &[TempDir]) -> Vec<Server> {
+/// Launches a member of an ensemble of three in each folder.
+pub fn launch(folders: &[TempDir]) -> Vec<Server> {
     let lines = (1..=3).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect::<String>();
     let launch = |(id, folder): (u8, &TempDir)| {
         fs::write(folder.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
         Server::launch(folder.path(), &format!("initLimit=10\nsyncLimit=5\n{lines}"))
     };
-    let mut servers: Vec<Server> = (1..).zip(folders).map(launch).collect();
+    (1..).zip(folders).map(launch).collect()
+}
+
+/// Launches the members, and waits until they serve.
+pub fn start(folders: &[TempDir]) -> Vec<Server> {
+    let mut servers = launch(folders);
     await_serving(&mut servers);
     servers
 }
@@ -81,7 +86,7 @@ fn a_lost_log_is_noticed_and_repaired_again() {
     }
 }
 
-fn empty_member() -> TempDir {
+pub fn empty_member() -> TempDir {
     let folder = TempDir::new().expect("a temporary folder");
     fs::create_dir(folder.path().join("data")).expect("the folder can be written");
     folder

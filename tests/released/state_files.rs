@@ -1,0 +1,93 @@
+//! The findings file, the divergence marker, replaced copies and the checkpoints in `paddock.synced` keep their released meaning.
+
+use std::fs::{self, File};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::data::{assert_sessions, assert_znodes, open, unpack};
+use super::program::{free_port, run_in};
+use super::repaired::{empty_member, launch, start};
+use super::{read_json, recorded};
+
+const CHECKPOINT_OFFSETS: [usize; 2] = [0, 8192];
+const LIVE_SLOT_OFFSET: usize = 4096;
+const SECTOR_BYTES: usize = 512;
+
+/// After a package upgrade, the new `status` reads the file of the old server. The test holds the lock in that server's place.
+#[test]
+fn status_prints_the_recorded_findings() {
+    for member in recorded("diverged") {
+        let folder = unpack(&member);
+        let lock = File::open(folder.path().join("data/version-2/paddock.lock")).expect("the lock file was recorded");
+        lock.lock().expect("no server holds the lock");
+        let config = format!("dataDir=data\nclientPortAddress=127.0.0.1\nclientPort={}\nadmin.enableServer=false\n", free_port());
+        fs::write(folder.path().join("zoo.cfg"), config).expect("the directory is writable");
+        let findings = fs::read_to_string(folder.path().join("data/paddock.findings")).expect("the findings were recorded");
+        let output = run_in(folder.path(), &["status", "./zoo.cfg"]);
+        assert!(!findings.trim().is_empty());
+        for finding in findings.trim().lines() {
+            assert!(String::from_utf8_lossy(&output.stdout).contains(finding), "{finding}: {output:?}");
+        }
+    }
+}
+
+/// The server runs alone, so only the marker can tell it about the divergence.
+#[test]
+fn a_diverged_server_still_has_no_vote() {
+    for member in recorded("diverged") {
+        let folders = [unpack(&member)];
+        let waiting = folders[0].path().join("data/paddock.waiting");
+        fs::remove_file(&waiting).expect("the released server was waiting");
+        let _servers = launch(&folders);
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains("has diverged")) {
+            assert!(Instant::now() < deadline, "{:?}", fs::read_to_string(folders[0].path().join("log")));
+            thread::sleep(Duration::from_millis(50));
+        }
+    }
+}
+
+#[test]
+fn a_diverged_server_gives_its_data_to_empty_voters() {
+    for member in recorded("diverged") {
+        let folders = [unpack(&member), empty_member(), empty_member()];
+        let servers = start(&folders);
+        let (data, _) = open(&servers[2]).get("/original", false).expect("the znode exists");
+        assert_eq!(data.as_deref(), Some(b"only on the diverged server".as_slice()));
+    }
+}
+
+#[test]
+fn a_server_starts_and_keeps_its_replaced_copy() {
+    for member in recorded("replaced") {
+        let folders = [unpack(&member), unpack(&member)];
+        let replaced_log = || fs::read(folders[0].path().join("data/version-2.replaced/log.100000001")).expect("the log was kept");
+        let before = replaced_log();
+        let servers = start(&folders);
+        let listing = read_json(member.join("listing.json"));
+        assert_znodes(&mut open(&servers[0]), &listing);
+        assert_sessions(&servers[0], &listing);
+        assert!(replaced_log() == before, "the replaced log has changed");
+    }
+}
+
+/// A member whose mark has no valid slot does not vote, so these two form a quorum only if each reads its remaining checkpoint.
+#[test]
+fn either_checkpoint_is_enough_after_a_power_failure() {
+    for member in recorded("checkpoints") {
+        let folders = CHECKPOINT_OFFSETS.map(|torn_checkpoint| {
+            let folder = unpack(&member);
+            let path = folder.path().join("data/version-2/paddock.synced");
+            let mut mark = fs::read(&path).expect("the mark was recorded");
+            for offset in [torn_checkpoint, LIVE_SLOT_OFFSET] {
+                let end = mark.len().min(offset + SECTOR_BYTES);
+                mark[offset..end].fill(0xff);
+            }
+            fs::write(&path, mark).expect("the directory is writable");
+            folder
+        });
+        for server in &start(&folders) {
+            assert_znodes(&mut open(server), &read_json(member.join("listing.json")));
+        }
+    }
+}
