@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use paddock_engine::{Budget, EngineError};
 
-use super::disk::listing_cache::ListingCache;
+use super::disk::listing_cache::{ListingCache, listing_interval};
 use super::disk::purge::make_room;
 use super::disk::snapshots::Snapshots;
 use super::node::Node;
@@ -18,6 +18,7 @@ use crate::config::{MemoryPlan, Settings};
 use crate::database::{
     DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_damage,
 };
+use crate::ids::Zxid;
 use crate::replica::{Input, Replica};
 use crate::storage::scrub::is_gone;
 use crate::storage::snapshot_request::SNAPSHOTS;
@@ -104,6 +105,7 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
     let (mut flushed, mut checked, mut scheduled) = (Instant::now(), Instant::now(), None::<Instant>);
     let (mut counting, mut answering) = (None, None);
     let mut looked = None::<Instant>;
+    let mut declined = None;
     let has_schedule = has_schedule(settings);
     let mut logged = store.last_logged();
     let has_requests = ListingCache::default();
@@ -137,10 +139,11 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
         }
         if !has_schedule && looked.is_none_or(|at| at.elapsed() >= HISTORY_INTERVAL) {
             looked = Some(Instant::now());
-            keep_history(&node, &snapshots);
+            keep_history(&node, &snapshots, &mut declined);
         }
         let dir = snapshots.directories.snap_dir();
-        if has_requests.get(&[dir], SystemTime::now(), || Some(!SNAPSHOTS.waiting(snapshots.fs.as_ref(), dir).is_empty())) == Some(true) {
+        let list = || SNAPSHOTS.waiting(snapshots.fs.as_ref(), dir).ok().map(|ids| !ids.is_empty());
+        if has_requests.get(&[dir], SystemTime::now(), list) == Some(true) {
             let (node, snapshots) = (Arc::clone(&node), snapshots.clone());
             spawn_once(&mut answering, "snapshot", Box::new(move || answer_request(&node, &snapshots)));
         }
@@ -161,14 +164,21 @@ fn flush(store: &DiskStore, node: &Node, snapshots: &Snapshots) {
 }
 
 /// Starts a snapshot if `paddock history` needs one. Undoing a deletion requires an older state, which the disk store does not retain.
-fn keep_history(node: &Arc<Node>, snapshots: &Snapshots) {
+/// `declined` is the zxid and time of the last check that needed none. An idle server checks rarely, because a check visits every old file.
+fn keep_history(node: &Arc<Node>, snapshots: &Snapshots, declined: &mut Option<(Zxid, Instant)>) {
     let Some(purger) = snapshots.purger.as_ref().filter(|_| snapshots.is_idle()) else { return };
     let tree = node.shared.tree.read();
     let applied = tree.last_zxid();
     let bytes = tree.snapshot_bytes();
     drop(tree);
+    let dirs = [snapshots.directories.snap_dir(), snapshots.directories.log_dir()];
+    if declined.is_some_and(|(zxid, at)| zxid == applied && at.elapsed() < listing_interval(&dirs)) {
+        return;
+    }
     if purger.wants_snapshot(applied, bytes) {
         snapshots.start(node);
+    } else {
+        *declined = Some((applied, Instant::now()));
     }
 }
 

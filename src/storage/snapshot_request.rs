@@ -5,6 +5,7 @@
 //! `paddock-snapshot-answer.<id>.tmp`, takes the snapshot, and writes the zxid or an error message into the file. Startup removes leftover
 //! files.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -49,9 +50,12 @@ impl Requests {
         ["request", "answer"].map(|part| dir.join(format!("{}-{part}.{id}{TEMPORARY_SUFFIX}", self.0)))
     }
 
-    pub(crate) fn waiting(self, fs: &dyn FileSystem, dir: &Path) -> Vec<u64> {
+    pub(crate) fn waiting(self, fs: &dyn FileSystem, dir: &Path) -> Result<Vec<u64>, StorageError> {
         let id = |name: &String| name.strip_prefix(self.0)?.strip_prefix("-request.")?.strip_suffix(TEMPORARY_SUFFIX)?.parse().ok();
-        fs.list(dir).unwrap_or_default().iter().filter_map(id).collect()
+        match fs.list(dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            names => Ok(names.context("list", dir)?.iter().filter_map(id).collect()),
+        }
     }
 
     /// Sends `question` to the server that uses `data_dir`, and waits for the answer. Fails if the server stops or `limit` expires.
@@ -80,7 +84,7 @@ impl Requests {
 
     /// Answers each pending request file separately, with the result of calling `work` on the file's content.
     pub(crate) fn answer_each(self, fs: &dyn FileSystem, dir: &Path, work: &dyn Fn(&[u8]) -> String) -> Result<(), StorageError> {
-        for [request, answer] in self.waiting(fs, dir).into_iter().map(|id| self.paths(dir, id)) {
+        for [request, answer] in self.waiting(fs, dir)?.into_iter().map(|id| self.paths(dir, id)) {
             let question = whole_file::read(fs, &request, ANSWER_BYTES_MAX);
             let written = question.and_then(|question| whole_file::write(fs, &answer, work(&question).as_bytes()));
             remove_files(fs, dir, [request]).and(written)?;
@@ -90,7 +94,7 @@ impl Requests {
 
     /// Answers all waiting requests with one call of `work`. The answer files stay empty while `work` runs.
     pub(crate) fn answer(self, fs: &dyn FileSystem, dir: &Path, work: &dyn Fn() -> String) -> Result<(), StorageError> {
-        let paths: Vec<_> = self.waiting(fs, dir).into_iter().map(|id| self.paths(dir, id)).collect();
+        let paths: Vec<_> = self.waiting(fs, dir)?.into_iter().map(|id| self.paths(dir, id)).collect();
         if paths.is_empty() {
             return Ok(());
         }

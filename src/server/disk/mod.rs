@@ -7,7 +7,7 @@ mod group_commit;
 pub(super) mod listing_cache;
 pub(super) mod log_thread;
 pub(super) mod purge;
-mod request_bell;
+pub(super) mod request_bell;
 pub(super) mod restore;
 pub(super) mod restore_job;
 pub(super) mod snapshots;

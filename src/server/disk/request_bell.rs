@@ -4,12 +4,23 @@
 //! files created by other hosts, and closing its descriptor delays the exit of a killed process, which slows failover.
 
 use std::path::Path;
-use std::thread::Thread;
-use std::time::SystemTime;
+use std::thread::{self, Thread};
+use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 
 use super::listing_cache::ListingCache;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Parks a registered thread until there may be a request. After a failure, one may be waiting although the directory does not change.
+pub(in crate::server) fn await_request(has_failed: bool) {
+    if has_failed {
+        thread::park_timeout(RETRY_PAUSE);
+    } else {
+        thread::park();
+    }
+}
 
 #[derive(Default)]
 pub(in crate::server) struct RequestBell {

@@ -13,6 +13,7 @@ use super::{Services, members};
 use crate::history::records::{Author, WriterLine, Writers, to_json};
 use crate::history::writers;
 use crate::net::peers::NoAnswer;
+use crate::server::disk::request_bell::await_request;
 use crate::storage::snapshot_request::WRITERS;
 use crate::tree::acl::Identity;
 
@@ -70,8 +71,9 @@ pub(super) fn start(services: &Arc<Services>) -> io::Result<()> {
         std::future::pending::<()>().await;
         drop(held);
     });
+    let mut has_failed = false;
     let run = move || loop {
-        thread::park();
+        await_request(std::mem::take(&mut has_failed));
         let Some(services) = weak.upgrade() else { return };
         let ask = |question: &[u8]| {
             let ((sender, answer), asked) =
@@ -80,6 +82,7 @@ pub(super) fn start(services: &Arc<Services>) -> io::Result<()> {
             answer.recv().unwrap_or_default()
         };
         if let Err(error) = WRITERS.answer_each(services.snapshots.fs.as_ref(), services.snapshots.directories.snap_dir(), &ask) {
+            has_failed = true;
             tracing::warn!(%error, "cannot answer a request from `paddock history` for client identities; check the data directory");
         }
     };

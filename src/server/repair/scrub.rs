@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::database::{Promised, TreeWalk};
 use crate::server::disk::command::Command;
 use crate::server::disk::listing_cache::listing_interval;
+use crate::server::disk::request_bell::await_request;
 use crate::server::disk::snapshots::Snapshots;
 use crate::server::node::Node;
 use crate::storage::directory::size_bytes;
@@ -100,10 +101,10 @@ fn answer_requests(node: &Node, snapshots: &Snapshots) {
         || at_once(node, snapshots).map_or_else(|reason| json!({ "error": reason }), |found| json!({ "findings": found })).to_string();
     let mut done = SCRUBS.forget_answers(fs, dir);
     loop {
-        if let Err(error) = done {
+        if let Err(error) = &done {
             tracing::warn!(%error, "cannot answer a request for a scrub");
         }
-        thread::park();
+        await_request(done.is_err());
         done = SCRUBS.answer(fs, dir, &work);
     }
 }
