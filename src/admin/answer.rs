@@ -7,7 +7,7 @@ use std::fmt::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::connections::{Detail, write_connections};
 use super::dump::write_dump;
@@ -58,6 +58,12 @@ impl<V: ServerView + Send + Sync> FourLetterWords for CommandResponder<V> {
     }
 }
 
+/// Lets the process build only one large list at a time, because each may take all free memory. Returns `None` for other words.
+pub(crate) fn lock_large_list(word: Word) -> Option<MutexGuard<'static, ()>> {
+    static BUILDING: Mutex<()> = Mutex::new(());
+    word.is_large_list().then(|| BUILDING.lock())
+}
+
 /// The bytes to write before the connection is closed; none for the end of a telnet session.
 ///
 /// `trace_mask` holds the eight bytes behind an enabled `stmk`; without them it changes nothing and answers nothing.
@@ -66,6 +72,7 @@ pub fn answer(word: Word, view: &dyn ServerView, whitelist: &Whitelist, trace_ma
     if !whitelist.allows(word) {
         return format!("{} is not executed because it is not in the whitelist.\n", word.name()).into_bytes();
     }
+    let _building = lock_large_list(word);
     let mut out = String::new();
     let written = match word {
         Word::Ruok => out.write_str("imok"),

@@ -30,6 +30,7 @@ pub mod view;
 mod word;
 
 pub use crate::proto::version::full_version;
+pub(crate) use answer::lock_large_list;
 pub use answer::{CommandResponder, FourLetterWords, answer};
 pub use environment::Environment;
 pub use metrics::Metrics;

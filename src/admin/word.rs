@@ -83,12 +83,21 @@ impl Word {
     /// Whether the word may produce a long answer, or wait for the disk or the replica.
     #[must_use]
     pub fn may_take_long(self) -> bool {
-        self.is_list() || matches!(self, Self::Conf | Self::Dirs | Self::Hlth | Self::Mntr)
+        self.queue_index() > 0 || matches!(self, Self::Conf | Self::Dirs | Self::Hlth | Self::Mntr)
     }
 
-    /// Whether the word visits every connection, session or watch.
-    pub(crate) fn is_list(self) -> bool {
-        matches!(self, Self::Cons | Self::Crst | Self::Dump | Self::Stat | Self::Wchc | Self::Wchp)
+    /// Whether the word lists every watch or ephemeral znode.
+    pub(crate) fn is_large_list(self) -> bool {
+        matches!(self, Self::Dump | Self::Wchc | Self::Wchp)
+    }
+
+    /// Selects one of three queues, so that no word waits for a much slower one: totals, words that visit every connection, or large lists.
+    pub(crate) fn queue_index(self) -> usize {
+        match self {
+            Self::Cons | Self::Crst | Self::Stat => 1,
+            _ if self.is_large_list() => 2,
+            _ => 0,
+        }
     }
 }
 

@@ -255,15 +255,19 @@ impl Effects for Execute<'_> {
     fn event(&mut self, watchers: &[Watcher], zxid: Zxid, event: EventType, path: &str, acl: &AclList) {
         let mut frame = Vec::with_capacity(48 + path.len());
         encode_event(&mut frame, zxid, event, path);
-        self.node.stats.add_event(event, watchers.len(), frame.len() - 4);
+        let mut connected = 0;
         let mut sent = 0;
         for &watcher in watchers {
             if let Some(connection) = self.node.table.in_slot(watcher) {
+                connected += 1;
                 sent += u64::from(connection.event(&frame, acl));
                 if self.touched.notified.len() < NOTIFIED_UNCHECKED_MAX || self.notified.get_or_insert_default().insert(watcher) {
                     self.touched.notified.push(connection);
                 }
             }
+        }
+        if connected > 0 {
+            self.node.stats.add_event(event, connected, frame.len() - 4);
         }
         self.node.stats.add_sent(sent);
     }

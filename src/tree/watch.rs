@@ -27,6 +27,8 @@ const PATH_BYTES: usize = 24;
 const CROWD_BYTES: usize = 96;
 /// A closed connection with at most this many watches loses them at once, which costs less than deferring their removal.
 const REMOVED_AT_ONCE_MAX: usize = 8;
+/// A step of removals ends after this many bytes of paths, because removing a path hashes it.
+const STEP_PATH_BYTES: usize = 256 << 10;
 
 /// A watching connection, by its slot.
 pub type Watcher = u32;
@@ -215,6 +217,8 @@ pub struct WatchTable {
     recursive_count: usize,
     data_path_count: usize,
     data_watcher_count: usize,
+    data_watch_bytes: usize,
+    data_path_bytes: usize,
     fired_count: usize,
     dead: DeadWatches,
     /// The replay counters live here because the tree's recent events are discarded when the tree is replaced.
@@ -273,6 +277,8 @@ impl WatchTable {
             recursive_count: 0,
             data_path_count: 0,
             data_watcher_count: 0,
+            data_watch_bytes: 0,
+            data_path_bytes: 0,
             fired_count: 0,
             dead: DeadWatches::default(),
             replays: ReplayCounts::default(),
@@ -299,8 +305,9 @@ impl WatchTable {
         let id = self.find(path).unwrap_or_else(|| self.add_path(watcher, path));
         let watchers = &mut self.paths.get_mut(id).expect("the table names live paths").watchers;
         let old = watchers.modes(&self.crowds, watcher);
+        let old_path_count = self.data_path_count;
         watchers.set(&mut self.crowds, &mut self.data_path_count, watcher, old | added);
-        self.count(old, old | added);
+        self.count(old, old | added, path.len(), old_path_count);
         let held = self.by_watcher.entry(watcher).or_default();
         recount(&mut held.data_count, &mut self.data_watcher_count, old, old | added);
         if held.ids.insert(id) {
@@ -425,7 +432,12 @@ impl WatchTable {
         id
     }
 
-    fn count(&mut self, old: u8, new: u8) {
+    /// Updates the totals after a watch has changed its modes. `old_path_count` is `data_path_count` before that change.
+    fn count(&mut self, old: u8, new: u8, path_bytes: usize, old_path_count: usize) {
+        self.data_watch_bytes += path_bytes * data_count_of(new);
+        self.data_watch_bytes -= path_bytes * data_count_of(old);
+        self.data_path_bytes += path_bytes * usize::from(self.data_path_count > old_path_count);
+        self.data_path_bytes -= path_bytes * usize::from(self.data_path_count < old_path_count);
         for (mask, counter) in [
             (modes::DATA_TABLE, &mut self.data_count),
             (modes::CHILD_TABLE, &mut self.child_count),
@@ -458,8 +470,9 @@ impl WatchTable {
             return;
         }
         let path_bytes = self.arena.get(watched.path).len();
+        let old_path_count = self.data_path_count;
         let is_unwatched = watched.watchers.set(&mut self.crowds, &mut self.data_path_count, watcher, new);
-        self.count(old, new);
+        self.count(old, new, path_bytes, old_path_count);
         if let Some(held) = self.by_watcher.get_mut(&watcher) {
             recount(&mut held.data_count, &mut self.data_watcher_count, old, new);
             if new == 0 && held.ids.remove(&id) {
@@ -542,13 +555,24 @@ impl WatchTable {
 
     /// Removes up to `count` watches of closed connections. Returns the watchers that may be reused now.
     pub(crate) fn sweep(&mut self, count: usize) -> Vec<Watcher> {
+        self.reclaim(count);
+        std::mem::take(&mut self.dead.finished)
+    }
+
+    /// Removes up to `count` watches of closed connections. Returns the freed bytes, or `None` if there is no such watch.
+    pub(crate) fn reclaim(&mut self, count: usize) -> Option<usize> {
+        if self.dead.count == 0 {
+            return None;
+        }
+        let before = self.memory_bytes.load(Relaxed);
         self.remove_dead(count);
         self.changed();
-        std::mem::take(&mut self.dead.finished)
+        Some(before.saturating_sub(self.memory_bytes.load(Relaxed)))
     }
 
     #[inline(never)]
     fn remove_dead(&mut self, count: usize) {
+        let mut path_bytes = 0;
         for _ in 0..count {
             let Some(mut entry) = self.dead.ids.last_entry() else { return };
             let watcher = *entry.key();
@@ -558,8 +582,12 @@ impl WatchTable {
                 self.dead.finished.push(watcher);
             }
             self.dead.count -= 1;
-            if self.paths.get(id).is_some() {
+            if let Some(watched) = self.paths.get(id) {
+                path_bytes += self.arena.get(watched.path).len();
                 self.remove_modes(id, watcher, u8::MAX);
+            }
+            if path_bytes >= STEP_PATH_BYTES {
+                return;
             }
         }
     }
@@ -632,9 +660,14 @@ impl WatchTable {
         self.data_watcher_count
     }
 
-    /// The average length of a watch's path.
-    pub(crate) fn mean_path_bytes(&self) -> usize {
-        self.path_bytes / self.pair_count.max(1)
+    /// Bytes of the paths in the data table, counting a path once for each watch.
+    pub(crate) fn data_watch_bytes(&self) -> usize {
+        self.data_watch_bytes
+    }
+
+    /// Bytes of the distinct paths in the data table.
+    pub(crate) fn data_path_bytes(&self) -> usize {
+        self.data_path_bytes
     }
 
     fn path(&self, watched: &WatchedPath) -> &str {
@@ -882,7 +915,10 @@ mod tests {
             assert_eq!(table.needs_sweep(), !closed.is_empty());
             if closed.is_empty() {
                 assert_eq!(table.data_total(), data().count());
-                assert_eq!(table.data_path_count(), BTreeSet::from_iter(data().map(|key| &key.1)).len());
+                assert_eq!(table.data_watch_bytes(), data().map(|key| key.1.len()).sum::<usize>());
+                let paths = BTreeSet::from_iter(data().map(|key| &key.1));
+                assert_eq!(table.data_path_count(), paths.len());
+                assert_eq!(table.data_path_bytes(), paths.iter().map(|path| path.len()).sum::<usize>());
             }
         }
     }
@@ -916,5 +952,14 @@ mod tests {
         }
         assert!(table.arena.bytes() <= full_bytes / 10);
         assert!((0..20_000).step_by(20).all(|index| table.modes(0, &path(index)) == modes::DATA));
+    }
+
+    #[test]
+    fn long_paths_shorten_a_sweep_step() {
+        let mut table = WatchTable::new(1);
+        (0..10).for_each(|index| table.add(1, &format!("/{index}{}", "w".repeat(STEP_PATH_BYTES / 4)), modes::DATA));
+        assert!(!table.close_watcher(1));
+        assert!(table.sweep(10).is_empty());
+        assert_eq!(table.total(), 6);
     }
 }

@@ -130,7 +130,10 @@ impl ServerStats {
         if excess == 0 {
             return false;
         }
-        let mut holders: Vec<_> = table.all().into_iter().map(|connection| (connection.memory_bytes(), connection)).collect();
+        let all = table.all();
+        // No client may be closed for memory that the watches of closed connections still occupy.
+        excess = excess.saturating_sub(all.first().map_or(0, |connection| connection.reclaim_dead_watches(excess)));
+        let mut holders: Vec<_> = all.into_iter().map(|connection| (connection.memory_bytes(), connection)).collect();
         holders.sort_unstable_by_key(|&(bytes, _)| bytes);
         while excess > 0
             && let Some((bytes, connection)) = holders.pop().filter(|&(bytes, _)| bytes > FREE_BYTES)

@@ -141,8 +141,8 @@ pub struct Context {
     pub(super) sasl: Option<Arc<ClientLogin>>,
     /// The queue that lets only one connection at a time run an expensive read.
     pub(super) slow_requests: SlowRequests,
-    /// Slow four-letter words. Lists have their own queue, so that `mntr` does not wait for a long list.
-    pub(super) word_queues: [WordQueue; 2],
+    /// Slow four-letter words, indexed by `Word::queue_index`.
+    pub(super) word_queues: [WordQueue; 3],
     pub(super) lanes: [parking_lot::Mutex<Option<Arc<EventLoop>>>; LANE_COUNT],
     /// The most recently accepted connections, oldest first. A connection that drops off this list before sending a handshake is closed.
     newest: parking_lot::Mutex<VecDeque<ConnectionId>>,

@@ -12,7 +12,7 @@ use parking_lot::MutexGuard;
 use super::context::Context;
 use super::tenants::lanes::COMMON_LANE;
 
-/// The number of watches that one step removes.
+/// The maximum number of watches that one step removes.
 pub(super) const STEP_WATCHES: usize = 512;
 /// The pause while requests are using the watch table.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
@@ -34,6 +34,18 @@ impl Handler for WatchSweep {
 }
 
 impl Context {
+    /// Removes watches of closed connections until `bytes` are freed or none is left. Returns the freed bytes. The caller must not hold
+    /// the tree lock.
+    pub(super) fn reclaim_dead_watches(&self, bytes: usize) -> usize {
+        let mut freed_bytes = 0;
+        while freed_bytes < bytes {
+            let _tree = self.tree();
+            let Some(step_bytes) = self.shared.watches.lock().reclaim(STEP_WATCHES) else { break };
+            freed_bytes += step_bytes;
+        }
+        freed_bytes
+    }
+
     /// Ends the watches of an unregistered connection, and frees its slot once they are removed.
     pub(super) fn release_slot(self: &Arc<Self>, slot: u32) {
         let tree = self.tree();

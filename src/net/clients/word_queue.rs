@@ -36,7 +36,7 @@ impl WordQueue {
 impl Context {
     /// Queues a connection's word. The caller must hold no lock.
     pub(super) fn queue_word(self: &Arc<Self>, id: ConnectionId, word: Word) {
-        let index = usize::from(word.is_list());
+        let index = word.queue_index();
         if !self.word_queues[index].push(id, word) {
             return;
         }

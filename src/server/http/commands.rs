@@ -11,7 +11,7 @@ use super::json::{Fields, Json, fields};
 use super::scrape_cache::ScrapeCache;
 use super::transfer::Transfers;
 use super::{Services, ensemble_reports, reports};
-use crate::admin::{ServerView, recognise};
+use crate::admin::{ServerView, Word, lock_large_list, recognise};
 use Action::{Change, Report, Slow};
 
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
@@ -68,8 +68,8 @@ const COMMANDS: &[(&[&str], Action)] = &[
 /// Handles the requests under `admin.commandURL`.
 pub(super) struct Commands {
     services: Arc<Services>,
-    /// Slow commands run one at a time. Lists have their own permit, so that totals do not wait for a long list.
-    slow_turns: [Arc<Semaphore>; 2],
+    /// Slow commands run one at a time for each [`Word::queue_index`].
+    slow_turns: [Arc<Semaphore>; 3],
     transfers: Transfers,
     monitor: ScrapeCache,
 }
@@ -172,11 +172,12 @@ impl Commands {
 
     async fn slow(&self, names: &[&'static str], report: fn(&Services) -> Fields) -> Response {
         let name = names[0];
-        let list = names.iter().find_map(|name| recognise(name.as_bytes().try_into().ok()?)).filter(|word| word.is_list());
-        let turn = Arc::clone(&self.slow_turns[usize::from(list.is_some())]).acquire_owned().await;
+        let word = names.iter().find_map(|name| recognise(name.as_bytes().try_into().ok()?));
+        let turn = Arc::clone(&self.slow_turns[word.map_or(0, Word::queue_index)]).acquire_owned().await;
         let services = Arc::clone(&self.services);
         blocking(move || {
-            if let Some(reason) = list.and_then(|word| services.view.refusal(word)) {
+            let _building = word.and_then(lock_large_list);
+            if let Some(reason) = word.and_then(|word| services.view.refusal(word)) {
                 return failure(503, name, &reason);
             }
             let started = Instant::now();

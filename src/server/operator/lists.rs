@@ -3,6 +3,7 @@
 //! Each list is copied in short steps, between which no lock is held. It is therefore not a snapshot: it contains every entry that exists
 //! throughout, and may or may not contain an entry that is added or removed in the meantime.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::admin::Word;
@@ -93,16 +94,18 @@ pub(super) fn sessions(node: &Node, is_local: bool) -> impl Iterator<Item = (Arc
     })
 }
 
-/// Groups consecutive paths of the same session.
-pub(super) fn by_session(entries: impl Iterator<Item = (SessionId, String)>) -> Vec<(SessionId, Vec<String>)> {
-    let mut groups: Vec<(SessionId, Vec<String>)> = Vec::new();
-    for (session, path) in entries {
-        match groups.last_mut() {
-            Some((last, paths)) if *last == session => paths.push(path),
-            _ => groups.push((session, vec![path])),
-        }
+/// Groups values by key, sorted and without duplicates. An entry is listed twice if it moves between two steps, for example because its
+/// session reconnects.
+pub(super) fn grouped<K: Ord, V: Ord>(entries: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+    let mut groups: BTreeMap<K, Vec<V>> = BTreeMap::new();
+    for (key, value) in entries {
+        groups.entry(key).or_default().push(value);
     }
-    groups
+    for values in groups.values_mut() {
+        values.sort_unstable();
+        values.dedup();
+    }
+    groups.into_iter().collect()
 }
 
 /// Explains why `word` is refused, if building its list would take more than `free_bytes` of memory.
@@ -115,9 +118,9 @@ pub(super) fn refusal(shared: &Shared, word: Word, free_bytes: usize) -> Option<
         Word::Wchc | Word::Wchp => {
             let _tree = shared.tree.read();
             let watches = shared.watches.lock();
-            let path_count = if word == Word::Wchc { watches.data_total() } else { watches.data_path_count() };
-            let group_count = if word == Word::Wchc { watches.data_watcher_count() } else { path_count };
-            (watches.data_total() + 2 * group_count, path_count * watches.mean_path_bytes(), "wchs or the web page")
+            let path_bytes = if word == Word::Wchc { watches.data_watch_bytes() } else { watches.data_path_bytes() };
+            let group_count = if word == Word::Wchc { watches.data_watcher_count() } else { watches.data_path_count() };
+            (watches.data_total() + 2 * group_count, path_bytes, "wchs or the web page")
         }
         _ => return None,
     };
@@ -172,7 +175,7 @@ mod tests {
         create(&shared, "/late", 9);
         expected.insert((SessionId(9), "/late".to_owned()));
         assert!(list.eq(expected));
-        assert_eq!(Vec::from_iter(by_session(ephemerals(&shared)).iter().map(|(_, paths)| paths.len())), [100, 100, 1]);
+        assert_eq!(Vec::from_iter(grouped(ephemerals(&shared)).iter().map(|(_, paths)| paths.len())), [100, 100, 1]);
         let mut report = SessionReport::default();
         assert!(report.offer(&Filter::default(), &shared.tree, SessionId(5), 1000) > 2 * STEP_UNITS);
         assert_eq!(report.sessions[0].ephemeral_count, 100);
@@ -202,5 +205,19 @@ mod tests {
         assert_eq!(refused(2_000_000), [false; 4]);
         assert_eq!(refused(400_000), [true, true, false, false]);
         assert_eq!(refused(4000), [true, true, true, false]);
+    }
+
+    #[test]
+    fn many_watches_on_a_short_path_do_not_hide_long_paths() {
+        let shared = empty();
+        (0..100).for_each(|index| shared.watches.lock().add(0, &path(index), modes::DATA));
+        (0..2000).for_each(|watcher| shared.watches.lock().add(watcher, "/a", modes::DATA));
+        assert!(refusal(&shared, Word::Wchp, 400_000).is_some());
+    }
+
+    #[test]
+    fn an_entry_that_is_listed_twice_is_printed_once() {
+        let entries = [(1, "/a"), (1, "/b"), (2, "/a"), (1, "/a")];
+        assert_eq!(grouped(entries.into_iter()), [(1, vec!["/a", "/b"]), (2, vec!["/a"])]);
     }
 }

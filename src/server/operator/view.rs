@@ -290,7 +290,7 @@ impl ServerView for NodeView {
     }
 
     fn refusal(&self, word: Word) -> Option<String> {
-        lists::refusal(&self.node.shared, word, self.node.stats.budget.room())
+        lists::refusal(&self.node.shared, word, self.node.stats.budget.room().saturating_sub(self.node.stats.output.bytes()))
     }
 
     fn watch_summary(&self) -> WatchSummary {
@@ -304,15 +304,11 @@ impl ServerView for NodeView {
     }
 
     fn watches_by_session(&self) -> Vec<(SessionId, Vec<String>)> {
-        lists::by_session(lists::data_watches(&self.node))
+        lists::grouped(lists::data_watches(&self.node))
     }
 
     fn watches_by_path(&self) -> Vec<(String, Vec<SessionId>)> {
-        let mut by_path: BTreeMap<String, Vec<SessionId>> = BTreeMap::new();
-        for (session, path) in lists::data_watches(&self.node) {
-            by_path.entry(path).or_default().push(session);
-        }
-        by_path.into_iter().collect()
+        lists::grouped(lists::data_watches(&self.node).map(|(session, path)| (path, session)))
     }
 
     fn sessions(&self) -> SessionsView {
@@ -340,12 +336,7 @@ impl ServerView for NodeView {
     }
 
     fn ephemerals(&self) -> Vec<(SessionId, Vec<String>)> {
-        let mut groups = lists::by_session(lists::ephemerals(&self.node.shared));
-        for (_, paths) in &mut groups {
-            paths.sort_unstable();
-            paths.dedup();
-        }
-        groups
+        lists::grouped(lists::ephemerals(&self.node.shared))
     }
 
     fn digests(&self) -> Vec<(Zxid, u64)> {

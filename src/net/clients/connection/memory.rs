@@ -130,6 +130,22 @@ impl Context {
         }
     }
 
+    /// Closes the connections with the most unsent output if a server-wide limit is exceeded. The caller may hold the tree lock, because
+    /// each connection's own task removes its watches.
+    fn drop_largest_backlogs(&self) {
+        let output = self.output_limit();
+        let budget = Shortage { limit: self.stats.budget.room(), key: "paddock.memory", ..output };
+        let Some(shortage) = [output, budget].into_iter().find(|of| of.used > of.limit) else { return };
+        let mut all = self.table.all();
+        all.sort_by_cached_key(|connection| connection.output_bytes());
+        // Free more than the excess, because each search scans all connections.
+        while self.stats.output.bytes() > shortage.limit / 8 * 7
+            && let Some(slowest) = all.pop().filter(|connection| connection.output_bytes() > FREE_BYTES)
+        {
+            slowest.drop_memory(&mut slowest.state.lock(), shortage, "client does not read its replies");
+        }
+    }
+
     /// Frees memory for a waiting request by closing connections that have held buffers for at least [`STALL_MS`], largest first. The
     /// caller must hold no lock.
     #[cold]
@@ -262,15 +278,14 @@ impl Connection {
         }
     }
 
-    /// Writes queued watch events while txns are still being applied, because one batch can fire more events than fit into memory. Closes
-    /// the connection if its events cannot be sent and a server-wide limit is exceeded.
+    /// Writes queued watch events while txns are still being applied, because one batch can fire more events than fit into memory. If the
+    /// events cannot be sent, enforces the server-wide limits.
     #[cold]
     pub(super) fn send_events_early(&self) {
         let (next, phase) = self.begin_flush();
         self.socket.write(&self.state.0, next, phase == Phase::Closing, |state| self.written(state));
-        let mut state = self.state.lock();
-        if state.output.len() > FREE_BYTES {
-            self.close_if_beyond(&mut state, self.context.output_limit());
+        if self.output_bytes() > FREE_BYTES {
+            self.context.drop_largest_backlogs();
         }
     }
 
@@ -296,6 +311,11 @@ impl Connection {
         let watch_bytes = self.context.shared.watches.lock().memory_bytes_of(self.id.slot);
         let state = self.state.lock();
         watch_bytes + state.held.input.bytes() + state.held.output.bytes()
+    }
+
+    /// Calls [`Context::reclaim_dead_watches`] on this connection's server.
+    pub(in crate::net::clients) fn reclaim_dead_watches(&self, bytes: usize) -> usize {
+        self.context.reclaim_dead_watches(bytes)
     }
 
     fn stalled_bytes(&self, now_ms: i64) -> usize {

@@ -49,6 +49,10 @@ fn the_largest_holder_is_closed_when_memory_is_used_up_and_not_before() {
     measure(&fixture, &resident, 102);
     assert_eq!(open(), [true, false, true], "the allocator has kept the memory, and closing more would gain nothing");
     measure(&fixture, &resident, 104);
+    assert_eq!(open(), [true, false, true], "the closed connection's watches are freed first");
+    let remaining_bytes = fixture.context.reclaim_dead_watches(usize::MAX);
+    assert!((15 * MIB..17 * MIB).contains(&remaining_bytes), "only the excess is freed at once");
+    measure(&fixture, &resident, 106);
     assert_eq!(open(), [true, false, false]);
 }
 

@@ -79,7 +79,7 @@ fn a_long_list_blocks_neither_the_event_loop_nor_slow_reads_nor_mntr() {
     let fixture = Fixture::new(settings());
     let gate = fixture.inbox.list_gate.lock();
     let lists = [send_word(&fixture, "wchc"), send_word(&fixture, "wchc")];
-    for word in ["ruok", "mntr", "mntr"] {
+    for word in ["ruok", "mntr", "mntr", "stat"] {
         assert_eq!(read_answer(send_word(&fixture, word)), word);
     }
     assert!(fixture.context.begin_slow_request(&Arc::default(), &mut None).is_some());
@@ -126,4 +126,15 @@ fn the_events_of_one_batch_stay_within_the_output_limit() {
         unread_bytes = reader.output_bytes();
     }
     assert_eq!(phase(&reader), Phase::Open);
+}
+
+#[test]
+fn events_for_a_held_connection_close_the_largest_backlog_instead() {
+    let mut fixture = Fixture::new(NetSettings { output_bytes_max: 200_000, ..settings() });
+    let stalled = fixture.session();
+    let held = fixture.session();
+    queue_event(&stalled, 190_000);
+    held.state.lock().output.hold();
+    (0..40).for_each(|_| queue_event(&held, 1000));
+    assert_eq!([phase(&stalled), phase(&held)], [Phase::Closed, Phase::Open]);
 }

@@ -83,7 +83,7 @@ impl Inbox for StuckReplica {
 
 impl FourLetterWords for StuckReplica {
     fn allows(&self, word: Word) -> bool {
-        matches!(word, Word::Wchc | Word::Mntr)
+        matches!(word, Word::Wchc | Word::Mntr | Word::Stat)
     }
 
     fn answer(&self, word: Word, _: Option<[u8; 8]>) -> Vec<u8> {
