@@ -1,5 +1,5 @@
-//! ASN.1 elements (X.690). The reader takes BER, which Bouncy Castle and NSS use for PKCS#12; the writer makes DER.
-//! Kerberos shares them with TLS, as it does the clock and the cursor for other binary files.
+//! Reads and writes ASN.1 elements (X.690). The reader accepts BER, which Bouncy Castle and NSS use for PKCS#12, and the writer produces
+//! DER. The Kerberos crate also uses this module, including its clock and its cursor for other binary formats.
 
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
@@ -17,7 +17,7 @@ const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 const CONSTRUCTED: u8 = 0x20;
 
-/// Nesting of indefinite lengths, which are followed by recursion.
+/// The maximum nesting of indefinite-length elements, which are parsed recursively.
 const DEPTH_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
@@ -64,7 +64,7 @@ impl<'a> Reader<'a> {
         Some(Element { tag, content, encoded })
     }
 
-    /// The next element if it has `tag`. Otherwise nothing is consumed, which serves optional fields.
+    /// Reads the next element if it has `tag`. Otherwise consumes nothing, so that callers can use it for optional fields.
     pub fn take(&mut self, tag: u8) -> Option<Element<'a>> {
         if self.0.first() == Some(&tag) { self.any() } else { None }
     }
@@ -81,7 +81,7 @@ impl<'a> Reader<'a> {
         self.enter(SEQUENCE)
     }
 
-    /// A sequence that starts with an object identifier: the identifier in dotted form, and what follows it.
+    /// Reads a sequence that starts with an object identifier. Returns the identifier in dotted form, and a reader for the rest.
     pub fn identified(&mut self) -> Option<(String, Self)> {
         let mut inner = self.sequence()?;
         Some((inner.oid()?, inner))
@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
         Some(text)
     }
 
-    /// A boolean with `tag` that is false unless it is there.
+    /// Reads an optional boolean with `tag`, which defaults to false.
     pub fn flag(&mut self, tag: u8) -> bool {
         self.content(tag).is_some_and(|value| value != [0])
     }
@@ -112,7 +112,7 @@ impl<'a> Reader<'a> {
         self.content(tag)?.iter().try_fold(0u32, |sum, &digit| Some(sum.checked_mul(256)? | u32::from(digit)))
     }
 
-    /// An octet string under any tag, which BER may have cut into pieces.
+    /// Reads an octet string with any tag, and joins its segments if it uses BER's constructed encoding.
     pub fn octets(&mut self) -> Option<Vec<u8>> {
         let element = self.any()?;
         if element.tag & CONSTRUCTED == 0 {
@@ -125,7 +125,7 @@ impl<'a> Reader<'a> {
         Some(bytes)
     }
 
-    /// A time of RFC 5280, section 4.1.2.5, in Unix seconds.
+    /// Reads a time (RFC 5280, section 4.1.2.5) as Unix seconds.
     pub fn time(&mut self) -> Option<i64> {
         let text = match self.content(UTC_TIME) {
             Some(short) => [if *short.first()? < b'5' { b"20" } else { b"19" }, short].concat(),
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The element with `tag` whose content is `parts`.
+/// Encodes an element with `tag` whose content is the concatenation of `parts`.
 pub fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let mut bytes = vec![tag];
@@ -163,12 +163,12 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     text.as_bytes().chunks(2).map(|pair| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok()).collect()
 }
 
-/// Unix seconds.
+/// The current time in Unix seconds.
 pub fn now() -> i64 {
     jiff::Timestamp::now().as_second()
 }
 
-/// As in RFC 3339, in UTC.
+/// Formats Unix seconds as an RFC 3339 timestamp in UTC.
 pub fn date(seconds: i64) -> String {
     jiff::Timestamp::from_second(seconds).map_or_else(|_| seconds.to_string(), |time| time.to_string())
 }
@@ -182,12 +182,12 @@ impl<'a> Cursor<'a> {
         self.0.split_off(..length)
     }
 
-    /// A number of `width` bytes, at most 4.
+    /// Reads a big-endian number of `width` bytes. `width` must be at most 4.
     pub fn number(&mut self, width: usize) -> Option<u32> {
         Some(self.take(width)?.iter().fold(0, |sum, digit| sum << 8 | u32::from(*digit)))
     }
 
-    /// Bytes that follow their length.
+    /// Reads a byte string with a length prefix of `width` bytes.
     pub fn counted(&mut self, width: usize) -> Option<&'a [u8]> {
         let length = self.number(width)?;
         self.take(length as usize)

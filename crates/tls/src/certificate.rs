@@ -1,4 +1,4 @@
-//! The fields of an X.509 certificate of any version (RFC 5280), and the hosts that it is for.
+//! Parses X.509 certificates of any version (RFC 5280), and matches host names against them.
 
 use std::net::IpAddr;
 
@@ -16,7 +16,7 @@ const DIGITAL_SIGNATURE: u8 = 0x80;
 pub const CERTIFICATE_SIGNING: u8 = 0x04;
 pub const CRL_SIGNING: u8 = 0x02;
 const ANY_USAGE: &str = "2.5.29.37.0";
-/// serverAuth, and the two kinds of "server gated cryptography" that Java takes for it.
+/// serverAuth, and the two "server gated cryptography" usages that Java accepts in its place.
 const SERVER_USAGES: [&str; 4] = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.4.1.311.10.3.3", "2.16.840.1.113730.4.1", ANY_USAGE];
 const CLIENT_USAGES: [&str; 2] = ["1.3.6.1.5.5.7.3.2", ANY_USAGE];
 
@@ -49,7 +49,7 @@ pub struct Extension<'a> {
     pub is_critical: bool,
 }
 
-/// The extensions in `list`, none of which may come twice.
+/// Parses the extensions in `list`. Returns `None` if one is malformed or duplicated, or if there are too many.
 pub fn extensions(mut list: Reader<'_>) -> Option<Vec<Extension<'_>>> {
     let mut found: Vec<Extension<'_>> = Vec::new();
     while !list.is_empty() {
@@ -93,7 +93,7 @@ impl<'a> Certificate<'a> {
         let mut validity = fields.sequence()?;
         let subject = Name::parse(fields.take(SEQUENCE)?)?;
         let public_key = fields.take(SEQUENCE)?.encoded;
-        // The unique ids of version 2.
+        // Skip the issuer and subject unique IDs, which version 2 introduced.
         fields.take(0x81);
         fields.take(0x82);
         let extensions = if fields.is_empty() { Vec::new() } else { extensions(fields.enter(CONTEXT + 3)?.sequence()?)? };
@@ -125,8 +125,8 @@ impl<'a> Certificate<'a> {
         self.encoded_alt_names(kind).filter_map(text).collect()
     }
 
-    /// Whether the certificate is for a host name or an IP address, by Java's rules for HTTPS: an address needs an alternative name of
-    /// that kind, and the common name counts only if no alternative name is a host name.
+    /// Whether the certificate is valid for a host name or IP address, by Java's rules for HTTPS. An address must match an IP alternative
+    /// name. The common name is used only if there is no DNS alternative name.
     pub fn is_for_host(&self, host: &str) -> bool {
         if let Some(wanted) = parse_address(host) {
             return self.encoded_alt_names(AltName::Ip).any(|bytes| address(bytes) == Some(wanted));
@@ -153,7 +153,7 @@ impl<'a> Certificate<'a> {
         self.extensions.iter().find(|extension| extension.oid == oid).map(|extension| Reader(extension.value))
     }
 
-    /// Whether the key usage, if there is one, has that bit.
+    /// Whether the key usage extension is absent or has the bit `usage`.
     pub(crate) fn allows(&self, usage: u8) -> bool {
         self.has_bit(KEY_USAGE, usage)
     }
@@ -179,19 +179,19 @@ impl<'a> Certificate<'a> {
         self.issuer.parts == self.subject.parts
     }
 
-    /// The path length of a certificate with `CA:TRUE`.
+    /// The path length constraint, or `u32::MAX` if it is unlimited. `None` unless the certificate has `CA:TRUE`.
     pub(crate) fn cas_below_max(&self) -> Option<u32> {
         let mut fields = self.extension(BASIC_CONSTRAINTS)?.sequence()?;
         fields.flag(BOOLEAN).then_some(())?;
         if fields.is_empty() { Some(u32::MAX) } else { fields.number() }
     }
 
-    /// Whether it may issue certificates. Version 1 cannot say so; there, roots may.
+    /// Whether this certificate may issue others. A version 1 certificate has no extensions, so it counts as a CA if it is self-issued.
     pub(crate) fn is_ca(&self) -> bool {
         (self.cas_below_max().is_some() && self.allows(CERTIFICATE_SIGNING)) || (self.is_version_1 && self.is_self_issued())
     }
 
-    /// Why the certificate is not valid at `now`, with the remedy.
+    /// Checks that the certificate is valid at `now`. The error includes the remedy.
     pub(crate) fn check_time(&self, now: i64) -> Result<(), String> {
         let subject = &self.subject.text;
         if now > self.not_after {
@@ -208,12 +208,12 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(|v6| IpAddr::from(v6).to_canonical())).ok()
 }
 
-/// `host` as an address, which may have brackets and a zone.
+/// Parses `host` as an IP address, ignoring brackets and an IPv6 zone.
 pub fn parse_address(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).split('%').next()?.parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
-/// A `*` counts in the first label only, and never stands for a dot (RFC 6125, section 6.4.3).
+/// Whether `host` matches `pattern`. A `*` is a wildcard only in the first label, and never matches a dot (RFC 6125, section 6.4.3).
 pub fn matches_host(pattern: &str, host: &str) -> bool {
     let [pattern, host] = [pattern, host].map(|name| name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase());
     if let (Some((first, domain)), Some((label, host_domain))) = (pattern.split_once('.'), host.split_once('.'))

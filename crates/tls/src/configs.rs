@@ -1,4 +1,4 @@
-//! rustls configurations from options and their stores.
+//! Builds rustls configurations from TLS options and the stores that they refer to.
 
 use std::io;
 use std::path::Path;
@@ -25,7 +25,7 @@ use crate::verifier::Verifier;
 const SYSTEM_TRUST_STORES: [&str; 4] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"];
 
-/// Makes configurations. None of them resumes sessions: a resumed session would skip the checks for expiry and revocation.
+/// Builds rustls configurations. Session resumption is disabled, because a resumed session would skip the expiry and revocation checks.
 pub struct Builder {
     pub options: Options,
     pub user: User,
@@ -65,7 +65,7 @@ impl Builder {
         Ok(Arc::new(config))
     }
 
-    /// The keys for which there is a cipher suite.
+    /// Returns the keys that at least one enabled cipher suite supports.
     fn server_keys(&self) -> Result<Keys, Error> {
         let Some(first) = self.stores.keys.0.first() else {
             return Err(self.options.error("keyStore.location", "not set; name the file with this server's certificate and private key"));
@@ -110,7 +110,8 @@ pub fn client_config(options: &Options) -> Result<Arc<ClientConfig>, Error> {
     }
     let files = Files::read(&options)?;
     let builder = Builder::new(&options, &files, &User::Client, &Trust::default())?;
-    // A server takes a certificate that is out of date only from its trust store. Otherwise this message helps more than its alert.
+    // A server accepts a certificate outside its validity period only if that certificate is in its trust store. In other cases, fail here,
+    // because this error is more helpful than the server's TLS alert.
     if let Some(file) = &files.key_store
         && let Some(own) = builder.stores.keys.best(Role::Client, &[]).and_then(|own| own.chain().into_iter().next())
         && !own.is_self_issued()

@@ -1,4 +1,4 @@
-//! Name constraints (RFC 5280, section 4.2.1.10). What cannot be decoded or compared counts as a violation.
+//! Checks name constraints (RFC 5280, section 4.2.1.10). A name or constraint that cannot be decoded or compared counts as a violation.
 
 use std::net::IpAddr;
 
@@ -13,12 +13,12 @@ const DNS: u8 = AltName::Dns as u8;
 const URI: u8 = AltName::Uri as u8;
 const IP: u8 = AltName::Ip as u8;
 const DIRECTORY: u8 = CONTEXT + 4;
-/// The bits of a tag that tell the kind of a name.
+/// The tag bits that identify the type of a name.
 const KIND_BITS: u8 = 0x1f;
-/// Names times constraints, for one certificate and one CA.
+/// The limit on the number of names multiplied by the number of constraints, for one certificate and one CA.
 const COMPARISONS_MAX: usize = 100_000;
 
-/// What the common name is taken for, where no alternative name stands in its place.
+/// Whether the common name is checked as a host when the certificate has no alternative name of that type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommonName {
     Host,
@@ -96,7 +96,7 @@ fn names(certificate: &Certificate<'_>, common_name: CommonName) -> Option<Vec<(
     Some(names)
 }
 
-/// `None` if the two cannot be compared.
+/// Whether `name` is within the subtree `base`. Returns `None` if they cannot be compared.
 fn is_within(kind: u8, name: &[u8], base: &[u8]) -> Option<bool> {
     Some(match kind {
         DIRECTORY => {
@@ -128,13 +128,13 @@ fn is_within(kind: u8, name: &[u8], base: &[u8]) -> Option<bool> {
     })
 }
 
-/// In the form in which hosts are matched: in lower case, and without a dot at the end.
+/// Normalizes a host name for matching: converts it to lower case and removes a trailing dot.
 fn host(bytes: &[u8]) -> Option<String> {
     let text = str::from_utf8(bytes).ok().filter(|text| text.is_ascii())?;
     Some(text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase())
 }
 
-/// A base that starts with a dot stands for the hosts below it, and any other for one host.
+/// A `base` that starts with a dot matches its subdomains. Any other `base` matches exactly one host.
 fn is_host_within(name: &str, base: &str) -> bool {
     if base.starts_with('.') { name.ends_with(base) } else { name == base }
 }

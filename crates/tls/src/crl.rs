@@ -1,4 +1,4 @@
-//! Certificate revocation lists of versions 1 and 2 (RFC 5280, section 5), and the places that a certificate names for them.
+//! Parses certificate revocation lists (CRLs) of versions 1 and 2 (RFC 5280, section 5), and the distribution points in certificates.
 
 use crate::asn1::{CONTEXT, INTEGER, Reader, SEQUENCE, date};
 use crate::certificate::{AltName, CRL_SIGNING, Certificate, extensions};
@@ -12,7 +12,7 @@ const SCOPE: &str = "2.5.29.28";
 /// Marks an entry for a certificate of another issuer.
 const CERTIFICATE_ISSUER: &str = "2.5.29.29";
 const DISTRIBUTION_POINTS: &str = "2.5.29.31";
-/// Java's allowance for the clock of a CA, in seconds.
+/// The clock skew of a CA that Java tolerates, in seconds.
 const CLOCK_SKEW: i64 = 900;
 
 /// The serial numbers that one CA has revoked. Decoding says nothing about the signature.
@@ -23,13 +23,14 @@ pub struct Crl {
     issuer_parts: Vec<String>,
     pub(crate) this_update: i64,
     pub(crate) next_update: Option<i64>,
-    /// Without leading zeros.
+    /// The CRL number, without leading zeros.
     number: Option<Vec<u8>>,
     /// The `IssuingDistributionPoint`, with which a CA divides its certificates among several lists.
     scope: Option<Vec<u8>>,
-    /// It has only changes, or a critical extension that is not known. It can revoke, but it clears no certificate.
+    /// Whether this is a delta CRL or has an unknown critical extension. Such a list can revoke a certificate, but cannot prove that a
+    /// certificate is not revoked.
     is_partial: bool,
-    /// Sorted.
+    /// The revoked serial numbers, sorted for binary search.
     serials: Vec<Vec<u8>>,
 }
 
@@ -75,12 +76,12 @@ impl Crl {
         self.is_from(&certificate.issuer) && self.serials.binary_search_by(|serial| serial.as_slice().cmp(certificate.serial)).is_ok()
     }
 
-    /// Whether it has the name of that issuer.
+    /// Compares only the issuer's name, and does not check the signature.
     pub(crate) fn is_from(&self, issuer: &Name<'_>) -> bool {
         self.issuer_parts == issuer.parts
     }
 
-    /// RFC 5280, section 6.3.3, steps f and g. The error continues "the list".
+    /// Checks that `ca` signed this list (RFC 5280, section 6.3.3, steps f and g). The error text completes the sentence "the list ...".
     pub(crate) fn verify(&self, ca: &Certificate<'_>) -> Result<(), &'static str> {
         if !self.is_from(&ca.subject) {
             return Err("was issued by another CA");
@@ -98,12 +99,12 @@ impl Crl {
         !self.is_partial && self.scope.as_ref().is_none_or(|scope| is_in_scope(scope, certificate) == Some(true))
     }
 
-    /// Whether one of the two is meant to replace the other.
+    /// Whether both lists have the same issuer, scope and kind, so that the newer one replaces the older one.
     pub(crate) fn is_same_series(&self, other: &Self) -> bool {
         self.issuer_parts == other.issuer_parts && self.scope == other.scope && self.is_partial == other.is_partial
     }
 
-    /// The numbers decide within one second. Not every CA keeps its counter when it moves to another machine.
+    /// Compares the issue times. CRL numbers only break ties, because some CAs reset their counter when they move to another machine.
     pub(crate) fn is_older_than(&self, other: &Self) -> bool {
         match (&self.number, &other.number) {
             (Some(own), Some(others)) if self.this_update == other.this_update => (own.len(), own) < (others.len(), others),
@@ -111,12 +112,12 @@ impl Crl {
         }
     }
 
-    /// The error continues "the list".
+    /// Checks that the list is not dated in the future. The error text completes the sentence "the list ...".
     pub(crate) fn check_issued(&self, now: i64) -> Result<(), String> {
         if self.this_update > now + CLOCK_SKEW { Err(format!("is dated {}, in the future", date(self.this_update))) } else { Ok(()) }
     }
 
-    /// The error continues "the list".
+    /// Checks that the list is neither overdue nor dated in the future. The error text completes the sentence "the list ...".
     pub(crate) fn check_current(&self, now: i64) -> Result<(), String> {
         match self.next_update {
             Some(due) if due + CLOCK_SKEW < now => Err(format!("was due for an update at {}", date(due))),
@@ -125,7 +126,7 @@ impl Crl {
     }
 }
 
-/// The signed parts of a list, and its fields from the issuer on.
+/// Returns the signed structure of a list, and a reader positioned at its issuer field.
 fn signed(der: &[u8]) -> Option<(Signed<'_>, Reader<'_>)> {
     let mut outer = Reader(der).sequence()?;
     let data = outer.take(SEQUENCE)?;
@@ -156,7 +157,7 @@ fn is_in_scope(scope: &[u8], certificate: &Certificate<'_>) -> Option<bool> {
 pub fn distribution_points<'a>(certificate: &Certificate<'a>) -> Vec<&'a str> {
     let mut list = certificate.extension(DISTRIBUTION_POINTS).and_then(|mut value| value.sequence());
     let points = std::iter::from_fn(|| list.as_mut()?.sequence());
-    // Further fields limit a point to some reasons, or name another signer.
+    // Skip a distribution point with further fields, which restrict it to certain revocation reasons or name a different signer.
     points.filter_map(|mut point| point.enter(CONTEXT)?.enter(CONTEXT).filter(|_| point.is_empty())).flat_map(urls).collect()
 }
 

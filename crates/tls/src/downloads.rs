@@ -1,6 +1,6 @@
-//! Revocation lists from the distribution points of certificates: a bounded cache, filled by threads of its own.
+//! Downloads revocation lists from the distribution points of certificates in background threads, and keeps them in a bounded cache.
 //!
-//! A point is followed only after the certificate that names it has been verified, so only a trusted CA chooses the URLs.
+//! A distribution point is contacted only after its certificate has been verified, so only a trusted CA can choose the URLs.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,28 +16,28 @@ use crate::options::one_line;
 use crate::refusal::Refusal;
 use crate::store::Contents;
 
-/// A list that is needed later than this after its download is fetched again, as in Java.
+/// A cached list that is older than this is downloaded again when it is next needed, as in Java.
 const FRESH: Duration = Duration::from_secs(30);
-/// The same after a failure, if there is no valid list.
+/// The delay before a failed download is retried, if no valid list is cached.
 const RETRY: Duration = Duration::from_secs(2);
-/// How long a handshake waits for a newer list while a valid one is at hand.
+/// How long a handshake waits for a newer list if the cached list is still valid.
 const PATIENCE: Duration = Duration::from_secs(1);
 const URLS_PER_CERTIFICATE_MAX: usize = 4;
 const THREADS_MAX: usize = 8;
 const POINTS_MAX: usize = 1024;
 const BYTES_MAX: usize = 64 << 20;
 
-/// One URL for one CA.
+/// The cache entry for one distribution point URL of one CA.
 #[derive(Debug)]
 struct Point {
     url: String,
     issuer: Vec<u8>,
     /// The newest list that was verified.
     list: Option<Arc<Crl>>,
-    /// Of the last download.
+    /// The error of the last download, if it failed.
     failure: Option<String>,
     is_running: bool,
-    /// When the last download began or, if it is over, ended.
+    /// When the running download started, or when the last download ended.
     since: Instant,
 }
 
@@ -45,8 +45,8 @@ struct Point {
 pub struct Downloads(Arc<Mutex<Vec<Point>>>);
 
 impl Downloads {
-    /// Passes if a current list of `issuer` clears `certificate`. Never blocks. A caller that `can_wait` gets [`Refusal::Pending`] also
-    /// while a valid list is being replaced.
+    /// Succeeds if a current list from `issuer` shows that `certificate` is not revoked. Never blocks. If `can_wait` is set, it also
+    /// returns [`Refusal::Pending`] for a short time while a valid list is being refreshed.
     pub fn clear(&self, certificate: &Certificate<'_>, issuer: &Certificate<'_>, can_wait: bool) -> Result<(), Refusal> {
         let subject = &certificate.subject.text;
         let named = distribution_points(certificate);
@@ -77,7 +77,7 @@ impl Downloads {
         Err(refusal)
     }
 
-    /// The valid list of a point, `None` while it is to be waited for, or why there is none. Starts a download when one is due.
+    /// Returns the valid list for `url`, `None` if the caller should wait, or the download error. Starts a download if one is due.
     fn list(&self, url: &str, issuer: &Certificate<'_>, can_wait: bool) -> Result<Option<Arc<Crl>>, String> {
         let mut points = self.0.lock();
         let has_free_thread = points.iter().filter(|point| point.is_running).count() < THREADS_MAX;
@@ -132,7 +132,7 @@ impl Downloads {
         if let Some(cause) = point.failure.as_deref().map(one_line) {
             tracing::warn!(url, cause, has_earlier_list = point.list.is_some(), "a revocation list cannot be downloaded");
         }
-        // The newest come first, and stay.
+        // Sort the newest entries first, so that the oldest ones are evicted.
         points.sort_by_key(|point| std::cmp::Reverse(point.since));
         let mut count = 0;
         let mut bytes = 0;

@@ -8,7 +8,7 @@ use crate::options::one_line;
 use crate::refusal::Refusal;
 use crate::signature::KEY_KINDS;
 
-/// One line about an error of a TLS connection. Errors of the socket keep their text.
+/// Describes a TLS connection error in one line. Socket errors keep their original text.
 pub fn explain(error: &io::Error) -> String {
     let Some(cause) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return error.to_string() };
     one_line(&match cause {

@@ -1,4 +1,4 @@
-//! The content of an `http:` or `file:` URL, within bounds on time and size.
+//! Fetches an `http:` or `file:` URL, with time and size limits.
 
 use std::io;
 use std::path::Path;
@@ -9,9 +9,9 @@ use ureq::Agent;
 use crate::asn1::from_hex;
 use crate::files::{FILE_BYTES_MAX, read_bounded};
 
-/// For a URL with its redirects.
+/// The time limit for fetching a URL, including its redirects.
 pub const TIME_MAX: Duration = Duration::from_secs(10);
-/// For all addresses of a host, which share it.
+/// The total connect timeout for all addresses of a host.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(6);
 const REDIRECTS_MAX: usize = 3;
 
@@ -30,7 +30,7 @@ impl Url {
         };
         match scheme.to_ascii_lowercase().as_str() {
             "file" if ["", "localhost"].contains(&authority) && path.starts_with('/') => Some(Self::File(unescaped(path)?)),
-            // The CAs of Windows leave the spaces of their names in the path.
+            // Windows CAs put their name in the path without escaping its spaces.
             "http" if !authority.is_empty() && !authority.contains([' ', '@']) => Some(Self::Http {
                 authority: authority.to_owned(),
                 path: if path.is_empty() { "/".to_owned() } else { path.replace(' ', "%20") },
@@ -39,7 +39,7 @@ impl Url {
         }
     }
 
-    /// Blocks.
+    /// Returns the content of the URL. Blocks the calling thread.
     pub fn fetch(mut self) -> io::Result<Vec<u8>> {
         let deadline = Instant::now() + TIME_MAX;
         for _ in 0..=REDIRECTS_MAX {
@@ -73,7 +73,7 @@ fn unescaped(path: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// It follows no redirect by itself, and takes no proxy from the environment.
+/// Creates an HTTP client that does not follow redirects, and ignores proxy settings in the environment.
 fn agent(deadline: Instant) -> Agent {
     let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).timeout_connect(Some(CONNECT_TIME_MAX));
     config.timeout_global(Some(deadline.saturating_duration_since(Instant::now()))).build().into()

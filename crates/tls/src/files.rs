@@ -11,7 +11,7 @@ pub const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(PartialEq, Eq)]
 pub struct File {
-    /// The key that names the file.
+    /// The configuration key that specifies the file.
     key: &'static str,
     pub path: PathBuf,
     bytes: Vec<u8>,

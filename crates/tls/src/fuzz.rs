@@ -10,10 +10,11 @@ use crate::policies::Policies;
 use crate::signature::{HANDSHAKE_SCHEMES, PublicKey};
 use crate::trust::{Trust, Waiting};
 
-/// Each check costs a signature, and the input may have many certificates.
+/// Limits the work per input, because each element can require a signature verification.
 const ELEMENTS_MAX: usize = 6;
 
-/// Certificates and revocation lists in a row, the peer's certificate first and the trusted one last. Nothing is downloaded.
+/// Fuzzes chain validation. `data` is a concatenation of certificates and revocation lists. The first certificate is the peer's, and the
+/// last is the trust anchor. Nothing is downloaded.
 pub fn chain(data: &[u8]) {
     let mut rest = crate::asn1::Reader(data);
     let elements: Vec<_> = std::iter::from_fn(|| rest.any()).map(|element| element.encoded).take(ELEMENTS_MAX).collect();
@@ -39,7 +40,7 @@ pub fn chain(data: &[u8]) {
     let _ = trust.verify(peer, &offered, Purpose { role: Role::Client, names_host: true, now: peer.not_before }, Waiting::Never);
 }
 
-/// The URL of a distribution point.
+/// Fuzzes the parser for distribution point URLs.
 pub fn download(data: &[u8]) {
     if let Some(Url::Http { authority, path }) = Url::parse(&String::from_utf8_lossy(data)) {
         assert!(!format!("{authority}{path}").contains([' ', '\r', '\n']), "the request would have another form");

@@ -2,11 +2,11 @@
 
 use crate::certificate::{AltName, Certificate};
 
-/// Names that are looked up for one certificate, beside those of members.
+/// The maximum number of names to resolve for one certificate, in addition to the host names of ensemble members.
 const NAMES_MAX: usize = 16;
 
 impl Certificate<'_> {
-    /// The names that the certificate is valid for. A wildcard stands for the `member_hosts` that it matches.
+    /// Returns the host names that the certificate is valid for. A wildcard expands to the `member_hosts` that it matches.
     pub fn names_to_resolve(&self, member_hosts: impl IntoIterator<Item = String>) -> Vec<String> {
         let subject = self.subject();
         let common_names = subject.split(',').filter_map(|part| part.strip_prefix("CN=")).map(str::to_owned);

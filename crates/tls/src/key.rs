@@ -28,18 +28,18 @@ pub struct OwnKey {
 }
 
 impl OwnKey {
-    /// The own certificate first.
+    /// The certificate chain, starting with the leaf certificate.
     pub fn chain(&self) -> Vec<Certificate<'_>> {
         self.certified.cert.iter().filter_map(|der| Certificate::parse(der)).collect()
     }
 }
 
-/// All that a key store has, in its order.
+/// All keys of a key store, in file order.
 #[derive(Clone, Debug, Default)]
 pub struct Keys(pub Vec<OwnKey>);
 
 impl Keys {
-    /// Keys and certificates are paired by their public key, so order and aliases do not matter. There is at least one pair.
+    /// Reads the keys, and pairs them with certificates by public key, so order and aliases do not matter. Fails if there is no pair.
     pub fn read(options: &Options, store: &File, key_file: Option<&File>) -> Result<Self, Error> {
         let contents = store.decode(options)?;
         let keys = match key_file {
@@ -66,19 +66,20 @@ impl Keys {
         Err(key_file.error(options, &text))
     }
 
-    /// The key for a peer that trusts the CAs in `hints` and takes every kind of signature.
+    /// Selects the key for a peer that trusts the CAs in `hints` and accepts every signature scheme.
     pub fn best(&self, role: Role, hints: &[&[u8]]) -> Option<&OwnKey> {
         best(self.0.iter(), role, hints)
     }
 
     fn resolve(&self, role: Role, hints: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        // With one key, rustls has the better error for a peer that cannot verify it.
+        // Do not filter out the only key: rustls then reports a clearer error if the peer does not support it.
         let usable = self.0.iter().filter(|own| self.0.len() == 1 || own.certified.key.choose_scheme(schemes).is_some());
         Some(best(usable, role, hints)?.certified.clone())
     }
 }
 
-/// The order of Java's key manager PKIX: a CA that the peer names, then the usage, then the dates. One that fits badly is better than none.
+/// Ranks keys as Java's PKIX key manager does: by whether the peer lists the CA, then by key usage, then by validity period. Returns an
+/// unsuitable key rather than none.
 fn best<'a>(keys: impl Iterator<Item = &'a OwnKey>, role: Role, hints: &[&[u8]]) -> Option<&'a OwnKey> {
     let now = now();
     keys.min_by_key(|own| {
@@ -103,7 +104,8 @@ impl ResolvesClientCert for Keys {
     }
 }
 
-/// A key of PKCS#8, PKCS#1 or SEC 1. rustls takes an RSA key that is marked for PSS only without its PKCS#8 envelope.
+/// Parses a PKCS#8, PKCS#1 or SEC 1 private key. The PKCS#8 envelope of an RSA key is removed first, because rustls would otherwise reject
+/// a key that is marked as RSA-PSS.
 fn signing_key(der: &[u8]) -> Option<Arc<dyn SigningKey>> {
     let unwrapped = || {
         let mut fields = Reader(der).sequence()?;
@@ -140,11 +142,11 @@ fn chain<'a, 'b>(leaf: &'a Certificate<'b>, all: &'a [Certificate<'b>]) -> Vec<&
     chain
 }
 
-/// An RSA key whose certificate limits it to PSS. Its signatures are those of any RSA key, under other names.
+/// An RSA key whose certificate restricts it to PSS. It makes ordinary RSA-PSS signatures, but TLS uses different scheme IDs for them.
 #[derive(Debug)]
 struct PssKey {
     rsa: Arc<dyn SigningKey>,
-    /// Each name for this kind of key, and the name that rustls knows.
+    /// Maps each scheme ID for RSA-PSS keys to the equivalent ID that rustls supports.
     names: Vec<(SignatureScheme, SignatureScheme)>,
 }
 

@@ -1,8 +1,9 @@
 //! Key stores, trust stores and rustls configurations, from ZooKeeper's `ssl.*` options.
 //!
-//! [`Options`] name files, `files` reads them, [`store`] decodes them, `stores` checks what they hold, and `configs` makes configurations
-//! of that. [`Tls`] repeats these steps when the files change. In a handshake `verifier` asks `trust` for a path to the trust store, which
-//! `path` validates and `lists` and `downloads` check for revocation. Only `fetch` opens a socket or asks DNS, with `crl=true`.
+//! [`Options`] specify the files, `files` reads them, [`store`] decodes them, `stores` checks their contents, and `configs` builds the
+//! configurations. [`Tls`] repeats these steps when the files change. During a handshake, `verifier` asks `trust` to find a certification
+//! path to the trust store. `path` validates that path, and `lists` and `downloads` check it for revocation. Only `fetch` opens sockets or
+//! queries DNS, and only with `crl=true`.
 
 // Shared with paddock-kerberos; not an interface for others.
 #[doc(hidden)]

@@ -13,9 +13,9 @@ use crate::files::File;
 use crate::options::{Error, Options};
 use crate::refusal::Refusal;
 
-/// Lists that stay in force although the files no longer have them.
+/// The maximum number of lists that stay in force after they were removed from the files.
 const RETAINED_MAX: usize = 16;
-/// CAs of which one list remembers that they have not signed it.
+/// The maximum number of failed signature checks that are cached per list.
 const STRANGERS_MAX: usize = 16;
 
 #[derive(Debug)]
@@ -23,7 +23,8 @@ struct List {
     crl: Crl,
     /// The certificate of the CA that has signed it, once that is known.
     signer: OnceLock<Vec<u8>>,
-    /// The keys of other CAs with the issuer's name. A list may have megabytes, too many to hash in each handshake.
+    /// The public keys of CAs that have the issuer's name but did not sign this list. They are cached because a list can be megabytes long,
+    /// which is too much to hash in every handshake.
     strangers: Mutex<Vec<Vec<u8>>>,
 }
 
@@ -54,7 +55,7 @@ impl List {
     }
 }
 
-/// What is needed to judge new lists.
+/// The inputs for validating new lists.
 pub struct Context<'a> {
     pub options: &'a Options,
     pub trusted: &'a [Certificate<'a>],
@@ -64,7 +65,7 @@ pub struct Context<'a> {
 
 #[derive(Debug, Default)]
 pub struct Lists {
-    /// Those of the files.
+    /// The lists that the files currently contain.
     current: Vec<Arc<List>>,
     retained: Vec<Arc<List>>,
 }
@@ -89,7 +90,7 @@ impl Lists {
         Ok(())
     }
 
-    /// Compares the added lists with the previous ones, and keeps each of those that has no verified successor. Returns warnings.
+    /// Compares the added lists with the previous ones, and retains each previous list that has no verified successor. Returns warnings.
     pub fn succeed(&mut self, file: &File, context: &Context<'_>) -> Result<Vec<String>, Error> {
         let mut warnings = Vec::new();
         for old in context.previous.retained.iter().chain(&context.previous.current) {
@@ -122,12 +123,12 @@ impl Lists {
         self.current.iter().chain(&self.retained)
     }
 
-    /// Whether a list names `certificate`, whoever has signed it: for a certificate that is trusted without its issuer.
+    /// Whether any list revokes `certificate`, regardless of its signature. Used for certificates that are trusted without their issuer.
     pub fn name(&self, certificate: &Certificate<'_>) -> bool {
         self.all().any(|list| list.crl.revokes(certificate))
     }
 
-    /// Fails if `issuer` has revoked `certificate`. Otherwise tells whether there is a list that would say so.
+    /// Fails if `issuer` has revoked `certificate`. Otherwise returns whether a list from `issuer` covers the certificate.
     pub fn clear(&self, certificate: &Certificate<'_>, issuer: &Certificate<'_>) -> Result<bool, Refusal> {
         let (own, others): (Vec<_>, Vec<_>) =
             self.all().filter(|list| list.crl.is_from(&issuer.subject)).partition(|list| list.is_signed_by(issuer));

@@ -5,7 +5,7 @@ use crate::asn1::{Element, Reader, SET, from_hex, hex};
 const COMMON_NAME: &str = "2.5.4.3";
 const EMAIL: &str = "1.2.840.113549.1.9.1";
 
-/// RFC 2253, section 2.3. Other attributes, the e-mail address too, are written as object identifier and hex.
+/// The attribute keywords of RFC 2253, section 2.3. Other attributes, including the e-mail address, are written as an OID and a hex value.
 const KEYWORDS: [(&str, &str); 9] = [
     (COMMON_NAME, "CN"),
     ("2.5.4.6", "C"),
@@ -25,13 +25,13 @@ const INPUT_KEYWORDS: [&str; 12] =
 #[derive(Clone, Debug)]
 pub struct Name<'a> {
     pub encoded: &'a [u8],
-    /// RFC 2253.
+    /// The name in RFC 2253 format.
     pub text: String,
-    /// The most specific one.
+    /// The most specific common name.
     pub common_name: Option<String>,
     pub emails: Vec<&'a [u8]>,
-    /// The parts from the most general one, in a form that compares as RFC 5280, section 7.1, demands: kind of string, case, repeated
-    /// spaces and the order within a part make no difference.
+    /// The relative distinguished names, most general first. They are normalized for comparison (RFC 5280, section 7.1), so that string
+    /// type, case, repeated spaces and the attribute order within a part are ignored.
     pub parts: Vec<String>,
 }
 
@@ -71,7 +71,7 @@ impl<'a> Name<'a> {
     }
 }
 
-/// The text of a string element. No byte is replaced, since that would give two names one identity.
+/// Decodes a string element. Invalid bytes are not replaced, because two different names could then map to the same identity.
 fn string(value: Element<'_>) -> Option<String> {
     let utf8 = str::from_utf8(value.content).ok().map(str::to_owned);
     match (value.tag, value.content.as_chunks()) {
@@ -98,7 +98,7 @@ fn escaped(value: &str) -> String {
     text
 }
 
-/// Whether `text` is a distinguished name of RFC 1779 or RFC 2253, which ZooKeeper demands of the id in an `x509` ACL.
+/// Whether `text` is a distinguished name as defined by RFC 1779 or RFC 2253. ZooKeeper requires this format for the id in an `x509` ACL.
 pub fn is_distinguished_name(text: &str) -> bool {
     let mut rest = text;
     while let Some(after) = rest.split_once('=').filter(|(keyword, _)| is_keyword(keyword)).and_then(|(_, value)| skip_value(value)) {
@@ -120,7 +120,7 @@ fn is_keyword(text: &str) -> bool {
         || (!word.contains('+') && matches!(arcs.as_deref(), Some([0 | 1, 0..40, ..] | [2, _, ..])))
 }
 
-/// What follows the attribute value at the start of `text`.
+/// Skips the attribute value at the start of `text`, and returns the rest. Returns `None` if the value is malformed.
 fn skip_value(text: &str) -> Option<&str> {
     let text = text.trim_start_matches([' ', '\n']);
     if let Some(digits) = text.strip_prefix('#') {

@@ -10,22 +10,23 @@ pub enum ClientAuth {
     /// A client without a trusted certificate is refused.
     #[default]
     Need,
-    /// A client may come without a certificate, but not with an untrusted one.
+    /// A client may connect without a certificate, but not with an untrusted one.
     Want,
-    /// The server does not ask.
+    /// The server does not request a client certificate.
     None,
 }
 
 /// A key store or a trust store.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Store {
-    /// `location`.
+    /// `location`: the path of the store.
     pub path: PathBuf,
-    /// `password`.
+    /// `password`: the password of the store.
     pub password: Option<String>,
-    /// `passwordPath`; wins over `password`.
+    /// `passwordPath`: a file that contains the password. Takes precedence over `password`.
     pub password_file: Option<PathBuf>,
-    /// `type`. It is only checked: the content decides, as Java too opens a PKCS#12 file that is declared as JKS.
+    /// `type`: validated, but otherwise unused. The format is detected from the content, because Java also opens a PKCS#12 file that is
+    /// declared as JKS.
     pub kind: Option<String>,
 }
 
@@ -35,12 +36,12 @@ impl fmt::Debug for Store {
     }
 }
 
-/// The keys under one prefix, such as `ssl.quorum.`.
+/// The TLS configuration keys under one prefix, such as `ssl.quorum.`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// What messages put before a key, or [`Options::FLAGS`].
+    /// The prefix of key names in messages, or [`Options::FLAGS`].
     pub prefix: String,
-    /// `keyStore.*`: the own certificate and its private key.
+    /// `keyStore.*`: the local certificate and its private key.
     pub key_store: Option<Store>,
     /// `trustStore.*`: the certificates that peers are checked against.
     pub trust_store: Option<Store>,
@@ -52,18 +53,18 @@ pub struct Options {
     pub require_crl: bool,
     /// `protocol`: the highest version.
     pub protocol: Option<String>,
-    /// `enabledProtocols`; wins over `protocol` unless it is empty.
+    /// `enabledProtocols`: takes precedence over `protocol` if it is not empty.
     pub protocols: Vec<String>,
-    /// `ciphersuites`, by Java's names; empty for all.
+    /// `ciphersuites`: the Java names of the enabled suites. An empty list enables all suites.
     pub cipher_suites: Vec<String>,
-    /// `clientAuth`.
+    /// `clientAuth`: whether clients must present a certificate.
     pub client_auth: ClientAuth,
-    /// `hostnameVerification`.
+    /// `hostnameVerification`: whether a certificate must match the peer's host.
     pub verify_server_name: bool,
 }
 
 impl Options {
-    /// The prefix with which messages name the flags of Paddock's commands instead of keys.
+    /// With this prefix, messages refer to command-line flags instead of configuration keys.
     pub const FLAGS: &str = "--tls-";
 
     /// ZooKeeper's defaults, without stores.
@@ -71,7 +72,7 @@ impl Options {
         Self::from_properties(prefix, &BTreeMap::new())
     }
 
-    /// The options behind `prefix` among Java's `properties`. As in ZooKeeper, an empty value counts as none.
+    /// Reads the options from the Java `properties` that start with `prefix`. As in ZooKeeper, an empty value counts as unset.
     pub fn from_properties(prefix: &str, properties: &BTreeMap<String, String>) -> Self {
         let get =
             |key: &str| properties.get(&format!("{prefix}{key}")).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
@@ -100,7 +101,7 @@ impl Options {
         }
     }
 
-    /// `key` as the user writes it.
+    /// Returns the full key or flag name of `key`, for use in messages.
     pub(crate) fn name(&self, key: &str) -> String {
         let rest = match key {
             _ if self.prefix != Self::FLAGS => key,

@@ -1,7 +1,7 @@
-//! Validation of one path from a trusted CA to a peer's certificate (RFC 5280, section 6.1), with the choices that Java makes.
+//! Validates one certification path from a trusted CA to a peer's certificate (RFC 5280, section 6.1), following Java's behavior.
 //!
-//! webpki applies the rules of the web, which refuse chains that ZooKeeper accepts: version 1, policies, constraints on subjects. Java
-//! checks neither the dates of a trusted CA nor the extended key usage of any CA, and neither does this.
+//! webpki is not used, because it rejects chains that ZooKeeper accepts: those with version 1 certificates, policies, or name constraints
+//! on subjects. Like Java, this module checks neither the validity period of a trusted CA nor the extended key usage of any CA.
 
 use rustls::CertificateError;
 
@@ -23,21 +23,21 @@ const UNDERSTOOD: [&str; 9] = [
     policies::INHIBIT_ANY,
 ];
 
-/// What a certificate is judged for.
+/// The role and time for which a certificate is validated.
 #[derive(Clone, Copy, Debug)]
 pub struct Purpose {
     pub role: Role,
-    /// Whether its common name may be taken for the name of a host.
+    /// Whether the certificate's common name may be used as a host name.
     pub names_host: bool,
-    /// Unix seconds.
+    /// The validation time in Unix seconds.
     pub now: i64,
 }
 
-/// `path` begins with the peer's certificate and ends with the trusted CA. Each issuer has the subject of the next.
+/// `path` starts with the peer's certificate and ends with the trusted CA. Each certificate's issuer must be the next one's subject.
 pub fn validate(path: &[&Certificate<'_>], purpose: Purpose) -> Result<(), Refusal> {
     let [peer, .., anchor] = path else { return Err(CertificateError::UnknownIssuer.into()) };
     let chain = &path[..path.len() - 1];
-    // From the top, so that no key is used before a CA has vouched for it.
+    // Start at the trusted CA, so that no public key is used before its certificate has been verified.
     for (certificate, issuer) in chain.iter().zip(&path[1..]).rev() {
         certificate.signed.verify_certificate(issuer.public_key).map_err(|fault| Refusal::of_signature(fault, certificate))?;
     }
@@ -53,7 +53,7 @@ pub fn validate(path: &[&Certificate<'_>], purpose: Purpose) -> Result<(), Refus
     if !peer.is_for_role(purpose.role) {
         return Err(CertificateError::InvalidPurpose.into());
     }
-    // Java ignores the constraints of a trusted CA. RFC 5937 and OpenSSL apply them, and whoever limited the CA relies on that.
+    // Java ignores the name constraints of a trusted CA. Apply them as RFC 5937 and OpenSSL do, because the CA's owner relies on them.
     let common_name = if purpose.names_host { CommonName::Host } else { CommonName::Text };
     check_names(anchor, chain, common_name).map_err(Refusal::Unsupported)
 }
@@ -81,7 +81,8 @@ fn check_issuer(ca: &Certificate<'_>, below: &[&Certificate<'_>]) -> Result<(), 
     Ok(())
 }
 
-/// `below` begins with the peer's certificate. A CA's certificate for its own new key is exempt (RFC 5280, section 6.1.3).
+/// Checks the name constraints of `ca` against `below`, which starts with the peer's certificate. Self-issued intermediate certificates,
+/// which CAs use for key rollover, are exempt (RFC 5280, section 6.1.3).
 fn check_names(ca: &Certificate<'_>, below: &[&Certificate<'_>], common_name: CommonName) -> Result<(), String> {
     for (depth, certificate) in below.iter().enumerate().filter(|(depth, certificate)| *depth == 0 || !certificate.is_self_issued()) {
         if !constraints::permits(ca, certificate, if depth == 0 { common_name } else { CommonName::Text }) {

@@ -1,7 +1,7 @@
 //! Certificate policies along a path (RFC 5280, sections 6.1.3 to 6.1.5).
 //!
-//! ZooKeeper accepts any policy, so it matters only whether the tree of valid policies is empty. The tree's last level tells that, and it
-//! cannot grow beyond the size of the certificates.
+//! ZooKeeper accepts any policy, so it matters only whether the valid policy tree is empty. This module therefore keeps only the deepest
+//! level of the tree, whose size is bounded by the size of the certificates.
 
 use std::collections::BTreeSet;
 
@@ -16,9 +16,9 @@ const ANY_POLICY: &str = "2.5.29.32.0";
 
 const MALFORMED: &str = "has a malformed certificate policy extension";
 
-/// The state between two certificates. Each number counts the certificates that may follow before its rule applies.
+/// The policy state during path validation. Each counter is the number of certificates that may follow before its rule takes effect.
 pub struct Policies {
-    /// The policies that the next certificate can continue.
+    /// The policies that remain valid if the next certificate asserts them.
     expected: BTreeSet<String>,
     until_required: u32,
     until_no_mapping: u32,
@@ -32,7 +32,7 @@ impl Policies {
         Self { expected: [ANY_POLICY.to_owned()].into(), until_required: never, until_no_mapping: never, until_no_any: never }
     }
 
-    /// Takes the next certificate from the top. An error continues the certificate's name.
+    /// Processes the next certificate, in order from the CA to the peer. The error text is meant to follow the certificate's name.
     pub fn add(&mut self, certificate: &Certificate<'_>, is_last: bool) -> Result<(), &'static str> {
         let is_new_key_of_ca = !is_last && certificate.is_self_issued();
         let mut own = own_policies(certificate)?;
@@ -100,7 +100,7 @@ fn own_policies(certificate: &Certificate<'_>) -> Result<BTreeSet<String>, &'sta
     let mut list = Reader(extension.value).sequence().ok_or(MALFORMED)?;
     while !list.is_empty() {
         let (policy, qualifiers) = list.identified().ok_or(MALFORMED)?;
-        // A program cannot honour a notice for people. Java refuses it too.
+        // Qualifiers are notices for humans, which a program cannot honor. Java also rejects them in a critical extension.
         if extension.is_critical && !qualifiers.is_empty() && policy != ANY_POLICY {
             return Err("has a critical policy with qualifiers; issue it with policies that are not critical");
         }

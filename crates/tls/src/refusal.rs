@@ -8,7 +8,7 @@ use rustls::{CertificateError, OtherError};
 use crate::certificate::Certificate;
 use crate::signature::{KEY_KINDS, SignatureFault};
 
-/// Its text continues "the certificate …", and has the remedy.
+/// The reason for rejecting a certificate. Its text completes the sentence "the certificate ...", and includes the remedy.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Refusal {
     /// A cause for which TLS has an alert of its own.
@@ -47,7 +47,7 @@ impl Refusal {
         }
     }
 
-    /// Of several paths that fail, the one that came furthest has the cause that helps.
+    /// Ranks how far validation got. If several paths fail, the error with the highest rank is the most useful one to report.
     pub fn progress(&self) -> u8 {
         match self {
             Self::Standard(CertificateError::UnknownIssuer) => 0,

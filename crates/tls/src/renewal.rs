@@ -20,7 +20,7 @@ use crate::verdict::Verdict;
 /// What [`Tls::refresh`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refresh {
-    /// Nothing new.
+    /// Nothing has changed since the last refresh.
     Unchanged,
     /// New connections use the new files.
     Renewed,
@@ -34,7 +34,7 @@ struct Current {
     want: Arc<ServerConfig>,
     none: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
-    /// The two whose handshakes need [`Tls::poll_revocation`].
+    /// After a handshake with this configuration or with `waiting_client`, the caller must call [`Tls::poll_revocation`].
     waiting_server: Arc<ServerConfig>,
     waiting_client: Arc<ClientConfig>,
 }
@@ -52,8 +52,9 @@ impl Current {
         })
     }
 
-    /// New certificates are refused if peers take the old ones and would not take these: open connections would hide that until the next
-    /// election. A new trust store or list alone is always taken, also one that shuts this server out.
+    /// Builds the configurations for changed files. Rejects new certificates if peers accept the old ones but would reject the new ones,
+    /// because open connections would hide the problem until the next election. If only the trust store or a revocation list has changed,
+    /// the change is accepted even if it locks this server out.
     fn successor(&self, files: &Files) -> Result<Self, Error> {
         let old = &self.builder;
         let new = Self::new(Builder::new(&old.options, files, &old.user, &old.stores.trust)?)?;
@@ -71,7 +72,7 @@ impl Current {
 /// The configurations for one set of options. A connection keeps the one that it started with.
 pub struct Tls {
     options: Options,
-    /// What was read last. Locked for a whole refresh, and before the others.
+    /// The result of the last read of the files. This lock is held for a whole refresh, and is taken before the other locks.
     seen: Mutex<Result<Files, Error>>,
     /// Never locked while files are read or decoded.
     current: Mutex<Arc<Current>>,
@@ -87,7 +88,7 @@ impl Tls {
         Self::load_for(options, &User::Server)
     }
 
-    /// Like [`Tls::load`], for a member that connects to the others with these stores, and that they reach at `hosts`.
+    /// Like [`Tls::load`], for an ensemble member, which also uses the stores for outgoing connections. Its peers reach it at `hosts`.
     pub fn load_for_member(options: Options, hosts: Vec<String>) -> Result<Self, Error> {
         Self::load_for(options, &User::Member(hosts))
     }
@@ -116,7 +117,7 @@ impl Tls {
         self.server_with(self.options.client_auth)
     }
 
-    /// Like [`Tls::server`], with another demand for client certificates.
+    /// Like [`Tls::server`], but overrides the client authentication mode.
     pub fn server_with(&self, auth: ClientAuth) -> Arc<ServerConfig> {
         let current = self.current();
         Arc::clone(match auth {
@@ -131,7 +132,7 @@ impl Tls {
         self.current().client.clone()
     }
 
-    /// The server's side of a connection. After its handshake the peer is trusted only once [`Tls::poll_revocation`] has passed.
+    /// Creates the server side of a connection. After the handshake, do not trust the peer until [`Tls::poll_revocation`] has succeeded.
     pub fn accept(&self) -> io::Result<Connection> {
         ServerConnection::new(self.current().waiting_server.clone()).map(Connection::from).map_err(io::Error::other)
     }
@@ -141,7 +142,8 @@ impl Tls {
         ClientConnection::new(self.current().waiting_client.clone(), server_name(host)?).map(Connection::from).map_err(io::Error::other)
     }
 
-    /// Whether the peer of a finished handshake is not revoked. It is pending while a list is downloaded, and wakes nobody.
+    /// Checks after the handshake that the peer's certificate is not revoked. Returns `Pending` while a list is being downloaded. No waker
+    /// is registered, so the caller must poll again.
     pub fn poll_revocation(&self, connection: &Connection) -> Poll<io::Result<()>> {
         let Some(chain) = connection.peer_certificates().filter(|_| self.options.require_crl) else { return Poll::Ready(Ok(())) };
         let role = if matches!(connection, Connection::Server(_)) { Role::Client } else { Role::Server };
@@ -151,23 +153,25 @@ impl Tls {
         }
     }
 
-    /// Whether a client with this chain, its own certificate first, would be trusted now. That it has the key must be known from a handshake.
+    /// Whether a client with this chain, leaf certificate first, would be trusted now. A handshake must already have proved that the client
+    /// holds the private key.
     pub fn trusts_client(&self, chain: &[Vec<u8>]) -> bool {
         let chain: Vec<_> = chain.iter().map(|der| der.as_slice().into()).collect();
         self.current().builder.verifier(Role::Client, Waiting::Never).verify(&chain).is_ok()
     }
 
-    /// Tries the own certificates against the own trust store. Blocks while revocation lists are downloaded.
+    /// Validates this server's certificates against its own trust store. Blocks while revocation lists are downloaded.
     pub fn verdict(&self) -> Verdict {
         Verdict::of(&self.current().builder, Waiting::Blocking)
     }
 
-    /// Like [`Tls::verdict`], but it only starts those downloads.
+    /// Like [`Tls::verdict`], but starts the downloads without waiting for them.
     pub fn verdict_at_once(&self) -> Verdict {
         Verdict::of(&self.current().builder, Waiting::Never)
     }
 
-    /// Reads the files again, blocking. Contents are compared, since times and inodes miss swapped links and copies that keep the time.
+    /// Reloads the files if they have changed. Blocks. It compares their contents, because modification times and inodes do not reveal
+    /// swapped symbolic links or copies that preserve the time.
     pub fn refresh(&self) -> Refresh {
         let mut seen = self.seen.lock();
         let files = Files::read(&self.options);
@@ -189,19 +193,19 @@ impl Tls {
         }
     }
 
-    /// Why the files on disk are not the ones in use.
+    /// The error that prevented the current files from being loaded, if any.
     pub fn failure(&self) -> Option<Error> {
         self.failure.lock().clone()
     }
 
-    /// The certificates and lists in use, the own certificate first. No two have the same store, subject and serial number. An expired
-    /// entry of the trust store is among them once a peer, or a verdict, has depended on it.
+    /// The expiry dates of the certificates and lists in use, starting with this server's certificate. Entries are unique by store, subject
+    /// and serial number. An expired trust store entry is included once a peer or a verdict has depended on it.
     pub fn expiries(&self) -> Vec<Expiry> {
         let builder = &self.current().builder;
         builder.stores.expiries(&self.options, &builder.user)
     }
 
-    /// Lines for the log about what is in use, beside those of the verdict.
+    /// Warnings to log about the stores in use, in addition to the verdict's findings.
     pub fn warnings(&self) -> Vec<String> {
         self.current().builder.stores.warnings.clone()
     }

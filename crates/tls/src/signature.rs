@@ -1,4 +1,4 @@
-//! Signatures of certificates, revocation lists and handshakes: which algorithm one has, and whether a public key made it.
+//! Identifies signature algorithms, and verifies the signatures of certificates, revocation lists and handshakes.
 
 use aws_lc_rs::digest::{self, Algorithm as Hash};
 use aws_lc_rs::rsa::KeySize;
@@ -14,10 +14,10 @@ const EC: &str = "1.2.840.10045.2.1";
 const ED25519: &str = "1.3.101.112";
 const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
 
-/// The keys that [`PublicKey::parse`] takes, for messages.
+/// The key types that [`PublicKey::parse`] accepts, for use in messages.
 pub const KEY_KINDS: &str = "RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519";
 
-/// The signatures of a handshake, best first, with the kind of key that TLS 1.3 demands for each (RFC 8446, section 4.2.3).
+/// The handshake signature schemes in order of preference, each with the key type that TLS 1.3 requires (RFC 8446, section 4.2.3).
 pub const HANDSHAKE_SCHEMES: [(SignatureScheme, Scheme, KeyKind); 13] = [
     (SignatureScheme::ECDSA_NISTP384_SHA384, Scheme::Ecdsa(&digest::SHA384), KeyKind::P384),
     (SignatureScheme::ECDSA_NISTP256_SHA256, Scheme::Ecdsa(&digest::SHA256), KeyKind::P256),
@@ -47,7 +47,7 @@ pub enum SignatureFault {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scheme {
     Pkcs1(&'static Hash),
-    /// With the bytes of the salt.
+    /// The second field is the salt length in bytes.
     Pss(&'static Hash, u16),
     Ecdsa(&'static Hash),
     Ed25519,
@@ -75,7 +75,8 @@ impl Scheme {
         })
     }
 
-    /// `RSASSA-PSS-params` (RFC 4055, section 3.1). The default hash is SHA-1, and aws-lc knows only masks with the message's hash.
+    /// Parses `RSASSA-PSS-params` (RFC 4055, section 3.1). The hash must be explicit, because the default is SHA-1. The mask function must
+    /// use the same hash as the message, because aws-lc supports nothing else.
     fn parse_pss(mut fields: Reader<'_>) -> Option<Self> {
         let (hash, _) = fields.enter(CONTEXT)?.identified()?;
         let (mask, mut mask_parameters) = fields.enter(CONTEXT + 1)?.identified()?;
@@ -120,7 +121,7 @@ impl KeyKind {
 pub struct PublicKey<'a> {
     pub kind: KeyKind,
     pub bytes: &'a [u8],
-    /// The only hash, and the shortest salt, of a key for PSS that names them.
+    /// The required hash and the minimum salt length, if this is an RSA-PSS key that specifies them.
     limit: Option<Scheme>,
 }
 
@@ -182,7 +183,7 @@ impl<'a> PublicKey<'a> {
     }
 }
 
-/// [`Scheme`] has only one hash of each length for ECDSA.
+/// Selects the verification algorithm. The output length identifies the hash, because [`Scheme`] has only one ECDSA hash of each length.
 fn ecdsa(curve: KeyKind, hash: &Hash) -> Option<&'static aws::EcdsaVerificationAlgorithm> {
     Some(match (curve, hash.output_len() * 8) {
         (KeyKind::P256, 160) => &aws::ECDSA_P256_SHA1_ASN1,
@@ -199,14 +200,14 @@ fn ecdsa(curve: KeyKind, hash: &Hash) -> Option<&'static aws::EcdsaVerificationA
     })
 }
 
-/// The outer parts of a certificate or a revocation list.
+/// The signed data and the signature of a certificate or revocation list.
 #[derive(Clone, Copy, Debug)]
 pub struct Signed<'a> {
     /// What the signature covers.
     data: &'a [u8],
-    /// The algorithm as `data` names it.
+    /// The signature algorithm that is declared inside `data`.
     algorithm: &'a [u8],
-    /// The algorithm again, and the signature.
+    /// The outer copy of the algorithm, followed by the signature.
     rest: &'a [u8],
 }
 
@@ -215,7 +216,8 @@ impl<'a> Signed<'a> {
         Self { data, algorithm, rest: rest.0 }
     }
 
-    /// Checks the signature of a certificate. SHA-1 is refused: who chooses a part of a certificate can make a collision.
+    /// Verifies the signature of a certificate. SHA-1 is rejected, because an attacker who controls part of a certificate can construct a
+    /// collision.
     pub fn verify_certificate(&self, public_key: &[u8]) -> Result<(), SignatureFault> {
         match Scheme::parse(Reader(self.algorithm)) {
             Some(scheme) if scheme.has_sha1() => Err(SignatureFault::UnsupportedAlgorithm),

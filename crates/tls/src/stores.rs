@@ -1,4 +1,4 @@
-//! The decoded files of one set of options: own keys, trust store and revocation lists, and when they expire.
+//! Holds the decoded keys, trust store and revocation lists for one set of options, and reports when they expire.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ pub struct Expiry {
     pub store: &'static str,
     /// The file that holds it.
     pub file: PathBuf,
-    /// The subject; of a list, the issuer.
+    /// The subject of a certificate, or the issuer of a list.
     pub subject: String,
     /// The serial number in hex; empty for a list.
     pub serial: String,
-    /// Unix seconds.
+    /// The expiry time in Unix seconds.
     pub not_after: i64,
 }
 
@@ -40,9 +40,10 @@ impl Expiry {
 pub enum User {
     /// One of Paddock's commands.
     Client,
-    /// A port for clients.
+    /// A server's client port.
     Server,
-    /// A member of an ensemble, which the others reach at these hosts. It has both roles, and its peers have a trust store like its own.
+    /// An ensemble member that its peers reach at these hosts. It acts as both client and server, and its peers are assumed to have a
+    /// similar trust store.
     Member(Vec<String>),
 }
 
@@ -68,7 +69,7 @@ pub struct Stores {
 }
 
 impl Stores {
-    /// `previous` has the lists that new ones must not fall behind.
+    /// Decodes and checks the files. New revocation lists must not be older than those in `previous`.
     pub fn decode(options: &Options, files: &Files, user: &User, previous: &Trust) -> Result<Self, Error> {
         let mut stores = Self::default();
         if let Some(file) = &files.key_store {
@@ -77,7 +78,8 @@ impl Stores {
             return Err(options.error("keyStore.location", "not set; name the file with the certificate of the private key"));
         }
         let mut contents = files.trust_store.as_ref().map(|file| file.decode(options)).transpose()?.unwrap_or_default();
-        // This lets nobody in, and a command that is given a server's key store can talk to that server.
+        // A client also trusts the certificates of key entries, so that a command can use a server's key store to connect to that server.
+        // This is safe because a client accepts no connections.
         if *user == User::Client {
             contents.trusted.append(&mut contents.of_keys);
         }
@@ -141,13 +143,13 @@ impl Stores {
         }
     }
 
-    /// The key that a peer with the same trust store gets to see.
+    /// The key that would be presented to a peer with the same trust store.
     pub fn key_for(&self, role: Role) -> Option<&OwnKey> {
         let hints: Vec<&[u8]> = self.trust.hints.iter().filter(|_| role == Role::Client).map(AsRef::as_ref).collect();
         self.keys.best(role, &hints)
     }
 
-    /// An expired CA that nothing depends on is left out: bundles of CAs, and stores after a change of the CA, are full of them.
+    /// Lists the expiry dates. Omits expired CAs that nothing depends on, which are common in CA bundles and after a CA rotation.
     pub fn expiries(&self, options: &Options, user: &User) -> Vec<Expiry> {
         let now = now();
         let mut all = Vec::new();

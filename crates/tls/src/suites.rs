@@ -1,4 +1,4 @@
-//! Protocol versions and cipher suites by Java's names.
+//! Selects protocol versions and cipher suites by their Java names.
 
 use std::sync::LazyLock;
 
@@ -10,8 +10,9 @@ use crate::options::{Error, Options};
 
 pub type Versions = Vec<&'static SupportedProtocolVersion>;
 
-/// TLS 1.2 cannot change its keys, so rustls closes a connection after 2^24 records of AES-GCM: on a busy link to the leader, an election
-/// every few hours. Java and OpenSSL have no such limit, and these copies have none. TLS 1.3 keeps it, and changes keys.
+/// Copies of the rustls TLS 1.2 suites without a record limit, as in Java and OpenSSL. TLS 1.2 has no key update, so rustls would close a
+/// connection after 2^24 AES-GCM records, which on a busy leader connection would cause an election every few hours. TLS 1.3 keeps the
+/// limit, and updates its keys instead.
 static TLS12_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
     let unlimited = |suite: &SupportedCipherSuite| match *suite {
         SupportedCipherSuite::Tls12(suite) => {
@@ -22,8 +23,8 @@ static TLS12_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
     aws_lc_rs::DEFAULT_CIPHER_SUITES.iter().filter_map(unlimited).collect()
 });
 
-/// The suites that `options` allow, and the versions that have one. Lists written for Java often have CBC suites beside others, so a
-/// name that is not offered is a warning as long as one is left.
+/// Returns the suites that `options` allow, and the protocol versions that have at least one of them. Lists written for Java often include
+/// CBC suites, so an unsupported name causes only a warning as long as a supported suite remains.
 pub fn choose(options: &Options, warnings: &mut Vec<String>) -> Result<(CryptoProvider, Versions), Error> {
     let mut versions = versions(options, warnings)?;
     let mut provider = aws_lc_rs::default_provider();

@@ -1,4 +1,4 @@
-//! The decision whether a peer's certificate is trusted: the search for a valid path to the trust store, and revocation.
+//! Decides whether a peer's certificate is trusted, by searching for a valid path to the trust store and checking it for revocation.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -12,25 +12,27 @@ use crate::lists::Lists;
 use crate::path::{self, Purpose};
 use crate::refusal::Refusal;
 
-/// Java refuses handshake messages over 32 KiB. Without hints a client offers whatever certificate it has.
+/// The size limit for the CA names sent to a client, because Java rejects handshake messages over 32 KiB. Above the limit no names are
+/// sent, and the client offers whichever certificate it has.
 const HINT_BYTES_MAX: usize = 30_000;
-/// Java's limit for the chain of a peer.
+/// The maximum length of a peer's chain, as in Java.
 pub const CHAIN_MAX: usize = 10;
-/// Certificates of a peer that are searched for issuers. Some programs send their whole trust store behind the chain.
+/// How many of a peer's certificates are searched for issuers. Some programs send their whole trust store after the chain.
 const OFFERED_MAX: usize = 32;
-/// Work for one peer, who may send many CAs of one name: a step of the search counts 1, and so does each certificate of a complete path.
+/// Limits the path search, because a peer can send many CAs with the same name. Each search step costs 1, and so does each certificate in a
+/// complete path.
 const WORK_MAX: usize = 100;
-/// The pause between two looks at a download.
+/// The interval for polling a download.
 pub const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// What a check does while a revocation list is being downloaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waiting {
-    /// It uses the list at hand, and without one gives [`Refusal::Pending`].
+    /// Uses the cached list, or returns [`Refusal::Pending`] if there is none.
     Never,
-    /// It gives [`Refusal::Pending`], and the caller asks again.
+    /// Returns [`Refusal::Pending`], and the caller retries.
     ByCaller,
-    /// It blocks until the download ends.
+    /// Blocks until the download ends.
     Blocking,
 }
 
@@ -39,7 +41,8 @@ pub enum Waiting {
 pub struct Entry {
     pub der: Vec<u8>,
     subject: Vec<String>,
-    /// Only CAs: the holder of any other certificate must not be able to issue some in others' names.
+    /// Whether the entry is a trust anchor. Only CAs qualify, so that the holder of an ordinary trusted certificate cannot issue
+    /// certificates for other identities.
     is_anchor: bool,
     /// Whether a peer, or this server, was trusted because of it.
     pub is_used: AtomicBool,
@@ -49,9 +52,9 @@ pub struct Entry {
 pub struct Trust {
     pub entries: Vec<Entry>,
     pub lists: Lists,
-    /// With `crl=true`, which demands a list for each certificate.
+    /// Set if `crl=true`, which requires a revocation list for each certificate.
     pub downloads: Option<Downloads>,
-    /// The names by which a client chooses its certificate.
+    /// The CA names that are sent to a client to help it select a certificate.
     pub hints: Vec<DistinguishedName>,
 }
 
@@ -80,14 +83,15 @@ impl Trust {
         self.entries.iter().any(|entry| entry.is_anchor && entry.subject == ca.subject.parts)
     }
 
-    /// Notes that somebody has the key of this certificate. Anybody can present an entry of the trust store without it.
+    /// Marks the entry for `der` as used. Call this only once possession of the private key is proven, because anyone can present a
+    /// certificate.
     pub fn note_holder(&self, der: &[u8]) {
         if let Some(entry) = self.entry(der) {
             entry.is_used.store(true, Relaxed);
         }
     }
 
-    /// `offered` are the other certificates of the peer, in any order.
+    /// Checks that `peer` is trusted. `offered` contains the other certificates that the peer sent, in any order.
     pub fn verify(
         &self,
         peer: &Certificate<'_>,
@@ -95,7 +99,8 @@ impl Trust {
         purpose: Purpose,
         waiting: Waiting,
     ) -> Result<(), Refusal> {
-        // ZooKeeper's guide sets up ensembles in this way. Java checks nothing else of such a certificate, not even its dates.
+        // Accept a certificate that is itself in the trust store, which is how ZooKeeper's guide sets up ensembles. Java makes no other
+        // checks on such a certificate, not even of its validity period.
         if self.entry(peer.encoded).is_some() {
             return if self.lists.name(peer) { Err(CertificateError::Revoked.into()) } else { Ok(()) };
         }
@@ -104,7 +109,7 @@ impl Trust {
         search.extend(&[peer])
     }
 
-    /// `path` is valid, and ends with a trusted CA.
+    /// `path` must already be validated, and must end with a trusted CA.
     fn check_revocation(&self, path: &[&Certificate<'_>], waiting: Waiting) -> Result<(), Refusal> {
         let mut unlisted = Vec::new();
         for (certificate, issuer) in path.iter().zip(&path[1..]) {
@@ -112,12 +117,13 @@ impl Trust {
                 unlisted.push((certificate, issuer));
             }
         }
-        // Where the files have the list for the peer, they stand for all that the administrator wants checked.
+        // If a configured list covers the peer's certificate, assume that the files contain every list that the administrator wants
+        // checked, and download nothing.
         let is_peer_unlisted = unlisted.first().is_some_and(|(first, _)| first.encoded == path[0].encoded);
         let Some(downloads) = self.downloads.as_ref().filter(|_| is_peer_unlisted) else { return Ok(()) };
         let deadline = Instant::now() + crate::fetch::TIME_MAX + Duration::from_secs(1);
         loop {
-            // From the top: the URLs of a revoked CA are not followed.
+            // Start at the trusted CA, so that URLs chosen by a revoked CA are never fetched.
             let outcome = unlisted.iter().rev().try_for_each(|(one, issuer)| downloads.clear(one, issuer, waiting != Waiting::Never));
             if outcome != Err(Refusal::Pending) || waiting != Waiting::Blocking || Instant::now() > deadline {
                 return outcome;
@@ -127,7 +133,7 @@ impl Trust {
     }
 }
 
-/// A search in depth, by names. Signatures are checked only in a path that reaches the trust store.
+/// A depth-first search for a certification path, by issuer name. Signatures are verified only once a path reaches the trust store.
 struct Search<'a> {
     trust: &'a Trust,
     offered: &'a [Certificate<'a>],
@@ -137,7 +143,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Passes if `path`, which begins with the peer's certificate, is the start of a valid one.
+    /// Succeeds if `path`, which starts with the peer's certificate, can be extended to a valid path.
     fn extend(&mut self, path: &[&Certificate<'_>]) -> Result<(), Refusal> {
         let issuer = &path[path.len() - 1].issuer.parts;
         let mut refusal = Refusal::from(CertificateError::UnknownIssuer);

@@ -13,14 +13,14 @@ use crate::stores::User;
 use crate::trust::Waiting;
 use crate::verifier::{Verifier, check_host};
 
-/// Findings about stores that can be loaded. Each names key, file, cause and remedy.
+/// Problems with stores that loaded successfully. Each message gives the configuration key, file, cause and remedy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// The other members will refuse this one.
+    /// Problems that will make the other members reject this server.
     pub faults: Vec<Error>,
-    /// Some peers may refuse this server.
+    /// Problems that may make some peers reject this server.
     pub doubts: Vec<Error>,
-    /// There are probably peers that ZooKeeper accepts, and Paddock does not.
+    /// Signs that Paddock will reject some peers that ZooKeeper accepts.
     pub differences: Vec<Error>,
 }
 
@@ -51,7 +51,7 @@ impl Verdict {
         verdict
     }
 
-    /// The reason not to exchange the certificates with the verdict `old` for those with this one.
+    /// Returns the finding that makes these certificates worse than those with the verdict `old`, and so prevents their use.
     pub(crate) fn worse_than(&self, old: &Self) -> Option<&Error> {
         self.faults.first().or(self.doubts.first().filter(|_| old.doubts.is_empty())).filter(|_| old.faults.is_empty())
     }
@@ -72,7 +72,7 @@ impl Verdict {
     }
 }
 
-/// One own key, in one role.
+/// Validates one of this server's keys for one role.
 struct Trial<'a> {
     builder: &'a Builder,
     key: &'a OwnKey,
@@ -85,12 +85,12 @@ impl Trial<'_> {
     fn verify(&self, role: Role) -> Result<(), Refusal> {
         self.builder.stores.trust.note_holder(self.own.encoded);
         let verifier = self.builder.verifier(role, self.waiting);
-        // The clients of a port judge its host by stores of their own.
+        // On a client port, the clients verify the host name using their own trust stores, so skip that check here.
         let checks_host = verifier.checks_host && self.builder.user != User::Server;
         Verifier { checks_host, ..verifier }.verify(&self.key.certified.cert)
     }
 
-    /// The finding may pass with time, as when a certificate becomes valid or a distribution point answers again.
+    /// Creates a finding. It is marked as temporary, because a certificate can become valid or a distribution point can recover.
     fn finding(&self, text: &str) -> Error {
         let options = &self.builder.options;
         let path = options.key_store.as_ref().map(|store| store.path.clone()).unwrap_or_default();
@@ -99,7 +99,7 @@ impl Trial<'_> {
 
     fn as_member(&mut self, role: Role, hosts: &[String]) {
         let checked_hosts = hosts.iter().filter(|_| role == Role::Server && self.builder.options.verify_server_name);
-        // A member may name itself by the address for all interfaces.
+        // A member may use the wildcard address as its own host, which the certificate need not match.
         let mut names = checked_hosts.filter(|host| !parse_address(host).is_some_and(|address| address.is_unspecified()));
         let for_hosts = names.try_for_each(|host| server_name(host).map_or(Ok(()), |name| check_host(&self.own, &name)));
         for refusal in [self.verify(role).err(), for_hosts.err()].into_iter().flatten() {
@@ -119,13 +119,14 @@ impl Trial<'_> {
         }
     }
 
-    /// Where a trust store names members one by one, it need not have the member itself.
+    /// A trust store that lists individual member certificates need not contain this member's own certificate.
     fn may_be_trusted_elsewhere(&self) -> bool {
         let mut trusted = self.builder.stores.trust.entries.iter().filter_map(|entry| Certificate::parse(&entry.der));
         trusted.any(|other| self.own.is_self_issued() || (!other.is_ca() && other.subject.parts != self.own.issuer.parts))
     }
 
-    /// The CAs of the clients are not known, but if the trust store has the server's, then their certificates are probably like its own.
+    /// Checks the key for a client port. The clients' CAs are unknown, but if the trust store contains the server's CA, the client
+    /// certificates probably resemble the server's.
     fn as_server(&mut self) {
         let subject = &self.own.subject.text;
         let outcome = self.verify(Role::Server);
@@ -141,7 +142,7 @@ impl Trial<'_> {
         }
     }
 
-    /// rustls has no RSA-PSS keys in TLS 1.2, which the members of ZooKeeper 3.9 speak unless they are told otherwise.
+    /// rustls does not support RSA-PSS keys in TLS 1.2, which ZooKeeper 3.9 members use by default.
     fn check_version(&mut self) {
         let options = &self.builder.options;
         let names_tls13 = options.protocols.iter().chain(&options.protocol).any(|name| name.trim() == "TLSv1.3");

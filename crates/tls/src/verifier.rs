@@ -16,21 +16,21 @@ use crate::trust::{Trust, Waiting};
 
 type Proof = Result<HandshakeSignatureValid, Error>;
 
-/// Judges the peers that have one role.
+/// Verifies the certificates of either clients or servers, depending on `role`.
 #[derive(Clone, Debug)]
 pub struct Verifier {
     pub trust: Arc<Trust>,
     pub role: Role,
-    /// Whether the peer's host is compared with its certificate: here for a server, and by the caller for a client.
+    /// Whether the peer's host must match its certificate. This verifier checks a server's host, and the caller checks a client's.
     pub checks_host: bool,
     /// Whether a client must have a certificate.
     pub is_mandatory: bool,
-    /// With [`Waiting::ByCaller`] a handshake passes while a list is pending, and the caller must [`Verifier::verify`] after it.
+    /// With [`Waiting::ByCaller`], a handshake succeeds while a list is pending, so the caller must call [`Verifier::verify`] afterwards.
     pub waiting: Waiting,
 }
 
 impl Verifier {
-    /// Judges `chain`, which begins with the peer's certificate.
+    /// Verifies `chain`, which starts with the peer's certificate.
     pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), Refusal> {
         let (peer, offered) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
         self.verify_at(&parse(peer)?, offered, now())
@@ -55,7 +55,7 @@ impl Verifier {
         };
         let is_allowed = match scheme {
             Scheme::Pkcs1(_) => !is_tls13,
-            // In TLS 1.2 the name of a scheme does not fix the curve.
+            // In TLS 1.2, the signature scheme does not determine the curve.
             Scheme::Ecdsa(_) => !is_tls13 || kind == key.kind,
             Scheme::Pss(..) | Scheme::Ed25519 => kind == key.kind,
         };

@@ -1,7 +1,7 @@
 //! Java's JKS stores.
 //!
-//! All numbers are big endian: magic, version, count, the entries, then a SHA-1 digest of the password and all that. An entry is a tag, an
-//! alias, a time, and either an encrypted key with its chain or one trusted certificate.
+//! A file contains a magic number, a version, an entry count, the entries, and a SHA-1 digest of the password and all preceding bytes. An
+//! entry has a tag, an alias, a time, and either an encrypted key with its chain or one trusted certificate. Numbers are big-endian.
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
@@ -45,11 +45,11 @@ pub fn decode(bytes: &[u8], password: &Password<'_>, contents: &mut Contents) ->
         }
     }
     let expected = sha1(&[&password, DIGEST_SALT, &bytes[..bytes.len() - input.0.len()]]);
-    // Certificates are not encrypted, and keytool too reads them without a password.
+    // Certificates are not encrypted, so they can be read without a password, as with keytool.
     if input.take(DIGEST_BYTES).intact()? == expected || password.is_empty() { Ok(()) } else { Err(Fault::Password) }
 }
 
-/// The key lies between a salt and a digest. Each block of the key stream is the digest of the password and the block before.
+/// The encrypted key is stored between a salt and a digest. Each key stream block is the digest of the password and the previous block.
 fn decrypt_key(der: &[u8], password: &[u8]) -> Result<Vec<u8>, Fault> {
     let mut fields = Reader(der).sequence().intact()?;
     fields.identified().filter(|(oid, _)| oid == KEY_PROTECTOR).intact()?;

@@ -10,21 +10,21 @@ use crate::certificate::Certificate;
 use crate::crl::Crl;
 use password::Password;
 
-/// Rounds of key derivation that one file may ask for in all: some seconds. keytool asks for 350,000 at most for a key.
+/// The maximum total number of key derivation rounds for one file, which take a few seconds. keytool uses at most 350,000 per key.
 pub const ROUNDS_MAX: u32 = 10_000_000;
 
 /// Why a file or a key cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// There is nothing in it.
+    /// The file is empty, or contains only whitespace.
     Empty,
-    /// It has none of the formats.
+    /// The file is not in any supported format.
     UnknownFormat,
     /// The named part is malformed.
     Damaged(String),
-    /// It uses the named feature.
+    /// The file uses the named feature, which is not supported.
     Unsupported(String),
-    /// The password is wrong, which cannot be told from changed bytes.
+    /// The password is wrong or the file is corrupt. The two cases cannot be distinguished.
     Password,
     /// The password opens the store but not this key.
     KeyPassword,
@@ -41,7 +41,7 @@ impl<T> Intact<T> for Option<T> {
     }
 }
 
-/// Where in a store a certificate stands.
+/// Whether a certificate is a standalone entry, the leaf certificate of a key entry, or a later part of its chain.
 #[derive(Clone, Copy)]
 enum Place {
     Alone,
@@ -52,11 +52,12 @@ enum Place {
 /// What a file holds, in DER.
 #[derive(Default)]
 pub struct Contents {
-    /// Private keys: PKCS#8, PKCS#1 or SEC 1. One that does not open is no fault of the file, which may serve as a trust store.
+    /// Private keys in PKCS#8, PKCS#1 or SEC 1 format. A key that cannot be decrypted does not invalidate the file, which can still be used
+    /// as a trust store.
     pub keys: Vec<Result<Vec<u8>, Fault>>,
     /// All certificates.
     pub certificates: Vec<Vec<u8>>,
-    /// Those that count in a trust store. As in ZooKeeper, the certificate of a key entry does not, nor does the rest of its chain.
+    /// The certificates that are trusted if the file is a trust store. As in ZooKeeper, this excludes the whole chain of a key entry.
     pub trusted: Vec<Vec<u8>>,
     /// The first certificate of each key entry.
     pub of_keys: Vec<Vec<u8>>,
@@ -73,7 +74,7 @@ impl Contents {
             _ if bytes.trim_ascii().is_empty() => return Err(Fault::Empty),
             [0xfe, 0xed, 0xfe, 0xed, ..] => jks::decode(bytes, &password, &mut contents)?,
             [0xce, 0xce, 0xce, 0xce, ..] => return Err(Fault::Unsupported("the format JCEKS".to_owned())),
-            // The tag is also the digit 0, with which text may start.
+            // The SEQUENCE tag is also the ASCII digit 0, which can start a text file, so check the following bytes too.
             [SEQUENCE, 0x80..=0x84, ..] | [SEQUENCE, _, 2, 1, ..] => contents.decode_der(bytes, &mut password)?,
             _ => pem::decode(bytes, &mut password, &mut contents)?,
         }

@@ -19,12 +19,12 @@ const PBES1_MD5_DES: &str = "1.2.840.113549.1.5.3";
 /// Decrypts in CBC mode, given key, initialization vector and data. Returns the length without the padding.
 type Decrypt = fn(&[u8], &[u8], &mut [u8]) -> Option<usize>;
 
-/// A cipher and the bytes in its key.
+/// A decryption function and its key length in bytes.
 #[derive(Clone, Copy)]
 struct Cipher(Decrypt, usize);
 
 impl Cipher {
-    /// By OpenSSL's name, or by the identifier of the cipher or of a scheme that implies it.
+    /// Looks up a cipher by its OpenSSL name, its OID, or the OID of an encryption scheme that uses it.
     fn find(name: &str) -> Result<Self, Fault> {
         Ok(match name {
             "AES-128-CBC" | "2.16.840.1.101.3.4.1.2" => Self(decrypt_cbc::<aes::Aes128Dec>, 16),
@@ -42,7 +42,7 @@ impl Cipher {
     fn decrypt(self, key: &[u8], iv: &[u8], mut data: Vec<u8>) -> Result<Vec<u8>, Fault> {
         let length = self.0(&key[..self.1], iv, &mut data).ok_or(Fault::Password)?;
         data.truncate(length);
-        // One wrong password in 256 gives valid padding.
+        // One wrong password in 256 produces valid padding, so also check the structure of the plaintext.
         Reader(&data).take(SEQUENCE).filter(|whole| whole.encoded.len() == length).ok_or(Fault::Password)?;
         Ok(data)
     }
@@ -52,7 +52,7 @@ fn decrypt_cbc<C: BlockCipherDecrypt + KeyInit>(key: &[u8], iv: &[u8], data: &mu
     Some(cbc::Decryptor::<C>::new_from_slices(key, iv).ok()?.decrypt_padded::<Pkcs7>(data).ok()?.len())
 }
 
-/// What the key derivation of PKCS#12 is asked for.
+/// The kind of output that the PKCS#12 key derivation should produce.
 #[derive(Clone, Copy)]
 enum Material {
     Key = 1,
@@ -62,7 +62,7 @@ enum Material {
 
 pub struct Password<'a> {
     text: &'a str,
-    /// PKCS#12 ends a password with a zero character; for the empty one, writers disagree.
+    /// PKCS#12 terminates a password with a null character, but some implementations omit it if the password is empty.
     terminator: &'static [u8],
     rounds_left: u32,
 }
@@ -128,7 +128,7 @@ impl<'a> Password<'a> {
         cipher.decrypt(&key, iv.content(OCTET_STRING).intact()?, data)
     }
 
-    /// Decrypts a PEM block by its `DEK-Info` header, with the key of OpenSSL's `EVP_BytesToKey`.
+    /// Decrypts a PEM block as its `DEK-Info` header specifies. The key is derived as in OpenSSL's `EVP_BytesToKey`.
     pub fn decrypt_traditional(&self, info: &str, data: Vec<u8>) -> Result<Vec<u8>, Fault> {
         let (name, iv) = info.split_once(',').intact()?;
         let iv = from_hex(iv).intact()?;
@@ -162,7 +162,7 @@ impl<'a> Password<'a> {
         }
     }
 
-    /// RFC 7292, appendix B.2.
+    /// The PKCS#12 key derivation function (RFC 7292, appendix B.2).
     fn derive(&self, hash: &'static digest::Algorithm, material: Material, salt: &[u8], rounds: NonZeroU32, length: usize) -> Vec<u8> {
         let block = hash.block_len();
         let fill = |bytes: &[u8]| -> Vec<u8> { bytes.iter().copied().cycle().take(bytes.len().next_multiple_of(block)).collect() };

@@ -27,14 +27,14 @@ pub fn decode(mut fields: Reader<'_>, password: &mut Password<'_>, contents: &mu
             bag(&mut bags, password, contents)?;
         }
     }
-    // `openssl pkcs12 -export -nokeys` marks nothing.
+    // `openssl pkcs12 -export -nokeys` does not mark any certificate as trusted, so trust all of them.
     if contents.keys.is_empty() && contents.trusted.is_empty() {
         contents.trusted.clone_from(&contents.certificates);
     }
     Ok(())
 }
 
-/// The plain bytes of the next `ContentInfo`.
+/// Reads the next `ContentInfo`, and decrypts it if necessary.
 fn content(list: &mut Reader<'_>, password: &mut Password<'_>) -> Result<Vec<u8>, Fault> {
     let (kind, mut rest) = list.identified().intact()?;
     let mut value = rest.enter(CONTEXT).intact()?;

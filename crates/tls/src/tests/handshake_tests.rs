@@ -4,7 +4,7 @@ use rustls::sign::SingleCertAndKey;
 
 use super::*;
 
-/// Presents `key_store` to a side with the options `judge`: as client and as server, in both versions.
+/// Presents `key_store` to an endpoint with the options `judge`, both as client and as server, in TLS 1.2 and TLS 1.3.
 #[track_caller]
 fn assert_judged(folder: &Folder, key_store: &str, judge: &Options, expected: &str) {
     for version in ["TLSv1.2", "TLSv1.3"] {

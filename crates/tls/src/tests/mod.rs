@@ -1,4 +1,4 @@
-//! Tests with the files of keytool and openssl in `fixtures/`, whose scripts say what each is. Handshakes run in memory.
+//! Tests that use the keytool and openssl files in `fixtures/`. The scripts there describe each file. Handshakes run in memory.
 
 mod handshake_tests;
 mod name_tests;
@@ -27,7 +27,7 @@ impl Folder {
         folder
     }
 
-    /// Copies the files of one folder of fixtures. `NAME.pem` has key and chain, and also gives `NAME.key` and `NAME.crt`.
+    /// Copies one fixture directory. Each `NAME.pem` contains a key and a chain, from which `NAME.key` and `NAME.crt` are extracted.
     fn add(&self, fixtures: &str) {
         for file in files_of(fixtures) {
             let copy = self.0.path().join(file.file_name().expect("a name"));
@@ -49,7 +49,7 @@ impl Folder {
         fs::write(self.path(name), content).expect(name);
     }
 
-    /// Writes these files, one after the other, into `name`.
+    /// Concatenates the files `parts` into the file `name`.
     fn join(&self, name: &str, parts: &[&str]) {
         self.write(name, parts.iter().flat_map(|part| self.read(part)).collect::<Vec<_>>());
     }
@@ -73,7 +73,7 @@ fn files_of(fixtures: &str) -> Vec<PathBuf> {
     entries.map(|entry| entry.expect("readable").path()).filter(|path| path.is_file()).collect()
 }
 
-/// The client's side of a finished handshake with localhost, or the first complaint of either side.
+/// Runs a handshake for the name localhost. Returns the client's connection, or the first error on either side.
 fn handshake(server: &Tls, client: &Options) -> Result<Connection, String> {
     handshake_of(server.server(), client_config(client).expect("loads"))
 }

@@ -81,7 +81,8 @@ fn a_required_list_must_be_of_the_peers_ca() {
     }
 }
 
-/// Writes `NAME.pem`: the certificate `v1` with distribution points, signed by `signer`. No fixture can know their port.
+/// Writes `NAME.pem`, which is the certificate `v1` with added distribution points, signed by `signer`. It cannot be a fixture, because the
+/// port is known only at run time.
 fn issue_with_points(folder: &Folder, name: &str, signer: &str, points: &str) {
     const URI: u8 = 0x86;
     const DISTRIBUTION_POINTS: &[u8] = &[0x55, 0x1d, 0x1f];
@@ -104,7 +105,7 @@ fn issue_with_points(folder: &Folder, name: &str, signer: &str, points: &str) {
     folder.join(&format!("{name}.pem"), &["v1.key", "issued", &format!("{signer}.crt")]);
 }
 
-/// Answers `/NAME` with that file of `folder`, on loopback. Returns its URL.
+/// Serves the files in `folder` over HTTP on loopback. Returns the base URL.
 fn publish(folder: PathBuf) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));

@@ -1,4 +1,4 @@
-//! Formats of stores, messages about them, and renewal.
+//! Tests store formats, their error messages, and certificate renewal.
 
 use std::os::unix::fs::symlink;
 

@@ -64,7 +64,7 @@ fn a_renewal_that_members_would_refuse_is_not_taken() {
         assert_eq!(tls.refresh(), Refresh::Unchanged);
         assert_outcome(name, handshake_of(tls.server(), tls.client()), "accepted");
     }
-    // The last step takes trust away from the member itself, which must be possible.
+    // After the last step, the member no longer trusts its own certificate. Such a change must be accepted.
     for step in [&["ca.crt", "other.crt"][..], &["ca.crt"]] {
         folder.join("trusted", step);
         assert_eq!(tls.refresh(), Refresh::Renewed, "{step:?}");
