@@ -17,7 +17,7 @@ use crate::{Error, ErrorKind, Options, Result, TOKEN_BYTES_MAX, bail, clock, kdc
 /// The service that ZooKeeper's clients ask for by default.
 const CLIENT_SERVICE: &str = "zookeeper";
 
-/// One for all ports, which may share a key. When full it takes about 12 MB.
+/// Shared by all ports, because they may use the same key. A full cache uses about 12 MB.
 static REPLAY_CACHE: Mutex<ReplayCache> = Mutex::new(ReplayCache::new(250_000));
 
 /// Checks the tickets of clients with the keys of a keytab.
@@ -29,11 +29,11 @@ pub struct Acceptor {
     enctypes: Vec<Enctype>,
 }
 
-/// The principals for which an acceptor takes tickets.
+/// The service principals whose tickets an acceptor accepts.
 enum Names {
     One(Principal),
-    /// This service on every host. A keytab may also have the keys of other services, whose tickets must not log in here: RFC 4752,
-    /// section 3.2.
+    /// This service on any host. The keytab may also contain keys of other services, whose tickets must be rejected (RFC 4752,
+    /// section 3.2).
     Service(String),
 }
 
@@ -103,7 +103,7 @@ impl Acceptor {
         Self::for_service(options, CLIENT_SERVICE)
     }
 
-    /// The same with another service for the principal `*`. A keytab with the keys of a single service overrides it.
+    /// Like `new`, but the principal `*` stands for `service`. If the keytab has keys of only one service, `*` stands for that service.
     pub fn for_service(options: &Options, service: &str) -> Result<Self> {
         let Some(name) = options.principal.as_deref().filter(|_| options.use_keytab) else {
             bail!("a server needs its Kerberos key; set useKeyTab=true, keyTab and principal");
@@ -114,7 +114,7 @@ impl Acceptor {
         Ok(Self { clock_skew: config.seconds("clockskew", 300)?, enctypes: config.enctypes()?, config, keytab, names })
     }
 
-    /// The default realm of the flags or krb5.conf, or else the realm of the own principal.
+    /// The default realm from the JVM flags or krb5.conf. Falls back to the realm of the server's principal.
     pub fn default_realm(&self) -> Option<&str> {
         match &self.names {
             Names::One(principal) => self.config.default_realm().or(Some(&principal.realm)),
@@ -122,7 +122,8 @@ impl Acceptor {
         }
     }
 
-    /// Describes the own keys of types that Java can use and Paddock cannot. The KDC may issue tickets with them.
+    /// Returns a warning if the server has keys with encryption types that Java supports but Paddock does not. The KDC may use such a key
+    /// to issue tickets.
     pub fn key_warning(&self) -> Option<String> {
         let warning = self.keytab.with(|keytab| {
             let own = || keytab.entries.iter().filter(|entry| self.names.contains(&entry.principal));
@@ -141,8 +142,8 @@ impl Acceptor {
         warning.ok().flatten()
     }
 
-    /// Logs in at the KDC with an own key, gets a ticket for the same principal, and decrypts it. This shows whether the tickets that
-    /// clients get can be accepted. Returns the principal.
+    /// Tests whether the tickets that the KDC issues to clients can be accepted. Authenticates to the KDC with the server's key, requests a
+    /// ticket for the same principal, and decrypts it. Returns the principal.
     pub fn try_own_ticket(&self) -> Result<String> {
         let credential = self.keytab.with(|keytab| {
             let Some(own) = keytab.entries.iter().map(|entry| &entry.principal).find(|principal| self.names.contains(principal)) else {
@@ -156,12 +157,12 @@ impl Acceptor {
         Ok(request.service.to_string())
     }
 
-    /// Begins an exchange, in which the client speaks first.
+    /// Starts an exchange. The client sends the first token.
     pub fn start(self: &Arc<Self>) -> ServerExchange {
         ServerExchange { acceptor: self.clone(), state: State::New }
     }
 
-    /// Also returns the token with the AP-REP, if the client asks for mutual authentication.
+    /// Validates the client's first token. Returns the security context, and an AP-REP token if the client requests mutual authentication.
     fn accept(&self, token: &[u8]) -> Result<(Context, Option<Vec<u8>>)> {
         let Some(request) = gss::context_message(gss::AP_REQUEST, token).and_then(ApRequest::decode) else {
             bail!("the first token is not a Kerberos request; check that the client uses GSSAPI and has a ticket");
@@ -210,7 +211,8 @@ impl Acceptor {
     }
 }
 
-/// Compares names and times. Transited realms are left to the KDC and addresses are ignored, as in Java.
+/// Validates the names and times in a ticket and its authenticator. As in Java, transited realms are left to the KDC, and addresses are
+/// ignored.
 pub fn check(ticket: &Ticket, authenticator: &Authenticator, now: i64, clock_skew: i64) -> Result<()> {
     let (client, here) = (&ticket.client, clock::text(now));
     if authenticator.client != *client {
@@ -236,7 +238,7 @@ pub fn check(ticket: &Ticket, authenticator: &Authenticator, now: i64, clock_ske
 }
 
 impl ServerExchange {
-    /// Takes the client's next token.
+    /// Processes the client's next token.
     pub fn step(&mut self, token: &[u8]) -> Result<ServerStep> {
         let context = match std::mem::replace(&mut self.state, State::Ended) {
             _ if token.len() > TOKEN_BYTES_MAX => bail!("a Kerberos token of {} bytes exceeds the limit of {TOKEN_BYTES_MAX}", token.len()),

@@ -1,4 +1,4 @@
-//! krb5.conf: realms, their KDCs, and the few defaults that matter here. Where a key is repeated, the first value counts.
+//! Parses krb5.conf for realms, their KDCs, and the few defaults that this crate uses. If a key is repeated, the first value wins.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,19 +7,19 @@ use crate::crypto::Enctype;
 use crate::principal::Principal;
 use crate::{Error, Options, Result, bail, files};
 
-/// Ends files that include each other.
+/// Limits the number of files read, which stops include cycles.
 const FILES_MAX: usize = 100;
 const DEPTH_MAX: usize = 8;
-/// Every relation holds a copy of the names above it.
+/// Bounds memory use, because each relation stores a copy of the names of its enclosing sections.
 const NAME_BYTES_MAX: usize = 255;
 const RELATIONS_MAX: usize = 50_000;
 /// Java's defaults of `kdc_timeout` and `max_retries`.
 const KDC_TIMEOUT_MS: u32 = 30_000;
 const KDC_ATTEMPTS: u32 = 3;
-/// Heimdal reads a `kdc_timeout` without a unit as seconds, so a shared file may have a number like 3.
+/// The lower bound for `kdc_timeout`. Heimdal reads a value without a unit as seconds, so a shared file may contain a number such as 3.
 const KDC_TIMEOUT_MS_MIN: u32 = 1000;
 
-/// How long one KDC is waited for.
+/// The timeout per attempt, and the number of attempts, for one KDC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
     pub each: Duration,
@@ -30,7 +30,7 @@ pub struct Timeouts {
 pub struct Config {
     /// The file names, for messages.
     pub source: String,
-    /// Section, subsections and key; the value.
+    /// The path of each relation (section, subsections and key), and its value.
     relations: Vec<(Vec<String>, String)>,
     files_read: usize,
     flag_realm: Option<String>,
@@ -38,7 +38,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// krb5.conf with the JVM flags, which make the file optional.
+    /// Loads krb5.conf and applies the JVM's realm flags. The file is optional if those flags are set.
     pub fn of(options: &Options) -> Result<Self> {
         let path = options.krb5_conf.as_deref();
         let Some(flags) = &options.realm_flags else { return Self::load(path) };
@@ -49,7 +49,7 @@ impl Config {
         Ok(Self { flag_realm: Some(flags.realm.clone()), flag_kdcs: split_flag(&flags.kdcs), ..config })
     }
 
-    /// A file that was not named by `path` may be missing: an acceptor can work without one.
+    /// Loads `path`, or else the default files. The default files may be missing, because an acceptor works without them.
     pub fn load(path: Option<&Path>) -> Result<Self> {
         let defaults = std::env::var("KRB5_CONFIG").unwrap_or_else(|_| "/etc/krb5.conf".into());
         let mut config = Self { source: path.map_or(defaults.clone(), |path| path.display().to_string()), ..Self::default() };
@@ -96,7 +96,7 @@ impl Config {
             } else if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
                 scope = vec![section.trim().to_ascii_lowercase()];
             } else if scope.is_empty() {
-                // MIT Kerberos and Java ignore all before the first section.
+                // MIT Kerberos and Java ignore everything before the first section.
             } else if line.starts_with('}') && scope.len() > 1 {
                 scope.pop();
             } else if let Some((key, value)) = line.split_once('=') {
@@ -164,7 +164,7 @@ impl Config {
         Error::new(format!("{} names no KDC for the realm {realm}, and {dns}; {remedy}", self.source))
     }
 
-    /// As in Java: the realm's value, else that of `[libdefaults]`. One that is no positive number is ignored.
+    /// As in Java, the realm's values override those in `[libdefaults]`. A value that is not a positive number is ignored.
     pub fn timeouts(&self, realm: &str) -> Timeouts {
         let read = |key, parse: fn(&str) -> Option<u32>| {
             let texts = [self.values(&["realms", realm, key]).first().copied(), self.libdefault(key)];
@@ -180,7 +180,7 @@ impl Config {
         }
     }
 
-    /// By the longest match in `[domain_realm]`.
+    /// Returns the realm of the longest match for `host` in `[domain_realm]`.
     pub fn realm_of_host(&self, host: &str) -> Option<&str> {
         let domains = host.match_indices('.').flat_map(|(at, _)| [&host[at..], &host[at + 1..]]);
         std::iter::once(host).chain(domains).find_map(|name| self.values(&["domain_realm", name]).first().copied())
@@ -198,14 +198,14 @@ impl Config {
         Ok(principal)
     }
 
-    /// A duration of `[libdefaults]`.
+    /// Reads a duration from `[libdefaults]`, in seconds.
     pub fn seconds(&self, key: &str, default: i64) -> Result<i64> {
         let Some(text) = self.libdefault(key) else { return Ok(default) };
         let invalid = || Error::new(format!("{}: {key} = {text} is not a duration; write it like 300, 5m or 24h", self.source));
         parse_duration(text).map(i64::from).ok_or_else(invalid)
     }
 
-    /// The supported types among `permitted_enctypes`; at least one.
+    /// Returns the supported types in `permitted_enctypes`. Fails if there are none.
     pub fn enctypes(&self) -> Result<Vec<Enctype>> {
         let mut permitted = Vec::new();
         for word in self.libdefault("permitted_enctypes").unwrap_or("default").to_ascii_lowercase().split([' ', '\t', ',']) {
@@ -225,7 +225,8 @@ impl Config {
     }
 }
 
-/// Java splits the flag at colons, and so has no room for a port. Here a number is the port of the host before it.
+/// Splits the value of `java.security.krb5.kdc`. Java splits it at colons, and so cannot express a port. This function treats a number as
+/// the port of the preceding host.
 pub fn split_flag(text: &str) -> Vec<String> {
     let mut kdcs: Vec<String> = Vec::new();
     for part in text.split([':', ' ', '\t', ',']).filter(|part| !part.is_empty()) {
@@ -241,7 +242,7 @@ fn without_comment(value: &str) -> &str {
     value.match_indices(['#', ';']).map(|(at, _)| &value[..at]).find(|before| before.ends_with([' ', '\t'])).unwrap_or(value)
 }
 
-/// `300`, `h:m[:s]` or `1d 2h 3m 4s`.
+/// Parses `300`, `h:m[:s]` or `1d 2h 3m 4s` into seconds.
 fn parse_duration(text: &str) -> Option<u32> {
     let add = |sum: u32, count: &str, unit: u32| sum.checked_add(count.trim().parse::<u32>().ok()?.checked_mul(unit)?);
     if text.contains(':') {

@@ -55,7 +55,7 @@ impl Enctype {
         matches!(number, 1..=3 | 16 | 23 | 24)
     }
 
-    /// The number of a type that is not supported, with its cipher.
+    /// Formats an unsupported type for messages: its number, and its cipher if known.
     pub fn label(number: i64) -> String {
         match number {
             1..=3 | 16 => format!("{number} (DES)"),
@@ -109,7 +109,7 @@ impl Enctype {
     }
 }
 
-/// A key of the length that its type demands. Without `Debug`, so that it cannot reach a log.
+/// A key with the correct length for its type. It does not implement `Debug`, so that it cannot be logged.
 #[derive(Clone)]
 pub struct Key {
     enctype: Enctype,
@@ -215,7 +215,7 @@ pub fn n_fold(input: &[u8]) -> Block {
     sum.to_be_bytes()
 }
 
-/// `other` is padded with zeros.
+/// XORs `block` with `other`, which is padded with zeros if it is shorter.
 fn xor(mut block: Block, other: &[u8]) -> Block {
     block.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
     block

@@ -82,7 +82,7 @@ pub fn list(members: &[Vec<u8>]) -> Vec<u8> {
     encode(SEQUENCE, &[&members.concat()])
 }
 
-/// Fields whose encoding is empty are left out.
+/// Encodes a sequence of numbered fields, omitting those whose encoding is empty.
 pub fn sequence(fields: &[(u8, Vec<u8>)]) -> Vec<u8> {
     let present = fields.iter().filter(|(_, value)| !value.is_empty());
     list(&present.map(|(number, value)| encode(CONTEXT + number, &[value])).collect::<Vec<_>>())

@@ -12,9 +12,9 @@ use hickory_proto::rr::{Name, RData, RecordType};
 use crate::{Error, Result, crypto, files, socket};
 
 const PORT: u16 = 53;
-/// The C library uses no more either.
+/// The same limit as in the C library's resolver.
 const NAME_SERVERS_MAX: usize = 3;
-/// For each name server, in the first and the second round.
+/// The timeout per name server, in the first and the second round of queries.
 const TIMEOUTS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(5)];
 const TCP_LENGTH_BYTES: usize = 2;
 
@@ -24,14 +24,15 @@ pub fn system_name_servers() -> Vec<SocketAddr> {
     name_servers(&String::from_utf8_lossy(&bytes))
 }
 
-/// The addresses in the text of resolv.conf. Without any, the name server is on this host.
+/// Parses the name server addresses in resolv.conf. Defaults to localhost if there are none.
 pub fn name_servers(text: &str) -> Vec<SocketAddr> {
     let address = |line: &str| line.strip_prefix("nameserver")?.trim_start().split([' ', '\t', '#', ';']).next()?.parse().ok();
     let servers: Vec<_> = text.lines().filter_map(address).map(|ip| SocketAddr::new(ip, PORT)).take(NAME_SERVERS_MAX).collect();
     if servers.is_empty() { vec![(Ipv4Addr::LOCALHOST, PORT).into()] } else { servers }
 }
 
-/// The KDCs as `host:port`, in the order in which to ask them. Like Java, it reads the records of TCP only if there are none of UDP.
+/// Returns the KDCs as `host:port`, in the order in which to try them. As in Java, `_tcp` records are used only if there are no `_udp`
+/// records.
 pub fn kdcs(name_servers: &[SocketAddr], realm: &str) -> Result<Vec<String>> {
     for protocol in ["_udp", "_tcp"] {
         // Not every realm is a domain name.
@@ -69,14 +70,14 @@ fn look_up(name_servers: &[SocketAddr], query: &Message) -> std::result::Result<
 fn ask(server: SocketAddr, query: &Message, timeout: Duration) -> io::Result<Vec<SRV>> {
     let request = query.to_vec().map_err(|error| io::Error::other(error.to_string()))?;
     let mut reply = socket::over_udp(server, &request, timeout)?;
-    // The bit TC. A truncated reply may end within a record, so it is not decoded.
+    // Test the TC (truncated) bit directly, because a truncated reply may end in the middle of a record and fail to decode.
     if reply.get(2).is_some_and(|flags| flags & 2 != 0) {
         reply = socket::over_tcp(server, TCP_LENGTH_BYTES, &request, timeout)?;
     }
     read_reply(query, &reply)
 }
 
-/// The SRV records of the answer, which an alias may have led to another name.
+/// Returns the SRV records in `reply`. Their names are not checked, because a CNAME may have redirected the query.
 pub fn read_reply(query: &Message, reply: &[u8]) -> io::Result<Vec<SRV>> {
     let reply = Message::from_vec(reply).map_err(|_| io::Error::other("the reply is malformed"))?;
     if reply.metadata.message_type != MessageType::Response || reply.metadata.id != query.metadata.id || reply.queries != query.queries {
@@ -89,7 +90,7 @@ pub fn read_reply(query: &Message, reply: &[u8]) -> io::Result<Vec<SRV>> {
     Ok(reply.answers.into_iter().filter_map(|record| if let RData::SRV(srv) = record.data { Some(srv) } else { None }).collect())
 }
 
-/// Lowest priority first. Within a priority the chance to come first follows the weight. The target `.` means that there is no KDC.
+/// Sorts records by ascending priority, and by weighted random choice within a priority. Drops the target `.`, which means "no KDC".
 pub fn in_order(records: Vec<SRV>) -> Result<Vec<String>> {
     let mut ranked = Vec::new();
     for record in records.into_iter().filter(|record| !record.target.is_root()) {
@@ -98,6 +99,6 @@ pub fn in_order(records: Vec<SRV>) -> Result<Vec<String>> {
         ranked.push((-uniform.ln() / f64::from(record.weight), record));
     }
     ranked.sort_by(|(key, record), (other_key, other)| record.priority.cmp(&other.priority).then(key.total_cmp(other_key)));
-    // With the final dot, a name would not be found in /etc/hosts.
+    // Remove the trailing dot, because /etc/hosts would not match a name that has one.
     Ok(ranked.iter().map(|(_, record)| format!("{}:{}", record.target.to_ascii().trim_end_matches('.'), record.port)).collect())
 }

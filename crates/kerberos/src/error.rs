@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Messages quote names that a peer chose.
+/// Limits the message length, because messages quote names that a peer chose.
 const CHARACTERS_MAX: usize = 2000;
 
 /// A failure with its cause and remedy, displayed as one line without secrets.

@@ -1,4 +1,4 @@
-//! Bounded reading of Kerberos' files, and the principals in the binary ones.
+//! Reads Kerberos files with a size limit, and decodes the principals in keytabs and ticket caches.
 
 use std::fs;
 use std::io::{self, Read};

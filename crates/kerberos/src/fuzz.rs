@@ -1,4 +1,5 @@
-//! The fuzz target `kerberos`. It is inside the crate to reach the decoders of decrypted parts, which no mutated ciphertext would.
+//! The fuzz target `kerberos`. It is inside the crate so that it can call the decoders for decrypted data directly, which mutated
+//! ciphertext would never reach.
 
 use std::path::Path;
 
@@ -16,7 +17,7 @@ use crate::{acceptor, dns, ticket_cache};
 
 /// Gives the input to every decoder. Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    // Where two messages belong together, the second follows the first.
+    // For decoders that need two messages, the second message starts after the input's first ASN.1 element.
     let mut second = paddock_tls::asn1::Reader(data);
     second.any();
     messages(data, second.0);
@@ -51,7 +52,7 @@ fn messages(first: &[u8], second: &[u8]) {
     }
 }
 
-/// The query is made to fit the reply, so that its records are reached.
+/// Builds a query that matches the reply, so that the reply passes validation and its records are processed.
 fn dns_reply(reply: &[u8]) {
     let mut query = Message::new(0, MessageType::Query, OpCode::Query);
     if let Ok(decoded) = Message::from_vec(reply) {

@@ -17,7 +17,7 @@ pub const CHECKSUM: Typed = (0x8003, &[16, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0
 /// The bit for "no security layer", and a buffer size of 0: RFC 4752, section 3.3.
 pub const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
 
-/// Who sends a wrap token; the number is its flag.
+/// The sender of a wrap token. The discriminant is the value of the token's direction flag.
 #[derive(Clone, Copy)]
 pub enum Sender {
     Initiator = 0,
@@ -49,8 +49,8 @@ pub fn wrap(key: &Key, sender: Sender, sequence: u32, data: &[u8]) -> Vec<u8> {
     [&header, data, &checksum].concat()
 }
 
-/// The data of a genuine wrap token. Its sequence number is not compared: each side sends a single token, and implementations
-/// disagree on the acceptor's first number.
+/// Verifies a wrap token and returns its data. The sequence number is not checked, because each side sends only one token, and
+/// implementations disagree on the acceptor's first number.
 pub fn unwrap(key: &Key, sender: Sender, token: &[u8]) -> Option<Vec<u8>> {
     let (header, body) = token.split_first_chunk::<16>()?;
     let (mut header, mut body) = (*header, body.to_vec());

@@ -1,6 +1,7 @@
 //! The client's side of GSSAPI (RFC 4752, section 3.1), and its service tickets.
 //!
-//! Like Java's client it asks for no AP-REP. The server still proves its identity: it signs its offer with a new subkey.
+//! Like Java's client, this client does not request an AP-REP. The server still proves its identity, by signing its security layer offer
+//! with the client's new subkey.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ pub struct Initiator {
     tickets: Mutex<BTreeMap<Principal, Arc<Slot>>>,
 }
 
-/// The ticket for one service. All connections share one request to the KDC, which runs on a thread and outlasts those that give up.
+/// The cached ticket for one service. All connections share one KDC request, which runs on its own thread and continues after they time
+/// out.
 #[derive(Default)]
 struct Slot {
     state: Mutex<SlotState>,
@@ -40,7 +42,7 @@ struct SlotState {
     ticket: Option<Arc<ServiceTicket>>,
     retry_time: i64,
     is_requested: bool,
-    /// Of the last request that ended.
+    /// The error of the last completed request, if it failed.
     failure: Option<Error>,
 }
 
@@ -52,7 +54,7 @@ impl SlotState {
 
 struct ServiceTicket {
     credential: Credential,
-    /// An exchange broke off. The server's key may have changed, so a new ticket is tried.
+    /// Set if an exchange was aborted. The server's key may have changed, so the next connection tries to get a new ticket.
     refused: AtomicBool,
 }
 
@@ -65,7 +67,7 @@ pub struct ClientExchange {
 }
 
 impl Initiator {
-    /// Reads the files. Without a keytab, a thread renews the ticket of the cache until the initiator is dropped.
+    /// Reads krb5.conf and the credentials. If there is no keytab, a thread renews the cached ticket until the initiator is dropped.
     pub fn new(options: &Options) -> Result<Self> {
         Ok(Self { login: Login::new(options)?, tickets: Mutex::default() })
     }
@@ -80,7 +82,7 @@ impl Initiator {
         self.start_before(service, None)
     }
 
-    /// The same, but it does not wait for the KDC beyond `deadline`. A ticket that arrives later serves the next call.
+    /// Like `start`, but waits for the KDC only until `deadline`. A ticket that arrives later is kept for the next call.
     pub fn start_before(&self, service: &str, deadline: Option<Instant>) -> Result<(ClientExchange, Vec<u8>)> {
         let ticket = self.ticket(&self.service_principal(service)?, deadline)?;
         let credential = &ticket.credential;
@@ -136,7 +138,7 @@ impl Initiator {
             state.retry_time = clock::now() + RETRY_SECONDS;
             return Ok(ticket);
         }
-        // An earlier request that no KDC answered has the details that the open one still lacks.
+        // If the request is still running, report an earlier "KDC unreachable" error, which has more detail than a plain timeout.
         let failure = state.failure.clone().filter(|failure| !state.is_requested || failure.is_kdc_unreachable());
         Err(failure.unwrap_or_else(|| Error::kdc_unreachable(&service.realm, "has answered in time; check the KDCs and the network")))
     }

@@ -8,7 +8,7 @@ use crate::messages::{ApRequest, Authenticator, Credential, EncryptedData, VERSI
 use crate::principal::Principal;
 use crate::{Error, ErrorKind, Result, bail, clock, transport};
 
-// Application tags. That of a reply follows that of its request.
+// ASN.1 application tags. A reply's tag is its request's tag plus one.
 pub const AS_REQ: u8 = 10;
 pub const TGS_REQ: u8 = 12;
 const ENC_AS_REP_PART: u8 = 25;
@@ -22,7 +22,7 @@ const PREAUTH_REQUIRED: i64 = 25;
 
 const RENEWABLE: u32 = der::flag(8);
 const RENEW: u32 = der::flag(30);
-/// Realms on the way from a client's to a service's.
+/// The maximum number of realms on the trust path from a client to a service.
 const HOPS_MAX: usize = 8;
 
 /// Gets a ticket-granting ticket with the client's key.
@@ -31,7 +31,8 @@ pub fn log_in(config: &Config, keytab: &Keytab, client: &Principal) -> Result<Cr
     let newest =
         |enctype: i64| keys.iter().find(|(version, key)| *version == keys[0].0 && key.enctype() as i64 == enctype).map(|one| one.1);
     let mut enctypes = config.enctypes()?;
-    // The KDC encrypts its reply with the first type that the client has. The others remain as a choice for the session key.
+    // List the types in the keytab first, because the KDC encrypts its reply with the first type for which the client has a key. The other
+    // types remain available for the session key.
     enctypes.sort_by_key(|enctype| newest(*enctype as i64).is_none());
     let service = Principal::ticket_granting(&client.realm, &client.realm);
     let request = Request { kind: AS_REQ, client, service: &service, nonce: crypto::random_number()? };
@@ -81,11 +82,12 @@ fn malformed_reply() -> Error {
     Error::malformed("the reply of the KDC")
 }
 
-/// Why a reply says nothing about the request, so that another KDC has to be asked. The codes are those of RFC 4120, section 7.5.9.
+/// Returns a reason if `reply` neither grants nor denies the request, so that another KDC must be tried. The error codes are from RFC 4120,
+/// section 7.5.9.
 pub fn why_no_answer(reply: &[u8]) -> Option<&'static str> {
     match Fields::message(KRB_ERROR, reply).and_then(|error| error.integer(6)) {
         Some(29) => Some("the service is not available, Kerberos error 29"),
-        // A slow KDC gets a request over both protocols, and may refuse the second copy before it answers the first.
+        // A slow KDC receives the request over both TCP and UDP, and may reject the second copy before it answers the first.
         Some(34) => Some("the KDC rejected the request as a replay, Kerberos error 34"),
         Some(52) => Some("the reply is too large for UDP, so TCP has to reach the KDC"),
         Some(_) => None,
@@ -94,7 +96,7 @@ pub fn why_no_answer(reply: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// If the KDC demands preauthentication, the types of keys that it accepts for it.
+/// If the KDC requires preauthentication, returns the encryption types that it accepts for it.
 pub fn preauthentication_enctypes(reply: &[u8]) -> Option<Vec<i64>> {
     let error = Fields::message(KRB_ERROR, reply).filter(|error| error.integer(6) == Some(PREAUTH_REQUIRED))?;
     let methods = Fields::list(error.octets(12).unwrap_or_default()).filter(|method| method.integer(1) == Some(PA_ETYPE_INFO2));
@@ -143,7 +145,7 @@ impl Request<'_> {
         // KDCs use either tag in either reply: RFC 4120, section 5.4.2.
         let part = Fields::message(ENC_TGS_REP_PART, &part).or(Fields::message(ENC_AS_REP_PART, &part)).ok_or_else(malformed_reply)?;
         let credential = decode_credential(reply, part).ok_or_else(malformed_reply)?;
-        // In place of a ticket for a distant realm, a KDC may give one for a realm on the way.
+        // Instead of a ticket for the requested realm, a KDC may return one for an intermediate realm on the trust path.
         let on_the_way =
             self.service.granting_realm().is_some_and(|realm| realm != self.service.realm) && credential.service.granting_realm().is_some();
         let names_match = credential.client.eq_ignore_case(self.client) && (on_the_way || credential.service.eq_ignore_case(self.service));

@@ -38,7 +38,7 @@ impl Keytab {
         Ok(Self { path: path.into(), entries })
     }
 
-    /// The usable keys of a principal with their versions, highest first; at least one.
+    /// Returns the usable keys of a principal with their versions, highest version first. Fails if there are none.
     pub fn keys(&self, principal: &Principal) -> Result<Vec<(u32, &Key)>> {
         let path = self.path.display();
         let own: Vec<_> = self.entries.iter().filter(|entry| entry.principal.eq_ignore_case(principal)).collect();
@@ -85,7 +85,7 @@ impl Keytab {
     }
 }
 
-/// A list for a message.
+/// Formats `texts` as a comma-separated list for a message, and abbreviates a long list.
 pub fn distinct(texts: BTreeSet<String>) -> String {
     const SHOWN_MAX: usize = 12;
     let more = if texts.len() > SHOWN_MAX { format!(" and {} more", texts.len() - SHOWN_MAX) } else { String::new() };
@@ -110,7 +110,7 @@ fn decode_entries(bytes: &[u8]) -> Option<Vec<Entry>> {
     Some(entries)
 }
 
-/// Inode, size and time of change.
+/// A file's inode, size and ctime, used to detect changes.
 type Stamp = (u64, u64, i64);
 
 /// A keytab that is read again when its file changes.
@@ -141,7 +141,7 @@ impl KeytabFile {
 
     fn current(&self) -> (Arc<Keytab>, Option<Error>) {
         let (known, keytab) = &mut *self.0.lock();
-        // A file that has just changed can change again within the same second, so it gets no stamp yet.
+        // Do not record the stamp of a recently changed file, because a second change within the same second would go unnoticed.
         let settled = keytab.path.metadata().ok().filter(|file| file.ctime().abs_diff(clock::now()) > 2);
         let stamp = settled.map(|file| (file.ino(), file.size(), file.ctime()));
         if stamp.is_none() || stamp != *known {

@@ -35,24 +35,24 @@ pub use error::{Error, ErrorKind};
 pub use initiator::{ClientExchange, Initiator};
 pub use name_rules::NameRules;
 
-/// The largest token, bytes. Tickets of Active Directory list the user's groups, and exceed 64 KiB.
+/// The maximum token size in bytes. Active Directory tickets list the user's groups, and can exceed 64 KiB.
 pub const TOKEN_BYTES_MAX: usize = 128 << 10;
 
 /// The options of Java's `Krb5LoginModule`, and the JVM flags that it reads.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The own name; the realm may be left out. For an acceptor, `service/*` stands for that service on every host in the keytab, and
-    /// `*` for the same with the usual service.
+    /// The local principal, with an optional realm. For an acceptor, `service/*` matches that service on every host in the keytab, and `*`
+    /// does the same for the default service.
     pub principal: Option<String>,
-    /// Default: `KRB5_KTNAME`, `default_keytab_name` of krb5.conf, `/etc/krb5.keytab`.
+    /// The keytab file. Defaults to `KRB5_KTNAME`, then `default_keytab_name` in krb5.conf, then `/etc/krb5.keytab`.
     pub keytab: Option<PathBuf>,
     /// Whether keys are read from the keytab.
     pub use_keytab: bool,
-    /// Default: `KRB5CCNAME`, a file that `default_ccache_name` of krb5.conf names, `/tmp/krb5cc_UID`.
+    /// The ticket cache. Defaults to `KRB5CCNAME`, then `default_ccache_name` in krb5.conf if it is a file, then `/tmp/krb5cc_UID`.
     pub ticket_cache: Option<PathBuf>,
     /// Whether the ticket cache is tried, before the keytab.
     pub use_ticket_cache: bool,
-    /// Default: `KRB5_CONFIG`, `/etc/krb5.conf`.
+    /// The Kerberos configuration file. Defaults to `KRB5_CONFIG`, then `/etc/krb5.conf`.
     pub krb5_conf: Option<PathBuf>,
     /// A default realm and its KDCs, which override those of krb5.conf.
     pub realm_flags: Option<RealmFlags>,

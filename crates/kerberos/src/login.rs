@@ -13,9 +13,9 @@ use crate::messages::Credential;
 use crate::principal::Principal;
 use crate::{Error, Options, Result, bail, clock, kdc, ticket_cache};
 
-/// How often the ticket cache is read, at least.
+/// The maximum interval between reads of the ticket cache.
 const POLL_SECONDS: i64 = 60;
-/// How long a TGT that the keytab gave is used for further services. Connections to all members then need one login.
+/// How long a TGT obtained with the keytab is reused, so that connecting to all members needs only one authentication to the KDC.
 const REUSE_SECONDS: i64 = 60;
 
 pub struct Login {
@@ -23,9 +23,9 @@ pub struct Login {
     pub principal: Principal,
     keytab: Option<KeytabFile>,
     ticket_cache: Option<PathBuf>,
-    /// The cache's ticket after its last renewal. The file is the user's and is not written.
+    /// The most recently renewed TGT. It is kept in memory, because the cache file belongs to the user and is never written.
     renewed: Mutex<Option<Credential>>,
-    /// The last TGT that the keytab gave, and the time until which it is used.
+    /// The last TGT obtained with the keytab, and the time until which it may be reused.
     recent: Mutex<Option<(Credential, i64)>>,
 }
 
@@ -47,7 +47,7 @@ impl Login {
             opened => opened?,
         };
         let login = Arc::new(Self { config, principal, keytab, ticket_cache, renewed: Mutex::new(None), recent: Mutex::new(None) });
-        // A keytab gives a new ticket at any time, but a ticket can be renewed only before it expires.
+        // Without a keytab there is no way to get a new TGT, so a thread must renew the cached one before it expires.
         if let (None, Some(path)) = (&login.keytab, login.ticket_cache.clone()) {
             let login = Arc::downgrade(&login);
             let started = thread::Builder::new().name("kerberos-renew".into()).spawn(move || keep_renewing(&login, &path));
@@ -65,7 +65,7 @@ impl Login {
     }
 
     pub fn service_ticket(&self, service: &Principal) -> Result<Credential> {
-        // The TGT may be the reason for a failure.
+        // Discard the TGT after a failure, because it may be the cause.
         kdc::service_ticket(&self.config, self.tgt()?, service).inspect_err(|_| *self.recent.lock() = None)
     }
 

@@ -49,7 +49,7 @@ impl<'a> EncryptedData<'a> {
     }
 }
 
-/// A ticket with what its client knows about it.
+/// A ticket, with the session key and metadata that its client holds.
 #[derive(Clone)]
 pub struct Credential {
     pub client: Principal,
@@ -63,7 +63,7 @@ pub struct Credential {
 }
 
 impl Credential {
-    /// After 80% of the lifetime, as in ZooKeeper's client.
+    /// When to replace the ticket: after 80% of its lifetime, as in ZooKeeper's client.
     pub fn refresh_time(&self) -> i64 {
         self.start + (self.end - self.start) * 4 / 5
     }
@@ -162,7 +162,7 @@ impl<'a> Authenticator<'a> {
         der::message(AUTHENTICATOR, &fields)
     }
 
-    /// The AP-REP. It announces the client's first sequence number as the server's, which is also the rule without an AP-REP.
+    /// Encodes the AP-REP. The server adopts the client's initial sequence number, as it does when there is no AP-REP.
     pub fn encode_reply(&self, session_key: &Key) -> Result<Vec<u8>> {
         let part = [(0, der::time(self.time)), (1, der::integer(self.microseconds)), (3, der::integer(self.sequence.into()))];
         let part = EncryptedData::encode(session_key, Usage::ApReply, &der::message(ENC_AP_REP_PART, &part))?;

@@ -32,7 +32,7 @@ enum Piece {
 }
 
 impl NameRules {
-    /// Patterns are regular expressions without look-around and back references.
+    /// Parses a list of rules. Their regular expressions cannot use look-around or backreferences.
     pub fn parse(rules: &str) -> Result<Self> {
         let (mut rest, mut parsed) = (rules.trim(), Vec::new());
         while !rest.is_empty() {
@@ -43,11 +43,11 @@ impl NameRules {
         Ok(Self(parsed))
     }
 
-    /// A name without a realm is returned as it is.
+    /// Maps `principal` to its short name. A name without a realm is returned unchanged.
     pub fn short_name(&self, principal: &str, default_realm: &str) -> Result<String> {
         let Some((name, realm)) = principal.split_once('@') else { return Ok(principal.into()) };
         let parts: Vec<&str> = std::iter::once(realm).chain(name.split('/')).collect();
-        // With an escaped slash, a name of one component would pass for service and host.
+        // Reject escaped slashes, which would make a single-component name look like `service/host`.
         if parts.len() > 3 || name.contains(r"\/") || realm.contains(['/', '@']) {
             bail!("the principal {principal} has neither the form name@REALM nor service/host@REALM");
         }
@@ -102,7 +102,7 @@ impl Rule {
 }
 
 impl Substitution {
-    /// Not `Regex::replace_all`, which skips an empty match directly after another match, where Java replaces it.
+    /// Does not use `Regex::replace_all`, which skips an empty match directly after another match. Java replaces such a match.
     fn apply(&self, name: &str) -> String {
         let (mut result, mut copied, mut from) = (String::new(), 0, 0);
         while from <= name.len()
@@ -121,7 +121,7 @@ impl Substitution {
     }
 }
 
-/// Also takes Java's quotation, `\Q…\E`, which Cloudera Manager writes around realms.
+/// Compiles a regular expression. Also supports Java's `\Q…\E` quoting, which Cloudera Manager puts around realms.
 fn compile(pattern: &str) -> Result<Regex> {
     let (mut plain, mut rest) = (String::new(), pattern);
     while let Some((before, after)) = rest.split_once(r"\Q")

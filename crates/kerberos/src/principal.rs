@@ -51,15 +51,15 @@ impl Principal {
         }
     }
 
-    /// Active Directory ignores case, and so does Java when it looks for a key. No text is built: anybody can send a name of 30,000
-    /// components, which is compared with each entry of the keytab.
+    /// Compares names case-insensitively, as Active Directory and Java's key lookup do. Avoids building strings, because an unauthenticated
+    /// peer can send a name with 30,000 components, which is compared with every keytab entry.
     pub fn eq_ignore_case(&self, other: &Self) -> bool {
         self.realm.eq_ignore_ascii_case(&other.realm)
             && self.components.len() == other.components.len()
             && self.components.iter().zip(&other.components).all(|(own, other)| own.eq_ignore_ascii_case(other))
     }
 
-    /// In all messages that are read here, the name follows the field of its realm.
+    /// Decodes a principal whose realm is in field number `realm`. In all messages that this crate reads, the name is in the next field.
     pub fn decode(fields: Fields, realm: u8) -> Option<Self> {
         let components = fields.fields(realm + 1)?.strings(1).filter(|components| !components.is_empty())?;
         Some(Self { components, realm: fields.string(realm)? })

@@ -6,17 +6,17 @@ use aws_lc_rs::digest::{SHA256, digest};
 
 use crate::{Result, bail, clock};
 
-/// A hash of a client's name, short so that a table by it is bounded.
+/// A hash of a client's name. It is short, so that a map with this key has a bounded size.
 type Bucket = [u8; 2];
 
 pub struct ReplayCache {
     /// The client's time, a hash of the encrypted authenticator, and the client.
     seen: BTreeSet<(i64, [u8; 14], Bucket)>,
     capacity: usize,
-    /// Entries up to this time were evicted early, so nothing that old is accepted. It is kept by client: one that fills the cache
-    /// while its clock is ahead must not lock out the others.
+    /// For each client bucket, the time of the last entry that was evicted early. Authenticators up to that time are rejected. The time is
+    /// per bucket, so that a client that fills the cache while its clock is ahead cannot lock out all other clients.
     evicted_until: BTreeMap<Bucket, i64>,
-    /// The largest among the acceptors that share the cache.
+    /// The largest clock skew allowed by any acceptor that shares the cache.
     clock_skew: i64,
 }
 
@@ -27,7 +27,7 @@ impl ReplayCache {
 
     /// Records an authenticator that has passed all other checks.
     pub fn insert(&mut self, client: &str, ciphertext: &[u8], time: i64, now: i64, clock_skew: i64) -> Result<()> {
-        /// For a thread that read the clock earlier than this one, and for a clock that is set back a little.
+        /// Extra retention time, in case another thread read the clock earlier than this one, or the clock is set back slightly.
         const MARGIN_SECONDS: i64 = 60;
         self.clock_skew = self.clock_skew.max(clock_skew);
         while self.seen.first().is_some_and(|(oldest, ..)| *oldest < now - self.clock_skew - MARGIN_SECONDS) {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 const REPLY_BYTES_MAX: usize = 1 << 20;
 
-/// Each message follows its length, a big-endian number of `width` bytes.
+/// Sends `request` and reads the reply. Each message has a big-endian length prefix of `width` bytes.
 pub fn over_tcp(address: SocketAddr, width: usize, request: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
     let deadline = Instant::now() + timeout;
     let mut stream = TcpStream::connect_timeout(&address, timeout)?;
@@ -49,7 +49,7 @@ pub fn over_udp(address: SocketAddr, request: &[u8], timeout: Duration) -> io::R
     Ok(reply)
 }
 
-/// Unix reports the end of a socket's timeout as `WouldBlock`.
+/// Unix reports an expired socket timeout as `WouldBlock`.
 fn as_timeout(error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
 }

@@ -20,7 +20,7 @@ pub fn path(options: &Options, config: &Config) -> PathBuf {
     }))
 }
 
-/// The ticket-granting ticket of the cache's owner that is valid longest. It may have expired.
+/// Returns the cache owner's ticket-granting ticket with the latest expiry time. It may already have expired.
 pub fn read_tgt(path: &Path) -> Result<Credential> {
     let name = path.to_string_lossy();
     if let Some(("KEYRING" | "KCM" | "API" | "DIR" | "MEMORY", _)) = name.split_once(':') {
@@ -33,7 +33,7 @@ pub fn read_tgt(path: &Path) -> Result<Credential> {
     tgt.ok_or_else(|| Error::new(format!("the ticket cache {name} has no ticket for {service} with an AES session key; run kinit")))
 }
 
-/// The owner and the usable credentials. Another program may be appending one, so an incomplete end is no error.
+/// Returns the cache's owner and its usable credentials. Ignores a truncated last entry, which another program may still be writing.
 pub fn decode(bytes: &[u8]) -> Option<(Principal, Vec<Credential>)> {
     let [5, version @ (3 | 4), rest @ ..] = bytes else { return None };
     let mut file = Cursor(rest);

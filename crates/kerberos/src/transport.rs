@@ -1,7 +1,7 @@
 //! Sends a request to the KDCs of a realm: RFC 4120, section 7.2.
 //!
-//! The next KDC is asked as soon as one has failed, or has been silent for a second. Earlier requests stay open, each on a thread, and
-//! the first answer counts. So a dead KDC costs a second, and a slow one still has all of `kdc_timeout`.
+//! The next KDC is tried as soon as one fails or has not answered for a second. Earlier requests continue on their own threads, and the
+//! first answer wins. A dead KDC therefore costs one second, while a slow KDC still gets the full `kdc_timeout`.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -21,10 +21,10 @@ const NEXT_KDC_DELAY: Duration = Duration::from_secs(1);
 /// Limits the threads of one request. A large Active Directory has hundreds of KDCs.
 const ADDRESSES_MAX: usize = 32;
 
-/// The KDC that answered last is asked first, so that one that is down delays a single request.
+/// The KDC that answered last. It is tried first, so that a failed KDC delays only one request.
 static LAST_ANSWERED: Mutex<String> = Mutex::new(String::new());
 
-/// TCP comes first, since every KDC has to offer it and replies are often too large for UDP.
+/// Tries TCP before UDP, because every KDC must support TCP and replies are often too large for UDP.
 pub fn send(config: &Config, realm: &str, request: &[u8]) -> Result<Vec<u8>> {
     let (mut kdcs, source) = locate(config, realm)?;
     let last_answered = LAST_ANSWERED.lock().clone();
@@ -37,7 +37,7 @@ pub fn send(config: &Config, realm: &str, request: &[u8]) -> Result<Vec<u8>> {
     Ok(reply)
 }
 
-/// The KDCs, from the places and in the order of Java, and the place where they were found.
+/// Finds the KDCs of `realm`, using the same sources in the same order as Java. Also returns a description of the source, for messages.
 fn locate(config: &Config, realm: &str) -> Result<(Vec<String>, String)> {
     let flag = || (config.flag_kdcs().to_vec(), "the flag java.security.krb5.kdc".to_owned());
     let listed = config.kdcs(realm);
@@ -63,7 +63,7 @@ struct Route {
 }
 
 impl Route {
-    /// Only a timeout is followed by another attempt, as in Java, and only while somebody waits for the reply.
+    /// Sends the request. As in Java, it retries only after a timeout. It stops retrying once the caller has dropped `request`.
     fn ask(&self, request: &Weak<[u8]>, timeouts: Timeouts) -> io::Result<Vec<u8>> {
         for _ in 0..timeouts.attempts {
             let Some(request) = request.upgrade().map(|request| request.to_vec()) else { break };
@@ -91,7 +91,7 @@ type Outcome = (Route, io::Result<Vec<u8>>);
 /// A KDC and its reply.
 type Answer = (String, Vec<u8>);
 
-/// The copies of one request that are on their way.
+/// The in-flight copies of one request.
 struct Requests {
     request: Arc<[u8]>,
     timeouts: Timeouts,

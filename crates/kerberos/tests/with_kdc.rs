@@ -1,6 +1,6 @@
-//! Initiator and acceptor with MIT's KDC, which compat-tests/lib/kdc.py installs and starts.
+//! Tests the initiator and the acceptor against MIT's KDC, which compat-tests/lib/kdc.py installs and starts.
 //!
-//! `cargo test` needs Rust alone, so it leaves these tests out. `compat-tests/pytest -k kerberos_crate` runs them.
+//! `cargo test` must not depend on a KDC, so it omits these tests. `compat-tests/pytest compat-tests/sasl -k library` runs them.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
@@ -45,7 +45,7 @@ impl Realm {
         assert!(BufReader::new(self.driver.stdout.as_mut().unwrap()).lines().next().is_some(), "{python}");
     }
 
-    /// File names are relative to the realm's folder.
+    /// Runs a kadmin command. File names are relative to the realm's directory.
     fn admin(&mut self, command: &str) {
         self.run(&format!("kdc.admin(*f'{}'.split())", command.replace("-k ", "-k {kdc.folder}/")));
     }
@@ -75,20 +75,20 @@ impl Realm {
 }
 
 impl Drop for Realm {
-    /// Waiting closes the driver's input, which ends it and its KDCs.
+    /// `wait` closes the driver's standard input, which makes it stop its KDCs and exit.
     fn drop(&mut self) {
         let _ = self.driver.wait();
     }
 }
 
-/// The parts of `expected` between `…` are in the message.
+/// Asserts that `result` is an error whose message contains each `…`-separated part of `expected`.
 #[track_caller]
 fn assert_fails<T>(result: Result<T, Error>, expected: &str) {
     let message = result.err().map_or("no error".into(), |error| error.to_string());
     assert!(expected.split('…').all(|part| message.contains(part)), "expected {expected:?}, got {message:?}");
 }
 
-/// The name by which the server knows the client.
+/// Runs a complete exchange, and returns the client principal that the server authenticated.
 fn authenticate(client: &Initiator, service: &str, server: &Arc<Acceptor>) -> Result<String, Error> {
     let ((mut client, mut token), mut server) = (client.start(service)?, server.start());
     loop {
@@ -187,7 +187,7 @@ fn failures_name_their_cause() {
     }
     realm.run("kdc.stop()");
     assert_fails(client.start(SERVICE), "no KDC of the realm A answers (127.0.0.1:");
-    // A ticket outlasts the KDC.
+    // A cached ticket still works after the KDC has stopped.
     authenticate(&client, "zookeeper/alias", &realm.server("*")).unwrap();
 }
 
@@ -215,7 +215,7 @@ fn a_valid_ticket_is_used_while_the_kdc_is_silent() {
     let mut realm = Realm::start();
     realm.run("kdc.libdefaults['kdc_timeout'] = '3600s'; kdc.write_conf()");
     let client = realm.client("alice");
-    // After an exchange that broke off, the client asks for a new ticket.
+    // After an aborted exchange, the client requests a new ticket.
     drop(client.start(SERVICE).unwrap());
     realm.run("import servers, socket; kdc.stop(); silent = socket.create_server((servers.HOST, kdc.port))");
     assert_eq!(authenticate(&client, SERVICE, &realm.server(SERVICE)).unwrap(), "alice@A");

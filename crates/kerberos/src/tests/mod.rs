@@ -1,4 +1,4 @@
-//! Tests of the crate that need no KDC, and what they share.
+//! Tests that need no KDC, and their shared helpers.
 
 mod acceptor_tests;
 mod crypto_tests;
@@ -11,8 +11,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::thread;
 
-/// A server on a port of the loopback address, over TCP and UDP. `width` is that of the length field on TCP. The functions map a request
-/// to its reply, or to `None` for silence.
+/// Starts a TCP and UDP server on a loopback port. `width` is the size of the TCP length prefix. The functions map a request to its reply,
+/// or to `None` to send no reply.
 fn serve(
     width: usize,
     over_tcp: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + 'static,
@@ -48,7 +48,7 @@ fn serve(
     address
 }
 
-/// The parts of `expected` between `…` are in the message.
+/// Asserts that `result` is an error whose message contains each `…`-separated part of `expected`.
 #[track_caller]
 fn assert_fails<T>(result: crate::Result<T>, expected: &str) {
     let message = result.err().map_or("no error".into(), |error| error.to_string());

@@ -30,7 +30,7 @@ fn acceptor(principal: &str, keys: &[(&str, u8, u16)]) -> Result<Arc<Acceptor>> 
     Acceptor::new(&Options { principal: Some(principal.into()), use_keytab: true, ..files }).map(Arc::new)
 }
 
-/// Shows the acceptor a ticket for `service` with that many bytes of authorization data.
+/// Presents the acceptor with a ticket for `service` that has `data_bytes` bytes of authorization data.
 fn show(acceptor: &Arc<Acceptor>, service: &str, data_bytes: usize) -> Result<ServerStep> {
     let client = Principal::parse("alice@A")?;
     let service = Principal::parse(service)?;
