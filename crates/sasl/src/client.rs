@@ -25,30 +25,30 @@ struct Password {
 /// The Kerberos principal of the servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceName {
-    /// `service/host`, with or without a realm. The host `_HOST` stands for that of each server.
+    /// `service/host`, with an optional realm. `_HOST` is replaced by each server's host name.
     pub pattern: String,
-    /// Whether a host is first replaced by the name of its address in DNS.
+    /// Whether the host name is first canonicalized by a reverse DNS lookup.
     pub canonicalizes: bool,
 }
 
-/// One attempt to log in.
+/// The client's state during one authentication attempt.
 pub struct ClientExchange(ClientState);
 
 enum ClientState {
     DigestStart(Port, Password),
-    /// With the proof that the server owes.
+    /// Holds the proof (`rspauth`) that the server must send next.
     DigestResponded(String),
     Kerberos(Box<paddock_kerberos::ClientExchange>),
 }
 
 impl Client {
-    /// DIGEST-MD5.
+    /// Creates DIGEST-MD5 credentials.
     #[must_use]
     pub fn digest(user: &str, password: &str) -> Self {
         Self(Credentials::Digest(Password { user: user.to_owned(), password: password.to_owned() }))
     }
 
-    /// GSSAPI.
+    /// Creates GSSAPI credentials.
     ///
     /// # Errors
     /// When the keytab, the ticket cache or `krb5.conf` cannot be used.
@@ -59,7 +59,7 @@ impl Client {
     /// The credentials in a JAAS section.
     ///
     /// # Errors
-    /// When it has none that can be used.
+    /// When the section has no usable credentials.
     pub fn of_section(section: &Section, krb5_conf: Option<&Path>, service: ServiceName) -> Result<Self, Error> {
         match (section.kerberos(krb5_conf), section.option("username").zip(section.option("password"))) {
             (Some(options), _) => Self::kerberos(&options, service).map_err(|error| section.error(&error)),
@@ -74,10 +74,11 @@ impl Client {
         matches!(self.0, Credentials::Kerberos(..))
     }
 
-    /// Checks that there is a ticket-granting ticket, or gets one with the keytab. It may wait for the KDC. A password always passes.
+    /// Checks that a ticket-granting ticket is available, or gets one with the keytab. May block on the KDC. Always succeeds for
+    /// DIGEST-MD5.
     ///
     /// # Errors
-    /// When there is none.
+    /// When no ticket-granting ticket can be obtained.
     pub fn log_in(&self) -> Result<(), Error> {
         match &self.0 {
             Credentials::Digest(_) => Ok(()),
@@ -85,7 +86,7 @@ impl Client {
         }
     }
 
-    /// Begins an exchange with the server on `host`, and gives the first token. It may wait for DNS and the KDC.
+    /// Starts an exchange with the server on `host`, and returns the first token. May block on DNS and the KDC.
     ///
     /// # Errors
     /// When there is no ticket for that server.
@@ -93,7 +94,7 @@ impl Client {
         self.start_before(port, host, None)
     }
 
-    /// The same, but it does not wait for the KDC beyond `deadline`. A ticket that arrives later serves the next call.
+    /// Like `start`, but waits for the KDC only until `deadline`. A ticket that arrives later is kept for the next call.
     ///
     /// # Errors
     /// As for [`Self::start`].
@@ -117,10 +118,10 @@ impl ServiceName {
 }
 
 impl ClientExchange {
-    /// Takes a token of the server, and gives the answer; `None` if the exchange is complete.
+    /// Processes a token from the server. Returns the response, or `None` if the exchange is complete.
     ///
     /// # Errors
-    /// When the token is invalid, or null where one is due.
+    /// When the token is invalid, or a required token is missing.
     pub fn step(&mut self, token: Option<&[u8]>) -> Result<Option<Vec<u8>>, Error> {
         match (&mut self.0, token) {
             (ClientState::Kerberos(exchange), _) if exchange.is_complete() => Ok(None),
@@ -136,14 +137,14 @@ impl ClientExchange {
     }
 }
 
-/// Without credentials.
+/// Omits the credentials.
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").field("is_kerberos", &self.is_kerberos()).finish_non_exhaustive()
     }
 }
 
-/// Without credentials.
+/// Omits the credentials.
 impl fmt::Debug for ClientExchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClientExchange").finish_non_exhaustive()

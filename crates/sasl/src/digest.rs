@@ -1,4 +1,4 @@
-//! DIGEST-MD5 (RFC 2831), both sides, with the quality of protection `auth` alone.
+//! The client and server sides of DIGEST-MD5 (RFC 2831). Only the quality of protection `auth` is supported.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use super::{Error, User};
 
 /// RFC 2831, section 2.1.2.
 const MESSAGE_BYTES_MAX: usize = 4096;
-/// A nonce is used once.
+/// The count is always 1, because a nonce is never reused.
 const NONCE_COUNT: &str = "00000001";
 
-/// The kind of port. Its names are hashed, so that a response for one kind is of no use on the other.
+/// The kind of port. Its realm and digest-uri are part of the hash, so a response for one kind is not valid for the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
     /// A port for clients.
@@ -70,7 +70,8 @@ impl Directives {
         self.optional(name).ok_or_else(|| Error::new(format!("the DIGEST-MD5 message has no {name}")))
     }
 
-    /// The hash over this response and the password (RFC 2831, section 2.1.2.1). The client's has the method `AUTHENTICATE`, the server's none.
+    /// Computes the hash of this response and the password (RFC 2831, section 2.1.2.1). `method` is `AUTHENTICATE` for the client's proof,
+    /// and empty for the server's.
     fn proof(&self, password: &str, method: &str) -> Result<String, Error> {
         let hex = |bytes: &[u8]| Md5::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let (nonce, cnonce) = (self.get("nonce")?, self.get("cnonce")?);
@@ -128,7 +129,7 @@ pub(crate) fn respond(port: Port, user: &str, password: &str, challenge: &[u8]) 
     Ok((format!("{text},qop=auth,response={}", own.proof(password, "AUTHENTICATE")?).into(), own.proof(password, "")?))
 }
 
-/// Checks a response. Gives the user and the server's last message.
+/// Verifies a client's response. Returns the user and the server's final message.
 pub(crate) fn verify(port: Port, passwords: &BTreeMap<String, String>, nonce: &str, response: &[u8]) -> Result<(User, Vec<u8>), Error> {
     let (response, (realm, uri)) = (Directives::parse(response)?, port.names());
     let name = response.get("username")?;
@@ -140,7 +141,7 @@ pub(crate) fn verify(port: Port, passwords: &BTreeMap<String, String>, nonce: &s
     } else if response.optional("qop").is_some_and(|qop| qop != "auth") {
         return refuse("the client asks for a security layer; use qop=auth, and TLS");
     }
-    // An unknown user takes as long as a known one.
+    // Compute the hash for unknown users too, so that timing does not reveal which users exist.
     let password = passwords.get(name).map(String::as_str);
     let is_proven = is_same(&response.proof(password.unwrap_or_default(), "AUTHENTICATE")?, response.get("response")?);
     match password {

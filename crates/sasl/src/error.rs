@@ -1,9 +1,9 @@
 //! The error type for SASL authentication and its configuration.
 
-/// Characters of a message or name that are kept: parts of them come from the other end.
+/// Messages and names are truncated to this length, because the peer controls parts of them.
 const CHARACTERS_MAX: usize = 1_000;
 
-/// Cause and remedy, in one line and without secrets.
+/// A SASL error. Its message gives the cause and the remedy in one line, and contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct Error {

@@ -12,7 +12,7 @@ use paddock_kerberos::RealmFlags;
 use super::{Error, KerberosOptions, realm_flags};
 
 const FILE_BYTES_MAX: u64 = 4 << 20;
-/// The largest value once its properties are expanded, bytes.
+/// The maximum size of a value in bytes, after property expansion.
 const VALUE_BYTES_MAX: usize = 64 << 10;
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
@@ -26,14 +26,14 @@ pub struct Jaas {
 
 /// The login modules of one section, each with its class name.
 pub struct Section {
-    /// File and name, for messages.
+    /// The file and section name, for messages.
     place: String,
     modules: Vec<(String, Options)>,
     realm_flags: Option<RealmFlags>,
 }
 
 impl Jaas {
-    /// The file that a value of `java.security.auth.login.config` names. It may be a URL, and begin with a second `=`.
+    /// Converts a value of `java.security.auth.login.config` to a path. The value may be a `file:` URL, and may start with an extra `=`.
     #[must_use]
     pub fn path(value: &str) -> PathBuf {
         local_path(value.strip_prefix('=').unwrap_or(value))
@@ -80,8 +80,8 @@ impl Jaas {
 }
 
 impl Section {
-    /// The options of its `Krb5LoginModule`, if it has one. Any other module gives passwords: ZooKeeper does not look at the class, and
-    /// files for Kafka often name `PlainLoginModule`.
+    /// Returns the options of the section's `Krb5LoginModule`, if any. Every other module is treated as a source of passwords, because
+    /// ZooKeeper ignores the class name, and Kafka's files often use `PlainLoginModule`.
     pub(crate) fn kerberos(&self, krb5_conf: Option<&Path>) -> Option<KerberosOptions> {
         let (_, options) = self.modules.iter().find(|(class, _)| class.ends_with("Krb5LoginModule"))?;
         let is_true = |name: &str| options.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -169,7 +169,7 @@ impl Parser<'_> {
         Ok((class, options))
     }
 
-    /// Skips white space too. False at the end of the file.
+    /// Skips comments and whitespace. Returns false at the end of the file.
     fn skip_comments(&mut self) -> Parsed<bool> {
         loop {
             self.rest = self.rest.trim_start_matches(is_space);
@@ -217,7 +217,7 @@ impl Parser<'_> {
                         }
                         code.into()
                     }
-                    // The control characters 7 to 13.
+                    // These letters stand for the control characters 7 to 13, in order.
                     other => "abtnvfr".find(other).map_or(other, |index| (7 + index as u8).into()),
                 },
                 c if c == quote => break,

@@ -1,5 +1,5 @@
-//! SASL as ZooKeeper uses it: JAAS files, and both sides of DIGEST-MD5 and GSSAPI. Callers carry the tokens. There is no security layer:
-//! what follows an exchange is protected by TLS, or not at all.
+//! SASL as ZooKeeper uses it: JAAS files, and the client and server sides of DIGEST-MD5 and GSSAPI. Callers transport the tokens. There is
+//! no SASL security layer, so only TLS can protect the traffic after authentication.
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 

@@ -7,34 +7,34 @@ use paddock_kerberos::NameRules;
 use super::quorum::QuorumLogin;
 use super::{Error, JAAS_KEY, Jaas, KDC_KEY, KerberosOptions, Port, REALM_KEY, Section, Server, Settings, User, names, realm_flags};
 
-/// All that a server needs for SASL.
+/// A server's SASL credentials and configuration.
 #[derive(Default)]
 pub struct Logins {
-    /// For its clients.
+    /// Authentication of clients, if configured.
     pub clients: Option<Arc<ClientLogin>>,
-    /// For other servers.
+    /// Authentication between servers, if configured.
     pub quorum: Option<Arc<QuorumLogin>>,
-    /// What the operator should know.
+    /// Configuration warnings for the operator.
     pub warnings: Vec<String>,
 }
 
-/// How clients log in.
+/// Authenticates clients, and maps them to ACL ids.
 pub struct ClientLogin {
-    /// Passwords or keys.
+    /// The passwords or Kerberos keys that clients are checked against.
     pub server: Server,
     /// The configuration.
     pub settings: Settings,
     rules: NameRules,
     default_realm: String,
-    /// False with `isInitiator=false`, by which a JAAS section says that the server does not use the KDC.
+    /// False if the JAAS section has `isInitiator=false`, which means that the server does not contact the KDC.
     pub(crate) may_ask_kdc: bool,
 }
 
 impl Logins {
-    /// Reads the JAAS file and the files that it names. `is_member`: the server belongs to an ensemble.
+    /// Reads the JAAS file and the files that it refers to. `is_member` is true if the server belongs to an ensemble.
     ///
     /// # Errors
-    /// When one of them cannot be used.
+    /// When one of the files cannot be used.
     pub fn load(settings: &Settings, is_member: bool) -> Result<Self, Error> {
         let mut logins = Self::default();
         let jaas = settings.jaas_file.as_ref().map(|file| Jaas::read(file, &settings.secrets.properties)).transpose()?;
@@ -57,7 +57,7 @@ impl Logins {
     fn add_kerberos_warnings(&mut self, settings: &Settings) {
         let servers = [self.clients.as_ref().map(|login| &login.server), self.quorum.as_ref().map(|login| &login.server)];
         self.warnings.extend(servers.into_iter().flatten().filter_map(Server::key_warning));
-        // Both sections often name the same keys.
+        // The client and quorum sections often use the same keys, which produces duplicate warnings.
         self.warnings.dedup();
         let properties = &settings.secrets.properties;
         let has_flag = [REALM_KEY, KDC_KEY].iter().any(|key| properties.get(*key).is_some_and(|value| !value.trim().is_empty()));
@@ -95,7 +95,7 @@ impl Logins {
     }
 }
 
-/// The realm that the rule `DEFAULT` covers. A server with passwords needs no krb5.conf, so one that cannot be read names no realm.
+/// The realm that the rule `DEFAULT` covers. A DIGEST-MD5 server does not need krb5.conf, so an unreadable file just yields `None`.
 fn default_realm(server: &Server, settings: &Settings) -> Option<String> {
     if let Server::Kerberos(acceptor) = server {
         return acceptor.default_realm().map(str::to_owned);
@@ -105,8 +105,8 @@ fn default_realm(server: &Server, settings: &Settings) -> Option<String> {
 }
 
 impl ClientLogin {
-    /// The id of a user in ACLs. A principal that no rule applies to keeps its whole name, so that one of another realm is not taken for
-    /// a local user. As in ZooKeeper, the rules also apply to DIGEST-MD5 names of that form. The authorization id counts for nothing.
+    /// Returns a user's ACL id. A principal that matches no rule keeps its full name, so that a user from another realm is not mistaken for
+    /// a local user. As in ZooKeeper, the rules also apply to DIGEST-MD5 names that look like principals. The authorization id is ignored.
     #[must_use]
     pub fn id(&self, User { name, .. }: User) -> String {
         let Some((host, realm)) = names::host_and_realm(&name) else { return name };

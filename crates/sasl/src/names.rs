@@ -15,7 +15,7 @@ pub fn is_valid_id(id: &str) -> bool {
     !id.contains('@') || host_and_realm(id).is_some()
 }
 
-/// The name of the host's address, if that name leads back to it. IPv4 is preferred, as in Java.
+/// Returns the reverse DNS name of the host's address, if that name resolves to the same address. IPv4 is preferred, as in Java.
 pub(crate) fn canonical_host(host: &str) -> Option<String> {
     let address = (host, 0).to_socket_addrs().ok()?.min_by_key(|address| address.is_ipv6())?;
     let name = dns_lookup::lookup_addr(&address.ip()).ok()?;

@@ -1,4 +1,4 @@
-//! SASL between servers: its packets, and who may join (docs/protocol/quorum.md §2.6).
+//! SASL between servers: the packet format, and the authorization of ensemble members (docs/protocol/quorum.md §2.6).
 
 use super::{Client, ClientExchange, Error, Jaas, Port, Server, Settings, TOKEN_BYTES_MAX, User, names};
 
@@ -11,9 +11,9 @@ const HEADER_BYTES: usize = 16;
 pub enum Status {
     /// The token needs an answer.
     InProgress = 0,
-    /// The login has succeeded.
+    /// Authentication succeeded.
     Success = 1,
-    /// The login has failed.
+    /// Authentication failed.
     Error = -1,
 }
 
@@ -33,7 +33,7 @@ impl Packet {
         Self { status: Status::InProgress, token: Some(token) }
     }
 
-    /// Its bytes. No length goes before them.
+    /// Encodes the packet. It has no length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let length = self.token.as_ref().map_or(-1, |token| token.len() as i32);
@@ -43,7 +43,7 @@ impl Packet {
     /// The packet at the front of `bytes`, with its length; `None` when more bytes are needed.
     ///
     /// # Errors
-    /// When the bytes are no such packet.
+    /// When the magic number or the token length is invalid.
     pub fn decode(bytes: &[u8]) -> Result<Option<(Self, usize)>, Error> {
         let ([_, _, status, length, ..], _) = bytes.as_chunks::<4>() else { return Ok(None) };
         let length = i32::from_be_bytes(*length);
@@ -61,10 +61,10 @@ impl Packet {
         Ok(bytes.get(HEADER_BYTES..end).map(|token| (Self { status, token: (length >= 0).then(|| token.to_vec()) }, end)))
     }
 
-    /// What the connecting server answers to this packet; `None` if it has logged in.
+    /// Returns the connecting server's response to this packet, or `None` if authentication is complete.
     ///
     /// # Errors
-    /// When the login is refused, or the other server claims a success before it has proven itself.
+    /// When authentication is rejected, or the other server reports success before it has proved its own identity.
     pub fn answer(&self, exchange: &mut ClientExchange) -> Result<Option<Self>, Error> {
         if self.status == Status::Error {
             return Err(Error::new("the other server rejected the authentication; its log says why"));
@@ -77,13 +77,13 @@ impl Packet {
     }
 }
 
-/// How servers log in to each other.
+/// The credentials with which servers authenticate to each other.
 pub struct QuorumLogin {
-    /// For servers that connect to this one.
+    /// Authenticates the servers that connect to this one.
     pub server: Server,
-    /// Whether they must log in.
+    /// Whether connecting servers must authenticate.
     pub is_required: bool,
-    /// For connections that this server makes, if it logs in.
+    /// The credentials for outgoing connections, if this server authenticates them.
     pub learner: Option<Client>,
     canonicalizes: bool,
 }
@@ -106,13 +106,14 @@ impl QuorumLogin {
     /// Checks that a user may join an ensemble whose members are on `hosts`. It may wait for DNS.
     ///
     /// # Errors
-    /// For a principal of another host, or of none (CVE-2023-44981): the KDC gives a ticket to every user of the realm.
+    /// When the user asks to act as someone else, or a Kerberos principal does not contain a member's host (CVE-2023-44981). A ticket alone
+    /// is not enough, because the KDC issues one to every user in the realm.
     pub fn authorize(&self, user: &User, hosts: &[String]) -> Result<(), Error> {
         let is_member = |host: &str| {
             let canonical = hosts.iter().filter(|_| self.canonicalizes).filter_map(|member| names::canonical_host(member));
             hosts.iter().cloned().chain(canonical).any(|member| member.eq_ignore_ascii_case(host))
         };
-        // With an escaped slash, a name of one part would pass for service and host.
+        // Reject escapes, because an escaped slash would make a single-component name look like `service/host`.
         let host = names::host_and_realm(&user.name).and_then(|(host, _)| host).filter(|_| !user.name.contains('\\'));
         let cause = if user.authorization_id.as_ref().is_some_and(|id| !id.is_empty() && *id != user.name) {
             "the other server asks to act as another user".to_owned()

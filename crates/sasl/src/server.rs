@@ -12,22 +12,22 @@ const GSSAPI_TAG: u8 = 0x60;
 
 type Passwords = Arc<BTreeMap<String, String>>;
 
-/// What a server checks logins against.
+/// The mechanism and credentials with which a server authenticates its peers.
 pub enum Server {
     /// DIGEST-MD5, with passwords by user.
     Digest(Port, Passwords),
-    /// DIGEST-MD5 under `fips-mode`: every login fails.
+    /// DIGEST-MD5 with `fips-mode` enabled. Every authentication attempt fails.
     Forbidden,
     /// GSSAPI, with a keytab.
     Kerberos(Arc<Acceptor>),
 }
 
-/// Who has logged in.
+/// An authenticated user.
 #[derive(Debug, PartialEq, Eq)]
 pub struct User {
-    /// The user name or whole principal that was proven.
+    /// The authenticated user name or full principal.
     pub name: String,
-    /// Whom it wants to act as. Nothing proves that it may.
+    /// The identity that the user asks to act as. The exchange does not check whether this is allowed.
     pub authorization_id: Option<String>,
 }
 
@@ -36,11 +36,11 @@ pub struct User {
 pub enum Step {
     /// The other end must answer this token.
     Challenge(Vec<u8>),
-    /// The login has succeeded. The other end gets the last token, or a null.
+    /// Authentication succeeded. The final token, which may be null, must be sent to the peer.
     Done(User, Option<Vec<u8>>),
 }
 
-/// One attempt to log in.
+/// The server's state during one authentication attempt.
 pub struct ServerExchange(ServerState);
 
 enum ServerState {
@@ -64,7 +64,7 @@ impl Server {
         Ok(Self::Kerberos(Arc::new(acceptor.map_err(|error| section.error(&error))?)))
     }
 
-    /// What the operator should know about the keytab.
+    /// Returns a warning if the keytab has keys with unsupported encryption types.
     pub(crate) fn key_warning(&self) -> Option<String> {
         if let Self::Kerberos(acceptor) = self { acceptor.key_warning() } else { None }
     }
@@ -91,10 +91,10 @@ impl Server {
 }
 
 impl ServerExchange {
-    /// Takes the next token. It does not use the network.
+    /// Processes the next token. Does not use the network.
     ///
     /// # Errors
-    /// When the login fails, and for every token after its success or failure.
+    /// When authentication fails, or the exchange has already ended.
     pub fn step(&mut self, token: &[u8]) -> Result<Step, Error> {
         match std::mem::replace(&mut self.0, ServerState::Over) {
             _ if token.len() > TOKEN_BYTES_MAX => Err(Error::new(format!("a token of more than {TOKEN_BYTES_MAX} bytes"))),

@@ -1,4 +1,4 @@
-//! What the configuration of a server says about SASL.
+//! A server's SASL settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,7 +18,7 @@ pub const REALM_KEY: &str = "java.security.krb5.realm";
 /// The property that names the KDCs of that realm.
 pub const KDC_KEY: &str = "java.security.krb5.kdc";
 
-/// [`REALM_KEY`] and [`KDC_KEY`] among the JVM's properties. As in Java, they count only together.
+/// Reads [`REALM_KEY`] and [`KDC_KEY`] from the JVM properties. As in Java, they take effect only if both are set.
 #[must_use]
 pub fn realm_flags(properties: &BTreeMap<String, String>) -> Option<RealmFlags> {
     let get = |key| properties.get(key).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
@@ -43,7 +43,7 @@ pub struct Settings {
     pub allows_failed_clients: bool,
     /// `superUser` and `superUser.*`.
     pub super_users: BTreeSet<String>,
-    /// `letAnySaslUserDoX`: the id in ACLs that stands for all who have logged in.
+    /// `letAnySaslUserDoX`: the ACL id that matches every SASL-authenticated user.
     pub any_user: Option<String>,
     /// `kerberos.removeHostFromPrincipal`.
     pub removes_host: bool,
@@ -69,7 +69,7 @@ pub struct Settings {
     /// `quorum.auth.kerberos.servicePrincipal` and `kerberos.canonicalizeHostNames`.
     #[default(ServiceName { pattern: "zkquorum/localhost".to_owned(), canonicalizes: false })]
     pub quorum_service: ServiceName,
-    /// What must not be shown.
+    /// Settings that must not appear in logs or other output.
     pub secrets: Secrets,
 }
 

@@ -1,4 +1,4 @@
-//! Tries a server's Kerberos logins at the KDC without starting the server, for `paddock config` and `paddock migrate check`.
+//! Tests a server's Kerberos credentials against the KDC without starting the server, for `paddock config` and `paddock migrate check`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,35 +14,35 @@ use super::{Client, Error, Logins, Port, Server, Step};
 /// The hosts of the `server.N` lines.
 #[derive(Clone, Debug, Default)]
 pub struct Hosts {
-    /// That of this member, if its id is known.
+    /// This member's host, if its id is known.
     pub own: Option<String>,
-    /// Those of the other members.
+    /// The other members' hosts.
     pub others: Vec<String>,
 }
 
-/// What a step of the trial has shown.
+/// The result of one test step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It works.
+    /// The step succeeded.
     Works,
-    /// It could not be tried, and the server does not depend on it.
+    /// The step could not be tested, and the server does not depend on it.
     Untried,
-    /// Some logins fail, or all of them do until a KDC answers.
+    /// Authentication fails for some peers, or for all peers until a KDC responds.
     Fails,
-    /// The member can log in to no other, and waiting does not help.
+    /// This member cannot authenticate to any other member, and the failure is not temporary.
     CannotJoin,
 }
 
 /// The outcome of one step.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// How bad it is.
+    /// The severity.
     pub verdict: Verdict,
     /// One line for the operator.
     pub text: String,
 }
 
-/// Runs the trials of all JAAS sections at the same time, and waits for them for `limit`. Without Kerberos there are no findings.
+/// Tests all JAAS sections in parallel, and waits at most `limit` for the results. Returns no findings if Kerberos is not used.
 #[must_use]
 pub fn run(logins: &Logins, hosts: &Hosts, limit: Duration) -> Vec<Finding> {
     let mut trials = Vec::new();
@@ -76,7 +76,7 @@ struct Report(Sender<Finding>);
 
 impl Report {
     fn add(&self, verdict: Verdict, text: String) {
-        // Nobody listens after the time limit.
+        // Sending fails after the time limit, because the receiver has been dropped.
         let _ = self.0.send(Finding { verdict, text });
     }
 }
@@ -90,7 +90,7 @@ fn start(trial: impl FnOnce(&Report) + Send + 'static) -> mpsc::Receiver<Finding
     receiver
 }
 
-/// Accepting a ticket needs no KDC, so only a key that does not fit is a failure.
+/// A server needs no KDC to accept tickets, so only a key mismatch counts as a failure.
 fn try_own_ticket(server: &Server, report: &Report) {
     let Server::Kerberos(acceptor) = server else { return };
     match acceptor.try_own_ticket() {
@@ -116,7 +116,7 @@ fn try_member(quorum: &QuorumLogin, hosts: &Hosts, report: &Report) {
     if failures.is_empty() {
         report.add(Verdict::Works, "this member authenticates to the KDC, and gets a ticket for each of the other members".to_owned());
     }
-    // With a wildcard in its own line, the name by which the others know this member is unknown.
+    // If this member's `server.N` line has a wildcard address, the host name that the other members use for it is unknown.
     match hosts.own.as_ref().filter(|host| !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())) {
         None => try_own_ticket(&quorum.server, report),
         Some(own) => match log_in_to_itself(quorum, learner, own, &hosts.others) {
@@ -126,7 +126,8 @@ fn try_member(quorum: &QuorumLogin, hosts: &Hosts, report: &Report) {
     }
 }
 
-/// Runs both sides of the exchange. It shows what the others will say of this member's principal, and what it will say of their tickets.
+/// Runs both sides of the exchange locally. This shows whether the other members will accept this member's principal, and whether this
+/// member will accept their tickets.
 fn log_in_to_itself(quorum: &QuorumLogin, learner: &Client, own: &str, others: &[String]) -> Result<(), Error> {
     let (mut client, mut token) = learner.start(Port::Quorum, own)?;
     let mut server = quorum.server.start();
