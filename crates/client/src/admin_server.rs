@@ -15,14 +15,14 @@ use super::socket::Socket;
 use super::tls_args::TlsArguments;
 use super::transport::Transport;
 
-/// Environment variable with the value of the header `Authorization`. A command line can be read by every user.
+/// The environment variable that holds the `Authorization` header. It is not a flag, because every user can read a command line.
 pub const AUTHORIZATION: &str = "PADDOCK_ADMIN_AUTHORIZATION";
-/// This scheme needs no secret: it is enough where anyone may do everything with "/".
+/// The `ip` scheme needs no secret, and is sufficient if the ACL of "/" grants everyone all permissions.
 const DEFAULT_AUTHORIZATION: &str = "ip";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFAULT_PATH: &str = "/commands";
 const CHUNK_BYTES: usize = 64 << 10;
-/// Bytes in memory at most.
+/// The maximum number of buffered response bytes.
 const INPUT_BYTES_MAX: usize = 1 << 20;
 
 /// Address of an AdminServer.
@@ -37,7 +37,7 @@ impl Address {
     /// Reads the value of `--admin-server`.
     ///
     /// # Errors
-    /// What is wrong with it or with the options of TLS.
+    /// When the URL or the TLS options are invalid.
     pub fn parse(url: &str, tls: &TlsArguments) -> Result<Self, String> {
         let wrong = |why: &str| format!("--admin-server {url}: {why}; expected a URL such as http://zk1:8080");
         let (is_tls, rest) = match url.split_once("://") {
@@ -70,11 +70,11 @@ impl Address {
         Socket::open(&self.host, &Transport::default(), Instant::now() + CONNECT_TIMEOUT).is_ok()
     }
 
-    /// Gets a whole answer. `target` is a path from the root of the server, with its query.
-    /// A proxy may put that root below a prefix: the part of the address before a final `/commands`.
+    /// Sends a GET request and reads the whole response. `target` is a path and query relative to the server's root. To support proxies,
+    /// any part of the address's path before a final `/commands` is used as a prefix.
     ///
     /// # Errors
-    /// When the server cannot be reached or is silent, or the body is cut short or has more than `bytes_max`.
+    /// When the server is unreachable or times out, or the body is truncated or longer than `bytes_max`.
     pub fn fetch(&self, target: &str, silence_max: Duration, bytes_max: usize) -> io::Result<(AnswerHead, Vec<u8>)> {
         let prefix = self.path.strip_suffix(DEFAULT_PATH).unwrap_or_default();
         let (head, body) = Exchange::send(self, "GET", &format!("{prefix}{target}"), silence_max)?.take_answer()?;
@@ -88,7 +88,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// Head of an answer.
+/// The status and headers of an HTTP response.
 pub struct AnswerHead {
     /// The HTTP status.
     pub status: u16,
@@ -103,9 +103,9 @@ impl AnswerHead {
     }
 }
 
-/// A request under way.
+/// An HTTP request in progress.
 pub struct Exchange {
-    /// Until its head is asked for.
+    /// The response, until the caller takes its headers.
     answer: Option<io::Result<(AnswerHead, BodyReader<'static>)>>,
     body: Option<BodyReader<'static>>,
     /// Bytes received and not used yet.
@@ -113,7 +113,7 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// Sends a command, which may have a query, by `GET` or `POST`. Each read then waits for `silence_max`.
+    /// Sends a command, with an optional query, as a `GET` or `POST` request. `silence_max` is the timeout for each read.
     ///
     /// # Errors
     /// When the server cannot be reached.
@@ -143,10 +143,10 @@ impl Exchange {
         self.answer.take().unwrap_or_else(|| Err(io::Error::other("the HTTP response headers were already read")))
     }
 
-    /// Adds to `input` from the body, which follows `head`. False at the end of the answer.
+    /// Appends more of the body to `input`. Call `head` first. Returns false at the end of the response.
     ///
     /// # Errors
-    /// When the connection breaks or is silent, or `input` is full.
+    /// When the connection fails or times out, or `input` is full.
     pub fn read(&mut self) -> io::Result<bool> {
         if self.input.len() >= INPUT_BYTES_MAX {
             return Err(http::too_much(INPUT_BYTES_MAX));
@@ -168,7 +168,7 @@ impl Exchange {
         Ok((status, self.input))
     }
 
-    /// Reads the head of the answer.
+    /// Reads the response status and headers.
     ///
     /// # Errors
     /// As for `read`, and when it is not HTTP.
@@ -179,7 +179,8 @@ impl Exchange {
     }
 }
 
-/// `ureq` sends only ASCII in this header. Paddock takes the same login as `Basic`; ZooKeeper reads no UTF-8 there anyway.
+/// Converts non-ASCII digest credentials to `Basic`, because `ureq` sends only ASCII in this header. Paddock treats both forms alike, and
+/// ZooKeeper does not read UTF-8 in this header anyway.
 fn in_ascii(authorization: String) -> String {
     match authorization.strip_prefix("digest ").filter(|login| !login.is_ascii()) {
         Some(login) => format!("Basic {}", STANDARD.encode(login)),
@@ -208,7 +209,7 @@ mod tests {
         assert!(text("http://zk1:x").contains("is not a port") && text("a,b").contains("one server"));
     }
 
-    /// Gives one answer. The thread returns the first line of the request.
+    /// Starts a server that sends one response. Its thread returns the request line.
     fn serve(path: &str, answer: &'static str) -> (Address, JoinHandle<String>) {
         let port = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = Address::parse(&format!("{}{path}", port.local_addr().expect("bound")), &TlsArguments::default()).expect("valid");

@@ -11,7 +11,7 @@ use super::sasl_args::SaslArguments;
 use super::tls_args::TlsArguments;
 use super::transport::Transport;
 
-/// The variable that stands for `--server`.
+/// The environment variable equivalent to `--server`.
 pub const SERVER_VARIABLE: &str = "PADDOCK_SERVER";
 /// The default of `--server` for commands that work on znodes.
 pub const SERVER_DEFAULT: &str = "localhost:2181";
@@ -30,13 +30,13 @@ pub struct ConnectArguments {
 }
 
 impl ConnectArguments {
-    /// The connection string: that of the option or the variable, or else `SERVER_DEFAULT`.
+    /// The connection string from the option or the environment variable, or else `SERVER_DEFAULT`.
     #[must_use]
     pub fn server(&self) -> &str {
         self.server.as_deref().unwrap_or(SERVER_DEFAULT)
     }
 
-    /// Whether the command line names the servers. The variable gives way to other arguments, whereas the option conflicts with them.
+    /// Whether `--server` was given on the command line. Other arguments override the environment variable, but conflict with the option.
     #[must_use]
     pub fn has_server_option(&self) -> bool {
         self.server.is_some() && self.server != std::env::var(SERVER_VARIABLE).ok()
@@ -53,10 +53,10 @@ impl ConnectArguments {
         }
     }
 
-    /// The transport with the TLS and the SASL login that the options ask for.
+    /// Builds a transport with the TLS and SASL settings from the options.
     ///
     /// # Errors
-    /// When the options do not fit together, or a file cannot be used.
+    /// When the options conflict, or a file cannot be used.
     pub fn transport(&self) -> Result<Transport, String> {
         self.sasl.add_to(self.tls.transport()?)
     }
@@ -76,7 +76,7 @@ pub struct SessionArguments {
     pub auth: Vec<String>,
 }
 
-/// Without the credentials.
+/// Omits the credentials.
 impl std::fmt::Debug for SessionArguments {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SessionArguments").field("connect", &self.connect).finish_non_exhaustive()
@@ -87,7 +87,7 @@ impl SessionArguments {
     /// The scheme and the credentials of each `--auth`.
     ///
     /// # Errors
-    /// When one has no scheme.
+    /// When a value has no scheme.
     pub fn credentials(&self) -> Result<Vec<(String, String)>, String> {
         let split = |text: &String| match text.split_once(':') {
             Some((scheme, credentials)) if !scheme.is_empty() => Ok((scheme.to_owned(), credentials.to_owned())),

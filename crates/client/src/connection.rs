@@ -13,7 +13,7 @@ use super::frames::{self, AUTH_XID, Reply, Request};
 use super::session::SessionError;
 use super::socket::Socket;
 
-/// Minimum time for a read: what has arrived is taken even when the deadline has passed.
+/// The minimum read timeout, so that data that has already arrived is read even after the deadline.
 const READ_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// A connection to one server. After an error it cannot be used any more.
@@ -27,10 +27,10 @@ pub struct Connection {
     /// The xid of the latest request, and of the latest reply.
     requested: i32,
     replied: i32,
-    /// `None` until the handshake is over: no ping before that.
+    /// `None` until the handshake is complete. No pings are sent before then.
     session_timeout: Option<Duration>,
     sent_at: Instant,
-    /// When the server got something to answer and has been silent since.
+    /// The time of the first send since the server last sent any data.
     silent_since: Option<Instant>,
 }
 
@@ -57,7 +57,7 @@ impl Connection {
         self.socket.peer()
     }
 
-    /// Ends the handshake: from now on the server must hear something, and answer it, within parts of this time.
+    /// Sets the negotiated session timeout after the handshake. The ping interval and the read timeout are each a third of it.
     pub fn set_session_timeout(&mut self, timeout: Duration) {
         self.session_timeout = Some(timeout);
     }
@@ -71,7 +71,7 @@ impl Connection {
     /// Sends whole frames.
     ///
     /// # Errors
-    /// When the server does not take them in time.
+    /// When the connection fails, or the frames cannot be sent before the deadline.
     pub fn send(&mut self, frames: &[u8], deadline: Instant) -> Result<(), SessionError> {
         self.socket.send(frames, deadline).map_err(|source| self.lost(source))?;
         self.sent_at = Instant::now();
@@ -79,7 +79,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends the first frame of a connection and gives the one that answers it.
+    /// Sends the connect request, and returns the response frame.
     ///
     /// # Errors
     /// When there is no answer in time.
@@ -89,17 +89,17 @@ impl Connection {
         Ok(self.input[frame].to_vec())
     }
 
-    /// The reply to the oldest request that has none.
+    /// Waits for the reply to the oldest outstanding request.
     ///
     /// # Errors
-    /// When it does not come in time, or another one comes.
+    /// When the reply does not arrive in time, or has an unexpected xid.
     pub fn reply(&mut self, deadline: Instant, events: &mut Events) -> Result<Reply<'_>, SessionError> {
         self.replied = next(self.replied);
         let frame = self.frame_with(self.replied, deadline, events)?.ok_or_else(|| self.late())?;
         Ok(Reply::parse(&self.input[frame]).expect("its header was read"))
     }
 
-    /// Gives credentials to the server.
+    /// Sends an auth packet, and waits for the result.
     pub fn authenticate(&mut self, scheme: &str, credentials: &str, deadline: Instant, events: &mut Events) -> Result<(), SessionError> {
         let mut out = Vec::new();
         Request::Auth(scheme, credentials).encode(AUTH_XID, &mut out);
@@ -116,7 +116,7 @@ impl Connection {
         Ok(Reply::parse(&self.input[frame]).map_or(ErrorCode::MARSHALLING_ERROR, |reply| reply.err))
     }
 
-    /// A second handle of the socket, to wait for bytes without holding the session.
+    /// Duplicates the socket, so that a caller can wait for data without locking the session.
     ///
     /// # Errors
     /// When the process has no file descriptor left.
@@ -130,7 +130,7 @@ impl Connection {
     /// When the connection breaks.
     pub fn collect_events(&mut self, deadline: Instant, events: &mut Events) -> Result<(), SessionError> {
         while events.is_empty() {
-            // No request waits for a reply, so no frame may have an xid of one.
+            // No request is outstanding, so any reply other than a ping or an event is a protocol error.
             let Some(frame) = self.frame(deadline)? else { break };
             self.take_aside(frame, events)?
                 .map_or(Ok(()), |xid| Err(self.garbage(format!("a reply with xid {xid} that matches no request"))))?;
@@ -138,7 +138,7 @@ impl Connection {
         Ok(())
     }
 
-    /// The next frame with this xid. Pings and events before it are taken aside; `None` at the deadline.
+    /// Returns the next frame with this xid, or `None` at the deadline. Handles any ping replies and watch events that precede it.
     fn frame_with(&mut self, xid: i32, deadline: Instant, events: &mut Events) -> Result<Option<Range<usize>>, SessionError> {
         while let Some(frame) = self.frame(deadline)? {
             match self.take_aside(frame.clone(), events)? {
@@ -150,7 +150,7 @@ impl Connection {
         Ok(None)
     }
 
-    /// Handles a frame that answers no request; gives the xid of one that does.
+    /// Consumes a ping reply or a watch event. For any other frame, returns its xid.
     fn take_aside(&self, frame: Range<usize>, events: &mut Events) -> Result<Option<i32>, SessionError> {
         let length = frame.len();
         let reply = Reply::parse(&self.input[frame]).ok_or_else(|| self.garbage(format!("a frame of {length} bytes")))?;
@@ -164,7 +164,7 @@ impl Connection {
         }
     }
 
-    /// The next whole frame, as its place in `input`; `None` at the deadline.
+    /// Returns the range of the next complete frame in `input`, or `None` at the deadline.
     fn frame(&mut self, deadline: Instant) -> Result<Option<Range<usize>>, SessionError> {
         loop {
             match frames::cut_up_to(&self.input[self.used..], self.frame_bytes_max) {
@@ -197,10 +197,11 @@ impl Connection {
             }
             until = until.min(self.sent_at + timeout / 3);
         }
-        // A third of the timeout without a sign, after at most a third without a question: time is left to resume the session elsewhere.
+        // A ping is sent after at most a third of the session timeout, and the server has another third to respond. The last third remains
+        // for resuming the session on another server.
         let silent_at = self.silent_since.zip(self.session_timeout).map(|(since, timeout)| since + timeout / 3);
         let until = silent_at.map_or(until, |at| until.min(at)).max(Instant::now() + READ_TIMEOUT_MIN);
-        // A frame that is not complete is shorter than this.
+        // An incomplete frame, including its length prefix, is always shorter than this.
         let bytes_max = self.frame_bytes_max.saturating_add(4);
         match self.socket.receive(&mut self.input, bytes_max, until) {
             Ok(true) => {
@@ -229,7 +230,7 @@ impl Connection {
     }
 }
 
-/// The xid after this one; they stay positive, since negative ones have a meaning.
+/// Returns the next xid. It wraps around to 1, because negative xids are reserved.
 fn next(xid: i32) -> i32 {
     if xid == i32::MAX { 1 } else { xid + 1 }
 }

@@ -8,21 +8,21 @@ use paddock_proto::records::client::WatcherEvent;
 
 use super::watches::Watches;
 
-/// Maximum number of events in the queue, and of bytes in their paths: a server could send any number while the caller takes none.
+/// Limits on the number of queued events and the total size of their paths, in case the caller does not consume them.
 const EVENTS_MAX: usize = 100_000;
 const PATH_BYTES_MAX: usize = 64 << 20;
 
-/// What a watch has seen.
+/// A watch notification.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
     /// A znode has changed.
     Changed {
-        /// How.
+        /// The kind of change.
         change: Change,
-        /// Its path, below the chroot of the session.
+        /// The znode's path, relative to the session's chroot.
         path: String,
     },
-    /// Events may be missing and watches have to be set again: the session has a new connection, or more events came than are kept.
+    /// Events may have been lost, because the session reconnected or the event queue overflowed. The caller must set its watches again.
     Missed,
 }
 
@@ -35,7 +35,7 @@ pub enum Change {
     Deleted,
     /// It has new data.
     Data,
-    /// It has another list of children.
+    /// Its list of children changed.
     Children,
     /// A type of event that ZooKeeper 3.9 does not have.
     Other(i32),
@@ -53,23 +53,23 @@ impl Change {
     }
 }
 
-/// The queue.
+/// A bounded queue of watch events.
 #[derive(Default, Debug)]
 pub struct Events {
     queue: VecDeque<(Change, String, Zxid)>,
     path_bytes: usize,
     has_missed: bool,
-    /// The watches that the events end.
+    /// The session's watches. A one-time watch is removed when its event arrives.
     pub watches: Watches,
-    /// The zxid of the event given last.
+    /// The zxid of the event that `pop` returned last.
     pub zxid: Zxid,
 }
 
 impl Events {
-    /// Adds the event in the body of a notification; `zxid` is that of its header.
+    /// Decodes and queues the event in a notification's `body`. `zxid` comes from the notification's header.
     ///
     /// # Errors
-    /// When the body is no event.
+    /// When the body is not a valid event.
     pub fn push(&mut self, zxid: Zxid, body: &[u8]) -> Result<(), DecodeError> {
         let event = WatcherEvent::decode(&mut Reader::new(body))?;
         let path = event.path.unwrap_or_default().into_owned();
@@ -88,13 +88,13 @@ impl Events {
         *self = Self { has_missed: true, watches: std::mem::take(&mut self.watches), ..Self::default() };
     }
 
-    /// Whether there is nothing to tell.
+    /// Whether `pop` would return `None`.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty() && !self.has_missed
     }
 
-    /// The oldest event, its path as seen below `chroot`.
+    /// Removes and returns the oldest event, with its path relative to `chroot`.
     pub fn pop(&mut self, chroot: &str) -> Option<Event> {
         if self.has_missed {
             self.has_missed = false;
@@ -107,7 +107,7 @@ impl Events {
     }
 }
 
-/// A full path as seen below `chroot`.
+/// Converts a full path to a path relative to `chroot`.
 #[must_use]
 pub fn below<'a>(chroot: &str, path: &'a str) -> &'a str {
     match path.strip_prefix(chroot) {

@@ -1,4 +1,4 @@
-//! Codec of the client protocol, from the client's side: requests into bytes, bytes into replies (docs/protocol/client.md §1 to §5).
+//! Encodes requests and decodes replies of the client protocol (docs/protocol/client.md §1 to §5).
 
 use std::borrow::Cow;
 
@@ -19,7 +19,7 @@ use super::session::ANY_VERSION;
 
 /// The xid of every auth packet.
 pub const AUTH_XID: i32 = -4;
-/// Maximum length of a frame: a longer one is no reply of a server.
+/// The maximum frame length. A longer frame is treated as a protocol error.
 const FRAME_BYTES_MAX: usize = 256 << 20;
 
 /// Handshake data of a session, to open or resume it.
@@ -47,7 +47,7 @@ impl Ticket {
         self.encode_for(false, out);
     }
 
-    /// The same. With `read_only`, a server without a quorum may answer too; it then takes no write.
+    /// Like `encode`. With `read_only`, a server without a quorum may also accept the session, but will reject writes.
     pub fn encode_for(&self, read_only: bool, out: &mut Vec<u8>) {
         framed(out, |out| {
             let request = ConnectRequest {
@@ -62,10 +62,10 @@ impl Ticket {
         });
     }
 
-    /// Reads the reply to the first frame. Gives the negotiated timeout in ms, or `None` when the session is gone.
+    /// Processes the connect response. Returns the negotiated timeout in ms, or `None` if the session has expired.
     ///
     /// # Errors
-    /// When the frame is no such reply.
+    /// When the frame is not a valid connect response.
     pub fn accept(&mut self, frame: &[u8]) -> Result<Option<i32>, DecodeError> {
         let mut reader = Reader::new(frame);
         let _protocol_version = reader.read_int()?;
@@ -128,7 +128,7 @@ pub enum Request<'a> {
 }
 
 impl Request<'_> {
-    /// Appends the frame. `xid` is not used for the two kinds that have a fixed one.
+    /// Appends the frame. Ping and auth requests have fixed xids, and ignore `xid`.
     pub fn encode(&self, xid: i32, out: &mut Vec<u8>) {
         match *self {
             Self::Get(path, watch) => {
@@ -174,18 +174,18 @@ fn create<'a>(path: &'a str, data: &'a [u8]) -> CreateRequest<'a> {
 /// A reply or a watch event.
 #[derive(Clone, Copy, Debug)]
 pub struct Reply<'a> {
-    /// The xid of the request, or a negative one.
+    /// The xid of the request, or a reserved negative xid.
     pub xid: i32,
     /// The zxid of the header.
     pub zxid: Zxid,
-    /// The code of the header.
+    /// The error code in the header.
     pub err: ErrorCode,
     /// The bytes after the header.
     pub body: &'a [u8],
 }
 
 impl<'a> Reply<'a> {
-    /// Takes the header off a frame; `None` when the frame is too short for one.
+    /// Splits a frame into header and body. Returns `None` if the frame is shorter than a header.
     #[must_use]
     pub fn parse(frame: &'a [u8]) -> Option<Self> {
         let (head, body) = frame.split_first_chunk::<HEADER_BYTES>()?;
@@ -210,7 +210,7 @@ impl<'a> Reply<'a> {
             let err = ErrorCode(err);
             let is_culprit = err != ErrorCode::OK && err != ErrorCode::RUNTIME_INCONSISTENCY;
             match OpCode(kind) {
-                // A multi that succeeded has results of its own kinds only.
+                // A successful multi contains no error results.
                 _ if done => return ErrorCode::OK,
                 OpCode::ERROR if is_culprit => return err,
                 OpCode::ERROR => drop(reader.read_int()),
@@ -223,15 +223,15 @@ impl<'a> Reply<'a> {
 /// The next whole frame of `bytes`, without its length; `None` when it is not complete yet.
 ///
 /// # Errors
-/// The length, when no frame has such a one.
+/// Returns the frame length if it is negative or too large.
 pub fn cut(bytes: &[u8]) -> Result<Option<&[u8]>, i32> {
     cut_up_to(bytes, FRAME_BYTES_MAX)
 }
 
-/// The same, for frames of at most `bytes_max`.
+/// Like `cut`, but limits the frame length to `bytes_max`.
 ///
 /// # Errors
-/// The length, when it is negative or larger.
+/// Returns the frame length if it is negative or greater than `bytes_max`.
 pub fn cut_up_to(bytes: &[u8], bytes_max: usize) -> Result<Option<&[u8]>, i32> {
     let Some((length, rest)) = bytes.split_first_chunk::<4>() else { return Ok(None) };
     let length = i32::from_be_bytes(*length);

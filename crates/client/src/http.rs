@@ -19,17 +19,17 @@ use super::servers::Host;
 use super::socket::late;
 use super::transport::{CLOSED_IN_HANDSHAKE, Transport, refusal};
 
-/// With the handshakes of a proxy and of TLS.
+/// Includes the proxy and TLS handshakes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// More than any command has requests under way.
+/// The connection pool size, which exceeds the number of concurrent requests of any command.
 const KEPT_CONNECTIONS_MAX: usize = 16;
-/// The room in `ResolvedSocketAddrs`.
+/// The capacity of `ResolvedSocketAddrs`.
 const ADDRESSES_MAX: usize = 16;
 const BUFFER_BYTES: usize = 64 << 10;
-/// The most that a record of TLS holds.
+/// The maximum payload of a TLS record.
 const RECORD_BYTES: usize = 16 << 10;
 
-/// Sends requests, and keeps their connections. It follows no redirect, and takes no proxy from the environment.
+/// An HTTP client with a connection pool. It does not follow redirects, and ignores proxy settings in the environment.
 #[derive(Debug)]
 pub struct HttpClient {
     agent: Agent,
@@ -37,7 +37,8 @@ pub struct HttpClient {
 }
 
 impl HttpClient {
-    /// `https:` uses the TLS of `transport`. A server may be silent for `silence_max`, and take `time_max` for a whole exchange.
+    /// Creates a client that uses the TLS settings of `transport` for `https:` URLs. `silence_max` limits each read and write, and
+    /// `time_max` limits a whole request.
     #[must_use]
     pub fn new(transport: &Transport, proxy: Option<Proxy>, silence_max: Duration, time_max: Option<Duration>) -> Self {
         let config = Agent::config_builder()
@@ -59,26 +60,26 @@ impl HttpClient {
         Self { agent: Agent::with_parts(config.build(), connector, HostResolver), has_connected }
     }
 
-    /// Returns when the head of the answer has come.
+    /// Sends `request`, and returns as soon as the response headers have arrived.
     ///
     /// # Errors
-    /// When there is none. The kind is `InvalidData` if TLS failed.
+    /// When no response arrives. The error kind is `InvalidData` if TLS failed.
     pub fn send(&self, request: Request<&[u8]>) -> io::Result<Response<BodyReader<'static>>> {
         let has_body = !request.body().is_empty() || [Method::PUT, Method::POST].contains(request.method());
         let answer = if has_body { self.agent.run(request) } else { self.agent.run(request.map(|_| ())) };
         answer.map(|answer| answer.map(ureq::Body::into_reader)).map_err(explained)
     }
 
-    /// Until then no request has left this machine.
+    /// Whether a connection was ever established. If not, no request has been sent.
     pub(crate) fn has_connected(&self) -> bool {
         self.has_connected.load(Ordering::Relaxed)
     }
 }
 
-/// The whole body of an answer.
+/// Reads a whole response body.
 ///
 /// # Errors
-/// When it is cut short, or has more than `bytes_max`.
+/// When the body is truncated, or longer than `bytes_max`.
 pub fn read_all(body: BodyReader<'_>, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
     body.take((bytes_max as u64).saturating_add(1)).read_to_end(&mut content).map_err(|error| explained(error.into()))?;
@@ -89,7 +90,7 @@ pub(crate) fn too_much(bytes_max: usize) -> io::Error {
     io::Error::other(format!("it sent more than {bytes_max} bytes"))
 }
 
-/// No text has the URL, whose query may be a secret.
+/// Converts a `ureq` error to a readable one. The message omits the URL, whose query may contain a secret.
 pub(crate) fn explained(error: Error) -> io::Error {
     match error {
         Error::Timeout(_) => late(),
@@ -100,7 +101,7 @@ pub(crate) fn explained(error: Error) -> io::Error {
     }
 }
 
-/// Asks the system on the calling thread, where that of `ureq` starts one for each request.
+/// Resolves host names on the calling thread. The default resolver of `ureq` starts a thread for each request.
 #[derive(Debug)]
 struct HostResolver;
 
@@ -108,7 +109,7 @@ impl Resolver for HostResolver {
     fn resolve(&self, uri: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
         let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
         let mut found = Host { name: host_of(uri).to_owned(), port }.resolve().map_err(io::Error::other)?;
-        // Many an /etc/hosts gives this name only 127.0.0.1, also on a host without IPv4.
+        // /etc/hosts often maps localhost only to 127.0.0.1, even on a host without IPv4.
         if host_of(uri) == "localhost" && found.iter().all(|address| address.is_ipv4()) {
             found.push((Ipv6Addr::LOCALHOST, port).into());
         }
@@ -182,7 +183,7 @@ impl TlsLink {
         let count = self.tls.read_tls(&mut self.inner.buffers().input())?;
         self.inner.buffers().input_consume(count);
         if let Err(error) = self.tls.process_new_packets() {
-            // The alert tells the server's log why.
+            // Send the TLS alert, so that the server can log the cause.
             let _ = self.flush(timeout);
             return Err(refusal(&paddock_tls::explain(&io::Error::other(error))).into());
         }
@@ -206,7 +207,7 @@ impl Link for TlsLink {
     fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
         loop {
             match self.tls.reader().read(self.plain.input_append_buf()) {
-                // ZooKeeper may close without close_notify. Its answers tell their lengths, so one that is cut off is noticed.
+                // ZooKeeper may close without close_notify. Its responses declare their length, so truncation is still detected.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock && !self.receive(timeout)? => return Ok(false),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 count => {

@@ -12,7 +12,7 @@ use paddock_proto::records::data::Acl;
 use super::frames::Reply;
 use super::session::{Session, SessionError, create_op, with_chroot};
 
-/// A multi while its parts are added.
+/// A builder for a multi request.
 pub struct Multi<'a> {
     out: &'a mut Vec<u8>,
     chroot: &'a str,
@@ -64,7 +64,7 @@ impl Encode for Encoded {
 }
 
 impl Session {
-    /// Commits all writes that `add` adds, or none. Their paths lie below the chroot. `what` names the writes in an error.
+    /// Atomically commits the writes that `add` adds. Their paths are relative to the chroot. `what` describes the writes in an error.
     ///
     /// # Errors
     /// As for `call`; `Refused` with the code of the part that failed.
@@ -75,7 +75,7 @@ impl Session {
         }
     }
 
-    /// The same, but the code of a part that failed is a result.
+    /// Like `multi`, but returns the error code of a failed operation in `Ok`.
     pub(crate) fn try_multi(&mut self, what: &str, add: impl FnOnce(&mut Multi<'_>)) -> Result<ErrorCode, SessionError> {
         let mut request = Encoded(Vec::new());
         Multi::encode_below(self.chroot(), &mut request.0, add);

@@ -1,7 +1,8 @@
-//! Requests of a session beyond the ten common ones of `session.rs`: stats with lists and ACLs, TTLs, watches of all kinds, multi, and
-//! questions about the session and the ensemble.
+//! The less common session requests, which `session.rs` does not cover: children and ACLs with stats, TTL znodes, watch management, batch
+//! deletes, reconfiguration, and queries about the session.
 //!
-//! Servers before ZooKeeper 3.6 refuse `add_watch`, `ephemerals` and `count_descendants` with `UNIMPLEMENTED`, those before 3.7 `who_am_i`.
+//! Servers before ZooKeeper 3.6 reject `add_watch`, `ephemerals` and `count_descendants` with `UNIMPLEMENTED`. Servers before 3.7 also
+//! reject `who_am_i`.
 
 use std::borrow::Cow;
 
@@ -22,14 +23,14 @@ use super::session::{ANY_VERSION, Session, SessionError};
 use super::watches::Kind;
 use crate::multi::Encoded;
 
-/// A change of the ensemble's membership. Texts are those of `reconfig` in zkCli; without a text nothing of the kind changes.
+/// A change to the ensemble's membership. The fields use the syntax of zkCli's `reconfig`, and `None` means no change of that kind.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Membership<'a> {
     /// Servers to add or change, separated by commas.
     pub joining: Option<&'a str>,
     /// Ids of servers to remove, separated by commas.
     pub leaving: Option<&'a str>,
-    /// The whole new membership, instead of the other two.
+    /// The complete new membership, as an alternative to `joining` and `leaving`.
     pub members: Option<&'a str>,
 }
 
@@ -121,7 +122,7 @@ impl Session {
         Ok(below(self.chroot(), &response.path.unwrap_or_default()).to_owned())
     }
 
-    /// Deletes znodes of any version, all or none. Gives the error of the part that failed.
+    /// Atomically deletes the znodes, regardless of their versions. Returns the error code of the delete that failed, or `OK`.
     ///
     /// # Errors
     /// When the connection breaks, or the request itself is refused.
@@ -145,7 +146,7 @@ impl Session {
         Ok((response.data.map(Cow::into_owned).unwrap_or_default(), response.stat))
     }
 
-    /// Leaves a watch that stays after its events, on a znode or on its whole subtree.
+    /// Sets a persistent watch on a znode, or on its whole subtree if `is_recursive` is set.
     ///
     /// # Errors
     /// As for `call`.
@@ -173,13 +174,13 @@ impl Session {
         Ok(())
     }
 
-    /// Forgets watches without asking the server: they are not left again on the next connection.
+    /// Removes watches locally without contacting the server, so that they are not restored after a reconnect.
     pub fn forget_watches(&mut self, path: &str, kind: Option<Kind>) {
         let full = self.full_path(path);
         self.unwatched(kind, &full);
     }
 
-    /// The identities that the server knows of this session: scheme and user.
+    /// Returns the scheme and user of each identity that the server has recorded for this session.
     ///
     /// # Errors
     /// As for `call`.

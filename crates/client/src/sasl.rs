@@ -1,4 +1,4 @@
-//! SASL login on a client connection: tokens as requests and replies (docs/protocol/client.md §8.4).
+//! SASL authentication on a client connection, which carries the tokens in requests and replies (docs/protocol/client.md §8.4).
 
 use std::time::Instant;
 
@@ -11,7 +11,7 @@ use paddock_sasl::{ClientExchange, Error, Port};
 use super::frames::{self, Reply};
 use super::transport::Transport;
 
-/// A login in progress. No other request, not even a ping, may be sent before its end.
+/// A SASL exchange in progress. No other request, not even a ping, may be sent until it is complete.
 #[derive(Debug)]
 pub struct Login {
     exchange: ClientExchange,
@@ -19,7 +19,7 @@ pub struct Login {
 }
 
 impl Login {
-    /// Begins a login to the server on `host`, if the transport has credentials. It may wait for the KDC.
+    /// Starts authenticating to the server on `host`, if the transport has credentials. May block on the KDC.
     ///
     /// # Errors
     /// When there is no ticket for that server.
@@ -27,7 +27,7 @@ impl Login {
         Self::start_before(transport, host, None)
     }
 
-    /// The same, but it does not wait for the KDC beyond `deadline`.
+    /// Like `start`, but waits for the KDC only until `deadline`.
     pub(crate) fn start_before(transport: &Transport, host: &str, deadline: Option<Instant>) -> Result<Option<Self>, Error> {
         let started = transport.sasl().map(|client| client.start_before(Port::Client, host, deadline)).transpose()?;
         Ok(started.map(|(exchange, token)| Self { exchange, token }))
@@ -38,10 +38,10 @@ impl Login {
         frames::encode_request(out, xid, OpCode::SASL, |out| GetSaslRequest { token: Some(self.token.as_slice().into()) }.encode(out));
     }
 
-    /// Takes its reply. `None` if the login is complete.
+    /// Processes the server's reply. Returns `None` if authentication is complete.
     ///
     /// # Errors
-    /// When the server refuses the login, or does not prove itself.
+    /// When the server rejects the credentials, or fails to prove its own identity.
     pub fn advance(mut self, reply: &Reply<'_>) -> Result<Option<Self>, Error> {
         if reply.err != ErrorCode::OK {
             return Err(Error::new("the server refused the credentials; its log says why"));

@@ -1,4 +1,4 @@
-//! The `--sasl` options that all client commands share, and the properties of ZooKeeper's client that mean the same.
+//! The `--sasl` options that all client commands share, and the equivalent ZooKeeper client properties.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -50,7 +50,7 @@ pub struct SaslArguments {
     pub sasl_section: Option<String>,
 }
 
-/// Without the password.
+/// Omits the password.
 impl fmt::Debug for SaslArguments {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("SaslArguments").field(&self.command_line()).finish()
@@ -58,7 +58,7 @@ impl fmt::Debug for SaslArguments {
 }
 
 impl SaslArguments {
-    /// The options without the password, for a command that is printed: quoted for a shell, each behind a blank.
+    /// Formats the options, except the password, for a printed command line. Each is shell-quoted and preceded by a space.
     #[must_use]
     pub fn command_line(&self) -> String {
         let texts = [("user", self.sasl_user.clone()), ("service", self.sasl_service.clone()), ("section", self.sasl_section.clone())];
@@ -68,15 +68,15 @@ impl SaslArguments {
         line + if self.sasl_kerberos { " --sasl-kerberos" } else { "" }
     }
 
-    /// Adds the login that the options ask for to a transport.
+    /// Adds the SASL credentials from the options to a transport.
     ///
     /// # Errors
-    /// When the options do not fit together, or a file cannot be used.
+    /// When the options conflict, or a file cannot be used.
     pub fn add_to(&self, transport: Transport) -> Result<Transport, String> {
         self.add_with(transport, &Properties::new())
     }
 
-    /// The same, with the JAAS file and `zookeeper.sasl.*` among `properties` for what the options leave open.
+    /// Like `add_to`, but takes defaults from the JAAS file and the `zookeeper.sasl.*` keys in `properties`.
     ///
     /// # Errors
     /// As for [`Self::add_to`].
@@ -84,8 +84,8 @@ impl SaslArguments {
         Ok(transport.with_sasl(self.client(properties).map_err(|error| error.to_string())?))
     }
 
-    /// The same for the shell. As with `zkCli.sh`, a Kerberos login that only JVM flags ask for may fail, or take longer than `limit`:
-    /// then the transport has no login, and comes with a warning. Hadoop's hosts give such flags to every user, with a ticket or without.
+    /// Like `add_with`, for the shell. If only JVM flags request Kerberos, and authentication fails or takes longer than `limit`, returns a
+    /// transport without SASL and a warning, as `zkCli.sh` does. Hadoop hosts set such flags for every user, even those without a ticket.
     ///
     /// # Errors
     /// As for [`Self::add_to`].
@@ -155,8 +155,8 @@ impl SaslArguments {
         }
     }
 
-    /// JVM flags are often shared with a server. So a file that they name may be unreadable or have no section for clients: Java's client
-    /// then goes on without SASL.
+    /// Loads credentials from a JAAS file. JVM flags are often shared with a server, so their file may be unreadable or lack a client
+    /// section. In that case this client continues without SASL, as Java's does.
     fn of_jaas(&self, properties: &Properties) -> Result<Option<Client>, Error> {
         let Some(file) = self.sasl_jaas.clone().or_else(|| inherited_jaas(properties)) else { return Ok(None) };
         let name = self.section_name(properties);

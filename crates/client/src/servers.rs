@@ -1,11 +1,11 @@
-//! The connection string: `host:port,host:port/chroot`, as ZooKeeper's clients take it (`ConnectStringParser`).
+//! Parses connection strings of the form `host:port,host:port/chroot`, as ZooKeeper's `ConnectStringParser` does.
 
 use std::fmt;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-/// The client port of a host that names none.
+/// The client port that is used if a host has no explicit port.
 pub const DEFAULT_PORT: u16 = 2181;
 const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -29,14 +29,14 @@ pub struct Host {
 }
 
 impl Host {
-    /// A port of this host: on 127.0.0.1, unless only `::1` accepts a connection to it, or the host has only IPv6.
+    /// Returns the loopback address for `port`. This is 127.0.0.1, unless only `::1` accepts a connection or the host has only IPv6.
     #[must_use]
     pub fn loopback(port: u16) -> Self {
         let failure = |ip: IpAddr| TcpStream::connect_timeout(&(ip, port).into(), LOOPBACK_TIMEOUT).err().map(|error| error.kind());
         let is_ipv6 = match failure(Ipv4Addr::LOCALHOST.into()) {
             None => false,
             Some(ErrorKind::ConnectionRefused | ErrorKind::TimedOut) => failure(Ipv6Addr::LOCALHOST.into()).is_none(),
-            // A refusal shows that the address is there, for a server that starts later.
+            // A refused connection shows that the address exists, so a server that starts later can listen on it.
             Some(_) => matches!(failure(Ipv6Addr::LOCALHOST.into()), None | Some(ErrorKind::ConnectionRefused)),
         };
         Self { name: if is_ipv6 { "::1" } else { "127.0.0.1" }.to_owned(), port }
@@ -45,7 +45,7 @@ impl Host {
     /// The addresses of the name.
     ///
     /// # Errors
-    /// Why there is none.
+    /// When the name cannot be resolved.
     pub fn resolve(&self) -> Result<Vec<SocketAddr>, String> {
         let found = (self.name.as_str(), self.port).to_socket_addrs().map_err(|error| format!("cannot resolve {}: {error}", self.name))?;
         Ok(found.collect())
@@ -58,7 +58,7 @@ impl fmt::Display for Host {
     }
 }
 
-/// Takes a connection string apart: its hosts in the order given, and the chroot.
+/// Parses a connection string into its hosts, in the order given, and its chroot.
 ///
 /// # Errors
 /// When a part is empty, a port is not a number, or the chroot is not a path.
@@ -68,7 +68,7 @@ pub fn parse(text: &str) -> Result<(Vec<Host>, String), BadServers> {
     Ok((hosts.collect::<Result<_, _>>()?, chroot))
 }
 
-/// The servers of one ensemble, resolved, and the znode below which a client stays.
+/// The resolved server addresses and the chroot of a connection string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Servers {
     /// The text as given.
@@ -84,7 +84,8 @@ pub struct Servers {
 }
 
 impl Servers {
-    /// Parses and resolves. `localhost` gets the one address of [`Host::loopback`], since its server may listen on only one.
+    /// Parses and resolves a connection string. `localhost` resolves only to [`Host::loopback`], because the server may not listen on both
+    /// IPv4 and IPv6.
     ///
     /// # Errors
     /// When a part is empty, a port is not a number, a name does not resolve, or the chroot is not a path.
@@ -115,7 +116,7 @@ fn split_chroot(text: &str) -> Result<(&str, String), BadServers> {
     if is_path { Ok((hosts, chroot.to_owned())) } else { Err(bad(text, &format!("{chroot:?} is not the path of a znode"))) }
 }
 
-/// Name and port; an IPv6 address stands in brackets when a port follows it.
+/// Splits `host` into name and port. An IPv6 address must be in brackets if a port follows it.
 fn split_port(host: &str) -> Result<Host, String> {
     let (name, port) = match host.strip_prefix('[') {
         Some(rest) => {

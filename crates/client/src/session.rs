@@ -42,7 +42,7 @@ use super::transport::Transport;
 use super::watches::Kind;
 use crate::watches::SET_WATCHES_XID;
 
-/// Time for one server to accept a TCP connection: a host that is down does not refuse, it is silent.
+/// The TCP connect timeout per server. It is needed because a host that is down does not refuse connections.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after all servers have refused a reconnect, e.g. during an election.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -51,7 +51,7 @@ pub const ANY_VERSION: i32 = -1;
 /// Requests that `pipeline` writes at a time; up to twice as many are in flight.
 const BATCH: u64 = 200;
 
-/// The path that the server knows.
+/// Prepends the chroot to `path`.
 pub(crate) fn with_chroot<'a>(chroot: &'a str, path: &'a str) -> Cow<'a, str> {
     match (chroot, path) {
         ("", path) => Cow::Borrowed(path),
@@ -60,7 +60,7 @@ pub(crate) fn with_chroot<'a>(chroot: &'a str, path: &'a str) -> Cow<'a, str> {
     }
 }
 
-/// The op code of a create without a time to live: a container has its own.
+/// The opcode for creating a znode without a TTL. Containers have their own opcode.
 pub(crate) fn create_op(mode: i32) -> OpCode {
     if mode == create_mode::CONTAINER { OpCode::CREATE_CONTAINER } else { OpCode::CREATE }
 }
@@ -71,10 +71,10 @@ pub struct Options {
     /// Session timeout asked for, in ms; the server answers with one within its limits.
     #[default(30_000)]
     pub session_timeout_ms: i32,
-    /// Time to get a connection from any of the servers.
+    /// The time limit for connecting to any of the servers.
     #[default(Duration::from_secs(30))]
     pub connect_timeout: Duration,
-    /// Time for the reply to one request.
+    /// The time limit for the reply to one request.
     #[default(Duration::from_secs(30))]
     pub request_timeout: Duration,
     /// No call waits beyond this time, whatever the other limits say.
@@ -84,15 +84,16 @@ pub struct Options {
     pub frame_bytes_max: usize,
     /// Schemes and credentials, given to the server on every connection.
     pub auth: Vec<(String, String)>,
-    /// Whether a server that has lost its quorum will do: it answers reads only.
+    /// Whether to accept a server in read-only mode, which has lost its quorum.
     pub read_only: bool,
-    /// Whether watches go on after a reconnect. The server then sends the events that were missed, instead of `Event::Missed`.
+    /// Whether watches are restored after a reconnect. The caller then receives the missed events instead of `Event::Missed`.
     pub restore_watches: bool,
-    /// The znode below which all paths lie, without a slash at its end; empty for none.
+    /// The znode that all paths are relative to, without a trailing slash. Empty if there is no chroot.
     pub chroot: String,
-    /// Ends the call that waits for an answer when it is set, e.g. by Ctrl-C. The connection is given up then: the answer may still come.
+    /// Setting this flag, for example on Ctrl-C, aborts a call that is waiting for a reply. The connection is then closed, because the
+    /// reply could still arrive.
     pub interrupted: Option<Arc<AtomicBool>>,
-    /// Plain TCP or TLS, and the SASL login.
+    /// The TLS and SASL settings.
     pub transport: Transport,
 }
 
@@ -116,7 +117,7 @@ pub enum SessionError {
         /// Why it could not be reached.
         source: io::Error,
     },
-    /// A server accepted the connection, but gave no session.
+    /// A server accepted the connection, but did not establish a session.
     #[error(
         "{server} accepted the connection but gave no session: {why}. Possible causes: it has no quorum, has reached a \
          connection limit such as maxClientCnxns, requires TLS, or is not a ZooKeeper server"
@@ -127,7 +128,7 @@ pub enum SessionError {
         /// What happened instead.
         why: String,
     },
-    /// A server sent bytes that are not the protocol's.
+    /// A server sent data that violates the client protocol.
     #[error("{server} sent {what}: not the client protocol of ZooKeeper")]
     Protocol {
         /// The address.
@@ -143,12 +144,12 @@ pub enum SessionError {
         /// The error code.
         code: ErrorCode,
     },
-    /// The SASL login failed. It may succeed on another server, which has its own principal.
+    /// SASL authentication failed. It may succeed on another server, which has a different principal.
     #[error("cannot authenticate to {server} with SASL: {source}")]
     Sasl {
         /// Host and port.
         server: String,
-        /// Why.
+        /// The cause.
         source: paddock_sasl::Error,
     },
     /// The server answered a request with an error code.
@@ -164,15 +165,15 @@ pub enum SessionError {
     ConnectionLost {
         /// The address.
         server: String,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// The session has ended, and its ephemeral znodes with it.
+    /// The session has expired, and its ephemeral znodes have been deleted.
     #[error("session {0} has expired: its ephemeral znodes are gone, and a new session is needed")]
     Expired(SessionId),
 }
 
-/// A session, with its connection as long as there is one.
+/// A session and its current connection, if any.
 pub struct Session {
     hosts: Vec<Host>,
     options: Options,
@@ -183,12 +184,12 @@ pub struct Session {
     connection: Option<Connection>,
     /// Whether the server in use has no quorum.
     is_read_only: bool,
-    /// The session, once a server has said that it is gone.
+    /// The session id, once a server has reported that the session has expired.
     expired: Option<SessionId>,
     events: Events,
 }
 
-/// Without passwords and credentials.
+/// Omits passwords and credentials.
 impl fmt::Debug for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Session").field("id", &self.id()).field("server", &self.server()).finish_non_exhaustive()
@@ -199,12 +200,12 @@ impl Session {
     /// Opens a session. Each server is tried once, in the order given.
     ///
     /// # Errors
-    /// The most telling one, when no server gives a session.
+    /// When no server establishes a session. The most informative of their errors is returned.
     pub fn open(hosts: &[Host], options: Options) -> Result<Self, SessionError> {
         Self::resume(hosts, Ticket::new(options.session_timeout_ms), options)
     }
 
-    /// Goes on with the session that another process has left, by its `ticket`.
+    /// Resumes the session identified by `ticket`, which another process may have opened.
     ///
     /// # Errors
     /// `Expired` when the session is gone, else as for `open`.
@@ -249,30 +250,30 @@ impl Session {
         self.connection.as_ref().map(Connection::peer)
     }
 
-    /// Whether the server in use has no quorum and takes no write.
+    /// Whether the connected server has no quorum, and so rejects writes.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.is_read_only && self.connection.is_some()
     }
 
-    /// A handle of the socket in use: when it is readable, `wait` has something to take.
+    /// A duplicate of the current socket. When it becomes readable, `wait` has data to process.
     #[must_use]
     pub fn socket(&self) -> Option<TcpStream> {
         self.connection.as_ref()?.handle().ok()
     }
 
-    /// The zxid of the event that `wait` gave last; −1 from servers before 3.9.
+    /// The zxid of the event that `wait` returned last. Servers before 3.9 send −1.
     #[must_use]
     pub fn event_zxid(&self) -> Zxid {
         self.events.zxid
     }
 
-    /// The next event that has arrived already; the socket is not looked at.
+    /// Returns the next queued event, without reading from the socket.
     pub fn next_event(&mut self) -> Option<Event> {
         self.events.pop(&self.options.chroot)
     }
 
-    /// Runs requests whose paths are full paths, e.g. for the znodes of the servers below `/zookeeper`.
+    /// Calls `run` with the chroot disabled, for example to access the system znodes under `/zookeeper`.
     pub fn without_chroot<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
         let chroot = std::mem::take(&mut self.options.chroot);
         let result = run(self);
@@ -302,25 +303,24 @@ impl Session {
         &self.options.chroot
     }
 
-    /// Notes a watch, to leave it again on the next connection.
+    /// Records a watch, so that it can be restored after a reconnect.
     pub(super) fn watched(&mut self, kind: Kind, full_path: String) {
         if self.options.restore_watches {
             self.events.watches.add(kind, full_path);
         }
     }
 
-    /// Forgets watches.
     pub(super) fn unwatched(&mut self, kind: Option<Kind>, full_path: &str) {
         self.events.watches.remove(kind, full_path);
     }
 
-    /// A path of this session as the servers know it: below the chroot.
+    /// Prepends the session's chroot to `path`.
     #[must_use]
     pub fn full_path(&self, path: &str) -> String {
         with_chroot(&self.options.chroot, path).into_owned()
     }
 
-    /// Gives credentials to the server, now and on each later connection.
+    /// Sends credentials to the server, now and after every reconnect.
     ///
     /// # Errors
     /// When the server refuses them: it then closes the connection.
@@ -389,8 +389,8 @@ impl Session {
         self.acl_and_stat(path).map(|(acl, _)| acl)
     }
 
-    /// Creates a znode and gives its path, with the number of a sequential one. `mode` is ZooKeeper's: 0 persistent, 1 ephemeral,
-    /// 2 persistent sequential, 3 ephemeral sequential, 4 container.
+    /// Creates a znode and returns its path, including any sequence number. `mode` is ZooKeeper's create mode: 0 persistent, 1 ephemeral, 2
+    /// persistent sequential, 3 ephemeral sequential, 4 container.
     ///
     /// # Errors
     /// As for `call`.
@@ -399,7 +399,7 @@ impl Session {
         let request =
             CreateRequest { path: Some(full.as_str().into()), data: data.map(Cow::Borrowed), acl: Some(acl.to_vec()), flags: mode };
         let body = self.call(&format!("create {full}"), create_op(mode), &request)?;
-        // The reply to op 19 goes on with a stat.
+        // The reply to createContainer (opcode 19) also contains a stat, which is ignored.
         let response: CreateResponse<'_> = self.decode(&body)?;
         Ok(below(&self.options.chroot, &response.path.unwrap_or_default()).to_owned())
     }
@@ -424,7 +424,7 @@ impl Session {
         self.call(&format!("delete {full}"), OpCode::DELETE, &DeleteRequest { path: Some(full.as_str().into()), version }).map(drop)
     }
 
-    /// Waits until the server in use has all that the ensemble had committed before.
+    /// Waits until the connected server has applied every txn that was committed before this call.
     ///
     /// # Errors
     /// As for `call`.
@@ -433,12 +433,12 @@ impl Session {
         self.call(&format!("sync {full}"), OpCode::SYNC, &SyncRequest { path: Some(full.as_str().into()) }).map(drop)
     }
 
-    /// Sends any request of the protocol and gives the body of its reply. Paths in `record` are full paths; `what` names the operation in
-    /// errors.
+    /// Sends an arbitrary request, and returns the body of its reply. Paths in `record` must include the chroot. `what` describes the
+    /// operation in errors.
     ///
     /// # Errors
-    /// `Refused` when the server answers with an error code, `Expired` when the session is gone, else an error of the connection: the next
-    /// call then looks for another server.
+    /// `Refused` when the server returns an error code, and `Expired` when the session has expired. After a connection error, the next call
+    /// tries another server.
     pub fn call(&mut self, what: &str, op: OpCode, record: &impl Encode) -> Result<Vec<u8>, SessionError> {
         let mut answer = (ErrorCode::OK, Vec::new());
         self.pipeline(
@@ -452,8 +452,8 @@ impl Session {
         }
     }
 
-    /// Sends `count` requests, several hundred at a time, in order. `encode` appends number i with the xid given, `answered` gets its
-    /// reply.
+    /// Sends `count` requests in order, with several hundred in flight. `encode` appends the request with the given index and xid, and
+    /// `answered` receives each index with its reply.
     ///
     /// # Errors
     /// When the connection breaks: requests without a reply may have been carried out or not.
@@ -463,7 +463,7 @@ impl Session {
         mut encode: impl FnMut(u64, &mut Vec<u8>, i32),
         mut answered: impl FnMut(u64, &Reply<'_>),
     ) -> Result<(), SessionError> {
-        // Put back at the end: a connection that fails on the way is dropped.
+        // The connection is put back only on success, so any error drops it.
         let mut connection = self.connected()?;
         let (mut sent, mut done) = (0, 0);
         let mut out = Vec::new();
@@ -486,11 +486,11 @@ impl Session {
         Ok(())
     }
 
-    /// Waits up to `time` for an event and keeps the session alive meanwhile. With no time it sends a ping if one is due, and takes what
-    /// has arrived.
+    /// Waits up to `time` for an event, and keeps the session alive meanwhile. If `time` is zero, it only sends a ping if one is due, and
+    /// reads the data that has already arrived.
     ///
     /// # Errors
-    /// `Expired` when the session is gone, else an error of the connection: the next call then looks for another server.
+    /// `Expired` when the session has expired. After a connection error, the next call tries another server.
     pub fn wait(&mut self, time: Duration) -> Result<Option<Event>, SessionError> {
         if let Some(event) = self.events.pop(&self.options.chroot) {
             return Ok(Some(event));
@@ -502,8 +502,8 @@ impl Session {
         Ok(self.events.pop(&self.options.chroot))
     }
 
-    /// Ends the session and deletes its ephemeral znodes: a write that the quorum has to commit. A session that is dropped instead ends by
-    /// its timeout.
+    /// Closes the session and deletes its ephemeral znodes. This is a write, so it needs a quorum. A session that is only dropped expires
+    /// after its timeout.
     ///
     /// # Errors
     /// As for `call`.
@@ -532,7 +532,7 @@ impl Session {
         }
     }
 
-    /// After a reconnect: the watches of the connection before are gone, unless they were left again.
+    /// Queues `Event::Missed` after a reconnect, unless the watches were restored.
     fn missed_events(&mut self) {
         if !self.options.restore_watches {
             self.events.miss();
@@ -552,11 +552,11 @@ impl Session {
         for remaining in (1..=self.hosts.len() as u32).rev() {
             let host = self.hosts[self.next_host].clone();
             self.next_host = (self.next_host + 1) % self.hosts.len();
-            // Each server gets its share, so that a silent one leaves time for the others.
+            // Divide the remaining time among the servers, so that an unresponsive one cannot use it all.
             let share = deadline.saturating_duration_since(Instant::now()) / remaining;
             match self.attempt(&host, Instant::now() + share, deadline) {
                 Err(error @ (SessionError::Expired(_) | SessionError::AuthFailed { .. })) => return Err(error),
-                // A server that accepted and then failed says more than one that is not there.
+                // Keep the earlier error: a failure after connecting is more informative than an unreachable server.
                 Err(SessionError::CannotConnect { source, .. }) if failure.is_some() && !is_of_tls(&source) => {}
                 Err(error) => failure = Some(error),
                 connected => return connected,
@@ -565,8 +565,8 @@ impl Session {
         Err(failure.unwrap_or_else(|| self.unreachable("none", io::Error::other("the list of servers is empty"))))
     }
 
-    /// Connects to one server, opens or resumes the session, and authenticates. The wait for a KDC does not count against this server's
-    /// `deadline`, only against that of all servers.
+    /// Connects to one server, opens or resumes the session, and authenticates. Time spent waiting for a KDC counts only against the
+    /// overall `last_deadline`, not against this server's `deadline`.
     fn attempt(&mut self, host: &Host, deadline: Instant, last_deadline: Instant) -> Result<Connection, SessionError> {
         let accepts_until = deadline.min(Instant::now() + ACCEPT_TIMEOUT);
         let socket = Socket::open(host, &self.options.transport, accepts_until);
@@ -601,7 +601,7 @@ impl Session {
         };
         self.timeout = Duration::from_millis(u64::from(timeout_ms.unsigned_abs()));
         connection.set_session_timeout(self.timeout);
-        // The last byte, which old servers leave out, behind 36 others.
+        // The read-only flag is the last byte, at offset 36. Old servers omit it.
         self.is_read_only = frame.get(36) == Some(&1);
         while let Some(step) = login {
             out.clear();
@@ -646,7 +646,7 @@ mod tests {
     use paddock_proto::connect::ConnectResponse;
 
     const FRAME_BYTES_MAX: usize = 1_000;
-    /// Only a failing test waits so long.
+    /// A timeout that only a failing test reaches.
     const PATIENCE: Duration = Duration::from_secs(60);
 
     fn options() -> Options {
@@ -657,7 +657,7 @@ mod tests {
         Host { name: address.ip().to_string(), port: address.port() }
     }
 
-    /// A server that reads a handshake on each connection and then sends the next of `answers`, as it stands.
+    /// Runs `client` against a mock server. On each connection, the server reads a handshake and sends the next of `answers` verbatim.
     fn with_server<T>(answers: &[Vec<u8>], client: impl FnOnce(&[Host]) -> T) -> T {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let hosts = [host(listener.local_addr().expect("an address"))];
@@ -667,7 +667,7 @@ mod tests {
                 for answer in answers {
                     let (mut socket, _) = listener.accept().expect("a connection");
                     socket.read_exact(&mut [0; 49]).expect("a handshake");
-                    // The client may have closed the connection in the middle.
+                    // The client may close the connection before it has read the whole answer.
                     let _ = socket.write_all(answer);
                     if !answer.is_empty() {
                         open.push(socket);
@@ -730,7 +730,7 @@ mod tests {
     #[test]
     fn no_call_outlasts_the_deadline() {
         with_server(&[accepted(600_000)], |hosts| {
-            // The handshake has to fit in, too.
+            // The deadline must also leave time for the handshake.
             let deadline = Instant::now() + Duration::from_secs(3);
             let mut session = Session::open(hosts, Options { deadline: Some(deadline), ..options() }).expect("a session");
             for _ in 0..3 {

@@ -1,4 +1,4 @@
-//! Blocking connection to a server, plain or with TLS. Every call has a deadline, and what is read has a bound.
+//! A blocking TCP or TLS connection to a server. Every call has a deadline, and every read has a size limit.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv6Addr, SocketAddr, TcpStream};
@@ -11,9 +11,9 @@ use super::transport::{Stream, Transport};
 
 /// Bytes read with one call.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Time after which a read looks whether it is to end.
+/// How often a blocked read checks the interrupt flag.
 const INTERRUPT_PERIOD: Duration = Duration::from_millis(50);
-/// Time that an answer has to come after an interrupt: giving up means a new connection.
+/// How long a read still waits after an interrupt, because aborting it forces a reconnect.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// An open connection.
@@ -28,7 +28,7 @@ impl Socket {
     /// Connects to the first address that accepts.
     ///
     /// # Errors
-    /// Why the last address did not, or that there is none.
+    /// When `addresses` is empty, or no address accepts the connection. The last error is returned.
     pub fn connect(addresses: &[SocketAddr], deadline: Instant) -> io::Result<Self> {
         Self::connect_as(addresses, "", &Transport::default(), deadline)
     }
@@ -36,11 +36,11 @@ impl Socket {
     /// Connects to the first address of `host` that accepts. The name is looked up each time: a server that moved has a new address.
     ///
     /// # Errors
-    /// As for `connect`. A failed TLS handshake is an error of the first `receive`.
+    /// As for `connect`. A failed TLS handshake is reported by the first `receive`.
     pub fn open(host: &Host, transport: &Transport, deadline: Instant) -> io::Result<Self> {
         let connect = |addresses: &[SocketAddr]| Self::connect_as(addresses, &host.name, transport, deadline);
         match host.resolve().map_err(io::Error::other).and_then(|addresses| connect(&addresses)) {
-            // Many an /etc/hosts gives this name only 127.0.0.1, also on a host without IPv4.
+            // /etc/hosts often maps localhost only to 127.0.0.1, even on a host without IPv4.
             Err(error) if host.name == "localhost" => connect(&[(Ipv6Addr::LOCALHOST, host.port).into()]).map_err(|_| error),
             outcome => outcome,
         }
@@ -66,7 +66,7 @@ impl Socket {
         self.peer
     }
 
-    /// A second handle, to wait for bytes.
+    /// Duplicates the socket, so that a caller can wait for it to become readable.
     ///
     /// # Errors
     /// When the process has no file descriptor left.
@@ -74,12 +74,12 @@ impl Socket {
         self.stream.tcp().try_clone()
     }
 
-    /// Ends a read that waits when `interrupted` is set, unless the answer comes soon.
+    /// Makes a blocked read fail shortly after `interrupted` is set, unless data arrives first.
     pub fn end_when(&mut self, interrupted: Arc<AtomicBool>) {
         self.interrupted = Some(interrupted);
     }
 
-    /// Ends the TLS handshake, if there is one. Before that, `send` takes only some kilobytes.
+    /// Completes the TLS handshake, if any. Until then, `send` can buffer only a limited amount of data.
     ///
     /// # Errors
     /// When the handshake fails, or does not end before the deadline.
@@ -99,7 +99,7 @@ impl Socket {
     /// Sends all bytes.
     ///
     /// # Errors
-    /// When the server does not take them before the deadline, or the connection breaks.
+    /// When the bytes cannot be sent before the deadline, or the connection fails.
     pub fn send(&mut self, mut bytes: &[u8], deadline: Instant) -> io::Result<()> {
         while !bytes.is_empty() {
             self.stream.tcp().set_write_timeout(Some(left(deadline)?))?;
@@ -133,7 +133,7 @@ impl Socket {
         if input.len() >= bytes_max {
             return Err(io::Error::other(format!("it sent more than {bytes_max} bytes")));
         }
-        // Not `Vec::resize`: in a crate optimized for size it fills byte by byte.
+        // Avoid `Vec::resize`, which fills byte by byte when the crate is optimized for size.
         let mut chunk = [0; CHUNK_BYTES];
         let count = self.read(&mut chunk[..CHUNK_BYTES.min(bytes_max - input.len())], deadline)?;
         input.extend_from_slice(&chunk[..count]);
@@ -161,7 +161,7 @@ impl Socket {
     }
 }
 
-/// The time until the deadline, never zero: a socket takes a timeout of zero for none.
+/// Returns the time until the deadline. Fails instead of returning zero, which is not a usable socket timeout.
 fn left(deadline: Instant) -> io::Result<Duration> {
     let left = deadline.saturating_duration_since(Instant::now());
     if left.is_zero() { Err(late()) } else { Ok(left) }

@@ -1,4 +1,4 @@
-//! The `--tls` options that all client commands share, and the properties of ZooKeeper's client that mean the same.
+//! The `--tls` options that all client commands share, and the equivalent ZooKeeper client properties.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -49,7 +49,7 @@ pub struct TlsArguments {
     pub tls_any_host: bool,
 }
 
-/// Without passwords.
+/// Omits the passwords.
 impl fmt::Debug for TlsArguments {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TlsArguments").field("tls", &self.tls).field("files", &self.files()).finish_non_exhaustive()
@@ -63,13 +63,13 @@ impl TlsArguments {
         stores.into_iter().chain(passwords).filter_map(|(flag, path)| Some((flag, path.as_ref()?))).collect()
     }
 
-    /// Whether the options ask for TLS. A user who gives any of them does not expect plain text.
+    /// Whether TLS is enabled. A file option or `--tls-any-host` implies TLS, because a user who gives one does not expect plaintext.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.tls.unwrap_or(!self.files().is_empty() || self.tls_any_host)
     }
 
-    /// The options without passwords, for a command that is printed: quoted for a shell, each behind a blank.
+    /// Formats the options, except passwords, for a printed command line. Each is shell-quoted and preceded by a space.
     #[must_use]
     pub fn command_line(&self) -> String {
         let mut line = self.tls.map(|is_on| format!(" --tls={is_on}")).unwrap_or_default();
@@ -85,7 +85,7 @@ impl TlsArguments {
         self.transport_with(&BTreeMap::new())
     }
 
-    /// The same, with `zookeeper.client.secure` and `zookeeper.ssl.*` among `properties` for what the options leave open.
+    /// Like `transport`, but takes defaults from `zookeeper.client.secure` and `zookeeper.ssl.*` in `properties`.
     ///
     /// # Errors
     /// When a store or a property cannot be used.

@@ -1,4 +1,4 @@
-//! Plain TCP or TLS behind one stream type, for sockets that block and for those that do not.
+//! One stream type for plain TCP and TLS, which works with both blocking and non-blocking sockets.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -10,7 +10,7 @@ use paddock_tls::rustls::{ClientConfig, ClientConnection};
 pub(crate) const CLOSED_IN_HANDSHAKE: &str =
     "it closed the connection in the handshake; check that the port speaks TLS, and see the server's log";
 
-/// How to talk to servers. The default is plain TCP, without a SASL login.
+/// The TLS and SASL settings for connections to servers. The default is plain TCP without SASL.
 #[derive(Clone, Debug, Default)]
 pub struct Transport {
     pub(crate) tls: Option<Arc<ClientConfig>>,
@@ -26,7 +26,7 @@ impl Transport {
         paddock_tls::client_config(options).map(|config| Self { tls: Some(config), sasl: None })
     }
 
-    /// The same with these credentials, with which sessions log in on each connection.
+    /// Sets the SASL credentials with which a session authenticates each connection.
     #[must_use]
     pub fn with_sasl(self, client: Option<paddock_sasl::Client>) -> Self {
         Self { sasl: client.map(Arc::new), ..self }
@@ -47,17 +47,18 @@ impl Transport {
     /// A stream over `tcp` to the server whose certificate must name `host`. Nothing is sent yet.
     ///
     /// # Errors
-    /// When no certificate can name that host.
+    /// When `host` is neither a valid host name nor an IP address.
     pub fn stream(&self, tcp: TcpStream, host: &str) -> io::Result<Stream> {
         let start = |config| ClientConnection::new(config, paddock_tls::server_name(host)?).map(Box::new).map_err(io::Error::other);
         Ok(Stream { tcp, tls: self.tls.clone().map(start).transpose()?, decrypted: VecDeque::new(), is_closed: false })
     }
 }
 
-/// A connection. The handshake happens as it is read and flushed; what is written before its end waits. Errors of TLS are `InvalidData`.
+/// A TCP or TLS connection. Reads and flushes drive the handshake, and data written before it completes is buffered. TLS errors have the
+/// kind `InvalidData`.
 ///
-/// A read makes one call on the socket at most, so that the caller keeps its deadline: it gives `Interrupted` if that brought no plain
-/// text. With a buffer of 64 KiB or more no plain text stays behind, so the caller may wait for the socket to become readable.
+/// A read makes at most one socket call, so that the caller can enforce its deadline. It returns `Interrupted` if that call produced no
+/// plaintext. A read into a buffer of at least 64 KiB leaves no plaintext buffered, so the caller can safely poll the socket afterwards.
 #[derive(Debug)]
 pub struct Stream {
     tcp: TcpStream,
@@ -68,7 +69,7 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// The socket, for its options and to wait for it.
+    /// The underlying socket, for setting options and polling.
     #[must_use]
     pub fn tcp(&self) -> &TcpStream {
         &self.tcp
@@ -89,21 +90,21 @@ impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else { return self.tcp.read(buffer) };
         if self.decrypted.is_empty() && !self.is_closed {
-            // The other half is room for a record that began in an earlier read.
+            // Fill only half of the buffer, to leave space for the plaintext of a record that started in an earlier read.
             let half = buffer.len().div_ceil(2);
             let count = self.tcp.read(&mut buffer[..half]).or_else(|error| match error.kind() {
                 io::ErrorKind::ConnectionReset if tls.is_handshaking() => Ok(0),
                 _ => Err(error),
             })?;
             if count == 0 {
-                // ZooKeeper may close without close_notify. Frames have lengths, so one that is cut off is noticed.
+                // ZooKeeper may close without close_notify. Frames have a length prefix, so truncation is still detected.
                 return if tls.is_handshaking() { Err(refusal(CLOSED_IN_HANDSHAKE)) } else { Ok(0) };
             }
             let (mut records, mut plain) = (&buffer[..count], Vec::new());
             while !records.is_empty() && !self.is_closed {
                 tls.read_tls(&mut records)?;
                 let state = tls.process_new_packets().map_err(|error| {
-                    // The alert tells the server's log why.
+                    // Send the TLS alert, so that the server can log the cause.
                     let _ = tls.write_tls(&mut self.tcp);
                     refusal(&paddock_tls::explain(&io::Error::other(error)))
                 })?;

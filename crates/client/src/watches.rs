@@ -11,28 +11,28 @@ use paddock_proto::records::client::{SetWatches, SetWatches2};
 use super::event::Change;
 use super::frames;
 
-/// The xid of every request that leaves watches again.
+/// The fixed xid of `setWatches` and `setWatches2` requests.
 pub const SET_WATCHES_XID: i32 = -8;
-/// Bytes of paths in one such request: servers refuse requests of more than a megabyte.
+/// The approximate size of the paths in one `setWatches` request. Servers reject requests larger than a megabyte.
 const BATCH_BYTES: usize = 128 << 10;
 
 /// Kind of a watch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Kind {
-    /// On the data of a znode; ends with its event.
+    /// A one-time watch on a znode's data.
     Data,
-    /// On a znode that is not there; ends with its event.
+    /// A one-time watch on a znode that does not exist.
     Missing,
-    /// On the list of children; ends with its event.
+    /// A one-time watch on a znode's children.
     Children,
-    /// On a znode, until it is removed.
+    /// A persistent watch on one znode.
     Persistent,
-    /// On a whole subtree, until it is removed.
+    /// A persistent watch on a whole subtree.
     PersistentRecursive,
 }
 
 impl Kind {
-    /// The number in a request that removes watches.
+    /// The watcher type in a `removeWatches` request.
     #[must_use]
     pub fn number(self) -> i32 {
         match self {
@@ -44,7 +44,7 @@ impl Kind {
     }
 }
 
-/// The watches that the servers have been asked for, with full paths.
+/// The session's registered watches, with full paths.
 #[derive(Default, Debug)]
 pub struct Watches(BTreeSet<(Kind, String)>);
 
@@ -65,7 +65,7 @@ impl Watches {
         self.0.iter().filter(|(_, watched)| watched == path).map(|(kind, _)| *kind).collect()
     }
 
-    /// Removes the watches that end with an event.
+    /// Removes the one-time watches that this event triggers.
     pub fn end(&mut self, change: Change, path: &str) {
         let ended: &[Kind] = match change {
             Change::Created | Change::Data => &[Kind::Data, Kind::Missing],
@@ -80,7 +80,7 @@ impl Watches {
         }
     }
 
-    /// The requests that leave all watches again, each as a frame. `seen` is the newest zxid that this session has seen.
+    /// Encodes the request frames that restore all watches. `seen` is the newest zxid that this session has seen.
     #[must_use]
     pub fn requests(&self, seen: Zxid) -> Vec<Vec<u8>> {
         let mut requests = Vec::new();
@@ -98,7 +98,7 @@ impl Watches {
     }
 }
 
-/// Servers before 3.6 know op 101 only, and no persistent watch either.
+/// Uses `setWatches2` only if there are persistent watches, because servers before 3.6 support only `setWatches` (opcode 101).
 fn encode(seen: Zxid, [data, missing, children, persistent, recursive]: [Vec<Option<std::borrow::Cow<'_, str>>>; 5]) -> Vec<u8> {
     let mut out = Vec::new();
     let (data_watches, exist_watches, child_watches) = (Some(data), Some(missing), Some(children));

@@ -1,4 +1,4 @@
-//! Client of the four-letter words, by which any server can be asked for its state without a session.
+//! Sends four-letter words, which query a server's state without a session.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,19 +8,19 @@ use super::servers::Host;
 use super::socket::Socket;
 use super::transport::Transport;
 
-/// Time limit of one word, from the connection to the end of the answer.
+/// The time limit for one four-letter word, from connecting to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of an answer, in bytes; `mntr` of a server with many namespaces is the longest.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
-/// Outcome of a word.
+/// The result of a four-letter word.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
     /// The answer.
     Text(String),
     /// The word is not in the whitelist.
     NotAllowed,
-    /// The server has no role at the moment.
+    /// The server is not currently serving requests.
     NotServing,
     /// There is no answer; the text says why.
     None(String),
@@ -32,7 +32,7 @@ pub fn ask(addresses: &[SocketAddr], word: &str) -> Answer {
     answer(word, &|deadline| Socket::connect(addresses, deadline))
 }
 
-/// Like [`ask`], by the name of the host and over any transport.
+/// Like [`ask`], but takes a host name and supports TLS.
 #[must_use]
 pub fn ask_host(host: &Host, transport: &Transport, word: &str) -> Answer {
     answer(word, &|deadline| Socket::open(host, transport, deadline))
@@ -53,7 +53,6 @@ fn exchange(mut socket: Socket, word: &str, deadline: Instant) -> io::Result<Vec
     Ok(answer)
 }
 
-/// The kind of an answer.
 fn classify(bytes: &[u8]) -> Answer {
     let text = String::from_utf8_lossy(bytes);
     if text.contains("is not executed because it is not in the whitelist") {
