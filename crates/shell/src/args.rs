@@ -12,7 +12,7 @@ use paddock_console::switch;
 
 use super::output::Format;
 
-/// The protocol has the session timeout as 32 bits of ms.
+/// The protocol encodes the session timeout as a signed 32-bit number of milliseconds.
 const TIMEOUT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 
 const EXAMPLES: &str = "\
@@ -64,7 +64,7 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// The session timeout in ms, which is also the time to find a server.
+    /// The session timeout in ms, which is also the connect timeout.
     pub(crate) fn timeout_ms(&self) -> Result<i32, String> {
         let ms = self.session.session_timeout.unwrap_or(self.timeout).as_millis();
         i32::try_from(ms).ok().filter(|ms| *ms > 0).ok_or_else(|| "the session timeout must be between 1ms and 24d".to_owned())
@@ -80,7 +80,8 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
     duration::parse_with(text, Some(Duration::from_millis(1)), TIMEOUT_MAX)
 }
 
-/// Gives zkCli's options the second dash that clap needs: `paddock cli -server zk1 ls /`. Words of COMMAND stay as they are.
+/// Converts zkCli's single-dash options, as in `paddock cli -server zk1 ls /`, to the double-dash form that clap needs. The words of
+/// COMMAND are left unchanged.
 pub fn with_two_dashes(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.into_iter().collect();
     if arguments.get(1).is_none_or(|subcommand| subcommand != "cli") {
@@ -91,7 +92,7 @@ pub fn with_two_dashes(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsS
     while let Some(word) = arguments.get(at).and_then(|word| word.to_str()).filter(|word| word.starts_with('-')) {
         let name = word.trim_start_matches('-');
         let option = known.get_arguments().find(|option| option.get_long() == Some(name));
-        // The program adds --config to these options.
+        // `--config` is not in `known`, because the main binary adds that option.
         let takes_value =
             word == "--config" || option.is_some_and(|option| option.get_action().takes_values() && !option.is_require_equals_set());
         if option.is_some() && !word.starts_with("--") {

@@ -1,6 +1,6 @@
 //! The table of commands. Parsing, usage errors, `help`, completion and hints read it, so a new command is one entry and one function.
 //!
-//! An entry stands in the list of its module: `commands::COMMANDS` for the commands of zkCli, `subtree::COMMANDS` for others.
+//! Each module lists its own commands in a `COMMANDS` constant: zkCli's commands are in `commands`, and the others in `subtree`.
 
 use super::commands;
 use super::context::Context;
@@ -20,7 +20,7 @@ pub struct Command {
     pub usage: &'static str,
     /// What the command does, in one line.
     pub help: &'static str,
-    /// Its flags. Those of `options::COMMON` are taken by every command.
+    /// The command's own flags. Every command also accepts those in `options::COMMON`.
     pub flags: &'static [Flag],
     /// Its arguments in order.
     pub arguments: &'static [Argument],
@@ -64,9 +64,9 @@ pub const fn flag_with(name: &'static str, value: &'static str, kind: Kind, help
 pub struct Argument {
     /// Its name in help texts and hints.
     pub name: &'static str,
-    /// What may stand there.
+    /// The kind of value that is expected.
     pub kind: Kind,
-    /// Whether the command can do without it.
+    /// Whether the argument may be omitted.
     pub is_optional: bool,
 }
 
@@ -82,14 +82,14 @@ pub const fn optional(name: &'static str, kind: Kind) -> Argument {
     Argument { name, kind, is_optional: true }
 }
 
-/// Kind of an argument: what completion offers, and what is checked before the command runs.
+/// The kind of an argument, which determines what completion offers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// The path of a znode; checked.
+    /// The path of a znode.
     Path,
     /// The path of a znode, perhaps on another server: `/path` or `host:port/path`.
     RemotePath,
-    /// A file of this machine.
+    /// A local file.
     File,
     /// A connection string.
     Server,

@@ -27,24 +27,24 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Time for which a prompt waits for the state of the connection.
 const STATE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Time for a new connection after refused credentials.
+/// The time limit for reconnecting after the server has rejected credentials.
 const RECONNECT_TIME: Duration = Duration::from_secs(2);
 
-/// Prints a text that belongs to no command: a watch event, or a change of the connection. The terminal puts its own in place, which keeps
-/// the line that is being typed.
+/// Prints asynchronous output, such as a watch event or a connection change. The line editor installs its own printer, which preserves the
+/// line being typed.
 pub type Printer = Arc<dyn Fn(Stream, &str) + Send + Sync>;
 
-/// The session, locked: give it back (drop it) before waiting for the user.
+/// The locked session. Drop it before waiting for user input.
 pub type SessionGuard<'a> = MappedMutexGuard<'a, Session>;
 
 /// State of the connection, with the names of zkCli's prompt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum State {
-    /// No command has needed the server yet, or it has been lost.
+    /// No command has needed a connection yet, or the connection was lost.
     Connecting,
-    /// A server answers.
+    /// Connected to a server.
     Connected,
-    /// A server without a quorum answers reads.
+    /// Connected to a server that has no quorum and serves only reads.
     ConnectedReadOnly,
     /// After `close`.
     Closed,
@@ -87,15 +87,15 @@ pub(super) struct Shared {
 pub(super) struct Link {
     server: String,
     options: Options,
-    /// Credentials given by `addauth`: for this server, and gone with `close` and `connect`.
+    /// Credentials from `addauth`. `close` and `connect` discard them.
     added: Vec<(String, String)>,
     pub(super) session: Option<Session>,
     is_closed: bool,
-    /// The server in use when the connection was last seen, to tell when it is lost and found again.
+    /// The last server that was seen connected, used to report disconnects and reconnects.
     seen: Option<String>,
     /// Whether the loss of the connection has been reported.
     pub(super) is_lost: bool,
-    /// Whether the session ends by its timeout, as that of a one-shot `create -e` in zkCli.
+    /// Whether to let the session expire instead of closing it, as zkCli does after a one-shot `create -e`.
     is_left: bool,
 }
 
@@ -147,12 +147,12 @@ impl Context {
         Ok(Self { shared: Arc::new(shared), history: Mutex::default(), interrupted, format: arguments.format() })
     }
 
-    /// Notes that commands come as lines of standard input, which is then no source of values.
+    /// Records that commands are read from standard input, which therefore cannot supply znode data.
     pub(super) fn takes_lines(&self) {
         self.shared.takes_lines.store(true, Ordering::Relaxed);
     }
 
-    /// Whether this is one command: standard input may then be the value of a znode.
+    /// Whether the shell runs a single command from its arguments. Only then can standard input supply znode data.
     #[must_use]
     pub fn is_one_shot(&self) -> bool {
         !self.shared.takes_lines.load(Ordering::Relaxed)
@@ -161,7 +161,7 @@ impl Context {
     /// The session; connects if there is none yet.
     ///
     /// # Errors
-    /// When no server gives one, or after `close`.
+    /// When no session can be established, or after `close`.
     pub fn session(&self) -> Result<SessionGuard<'_>, Failure> {
         let mut link = self.shared.link.lock();
         if link.is_closed {
@@ -200,23 +200,23 @@ impl Context {
         self.shared.link.lock().options.frame_bytes_max
     }
 
-    /// A session of its own with another server, with the credentials and timeouts of this shell: for commands between two servers.
+    /// Opens a separate session with `server`, using this shell's credentials and timeouts. The subtree commands use it.
     ///
     /// # Errors
-    /// When no server gives one.
+    /// When no session can be established.
     pub fn open(&self, server: &str) -> Result<Session, Failure> {
         let options = self.shared.link.lock().all_options();
         open(server, &Options { restore_watches: false, ..options })
     }
 
-    /// Gives credentials to the server, now and on each later connection. Refused ones are forgotten, and the session goes on without them.
+    /// Sends credentials to the server, now and after every reconnect. If the server rejects them, the session continues without them.
     ///
     /// # Errors
-    /// When the server refuses them, or there is none.
+    /// When the server rejects the credentials, or no server is available.
     pub fn authenticate(&self, scheme: &str, credentials: &str) -> Result<(), Failure> {
         let mut session = self.session()?;
         if let Err(error) = session.authenticate(scheme, credentials) {
-            // The server has closed the connection; another one goes on with the session. If there is none, `keep_alive` looks for it.
+            // The server has closed the connection, so resume the session on a new one. If that fails, `keep_alive` retries.
             let _ = session.reconnect(RECONNECT_TIME);
             return Err(error.into());
         }
@@ -243,10 +243,10 @@ impl Context {
         })
     }
 
-    /// Closes the session; its ephemeral znodes go. With a connection string, the next command connects there.
+    /// Closes the session, which deletes its ephemeral znodes. If `next` is given, the next command uses that connection string.
     ///
     /// # Errors
-    /// When the server did not confirm: the session then ends by its timeout.
+    /// When `next` is invalid, or the server does not confirm the close. In the latter case, the session expires after its timeout.
     pub fn close(&self, next: Option<&str>) -> Result<(), Failure> {
         if let Some(server) = next {
             servers::parse(server).map_err(|error| Failure::Message(error.to_string()))?;
@@ -259,13 +259,13 @@ impl Context {
             server.clone_into(&mut link.server);
         }
         match link.session.take() {
-            // A lost server is not looked for only to say goodbye.
+            // Do not reconnect just to close the session.
             Some(session) if session.server().is_some() && !link.is_left => Ok(session.close()?),
             _ => Ok(()),
         }
     }
 
-    /// Lets the session end by its timeout, and its ephemeral znodes with it, when the shell ends.
+    /// Leaves the session open when the shell exits, so that its ephemeral znodes remain until it expires.
     pub fn leave_session(&self) {
         self.shared.link.lock().is_left = true;
     }
@@ -307,7 +307,7 @@ impl Context {
         self.shared.print_watches.load(Ordering::Relaxed)
     }
 
-    /// Prints watch events from now on, or does not.
+    /// Turns the printing of watch events on or off.
     pub fn print_watches(&self, on: bool) {
         self.shared.print_watches.store(on, Ordering::Relaxed);
     }
@@ -317,14 +317,14 @@ impl Context {
         *self.shared.printer.lock() = printer;
     }
 
-    /// Prints a text that belongs to no command, e.g. an event that the client itself makes.
+    /// Prints an event that the client itself generates, unless printing of watch events is off.
     pub fn print_event(&self, text: &str) {
         if self.prints_watches() {
             self.shared.print(Stream::Out, text);
         }
     }
 
-    /// Prints the watch events that came with the replies of a command, and whether the server was lost or found again.
+    /// Prints the watch events that arrived during a command, and reports a disconnect or reconnect.
     pub fn print_events(&self) {
         if let Some(mut link) = self.shared.link.try_lock() {
             self.shared.print_queued(&mut link);
@@ -341,7 +341,7 @@ impl Shared {
     /// Reads what has arrived from the server and prints it. A session without a connection is left alone.
     pub(super) fn take_events(&self, link: &mut Link) {
         while let Some(session) = link.session.as_mut().filter(|session| session.server().is_some()) {
-            // An error is the loss of the connection, which `observe` sees.
+            // An error means that the connection was lost, which `observe` reports.
             let Ok(Some(event)) = session.wait(Duration::ZERO) else { break };
             self.print_event(&event, session.event_zxid().0);
         }
@@ -358,7 +358,7 @@ impl Shared {
         while let Some((event, zxid)) = link.session.as_mut().and_then(|session| Some((session.next_event()?, session.event_zxid().0))) {
             self.print_event(&event, zxid);
         }
-        // A single command ends with its error: nothing looks for another server.
+        // A one-shot command exits with its own error and does not reconnect, so it needs no such message.
         if let Some(change) = link.observe().filter(|_| self.takes_lines.load(Ordering::Relaxed)) {
             self.print(Stream::Err, &change);
         }
@@ -373,7 +373,7 @@ impl Link {
         options
     }
 
-    /// Compares the connection with what was seen before: a line for the user when the server was lost or found again.
+    /// Returns a message for the user if the connection was lost or restored since the last call.
     pub(super) fn observe(&mut self) -> Option<String> {
         let server = self.session.as_ref()?.server().map(|address| address.to_string());
         match (server, self.seen.clone()) {
@@ -390,7 +390,7 @@ impl Link {
         }
     }
 
-    /// Looks for a server once, for at most `within`. Gives a line for the user when that ends the search.
+    /// Makes one attempt to reconnect, for at most `within`. Returns a message for the user on success or on a permanent failure.
     pub(super) fn reconnect(&mut self, within: Duration) -> Option<String> {
         match self.session.as_mut()?.reconnect(within) {
             Ok(()) => self.observe(),
@@ -415,7 +415,7 @@ fn open(server: &str, options: &Options) -> Result<Session, Failure> {
 fn print_plainly(stream: Stream, text: &str) {
     let text = printable(text.as_bytes());
     match stream {
-        // A reader that has gone is noticed by the next command.
+        // Ignore errors here, because the next command detects a closed pipe.
         Stream::Out => drop(console::print(format_args!("{text}\n"))),
         Stream::Err => console::message(text),
     }

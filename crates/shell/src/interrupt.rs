@@ -7,17 +7,17 @@ use std::sync::atomic::AtomicBool;
 use signal_hook::consts::SIGINT;
 use signal_hook::flag;
 
-/// Exit code after the second Ctrl-C: 128 and the number of SIGINT.
+/// The exit status after the second Ctrl-C: 128 plus the number of SIGINT.
 const INTERRUPTED: i32 = 130;
 
-/// Starts the handler, on a thread of its own. `interrupted` is set by the first Ctrl-C, and reset by the shell before each command. An
-/// interactive shell stays: it has lines to come, and a terminal to put back into its mode.
+/// Installs the SIGINT handler. Ctrl-C sets `interrupted`, which the shell clears before each command. An interactive shell never exits on
+/// Ctrl-C, because it has to read further commands and restore the terminal mode.
 ///
 /// # Errors
-/// When the system gives no thread or no signal handler.
+/// When the signal handler cannot be installed.
 pub fn watch(interrupted: Arc<AtomicBool>, is_interactive: bool) -> io::Result<()> {
     if !is_interactive {
-        // Before the other action, so that it sees the flag as an earlier signal has left it.
+        // Register this first, so that it tests the flag before the current signal sets it.
         flag::register_conditional_shutdown(SIGINT, INTERRUPTED, Arc::clone(&interrupted))?;
     }
     flag::register(SIGINT, interrupted).map(drop)

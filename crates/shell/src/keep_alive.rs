@@ -1,5 +1,4 @@
-//! Thread that looks after the session while the shell waits for a line: it sends pings, prints watch events as they come, and looks for a
-//! server when the connection is lost.
+//! A thread that maintains the session while the shell waits for input. It sends pings, prints watch events, and reconnects.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -11,17 +10,17 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::context::{Context, Shared};
 use super::output::Stream;
 
-/// Time for one attempt to reconnect. The session is locked meanwhile, so that a command waits no longer for it.
+/// The time limit for one reconnect attempt. The session is locked during an attempt, so this also limits how long a command waits.
 const ATTEMPT: Duration = Duration::from_secs(2);
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Maximum time between two looks at the session: it may be another one by then.
+/// The maximum time between checks of the session, which a command may have replaced in the meantime.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Starts the thread. It ends with the context.
+/// Starts the thread, which exits when the context is dropped.
 ///
 /// # Errors
-/// When the system gives no thread.
+/// When the thread cannot be started.
 pub fn start(context: &Context) -> io::Result<()> {
     let shared = Arc::downgrade(&context.shared);
     thread::Builder::new().name("keep-alive".to_owned()).spawn(move || while step(&shared) {}).map(drop)

@@ -6,11 +6,11 @@
 //!                                                                                           context ◄──┘ session, history, events
 //! ```
 //!
-//! * A command is an entry of `command::Command` and a function that gets the `Context` and its parsed words, and prints to an `Output`.
-//!   `commands/` has those of zkCli; another folder of commands adds its list to `commands::lists`.
-//! * A source of lines calls `Shell::attend` once, then `Shell::run_line` for each line until it says `Flow::Quit`. `prompt` gives the
-//!   prompt. `Context::print_with` replaces the function that prints watch events between commands. Ctrl-C sets `Context::interrupted`
-//!   while a command runs.
+//! * A command consists of a `command::Command` entry and a function, which receives the `Context` and the parsed words, and prints to an
+//!   `Output`. `commands/` implements zkCli's commands. Other modules add their commands to `commands::lists`.
+//! * An input loop calls `Shell::attend` once, and then `Shell::run_line` for each line until it returns `Flow::Quit`. `Shell::prompt`
+//!   returns the prompt. `Context::print_with` replaces the function that prints watch events between commands. Ctrl-C sets
+//!   `Context::interrupted` while a command runs.
 //! * Completion and hints read `command::all`, `options::COMMON` and `words::locate`, and list znodes with `Context::session`.
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
@@ -44,7 +44,7 @@ use output::{Format, Output};
 
 use paddock_console as console;
 
-/// Wrong arguments.
+/// The exit status for invalid arguments.
 const INVALID_INVOCATION: u8 = 2;
 /// Maximum length of a line of standard input: a znode's data has a megabyte at most, unless servers are configured otherwise.
 const LINE_BYTES_MAX: u64 = 64 << 20;
@@ -54,7 +54,7 @@ const LINE_BYTES_MAX: u64 = 64 << 20;
 pub enum Flow {
     /// The next line is read.
     Continue,
-    /// The shell ends: `quit`, or the reader of standard output has gone.
+    /// The shell exits, because of `quit` or because standard output was closed.
     Quit,
 }
 
@@ -62,11 +62,12 @@ pub enum Flow {
 pub struct Shell {
     /// Its state.
     pub context: Arc<Context>,
-    /// The exit code: that of the last command before `quit`.
+    /// The exit status of the last command before `quit`.
     code: u8,
 }
 
-/// Runs the shell, and gives the exit code of its last command: 0, 1 for a failure, 127 for an unknown command. Code 2 means wrong arguments.
+/// Runs the shell, and returns the exit status of its last command: 0 for success, 1 for a failure, or 127 for an unknown command. Status 2
+/// means that the shell's own arguments are invalid.
 #[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     let context = match Context::new(arguments) {
@@ -106,30 +107,30 @@ impl Shell {
             }
         };
         self.context.remember(line);
-        // A script must behave as with zkCli, which does not know the word.
+        // Accept `exit` only on a terminal. Scripts must behave as with zkCli, which has no such command.
         if words == ["exit"] && io::stdin().is_terminal() {
             return Flow::Quit;
         }
         self.run_words(&words)
     }
 
-    /// The prompt, as zkCli has it. `number` counts the lines.
+    /// Returns a zkCli-style prompt with the servers, the connection state and the line number.
     #[must_use]
     pub fn prompt(&self) -> String {
         let state = self.context.state().unwrap_or(State::Connecting);
         format!("[zk: {}({state}) {}] ", self.context.server(), self.context.next_number())
     }
 
-    /// Lets a thread look after the session between lines: pings, watch events, reconnects. For every source of lines.
+    /// Starts the thread that sends pings, prints watch events and reconnects between commands. Every input loop must call this.
     ///
     /// # Errors
-    /// When the system gives no thread.
+    /// When the thread cannot be started.
     pub fn attend(&self) -> io::Result<()> {
         self.context.takes_lines();
         keep_alive::start(&self.context)
     }
 
-    /// Closes the session and gives the exit code.
+    /// Closes the session, and returns the exit status.
     fn finish(self) -> u8 {
         let _ = self.context.close(None);
         self.code
@@ -139,7 +140,7 @@ impl Shell {
         self.context.interrupted.store(false, Ordering::Relaxed);
         let mut output = Output::new(self.context.format, self.context.interrupted.clone());
         let mut outcome = run_command(&self.context, words, &mut output);
-        // A request that was cut off is no news; what a command itself says about its end is.
+        // Suppress a session error caused by Ctrl-C, but keep any message with which the command itself reports the interruption.
         if matches!(outcome, Err(Failure::Session(_))) && self.context.interrupted.load(Ordering::Relaxed) {
             outcome = Err(Failure::Stopped);
         }
@@ -153,7 +154,7 @@ impl Shell {
         if is_quit || !has_reader { Flow::Quit } else { Flow::Continue }
     }
 
-    /// Runs the lines of standard input: from the line editor if that can be used, else with a prompt on a terminal.
+    /// Runs commands from standard input. Uses the line editor if `is_interactive`, and otherwise prints a plain prompt on a terminal.
     fn read_lines(&mut self, is_interactive: bool) {
         if let Err(error) = self.attend() {
             self.refuse(&error.to_string());
@@ -204,7 +205,7 @@ impl Shell {
 /// Finds the command in the table and runs it.
 ///
 /// # Errors
-/// Its failure, or that there is no such command.
+/// When the command fails or does not exist.
 pub fn run_command(context: &Context, words: &[String], output: &mut Output) -> Result<(), Failure> {
     let (name, words) = words.split_first().ok_or_else(|| Failure::Message("no command".to_owned()))?;
     let Some(command) = command::find(name) else {

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use tempfile::{NamedTempFile, PersistError};
 
-/// Mounts of object stores know neither a hard link nor a rename that keeps its target, and each has its own error for that.
-/// There the name is looked up first, so two processes that want it in the same moment may both get it.
+/// Renames `file` to `path` unless `path` exists. Mounted object stores support neither hard links nor no-replace renames, and report this
+/// with various errors. The fallback checks for `path` and then renames, so two concurrent processes may both succeed.
 ///
 /// # Errors
-/// `AlreadyExists` if the name is taken, and those of a rename.
+/// `AlreadyExists` if `path` exists, or any error from the rename.
 pub fn persist(file: NamedTempFile, path: &Path) -> Result<(), PersistError> {
     file.persist_noclobber(path).map(drop).or_else(|failure| after_refusal(failure, path))
 }

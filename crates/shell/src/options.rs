@@ -1,7 +1,7 @@
-//! Parser of a command's words: flags anywhere in the line, as Apache commons-cli (`DefaultParser`) parses them for zkCli.
+//! Parses a command's words. Flags may appear anywhere in the line, as with zkCli's Apache commons-cli `DefaultParser`.
 //!
-//! * `-sw` is `-s -w`; `-v3` and `-v=3` are `-v 3`. A value may be a negative number, but no flag.
-//! * Words behind `--` are arguments, also when they begin with a dash. A dash alone is an argument.
+//! * `-sw` means `-s -w`, and both `-v3` and `-v=3` mean `-v 3`. A value may be a negative number, but not a flag.
+//! * Words after `--` are arguments, even if they start with a dash. A single dash is also an argument.
 
 use super::command::{Argument, Command, Flag, Kind, flag, flag_with};
 use super::failure::Failure;
@@ -19,14 +19,14 @@ pub const COMMON: &[Flag] = &[
 /// A parsed line.
 #[derive(Debug)]
 pub struct Call {
-    /// The entry of the table.
+    /// The command's entry in the command table.
     pub command: &'static Command,
     flags: Vec<(&'static str, Option<String>)>,
     arguments: Vec<String>,
 }
 
 impl Call {
-    /// Parses the words behind the name of a command.
+    /// Parses the words that follow the command name.
     ///
     /// # Errors
     /// An unknown flag, a flag without its value, or a missing argument.
@@ -66,10 +66,10 @@ impl Call {
     /// The value of a flag as a number.
     ///
     /// # Errors
-    /// When it is none.
+    /// When the value is not a number in the range of `T`.
     pub fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
         let Some(value) = self.value(name) else { return Ok(None) };
-        // Java's parser takes a plus sign, as Rust's does.
+        // Like Java's parser, Rust's accepts a leading plus sign.
         value.parse().map(Some).map_err(|_| Failure::Message(format!("-{name} {value:?}: not a whole number in range")))
     }
 
@@ -88,7 +88,7 @@ impl Call {
     /// Argument number `index` as the path of a znode.
     ///
     /// # Errors
-    /// When it is missing or no path.
+    /// When the argument is missing, or is not a valid path.
     pub fn path(&self, index: usize) -> Result<&str, Failure> {
         let path = self.argument(index).ok_or(Failure::Usage(self.command))?;
         check_path(path)?;
@@ -96,10 +96,10 @@ impl Call {
     }
 }
 
-/// Fails unless at most one of these flags is given.
+/// Returns which one of these mutually exclusive flags was given, if any.
 ///
 /// # Errors
-/// The two that exclude each other.
+/// When more than one of the flags was given.
 pub fn at_most_one<'a>(call: &Call, names: &[&'a str]) -> Result<Option<&'a str>, Failure> {
     let given: Vec<&str> = names.iter().copied().filter(|name| call.has(name)).collect();
     match given[..] {
@@ -113,7 +113,7 @@ pub fn at_most_one<'a>(call: &Call, names: &[&'a str]) -> Result<Option<&'a str>
 /// Checks a path as `PathUtils.validatePath` does, with its messages.
 ///
 /// # Errors
-/// What is wrong with it.
+/// When the path is invalid.
 pub fn check_path(path: &str) -> Result<(), Failure> {
     let wrong = |why: String| Err(Failure::Message(why));
     if path.is_empty() {
@@ -169,7 +169,7 @@ impl Parser {
                 Ok(())
             }
             Some(name) => match name.strip_prefix('-') {
-                // A flag of one letter has one dash.
+                // Single-letter flags are not accepted with two dashes.
                 Some(long) if long.split('=').next().is_some_and(|name| name.chars().count() > 1) => self.named(word, long),
                 Some(_) => Err(self.unknown(word)),
                 None if self.flag(name.split('=').next().unwrap_or(name)).is_some() => self.named(word, name),
@@ -178,7 +178,7 @@ impl Parser {
         }
     }
 
-    /// Whether a word can be the value of a flag: it is no flag itself.
+    /// Whether `word` can be a flag's value, which requires that it is not a known flag itself.
     fn is_value(&self, word: &str) -> bool {
         let Some(name) = word.strip_prefix('-').filter(|name| !name.is_empty()) else { return true };
         let known = |name: &str| self.flag(name.split('=').next().unwrap_or(name)).is_some();
@@ -190,7 +190,7 @@ impl Parser {
         self.call.command.flags.iter().chain(COMMON).find(|flag| flag.name == name)
     }
 
-    /// A flag by its whole name, perhaps with `=value`.
+    /// Parses a flag given by its full name, with an optional `=value`.
     fn named(&mut self, word: &str, name: &str) -> Result<(), Failure> {
         let (name, value) = name.split_once('=').map_or((name, None), |(name, value)| (name, Some(value)));
         let flag = self.flag(name).ok_or_else(|| self.unknown(word))?;
@@ -201,7 +201,7 @@ impl Parser {
         }
     }
 
-    /// Several flags of one letter in one word; what follows a flag with a value is its value.
+    /// Parses combined single-letter flags. If one of them takes a value, the rest of the word is that value.
     fn letters(&mut self, word: &str, letters: &str) -> Result<(), Failure> {
         for (at, letter) in letters.char_indices() {
             let flag = self.flag(letter.encode_utf8(&mut [0; 4])).ok_or_else(|| self.unknown(word))?;

@@ -1,11 +1,10 @@
 //! Output of one command: text for standard output and standard error, or one JSON value for `--output json`.
 //!
-//! A command says everything in both forms: `line`, `value` and `note` print in text mode only, `json` and `item` give the JSON value. Text
-//! is written as it comes, so a long listing needs no memory and can be stopped; each call fails with `Failure::Stopped` once the reader of
-//! the pipe has gone or the user has pressed Ctrl-C, and the command then ends by `?`.
+//! A command always produces both forms: `line`, `value` and `note` print only in text mode, and `json` and `item` only in JSON mode.
+//! Output is streamed, so a long listing uses constant memory and can be interrupted. After Ctrl-C, or once the pipe is closed, writes fail
+//! with `Failure::Stopped`, which the command propagates with `?`.
 //!
-//! On a terminal, control characters, escape sequences and bytes that are no UTF-8 are shown as `\x1b`. A file or a pipe gets values as
-//! they are, byte for byte.
+//! On a terminal, control characters and invalid UTF-8 bytes are escaped, as in `\x1b`. Files and pipes receive values unchanged.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
@@ -28,7 +27,7 @@ pub enum Format {
     Json,
 }
 
-/// Place of a text.
+/// An output stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stream {
     /// Standard output.
@@ -50,7 +49,7 @@ pub struct Output {
     captured: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-/// What has been given of the JSON value.
+/// How much of the JSON result has been written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Json {
     Nothing,
@@ -67,7 +66,7 @@ impl Output {
         Self { format, is_terminal, has_terminal_for_messages, interrupted, buffer: Vec::new(), json: Json::Nothing, captured: None }
     }
 
-    /// An output that keeps what it gets, for tests.
+    /// Creates an output that captures both streams in memory, for tests.
     #[must_use]
     pub fn captured(format: Format, is_terminal: bool) -> Self {
         Self {
@@ -78,7 +77,7 @@ impl Output {
         }
     }
 
-    /// What a captured output got: standard output and standard error.
+    /// Returns the captured standard output and standard error.
     #[must_use]
     pub fn into_captured(self) -> (String, String) {
         let (out, err) = self.captured.unwrap_or_default();
@@ -90,7 +89,7 @@ impl Output {
         self.format = format;
     }
 
-    /// Whether the result is to be JSON. Commands need it only to save work that one of the forms does not show.
+    /// Whether the format is JSON. Commands need this only to skip work for the format that is not in use.
     #[must_use]
     pub fn is_json(&self) -> bool {
         self.format == Format::Json
@@ -111,12 +110,12 @@ impl Output {
     /// Text mode: a line for standard output.
     ///
     /// # Errors
-    /// `Stopped` when nothing more is wanted, else why it could not be written.
+    /// `Stopped` after Ctrl-C or when the pipe is closed, or else the write error.
     pub fn line(&mut self, text: impl AsRef<str>) -> Result<(), Failure> {
         self.value(text.as_ref().as_bytes())
     }
 
-    /// Text mode: the data of a znode for standard output, and a line end.
+    /// Text mode: writes znode data and a newline to standard output.
     ///
     /// # Errors
     /// As for `line`.
@@ -152,7 +151,7 @@ impl Output {
         }
     }
 
-    /// JSON mode: the result of the command. Not together with `item`.
+    /// JSON mode: writes the command's result. Must not be combined with `item`.
     ///
     /// # Errors
     /// As for `line`.
@@ -165,7 +164,7 @@ impl Output {
         self.write_if_full()
     }
 
-    /// Both modes: a part of JSON that the command writes itself, as its whole result.
+    /// Both modes: writes part of a JSON document that the command serializes itself, and that is its only result.
     ///
     /// # Errors
     /// As for `line`.
@@ -217,7 +216,7 @@ impl Output {
         written
     }
 
-    /// Writes what has been collected: for commands that go on for long.
+    /// Writes the buffered output. Long-running commands call this periodically.
     ///
     /// # Errors
     /// As for `line`.
@@ -244,7 +243,7 @@ impl Output {
     }
 
     fn message(&mut self, text: &str) {
-        // Standard error is mostly a terminal, also when standard output is none.
+        // Always escape messages, because standard error is usually a terminal even when standard output is not.
         let text = printable(text.as_bytes());
         match &mut self.captured {
             Some((_, err)) => err.extend_from_slice(format!("{text}\n").as_bytes()),
@@ -253,8 +252,7 @@ impl Output {
     }
 }
 
-/// Text that a terminal shows and does not obey: line ends and tabs stay, other unsafe characters and bytes that are not
-/// UTF-8 are spelled out.
+/// Makes `bytes` safe to print on a terminal. Escapes unsafe characters and invalid UTF-8, but keeps newlines and tabs.
 #[must_use]
 pub fn printable(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());

@@ -10,10 +10,10 @@ use paddock_properties::file::{Entry, parse};
 
 use super::failure::Failure;
 
-/// Reads a file and applies its properties. Returns them all, for those of TLS and SASL.
+/// Reads a properties file and applies it to `options`. Returns all properties, so that the caller can configure TLS and SASL.
 ///
 /// # Errors
-/// When it cannot be read, or a number is none.
+/// When the file cannot be read or parsed, or a numeric property has an invalid value.
 pub fn apply(file: &Path, options: &mut Options) -> Result<Vec<(String, String)>, Failure> {
     let wrong = |why: String| Failure::Message(format!("--client-configuration {}: {why}", file.display()));
     let text = fs::read(file).map_err(|error| wrong(error.to_string()))?;

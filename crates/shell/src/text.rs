@@ -55,7 +55,7 @@ pub fn stat_json(stat: &Stat) -> Value {
 /// Parses an ACL: `scheme:id:perms,…`. The id may contain colons, and an X.509 distinguished name may also contain commas.
 ///
 /// # Errors
-/// The entry that is none, with zkCli's message.
+/// When an entry is malformed. The message matches zkCli's.
 pub fn parse_acl(text: &str) -> Result<Vec<Acl<'static>>, Failure> {
     let mut entries: Vec<String> = Vec::new();
     for piece in text.split(',') {

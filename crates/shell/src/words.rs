@@ -1,26 +1,26 @@
 //! Splitting of a typed line into words, as zkCli does it (`ZooKeeperMain.MyCommandOptions.parseCommand`).
 //!
-//! Blanks separate words. Single or double quotes around a word keep its blanks; the other kind of quote may stand inside, and there is no
+//! Whitespace separates words, except within single or double quotes. A quoted word may contain the other kind of quote, and there is no
 //! escape character. A quote inside a word (`it's`) is an ordinary character.
 
-/// A quote that is opened and not closed. zkCli drops the quote and splits the text behind it.
+/// An unterminated quote. zkCli would drop the quote and split the text after it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the quote {quote} at character {at} is not closed")]
 pub struct OpenQuote {
     /// The quote.
     pub quote: char,
-    /// Its place in the line, from 1.
+    /// The quote's character position in the line, starting at 1.
     pub at: usize,
 }
 
-/// A word and its place in the line, quotes included: what completion and hints need.
+/// A word and its position in the line, including quotes, for completion and hints.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Word {
     /// The word without its quotes.
     pub text: String,
     /// Offset in bytes of its first character or quote.
     pub start: usize,
-    /// Offset in bytes behind its last character or quote.
+    /// The byte offset just after the last character or closing quote.
     pub end: usize,
 }
 
@@ -32,7 +32,7 @@ pub fn split(line: &str) -> Result<Vec<String>, OpenQuote> {
     Ok(locate(line)?.into_iter().map(|word| word.text).collect())
 }
 
-/// The words of a line with their places.
+/// Splits a line into words, with their positions.
 ///
 /// # Errors
 /// When a quote is not closed.

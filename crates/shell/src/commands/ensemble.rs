@@ -70,10 +70,10 @@ fn client_addresses(text: &str) -> (&str, Vec<String>) {
             version = value;
         } else if name.starts_with("server.")
             && let Some((servers, clients_of_line)) = value.split_once(';')
-            // A secure port may follow, or stand alone. ZooKeeper lists only the plain ones.
+            // A secure port may follow the plain port, or replace it. ZooKeeper lists only plain ports.
             && let Some(client) = clients_of_line.split(';').next().filter(|client| !client.is_empty())
         {
-            // A port alone is one on every address: the server's host then stands for them.
+            // A port without an address listens on all addresses, so report it with the server's host.
             let host = servers.split_inclusive(']').next().filter(|_| servers.starts_with('[')).or(servers.split(':').next());
             let host = host.unwrap_or(servers);
             clients.push(if client.contains(':') { client.to_owned() } else { format!("{host}:{client}") });

@@ -1,4 +1,5 @@
-//! Listing of a subtree in the order of `ls -R` (`ZKUtil.visitSubTreeDFS`): all children of a znode by name, then those below each of them.
+//! Lists a subtree in the order of `ls -R` (`ZKUtil.visitSubTreeDFS`): first all children of a znode by name, then each child's
+//! descendants.
 
 use std::collections::VecDeque;
 
@@ -7,20 +8,20 @@ use paddock_proto::error_code::ErrorCode;
 use crate::context::Context;
 use crate::failure::{At, Failure};
 
-/// Lists asked for at a time.
+/// The number of getChildren requests in one batch.
 const BATCH: usize = 500;
 
 /// The children of one znode.
 struct Siblings {
     paths: Vec<String>,
-    /// Those whose own children have been asked for, and then those that have been visited.
+    /// `asked` counts the siblings whose children have been requested, and `visited` those whose children have been processed.
     asked: usize,
     visited: usize,
     lists: VecDeque<Result<Vec<String>, ErrorCode>>,
 }
 
-/// Calls `visit` with the path of each znode. A znode that vanishes meanwhile is left out; one that may not be listed is the failure of the
-/// whole, after everything else has been visited.
+/// Calls `visit` with the path of each znode. Skips znodes that are deleted during the walk. If a znode cannot be listed, the walk
+/// continues and returns that error at the end.
 ///
 /// # Errors
 /// When `path` cannot be listed, `visit` fails, or the connection breaks.
@@ -51,7 +52,7 @@ pub fn visit(context: &Context, path: &str, watch: bool, mut visit: impl FnMut(&
     refused.map_or(Ok(()), Err)
 }
 
-/// All paths that `visit` gives, in its order.
+/// Collects all paths of a subtree, in the order of `visit`.
 pub fn paths(context: &Context, path: &str) -> Result<Vec<String>, Failure> {
     let mut paths = Vec::new();
     visit(context, path, false, |path| {

@@ -76,7 +76,7 @@ fn redo(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failu
     crate::run_command(context, &words, output)
 }
 
-/// The loop that reads lines ends after it.
+/// Does nothing, because the input loop itself exits after `quit`.
 fn quit(_: &Context, _: &Call, _: &mut Output) -> Result<(), Failure> {
     Ok(())
 }

@@ -20,7 +20,7 @@ const LIMITS: &str = "zookeeper_limits";
 const STATS: &str = "zookeeper_stats";
 /// No limit.
 const NONE: i64 = -1;
-/// The four limits: the letter of the flag, the name in the znode.
+/// The four limits, each with its flag letter and its field name in the quota znode.
 const KINDS: [(&str, &str); 4] = [("n", "count"), ("b", "bytes"), ("B", "byteHardLimit"), ("N", "countHardLimit")];
 
 pub const COMMANDS: &[Command] = &[
@@ -60,7 +60,7 @@ pub const COMMANDS: &[Command] = &[
     },
 ];
 
-/// Limits, or what is used. A field that the text does not have is `None`.
+/// Quota limits or usage, in the order of `KINDS`. A field that is missing from the znode is `None`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 struct Track([Option<i64>; 4]);
 
@@ -83,7 +83,7 @@ impl Track {
     }
 }
 
-/// `StatsTrack.toString`: old servers read the part before `=;`.
+/// Uses the format of `StatsTrack.toString`. Old servers read only the part before `=;`.
 impl fmt::Display for Track {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [count, bytes, hard_bytes, hard_count] = self.0;
@@ -137,7 +137,7 @@ fn set(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     output.json(|| json!({ "path": path, "limits": limits.to_json(), "used": used.to_json() }))
 }
 
-/// Changes one limit, and makes the znodes of the quota if they are missing. Gives all limits and the usage.
+/// Sets one limit, and creates the quota znodes if they are missing. Returns all limits and the current usage.
 fn set_limit(session: &mut Session, path: &str, kind: usize, limit: i64) -> Result<(Track, Track), Failure> {
     if session.exists(path, false).at(path)?.is_none() {
         return Err(Failure::Message(format!("{path} does not exist.")));
@@ -158,12 +158,12 @@ fn set_limit(session: &mut Session, path: &str, kind: usize, limit: i64) -> Resu
             session.set(&place, data, ANY_VERSION).at(path)?;
         }
     }
-    // The server fills it with what is used.
+    // The server replaces these zeros with the actual usage.
     unless(ErrorCode::NODE_EXISTS, session.create(&znode(path, STATS), Some(b"count=0,bytes=0"), &acl, create_mode::PERSISTENT).at(path))?;
     Ok((Track::parse(text.as_bytes()), read(session, path, STATS)?.unwrap_or_default()))
 }
 
-/// One path has one quota: none above it and none below it may have another.
+/// Fails if an ancestor or a descendant of `path` has a quota, because quotas cannot be nested.
 fn refuse_nested(session: &mut Session, path: &str) -> Result<(), Failure> {
     for (at, _) in path.match_indices('/').skip(1) {
         if read(session, &path[..at], LIMITS)?.is_some() {
@@ -212,7 +212,7 @@ fn delete(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fai
     output.json(|| json!({ "path": path, "existed": existed }))
 }
 
-/// Removes one limit, or the whole quota with the parents that it alone needed; `false` when there is none.
+/// Removes one limit, or the whole quota and any parent quota znodes that become empty. Returns `false` if there is no quota.
 fn remove(session: &mut Session, path: &str, kind: Option<usize>) -> Result<bool, Failure> {
     let Some(mut limits) = read(session, path, LIMITS)? else { return Ok(false) };
     if let Some(kind) = kind {

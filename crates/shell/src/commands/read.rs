@@ -73,7 +73,7 @@ pub const COMMANDS: &[Command] = &[
     },
 ];
 
-/// Whether to leave a watch: `-w`, or the old form with a word behind the path.
+/// Whether to set a watch, requested either by `-w` or by the deprecated argument after the path.
 fn watches(call: &Call, output: &mut Output) -> bool {
     let is_old_form = call.argument(1).is_some();
     if is_old_form {

@@ -10,10 +10,10 @@ use crate::failure::{At, Failure};
 use crate::options::Call;
 use crate::output::Output;
 
-/// The release of zkCli whose commands these are, in the place where programs look for it.
+/// Starts with the zkCli version whose commands this shell implements, because scripts parse that part.
 const VERSION: &str = concat!("3.9.6-paddock-", env!("CARGO_PKG_VERSION"));
 
-/// Words that completion offers.
+/// The four-letter words that completion offers.
 const WORDS: &[&str] = &[
     "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "isro", "lcnt", "mntr", "ruok", "srst", "srvr", "stat", "stmk", "wchc",
     "wchp", "wchs",
@@ -82,7 +82,7 @@ fn close(context: &Context, _: &Call, _: &mut Output) -> Result<(), Failure> {
 
 fn connect(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let server = call.argument(0).map_or_else(|| context.server(), str::to_owned);
-    // A session that cannot be closed ends by its timeout.
+    // Ignore a failure to close the old session, which then expires after its timeout.
     if let Err(failure @ Failure::Message(_)) = context.close(Some(&server)) {
         return Err(failure);
     }

@@ -19,13 +19,13 @@ use crate::options::Call;
 use crate::output::Output;
 use crate::text::{parse_acl, print_stat, stat_json};
 
-/// Maximum size of a value read from a file: servers take a megabyte, unless they are configured otherwise.
+/// The maximum size of a value read from a file. Servers accept one megabyte by default, but can be configured to accept more.
 const VALUE_BYTES_MAX: u64 = 64 << 20;
 /// Maximum time to live (`EphemeralType.TTL`): 40 bits.
 const TTL_MAX: i64 = (1 << 40) - 1;
 /// Znodes that `deleteall` deletes with one request.
 const BATCH: usize = 1_000;
-/// Bytes of paths in such a request, below the megabyte that servers take.
+/// The maximum size of the paths in one `deleteall` request, well below the servers' default limit of one megabyte.
 const BATCH_BYTES: usize = 256 << 10;
 
 const STAT: Flag = flag("s", "Print the stat too");
@@ -98,7 +98,7 @@ pub const COMMANDS: &[Command] = &[
     },
 ];
 
-/// The data for a znode: of a file, or `argument`.
+/// Returns the data for a znode, from `--file` if given, or else from `argument`.
 fn data(context: &Context, call: &Call, argument: Option<&str>) -> Result<Option<Vec<u8>>, Failure> {
     let Some(file) = call.value("file") else { return Ok(argument.map(|text| text.as_bytes().to_vec())) };
     let wrong = |why: &str| Failure::Message(format!("--file {file}: {why}"));
@@ -171,7 +171,7 @@ fn ancestors(path: &str) -> impl Iterator<Item = &str> {
 
 fn create_parents(session: &mut Session, path: &str, acl: &[Acl<'_>]) -> Result<(), Failure> {
     for ancestor in ancestors(path) {
-        // A create of an existing znode would fail where this session may not create it.
+        // Check for existence first: without create permission, creating an existing znode fails with NO_AUTH instead of NODE_EXISTS.
         if matches!(session.exists(ancestor, false), Ok(None)) {
             unless(ErrorCode::NODE_EXISTS, session.create(ancestor, Some(b""), acl, create_mode::PERSISTENT).at(ancestor))?;
         }
@@ -197,11 +197,11 @@ fn delete_all(context: &Context, call: &Call, output: &mut Output) -> Result<(),
     let size = call.number::<i32>("b").map_err(|_| Failure::Message("-b argument must be an int value".to_owned()))?;
     let size = size.map_or(BATCH, |size| size.max(1) as usize);
     let mut paths = listing::paths(context, path)?;
-    // Parents come first in a listing, so children first when it is read backwards.
+    // The listing has parents first, but children must be deleted first.
     paths.reverse();
     let (mut start, mut deleted, mut refused) = (0, 0, None);
     while start < paths.len() {
-        // An interrupt ends it between two requests.
+        // `flush` fails after Ctrl-C, which stops the command between two requests.
         output.flush()?;
         let mut bytes = 0;
         let end = paths[start..].iter().take(size).take_while(|path| {
@@ -225,7 +225,7 @@ fn delete_all(context: &Context, call: &Call, output: &mut Output) -> Result<(),
     }
 }
 
-/// Deletes all or none, unless one of them has vanished already: then each by itself.
+/// Deletes the znodes atomically. If one of them no longer exists, deletes them one by one instead.
 fn delete_batch(context: &Context, paths: &[String]) -> Result<ErrorCode, Failure> {
     let mut session = context.session()?;
     match session.delete_all(paths)? {
@@ -278,7 +278,7 @@ fn set_acl(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fa
         super::print_asked_stat(call, &stat, output)?;
         return output.json(|| json!({ "path": path, "stat": stat_json(&stat) }));
     }
-    // Listed first: the new ACL may forbid listing.
+    // List the subtree first, because the new ACL may forbid listing.
     let paths = listing::paths(context, path)?;
     output.list();
     let mut refused = None;

@@ -3,7 +3,7 @@
 use paddock_console::notation::{acl_entry, parse_perms};
 use paddock_proto::records::data::{Acl, Id};
 
-/// The text of an entry. Permissions beyond the five known ones make a number of all of them.
+/// Formats an entry. If it has bits other than the five known permissions, the permissions are written as a number.
 pub(super) fn entry(acl: &Acl<'_>) -> String {
     acl_entry(acl.perms, acl.id.scheme.as_deref(), acl.id.id.as_deref())
 }
@@ -11,7 +11,7 @@ pub(super) fn entry(acl: &Acl<'_>) -> String {
 /// Parses an entry. The id may contain colons.
 ///
 /// # Errors
-/// What is wrong with it.
+/// When the entry is malformed.
 pub(super) fn parse(text: &str) -> Result<Acl<'static>, String> {
     let bad = |why: &str| format!("ACL entry {text:?}: {why}; expected an entry such as world:anyone:cdrwa");
     let (scheme, rest) = text.split_once(':').ok_or_else(|| bad("a scheme is missing"))?;
@@ -28,14 +28,14 @@ pub(super) fn parse(text: &str) -> Result<Acl<'static>, String> {
     }
 }
 
-/// The text of a list.
+/// Formats an ACL as comma-separated entries.
 pub(super) fn list(acl: &[Acl<'_>]) -> String {
     acl.iter().map(entry).collect::<Vec<_>>().join(",")
 }
 
-/// Whether a znode with the ACL `stored` needs no other one to have the ACL `wanted`.
+/// Whether the ACL `stored` already matches `wanted`. Masked password hashes are not compared.
 pub(super) fn is_same(stored: &[Acl<'_>], wanted: &[Acl<'_>]) -> bool {
-    // The server has put the ids of a session in place of scheme auth.
+    // The server expands an `auth` entry to the session's ids, so such an ACL cannot be compared and counts as a match.
     let is_auth = |acl: &Acl<'_>| acl.id.scheme.as_deref() == Some("auth");
     let user = |acl: &Acl<'_>| acl.id.id.as_deref().and_then(|id| id.split_once(':')).map(|(user, _)| user.to_owned());
     let is_alike = |(one, other): (&Acl<'_>, &Acl<'_>)| {
@@ -46,7 +46,7 @@ pub(super) fn is_same(stored: &[Acl<'_>], wanted: &[Acl<'_>]) -> bool {
     wanted.iter().any(is_auth) || (stored.len() == wanted.len() && stored.iter().zip(wanted).all(is_alike))
 }
 
-/// Whether the server has replaced the hash of a password, which it shows to administrators of the znode only.
+/// Whether the server has masked the password hash, which it reveals only to clients with admin permission on the znode.
 pub(super) fn is_masked(acl: &Acl<'_>) -> bool {
     acl.id.scheme.as_deref() == Some("digest") && acl.id.id.as_deref().is_some_and(|id| id.ends_with(":x"))
 }

@@ -32,12 +32,11 @@ pub(super) struct Subtree {
     /// The path for messages.
     name: String,
     extent: Extent,
-    /// Ephemeral znodes of the latest reading.
+    /// The number of ephemeral znodes that the last `read` skipped.
     pub(super) ephemerals: u64,
 }
 
 impl Subtree {
-    /// The subtree of a place.
     pub(super) fn new(place: RemoteSubtree) -> Self {
         let extent = Extent { data: true, acl: true, without_system: true, ..Extent::default() };
         Self { root: place.full_path(), session: place.session, name: place.path, extent, ephemerals: 0 }
@@ -68,7 +67,7 @@ impl ZnodeSource for Subtree {
     }
 }
 
-/// The record of a znode below `root`.
+/// Converts a znode in the subtree `root` to a record.
 ///
 /// # Errors
 /// When the server hides a part of its ACL.
@@ -92,7 +91,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     if is_inside && from.name.starts_with('/') && to.name.starts_with('/') {
         return Err(Failure::Message(format!("{target} is inside {source}: a subtree cannot be copied into itself")));
     }
-    // Two names may stand for one ensemble: what the copy itself creates must not be copied.
+    // Two connection strings may refer to the same ensemble, so exclude the znodes that the copy itself creates.
     from.session.exists("/", false)?;
     let newest = from.session.ticket().last_zxid.0;
     let mut subtree = Subtree::new(from);

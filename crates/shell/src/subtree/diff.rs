@@ -48,7 +48,7 @@ impl Side {
         Ok(side)
     }
 
-    /// Gives the next znode and reads the one behind it. Ephemeral ones are left out.
+    /// Returns the next znode, and reads ahead to the following one. Skips ephemeral znodes.
     fn advance(&mut self) -> Result<Option<Znode>, Failure> {
         let next = loop {
             match self.walk.next(&mut self.place.session).at(&self.place.name)? {
@@ -71,7 +71,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     }
 }
 
-/// Prints the differences and gives their number.
+/// Prints the differences, and returns how many there are.
 fn compare(context: &Context, call: &Call, output: &mut Output) -> Result<u64, Failure> {
     let mut first = Side::open(context, call, 0)?;
     let mut second = Side::open(context, call, 1)?;
@@ -97,7 +97,7 @@ fn compare(context: &Context, call: &Call, output: &mut Output) -> Result<u64, F
 
 /// The order of a walk: parents first, siblings by name.
 fn order(one: &str, other: &str) -> Ordering {
-    // The root has no name.
+    // Drop empty components, so that the root sorts first.
     one.split('/').filter(|name| !name.is_empty()).cmp(other.split('/').filter(|name| !name.is_empty()))
 }
 

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::options::Call;
 use crate::output::Output;
 
-/// Children that are listed.
+/// The default number of children to list.
 const LISTED: usize = 20;
 
 pub(super) const DU: Command = Command {
@@ -71,7 +71,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
         }
         Ok(())
     });
-    // What could be read is worth printing.
+    // Print partial results if only some znodes were unreadable.
     if all.znodes == 0 || matches!(walked, Err(Failure::Stopped)) {
         return walked;
     }

@@ -35,14 +35,14 @@ pub(super) const EDIT: Command = Command {
 };
 
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
-    // Each session ends before the editor starts, which may be open for longer than a session lives.
+    // Close the session before starting the editor, which may stay open for longer than the session timeout.
     let mut place = RemoteSubtree::open(context, call, 0)?;
     let (old, stat) = place.session.get(&place.path, false).at(&place.name)?;
     drop(place.session.close());
     let old = old.unwrap_or_default();
     let file = write_file(&place.path, &old).map_err(|error| Failure::Message(format!("cannot write a temporary file: {error}")))?;
     let edited = let_edit(&file);
-    // Ctrl-C was for the editor.
+    // Ignore any Ctrl-C that was pressed in the editor.
     context.interrupted.store(false, Ordering::Relaxed);
     let new = without_added_line_end(&old, fs::read(&file).map_err(|error| Failure::Message(format!("{}: {error}", file.display())))?);
     if new == old {
@@ -64,7 +64,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
 
 /// Writes the data to a file that only this user can read and that stays when the process ends.
 fn write_file(path: &str, data: &[u8]) -> io::Result<PathBuf> {
-    // Editors choose colours by the end of the name.
+    // Keep the file extension, which editors use to select syntax highlighting.
     let name = path.rsplit('/').next().unwrap_or_default();
     let end = Path::new(name).extension().and_then(|end| end.to_str()).filter(|end| end.chars().all(|c| c.is_ascii_alphanumeric()));
     let suffix = end.map_or_else(String::new, |end| format!(".{end}"));
@@ -86,7 +86,7 @@ fn let_edit(file: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Editors end the last line. Data without a line end get none by being opened.
+/// Removes the final newline that editors add, unless the original data also ended with one.
 fn without_added_line_end(old: &[u8], mut new: Vec<u8>) -> Vec<u8> {
     if !old.ends_with(b"\n") && new.ends_with(b"\n") {
         new.pop();
@@ -94,15 +94,15 @@ fn without_added_line_end(old: &[u8], mut new: Vec<u8>) -> Vec<u8> {
     new
 }
 
-/// Writes the data if the znode is still as it was when it was opened; gives the new version.
+/// Writes the data if the znode has not changed since it was opened. Returns the new version.
 fn write(context: &Context, call: &Call, data: &[u8], opened: &Stat) -> Result<i32, Failure> {
     let mut attempt = 1;
     loop {
         let mut place = RemoteSubtree::open(context, call, 0)?;
         let (current, stat) = place.session.get(&place.path, false).at(&place.name)?;
-        // The versions of a znode that was deleted and created again begin anew.
+        // Compare zxids instead of versions, because the version restarts at 0 if a znode is deleted and recreated.
         if (stat.czxid, stat.mzxid) != (opened.czxid, opened.mzxid) {
-            // The answer to an earlier attempt was lost.
+            // An earlier attempt succeeded, but its reply was lost.
             if attempt > 1 && stat.version == opened.version.wrapping_add(1) && current.as_deref() == Some(data) {
                 return Ok(stat.version);
             }

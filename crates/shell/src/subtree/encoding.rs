@@ -5,10 +5,10 @@ use std::io::{self, Cursor, Read};
 /// Bytes decoded at a time.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Joins the two bytes of a unit of UTF-16.
+/// Converts two bytes to a UTF-16 code unit.
 type Unit = fn([u8; 2]) -> u16;
 
-/// A reader that gives UTF-8 without a byte-order mark. UTF-16 without a mark is known by the zero byte beside its first letter.
+/// Returns a reader that yields UTF-8 without a byte order mark. UTF-16 without a mark is detected by a zero byte in its first character.
 ///
 /// # Errors
 /// When the first bytes cannot be read.
@@ -34,7 +34,7 @@ pub(super) fn utf_8<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn Read + 
 struct Utf16<R> {
     input: R,
     unit: Unit,
-    /// Bytes that do not make a whole letter yet.
+    /// Bytes that do not form a complete character yet.
     bytes: Vec<u8>,
     text: Cursor<Vec<u8>>,
 }
@@ -60,7 +60,7 @@ impl<R: Read> Utf16<R> {
 
 impl<R: Read> Read for Utf16<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        // A chunk may end in the middle of a letter and give no text.
+        // A chunk may end in the middle of a character, and so yield no text.
         while self.text.position() == self.text.get_ref().len() as u64 {
             if self.fill()? {
                 break;

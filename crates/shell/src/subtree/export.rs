@@ -22,7 +22,7 @@ use crate::output::Output;
 
 /// Bytes collected before they are written.
 const BUFFER_BYTES: usize = 256 << 10;
-/// Znodes between two looks at the clock.
+/// The number of znodes between checks of whether to report progress.
 const PROGRESS_EVERY: u64 = 1_000;
 
 pub(super) const EXPORT: Command = Command {
@@ -73,7 +73,7 @@ fn exists(name: &str) -> Failure {
     Failure::Message(format!("{name} exists; --force replaces it"))
 }
 
-/// A subtree on its way into a file.
+/// The state of a running export.
 struct Export {
     subtree: Subtree,
     containers: Option<Pattern>,
@@ -81,7 +81,7 @@ struct Export {
 }
 
 impl Export {
-    /// Writes the znodes as they are read, and gives their number.
+    /// Writes the znodes as they are read, and returns their count.
     fn write(&mut self, output: impl Write) -> Result<u64, Failure> {
         let mut json = JsonWriter::new(BufWriter::with_capacity(BUFFER_BYTES, output), self.subtree.name()).map_err(unwritten)?;
         let (containers, reporter) = (&self.containers, &mut self.reporter);
@@ -110,10 +110,10 @@ impl Export {
         }
     }
 
-    /// Writes a file that is there only when it is whole.
+    /// Writes the file atomically, so that it appears only when it is complete.
     fn write_file(&mut self, name: &str, is_forced: bool) -> Result<u64, Failure> {
         let bad = |error: io::Error| Failure::Message(format!("{name}: {error}"));
-        // A pipe or a device is written to, not replaced; the file behind a link is.
+        // Write directly to a pipe or device. For a symbolic link, replace its target.
         let path = match fs::metadata(name) {
             Ok(found) if !found.is_file() => return self.write(File::options().write(true).open(name).map_err(bad)?),
             Ok(_) => fs::canonicalize(name).map_err(bad)?,
@@ -130,7 +130,7 @@ impl Export {
     }
 }
 
-/// The failure of a write. A reader that has gone ends the command quietly, as Ctrl-C does.
+/// Converts a write error. A closed pipe ends the command silently, as Ctrl-C does.
 fn unwritten(error: io::Error) -> Failure {
     match error.kind() {
         io::ErrorKind::BrokenPipe => Failure::Stopped,
@@ -138,7 +138,7 @@ fn unwritten(error: io::Error) -> Failure {
     }
 }
 
-/// Standard output.
+/// Adapts a command's standard output to `Write`.
 struct Pipe<'a>(&'a mut Output);
 
 impl Write for Pipe<'_> {

@@ -14,7 +14,7 @@ use paddock_proto::op_code::OpCode;
 use paddock_proto::records::client::RequestHeader;
 use paddock_proto::reply;
 
-/// Runs `client` with a session whose requests `answer` answers.
+/// Runs `client` with a session on a mock server, which calls `answer` for each request.
 pub(super) fn with_server<T>(
     mut answer: impl FnMut(OpCode, &str) -> Result<Vec<u8>, ErrorCode> + Send,
     client: impl FnOnce(&mut Session) -> T,

@@ -28,7 +28,7 @@ pub(super) const FIND: Command = Command {
     run,
 };
 
-/// What a znode must be like.
+/// The conditions that a znode must meet.
 struct Conditions<'a> {
     name: Option<Pattern>,
     value: Option<&'a [u8]>,

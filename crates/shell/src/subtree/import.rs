@@ -36,7 +36,8 @@ struct JsonFile {
 }
 
 impl JsonFile {
-    /// Opens a file. What can be read only once is copied to a temporary file first, before a session could expire in waiting for it.
+    /// Opens the input. A pipe is copied to a temporary file, because the input is read more than once. This happens before the session is
+    /// opened, so that a slow pipe cannot make the session expire.
     fn open(name: Option<&str>, text_bytes_max: usize) -> Result<Self, String> {
         let (name, file) = match name {
             None | Some("-") => ("standard input".to_owned(), None),
@@ -51,7 +52,7 @@ impl JsonFile {
     }
 }
 
-/// Copies a stream to a temporary file, but no further than its first mistake.
+/// Validates a stream while copying it to a temporary file, and stops at the first error.
 fn checked_copy(stream: impl Read, text_bytes_max: usize) -> Result<File, String> {
     let copy = tempfile::tempfile().map_err(|error| format!("cannot create a temporary file: {error}"))?;
     let mut check = SubtreeCheck::default();
@@ -83,7 +84,7 @@ impl ZnodeSource for JsonFile {
 
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let rules = report::rules(call)?;
-    // The largest value that `export` reads fits, also as base64.
+    // Allow for the largest value that `export` can read, plus the overhead of base64.
     let text_bytes_max = context.frame_bytes_max().max(Options::default().frame_bytes_max) / 2 * 3;
     let mut file = JsonFile::open(call.argument(1), text_bytes_max).map_err(Failure::Message)?;
     let mut place = RemoteSubtree::open(context, call, 0)?;

@@ -20,11 +20,11 @@ use super::walk::SharedAcl;
 const BUFFER_BYTES: usize = 256 << 10;
 /// Longest time to live of a znode, in ms.
 const TTL_MS_MAX: i64 = 0xff_ffff_ffff;
-/// Maximum size of a path, and of an ACL in a request. A default server takes no request with a larger one.
+/// The maximum size of a path or an ACL. With default settings, a server rejects a request that contains a larger one.
 const PATH_OR_ACL_BYTES_MAX: usize = 1 << 20;
-/// A message keeps this many bytes at each end: it may quote a huge text.
+/// A long error message is shortened to this many bytes from each end, because it may quote a huge string.
 const MESSAGE_END_BYTES: usize = 500;
-/// Messages of the parser that do not name their cause, each with its usual cause.
+/// Parser messages that do not explain their cause, each with a hint about the usual cause.
 const HINTS: [(&str, &str); 3] = [
     ("invalid unicode code point", ": the file is not UTF-8; save it as UTF-8"),
     ("expected value", ": that is not JSON; the file must be as `export` writes it, without comments or other text"),
@@ -33,11 +33,11 @@ const HINTS: [(&str, &str); 3] = [
 const FILE_KEYS: &[&str] = &["version", "source", "znodes"];
 const ZNODE_KEYS: &[&str] = &["path", "data", "base64", "acl", "container", "ttl"];
 
-/// Gives every znode of a file to `each`, in the order of the file. A text that `each` returns ends the reading and becomes the error, with
-/// the line of the znode. The parser keeps each string whole, so reading ends at a znode with more than `text_bytes_max` of text.
+/// Calls `each` for every znode, in file order. An error from `each` stops the read, and is returned with the znode's line number. The
+/// parser holds each string in memory, so a znode with more than `text_bytes_max` bytes of text is also an error.
 ///
 /// # Errors
-/// What is wrong with the file, with line and column.
+/// When the file is invalid. The message includes the line and column.
 pub(super) fn read(input: impl Read, text_bytes_max: usize, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<(), String> {
     let text = encoding::utf_8(input).map_err(|error| error.to_string())?;
     let bytes_since_znode = &Cell::new(0);
@@ -72,10 +72,11 @@ fn shortened(message: String) -> String {
     format!("{head}…{tail}")
 }
 
-/// A reader that ends when too much text has come without a complete znode. It gives no error, since only an early end has a line number.
+/// A reader that reports end of file after too many bytes without a complete znode. It does not return an I/O error, because the parser
+/// would give no line number for that.
 struct Bounded<'a, R> {
     text: R,
-    /// The reader of a znode sets it to 0.
+    /// `ZnodeVisitor` resets this after each znode.
     bytes_since_znode: &'a Cell<usize>,
     bytes_max: usize,
     is_cut: bool,
@@ -130,7 +131,7 @@ impl<'de> Visitor<'de> for FileVisitor<'_> {
     }
 }
 
-/// Keeps the value of a key that may stand once.
+/// Stores the value of `key` in `slot`. Fails if the key is duplicated.
 fn set<T, E: Error>(slot: &mut Option<T>, key: &'static str, value: impl FnOnce() -> Result<T, E>) -> Result<(), E> {
     if slot.is_some() {
         return Err(E::duplicate_field(key));
@@ -166,7 +167,7 @@ impl<'de> Visitor<'de> for ZnodesVisitor<'_, '_> {
     }
 }
 
-/// Reader of one znode. It also hands it on, so that an error of the caller gets the line of the znode.
+/// Parses one znode. It also invokes the callback, so that an error from the callback gets the znode's line number.
 struct ZnodeVisitor<'a, 'b>(&'a mut FileVisitor<'b>);
 
 impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
@@ -212,7 +213,7 @@ impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
     }
 }
 
-/// Reader of a text that has a syntax of its own, so that an error gets its line.
+/// Parses a string during deserialization, so that a syntax error in the string gets a line number.
 struct Text<T>(fn(&str) -> Result<T, String>);
 
 impl<T> Visitor<'_> for Text<T> {

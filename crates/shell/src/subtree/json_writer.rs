@@ -1,4 +1,4 @@
-//! Writer of an export: JSON with one znode a line, written as the znodes come.
+//! Streams an export as JSON, with one znode per line.
 
 use std::fmt::Write as _;
 use std::io::{self, Write};
@@ -14,7 +14,6 @@ use super::walk::SharedAcl;
 /// Version of the format.
 pub(super) const VERSION: u64 = 1;
 
-/// The writer.
 pub(super) struct JsonWriter<W> {
     output: W,
     line: String,
@@ -23,7 +22,7 @@ pub(super) struct JsonWriter<W> {
 }
 
 impl<W: Write> JsonWriter<W> {
-    /// Writes the head of the file. `source` is the path that the subtree had.
+    /// Writes the file header. `source` is the path of the exported subtree.
     pub(super) fn new(mut output: W, source: &str) -> io::Result<Self> {
         let mut line = String::new();
         let _ = write!(line, "{{\"version\": {VERSION}, \"source\": ");
@@ -33,7 +32,6 @@ impl<W: Write> JsonWriter<W> {
         Ok(Self { output, line, open_acl: open_acl(), is_empty: true })
     }
 
-    /// Writes a znode.
     pub(super) fn add(&mut self, record: &ZnodeRecord) -> io::Result<()> {
         let line = &mut self.line;
         line.clear();
@@ -85,7 +83,7 @@ pub(super) fn text(data: &[u8]) -> Option<&str> {
     is_readable.then_some(text)
 }
 
-/// Appends a JSON string. Letters that a terminal would not show as they are, are escaped: the file may be printed.
+/// Appends a JSON string. Also escapes characters that are unsafe on a terminal, because the file may be printed.
 fn push_text(out: &mut String, text: &str) {
     out.push('"');
     let mut rest = text;

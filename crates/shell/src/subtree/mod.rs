@@ -6,7 +6,7 @@
 //!   json_reader (a file) ──► record ──► transfer: survey, then target (a server)
 //! ```
 //!
-//! Every command has sessions of its own (`place`), so a subtree may be one of another server, and watches do not mix.
+//! Each command opens its own sessions (`place`), so that it can work on another ensemble and its watches stay separate from the shell's.
 
 mod acl_text;
 mod copy;
@@ -36,7 +36,7 @@ mod watch;
 
 use super::command::Command;
 
-/// Lines that show what each command is for, each with its name.
+/// Usage examples, each with the name of its command.
 pub const EXAMPLES: &[(&str, &str)] = &[
     ("cp", "cp /app /app-copy"),
     ("cp", "cp --overwrite zk1:2181/app zk2:2181/app        from one ensemble to another"),

@@ -2,19 +2,17 @@
 
 use jute::{DecodeError, Reader};
 
-/// Bytes that a name takes beside its text.
+/// The memory overhead per name.
 const SPAN_BYTES: usize = size_of::<(u32, u32)>();
 
-/// The names.
 #[derive(Debug)]
 pub(super) struct ChildNames {
     text: String,
-    /// Where each name begins and ends in `text`, in the order of the names.
+    /// The start and end offset of each name in `text`, sorted by name.
     spans: Vec<(u32, u32)>,
 }
 
 impl ChildNames {
-    /// The list with one name.
     pub(super) fn one(name: &str) -> Self {
         Self { text: name.to_owned(), spans: vec![(0, name.len() as u32)] }
     }
@@ -33,18 +31,16 @@ impl ChildNames {
         Ok(names)
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.spans.len()
     }
 
-    /// The name with this number.
     pub(super) fn get(&self, index: usize) -> &str {
         let (start, end) = self.spans[index];
         &self.text[start as usize..end as usize]
     }
 
-    /// Memory of this many of the names, on average.
+    /// Estimates the memory used by `count` of the names.
     pub(super) fn bytes(&self, count: usize) -> usize {
         SPAN_BYTES * count + self.text.len() * count / self.spans.len().max(1)
     }

@@ -11,21 +11,20 @@ use crate::failure::{At, Failure};
 use crate::options::{Call, check_path};
 use crate::output::Output;
 
-/// The subtree, and a session of its own with its servers.
+/// A subtree, and a dedicated session with its ensemble.
 pub(super) struct RemoteSubtree {
-    /// The session.
     pub(super) session: Session,
     /// The text that the user typed.
     pub(super) name: String,
-    /// The path as the user knows it: below the chroot of the shell, or of another server.
+    /// The path without the server address, relative to the session's chroot.
     pub(super) path: String,
 }
 
 impl RemoteSubtree {
-    /// The subtree of argument number `index`.
+    /// Parses argument number `index`, and connects to its ensemble.
     ///
     /// # Errors
-    /// When it is no path, or there is no server.
+    /// When the path is invalid, or no server is available.
     pub(super) fn open(context: &Context, call: &Call, index: usize) -> Result<Self, Failure> {
         let name = call.argument(index).ok_or(Failure::Usage(call.command))?;
         let slash = name.find('/').ok_or_else(|| {
@@ -42,15 +41,15 @@ impl RemoteSubtree {
         self.session.full_path(&self.path)
     }
 
-    /// A path of a walk as the user knows it.
+    /// Converts a path relative to the subtree into the path that the user sees.
     pub(super) fn named(&self, path: &str) -> String {
         full_path(&self.path, path)
     }
 
-    /// Gives every znode to `each`. Znodes that may not be read are notes, and a failure at the end.
+    /// Calls `each` for every znode. Prints a note for each unreadable znode, and fails at the end if there were any.
     ///
     /// # Errors
-    /// The error of `each`, or that the subtree is not there or cannot be read.
+    /// When `each` fails, or the subtree does not exist or cannot be read.
     pub(super) fn walk(
         &mut self,
         context: &Context,

@@ -1,4 +1,4 @@
-//! Znode as an export keeps it: path, data, ACL and kind.
+//! The exported form of a znode: its path, data, ACL and kind.
 
 use std::sync::Arc;
 
@@ -6,25 +6,22 @@ use paddock_proto::records::data::Acl;
 
 use super::walk::{SharedAcl, Znode};
 
-/// The znode.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct ZnodeRecord {
-    /// Its path below the root of the subtree, which is "/".
+    /// The path relative to the subtree, whose root is "/".
     pub(super) path: String,
     /// Its data; `None` for null, which is not the same as empty.
     pub(super) data: Option<Vec<u8>>,
-    /// Its ACL.
     pub(super) acl: SharedAcl,
-    /// What becomes of it when it is empty.
     pub(super) kind: ZnodeKind,
 }
 
-/// Kinds of znodes that outlast their session. A client can set them but not see them.
+/// The kinds of non-ephemeral znodes. A client can choose the kind when it creates a znode, but cannot read it back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ZnodeKind {
     /// Stays until it is deleted.
     Persistent,
-    /// Is deleted some time after its last child.
+    /// Deleted some time after its last child is deleted.
     Container,
     /// Is deleted when it has no children and its data has not changed for this time, in ms.
     Ttl(i64),
@@ -36,7 +33,7 @@ impl ZnodeRecord {
         Self { path: znode.path, data: znode.data, acl: znode.acl, kind: ZnodeKind::Persistent }
     }
 
-    /// The bytes that it adds to a request that creates it, beyond those that all such requests of a transfer have.
+    /// The size that this record adds to a create request, excluding the overhead that all requests of a transfer share.
     pub(super) fn bytes(&self) -> usize {
         let path = if self.path == "/" { 0 } else { self.path.len() };
         let ttl = if matches!(self.kind, ZnodeKind::Ttl(_)) { size_of::<i64>() } else { 0 };

@@ -26,10 +26,10 @@ pub(super) const TRANSFER_FLAGS: &[Flag] = &[
     flag("dry-run", "Check everything and write nothing"),
 ];
 
-/// What the flags say.
+/// Reads the transfer rules from the flags.
 ///
 /// # Errors
-/// When they contradict each other.
+/// When both `--overwrite` and `--keep` are given.
 pub(super) fn rules(call: &Call) -> Result<Rules, Failure> {
     let existing = match (call.has("overwrite"), call.has("keep")) {
         (true, true) => return Err(Failure::Message("--overwrite and --keep cannot be used together".to_owned())),
@@ -40,17 +40,16 @@ pub(super) fn rules(call: &Call) -> Result<Rules, Failure> {
     Ok(Rules { existing, dry_run: call.has("dry-run") })
 }
 
-/// Tells the user how far a long command is, if a terminal is there.
+/// Reports the progress of a long command, if standard error is a terminal.
 pub(super) struct Reporter {
     interrupted: Arc<AtomicBool>,
-    /// Whether results are for a program.
+    /// JSON mode suppresses progress and notices.
     is_json: bool,
     is_terminal: bool,
     said_at: Instant,
 }
 
 impl Reporter {
-    /// A reporter for the command of this output.
     pub(super) fn new(context: &Context, output: &Output) -> Self {
         let interrupted = Arc::clone(&context.interrupted);
         Self { interrupted, is_json: output.is_json(), is_terminal: io::stderr().is_terminal(), said_at: Instant::now() }
@@ -61,7 +60,7 @@ impl Reporter {
         self.interrupted.load(Ordering::Relaxed)
     }
 
-    /// So many znodes are done, of all if their number is known.
+    /// Reports that `done` znodes have been processed, out of `all` if the total is known.
     pub(super) fn progress(&mut self, done: u64, all: Option<u64>) {
         if self.is_terminal && self.said_at.elapsed() >= PROGRESS_PAUSE {
             self.said_at = Instant::now();
@@ -70,7 +69,7 @@ impl Reporter {
         }
     }
 
-    /// Something has happened that is no error yet.
+    /// Prints an informational message, except in JSON mode.
     pub(super) fn notice(&mut self, text: &str) {
         if !self.is_json {
             console::message(printable(text.as_bytes()));
@@ -81,7 +80,7 @@ impl Reporter {
 /// Prints the result of a transfer to `target`.
 ///
 /// # Errors
-/// Its failure.
+/// When the transfer has failed.
 pub(super) fn finish(
     outcome: Result<WriteCounts, String>,
     target: &str,

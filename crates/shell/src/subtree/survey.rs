@@ -10,21 +10,21 @@ use std::hash::BuildHasher;
 use super::record::{ZnodeKind, ZnodeRecord, entry_bytes, parent};
 use super::walk::SharedAcl;
 
-/// ACLs that are tried before the first write. A subtree with more of them gets to know of the others while it is written.
+/// The maximum number of ACLs tested before the first write. Problems with any further ACLs are detected only during the writes.
 const ACLS_MAX: usize = 200;
-/// No further ACL is kept once those kept have this size.
+/// The total size at which no more ACLs are collected.
 const ACL_BYTES_MAX: usize = 4 << 20;
 
-/// What is known of the znodes so far.
+/// A summary of the znodes scanned so far.
 #[derive(Default)]
 pub(super) struct SubtreeCheck {
-    /// Two hashes of each path, with the number of its ACL: a million znodes take some 50 MB, whatever their paths.
+    /// Maps two hashes of each path to the index of its ACL. A million znodes use about 50 MB, regardless of path length.
     seen: HashMap<(u64, u64), u32, RandomState>,
     hashers: (RandomState, RandomState),
-    /// Different ACLs.
+    /// The distinct ACLs.
     pub(super) acls: Vec<Use>,
     acl_bytes: usize,
-    /// The znode with the largest request, after its `bytes`.
+    /// The size and record of the znode that needs the largest request.
     pub(super) largest: Option<(usize, ZnodeRecord)>,
     /// Whether there is a znode "/", the root of the subtree.
     pub(super) has_root: bool,
@@ -37,11 +37,10 @@ pub(super) struct SubtreeCheck {
 /// An ACL and what it is used for.
 #[derive(Debug)]
 pub(super) struct Use {
-    /// The ACL.
     pub(super) acl: SharedAcl,
-    /// The first znode that has it; a parent if one has it.
+    /// The first parent znode with this ACL, or else the first leaf znode.
     pub(super) path: String,
-    /// Whether children have to be created below it.
+    /// Whether children must be created under a znode with this ACL.
     pub(super) is_parent: bool,
 }
 
@@ -49,7 +48,7 @@ impl SubtreeCheck {
     /// Adds a znode.
     ///
     /// # Errors
-    /// When it is there already, or its parent is not.
+    /// When the znode is a duplicate, or its parent has not been added.
     pub(super) fn add(&mut self, record: &ZnodeRecord) -> Result<(), String> {
         let path = record.path.as_str();
         let acl = self.number_of(record);

@@ -31,24 +31,23 @@ pub(super) const NO_VERSION: i32 = -2;
 /// What happens to a znode that exists with other data or another ACL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Existing {
-    /// Nothing is written at all.
+    /// The transfer fails before anything is written.
     Refuse,
-    /// It stays as it is.
+    /// The znode is left unchanged.
     Keep,
-    /// It gets the new data and ACL.
+    /// The znode gets the new data and ACL.
     Overwrite,
 }
 
 /// How many znodes were written.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(super) struct WriteCounts {
-    /// New ones.
     pub(super) created: u64,
-    /// Ones with new data or a new ACL.
+    /// Existing znodes that got new data or a new ACL.
     pub(super) changed: u64,
-    /// Ones that were as they should be.
+    /// Existing znodes that already matched.
     pub(super) unchanged: u64,
-    /// Ones that differ and were left so.
+    /// Existing znodes that differ and were left unchanged.
     pub(super) kept: u64,
 }
 
@@ -63,7 +62,6 @@ pub(super) enum BatchError {
     Refused {
         /// Its full path.
         path: String,
-        /// Why.
         code: ErrorCode,
     },
     /// A znode exists and differs.
@@ -71,7 +69,7 @@ pub(super) enum BatchError {
     Differs {
         /// Its full path.
         path: String,
-        /// How.
+        /// A description of the difference.
         what: &'static str,
     },
 }
@@ -79,9 +77,9 @@ pub(super) enum BatchError {
 /// How a znode on the server compares with a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Comparison {
-    /// There is none.
+    /// The znode does not exist.
     Missing,
-    /// These parts differ.
+    /// The znode exists. Each field is true if that part differs.
     There { data: bool, acl: bool },
     /// It cannot be read.
     Refused(ErrorCode),
@@ -106,7 +104,7 @@ enum ZnodeWrite {
     SetAcl,
 }
 
-/// The place where the znodes go.
+/// The target subtree of a transfer, and the progress of the writes.
 #[derive(Debug)]
 pub(super) struct Destination {
     /// Full path of the root.
@@ -114,7 +112,7 @@ pub(super) struct Destination {
     existing: Existing,
     /// Whether some of the znodes may exist.
     may_exist: bool,
-    /// What the complete batches have written.
+    /// The counts for all completed batches.
     pub(super) tally: WriteCounts,
     /// For each znode of the current batch, the first write that an attempt has sent, unless the server refused it.
     sent: Vec<Option<ZnodeWrite>>,
@@ -125,7 +123,7 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    /// The place at a full path. Looks whether it is free.
+    /// Creates a destination at the full path `path`, and checks whether that znode exists.
     pub(super) fn new(session: &mut Session, path: &str, existing: Existing) -> Result<Self, SessionError> {
         let mut target = Self {
             base: path.to_owned(),
@@ -141,12 +139,12 @@ impl Destination {
         Ok(target)
     }
 
-    /// Whether there is a znode already.
+    /// Whether the root of the destination may already exist.
     pub(super) fn exists(&self) -> bool {
         self.may_exist
     }
 
-    /// The number of znodes that are known to be done, with those of a batch that failed.
+    /// The number of znodes known to be done, including those in a failed batch.
     pub(super) fn done(&self) -> u64 {
         self.tally.created + self.tally.changed + self.tally.unchanged + self.tally.kept + self.done_in_batch as u64
     }
@@ -156,10 +154,10 @@ impl Destination {
         full_path(&self.base, path)
     }
 
-    /// Lets the server judge sizes, ACLs, times to live and permissions, without a write: each request is made to fail.
+    /// Has the server validate sizes, ACLs, TTLs and permissions. Each request is constructed to fail, so nothing is written.
     ///
     /// # Errors
-    /// The reason for which a write would fail.
+    /// When a write would fail.
     pub(super) fn try_out(&self, session: &mut Session, survey: &SubtreeCheck) -> Result<(), String> {
         let open = Use { acl: open_acl(), path: "/".to_owned(), is_parent: false };
         let place = if self.may_exist { full_path(&self.base, TRIAL_PATH) } else { self.base.clone() };
@@ -214,7 +212,7 @@ impl Destination {
         ))
     }
 
-    /// Sends a multi that creates a znode, perhaps a child, and the znode again, which fails.
+    /// Tests an ACL with a multi that creates a znode, then a child if needed, and then the same znode again so that the multi fails.
     fn attempt(&self, session: &mut Session, place: &str, used: &Use, kind: ZnodeKind) -> Result<ErrorCode, String> {
         let create = || Part::create(place, None, &used.acl, kind);
         let child = used.is_parent.then(|| Part::create(&full_path(place, "/child"), None, &open_acl(), ZnodeKind::Persistent));
@@ -234,7 +232,7 @@ impl Destination {
     /// Writes znodes, parents first. After a lost connection the same batch may be written again.
     ///
     /// # Errors
-    /// The first znode that could not be written. Others behind it may have been.
+    /// Reports the first znode that could not be written. Later znodes in the batch may still have been written.
     pub(super) fn write(&mut self, session: &mut Session, batch: &[ZnodeRecord]) -> Result<(), BatchError> {
         let mut actions = Vec::with_capacity(batch.len());
         let mut tally = self.tally;
@@ -247,11 +245,11 @@ impl Destination {
             tally.created += batch.len() as u64;
             actions.extend((0..batch.len()).map(|index| (index, ZnodeWrite::Create)));
         }
-        // Until the replies are here, it is open what was written.
+        // If the replies are lost, any of these znodes may exist when the batch is retried.
         let may_exist = std::mem::replace(&mut self.may_exist, true);
         match self.act(session, batch, &actions)? {
             None => {}
-            // Another client was faster, or this is what an earlier attempt wrote.
+            // Another client or an earlier attempt created the znode. Retry, this time comparing with the existing znodes.
             Some((_, ErrorCode::NODE_EXISTS)) if !may_exist => return self.write(session, batch),
             Some((path, code)) => return Err(BatchError::Refused { path, code }),
         }
@@ -299,7 +297,7 @@ impl Destination {
         Ok(())
     }
 
-    /// Sends the writes; gives the first one that was refused.
+    /// Sends the writes. Returns the path and error code of the first one that was rejected.
     fn act(
         &mut self,
         session: &mut Session,
@@ -331,7 +329,7 @@ impl Destination {
         Ok(refused.map(|((index, _), code)| (self.full(&batch[*index].path), code)))
     }
 
-    /// `codes` are those of the first actions; the replies to the others are lost.
+    /// Records the results of `actions`. If `codes` is shorter than `actions`, the remaining replies were lost.
     fn note_replies(&mut self, actions: &[(usize, ZnodeWrite)], codes: &[ErrorCode]) {
         let mut open = Vec::new();
         for (number, &(index, action)) in actions.iter().enumerate() {
@@ -368,11 +366,12 @@ impl Destination {
     }
 }
 
-/// No server tells its `jute.maxbuffer`. So it gets a write that cannot succeed and has a body of this size.
+/// Tests whether the server accepts a request body of this size, by sending a write that cannot succeed. The client protocol has no way to
+/// query `jute.maxbuffer`.
 pub(super) fn takes_request(session: &mut Session, body_bytes: usize) -> Result<bool, String> {
     let trial = |data| SetDataRequest { path: Some(TRIAL_PATH.into()), data: Some(Cow::Owned(data)), version: NO_VERSION };
     let request = trial(vec![0; body_bytes.saturating_sub(trial(Vec::new()).to_vec().len())]);
-    // A server closes the connection for a request above its limit. One lost connection may have another cause.
+    // A server closes the connection if a request exceeds its limit. Try twice, because one disconnect could have another cause.
     for _ in 0..2 {
         match session.call("check the server's request size limit", OpCode::SET_DATA, &request) {
             Err(SessionError::ConnectionLost { .. }) => session.exists("/", false).map(drop).or_else(accept_refusal)?,
@@ -416,7 +415,7 @@ pub(super) fn op_of(kind: ZnodeKind) -> OpCode {
     }
 }
 
-/// The entry without copies of its texts: there is one for each znode.
+/// Borrows an ACL entry, to avoid copying its strings for every znode.
 fn borrowed<'a>(entry: &'a Acl<'static>) -> Acl<'a> {
     let text = |text: &'a Option<Cow<'static, str>>| text.as_deref().map(Cow::Borrowed);
     Acl { perms: entry.perms, id: Id { scheme: text(&entry.id.scheme), id: text(&entry.id.id) } }

@@ -12,26 +12,26 @@ use super::report::Reporter;
 use super::survey::SubtreeCheck;
 use super::target::{BatchError, Destination, Existing, WriteCounts};
 
-/// Znodes written at a time, and their bytes.
+/// The limits on the number and total size of the znodes in one batch.
 const BATCH_COUNT: usize = 5_000;
 const BATCH_BYTES: usize = 4 << 20;
 /// Batches that are read ahead.
 const BATCHES_AHEAD: usize = 2;
 /// Attempts to write a batch, each on a new connection.
 const ATTEMPTS: usize = 5;
-/// Differences that are listed.
+/// The maximum number of differences listed in an error.
 const LISTED_MAX: usize = 10;
 
-/// A place that znodes come from. It is read more than once.
+/// A source of znodes. It must support being read more than once.
 pub(super) trait ZnodeSource: Send {
-    /// Gives every znode to `each`, parents first, and stops at its first error.
+    /// Calls `each` for every znode, parents first, and stops at the first error.
     ///
     /// # Errors
-    /// That error, or what is wrong with the source.
+    /// When `each` fails, or the source is invalid or unreadable.
     fn read(&mut self, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<(), String>;
 }
 
-/// What is written.
+/// The options of a transfer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rules {
     /// What happens to znodes that exist.
@@ -43,7 +43,7 @@ pub(super) struct Rules {
 /// Checks all znodes of the source, then writes them below `path`, a full path.
 ///
 /// # Errors
-/// Why nothing, or not all, was written.
+/// When a check or a write fails. Some znodes may have been written.
 pub(super) fn run(
     source: &mut dyn ZnodeSource,
     session: &mut Session,
@@ -87,7 +87,7 @@ pub(super) fn run(
     })
 }
 
-/// Writes a batch, again after a lost connection.
+/// Writes a batch, and retries after a connection loss.
 fn write(target: &mut Destination, session: &mut Session, batch: &[ZnodeRecord], reporter: &mut Reporter) -> Result<(), String> {
     let mut attempt = 1;
     loop {
@@ -101,7 +101,7 @@ fn write(target: &mut Destination, session: &mut Session, batch: &[ZnodeRecord],
     }
 }
 
-/// Fails when znodes exist and differ: nothing is written then.
+/// Fails if any target znode exists and differs from the source. Runs before the first write.
 fn refuse_differences(
     source: &mut dyn ZnodeSource,
     session: &mut Session,
@@ -131,14 +131,14 @@ fn refuse_differences(
     }
 }
 
-/// Gives the znodes of a source to `handle`, many at a time. The next ones are read meanwhile.
+/// Passes the znodes to `handle` in batches, while another thread reads ahead.
 fn in_batches(source: &mut dyn ZnodeSource, handle: &mut dyn FnMut(Vec<ZnodeRecord>) -> Result<(), String>) -> Result<(), String> {
     thread::scope(|scope| {
         let (sender, batches) = sync_channel(BATCHES_AHEAD);
         let reader = scope.spawn(move || send_batches(source, &sender));
         let handled = batches.into_iter().try_for_each(handle);
         let read = reader.join().map_err(|_| "internal error: the thread that reads the source znodes panicked".to_owned())?;
-        // The reader stops with an error of its own when a batch could not be handled.
+        // Prefer the handler's error, because it also makes the reader fail with a less useful one.
         handled.and(read)
     })
 }

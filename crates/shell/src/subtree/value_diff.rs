@@ -1,12 +1,12 @@
-//! The difference between two values of a znode, as a few lines for people.
+//! Formats the difference between two znode values as a few readable lines.
 
 use std::collections::BTreeMap;
 
 use crate::output::printable;
 
-/// Lines that are shown of each side.
+/// The maximum number of lines shown for each value.
 const LINES_MAX: usize = 10;
-/// Characters that are shown of a line.
+/// The maximum number of characters shown per line.
 const CHARS_MAX: usize = 120;
 /// Characters before the first difference, in a line that is too long.
 const CONTEXT_CHARS: usize = 30;
@@ -26,7 +26,7 @@ fn only_in<'a>(own: &'a [String], other: &[String]) -> Vec<&'a String> {
     own.iter().filter(|line| counts.get_mut(line).is_none_or(|count| std::mem::replace(count, *count - 1) <= 0)).collect()
 }
 
-/// Lines that begin with `-` for what has gone, and with `+` for what has come. `None` is no value.
+/// Returns the removed lines prefixed with `-`, and the added lines prefixed with `+`. `None` stands for an absent value.
 #[must_use]
 pub fn lines(old: Option<&[u8]>, new: Option<&[u8]>) -> Vec<String> {
     let (old, new) = (split(old), split(new));

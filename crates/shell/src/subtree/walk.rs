@@ -1,7 +1,8 @@
-//! Walk through a subtree: every znode once, parents before their children, siblings by name.
+//! Walks a subtree, visiting each znode once: parents before their children, and siblings by name.
 //!
-//! Many requests are in flight, also where each znode has few children: a round reads the next znodes and lists in the order of the walk, up
-//! to a limit of requests and of bytes. What was read ahead waits in a stack. A znode that vanishes meanwhile is left out.
+//! The walk reads ahead in rounds, to keep many requests in flight even if each znode has few children. A round reads the next znodes and
+//! child lists in walk order, up to a request limit and a size limit, and stores the results on a stack. Znodes that are deleted during the
+//! walk are skipped.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -18,19 +19,19 @@ use paddock_proto::records::data::{Acl, Stat};
 
 use super::names::ChildNames;
 
-/// Znodes and lists asked for in one round.
+/// The maximum number of znodes and child lists requested in one round.
 const ROUND_MAX: usize = 1_000;
-/// Bytes read ahead. A single znode or list may be larger.
+/// The read-ahead limit. A single znode or child list may exceed it.
 const AHEAD_BYTES_MAX: usize = 16 << 20;
-/// Part of `AHEAD_BYTES_MAX` that a round may read although so much is waiting already: otherwise a deep subtree is read one by one.
+/// A round may read this much even if the read-ahead limit is reached. Otherwise a deep subtree would be read one znode at a time.
 const ROUND_BYTES_MIN: usize = AHEAD_BYTES_MAX / 16;
-/// Memory of a znode beside its data, roughly.
+/// The estimated memory overhead of a znode, excluding its data.
 const ZNODE_BYTES: usize = 300;
-/// Length of a name, roughly, before the names are read.
+/// The estimated length of a child name that has not been read yet.
 const NAME_BYTES: usize = 40;
 /// Attempts to get the answers of one round, each on a new connection.
 const ATTEMPTS: usize = 3;
-/// The znodes of the servers themselves.
+/// The root of the system znodes.
 const SYSTEM: &str = "/zookeeper";
 
 /// ACL of a znode. Most znodes share one with the znode before them.
@@ -42,28 +43,27 @@ type Content = (Option<Vec<u8>>, Stat);
 /// What a walk reads, and how far it goes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Extent {
-    /// The data, not only the stat.
+    /// Whether to read the data as well as the stat.
     pub(super) data: bool,
-    /// The ACL.
+    /// Whether to read the ACL.
     pub(super) acl: bool,
-    /// Levels below the root of the subtree; `None` for all.
+    /// The maximum depth below the root of the subtree, or `None` for no limit.
     pub(super) depth: Option<usize>,
     /// Whether `/zookeeper` is left out of a walk from `/`.
     pub(super) without_system: bool,
-    /// The newest zxid that may have created a znode of the walk; `None` for any.
+    /// If set, znodes created after this zxid are skipped.
     pub(super) created_until: Option<i64>,
 }
 
 /// A znode as it was at one moment.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Znode {
-    /// Its path below the root of the subtree, which is "/".
+    /// The path relative to the subtree, whose root is "/".
     pub(super) path: String,
-    /// Its stat.
     pub(super) stat: Stat,
-    /// Its data. `None` also when the walk does not read them.
+    /// `None` if the data is null, or the walk does not read data.
     pub(super) data: Option<Vec<u8>>,
-    /// Its ACL. Empty when the walk does not read them.
+    /// Empty if the walk does not read ACLs.
     pub(super) acl: SharedAcl,
     /// Whether it is the last child of its parent.
     pub(super) is_last: bool,
@@ -83,36 +83,33 @@ impl Znode {
 /// A step of a walk.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum WalkStep {
-    /// A znode.
     Znode(Znode),
     /// The server refuses to read a znode, or its children.
     Refused {
         /// The path below the root of the subtree.
         path: String,
-        /// Why.
         code: ErrorCode,
     },
 }
 
-/// The walk.
 #[derive(Debug)]
 pub(super) struct Walk {
     /// Full path of the root, "" for `/`.
     base: String,
     extent: Extent,
-    /// What is left, the next step last.
+    /// The remaining work, with the next item at the end.
     stack: Vec<Item>,
     last_acl: Option<(Vec<u8>, SharedAcl)>,
     /// Average size of the znodes of the latest round.
     znode_bytes: usize,
 }
 
-/// A part of the walk that is left.
+/// A unit of remaining work.
 #[derive(Debug)]
 enum Item {
-    /// A step that waits for the caller.
+    /// A step that is ready to be returned to the caller.
     Ready(WalkStep),
-    /// Children that are not read yet: `next` up to `end` of the names.
+    /// The children with the indexes `next..end`, which have not been read yet.
     Unread { parent: Arc<Parent>, next: usize, end: usize },
     /// A znode that has this many children, not listed yet.
     Unlisted { path: String, children: usize },
@@ -135,7 +132,7 @@ impl Item {
     }
 }
 
-/// An item of a round, and what the server said.
+/// An item in the current round, and the server's replies for it.
 struct Task {
     item: Item,
     /// The path below the root of the subtree.
@@ -146,7 +143,7 @@ struct Task {
 }
 
 impl Walk {
-    /// A walk from a full path on.
+    /// Starts a walk at the full path `root`.
     pub(super) fn new(root: &str, extent: Extent) -> Self {
         let parent = Arc::new(Parent { path: String::new(), names: ChildNames::one("") });
         let base = if root == "/" { String::new() } else { root.to_owned() };
@@ -175,7 +172,7 @@ impl Walk {
         let mut attempts = 0;
         while let Err(error) = self.ask(session, &mut tasks) {
             attempts += 1;
-            // Reads may be repeated.
+            // Reads are safe to retry after a connection loss.
             if attempts == ATTEMPTS || !matches!(error, SessionError::ConnectionLost { .. }) {
                 return Err(error);
             }
@@ -195,7 +192,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Takes items from the stack until their requests, or the answers expected, are enough for a round.
+    /// Pops items until the round reaches its limit of requests or of expected reply bytes.
     fn take_tasks(&mut self) -> Vec<Task> {
         let waiting: usize = self.stack.iter().map(Item::bytes).sum();
         let mut budget = AHEAD_BYTES_MAX.saturating_sub(waiting).max(ROUND_BYTES_MIN);
@@ -220,7 +217,7 @@ impl Walk {
         tasks
     }
 
-    /// Sends the requests of all tasks and keeps the answers, as long as they are not far larger than expected.
+    /// Sends the requests of all tasks, and stores the replies. Replies far beyond the read-ahead limit are dropped and read again later.
     fn ask(&mut self, session: &mut Session, tasks: &mut [Task]) -> Result<(), SessionError> {
         let mut requests = Vec::with_capacity(tasks.len() * 2);
         for (index, task) in tasks.iter_mut().enumerate() {
@@ -248,7 +245,7 @@ impl Walk {
         };
         session.pipeline(requests.len() as u64, encode, |number, reply| {
             let (index, op) = requests[number as usize];
-            // The first answer is kept whatever its size, or the walk would not go on.
+            // Always keep the first task's replies, so that the walk makes progress.
             if index == requests[0].0 || kept + reply.body.len() <= 2 * AHEAD_BYTES_MAX {
                 kept += reply.body.len();
                 if let Err(error) = tasks[index].take(op, reply, &mut self.last_acl) {
@@ -262,7 +259,7 @@ impl Walk {
         })
     }
 
-    /// Puts what became of a task onto the stack.
+    /// Pushes the result of a task onto the stack, or its original item if it must be read again.
     fn put_back(&mut self, task: Task) {
         let Task { item, path, node, acl, names } = task;
         match item {
@@ -280,7 +277,7 @@ impl Walk {
             Item::Unread { ref parent, next, .. } => {
                 let is_last = next + 1 == parent.names.len();
                 match self.znode(&path, is_last, node, acl) {
-                    // Not read, or changed between the two reads.
+                    // Retry: the reply was dropped, or the znode changed between reading its data and its ACL.
                     None => self.stack.push(item),
                     Some(Err(ErrorCode::NO_NODE)) => {}
                     Some(Err(code)) => self.stack.push(Item::Ready(WalkStep::Refused { path, code })),
@@ -300,7 +297,7 @@ impl Walk {
         }
     }
 
-    /// Joins the answers about a znode; `None` when they are missing or of different moments.
+    /// Combines the replies for one znode. Returns `None` if a reply is missing, or the replies are inconsistent.
     fn znode(
         &self,
         path: &str,
@@ -316,7 +313,7 @@ impl Walk {
             None if self.extent.acl => return None,
             None => Arc::from([]),
             Some(Err(code)) => return Some(Err(code)),
-            // The ACL was the same when the data was read.
+            // The znode was neither recreated nor given a new ACL between the two reads.
             Some(Ok((acl, later))) if (later.czxid, later.aversion) == (stat.czxid, stat.aversion) => acl,
             Some(Ok(_)) => return None,
         };
@@ -344,7 +341,7 @@ impl Task {
     }
 }
 
-/// Reads a reply to getACL: the list, then the stat.
+/// Decodes a getACL reply. Reuses the ACL in `last` if its encoding is identical.
 fn acl_of(body: &[u8], last: &mut Option<(Vec<u8>, SharedAcl)>) -> Result<(SharedAcl, Stat), jute::DecodeError> {
     if let Some((bytes, acl)) = last
         && let Some(stat) = body.strip_prefix(bytes.as_slice())

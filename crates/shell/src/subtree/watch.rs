@@ -25,7 +25,7 @@ use crate::failure::{At, Failure};
 use crate::options::Call;
 use crate::output::{Output, printable};
 
-/// Time after which the command notices Ctrl-C.
+/// How often the command checks for Ctrl-C.
 const POLL: Duration = Duration::from_millis(200);
 /// Mode of a persistent recursive watch.
 const RECURSIVE: i32 = 1;
@@ -46,7 +46,7 @@ pub(super) const WATCH: Command = Command {
 struct Known {
     /// The zxids that created it and changed its data.
     version: (i64, i64),
-    /// The latest look at the whole subtree that saw it.
+    /// The number of the last full scan that found this znode.
     look: u32,
 }
 
@@ -54,14 +54,14 @@ struct Follower<'a> {
     output: &'a mut Output,
     place: RemoteSubtree,
     known: BTreeMap<String, Known>,
-    /// Looks at the whole subtree so far.
+    /// The number of full scans so far.
     looks: u32,
-    /// Whether the watch has to be set, and the whole subtree looked at.
+    /// Whether the watch must be set and the subtree scanned again.
     is_stale: bool,
-    /// Whether the user was told that there is no server.
+    /// Whether the connection loss has been reported to the user.
     is_lost: bool,
     with_values: bool,
-    /// Changes to print before the end.
+    /// The number of changes to print before the command ends.
     left: u64,
 }
 
@@ -107,10 +107,10 @@ impl Follower<'_> {
         }
     }
 
-    /// Goes on without a server, and says so once.
+    /// Handles a connection loss by reporting it once and scheduling a new scan.
     ///
     /// # Errors
-    /// The failure, when another server would not help.
+    /// Returns `failure` if it is not a connection error, or if it occurs before the first scan.
     fn lose(&mut self, failure: Failure) -> Result<(), Failure> {
         match failure {
             Failure::Session(SessionError::ConnectionLost { .. } | SessionError::CannotConnect { .. } | SessionError::NoSession { .. })
@@ -137,7 +137,7 @@ impl Follower<'_> {
         }
     }
 
-    /// Looks at the whole subtree. The first time nothing is printed.
+    /// Scans the whole subtree and prints the changes. The first scan only records the initial state.
     fn look(&mut self) -> Result<(), Failure> {
         self.looks += 1;
         let extent = Extent { data: self.with_values, ..Extent::default() };
@@ -160,7 +160,7 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Looks at the znode of an event.
+    /// Reads the znode that an event refers to, and prints the change.
     fn look_at(&mut self, change: Change, path: String) -> Result<(), Failure> {
         if !is_within(&path, &self.place.path) || !matches!(change, Change::Created | Change::Data | Change::Deleted) {
             return Ok(());
@@ -173,7 +173,7 @@ impl Follower<'_> {
         match (data, stat) {
             (Some((data, stat)), _) => self.see(path, &stat, data.as_deref()),
             (None, Some(stat)) => self.see(path, &stat, None),
-            // It is gone already, which is the next event.
+            // The znode has already been deleted, which a later event reports.
             (None, None) if self.known.contains_key(&path) => Ok(()),
             (None, None) => self.see(path, &Stat::default(), None),
         }

@@ -7,13 +7,12 @@ use super::complete::Listing;
 use crate::context::Context;
 use crate::output::Stream;
 
-/// Tells `has_tried` after the first attempt to connect, and then answers each znode in `questions` with its children until the editor
-/// has gone.
+/// Signals `has_tried` after the first connection attempt. Then lists the children of each path from `questions` until the editor exits.
 pub fn run(context: &Context, questions: Receiver<String>, answers: &Sender<Listing>, has_tried: &Sender<()>) {
     if let Err(failure) = context.session().map(drop) {
         context.shared.print(Stream::Err, &format!("{failure}\nThe next command tries again"));
     }
-    // The first prompt may not have waited so long.
+    // The first prompt may already have stopped waiting for this signal.
     let _ = has_tried.send(());
     for parent in questions {
         if answers.send(Listing::read(context, parent)).is_err() {

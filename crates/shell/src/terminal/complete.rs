@@ -10,11 +10,11 @@ use crate::context::Context;
 use crate::options::COMMON;
 use crate::words;
 
-/// A parent with more children is not listed: the list would have megabytes, and hold up the server and the user.
+/// Completion skips znodes with more children than this, because a list of several megabytes would delay the server and the user.
 const CHILDREN_MAX: i32 = 100_000;
-/// Time to wait for a list. A later answer counts for the next Tab.
+/// How long to wait for a child list. A late reply is used for the next Tab.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for which a list is good: a second Tab does not ask again.
+/// How long a child list is cached, so that a second Tab needs no request.
 const FRESH: Duration = Duration::from_secs(3);
 
 /// The children of a znode.
@@ -36,14 +36,14 @@ impl Listing {
                 children = session.children(&parent, false).unwrap_or_default();
             }
         }
-        // A name that a terminal would obey, or that no quotes can hold, cannot be typed either.
+        // Omit names that contain terminal control characters or cannot be quoted, because they cannot be typed either.
         children.retain(|name| !name.contains(|c: char| c == '"' || is_unsafe(c)));
         children.sort_unstable();
         Self { parent, children, read: Instant::now() }
     }
 }
 
-/// The znodes of the server, asked through the background thread, so that a silent server does not block the editor.
+/// Fetches child lists through the background thread, so that an unresponsive server does not block the editor.
 pub struct Znodes {
     questions: Sender<String>,
     answers: Receiver<Listing>,
@@ -51,13 +51,13 @@ pub struct Znodes {
 }
 
 impl Znodes {
-    /// Asks through these channels.
+    /// Takes the channels to and from the background thread.
     #[must_use]
     pub fn new(questions: Sender<String>, answers: Receiver<Listing>) -> Self {
         Self { questions, answers, last: None }
     }
 
-    /// The children of `parent` that begin with `prefix`, as far as they are known in time.
+    /// Returns the children of `parent` that start with `prefix`, if the list arrives in time.
     fn children(&mut self, parent: &str, prefix: &str) -> Vec<String> {
         self.last = self.answers.try_iter().last().or(self.last.take());
         let is_known = |listing: &Listing| listing.parent == parent && listing.read.elapsed() < FRESH;
@@ -77,7 +77,7 @@ impl Znodes {
     }
 }
 
-/// A text that may stand in place of the word at the cursor.
+/// A possible replacement for the word at the cursor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Candidate {
     /// Shown in the list.
@@ -86,13 +86,13 @@ pub struct Candidate {
     pub text: String,
 }
 
-/// Where the word at the cursor begins, and what may stand there.
+/// The start of the word at the cursor, and its possible replacements.
 pub struct Completion {
-    /// Offset in bytes, with the quote.
+    /// The word's byte offset, including any opening quote.
     pub start: usize,
     /// The candidates.
     pub candidates: Vec<Candidate>,
-    /// The word is the name of a file: the editor lists those.
+    /// Whether the word is a file name, which the editor completes itself.
     pub is_file: bool,
 }
 
@@ -122,7 +122,7 @@ pub fn complete(line: &str, znodes: &mut Znodes) -> Completion {
     Completion { start, candidates, is_file }
 }
 
-/// The words before the one at the end, the offset of that one, and the quote with which it begins.
+/// Returns the words before the last word, the offset of the last word, and its opening quote if any.
 fn word_at_end(line: &str) -> (Vec<String>, usize, Option<char>) {
     match words::locate(line) {
         Ok(mut located) => {
@@ -138,7 +138,7 @@ fn word_at_end(line: &str) -> (Vec<String>, usize, Option<char>) {
     }
 }
 
-/// What may stand at the cursor.
+/// What is expected at the cursor.
 enum Expected {
     Nothing,
     Words(Vec<String>),
@@ -165,7 +165,6 @@ fn expected(before: &[String], typed: &str) -> Expected {
         position += usize::from(!is_flag && !is_value);
         is_value = flag(word).is_some_and(|flag| flag.value.is_some());
     }
-    // The last argument of some commands may be repeated.
     let argument = command.arguments.get(position);
     argument.map_or(Expected::Nothing, |argument| Expected::Argument(argument.kind))
 }
@@ -179,7 +178,7 @@ fn flag_names(command: &Command) -> Vec<String> {
     command.flags.iter().chain(COMMON).map(|flag| format!("{}{}", dashes(flag.name), flag.name)).collect()
 }
 
-/// Children of the znode up to the last slash. A single one is followed by a slash if it has children, else the word ends.
+/// Completes the last component of a path. A unique match gets a trailing slash if it has children, and otherwise ends the word.
 fn paths(typed: &str, quote: Option<char>, znodes: &mut Znodes) -> Vec<Candidate> {
     let Some(slash) = typed.rfind('/').filter(|_| typed.starts_with('/')) else {
         // The paths of another server are not looked up.

@@ -1,4 +1,4 @@
-//! Completion, hints and colours in the form that the line editor takes.
+//! Implements the line editor's traits for completion, hints and highlighting.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -21,7 +21,7 @@ const BOLD: &str = "\x1b[1m";
 const DIM: &str = "\x1b[2m";
 const PLAIN: &str = "\x1b[0m";
 
-/// The helper of the editor.
+/// Provides completion, hints and highlighting to rustyline.
 #[derive(Clone)]
 pub struct LineHelper {
     znodes: Rc<RefCell<Znodes>>,
@@ -37,7 +37,7 @@ impl LineHelper {
     }
 }
 
-/// A hint that is only read: no key puts it into the line.
+/// A display-only hint, which cannot be inserted into the line.
 pub struct UsageHint(String);
 
 impl Hint for UsageHint {
@@ -77,7 +77,7 @@ impl Hinter for LineHelper {
 }
 
 impl Highlighter for LineHelper {
-    /// The first word: bold for a command, red for none.
+    /// Shows the first word in bold if it is a command, and in red if it is complete but unknown.
     fn highlight<'l>(&self, line: &'l str, _: usize) -> Cow<'l, str> {
         let name = line.split(char::is_whitespace).next().unwrap_or_default();
         let rest = &line[name.len()..];
@@ -89,7 +89,7 @@ impl Highlighter for LineHelper {
         }
     }
 
-    /// The state of the connection in the prompt: green, or yellow.
+    /// Shows the connection state in green if it is CONNECTED, and in yellow otherwise.
     fn highlight_prompt<'b, 's: 'b, 'p: 'b>(&'s self, prompt: &'p str, _: bool) -> Cow<'b, str> {
         let colour = if prompt.contains("(CONNECTED)") { GREEN } else { YELLOW };
         match (prompt.rfind('('), prompt.rfind(')')) {

@@ -15,10 +15,10 @@ use crate::words;
 
 /// Size from which the file is shortened, in bytes.
 const BYTES_MAX: u64 = 1 << 20;
-/// Longer lines are not kept: they hold data.
+/// Longer lines are not saved, because they probably contain znode data.
 const LINE_BYTES_MAX: usize = 4096;
 
-/// The open file; without one (read-only home, no home) the history ends with the shell.
+/// The history file. If it cannot be opened, for example in a read-only home directory, the history is not saved.
 pub struct HistoryFile {
     file: Option<File>,
     lines: Vec<String>,
@@ -46,7 +46,7 @@ impl HistoryFile {
     /// Adds a line, unless it may hold credentials.
     pub fn add(&mut self, line: &str) {
         let Some(file) = self.file.as_mut().filter(|_| may_be_kept(line)) else { return };
-        // One write call: lines of two shells do not mix.
+        // Use a single write, so that lines from concurrent shells do not interleave.
         if file.write_all(format!("{line}\n").as_bytes()).is_err() {
             self.file = None;
         }
@@ -76,7 +76,7 @@ fn read(path: &Path) -> io::Result<(File, Vec<String>)> {
     if length > BYTES_MAX {
         shorten(&mut lines);
         let shorter = path.with_extension("new");
-        // A left-over of a shell that was killed here.
+        // Remove any temporary file left by a shell that was killed at this point.
         let _ = fs::remove_file(&shorter);
         let mut new = open(&shorter)?;
         new.write_all(lines.iter().map(|line| format!("{line}\n")).collect::<String>().as_bytes())?;
@@ -97,7 +97,7 @@ fn shorten(lines: &mut Vec<String>) {
     lines.drain(..lines.len() - kept);
 }
 
-/// Whether a line may be written: it has no credentials, and no character that would change the file or the next terminal.
+/// Whether a line is safe to save. It must not contain credentials, or control characters that could corrupt the file or a terminal.
 fn may_be_kept(line: &str) -> bool {
     let is_plain = !line.is_empty() && line.len() <= LINE_BYTES_MAX && !line.starts_with(' ') && !line.contains(char::is_control);
     let words = words::split(line).unwrap_or_else(|_| line.split_whitespace().map(str::to_owned).collect());

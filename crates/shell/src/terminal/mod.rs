@@ -7,8 +7,8 @@
 //!    └──► background: makes the first connection, lists children
 //! ```
 //!
-//! Lines that are pasted run as if they were typed. So the terminal stays in a mode without echo while a command runs: the kernel keeps the
-//! rest of the text until the next prompt.
+//! Pasted lines run as if they were typed. Echo therefore stays off while a command runs, and the kernel buffers the remaining input until
+//! the next prompt.
 
 mod background;
 mod complete;
@@ -33,14 +33,14 @@ use self::history::HistoryFile;
 use super::output::{Stream, printable};
 use super::{Flow, Shell};
 
-/// Candidates that are listed without a question.
+/// The editor asks for confirmation before it lists more candidates than this.
 const LISTED_MAX: usize = 200;
-/// Lines that can be called back.
+/// The number of lines in the editor's history.
 const HISTORY_MAX: usize = 10_000;
 /// Time for which the first prompt waits for a server.
 const FIRST_PROMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whether the terminal can move its cursor. The names are those that rustyline knows as terminals that cannot.
+/// Whether the terminal supports cursor movement. The excluded names are those that rustyline treats as unsupported.
 #[must_use]
 pub fn is_capable() -> bool {
     env::var("TERM").is_ok_and(|name| !matches!(name.as_str(), "" | "dumb" | "cons25" | "emacs"))
@@ -49,7 +49,7 @@ pub fn is_capable() -> bool {
 /// Reads lines from the terminal and runs them until `quit` or Ctrl-D.
 ///
 /// # Errors
-/// When the terminal cannot be used: no line has been read then.
+/// When the terminal or the line editor cannot be set up.
 pub fn run(shell: &mut Shell) -> Result<(), ReadlineError> {
     let _mode = mode::QuietMode::enter()?;
     let (asked, questions) = mpsc::channel();
@@ -71,7 +71,7 @@ pub fn run(shell: &mut Shell) -> Result<(), ReadlineError> {
         }
         let flow = shell.run_line(&line);
         if shell.context.interrupted.swap(false, Ordering::Relaxed) {
-            // What was pasted behind the interrupted line is dropped with the old editor.
+            // Replace the editor, to discard any input that was pasted after the interrupted line.
             let history = std::mem::replace(editor.history_mut(), MemHistory::new());
             drop(editor);
             editor = new_editor(shell, history, &helper, &is_editing)?;
@@ -110,7 +110,7 @@ fn config() -> Result<Config, ReadlineError> {
     Ok(builder.bracketed_paste(false).history_ignore_space(true).max_history_size(HISTORY_MAX)?.build())
 }
 
-/// A new editor. What other threads print from now on stands above the line that is being typed.
+/// Creates an editor, and redirects asynchronous output so that it appears above the line being typed.
 fn new_editor(
     shell: &Shell,
     history: MemHistory,
@@ -119,11 +119,11 @@ fn new_editor(
 ) -> Result<Editor<LineHelper, MemHistory>, ReadlineError> {
     let mut editor = Editor::with_history(config()?, history)?;
     editor.set_helper(Some(helper.clone()));
-    // The editor takes texts only while it waits for a key. A thread of their own waits for it, since others hold the session's lock.
+    // Printing can block until the editor waits for a key. Use a separate thread, because the callers hold the session lock.
     let mut printer = editor.create_external_printer()?;
     let (sender, texts) = mpsc::channel::<String>();
     thread::Builder::new().name("printer".to_owned()).spawn(move || {
-        // A terminal that has gone is noticed by the editor.
+        // Ignore errors here, because the editor detects a closed terminal.
         texts.into_iter().for_each(|text| drop(printer.print(text)));
     })?;
     let is_editing = Arc::clone(is_editing);
@@ -134,7 +134,7 @@ fn new_editor(
     Ok(editor)
 }
 
-/// Colours are for terminals, and not for those who set NO_COLOR.
+/// Colors are enabled unless NO_COLOR is set to a non-empty value.
 fn has_colours() -> bool {
     env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }

@@ -1,21 +1,21 @@
-//! Mode of the terminal while a command runs: no echo, so that text typed or pasted meanwhile waits for the next prompt unseen.
+//! Turns off terminal echo while a command runs, so that input typed or pasted meanwhile appears only at the next prompt.
 
 use std::io;
 
 use parking_lot::Mutex;
 use rustix::termios::{InputModes, LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-/// The mode in which the shell found the terminal, while it has another.
+/// The original terminal mode, saved while quiet mode is active.
 static ORIGINAL: Mutex<Option<Termios>> = Mutex::new(None);
 
-/// The terminal is in the mode for commands until this is dropped.
+/// A guard that keeps terminal echo off until it is dropped.
 pub struct QuietMode(());
 
 impl QuietMode {
     /// Changes the mode.
     ///
     /// # Errors
-    /// When standard input is no terminal.
+    /// When standard input is not a terminal.
     pub fn enter() -> io::Result<Self> {
         let original = tcgetattr(io::stdin())?;
         set(&quiet(&original))?;
@@ -27,13 +27,13 @@ impl QuietMode {
 impl Drop for QuietMode {
     fn drop(&mut self) {
         if let Some(original) = ORIGINAL.lock().take() {
-            // A terminal that has gone needs no mode.
+            // Ignore errors, because the terminal may already be closed.
             let _ = set(&original);
         }
     }
 }
 
-/// Runs another program, or asks a question, with the terminal as the user had it.
+/// Calls `run` with the original terminal mode restored, for example to start another program or ask a question.
 pub fn lend<T>(run: impl FnOnce() -> T) -> T {
     let original = ORIGINAL.lock().clone();
     let Some(original) = original else { return run() };
@@ -43,7 +43,8 @@ pub fn lend<T>(run: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Keys still send signals. Without lines the kernel keeps all of a long text, and carriage returns stay as the editor expects them.
+/// Disables echo, but keeps signal keys. Also disables canonical mode, so that the kernel does not truncate long lines, and carriage return
+/// translation, because the editor expects untranslated input.
 fn quiet(original: &Termios) -> Termios {
     let mut quiet = original.clone();
     quiet.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON);

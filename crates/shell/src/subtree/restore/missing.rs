@@ -1,4 +1,4 @@
-//! The plan of an undo: it creates the deleted znodes that are still missing, and changes no znode that exists.
+//! Plans an undo, which recreates the deleted znodes that are still missing and does not overwrite existing znodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;
@@ -18,12 +18,12 @@ use crate::subtree::acl_text;
 use crate::subtree::record::parent;
 use crate::subtree::walk::Znode;
 
-/// What a deletion has removed, by full paths.
+/// The znodes that a deletion removed, keyed by full path.
 #[derive(Clone, Debug, Default)]
 pub struct Deleted {
-    /// Its znodes, without ephemeral ones, and what is known of their ancestors.
+    /// The deleted non-ephemeral znodes, and those of their ancestors whose state is known.
     pub znodes: BTreeMap<String, PastZnode>,
-    /// Those of them that are created only if one below them is.
+    /// The paths in `znodes` that are created only if one of their descendants is created.
     pub on_demand: BTreeSet<String>,
 }
 
@@ -52,7 +52,7 @@ impl PresentZnode {
 /// Why an undo leaves a deleted znode out.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LeftOut {
-    /// It exists with the data that it had, as after an undo.
+    /// The znode exists with its original data, for example after an earlier undo.
     IsBack,
     /// It exists with other data, or cannot be read.
     Exists,
@@ -86,7 +86,8 @@ impl Deleted {
         self.znodes.keys().flat_map(|path| ancestors(path).chain([path.as_str()])).collect()
     }
 
-    /// Reads those of [`Self::paths`] that exist. It needs no permission: what it may not read only counts as another znode.
+    /// Reads the znodes in [`Self::paths`] that exist. No permissions are required: an unreadable znode is treated as having different
+    /// data.
     ///
     /// # Errors
     /// When the connection breaks.
@@ -95,7 +96,7 @@ impl Deleted {
         let mut present = BTreeMap::new();
         ask(session, OpCode::EXISTS, &Vec::from_iter(self.paths()), |path, reply| {
             if reply.err != ErrorCode::NO_NODE {
-                // Without a stat its counter counts as high enough.
+                // If the stat is unreadable, use a placeholder whose sequence counter is so high that it is never raised.
                 let unknown = Stat { cversion: -1, aversion: ANY_VERSION, ..Stat::default() };
                 let stat = ExistsResponse::decode(&mut Reader::new(reply.body)).map_or(unknown, |response| response.stat);
                 present.insert(path.to_owned(), PresentZnode { stat, ..PresentZnode::default() });
@@ -136,10 +137,10 @@ impl Deleted {
         }
     }
 
-    /// The writes that bring back what `present` lacks, and the znodes that are left out.
+    /// Plans the writes that recreate the znodes missing from `present`. Also returns the znodes that are skipped.
     ///
     /// # Errors
-    /// When an ancestor is missing of which nothing is known, or the counters take too many creates.
+    /// When a missing ancestor is not in the history, or raising the sequence counters would need too many creates.
     pub fn plan(&self, present: BTreeMap<String, PresentZnode>, raises_counters: bool) -> Result<(Plan, LeftPaths), String> {
         let (missing, left) = self.choose(&present)?;
         let mut creates = BTreeMap::<&str, i64>::new();

@@ -19,10 +19,10 @@ pub use denied::DeniedWrites;
 pub use missing::{Deleted, LeftOut, PresentZnode};
 pub use plan::{Options, Plan, RestoreCounts};
 
-/// A znode as it was.
+/// The earlier state of a znode.
 #[derive(Clone, Debug)]
 pub struct PastZnode {
-    /// `None` is null.
+    /// The data, or `None` for null data.
     pub data: Option<Vec<u8>>,
     /// Its ACL.
     pub acl: Arc<[Acl<'static>]>,

@@ -15,7 +15,7 @@ use crate::subtree::record::{ZnodeRecord, parent};
 use crate::subtree::walk::{Extent, Walk, WalkStep, Znode, full_path};
 use crate::subtree::{acl_text, value_diff};
 
-/// Most creates that are spent on counters.
+/// The maximum number of creates used to raise sequence counters.
 const FILLERS_MAX: u64 = 10_000_000;
 /// Digits at the end of a sequential name.
 const SEQUENCE_DIGITS: usize = 10;
@@ -23,9 +23,9 @@ const SEQUENCE_DIGITS: usize = 10;
 /// What a restore may do.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Deletes the znodes that did not exist then.
+    /// Whether to delete znodes that did not exist in the earlier state.
     pub prunes: bool,
-    /// Raises the counters of sequential children to what they were.
+    /// Whether to raise sequence counters to their earlier values.
     pub raises_counters: bool,
 }
 
@@ -36,34 +36,34 @@ pub(super) enum Write {
     SetAcl,
     SetData,
     Create,
-    /// Creates and deletes a child so many times: a server counts the creates, and has no other way to set its counter.
+    /// Raises the sequence counter by creating and deleting a child this many times. The protocol has no other way to set the counter.
     Fill(u32),
 }
 
-/// Numbers of znodes.
+/// The number of znodes for each outcome of a restore.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct RestoreCounts {
-    /// Missing ones.
+    /// Missing znodes that are created.
     pub created: u64,
-    /// Ones with other data or another ACL.
+    /// Znodes whose data or ACL is restored.
     pub changed: u64,
-    /// Newer ones that are deleted.
+    /// Newer znodes that are deleted.
     pub deleted: u64,
-    /// Newer ones that stay.
+    /// Newer znodes that are kept.
     pub kept: u64,
-    /// Ones that are as they were.
+    /// Znodes that already match the earlier state.
     pub unchanged: u64,
     /// Children that are created and deleted to raise counters.
     pub fillers: u64,
 }
 
-/// The difference between a subtree as it is and as it was. Paths are below its root, which is "/".
+/// The difference between the current and the earlier state of a subtree. Paths are relative to the subtree, whose root is "/".
 pub struct Plan {
     pub(super) base: String,
     pub(super) past: BTreeMap<String, PastZnode>,
     pub(super) present: BTreeMap<String, Znode>,
     pub(super) writes: Vec<(String, Write)>,
-    /// What the writes do.
+    /// A summary of the planned writes.
     pub counts: RestoreCounts,
 }
 
@@ -99,7 +99,7 @@ impl Plan {
     /// Compares the subtree at the full path `base` with `past`, which has no ephemerals.
     ///
     /// # Errors
-    /// When it cannot be read, or not be restored.
+    /// When the subtree cannot be read or restored.
     pub fn new(session: &mut Session, base: &str, past: BTreeMap<String, PastZnode>, options: Options) -> Result<Self, String> {
         Self::between(base, past, read(session, base)?, options)
     }
@@ -122,7 +122,7 @@ impl Plan {
         ))
     }
 
-    /// Children first. An ephemeral belongs to a running program, and stays with its ancestors.
+    /// Plans the deletes, children first. Ephemeral znodes belong to running clients, so they and their ancestors are kept.
     fn add_deletes(&mut self, prunes: bool) {
         let mut staying = BTreeSet::new();
         for (path, znode) in self.present.iter().rev().filter(|(path, _)| !self.past.contains_key(*path)) {
@@ -136,8 +136,8 @@ impl Plan {
         }
     }
 
-    /// Parents first. An ACL comes before the data that it protects, and a counter before the children, so that a client that adds one
-    /// meanwhile gets a high number.
+    /// Plans the creates and updates, parents first. An ACL is restored before the data that it protects. A sequence counter is raised
+    /// before the children are created, so that a concurrent sequential create gets a high number.
     fn add_restores(&mut self, options: Options) -> Result<(), String> {
         let mut creates = BTreeMap::<&str, i64>::new();
         self.past.keys().filter(|path| !self.present.contains_key(*path)).filter_map(|path| parent(path)).for_each(|parent| {
@@ -183,13 +183,13 @@ impl Plan {
         self.writes.is_empty()
     }
 
-    /// Whether something that is there now gets lost.
+    /// Whether the plan overwrites or deletes any existing znode.
     #[must_use]
     pub fn replaces(&self) -> bool {
         self.counts.changed + self.counts.deleted > 0
     }
 
-    /// The writes as full paths, each with a word for what is done.
+    /// The full path and the operation name of each write.
     pub fn writes(&self) -> impl Iterator<Item = (String, &'static str)> {
         self.writes.iter().map(|(path, write)| {
             let word = match write {
@@ -203,7 +203,7 @@ impl Plan {
         })
     }
 
-    /// The difference for people, with at most `limit` writes of each kind.
+    /// Describes the plan in readable lines, with at most `limit` writes of each kind.
     #[must_use]
     pub fn describe(&self, limit: usize) -> Vec<String> {
         let (mut lines, mut seen) = (Vec::new(), BTreeMap::<_, usize>::new());
@@ -229,7 +229,7 @@ impl Plan {
         lines
     }
 
-    /// Writes the present subtree into a new file that `import` reads, and that no other user can.
+    /// Saves the current subtree to a new file in the format of `import`. Only the owner can read the file.
     ///
     /// # Errors
     /// When the file exists, or cannot be written.
@@ -239,7 +239,7 @@ impl Plan {
         let mut json = JsonWriter::new(BufWriter::new(&mut file), &self.base)?;
         for (path, znode) in self.present.iter().filter(|(_, znode)| !is_ephemeral(znode)) {
             let mut record = ZnodeRecord::of(znode.clone());
-            // The server hides the hashes of passwords from all but administrators.
+            // Use the earlier ACL if it matches, because the server masks password hashes for clients without admin permission.
             if let Some(past) = self.past.get(path).filter(|past| acl_text::is_same(&znode.acl, &past.acl)) {
                 record.acl = past.acl.clone();
             }

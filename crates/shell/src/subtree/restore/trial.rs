@@ -12,13 +12,13 @@ use crate::subtree::record::{ZnodeKind, open_acl, parent};
 use crate::subtree::target::{NO_VERSION, TRIAL_PATH, takes_request};
 use crate::subtree::walk::full_path;
 
-/// Most trials. A subtree with more ACLs gets to know of the others while it is written.
+/// The maximum number of ACL checks. Problems with any further ACLs are detected only during the writes.
 const TRIALS_MAX: usize = 2_000;
 
-/// What a write needs of the ACL that guards it.
+/// The permission that a write requires from the ACL that controls it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Need {
-    /// Only that the server accepts the ACL.
+    /// No permission is needed, but the server must accept the ACL as valid.
     Valid,
     Create,
     CreateAndDelete,
@@ -27,13 +27,13 @@ pub(super) enum Need {
     Admin,
 }
 
-/// Sends parts, of which only the last must fail. Returns the error of any other kind.
+/// Sends operations whose last one is meant to fail with `expected`. Returns any other error code.
 fn attempt(session: &mut Session, parts: &[Part], expected: ErrorCode) -> Result<Option<ErrorCode>, String> {
     let failed = send(session, parts).map_err(|error| error.to_string())?;
     Ok(failed.map(|(_, code)| code).filter(|code| *code != expected))
 }
 
-/// Tries parts on a znode that is created for them, and again behind them.
+/// Tests `parts` in a multi that first creates a znode for them. The multi ends by creating the same znode again, so it always fails.
 pub(in crate::subtree) fn attempt_at(
     session: &mut Session,
     create: &dyn Fn() -> Part,
@@ -43,10 +43,10 @@ pub(in crate::subtree) fn attempt_at(
 }
 
 impl Plan {
-    /// Finds out whether the server would take the writes, and changes nothing.
+    /// Checks that the server would accept the writes, without changing anything.
     ///
     /// # Errors
-    /// The reason for which one would fail.
+    /// When a write would fail.
     pub fn try_out(&self, session: &mut Session) -> Result<(), String> {
         let place = self.trial_place(session)?;
         let new_acls: BTreeSet<_> =
@@ -62,7 +62,7 @@ impl Plan {
                 Write::Fill(_) => vec![(path.as_str(), Need::CreateAndDelete)],
             };
             for (guard, need) in needs.into_iter().filter(|(guard, _)| !guard.is_empty()) {
-                // Deletes and setACL come before the past ACL is back.
+                // Deletes and setACL run before the earlier ACL is restored, so the current ACL applies to them.
                 let is_past = new_acls.contains(guard) && !matches!(need, Need::Delete | Need::Admin);
                 let present = self.present.get(guard).filter(|_| !is_past);
                 let acl = present.map_or_else(|| &self.past[guard].acl, |znode| &znode.acl);
@@ -96,7 +96,7 @@ impl Plan {
         }
     }
 
-    /// A write that the present ACL of `guard` must allow. Servers check the ACL before the version.
+    /// Tests whether the current ACL of `guard` grants `need`. A wrong version makes a safe test, because servers check the ACL first.
     pub(super) fn try_present(&self, session: &mut Session, guard: &str, path: &str, need: Need) -> Result<Option<ErrorCode>, String> {
         let (guard, full) = (full_path(&self.base, guard), full_path(&self.base, path));
         let child = || Part::create(&full_path(&guard, TRIAL_PATH), None, &open_acl(), ZnodeKind::Persistent);
@@ -110,7 +110,7 @@ impl Plan {
         }
     }
 
-    /// A write that the past ACL of `guard` must allow, on a znode that gets this ACL.
+    /// Tests whether the earlier ACL of `guard` grants `need`, using a temporary znode with that ACL at `place`.
     pub(super) fn try_past(&self, session: &mut Session, place: &str, guard: &str, need: Need) -> Result<Option<ErrorCode>, String> {
         let parts = match need {
             Need::Valid | Need::Delete | Need::Admin => Vec::new(),

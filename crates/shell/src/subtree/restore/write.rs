@@ -17,16 +17,16 @@ use crate::subtree::record::{ZnodeKind, open_acl};
 use crate::subtree::target::{encode_create, op_of};
 use crate::subtree::walk::full_path;
 
-/// Bytes of a multi: half of what servers take by default, since its txn is larger.
+/// The maximum size of a multi. It is half of the servers' default limit, because the resulting txn is larger than the request.
 const MULTI_BYTES_MAX: usize = 512 << 10;
-/// Parts of a multi. Other clients wait while it is applied.
+/// The maximum number of operations in a multi, because other clients wait while it is applied.
 const PARTS_MAX: usize = 2_000;
-/// Bytes of a multi for each part, beside its record.
+/// The size of each operation's header in a multi.
 const PART_HEADER_BYTES: usize = 9;
 /// The child that raises a counter. No client sees it: one multi creates and deletes it.
 const FILLER: &str = "/paddock-restore-filler";
 
-/// An operation.
+/// One encoded operation of a request.
 pub(in crate::subtree) struct Part {
     pub(super) path: String,
     op: OpCode,
@@ -79,7 +79,7 @@ fn failure(reply: &Reply<'_>, op: OpCode) -> Option<(usize, ErrorCode)> {
     (code != ErrorCode::OK).then(|| (std::iter::from_fn(&mut next_code).position(|found| found == code.0).unwrap_or(0), code))
 }
 
-/// Sends parts, which are all carried out or none. Returns the one that has failed.
+/// Sends `parts` as one atomic request. If an operation fails, returns its index and error code.
 pub(super) fn send(session: &mut Session, parts: &[Part]) -> Result<Option<(usize, ErrorCode)>, SessionError> {
     let ((op, body), mut failed) = (request(parts), None);
     let encode = |_, out: &mut Vec<u8>, xid| frames::encode_request(out, xid, op, |out| out.extend_from_slice(&body));
@@ -88,7 +88,7 @@ pub(super) fn send(session: &mut Session, parts: &[Part]) -> Result<Option<(usiz
 }
 
 impl Plan {
-    /// The parts of the writes, in groups that stay in one request.
+    /// Converts the writes to groups of operations. A group must not be split across requests.
     fn groups(&self) -> impl Iterator<Item = Vec<Part>> {
         self.writes.iter().flat_map(move |(path, write)| {
             let (full, count) = (full_path(&self.base, path), if let Write::Fill(count) = write { *count } else { 1 });
@@ -103,7 +103,7 @@ impl Plan {
         })
     }
 
-    /// The parts of each request. No multi can hold a setACL.
+    /// Packs the operations into requests. Each setACL gets its own request, because a multi cannot contain one.
     pub(super) fn requests(&self) -> impl Iterator<Item = Vec<Part>> {
         let mut groups = self.groups().peekable();
         let size = |parts: &[Part]| parts.iter().map(|part| PART_HEADER_BYTES + part.record.len()).sum::<usize>();
@@ -121,21 +121,21 @@ impl Plan {
         })
     }
 
-    /// Whether one request has all writes.
+    /// Whether all writes fit in a single request.
     #[must_use]
     pub fn is_atomic(&self) -> bool {
         self.requests().nth(1).is_none()
     }
 
-    /// Sends the writes. `progress` gets the number of operations that are done, and of all.
+    /// Sends the writes. Calls `progress` with the number of completed operations and the total.
     ///
     /// # Errors
-    /// Why it has stopped, and how far it has come.
+    /// When a write fails. The message says how much was written.
     pub fn write(&self, session: &mut Session, progress: &mut dyn FnMut(u64, u64)) -> Result<(), String> {
         self.send_all(session, progress, None)
     }
 
-    /// The same for an undo. A znode that another client creates meanwhile is left to it; these are returned.
+    /// Like `write`, for an undo. Skips the znodes that another client creates in the meantime, and returns their paths.
     ///
     /// # Errors
     /// As for [`Self::write`].
