@@ -1,4 +1,4 @@
-//! Settings of a member of an ensemble: its id in the file `myid`, its own server line, and the text form of the members.
+//! Reads an ensemble member's id from `myid`, applies its own server line, and converts the membership to and from text.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -18,13 +18,13 @@ use super::text::{decode, trim};
 
 /// Only the first bytes of a `myid` are read.
 const MYID_BYTES_MAX: u64 = 4096;
-/// Characters of a line without a number that a message shows.
+/// How many characters of an invalid `myid` line an error message shows.
 const SHOWN_CHARACTERS_MAX: usize = 64;
 
-/// The id in `dataDir/myid`: a decimal number in the first line that is not empty. Comments may stand before and behind it.
+/// Reads the id from `dataDir/myid`: a decimal number on the first non-empty line. Comments may precede and follow it.
 ///
 /// # Errors
-/// When there is no such file or no such number.
+/// When the file cannot be read, or does not contain a valid id.
 pub(super) fn read_myid(data_dir: &Path) -> Result<ServerId, Reason> {
     let path = data_dir.join("myid");
     let unreadable = |error: io::Error| Reason::MyIdUnreadable { path: path.clone(), error: error.to_string() };
@@ -41,10 +41,10 @@ fn is_comment(text: &str) -> bool {
     text.starts_with(['#', ';', '!']) || text.starts_with("//")
 }
 
-/// Takes the place of this server among the members: its id, and the client address of its own line. Returns the role that the line names.
+/// Sets this server's id from `myid`, and its client addresses from its server line. Returns the role in that line.
 ///
 /// # Errors
-/// When it has none, or the line and the static file contradict one another.
+/// When `myid` is invalid or has no server line, or the line conflicts with the static file.
 pub(super) fn take_place(settings: &mut Settings) -> Result<Role, Reason> {
     let id = read_myid(&settings.storage.data_dir)?;
     let Some(own) = settings.ensemble.members.servers.get(&id) else { return Err(Reason::NotAMember { id: id.0 }) };
@@ -54,14 +54,14 @@ pub(super) fn take_place(settings: &mut Settings) -> Result<Role, Reason> {
     Ok(role)
 }
 
-/// Takes the client address of the only server line, for a server that stands alone. That line is its own unless its `myid` says otherwise:
-/// it needs none. The Java server listens nowhere without one.
+/// Applies the client addresses of a standalone server's only server line, unless `myid` names a different server. `myid` is optional here,
+/// whereas ZooKeeper would not listen on the line's address without it.
 ///
 /// # Errors
-/// When the file `myid` has no number, or the line and the static file contradict one another.
+/// When `myid` is invalid, or the line conflicts with the static file.
 pub(super) fn take_only_line(settings: &mut Settings, members: &Members) -> Result<(), Reason> {
     let own = match read_myid(&settings.storage.data_dir) {
-        // Without its number ZooKeeper compares nothing.
+        // Without `myid`, ZooKeeper does not compare the line with `clientPort`.
         Err(Reason::MyIdUnreadable { .. }) if settings.network.client_port != 0 => return Ok(()),
         Err(Reason::MyIdUnreadable { .. }) => members.servers.first_key_value(),
         id => members.servers.get_key_value(&id?),
@@ -69,7 +69,7 @@ pub(super) fn take_only_line(settings: &mut Settings, members: &Members) -> Resu
     own.map_or(Ok(()), |(id, own)| take_client_addresses(settings, *id, own))
 }
 
-/// Takes the client addresses of the own server line (`QuorumPeerConfig.setupClientPort`, `setupSecureClientPort`).
+/// Applies the client addresses from this server's line (`QuorumPeerConfig.setupClientPort`, `setupSecureClientPort`).
 fn take_client_addresses(Settings { network, tls, .. }: &mut Settings, id: ServerId, own: &Member) -> Result<(), Reason> {
     if let Some(client) = &own.client_address {
         check_agreement(id, client, network.client_port_address.as_deref(), network.client_port)?;
@@ -84,7 +84,7 @@ fn take_client_addresses(Settings { network, tls, .. }: &mut Settings, id: Serve
     Ok(())
 }
 
-/// Compares an address of the own server line with the host and port of the static file. The port 0 is not set.
+/// Checks that an address in this server's line matches the host and port in the static file. Port 0 means unset.
 fn check_agreement(id: ServerId, in_line: &HostPort, host: Option<&str>, port: u16) -> Result<(), Reason> {
     let host = host.filter(|host| !is_any(host));
     let differs = |host: &str| matches!((host.parse::<IpAddr>(), in_line.host.parse::<IpAddr>()), (Ok(fixed), Ok(own)) if fixed != own);
@@ -103,21 +103,21 @@ impl HostPort {
     }
 }
 
-/// Whether it means every address of the machine.
+/// Whether `host` is a wildcard address.
 fn is_any(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }
 
-/// Why a text is no configuration.
+/// An error in the text of a membership configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersTextError {
-    /// It is no properties text.
+    /// The text has an invalid Unicode escape.
     #[error("invalid Unicode escape in line {line}")]
     BadEscape {
         /// The line.
         line: usize,
     },
-    /// A line that is wrong.
+    /// An invalid `server`, `group` or `weight` line.
     #[error("{key}: {error}")]
     Member {
         /// Its key.
@@ -125,7 +125,7 @@ pub enum MembersTextError {
         /// What is wrong with it.
         error: MemberError,
     },
-    /// A key that has no place in it.
+    /// A key that is not allowed in a membership configuration.
     #[error("{key}: not a valid key in a membership configuration")]
     UnknownKey {
         /// The key.
@@ -134,16 +134,16 @@ pub enum MembersTextError {
     /// The version is not a hexadecimal number.
     #[error("version={found}: not a hexadecimal number")]
     BadVersion {
-        /// What it is.
+        /// The invalid value.
         found: String,
     },
 }
 
 impl Members {
-    /// Reads the text of a configuration, and its version: 0 if it has none (`QuorumPeer.configFromString`).
+    /// Parses a membership configuration and its version, which defaults to 0 (`QuorumPeer.configFromString`).
     ///
     /// # Errors
-    /// When a line does not follow the grammar, or the whole contradicts itself.
+    /// When a line is malformed, or the lines are inconsistent.
     pub fn parse(text: &[u8]) -> Result<(Self, i64), MembersTextError> {
         let (mut members, mut version) = (Self::default(), 0);
         for entry in properties::parse(&escaped(text)).map_err(|bad| MembersTextError::BadEscape { line: bad.line })? {
@@ -161,7 +161,7 @@ impl Members {
         Ok((members, version))
     }
 
-    /// The text of the configuration, as servers tell it to each other (`QuorumMaj.toString`, `QuorumHierarchical.toString`).
+    /// Formats the configuration in the form that servers exchange (`QuorumMaj.toString`, `QuorumHierarchical.toString`).
     #[must_use]
     pub fn text(&self, version: i64) -> String {
         let mut text = String::new();
@@ -183,7 +183,7 @@ impl Members {
     }
 }
 
-/// Servers send UTF-8 to one another, while a properties file has ISO-8859-1 and escapes.
+/// Escapes non-ASCII text, because servers exchange UTF-8 but the properties parser expects ISO-8859-1 with escapes.
 fn escaped(text: &[u8]) -> Cow<'_, [u8]> {
     if text.is_ascii() { Cow::Borrowed(text) } else { Cow::Owned(properties::escape(&String::from_utf8_lossy(text)).into_bytes()) }
 }

@@ -1,4 +1,4 @@
-//! Errors of the configuration: one problem for each bad line, with the place, the key, the value and the reason.
+//! Configuration errors. Each invalid line yields one problem, with its location, key, value and reason.
 
 use std::fmt;
 use std::io;
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use super::notice::{Level, Notice, Origin};
 use super::text::Visible;
 
-/// Why the server does not start with this configuration. The process ends with exit code 2.
+/// A configuration error that prevents startup. The process exits with status 2.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// A file could not be read.
@@ -15,10 +15,10 @@ pub enum ConfigError {
     Unreadable {
         /// The file.
         file: PathBuf,
-        /// The system's answer.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A file is larger than any configuration.
+    /// A file exceeds the size limit for configuration files.
     #[error("{}: the configuration file is too large: {size} bytes, the limit is {limit}", .file.display())]
     TooLarge {
         /// The file.
@@ -28,17 +28,17 @@ pub enum ConfigError {
         /// The limit in bytes.
         limit: u64,
     },
-    /// Lines that mean something the server must not or cannot do.
+    /// The configuration contains invalid or unsupported settings.
     #[error("{0}")]
     Refused(Refusal),
 }
 
-/// All that is wrong with a configuration, and what else its author should know: its text has both, in the order of the lines.
+/// All problems and notices of a rejected configuration. They are displayed together, in line order.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Refusal {
     /// Why the server does not start. Never empty.
     pub problems: Vec<Problem>,
-    /// What is remarkable beside that: it may be the cause.
+    /// Additional notices, which may explain the problems.
     pub notices: Vec<Notice>,
 }
 
@@ -58,7 +58,7 @@ impl fmt::Display for Refusal {
 pub struct Problem {
     /// Where it was set.
     pub origin: Origin,
-    /// The key, as written; empty if it is about the whole.
+    /// The key as written, or empty if the problem concerns the whole configuration.
     pub key: String,
     /// The value, as written; `None` if it may be a secret.
     pub value: Option<String>,
@@ -81,7 +81,7 @@ impl fmt::Display for Problem {
 /// What is wrong with one setting.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Reason {
-    /// A `\u` without four hexadecimal digits behind it (`java.util.Properties` refuses the file).
+    /// A `\u` that is not followed by four hexadecimal digits. `java.util.Properties` also rejects such a file.
     #[error("\\u must be followed by four hexadecimal digits")]
     BadUnicodeEscape,
     /// Not a decimal number.
@@ -98,19 +98,19 @@ pub enum Reason {
         /// The largest allowed value.
         max: i64,
     },
-    /// A key of the parser's own accepts only these two words.
+    /// A strictly parsed boolean is neither `true` nor `false`.
     #[error("must be true or false")]
     NotABoolean,
-    /// Not one of a few words.
+    /// The value is not one of the accepted values.
     #[error("must be {expected}")]
     NotOneOf {
-        /// The words.
+        /// A description of the accepted values.
         expected: &'static str,
     },
-    /// A key that must be set is not.
+    /// A required key is not set.
     #[error("is required and not set")]
     Missing,
-    /// A value that must not be empty is.
+    /// The value is empty.
     #[error("must not be empty")]
     Empty,
     /// `clientPortAddress` without `clientPort`, and the like.
@@ -119,27 +119,27 @@ pub enum Reason {
         /// The key that is missing.
         key: &'static str,
     },
-    /// A server that stands alone has no client port.
+    /// A standalone server has no client port.
     #[error("a server without a client port cannot serve clients: set clientPort, or a client port after ';' in its server line")]
     NoClientPort,
-    /// Only a TLS client port, which cannot be opened.
+    /// There is no plain client port, and the TLS client port cannot be opened.
     #[error(
         "is not set, and secureClientPort stays closed, so no client would be served: set clientPort, or set both \
          secureClientPort and ssl.keyStore.location"
     )]
     OnlySecurePort,
-    /// The session clamps cross.
+    /// `minSessionTimeout` is greater than `maxSessionTimeout`.
     #[error("minSessionTimeout {min_ms} ms is above maxSessionTimeout {max_ms} ms")]
     SessionClampsCross {
-        /// The lower clamp.
+        /// The minimum session timeout.
         min_ms: i32,
-        /// The upper clamp.
+        /// The maximum session timeout.
         max_ms: i32,
     },
-    /// Protection was asked for that is not there; starting would leave the operator unprotected in the belief of being protected.
+    /// The configuration requests an unsupported security feature. If the server started, the operator would wrongly rely on it.
     #[error("asks for protection that this version does not have ({what}); the server refuses to start without that protection")]
     ProtectionMissing {
-        /// The protection.
+        /// The unsupported feature.
         what: &'static str,
     },
     /// `enforce.auth.enabled=true` without a scheme.
@@ -159,7 +159,7 @@ pub enum Reason {
     MyIdUnreadable {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         error: String,
     },
     /// A `myid` that holds no id.
@@ -170,12 +170,12 @@ pub enum Reason {
         /// Its first line.
         found: String,
     },
-    /// Sessions of a server with such an id cannot be told from the TTLs of znodes.
+    /// The server id is so high that its session ids would be indistinguishable from the TTL encoding in `ephemeralOwner`.
     #[error("{key}=true allows no server id above {max}: ephemerals of server {id} would be treated as TTL znodes and never be deleted")]
     IdTakenForTtl {
         /// The id.
         id: i64,
-        /// The highest one.
+        /// The highest allowed id.
         max: i64,
         /// The key that sets this limit.
         key: &'static str,
@@ -186,19 +186,19 @@ pub enum Reason {
         /// The id.
         id: i64,
     },
-    /// A key that only an ensemble needs.
+    /// A key that an ensemble requires is not set, or is 0.
     #[error("is required in an ensemble, and must be at least 1")]
     MissingInEnsemble,
     /// `standaloneEnabled=false` with no voter.
     #[error("standaloneEnabled=false needs at least one participant among the server lines")]
     NoParticipant,
-    /// Observers alone.
+    /// The server lines contain observers, but not enough participants.
     #[error("observers without a quorum of participants are not a valid configuration")]
     OnlyObservers,
-    /// The own server line and the static file disagree about the client port.
+    /// This server's line and the static file specify different client addresses.
     #[error("the client address of server {id} is {dynamic} in its server line, which differs from {fixed}")]
     ClientAddressDiffers {
-        /// The own id.
+        /// This server's id.
         id: i64,
         /// What the server line says.
         dynamic: String,
@@ -217,13 +217,13 @@ pub enum Reason {
     /// JVM flags that cannot be read, or a line that has failed in a file that sets them.
     #[error("{0}")]
     Environment(String),
-    /// A key of a tenant.
+    /// An invalid tenant key.
     #[error("{0}")]
     Tenant(String),
-    /// A cache that the process cannot hold.
+    /// The cache size exceeds the memory available to the process.
     #[error("is more than the memory that this process may use, {memory_mib} MiB; lower the value, or remove the key to use the default")]
     LargerThanMemory {
-        /// The machine's memory, or the limit of the control group.
+        /// The host's memory or the cgroup limit, in MiB.
         memory_mib: u64,
     },
 }

@@ -7,10 +7,10 @@ use super::notice::Level;
 use super::settings::StorageSettings;
 use super::text::{as_typed, is_invisible};
 
-/// Names of a folder beyond this number are not looked at.
+/// The maximum number of entries examined per directory.
 const NAMES_MAX: usize = 10_000;
 
-/// Why a path of the file, with its escapes as `raw`, is probably not meant as it stands. `None` for an ordinary one.
+/// Returns the reason why `path` is probably not what its author intended, if any. `raw` is the value before escapes were processed.
 pub(super) fn oddity(path: &str, raw: &str) -> Option<&'static str> {
     let has_drive = matches!(raw.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic());
     Some(if raw.contains('"') || raw.starts_with('\'') {
@@ -38,7 +38,7 @@ pub(super) fn oddity(path: &str, raw: &str) -> Option<&'static str> {
     })
 }
 
-/// What is remarkable about the files in the data directories.
+/// Returns notices about misplaced or missing files in the data directories, each with its level and key.
 pub(super) fn contents(storage: &StorageSettings) -> Vec<(Level, &'static str, String)> {
     let mut found = Vec::new();
     let (snapshots, log) =
@@ -63,7 +63,7 @@ pub(super) fn contents(storage: &StorageSettings) -> Vec<(Level, &'static str, S
     found
 }
 
-/// A folder with data one level below the place where a server looks for it.
+/// Finds a directory with data files one level below where the server expects them.
 fn deeper(dir: &Path, kind: &str) -> Option<PathBuf> {
     let version = dir.join("version-2");
     let below = folders(&version).into_iter();
@@ -77,7 +77,7 @@ fn folders(dir: &Path) -> Vec<PathBuf> {
     entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()).collect()
 }
 
-/// Whether a folder has a snapshot or a log: `kind` and a hexadecimal zxid.
+/// Whether `dir` contains a file whose name is the prefix `kind` followed by a hexadecimal zxid.
 pub(super) fn has_data(dir: &Path, kind: &str) -> bool {
     let names = fs::read_dir(dir).into_iter().flatten().flatten().take(NAMES_MAX).map(|entry| entry.file_name());
     names.into_iter().any(|name| {
@@ -86,7 +86,7 @@ pub(super) fn has_data(dir: &Path, kind: &str) -> bool {
     })
 }
 
-/// The path from the root, as a notice names it.
+/// Makes `path` absolute for use in a notice, or returns it unchanged if that fails.
 pub(super) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -16,9 +16,9 @@ pub struct HttpSettings {
     /// `admin.enableServer`.
     #[default(true)]
     pub enabled: bool,
-    /// `admin.serverAddress`; loopback without.
+    /// `admin.serverAddress`, default loopback.
     pub address: Option<String>,
-    /// `admin.serverPort`; [`Self::DEFAULT_PORT`] without.
+    /// `admin.serverPort`, default [`Self::DEFAULT_PORT`].
     pub port: Option<u16>,
     /// `admin.idleTimeout`.
     #[default(30_000)]
@@ -32,7 +32,7 @@ pub struct HttpSettings {
     pub force_https: bool,
     /// `admin.needClientAuth`.
     pub need_client_auth: bool,
-    /// `admin.rateLimiterIntervalInMS`: least time between two snapshots, and between two restores.
+    /// `admin.rateLimiterIntervalInMS`: the minimum interval between two snapshots, and between two restores.
     #[default(300_000)]
     pub rate_limit_interval_ms: u32,
     /// `admin.snapshot.enabled`.
@@ -41,7 +41,7 @@ pub struct HttpSettings {
     /// `admin.restore.enabled`.
     #[default(true)]
     pub restore_enabled: bool,
-    /// `paddock.admin.openControl`: the control commands need no more than the ACL of `/`.
+    /// `paddock.admin.openControl`: whether the ACL of `/` alone authorizes control commands.
     pub open_control: bool,
     /// `admin.allowedHosts`: names by which the server may be addressed, besides its own.
     pub allowed_hosts: Vec<String>,
@@ -54,7 +54,7 @@ pub struct HttpSettings {
     pub changes_enabled: bool,
     /// `paddock.archive.port`.
     pub archive_port: Option<u16>,
-    /// `paddock.archive.address`; all addresses without.
+    /// `paddock.archive.address`, default all addresses.
     pub archive_address: Option<String>,
     /// `paddock.archive.readerDigest`: `USER:<base64 of the hash of USER:PASSWORD>`.
     pub archive_reader: Option<Secret>,
@@ -69,7 +69,7 @@ impl HttpSettings {
     pub const DEFAULT_PORT: u16 = 8080;
 }
 
-/// The configuration as it was written, with secrets redacted. It is no setting: settings that differ in it alone are equal.
+/// The configuration as written, with secrets redacted. All values compare as equal, so it does not affect a comparison of settings.
 #[derive(Clone, Default)]
 pub struct Written {
     /// The `key=value` lines of the file in their order. Comments are left out, since they may hold old passwords.
@@ -115,9 +115,9 @@ pub(super) fn archive_address(value: &str) -> Result<Option<String>, Reason> {
     if is_host { Ok(optional_host(value).value) } else { Err(Reason::NotOneOf { expected: "one host name or IP address" }) }
 }
 
-/// A password in the place of its hash would open nothing, and only the archiver would tell.
+/// Rejects a plain password in place of its hash. It would never match, and only the archiver would report the failure.
 pub(super) fn archive_reader(value: &str) -> Result<Option<Secret>, Reason> {
-    // The lengths of SHA-1 and of the two longer hashes.
+    // The base64 lengths of a 160-bit and a 256-bit hash.
     let is_digest = value.split_once(':').is_some_and(|(_, hash)| matches!(hash.len(), 28 | 44) && hash.ends_with('='));
     let expected = "USER:HASH, with the hash from `printf %s USER:PASSWORD | openssl sha1 -binary | base64`";
     is_digest.then(|| Some(Secret(value.to_owned()))).ok_or(Reason::NotOneOf { expected })

@@ -19,7 +19,7 @@ const NO_AGENT: &str = "Paddock runs no Java agent; instead of a JMX exporter, s
 const NO_JMX: &str = "Paddock has no JMX; the four-letter word mntr and /metrics have its values";
 const NO_JAVA_LOG: &str = "the log goes to standard error; set paddock.logLevel, and paddock.audit.file for the audit log";
 const NO_JAVA_TLS: &str = "TLS is configured only by the ssl.* and ssl.quorum.* keys";
-/// Beginnings of flags whose effect an operator would miss, and why they have none. For `-Xmx`, see [`Flags::heap`].
+/// Prefixes of unsupported JVM flags that an operator may rely on, each with an explanation. For `-Xmx`, see [`Flags::heap`].
 const WITHOUT_EFFECT: [(&str, &str); 14] = [
     ("-javaagent", NO_AGENT),
     ("-agentlib", NO_AGENT),
@@ -39,9 +39,9 @@ const WITHOUT_EFFECT: [(&str, &str); 14] = [
 
 /// Properties that Java reads without the prefix `zookeeper.`, so that a line of `zoo.cfg`, which gets the prefix, has no effect there.
 const UNPREFIXED: [&str; 4] = ["jute.maxbuffer", "readonlymode.enabled", paddock_sasl::JAAS_KEY, paddock_sasl::KRB5_KEY];
-/// The same for all properties with this beginning.
+/// Properties that start with this text are treated like those in `UNPREFIXED`.
 const UNPREFIXED_BEGINNING: &str = "znode.container.";
-/// It is read with the prefix, and without where that is not set.
+/// ZooKeeper reads this property with the `zookeeper.` prefix, and falls back to the name without it.
 const FSYNC_WARNING: &str = "fsync.warningthresholdms";
 
 /// Keys that `QuorumPeerConfig.parseProperties` reads by name, so that a property with their name has no effect.
@@ -77,39 +77,38 @@ const OF_FILE_ALONE: [&str; 30] = [
     "syncLimit",
     "tickTime",
 ];
-/// Beginnings of further ones.
+/// Keys with these prefixes are treated like those in `OF_FILE_ALONE`.
 const BEGINNINGS_OF_FILE_ALONE: [&str; 7] =
     ["server.", "group", "weight", "quorum.auth.", "quorum.cnxn.", "jvm.pause.", "metricsProvider."];
 
-/// A property that counts.
+/// A system property that sets a configuration key.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Flag {
     /// Its key in `zoo.cfg`.
     pub(super) key: String,
-    /// Its value.
     pub(super) text: String,
     /// Where it was set.
     pub(super) variable: &'static str,
-    /// Whether it wins over a line of `zoo.cfg`, as in Java, where such a line has no effect.
+    /// Whether the property overrides a `zoo.cfg` line, because ZooKeeper would ignore that line.
     pub(super) wins: bool,
 }
 
 /// The properties of an environment.
 #[derive(Debug, Default)]
 pub(super) struct Flags {
-    /// Those that count; a later one wins.
+    /// The properties that take effect. Later ones override earlier ones.
     pub(super) flags: Vec<Flag>,
     /// All properties by their names, whether ZooKeeper reads them or not.
     pub(super) all: BTreeMap<String, String>,
-    /// What is to be said of flags that do not count, or not as their author may think.
+    /// Notices about flags that have no effect, or an unexpected one.
     pub(super) notices: Vec<Notice>,
-    /// Why some flags are not known.
+    /// Errors that prevented some flags from being read.
     pub(super) problems: Vec<Problem>,
     /// The variable that would limit a JVM's heap, and that limit in bytes.
     pub(super) heap: Option<(&'static str, u64)>,
 }
 
-/// The variables of this process. One that is not UTF-8 is no reason not to start: its odd bytes are replaced.
+/// Returns the environment variables of this process. Invalid UTF-8 is replaced, so that it cannot prevent startup.
 #[must_use]
 pub fn environment() -> Vec<(String, String)> {
     std::env::vars_os().map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned())).collect()
@@ -170,7 +169,7 @@ fn value<'a>(environment: &'a [(String, String)], variable: &str) -> Option<&'a 
     environment.iter().find(|(name, _)| name == variable).map(|(_, text)| text.as_str())
 }
 
-/// Whether a variable that counts has this word.
+/// Whether `word` occurs in one of the variables that the server reads.
 fn is_read(environment: &[(String, String)], word: &str) -> bool {
     SERVER_VARIABLES.iter().any(|variable| value(environment, variable).is_some_and(|text| text.contains(word)))
 }
@@ -203,7 +202,7 @@ impl Flags {
         }
     }
 
-    /// Only the names are shown: the arguments of an agent may hold a password.
+    /// Warns about flags that have no effect. Shows only their names, because the arguments of a Java agent may contain a password.
     fn name_those_without_effect(&mut self, variable: &'static str, reading: &Reading) {
         let options = reading.options.iter().filter_map(|option| option.split('=').next()).map(str::to_owned);
         let names: Vec<String> = options.chain(reading.properties.iter().map(|(name, _)| format!("-D{name}"))).collect();
@@ -223,22 +222,22 @@ impl Flags {
     }
 }
 
-/// Whether ZooKeeper reads this key of `zoo.cfg` by name, and makes no property of it.
+/// Whether ZooKeeper's parser reads this `zoo.cfg` key directly, instead of converting it to a system property.
 pub(super) fn is_parser_key(key: &str) -> bool {
     OF_FILE_ALONE.contains(&key) || BEGINNINGS_OF_FILE_ALONE.iter().any(|beginning| key.starts_with(beginning))
 }
 
-/// What a property is to ZooKeeper.
+/// How ZooKeeper treats a system property.
 enum Meaning<'a> {
-    /// The same as this key in `zoo.cfg`.
+    /// Equivalent to this key in `zoo.cfg`.
     Key(&'a str),
-    /// More than the key of its name in `zoo.cfg`.
+    /// Overrides the `zoo.cfg` key of the same name.
     Winner,
-    /// Less than the same property with the prefix.
+    /// Used only if the same property with the `zookeeper.` prefix is not set.
     Fallback,
-    /// Nothing, though a key has this name.
+    /// Has no effect, although a `zoo.cfg` key has this name.
     Ignored,
-    /// Nothing.
+    /// Unrelated to ZooKeeper's configuration.
     Foreign,
 }
 

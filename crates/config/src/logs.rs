@@ -13,7 +13,7 @@ use super::values::{not_empty, strict};
 const AUDIT_FILE_NAME: &str = "zookeeper_audit.log";
 /// A smaller `paddock.audit.maxFileBytes` was probably meant in another unit.
 const FILE_BYTES_MIN: u64 = 4096;
-/// Each rotation renames all backups.
+/// Limits the number of backups, because each rotation renames all of them.
 const BACKUPS_MAX: i32 = 1000;
 
 /// The server's log and the audit log.
@@ -33,14 +33,14 @@ pub struct LogSettings {
     /// `paddock.audit.maxBackups`, default 10: rotated files that are kept.
     #[default(10)]
     pub audit_backups: u32,
-    /// `paddock.writersBytes`, default 32 MiB: the size of the record of who wrote. 0 keeps none.
+    /// `paddock.writersBytes`, default 32 MiB: the disk space for recording which client made each write. 0 disables recording.
     #[default(32 << 20)]
     pub writers_bytes_max: u64,
 }
 
 impl LogSettings {
-    /// The file of the audit log: as configured, else in `dataDir`, the one directory that every server can write. `None` (`-`) is standard
-    /// output.
+    /// The audit log's path, or `None` for standard output (`-`). It defaults to a file in `dataDir`, the only directory that every server
+    /// can write to.
     #[must_use]
     pub fn audit_path(&self, data_dir: &Path) -> Option<PathBuf> {
         Some(self.audit_file.clone().unwrap_or_else(|| data_dir.join(AUDIT_FILE_NAME))).filter(|path| path != Path::new("-"))

@@ -6,7 +6,7 @@ use super::ensemble::read_myid;
 use super::zoo_cfg::Examined;
 
 impl Examined {
-    /// The host of each member's last address, which names its principal as in ZooKeeper.
+    /// Returns the host of each member's last address, from which ZooKeeper derives the member's principal.
     #[must_use]
     pub fn kerberos_hosts(&self) -> Hosts {
         let own_id = read_myid(&self.settings.storage.data_dir).ok();

@@ -1,7 +1,8 @@
 //! Parser of the lines that name the servers of an ensemble: `server.N`, `group.G` and `weight.N`.
 //!
-//! `server.N=host:quorumPort:electionPort[:participant|observer][|host2:q2:e2[:role]…][;CLIENT[;SECURE]|;;SECURE]`, where both are
-//! `[host:]port`. Hosts of IPv6 stand in square brackets (`QuorumPeer.QuorumServer`, `QuorumMaj`, `QuorumHierarchical`).
+//! The syntax is `server.N=host:quorumPort:electionPort[:participant|observer][|host2:q2:e2[:role]…][;CLIENT[;SECURE]|;;SECURE]`, where
+//! `CLIENT` and `SECURE` have the form `[host:]port`. IPv6 addresses are written in square brackets (`QuorumPeer.QuorumServer`,
+//! `QuorumMaj`, `QuorumHierarchical`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,9 +37,9 @@ impl fmt::Display for HostPort {
 /// Whether a server votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It votes: the default.
+    /// A voting server. This is the default.
     Participant,
-    /// It does not.
+    /// A non-voting server.
     Observer,
 }
 
@@ -60,9 +61,9 @@ pub struct Member {
     pub addresses: Vec<MemberAddress>,
     /// Its role.
     pub role: Role,
-    /// The part behind `;`, if there is one. The host is `0.0.0.0` when only a port is given.
+    /// The client address after the first `;`, if any. The host is `0.0.0.0` if only a port is given.
     pub client_address: Option<HostPort>,
-    /// The part behind a second `;`, which ZooKeeper 3.10 has added: the client port with TLS.
+    /// The TLS client address after the second `;`, which ZooKeeper 3.10 introduced.
     pub secure_client_address: Option<HostPort>,
 }
 
@@ -80,10 +81,10 @@ pub struct Members {
 /// What is wrong with a member line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
-    /// The part of the key after the dot.
+    /// The part of the key after the dot is not a number.
     #[error("the part of the key after the dot must be a whole number")]
     BadId,
-    /// The line leaves the grammar.
+    /// The line has a syntax error.
     #[error(
         "does not have the form host:port:port[:participant|observer][|more addresses][;[host:]port][;[host:]securePort], from character \
          {position} on"
@@ -103,7 +104,7 @@ pub enum MemberError {
     /// Several addresses without `multiAddress.enabled=true`.
     #[error("has {count} addresses, which needs multiAddress.enabled=true")]
     MultiAddressDisabled {
-        /// How many.
+        /// The number of addresses.
         count: usize,
     },
     /// The addresses of one server carry different roles.
@@ -139,7 +140,7 @@ impl Members {
         members
     }
 
-    /// Whether `key` belongs to this grammar (`QuorumPeerConfig.parseDynamicConfig` looks at these beginnings only).
+    /// Whether `key` is a membership key. Like `QuorumPeerConfig.parseDynamicConfig`, this checks only the prefix.
     #[must_use]
     pub fn owns(key: &str) -> bool {
         key.starts_with("server.") || key.starts_with("group") || key.starts_with("weight")
@@ -184,7 +185,7 @@ impl Members {
         Ok(())
     }
 
-    /// Checks what only the whole can show: with groups or weights, each voter is in a group.
+    /// Checks that every voter is in a group, if the configuration has groups or weights.
     ///
     /// # Errors
     /// A voter without a group.
@@ -193,7 +194,7 @@ impl Members {
         stray.map_or(Ok(()), |id| Err(MemberError::InNoGroup { id }))
     }
 
-    /// Whether quorums are those of groups and weights.
+    /// Whether the configuration uses hierarchical quorums, which have groups and weights.
     #[must_use]
     pub fn is_hierarchical(&self) -> bool {
         !self.group_of.is_empty() || !self.weight_of.is_empty()
@@ -219,10 +220,10 @@ impl Members {
     }
 }
 
-/// Parses the value of a `server.N` line. Semicolons at its end mean nothing, as in Java.
+/// Parses the value of a `server.N` line. Trailing semicolons are ignored, as in Java.
 ///
 /// # Errors
-/// The value leaves the grammar, an address has one port twice, or roles differ.
+/// When the value has a syntax error, an address uses the same port twice, or the addresses have different roles.
 pub fn parse_member(value: &str) -> Result<Member, MemberError> {
     let value = value.trim_end_matches(';');
     let clients = alt((

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// The lowest limit on the memory of this process, as it was at the first call; `None` where the system tells none.
+/// The lowest memory limit of this process, cached at the first call. `None` if the system reports no limit.
 pub(super) fn limit_bytes() -> Option<u64> {
     static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
     *LIMIT.get_or_init(|| limit_below(Path::new("/")))
@@ -38,7 +38,7 @@ fn limit_below(root: &Path) -> Option<u64> {
             }
             _ => continue,
         };
-        // In a container the mount point itself is the group.
+        // Include the mount point itself, which is the process's cgroup inside a container.
         for folder in Path::new(group.trim_start_matches('/')).ancestors() {
             let folder = Path::new(mount).join(folder);
             found.extend(files.iter().filter_map(|file| read(&folder.join(file)).trim().parse::<u64>().ok()));
@@ -49,7 +49,7 @@ fn limit_below(root: &Path) -> Option<u64> {
     }
     let limits = read(Path::new("proc/self/limits"));
     let soft_limit = |name| limits.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse::<u64>().ok());
-    // `ulimit -v` and `ulimit -d` count addresses, also the unused ones of stacks and of the allocator's reservations. Half is left to those.
+    // `ulimit -v` and `ulimit -d` limit address space, including unused stack and allocator reservations, so count only half of them.
     let of_addresses = ["Max address space", "Max data size"].into_iter().filter_map(soft_limit).map(|bytes| bytes / 2);
     of_addresses.chain(found).min()
 }

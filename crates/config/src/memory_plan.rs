@@ -13,38 +13,38 @@ use super::values::Fault;
 
 const MIB: u64 = 1 << 20;
 
-/// Memory that the budget leaves to the program's code, the kernel and the page cache, besides a 64th of all.
+/// Memory outside the budget for the binary's code, the kernel and the page cache, in addition to 1/64 of total memory.
 const SYSTEM_BYTES: u64 = 16 * MIB;
-/// Memory that it leaves for writes on their way through links and log. They cannot wait, also when watches have taken all of the budget.
+/// Memory outside the budget for writes in peer connections and the log, which must proceed even if watches use the whole budget.
 const IN_TRANSIT_BYTES: u64 = 12 * MIB;
-/// Memory that a full tree leaves, besides a 32nd of all. A JVM needs more beside its heap.
+/// Memory that remains when the tree is at its limit, in addition to 1/32 of total memory. A JVM needs more than this outside its heap.
 const BESIDE_TREE_BYTES: u64 = 64 * MIB;
-/// Memory that the growth of the tree leaves at least. Clients, snapshots and the queue of a lagging learner have minimums that do not shrink
-/// with the memory, and may all need them at once.
+/// The minimum memory that tree growth must leave free. Clients, snapshots and a lagging learner's queue each need a fixed minimum
+/// regardless of total memory, and may all need it at the same time.
 const BEYOND_GROWTH_BYTES_MIN: u64 = 53 * MIB;
 /// Less memory than this was probably meant in another unit.
 const MEMORY_BYTES_MIN: u64 = 32 * MIB;
-/// Least memory of a watch besides its path.
+/// The minimum memory used by a watch, excluding its path.
 const WATCH_BYTES: u64 = 24;
 /// Memory of a session without a connection.
 const SESSION_BYTES: u64 = 256;
-/// The most sessions without `paddock.maxSessions`.
+/// The upper bound of the session limit if `paddock.maxSessions` is not set.
 pub const DEFAULT_SESSIONS_MAX: u32 = 1_000_000;
 
-/// The limits on memory that are in force. Sizes are bytes.
+/// The effective memory limits. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryPlan {
-    /// `paddock.memory`, or what the process may use; `None` where the system does not tell.
+    /// `paddock.memory`, or else the detected memory limit. `None` if the system reports no limit.
     pub memory_bytes: Option<u64>,
-    /// The budget: the memory of the process from which clients are held back or closed.
+    /// The process memory at which clients are throttled or disconnected.
     pub budget_bytes: u64,
-    /// Requests and replies may always take this much.
+    /// The memory that is always available for requests and replies.
     pub buffer_bytes_min: u64,
-    /// Sessions that are opened even while the budget is used up.
+    /// The number of sessions that are accepted even when the budget is exhausted.
     pub sessions_min: u32,
-    /// `paddock.maxTreeBytes`: the ceiling of the tree; `None` if it has none.
+    /// `paddock.maxTreeBytes`: the tree memory limit, or `None` if it is unlimited.
     pub tree_bytes_max: Option<u64>,
-    /// The memory of the process that is not for the minimum of buffers.
+    /// The process memory available to the tree and its snapshots, after reserving `buffer_bytes_min`.
     pub tree_with_snapshots_bytes_max: u64,
     /// `paddock.storeCache`; 0 for the memory store.
     pub cache_bytes: u64,
@@ -71,7 +71,7 @@ pub struct MemoryPlan {
 }
 
 impl MemoryPlan {
-    /// The plan of a server in this process. A key sets its own limit and no other.
+    /// Computes the limits for a server in this process. Setting one limit explicitly does not change the others.
     #[must_use]
     pub fn of(settings: &Settings) -> Self {
         let limits = &settings.limits;
@@ -86,7 +86,7 @@ impl MemoryPlan {
         let tree_bytes = memory_bytes.map(|memory| memory.saturating_sub(beside_tree).max(memory / 4).max(MIB));
         let sessions = |bytes: u64| (bytes / SESSION_BYTES).clamp(1000, DEFAULT_SESSIONS_MAX.into()) as u32;
         let frame = u64::from(limits.jute_max_buffer_bytes.max(limits.java_max_buffer_bytes));
-        // More is of use only to a flood, since a request that finds no room waits.
+        // A larger limit would matter only under heavy write load, because requests that do not fit simply wait.
         let enough = |bytes: u64, frames: u64| bytes.max(frames * frame).min(budget_bytes);
         Self {
             memory_bytes,
@@ -109,7 +109,7 @@ impl MemoryPlan {
         }
     }
 
-    /// The memory of the process at which the tree stops growing, whatever its ceiling. What is left is for the reserve and for buffers.
+    /// The process memory at which the tree stops growing, regardless of its own limit. The rest is for the reserve and for buffers.
     #[must_use]
     pub fn growth_end_bytes(&self) -> u64 {
         let memory = self.memory_bytes.unwrap_or(u64::MAX);
@@ -118,7 +118,7 @@ impl MemoryPlan {
     }
 }
 
-/// Warns if `paddock.memory` or `paddock.maxTreeBytes` promise memory that is not there.
+/// Warns if `paddock.memory` or `paddock.maxTreeBytes` exceeds the available memory.
 pub(super) fn complete(settings: &mut Settings) -> Vec<(&'static str, Fault)> {
     let plan = MemoryPlan::of(settings);
     let Some(memory_bytes) = plan.memory_bytes else { return Vec::new() };
@@ -159,13 +159,13 @@ pub(super) fn memory_bytes(value: &str) -> Result<Option<u64>, Reason> {
     bytes.map(Some).ok_or(Reason::NotOneOf { expected: "a size of at least 32MiB, such as 512MiB or 4GiB" })
 }
 
-/// The value of `paddock.maxTreeBytes`. A number without its unit would stop all growth in the whole ensemble.
+/// Parses `paddock.maxTreeBytes`. Rejects tiny values, because a forgotten unit would stop tree growth in the whole ensemble.
 pub(super) fn tree_bytes_max(value: &str) -> Result<Option<u64>, Reason> {
     let bytes = size_bytes(value).ok().filter(|&bytes| bytes == 0 || bytes >= MIB);
     bytes.map(Some).ok_or(Reason::NotOneOf { expected: "a size of at least 1MiB, such as 512MiB or 4GiB, or 0 for no limit" })
 }
 
-/// The value of `paddock.watchReplayBytes`. A number without its unit would keep next to nothing.
+/// Parses `paddock.watchReplayBytes`. Rejects tiny values, because with a forgotten unit almost no events would be kept.
 pub(super) fn watch_replay_bytes(value: &str) -> Result<u64, Reason> {
     let bytes = size_bytes(value).ok().filter(|&bytes| bytes == 0 || (MIB..=1024 * MIB).contains(&bytes));
     bytes.ok_or(Reason::NotOneOf { expected: "a size from 1MiB to 1GiB, such as 16MiB, or 0 for no replay" })

@@ -12,7 +12,7 @@ const WITHOUT_PORT: [&str; 2] =
 const DEFAULT_PORT: u16 = 7000;
 /// The value with which ZooKeeper 3.10 turns a port off.
 const NO_PORT: &str = "-1";
-/// The prefix is on nearly every line of the page.
+/// Limits the prefix, which is repeated on nearly every line of the metrics page.
 const PREFIX_BYTES_MAX: usize = 64;
 
 /// The Prometheus page and its port.
@@ -30,7 +30,7 @@ pub struct MetricsSettings {
     pub serves_plain: bool,
     /// `metricsProvider.httpsPort`. If it equals `port`, that port serves both.
     pub https_port: Option<u16>,
-    /// The keys behind `metricsProvider.ssl.`. Its `client_auth` follows from the next two fields.
+    /// The `metricsProvider.ssl.*` keys. `client_auth` is derived from the next two fields.
     #[default(SslSettings::new("metricsProvider.ssl."))]
     pub ssl: SslSettings,
     /// `metricsProvider.ssl.need.client.auth`.
@@ -44,7 +44,7 @@ pub struct MetricsSettings {
 }
 
 impl MetricsSettings {
-    /// Decides which ports are served, and checks the keys of HTTPS against each other. `http_port` is the text of that key, if it is set.
+    /// Decides which ports to serve, and checks the HTTPS keys for consistency. `http_port` is the text of `metricsProvider.httpPort`.
     pub(super) fn complete(&mut self, http_port: Option<&str>) -> Vec<(&'static str, Fault)> {
         const HTTPS_PORT: &str = "metricsProvider.httpsPort";
         if self.https_port.is_none() {
@@ -78,7 +78,7 @@ pub(super) fn is_prometheus(class: &str) -> Remarked<bool> {
     Remarked { value: class == PROMETHEUS, remark }
 }
 
-/// A bad port is not refused: Java does not read it under another provider.
+/// An invalid port causes only a warning, because ZooKeeper does not read this key with other metrics providers.
 pub(super) fn port(value: &str) -> Result<u16, Fault> {
     if value == NO_PORT {
         return Ok(DEFAULT_PORT);
@@ -86,7 +86,7 @@ pub(super) fn port(value: &str) -> Result<u16, Fault> {
     strict(value, 0, 65535).map(|port| port as u16).map_err(Fault::Keep)
 }
 
-/// A bad port is refused: the page would be served without TLS.
+/// An invalid port prevents startup, because the metrics would otherwise be served without TLS.
 pub(super) fn https_port(value: &str) -> Result<Option<u16>, Reason> {
     if value.is_empty() { Ok(None) } else { strict(value, -1, 65535).map(|port| u16::try_from(port).ok()) }
 }
@@ -94,7 +94,7 @@ pub(super) fn https_port(value: &str) -> Result<Option<u16>, Reason> {
 pub(super) fn prefix(value: &str) -> Result<String, Fault> {
     let prefix = if value.is_empty() || value.ends_with('_') { value.to_owned() } else { format!("{value}_") };
     let is_name = value.bytes().enumerate().all(|(at, byte)| byte.is_ascii_alphabetic() || at > 0 && matches!(byte, b'0'..=b'9' | b'_'));
-    // `watch_bytes` and `paddock_watch_bytes` are different metrics.
+    // The prefix `paddock_` would cause collisions: `watch_bytes` and `paddock_watch_bytes` are different metrics.
     if is_name && value.len() <= PREFIX_BYTES_MAX && !prefix.starts_with("paddock_") {
         return Ok(prefix);
     }

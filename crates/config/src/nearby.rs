@@ -11,14 +11,14 @@ use thiserror::Error;
 use super::folders::{absolute, has_data};
 use super::settings::StorageSettings;
 
-/// The file in `dataDir` which says that the files nearby are not this server's.
+/// The marker file in `dataDir` that tells the server to ignore nearby data.
 pub const IGNORE_NEARBY_NAME: &str = "paddock.ignore-nearby";
 
 const VERSION_DIR: &str = "version-2";
-/// Folders below a data directory that may be the real one. `version-2` results from `cp -r` onto a folder that exists.
+/// Subdirectories that may be the real data directory. A nested `version-2` results from `cp -r` into an existing directory.
 const BELOW: [&str; 7] = ["data", "zookeeper", "zookeeper/data", "log", "datalog", "zookeeper/log", VERSION_DIR];
 
-/// A server's directories are empty, and snapshots or logs lie next to them.
+/// The server's data directories are empty, but snapshots or logs exist nearby.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error(
     "{} holds no data, but ZooKeeper's files were found nearby, in {}: this server would begin with an empty tree. Set \
@@ -35,7 +35,7 @@ pub struct DataNearby {
     pub folders: Vec<PathBuf>,
 }
 
-/// The subject of "holds no data". If the files are in `dataDir` itself, only the `version-2` below it is empty.
+/// Describes the empty directory for the error message. If the files are directly in `dataDir`, only its `version-2` is empty.
 fn empty_place(data_dir: &Path, folders: &[PathBuf]) -> String {
     if !folders.iter().any(|folder| folder == data_dir) {
         return data_dir.display().to_string();
@@ -65,23 +65,24 @@ pub fn holds_logs(dir: &Path) -> bool {
     has_data(&dir.join(VERSION_DIR), "log.")
 }
 
-/// Checks that a server would not begin with an empty tree next to its data.
+/// Checks that the server would not start with an empty tree while its data is nearby.
 ///
 /// # Errors
-/// When it would.
+/// When the data directories are empty, and data exists nearby.
 pub fn check_nearby(storage: &StorageSettings) -> Result<(), DataNearby> {
     look_nearby(&storage.data_dir, &storage.data_log_dir)
 }
 
-/// As [`check_nearby`], for a server that starts. If it goes on next to such files, it notes that, and so also starts after a wipe.
+/// Like [`check_nearby`], for use at startup. If the check passes although nearby files exist, writes the marker file, so that the server
+/// also starts after its own data has been wiped.
 ///
 /// # Errors
-/// When it would begin with an empty tree next to its data.
+/// When the data directories are empty, and data exists nearby.
 pub fn settle_nearby(storage: &StorageSettings) -> Result<(), DataNearby> {
     check_nearby(storage)?;
     let data_dir = absolute(&storage.data_dir);
     if !folders_with_files(&data_dir, &absolute(&storage.data_log_dir)).is_empty() {
-        // Without the note a later start stops and asks, which is safe.
+        // Ignore errors: without the marker, a later start fails with an explanation, which is safe.
         let _ = fs::write(data_dir.join(IGNORE_NEARBY_NAME), "");
     }
     Ok(())
@@ -90,7 +91,7 @@ pub fn settle_nearby(storage: &StorageSettings) -> Result<(), DataNearby> {
 /// As [`check_nearby`], for two directories.
 ///
 /// # Errors
-/// When a server on them would begin with an empty tree next to its data.
+/// When both directories are empty, and data exists nearby.
 pub fn look_nearby(data_dir: &Path, log_dir: &Path) -> Result<(), DataNearby> {
     let data_dir = absolute(data_dir);
     let log_dir = absolute(log_dir);
@@ -112,7 +113,7 @@ fn folders_with_files(data_dir: &Path, log_dir: &Path) -> Vec<PathBuf> {
         let places = BELOW.iter().map(|name| dir.join(name)).chain(above.map(Path::to_owned));
         let is_candidate = |place: &PathBuf| place != data_dir && place != log_dir && !place.join("backup.json").exists();
         found.extend(places.filter(is_candidate).filter(|place| holds_data(place)).map(|place| place.join(VERSION_DIR)));
-        // One kind alone may be a download, or a rotated text file `log.1`.
+        // Require both kinds of file, because one alone may be a download or a rotated text log such as `log.1`.
         if has_data(dir, "snapshot.") && has_data(dir, "log.") {
             found.push(dir.to_owned());
         }
@@ -122,7 +123,7 @@ fn folders_with_files(data_dir: &Path, log_dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Whether a running Paddock server holds the folder, or its `myid` is not that of the data directory.
+/// Whether a running Paddock server has locked `folder`, or its `myid` differs from the one in `data_dir`.
 fn belongs_to_another(folder: &Path, data_dir: &Path) -> bool {
     let id = |dir: &Path| fs::read_to_string(dir.join("myid")).ok()?.trim().parse::<i64>().ok();
     let has_other_id = folder != data_dir && folder.parent().and_then(id).zip(id(data_dir)).is_some_and(|(theirs, own)| theirs != own);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// Log level of a [`Notice`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Of use in a search for a fault.
+    /// Useful only for troubleshooting.
     Debug,
     /// Good to know; nothing to do.
     Info,
@@ -14,7 +14,7 @@ pub enum Level {
     Warn,
 }
 
-/// Where a value came from. They are sorted as they are reported.
+/// Where a value came from. The variants are declared in reporting order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
     /// A `-D` flag in an environment variable.
@@ -29,7 +29,7 @@ pub enum Origin {
         /// The first line of the entry, counted from 1.
         line: usize,
     },
-    /// A file as a whole, for what is missing in it.
+    /// A whole file, for problems such as a missing key.
     File(PathBuf),
     /// The arguments on the command line.
     Arguments,
@@ -59,9 +59,9 @@ impl fmt::Display for Origin {
 pub struct Notice {
     /// Its log level.
     pub level: Level,
-    /// Which place it is about.
+    /// The location that the notice refers to.
     pub origin: Origin,
-    /// Which key, as written there; empty if it is about the whole.
+    /// The key as written, or empty if the notice concerns the whole configuration.
     pub key: String,
     /// The remark.
     pub text: String,

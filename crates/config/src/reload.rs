@@ -32,24 +32,24 @@ pub struct Change {
     pub new: Option<String>,
 }
 
-/// The keys of two configurations, by what a reload does with them.
+/// The keys of the old and the new configuration, grouped by how a reload affects them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// The new value counts at once.
+    /// Keys whose new value takes effect immediately.
     pub changed: Vec<Change>,
-    /// The old value counts until a restart.
+    /// Keys whose old value stays in effect until a restart.
     pub needs_restart: Vec<Change>,
-    /// Both have the same value.
+    /// Keys with the same value in both configurations.
     pub unchanged: Vec<String>,
-    /// The value differs, and the key has no effect. It may be a misspelt secret, so no value is given.
+    /// Changed keys that have no effect. Their values are omitted, because a misspelt key may hold a secret.
     pub no_effect: Vec<String>,
 }
 
 impl Loaded {
-    /// The configuration of a server that runs with this one and reloads `new`, and the differences.
+    /// Returns the configuration that results from reloading `new` into this one, and the differences.
     ///
     /// # Errors
-    /// One message for each value that the server cannot take.
+    /// One message for each invalid value.
     pub fn reloaded(&self, new: &Self) -> Result<(Self, Changes), Vec<String>> {
         let mut next = Self { notices: new.notices.clone(), ..self.clone() };
         keys::take_reloadable(&mut next.settings, &new.settings);
@@ -62,7 +62,8 @@ impl Loaded {
             if old == value {
                 changes.unchanged.push(name);
             } else if keys::reloads(key) {
-                // A start goes on with the default, as ZooKeeper does. Here a slip of the hand would lift a limit that is in force.
+                // At startup an invalid value falls back to the default, as in ZooKeeper. A reload rejects it, so that a typo cannot remove
+                // an active limit.
                 match value.and(outcome) {
                     Some(Err(Fault::Keep(reason) | Fault::Refuse(reason))) => errors.push(format!("{key}: {reason}")),
                     Some(Err(Fault::Taken(_))) => errors.push(format!("{key}: {}", Reason::NotABoolean)),
@@ -87,7 +88,7 @@ impl Loaded {
         self.settings.ensemble.reconfig_enabled && new.dynamic_file().is_some() && (is_moved || key == "dynamicConfigFile")
     }
 
-    /// The lines of a dynamic file are not among the values.
+    /// Detects changed members in the dynamic file, whose lines are not included in `values`.
     fn changed_dynamic_file(&self, new: &Self) -> Option<Change> {
         let file = self.dynamic_file().filter(|&file| new.dynamic_file() == Some(file))?;
         let change =
@@ -100,7 +101,7 @@ impl Loaded {
     }
 }
 
-/// New values that are valid in their file may not fit those that stay until a restart.
+/// Finds conflicts between reloaded values and old values that stay in effect until a restart.
 fn contradictions(settings: &Settings) -> Vec<String> {
     let (session, ensemble, mut errors) = (&settings.session, &settings.ensemble, Vec::new());
     let (min_ms, max_ms) = (session.min_session_timeout_ms(), session.max_session_timeout_ms());

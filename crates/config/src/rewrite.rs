@@ -5,14 +5,14 @@ use super::members::{Member, Members};
 use super::properties;
 use super::text::{decode, trim};
 
-/// The text of a static file that takes its members from `dynamic_file`. `clientPort` goes too if `erases_client_port`: the server's own
-/// line has it then.
+/// Rewrites a static file to take its members from `dynamic_file`. Also removes `clientPort` if `erases_client_port` is set, which is for a
+/// server whose own line contains that port.
 #[must_use]
 pub fn with_dynamic_file(text: &[u8], dynamic_file: &str, erases_client_port: bool) -> Vec<u8> {
     without_members(text, dynamic_file, if erases_client_port { &["clientPort"] } else { &[] })
 }
 
-/// The same for the server with the line `own`: the keys of each client port that this line names go too.
+/// Like `with_dynamic_file`, but removes the keys of each client port that the server line `own` specifies.
 #[must_use]
 pub fn with_dynamic_file_of(text: &[u8], dynamic_file: &str, own: Option<&Member>) -> Vec<u8> {
     let plain = own.and_then(|own| own.client_address.as_ref()).map(|_| "clientPort");
@@ -20,7 +20,7 @@ pub fn with_dynamic_file_of(text: &[u8], dynamic_file: &str, own: Option<&Member
     without_members(text, dynamic_file, &plain.into_iter().chain(secure).collect::<Vec<_>>())
 }
 
-/// `erased` has the beginnings of further keys that go.
+/// `erased` lists the prefixes of additional keys to remove.
 fn without_members(text: &[u8], dynamic_file: &str, erased: &[&str]) -> Vec<u8> {
     let text = &decode(text)[..];
     let mut kept = Vec::with_capacity(text.len());
@@ -39,14 +39,14 @@ fn without_members(text: &[u8], dynamic_file: &str, erased: &[&str]) -> Vec<u8> 
         goes_on = !is_comment && backslashes % 2 == 1;
     }
     if kept.starts_with(b"\xff\xfe") || kept.starts_with(b"\xfe\xff") {
-        // At the start of a file these letters would be the mark of UTF-16.
+        // At the start of the file, these bytes would be read as a UTF-16 byte order mark.
         kept.insert(0, b'\n');
     }
     if kept.last().is_some_and(|&last| last != b'\n') {
         kept.push(b'\n');
     }
     if goes_on && !is_dropped {
-        // The last line would continue in the one that is added.
+        // End the last line's continuation, which would otherwise swallow the appended line.
         kept.push(b'\n');
     }
     let path = properties::escape(&dynamic_file.replace('\\', "\\\\"));
@@ -54,7 +54,7 @@ fn without_members(text: &[u8], dynamic_file: &str, erased: &[&str]) -> Vec<u8> 
     kept
 }
 
-/// The lines with their ends: `\n`, `\r` or both.
+/// Splits `text` into lines, keeping their terminators: `\n`, `\r` or `\r\n`.
 fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = text;
     std::iter::from_fn(move || {

@@ -34,7 +34,7 @@ pub(super) fn lower_case_bool(value: &str) -> Remarked<bool> {
     Remarked { value: value == "true", remark }
 }
 
-/// Joins the two ways to require SASL, and returns the keys that lack another.
+/// Merges the two ways to require SASL, and returns a fault for each key whose prerequisite is not set.
 pub(super) fn complete(Settings { sasl, auth, .. }: &mut Settings) -> Vec<(&'static str, Fault)> {
     let requiring_key = if sasl.is_required { REQUIRE_CLIENTS } else { "enforce.auth.schemes" };
     if sasl.is_required {
@@ -44,7 +44,7 @@ pub(super) fn complete(Settings { sasl, auth, .. }: &mut Settings) -> Vec<(&'sta
     let lacks_file = sasl.jaas_file.is_none();
     let without = |key| Fault::Refuse(Reason::Without { key });
     let checks = [
-        // With the provider ZooKeeper starts, and so does this server, with a warning.
+        // If the SASL provider is configured, a missing JAAS file causes only a warning, because ZooKeeper also starts in that case.
         (sasl.is_required && lacks_file && !sasl.has_scheme, requiring_key, without(JAAS_KEY)),
         (sasl.quorum_required && !sasl.learner_logs_in, SERVER_REQUIRE, without("quorum.auth.learnerRequireSasl=true")),
         (sasl.learner_logs_in && !sasl.quorum_enabled, LEARNER_REQUIRE, without("quorum.auth.enableSasl=true")),

@@ -18,39 +18,39 @@ use super::store::ZnodeStoreSettings;
 use super::tenants::TenantSettings;
 use super::tls::TlsSettings;
 
-/// Shortest accepted `tickTime`-derived default: a session lives at least this many ticks (`minSessionTimeout`).
+/// The default `minSessionTimeout`, in ticks.
 const MIN_SESSION_TICKS: i32 = 2;
-/// A session lives at most this many ticks when `maxSessionTimeout` is not set.
+/// The default `maxSessionTimeout`, in ticks.
 const MAX_SESSION_TICKS: i32 = 20;
 /// `jute.maxbuffer` when nothing is set: 0xfffff bytes.
 pub const DEFAULT_JUTE_MAX_BUFFER_BYTES: u32 = 0xf_ffff;
-/// The least that `jute.maxbuffer.extrasize` can mean, bytes.
+/// The minimum effective value of `jute.maxbuffer.extrasize`.
 const MIN_JUTE_MAX_BUFFER_EXTRA_BYTES: u32 = 1024;
 /// `tickTime` when zoo.cfg does not set it (`ZooKeeperServer.DEFAULT_TICK_TIME`), in milliseconds.
 pub const DEFAULT_TICK_TIME_MS: i32 = 3000;
 /// The lowest `autopurge.snapRetainCount` (`QuorumPeerConfig.MIN_SNAP_RETAIN_COUNT`).
 pub const MIN_SNAP_RETAIN_COUNT: u32 = 3;
 
-/// Everything that a server is told at its start. Made by [`super::load`], [`super::from_arguments`] or [`Settings::embedded_default`].
+/// All settings of a server. Created by [`super::load`], [`super::from_arguments`] or [`Settings::embedded_default`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Settings {
-    /// Files: where they are, when they roll, how they are written.
+    /// Data directories, snapshots and the transaction log.
     pub storage: StorageSettings,
-    /// The plain client port and what connections to it get.
+    /// The plain client port and its connection settings.
     pub network: NetworkSettings,
-    /// Tick and session clamps.
+    /// The tick time and the session timeout limits.
     pub session: SessionSettings,
     /// Sizes and counts that bound what clients may send.
     pub limits: LimitSettings,
-    /// Shares and limits of applications.
+    /// Fair sharing and limits for tenants.
     pub tenants: TenantSettings,
     /// The request throttler.
     pub request_throttle: RequestThrottleSettings,
-    /// The token bucket in front of new sessions.
+    /// The token bucket that throttles new connections.
     pub connection_throttle: ConnectionThrottleSettings,
     /// Rules of the tree: node kinds, ACL, quota, containers.
     pub tree: TreeSettings,
-    /// Who a client may be.
+    /// Client authentication.
     pub auth: AuthSettings,
     /// The four-letter words.
     pub admin: AdminSettings,
@@ -60,7 +60,7 @@ pub struct Settings {
     pub http: HttpSettings,
     /// The Prometheus page.
     pub metrics: MetricsSettings,
-    /// Switches that concern the server as a member of an ensemble.
+    /// Ensemble membership and replication.
     pub ensemble: EnsembleSettings,
     /// The links to other servers.
     pub peers: PeerLinkSettings,
@@ -70,7 +70,7 @@ pub struct Settings {
     pub sasl: paddock_sasl::Settings,
 }
 
-/// Files: where they are, when they roll, how they are written.
+/// Settings for data directories, snapshots and the transaction log.
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct StorageSettings {
     /// `dataDir`, required: snapshots and `myid`. The files are in its `version-2`.
@@ -83,14 +83,15 @@ pub struct StorageSettings {
     /// `db.autocreate`, default true: an empty data directory is a valid empty database.
     #[default(true)]
     pub db_autocreate: bool,
-    /// `paddock.selfRepair`, default true: a member with damaged data repairs it, or gets a leader's. Otherwise it ends.
+    /// `paddock.selfRepair`, default true: a member repairs corrupt data, or copies the leader's data. If false, it exits instead.
     #[default(true)]
     pub self_repair: bool,
-    /// `paddock.scrub.intervalHours`, default 24: longest time between the ends of two checks of files and tree. 0: only on command.
+    /// `paddock.scrub.intervalHours`, default 24: the maximum time between completed checks of the files and the tree. 0 means only on
+    /// request.
     #[default(24)]
     pub scrub_interval_hours: u32,
-    /// `snapCount`, at least 2: transactions between two snapshots, to be randomised between half and whole. `None`: 100000, and no
-    /// snapshot before the log has grown by what the snapshot takes.
+    /// `snapCount`, at least 2: a snapshot is taken after a random 50 to 100 % of this many transactions. `None` means 100000, and also
+    /// requires the log to have grown by the size of a snapshot.
     pub snap_count: Option<u32>,
     /// `snapSizeLimitInKb`, default 4194304 KB; `None` (0 or less) is off: log bytes that also trigger a snapshot.
     #[default(Some(4_194_304 * 1024))]
@@ -127,16 +128,16 @@ pub struct StorageSettings {
     pub autopurge_purge_interval_hours: Option<u32>,
     /// `autopurge.purgeInterval` if it has a unit: see [`Self::purge_interval`].
     pub autopurge_purge_interval_ms: Option<u64>,
-    /// `paddock.historyAge`, default a day: how far back the periodic purge leaves snapshots and log. With 0 it keeps what ZooKeeper's keeps.
+    /// `paddock.historyAge`, default one day: how long autopurge retains snapshots and logs. 0 retains only what ZooKeeper would.
     #[default(86_400_000)]
     pub history_age_ms: u64,
-    /// `paddock.historyBytes`, default a quarter of the disk (`None`): the most space that they take for that.
+    /// `paddock.historyBytes`, default a quarter of the disk (`None`): the disk space limit for `paddock.historyAge`.
     pub history_bytes: Option<u64>,
     /// Whether znodes are in memory or on disk.
     pub store: ZnodeStoreSettings,
 }
 
-/// How a new snapshot is written (`snapshot.compression.method`); reading goes by the file's own name.
+/// The compression of new snapshots (`snapshot.compression.method`). Existing snapshots are read according to their file suffix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotCompression {
     /// Uncompressed with an Adler-32 trailer: the empty value.
@@ -147,17 +148,18 @@ pub enum SnapshotCompression {
     Snappy,
 }
 
-/// The plain client port and what connections to it get.
+/// The plain client port and its connection settings.
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct NetworkSettings {
-    /// `clientPort` (or the client part of the own `server.N` line), required. 0, a port of the system's choice, only without a file.
+    /// `clientPort`, or the client port in this server's `server.N` line. 0 lets the system choose a port, and is allowed only without a
+    /// configuration file.
     pub client_port: u16,
     /// Whether there is a plain client port: a member of an ensemble, or a server with `secureClientPort`, can do without.
     #[default(true)]
     pub has_client_port: bool,
     /// `clientPortAddress`, default any address (`None`): name or address to bind to, without brackets.
     pub client_port_address: Option<String>,
-    /// `clientPortListenBacklog`, default the system's (`None`, -1 or less): length of the accept queue.
+    /// `clientPortListenBacklog`: the length of the accept queue. `None` (0 or -1) selects the default.
     pub client_port_listen_backlog: Option<u32>,
     /// `maxClientCnxns`, default 60 with a file and none without; `None` (0) is no limit: connections of one client address.
     #[default(Some(60))]
@@ -171,7 +173,7 @@ pub struct NetworkSettings {
     pub client_tcp_keep_alive: bool,
 }
 
-/// Tick and session clamps.
+/// The tick time and the session timeout limits.
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct SessionSettings {
     /// `tickTime`, default 3000, above 0: the base unit of time.
@@ -184,13 +186,13 @@ pub struct SessionSettings {
 }
 
 impl SessionSettings {
-    /// The lower clamp on session timeouts: as configured, else 2 ticks.
+    /// The minimum session timeout: the configured value, or else 2 ticks.
     #[must_use]
     pub fn min_session_timeout_ms(&self) -> i32 {
         self.configured_min_session_timeout_ms.unwrap_or(self.tick_time_ms.saturating_mul(MIN_SESSION_TICKS))
     }
 
-    /// The upper clamp on session timeouts: as configured, else 20 ticks.
+    /// The maximum session timeout: the configured value, or else 20 ticks.
     #[must_use]
     pub fn max_session_timeout_ms(&self) -> i32 {
         self.configured_max_session_timeout_ms.unwrap_or(self.tick_time_ms.saturating_mul(MAX_SESSION_TICKS))
@@ -203,10 +205,10 @@ pub struct LimitSettings {
     /// `jute.maxbuffer`, default 0xfffff: the largest packet and the largest field that is accepted.
     #[default(DEFAULT_JUTE_MAX_BUFFER_BYTES)]
     pub jute_max_buffer_bytes: u32,
-    /// What ZooKeeper's servers take for `jute.maxbuffer`, if they have the same JVM flags: the flag alone, default 0xfffff.
+    /// The `jute.maxbuffer` that a ZooKeeper server with the same JVM flags would use. Only the JVM flag sets it. The default is 0xfffff.
     #[default(DEFAULT_JUTE_MAX_BUFFER_BYTES)]
     pub java_max_buffer_bytes: u32,
-    /// `jute.maxbuffer.extrasize`, default as much as `jute.maxbuffer`, at least 1024: what packets between servers may have beyond that.
+    /// `jute.maxbuffer.extrasize`, default `jute.maxbuffer`, at least 1024: how much a quorum packet may exceed `jute.maxbuffer`.
     pub jute_max_buffer_extra_bytes: Option<u32>,
     /// `globalOutstandingLimit`, default 1000: queued requests above which clients are not read.
     #[default(1000)]
@@ -214,43 +216,44 @@ pub struct LimitSettings {
     /// `largeRequestMaxBytes`, default 104857600: sum of large requests in flight.
     #[default(100 * 1024 * 1024)]
     pub large_request_max_bytes: u64,
-    /// `paddock.maxSocketsBeforeHandshake`, default 4096: sockets that may come after one before it must have begun a session.
+    /// `paddock.maxSocketsBeforeHandshake`, default 4096: a connection must establish its session before this many newer ones arrive.
     #[default(4096)]
     pub sockets_before_handshake_max: u32,
     /// `paddock.threads`: the size of each thread pool. `None` selects one thread per core, up to a small maximum.
     pub threads: Option<u32>,
-    /// `paddock.memory`: the memory that tree and clients share. [`MemoryPlan`](super::MemoryPlan) has the values in force of all these.
+    /// `paddock.memory`: the memory that the tree and clients share. [`MemoryPlan`](super::MemoryPlan) has the effective values of all
+    /// `configured_*` limits.
     pub configured_memory_bytes: Option<u64>,
-    /// `paddock.maxTreeBytes`: memory of the tree above which it may not grow; 0 is no ceiling.
+    /// `paddock.maxTreeBytes`: the tree memory limit. 0 means unlimited.
     pub configured_tree_bytes_max: Option<u64>,
     /// Whether `paddock.limitError` is `compatible`; the default is `quota`.
     pub has_compatible_error: bool,
-    /// `paddock.maxSessions`: sessions in total; a handshake for one more is closed.
+    /// `paddock.maxSessions`: the total session limit. At the limit, a connection that requests a new session is closed.
     pub configured_sessions_max: Option<u32>,
-    /// `paddock.maxWatches`: watches in total; a connection with many that adds one is closed.
+    /// `paddock.maxWatches`: the total watch limit. At the limit, a connection with many watches is closed if it adds another.
     pub configured_watches_max: Option<u32>,
     /// `paddock.maxWatchBytes`: bytes of watched paths in total.
     pub configured_watch_bytes_max: Option<u64>,
-    /// `paddock.watchReplayBytes`, default 0: memory for the events that persistent watches get again after a reconnect.
+    /// `paddock.watchReplayBytes`, default 0: the memory for replaying missed events to persistent watches after a reconnect.
     pub watch_replay_bytes: u64,
     /// `paddock.maxInputBytes`: bytes of half-received frames in total.
     pub configured_input_bytes_max: Option<u64>,
-    /// `paddock.maxRequestBytes`: bytes of requests under way in total; more are not read.
+    /// `paddock.maxRequestBytes`: the total size of outstanding requests, above which the server stops reading requests.
     pub configured_request_bytes_max: Option<u64>,
-    /// `paddock.maxOutputBytes`: bytes of replies and events in total that clients have not taken.
+    /// `paddock.maxOutputBytes`: the total size of replies and events that clients have not read yet.
     pub configured_output_bytes_max: Option<u64>,
     /// `largeRequestThreshold`, default off (`None`, 0 or less): size in bytes from which a request is large.
     pub large_request_threshold_bytes: Option<u32>,
 }
 
 impl LimitSettings {
-    /// The largest content of a packet between servers, bytes (`BinaryInputArchive.checkLength`).
+    /// The maximum payload of a quorum packet, in bytes (`BinaryInputArchive.checkLength`).
     #[must_use]
     pub fn record_bytes_max(&self) -> usize {
         self.record_bytes_of(self.jute_max_buffer_bytes)
     }
 
-    /// The same for ZooKeeper's servers.
+    /// The maximum payload of a quorum packet that ZooKeeper servers accept, in bytes.
     #[must_use]
     pub fn java_record_bytes_max(&self) -> usize {
         self.record_bytes_of(self.java_max_buffer_bytes)
@@ -269,7 +272,7 @@ pub struct RequestThrottleSettings {
     pub max_requests: Option<u32>,
 }
 
-/// The token bucket in front of new sessions (`connection_throttle_*`, `BlueThrottle`).
+/// The token bucket that throttles new connections (`connection_throttle_*`, `BlueThrottle`).
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct ConnectionThrottleSettings {
     /// `connection_throttle_tokens`, default off (`None`, 0 or less): size of the bucket.
@@ -290,7 +293,7 @@ pub struct ConnectionThrottleSettings {
     pub drop_decrease: f64,
     /// `connection_throttle_decrease_ratio`, default 0: share of the bucket that must be full for a step down, 0 to 1.
     pub decrease_ratio: f64,
-    /// `connection_throttle_weight_enabled`, default false: sessions cost by their kind, else 1 token each.
+    /// `connection_throttle_weight_enabled`, default false: whether a connection costs one of the following weights instead of one token.
     pub weight_enabled: bool,
     /// `connection_throttle_global_session_weight`, default 3: tokens for a new global session.
     #[default(3)]
@@ -325,8 +328,8 @@ pub struct TreeSettings {
 }
 
 impl TreeSettings {
-    /// The highest id that a server may have, and the key that limits it: the top byte of a session's id is the id of its server, and there a TTL
-    /// has 0xff (`EphemeralType.MAX_EXTENDED_SERVER_ID`). TTLs of ZooKeeper 3.5.3 have the top bit alone.
+    /// The highest allowed server id, and the key that imposes the limit. A session id's top byte is its server's id, and 0xff in that byte
+    /// of `ephemeralOwner` marks a TTL (`EphemeralType.MAX_EXTENDED_SERVER_ID`). ZooKeeper 3.5.3 marks a TTL with only the top bit.
     #[must_use]
     pub fn server_id_max(&self) -> Option<(i64, &'static str)> {
         match (self.extended_types_enabled, self.emulate_353_ttl_nodes) {
@@ -337,7 +340,7 @@ impl TreeSettings {
     }
 }
 
-/// The hash of the digest scheme (`DigestAuthenticationProvider.digestAlg`). Changing it orphans stored ACLs.
+/// The hash of the digest scheme (`DigestAuthenticationProvider.digestAlg`). After a change, stored digest ACLs no longer match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DigestAlgorithm {
     /// SHA-1, the default.
@@ -370,7 +373,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Who a client may be.
+/// Client authentication settings.
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct AuthSettings {
     /// `DigestAuthenticationProvider.enabled`, default true.
@@ -384,24 +387,24 @@ pub struct AuthSettings {
     /// `enforce.auth.enabled` with `enforce.auth.schemes`, default off (`None`): a session without one of these schemes gets
     /// -124 for its requests.
     pub enforce_schemes: Option<BTreeSet<String>>,
-    /// `authProvider.N` with `EnsembleAuthenticationProvider`, default off: clients may say which ensemble they mean.
+    /// `authProvider.N` with `EnsembleAuthenticationProvider`, default off: lets clients verify the ensemble's name.
     pub ensemble_scheme: bool,
     /// `ensembleAuthName`, default none (any name will do): the names of this ensemble.
     pub ensemble_names: Option<BTreeSet<String>>,
 }
 
-/// What operators may ask.
+/// Settings for the four-letter words.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AdminSettings {
-    /// `4lw.commands.whitelist`, default empty: the four-letter words that are answered beside `srvr` and `hlth`.
-    /// `admin::Whitelist` reads it.
+    /// `4lw.commands.whitelist`, default empty: the four-letter words allowed in addition to `srvr` and `hlth`. `admin::Whitelist` parses
+    /// it.
     pub four_letter_whitelist: String,
 }
 
-/// Fewer committed txns than this are not worth keeping (`ZKDatabase`).
+/// The minimum and default `commitLogCount`, as in `ZKDatabase`.
 const COMMIT_LOG_COUNT_MIN: u32 = 500;
 
-/// Switches that concern the server as a member of an ensemble.
+/// Settings for ensemble membership and replication.
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
 pub struct EnsembleSettings {
     /// The server id that `conf` prints as `serverId`: 0 on a standalone server, whatever `myid` says.
@@ -413,48 +416,48 @@ pub struct EnsembleSettings {
     pub standalone_enabled: bool,
     /// `reconfigEnabled`, default false. On a standalone server reconfig answers UNIMPLEMENTED.
     pub reconfig_enabled: bool,
-    /// `localSessionsEnabled`, default false: a member opens new sessions for itself alone. A server that stands alone has no such.
+    /// `localSessionsEnabled`, default false: new sessions are local to one member. A standalone server has no local sessions.
     pub local_sessions_enabled: bool,
-    /// `localSessionsUpgradingEnabled`, default false: a local session becomes one of the ensemble when it creates an ephemeral.
+    /// `localSessionsUpgradingEnabled`, default false: a local session becomes global when it creates an ephemeral znode.
     pub local_sessions_upgrading_enabled: bool,
     /// `leaderServes`, default true: the leader of an ensemble accepts clients.
     #[default(true)]
     pub leader_serves: bool,
-    /// `paddock.leaderTimeoutMs`, default 400: silence of the leader's host after which it is suspected; 0 turns fast failover off.
+    /// `paddock.leaderTimeoutMs`, default 400: how long the leader's host may be silent before fast failover begins. 0 disables it.
     #[default(400)]
     pub leader_timeout_ms: u32,
-    /// `paddock.leaderPriority`, default 1: the lead moves to a member with a higher one.
+    /// `paddock.leaderPriority`, default 1: members with a higher priority are preferred as leader.
     #[default(1)]
     pub leader_priority: u8,
-    /// `paddock.leaderPlacement`, default true: as the leader it hands over to a member that is much quicker or nearer, or has a higher priority.
+    /// `paddock.leaderPlacement`, default true: the leader transfers leadership to a much faster, closer or higher-priority member.
     #[default(true)]
     pub places_leader: bool,
-    /// `paddock.keepConnections`, default true: connections of clients wait through a change of leader.
+    /// `paddock.keepConnections`, default true: client connections stay open during a leader change.
     #[default(true)]
     pub keeps_connections: bool,
     /// `paddock.holdConnections`.
     #[default(true)]
     pub holds_connections: bool,
-    /// `paddock.drainTimeMs`, default 3000: the longest time over which a member that stops closes its client connections.
+    /// `paddock.drainTimeMs`, default 3000: the time limit for draining client connections at shutdown.
     #[default(3000)]
     pub drain_time_ms: u32,
-    /// `readonlymode.enabled`, default false: a member without a leader serves reads to clients that put up with it. Adds `isro` to the
-    /// whitelist.
+    /// `readonlymode.enabled`, default false: a member without a leader serves read-only clients. Also adds `isro` to the whitelist.
     pub read_only_mode_enabled: bool,
     /// The `server.N`, `group.G` and `weight.N` lines.
     pub members: Members,
-    /// Their version: the number at the end of the name of `dynamicConfigFile`, or 0.
+    /// The membership version: the suffix of the `dynamicConfigFile` name, or 0.
     pub config_version: i64,
-    /// The file that they came from, directly or through `dynamicConfigFile`: a reconfiguration rewrites it. `None` without a file.
+    /// The static configuration file, which a reconfiguration rewrites. `None` if the server has no file.
     pub config_file: Option<PathBuf>,
     /// `initLimit`, without a default (0): ticks that a learner may take to connect and to synchronize.
     pub init_limit_ticks: u32,
-    /// `syncLimit`, without a default (0): ticks after which a server that says nothing is given up.
+    /// `syncLimit`, without a default (0): the ticks after which an unresponsive peer is disconnected.
     pub sync_limit_ticks: u32,
-    /// `commitLogCount`, default and least 500: committed txns that are kept in memory for learners.
+    /// `commitLogCount`, default and minimum 500: the number of committed txns kept in memory for learners.
     #[default(COMMIT_LOG_COUNT_MIN)]
     pub commit_log_count: u32,
-    /// `snapshotSizeFactor`, default 0.33; negative is off (`None`): a log longer than this part of a snapshot is not read for a learner.
+    /// `snapshotSizeFactor`, default 0.33: a learner is synchronized from the log files only if it lacks less than this fraction of a
+    /// snapshot's size. A negative value (`None`) means never.
     #[default(Some(0.33))]
     pub snapshot_size_factor: Option<f64>,
     /// `forceSnapshotSync`, default false: learners always get a snapshot.
@@ -465,15 +468,16 @@ pub struct EnsembleSettings {
     /// `fastleader.maxNotificationInterval`, default 60000.
     #[default(60_000)]
     pub notification_max_ms: u32,
-    /// `observer.election.DelayMs`, default 200: an observer that lost its leader waits up to so long before it looks.
+    /// `observer.election.DelayMs`, default 200: an observer's maximum delay before it looks for a new leader.
     #[default(200)]
     pub observer_delay_max_ms: u32,
-    /// `observer.reconnectDelayMs`, default 0: an observer waits up to so long before it connects to the leader, ms.
+    /// `observer.reconnectDelayMs`, default 0: an observer's maximum delay before it connects to the leader.
     pub observer_reconnect_delay_max_ms: u32,
-    /// `leader.maxConcurrentSnapSyncs`, default 10: snapshots being sent at which an observer that needs one is disconnected.
+    /// `leader.maxConcurrentSnapSyncs`, default 10: the number of concurrent snapshot synchronizations at which an observer that needs a
+    /// snapshot is disconnected.
     #[default(10)]
     pub snap_syncs_max: u32,
-    /// `leader.maxConcurrentDiffSyncs`, default 100: the same for learners that are being sent txns.
+    /// `leader.maxConcurrentDiffSyncs`, default 100: like `snap_syncs_max`, for incremental synchronizations.
     #[default(100)]
     pub diff_syncs_max: u32,
 }
@@ -495,20 +499,20 @@ pub struct PeerLinkSettings {
     /// `leaderConnectDelayDuringRetryMs`, default 100: the longest pause between two attempts to connect to the leader.
     #[default(100)]
     pub leader_connect_pause_ms: u64,
-    /// `electionPortBindRetry`, default 3: attempts to bind the election port before the server gives up; 0 is without end.
+    /// `electionPortBindRetry`, default 3: the number of attempts to bind the election port. 0 means unlimited.
     #[default(3)]
     pub election_port_bind_attempts: u32,
     /// `tcpKeepAlive`, default false: keep-alive on sockets of the election port.
     pub tcp_keep_alive: bool,
     /// `observerMasterPort`, default none (0 or less): a follower serves observers there, and an observer connects to followers there.
     pub observer_master_port: Option<u16>,
-    /// `observerMaster.sizeLimit`, default 32 MiB: bytes of commits that may wait for one observer of a follower.
+    /// `observerMaster.sizeLimit`, default 32 MiB: the bytes of commits that a follower may queue for each observer.
     #[default(32 << 20)]
     pub observer_queue_bytes_max: u32,
 }
 
 impl Settings {
-    /// What zoo.cfg means with only `dataDir` and `clientPort` in it.
+    /// The settings of a zoo.cfg that contains only `dataDir` and `clientPort`.
     #[must_use]
     pub fn new(data_dir: &Path, client_port: u16) -> Self {
         Self {
@@ -518,12 +522,12 @@ impl Settings {
         }
     }
 
-    /// For a start without any file or argument: port 2181 and the sample file's tick of 2000 ms.
+    /// The settings for starting without a file or arguments: port 2181, and the sample file's tick time of 2000 ms.
     ///
-    /// The whitelist is wider than ZooKeeper's `srvr`: a server without a file is one to try out, and `ruok` behind a
-    /// closed whitelist is the most common question about containers. It holds the words that read a few numbers. Left out are those
-    /// that walk every session, watch or connection (`dump`, `wchc`, `wchp`, `cons`), that reset or change something (`crst`, `srst`, `stmk`),
-    /// and `envi`, which shows the environment.
+    /// The whitelist is wider than ZooKeeper's default of `srvr`, because such a server is used for evaluation, and a blocked `ruok` is a
+    /// common problem in containers. It contains only cheap, read-only words. It omits those that iterate over all sessions, watches or
+    /// connections (`dump`, `wchc`, `wchp`, `cons`), those that change state (`crst`, `srst`, `stmk`), and `envi`, which reveals the
+    /// environment.
     #[must_use]
     pub fn embedded_default(data_dir: &Path) -> Self {
         let mut settings = Self::new(data_dir, 2181);

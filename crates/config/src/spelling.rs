@@ -4,10 +4,10 @@ use strsim::levenshtein;
 
 use super::keys::{self, is_known};
 
-/// Keys beyond this length are not compared, bytes.
+/// Longer keys get no suggestion.
 const KEY_BYTES_MAX: usize = 64;
 
-/// The key that a server knows and that is written nearly like this one.
+/// Returns the known key with the closest spelling, if one is close enough.
 pub(super) fn closest(key: &str) -> Option<String> {
     let name = key.strip_prefix("-D").unwrap_or(key);
     let name = name.strip_prefix("zookeeper.").unwrap_or(name);

@@ -10,7 +10,7 @@ use super::memory;
 use super::settings::{Settings, StorageSettings};
 use super::values::{Fault, duration_ms};
 
-/// Assumed where the system does not tell its memory.
+/// The memory size that is assumed if the system does not report one.
 const MEMORY_BYTES_ASSUMED: u64 = 4 << 30;
 /// A smaller cache was probably meant in another unit.
 const CACHE_BYTES_SMALL: u64 = 16 << 20;
@@ -29,7 +29,7 @@ pub struct ZnodeStoreSettings {
 }
 
 impl ZnodeStoreSettings {
-    /// The memory of a disk store as a whole: as configured, else a quarter of what the process may use.
+    /// The disk store's total memory: the configured value, or else a quarter of the process's memory limit.
     #[must_use]
     pub fn cache_bytes(&self) -> u64 {
         self.cache_bytes_within(memory::limit_bytes())

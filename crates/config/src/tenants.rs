@@ -14,7 +14,7 @@ use super::values::{Fault, strict};
 
 const PREFIX: &str = "paddock.tenant.";
 const NAME_BYTES_MAX: usize = 64;
-/// Most configured tenants: each has metrics, and is reviewed ten times a second.
+/// Limits the number of configured tenants, because each has its own metrics and is evaluated ten times per second.
 const TENANTS_MAX: usize = 1_000;
 
 /// The applications that share the server.
@@ -30,11 +30,11 @@ pub struct TenantSettings {
 /// One configured tenant.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TenantLimits {
-    /// Who and what belongs to it.
+    /// The identities, networks and subtrees that belong to the tenant.
     pub matches: Vec<TenantMatch>,
-    /// Units of cost a second, on each member.
+    /// The rate limit per server, in cost units per second.
     pub rate: Option<u32>,
-    /// Watches on each member.
+    /// The watch limit per server.
     pub watches_max: Option<u32>,
 }
 
@@ -50,7 +50,7 @@ pub enum TenantMatch {
 }
 
 impl TenantMatch {
-    /// The first address of the network of `address` whose prefix has `bits`.
+    /// Returns the network address of `address` for a prefix length of `bits`.
     #[must_use]
     pub fn network_of(address: IpAddr, bits: u8) -> IpAddr {
         match address {
@@ -61,7 +61,7 @@ impl TenantMatch {
 
     fn network(text: &str) -> Option<Self> {
         let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
-        // The server shows an IPv4 client of a dual-stack socket with its IPv4 address.
+        // Reject IPv4-mapped IPv6 addresses, which would never match because the server converts such client addresses to IPv4.
         let address = address.parse::<IpAddr>().ok().filter(|address| *address == address.to_canonical())?;
         let longest = if address.is_ipv4() { 32 } else { 128 };
         let bits = bits.map_or(Some(longest), |bits| bits.parse().ok()).filter(|&bits| bits <= longest)?;
@@ -97,7 +97,7 @@ impl TenantSettings {
         self.named.entry(split(key).map(|(name, _)| name.to_owned()).unwrap_or_default()).or_default()
     }
 
-    /// What only all lines together show: the key, and what is wrong.
+    /// Checks the tenant keys against each other. Returns each invalid key with its reason.
     pub(super) fn problems(&self, is_bad: impl Fn(&str) -> bool) -> Vec<(String, Reason)> {
         let (mut problems, mut owners) = (Vec::new(), BTreeMap::new());
         for (index, (name, tenant)) in self.named.iter().enumerate() {
@@ -118,7 +118,7 @@ impl TenantSettings {
     }
 }
 
-/// The keys of `match` lines with an entry that no request is likely to match, and why. Such a name is valid, so the server starts.
+/// Returns warnings for `match` entries that are valid but unlikely to match any request. They do not prevent startup.
 pub(super) fn idle_entries(settings: &Settings) -> Vec<(String, Fault)> {
     let doubt = |entry: &TenantMatch| {
         let (TenantMatch::Subtree(text) | TenantMatch::Login(text)) = entry else { return None };
@@ -144,18 +144,18 @@ fn split(key: &str) -> Option<(&str, &str)> {
     key.strip_prefix(PREFIX)?.split_once('.').filter(|(name, _)| (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_plain))
 }
 
-/// The name that the table of keys has for a tenant's key.
+/// Converts a tenant's key to its generic name in the key table, such as `paddock.tenant.NAME.rate`.
 pub(super) fn pattern_of(key: &str) -> Option<String> {
     split(key).map(|(_, last)| format!("{PREFIX}NAME.{last}"))
 }
 
-/// Why a key that the table lacks is refused, if it was meant for a tenant.
+/// Returns an error for an unknown key if it looks like a tenant key.
 pub(super) fn misspelt(key: &str) -> Option<Reason> {
     let text = format!("must be {PREFIX}NAME.match, .rate or .maxWatches, with a NAME of up to {NAME_BYTES_MAX} letters, digits, - and _");
     key.to_ascii_lowercase().starts_with(PREFIX.trim_end_matches('.')).then_some(Reason::Tenant(text))
 }
 
-/// A limit from `min` on.
+/// Parses a limit of at least `min`.
 pub(super) fn limit(value: &str, min: i32) -> Result<Option<u32>, Reason> {
     strict(value, min, i32::MAX).map(|number| Some(number.cast_unsigned()))
 }
@@ -176,7 +176,7 @@ pub(super) fn matches(value: &str) -> Result<Vec<TenantMatch>, Reason> {
                 return Err(refuse("has an empty entry; list identities, networks or subtrees, such as sasl:solr, ip:192.0.2.0/24, /solr"));
             }
             _ if entry.contains('"') => return Err(refuse("has a double quote that does not enclose a whole entry")),
-            // A forgotten comma, or a comment behind the value.
+            // Probably a missing comma, or a comment after the value.
             _ if quoted.is_none() && entry.contains(char::is_whitespace) => {
                 Err("has a space: put commas between entries, or double quotes around this one")
             }

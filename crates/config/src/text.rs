@@ -5,13 +5,13 @@ use std::fmt::{self, Write};
 
 pub(super) use paddock_properties::encoding::decode;
 
-/// The text without characters up to U+0020 at its ends (`String.trim`). Other blanks stay: the bytes 0x85 and 0xA0, which end letters such as
-/// `à` in UTF-8, are blanks of ISO-8859-1 in Rust and none in Java.
+/// Trims characters up to U+0020, as Java's `String.trim` does. Rust's `trim` would also remove U+0085 and U+00A0, which occur as the last
+/// byte of UTF-8 characters such as `à` when a file is read as ISO-8859-1.
 pub(super) fn trim(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
 }
 
-/// The text that an editor shows where Java reads this one: the bytes of UTF-8 are one letter there and several here.
+/// Recovers the text that the author typed, by decoding as UTF-8 a string that was read as ISO-8859-1. Other text is returned unchanged.
 pub fn as_typed(text: &str) -> Cow<'_, str> {
     if text.is_ascii() {
         return Cow::Borrowed(text);
@@ -20,12 +20,12 @@ pub fn as_typed(text: &str) -> Cow<'_, str> {
     bytes.and_then(|bytes| String::from_utf8(bytes).ok()).map_or(Cow::Borrowed(text), Cow::Owned)
 }
 
-/// Whether an editor shows a blank, or nothing, where Java reads a letter like any other.
+/// Whether `c` looks like a space or is invisible in an editor, although Java treats it as an ordinary character.
 pub(super) fn is_invisible(c: char) -> bool {
     matches!(c, '\u{a0}' | '\u{ad}' | '\u{2000}'..='\u{200f}' | '\u{2028}'..='\u{202f}' | '\u{2060}' | '\u{3000}' | '\u{feff}')
 }
 
-/// A text in a message: what cannot be seen is escaped, quotes and backslashes stand as they are.
+/// Displays text with invisible characters escaped. Quotes and backslashes are left unchanged.
 pub(super) struct Visible<'a>(pub(super) &'a str);
 
 impl fmt::Display for Visible<'_> {

@@ -20,24 +20,24 @@ pub struct TlsSettings {
     pub secure_client_port: Option<u16>,
     /// `secureClientPortAddress`, default any address: name or address to bind to, without brackets.
     pub secure_client_port_address: Option<String>,
-    /// Whether no client port speaks TLS yet, and a reconfiguration can open one with the stores of `ssl.`.
+    /// Whether no client port uses TLS yet, but a reconfiguration could open one with the `ssl.*` stores.
     pub may_serve_clients_later: bool,
-    /// `client.portUnification`, default false: `clientPort` takes TLS too.
+    /// `client.portUnification`, default false: `clientPort` also accepts TLS.
     pub client_port_unification: bool,
-    /// `sslQuorum`, default false: this server connects to others with TLS, and demands it of them.
+    /// `sslQuorum`, default false: this server uses TLS to connect to other servers, and requires it from them.
     pub ssl_quorum: bool,
     /// `portUnification`, default false: other servers may connect with TLS or without.
     pub quorum_port_unification: bool,
-    /// The keys behind `ssl.`.
+    /// The `ssl.*` keys.
     #[default(SslSettings::new(CLIENT_PREFIX))]
     pub client: SslSettings,
-    /// The keys behind `ssl.quorum.`.
+    /// The `ssl.quorum.*` keys.
     #[default(SslSettings::new(QUORUM_PREFIX))]
     pub quorum: SslSettings,
-    /// `netty.server.outstandingHandshake.limit`, default 1024 (also for 0 or less): handshakes of clients at once.
+    /// `netty.server.outstandingHandshake.limit`, default 1024 (also for 0 or less): the limit on concurrent client handshakes.
     #[default(HANDSHAKES_MAX_DEFAULT)]
     pub handshakes_max: u32,
-    /// `paddock.certificateCheckIntervalMs`, default 1000: time between two looks for changed stores.
+    /// `paddock.certificateCheckIntervalMs`, default 1000: how often the stores are checked for changes.
     #[default(1000)]
     pub check_interval_ms: u32,
     /// Whether an `authProvider.` key names ZooKeeper's provider of the x509 scheme.
@@ -51,7 +51,7 @@ pub struct TlsSettings {
     pub identity: IdentitySource,
 }
 
-/// The keys behind one prefix.
+/// The TLS keys that share one prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SslSettings {
     /// `ssl.`, `ssl.quorum.` or `metricsProvider.ssl.`.
@@ -78,11 +78,11 @@ pub struct SslSettings {
     pub crl: bool,
     /// `crl.location`: a file with revocation lists.
     pub crl_location: Option<PathBuf>,
-    /// `ocsp`, default false. A server that would have to use it does not start.
+    /// `ocsp`, default false. OCSP is not supported, so enabling it for a port that uses TLS prevents startup.
     pub ocsp: bool,
-    /// `handshakeDetectionTimeoutMillis`, default 5000: a connection without a byte for this time counts as plain.
+    /// `handshakeDetectionTimeoutMillis`, default 5000: a connection that sends nothing for this long is treated as plaintext.
     pub detection_timeout_ms: u32,
-    /// `client.certReload` or `sslQuorumReloadCertFiles`, default true (false in ZooKeeper): changed files are loaded by themselves.
+    /// `client.certReload` or `sslQuorumReloadCertFiles`, default true (false in ZooKeeper): changed files are reloaded automatically.
     pub reloads: bool,
 }
 
@@ -102,11 +102,11 @@ pub struct StoreSettings {
 /// Whether a connecting host has to present a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// It has to.
+    /// A certificate is required.
     Need,
-    /// It may; one that it presents must be valid.
+    /// A certificate is optional, but must be valid if presented.
     Want,
-    /// It is not asked.
+    /// No certificate is requested.
     None,
 }
 
@@ -132,7 +132,7 @@ impl TlsSettings {
         self.secure_client_port.is_some() || self.client_port_unification
     }
 
-    /// Whether the ports of a member for other servers speak TLS.
+    /// Whether the quorum and election ports accept TLS.
     #[must_use]
     pub fn serves_peers(&self) -> bool {
         self.ssl_quorum || self.quorum_port_unification
@@ -144,8 +144,8 @@ impl TlsSettings {
         self.has_x509_provider || self.serves_clients() || self.may_serve_clients_later
     }
 
-    /// Checks the keys against each other. Without any key store, TLS that is only offered is turned off: ZooKeeper starts with such a file
-    /// and fails each handshake.
+    /// Checks the keys for consistency. If there is no key store, optional TLS is disabled instead of preventing startup, because ZooKeeper
+    /// also starts with such a configuration and only fails each handshake.
     pub(super) fn complete(&mut self, is_reconfigurable: bool) -> Vec<(&'static str, Fault)> {
         let can_serve = self.client.key_store.location.is_some() && !self.client.ocsp && !self.has_custom_provider;
         self.may_serve_clients_later = is_reconfigurable && can_serve && !self.serves_clients();

@@ -19,12 +19,12 @@ pub(super) fn limit_bytes(value: &str) -> Result<Option<u64>, Fault> {
     decode_u64(value).or_else(|_| size_bytes(value)).map(Some).map_err(Fault::Keep)
 }
 
-/// A time from `min` ms on. A number alone counts ms.
+/// Parses a duration of at least `min` ms. A number without a unit is in milliseconds.
 pub(super) fn milliseconds(value: &str, min: u32) -> Result<u32, Fault> {
     time_in(MILLISECOND, value, min, "a number of ms, or a time with its unit such as 400ms or 3s")
 }
 
-/// A time in hours, rounded up. A number alone counts hours.
+/// Parses a duration, rounded up to hours. A number without a unit is in hours.
 pub(super) fn hours(value: &str) -> Result<u32, Fault> {
     time_in(HOUR, value, 0, "a number of hours, or a time with its unit such as 12h or 7d")
 }

@@ -10,11 +10,11 @@ use super::text::{Visible, as_typed};
 /// Consequence of a bad value.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Fault {
-    /// Stop the start.
+    /// Refuse to start.
     Refuse(Reason),
-    /// Keep the default and say so, as Java does without saying so.
+    /// Keep the default and log a warning. ZooKeeper keeps the default silently.
     Keep(Reason),
-    /// The value was taken, but the operator should know something.
+    /// Accept the value, but log this warning.
     Taken(String),
 }
 
@@ -27,13 +27,13 @@ impl From<Reason> for Fault {
 /// Result of a setter.
 pub(super) type Outcome = Result<(), Fault>;
 
-/// A value that is taken, perhaps with something that the operator should know.
+/// An accepted value, with an optional warning for the operator.
 pub(super) struct Remarked<T> {
     pub(super) value: T,
     pub(super) remark: Option<String>,
 }
 
-/// What a parser returns. An error of the type [`Reason`] stops the start.
+/// The result of a value parser. An error of type [`Reason`] prevents startup.
 pub(super) trait Parsed<T> {
     /// Puts the value, if there is one, into its field.
     fn store(self, field: &mut T) -> Outcome;
@@ -58,7 +58,7 @@ pub(super) fn assign<'a, T, P: Parsed<T>>(field: &mut T, text: &'a str, parser: 
     parser(text).store(field)
 }
 
-/// The result of a parser that takes any text.
+/// Accepts `value` without a warning.
 pub(super) fn any<T>(value: T) -> Remarked<T> {
     Remarked { value, remark: None }
 }
@@ -78,7 +78,7 @@ pub(super) fn optional_host(value: &str) -> Remarked<Option<String>> {
     optional(host(value))
 }
 
-/// A [`strict`] port from `min` on, where 0 or less means none.
+/// Parses a [`strict`] port number of at least `min`. A value of 0 or less means no port.
 pub(super) fn optional_port(value: &str, min: i32) -> Result<Option<u16>, Reason> {
     strict(value, min, 65535).map(|number| u16::try_from(number).ok().filter(|&port| port > 0))
 }
@@ -96,7 +96,7 @@ pub(super) fn strict_or_off(value: &str) -> Result<Option<u32>, Reason> {
     parse_int(value).map(positive)
 }
 
-/// A time with its unit, in ms. Timers count in signed milliseconds, which is the only limit.
+/// Parses a duration with a unit into ms. The upper limit is `i64::MAX`, because timers use signed milliseconds.
 pub(super) fn duration_ms(value: &str) -> Option<u64> {
     let time = duration::parse_with(value, None, Duration::from_millis(i64::MAX.unsigned_abs())).ok()?;
     u64::try_from(time.as_micros().div_ceil(1000)).ok()
@@ -131,7 +131,7 @@ pub(super) fn parse_long(value: &str) -> Result<i64, Reason> {
     })
 }
 
-/// A number of the parser's own keys, with its range: anything else stops the start.
+/// Parses a number in `min..=max`, for keys that ZooKeeper's parser reads directly. An invalid value prevents startup.
 ///
 /// # Errors
 /// Not a number, or out of range.
@@ -140,7 +140,7 @@ pub(super) fn strict(value: &str, min: i32, max: i32) -> Result<i32, Reason> {
     if (min..=max).contains(&number) { Ok(number) } else { Err(Reason::OutOfRange { min: min.into(), max: max.into() }) }
 }
 
-/// A boolean of the parser's own keys: `true` or `false` in any case (`QuorumPeerConfig.parseBoolean`).
+/// Parses `true` or `false` case-insensitively, for keys that ZooKeeper's parser reads directly (`QuorumPeerConfig.parseBoolean`).
 ///
 /// # Errors
 /// Any other word.
@@ -148,8 +148,8 @@ pub(super) fn strict_bool(value: &str) -> Result<bool, Reason> {
     value.to_ascii_lowercase().parse().map_err(|_| Reason::NotABoolean)
 }
 
-/// A number from a system property (`Integer.getInteger`, `Long.getLong`): also `0x1F`, `#1F` and octal `017`.
-/// What is not one leaves the default in force.
+/// Parses a numeric system property (`Integer.getInteger`, `Long.getLong`), including `0x1F`, `#1F` and octal `017`. An invalid value
+/// leaves the default in effect.
 ///
 /// # Errors
 /// Not a number, or outside `min..=max`: the default is kept.
@@ -215,7 +215,7 @@ fn decode_long(value: &str) -> Option<i64> {
     i64::try_from(if negative { -magnitude } else { magnitude }).ok()
 }
 
-/// A ratio from 0 to 1. Java stops in a static initialiser when it is not a number, so this refuses too.
+/// Parses a ratio from 0 to 1. A non-numeric value prevents startup, because ZooKeeper also fails on it, in a static initializer.
 ///
 /// # Errors
 /// Not a number, or outside 0 to 1.
@@ -230,7 +230,7 @@ pub(super) fn property_bool(value: &str) -> Remarked<bool> {
     Remarked { value: value.eq_ignore_ascii_case("true"), remark: strict_bool(value).is_err().then(remark) }
 }
 
-/// [`property_bool`] without the remark, for keys that get it only where it matters.
+/// Like [`property_bool`], but without the warning. `check_login_switches` warns about these keys only where it matters.
 pub(super) fn is_true(value: &str) -> Remarked<bool> {
     any(property_bool(value).value)
 }

@@ -5,12 +5,12 @@ use super::settings::{DigestAlgorithm, Settings, SnapshotCompression};
 use super::units::milliseconds;
 use super::values::{Fault, Outcome, Remarked, assign, duration_ms, strict, strict_or_off};
 
-/// -1 means that the timeout follows the tick.
+/// -1 means that the timeout is derived from `tickTime`.
 pub(super) fn session_timeout(value: &str) -> Result<Option<i32>, Reason> {
     strict(value, -1, i32::MAX).map(|timeout_ms| (timeout_ms >= 0).then_some(timeout_ms))
 }
 
-/// A number alone counts hours. As in ZooKeeper, 0 or less turns purges off, with a unit or without.
+/// A number without a unit is in hours. As in ZooKeeper, 0 or less disables purging, with or without a unit.
 pub(super) fn purge_interval(settings: &mut Settings, value: &str) -> Option<Outcome> {
     let storage = &mut settings.storage;
     Some(if value.ends_with(|last: char| last.is_ascii_digit()) {
@@ -23,7 +23,7 @@ pub(super) fn purge_interval(settings: &mut Settings, value: &str) -> Option<Out
     })
 }
 
-/// 0 turns fast failover off. A very short time would turn the delays of a scheduler into elections.
+/// 0 disables fast failover. Other values must be at least 100 ms, so that scheduling delays do not cause elections.
 pub(super) fn leader_timeout(value: &str) -> Result<u32, Fault> {
     if matches!(milliseconds(value, 0), Ok(0)) { Ok(0) } else { milliseconds(value, 100) }
 }

@@ -17,9 +17,9 @@ use super::text::{Visible, as_typed, decode, is_invisible, trim};
 use super::values::{Fault, property_bool, strict_bool};
 use super::{ensemble, folders, jvm_flags, keys, memory, memory_plan, properties, sasl, spelling, store, tenants};
 
-/// The largest configuration file, bytes.
+/// The maximum size of a configuration file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Number of unknown keys for which the closest known one is looked up: a large file of another kind must not delay the start.
+/// The maximum number of unknown keys that get a spelling suggestion, so that a large file of the wrong kind does not delay startup.
 const SUGGESTIONS_MAX: usize = 50;
 
 /// Schemes that can be enforced without TLS.
@@ -28,15 +28,15 @@ const SCHEMES: [&str; 4] = ["digest", "ip", "sasl", "world"];
 /// An accepted configuration.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// What the server is told.
+    /// The parsed settings.
     pub settings: Settings,
-    /// What the operator should know, in the order of the lines.
+    /// Notices for the operator, in line order.
     pub notices: Vec<Notice>,
-    /// What a reload compares.
+    /// The values as written, which a reload compares.
     pub values: Values,
 }
 
-/// Content of a file, whether a server starts with it or not.
+/// The result of parsing a configuration file, which may be invalid.
 #[derive(Clone, Debug)]
 pub struct Examined {
     /// The members that it names.
@@ -45,13 +45,13 @@ pub struct Examined {
     pub settings: Settings,
     /// Every setting as it is written. Some are secrets.
     pub values: BTreeMap<String, String>,
-    /// Why a server would not start with it.
+    /// The problems that would prevent startup.
     pub problems: Vec<Problem>,
-    /// What the operator should know.
+    /// Notices for the operator.
     pub notices: Vec<Notice>,
 }
 
-/// The value of a key, and where it stands.
+/// The value of a key, and where it was set.
 #[derive(Clone)]
 struct Value {
     origin: Origin,
@@ -72,7 +72,7 @@ impl Value {
     }
 }
 
-/// The values that count, by their keys.
+/// The effective value of each key.
 #[derive(Default)]
 struct Seen(BTreeMap<String, Value>);
 
@@ -94,12 +94,12 @@ impl Seen {
 /// Reads a `zoo.cfg`. `environment` holds the variables of the process.
 ///
 /// # Errors
-/// When the file cannot be read, or says what must not or cannot be done: one problem for each bad line.
+/// When the file cannot be read, or has invalid or unsupported settings. Each bad line yields one problem.
 pub fn load(file: &Path, environment: &[(String, String)]) -> Result<Loaded, ConfigError> {
     take_text(&read(file)?, file, environment)?.finish_with_folders()
 }
 
-/// Reads a `zoo.cfg` as [`load`] does, to tell what a server would make of it.
+/// Reads a `zoo.cfg` as [`load`] does, but returns invalid settings as part of the result.
 ///
 /// # Errors
 /// When the file cannot be read at all.
@@ -111,7 +111,7 @@ pub fn examine(file: &Path, environment: &[(String, String)]) -> Result<Examined
     Ok(Examined { members, settings, values, problems, notices })
 }
 
-/// What is said about a setting that has not the effect here that it has in ZooKeeper; `None` for one that has it.
+/// Returns the error or notice for a setting whose effect differs from ZooKeeper's, or `None` if the effect is the same.
 #[must_use]
 pub fn remark(key: &str, value: &str) -> Option<String> {
     let mut builder = Builder::new(Settings::default(), Origin::Arguments);
@@ -140,10 +140,10 @@ fn take_text(text: &[u8], file: &Path, environment: &[(String, String)]) -> Resu
     Ok(builder)
 }
 
-/// The form without a file: `<port> <dataDir> [tickTime] [maxClientCnxns]`.
+/// Parses the command-line form `<port> <dataDir> [tickTime] [maxClientCnxns]`, which needs no file.
 ///
 /// # Errors
-/// When there are too few or too many arguments, or one is not what it must be.
+/// When there are too few or too many arguments, or an argument is invalid.
 pub fn from_arguments(arguments: &[String], environment: &[(String, String)]) -> Result<Loaded, ConfigError> {
     const KEYS: [&str; 4] = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];
     let mut settings = Settings::default();
@@ -158,10 +158,11 @@ pub fn from_arguments(arguments: &[String], environment: &[(String, String)]) ->
     builder.finish_with_folders()
 }
 
-/// The form without a file and without arguments: [`Settings::embedded_default`], and the properties of the environment.
+/// Builds the configuration for a start without a file or arguments, from [`Settings::embedded_default`] and the JVM flags in
+/// `environment`.
 ///
 /// # Errors
-/// When one of those is refused.
+/// When a JVM flag is invalid.
 pub fn embedded(data_dir: &Path, environment: &[(String, String)]) -> Result<Loaded, ConfigError> {
     let settings = Settings::embedded_default(data_dir);
     let port = settings.network.client_port.to_string();
@@ -175,7 +176,7 @@ struct Builder {
     settings: Settings,
     whole: Origin,
     members: Members,
-    /// Member lines stand in a file of their own.
+    /// Whether the membership is in a separate `dynamicConfigFile`.
     has_dynamic_file: bool,
     multi_address: bool,
     suggestion_count: usize,
@@ -213,7 +214,7 @@ impl Builder {
         self.notices.push(Notice { level, origin: origin.clone(), key: as_typed(key).into_owned(), text: text.into() });
     }
 
-    /// Whether one of these keys has a problem already: what follows from it is no problem of its own.
+    /// Whether one of these keys already has a problem. Callers use this to suppress follow-on errors.
     fn is_bad(&self, keys: &[&str]) -> bool {
         self.problems.iter().any(|problem| keys.contains(&problem.key.as_str()))
     }
@@ -237,7 +238,7 @@ impl Builder {
         values
     }
 
-    /// Takes all settings. Those of `given` come from a file, or from arguments that stand for one.
+    /// Applies the JVM flags in `environment` and the values in `given`, which come from a file or the command line.
     fn take_all(&mut self, given: Vec<(String, Value)>, environment: &[(String, String)]) {
         let jvm_flags::Flags { flags, all: properties, notices, problems, heap } = jvm_flags::read(environment);
         self.notices.extend(notices);
@@ -265,7 +266,7 @@ impl Builder {
         }
     }
 
-    /// Of a key that comes twice the last value counts.
+    /// Keeps only the last value of each key, and reports duplicates.
     fn last_of_each(&mut self, all: Vec<(String, Value)>) -> Vec<(String, Value)> {
         let mut last: BTreeMap<&str, usize> = BTreeMap::new();
         for (index, (key, value)) in all.iter().enumerate() {
@@ -311,7 +312,7 @@ impl Builder {
         }
     }
 
-    /// ZooKeeper's servers read the JVM flag alone, and must be able to read what this server proposes.
+    /// Tracks the `jute.maxbuffer` of ZooKeeper servers, which read only the JVM flag and must be able to accept this server's proposals.
     fn take_max_buffer(&mut self, origin: &Origin) {
         let limits = &mut self.settings.limits;
         if matches!(origin, Origin::Line { .. }) {
@@ -352,7 +353,7 @@ impl Builder {
         }
     }
 
-    /// The file with the member lines. Its version is in its name, not in it.
+    /// Reads the members from the dynamic file. The membership version comes from the file's name, not its content.
     fn take_dynamic_file(&mut self, named: &Value) {
         let file = Path::new(&named.text);
         let text = match fs::metadata(file).map(|found| found.len() <= FILE_BYTES_MAX) {
@@ -376,7 +377,7 @@ impl Builder {
         }
     }
 
-    /// Keys without an effect whose values the Java server checks all the same.
+    /// Validates the keys that have no effect here, but whose invalid values ZooKeeper rejects.
     fn bad_inert(&self, key: &str, text: &str) -> Option<Reason> {
         match key {
             "electionAlg" if text != "3" => Some(Reason::NotOneOf { expected: "3" }),
@@ -386,10 +387,10 @@ impl Builder {
         }
     }
 
-    /// Checks what only the whole can show.
+    /// Runs the checks that involve more than one key.
     fn complete(&mut self) {
         self.check_sessions();
-        // The own server line may name the secure port.
+        // Check the members before TLS, because this server's line may set the secure port.
         self.check_members();
         let names_secure_port = self.seen.contains_key("secureClientPort") || self.settings.tls.secure_client_port.is_some();
         self.check_with(|settings| settings.tls.complete(settings.ensemble.is_member && settings.ensemble.reconfig_enabled));
@@ -417,7 +418,7 @@ impl Builder {
         self.problems.sort_by(|one, other| one.origin.cmp(&other.origin));
     }
 
-    /// As [`Self::finish`], with a look at the data directories of a server that starts.
+    /// Completes the checks and calls [`Self::finish`], adding notices about the contents of the data directories.
     fn finish_with_folders(mut self) -> Result<Loaded, ConfigError> {
         self.complete();
         if self.problems.is_empty() {
@@ -429,7 +430,7 @@ impl Builder {
         self.finish()
     }
 
-    /// The result, once [`Self::complete`] has checked the whole.
+    /// Builds the result. [`Self::complete`] must have run first.
     fn finish(mut self) -> Result<Loaded, ConfigError> {
         self.sort();
         self.settings.ensemble.members = self.members;
@@ -461,7 +462,7 @@ impl Builder {
         }
     }
 
-    /// Warns of paths that name another folder or file than their author may think.
+    /// Warns about paths that probably resolve to an unintended location.
     fn check_paths(&mut self) {
         for key in ["dataDir", "dataLogDir", "dynamicConfigFile", "paddock.storeDir"] {
             let Some(value) = self.seen.get(key).filter(|value| matches!(value.origin, Origin::Line { .. })).cloned() else { continue };
@@ -502,7 +503,8 @@ impl Builder {
         }
     }
 
-    /// `yes`, or `true` with a comment behind it, counts as false. Where the rest of a login is set up, that leaves a port open by mistake.
+    /// Warns about values such as `yes`, or `true` followed by a comment, which count as false. If authentication is otherwise configured,
+    /// such a value leaves a port unprotected by mistake.
     fn check_login_switches(&mut self) {
         let (has_jaas, has_schemes) = (self.settings.sasl.jaas_file.is_some(), self.seen.contains_key("enforce.auth.schemes"));
         for (key, is_set_up) in [(sasl::REQUIRE_CLIENTS, has_jaas), (sasl::ENABLE, has_jaas), ("enforce.auth.enabled", has_schemes)] {
@@ -515,7 +517,7 @@ impl Builder {
     }
 
     fn check_enforced_auth(&mut self) {
-        // `sessionRequireClientSASLAuth` replaces both keys.
+        // `sessionRequireClientSASLAuth` overrides both `enforce.auth.*` keys.
         if self.settings.sasl.is_required
             || !self.seen.get("enforce.auth.enabled").is_some_and(|value| value.text.eq_ignore_ascii_case("true"))
         {
@@ -538,13 +540,13 @@ impl Builder {
         }
     }
 
-    /// Whether the list of members is not known as a whole.
+    /// Whether an earlier problem may have left the member list incomplete.
     fn has_bad_members(&self) -> bool {
         let is_bad = |problem: &Problem| Members::owns(&problem.key) || problem.reason == Reason::NotADynamicKey;
         self.is_bad(&["dynamicConfigFile", "standaloneEnabled"]) || self.problems.iter().any(is_bad)
     }
 
-    /// Standalone without server lines, or with one participant.
+    /// Validates the membership. A server is standalone by default if there are no server lines, or only one participant.
     fn check_members(&mut self) {
         let (voters, observers) = (self.members.count(Role::Participant), self.members.count(Role::Observer));
         let whole = self.whole.clone();
@@ -581,7 +583,7 @@ impl Builder {
         }
     }
 
-    /// The server is a member of an ensemble.
+    /// Validates and completes the settings of an ensemble member.
     fn check_ensemble(&mut self, voters: usize) {
         let whole = self.whole.clone();
         self.check_limits();
@@ -593,7 +595,7 @@ impl Builder {
         self.settings.ensemble.members = self.members.clone();
         self.settings.ensemble.is_member = true;
         if !self.seen.contains_key("dataDir") || self.is_bad(&["dataDir"]) {
-            // Its id is in there.
+            // `myid` cannot be read without a valid `dataDir`.
             return;
         }
         match ensemble::take_place(&mut self.settings) {
@@ -602,7 +604,7 @@ impl Builder {
         }
     }
 
-    /// Refuses ids whose sessions would be taken for TTLs (`EphemeralType.validateServerId`).
+    /// Rejects server ids whose session ids would be mistaken for TTLs (`EphemeralType.validateServerId`).
     fn check_ids(&mut self) {
         let Some((max, key)) = self.settings.tree.server_id_max() else { return };
         if let Some(id) = self.members.servers.keys().next_back().map(|id| id.0).filter(|id| *id > max) {
@@ -612,7 +614,7 @@ impl Builder {
         }
     }
 
-    /// The server line says whether a member votes, as in Java.
+    /// Warns if `peerType` conflicts with the role in the server line, which takes precedence as in ZooKeeper.
     fn check_peer_type(&mut self, own: Role) {
         let Some(value) = self.seen.get("peerType").cloned().filter(|value| role(&value.text) != Some(own)) else { return };
         let text = match own {
@@ -638,7 +640,7 @@ pub fn may_be_secret(text: &str) -> bool {
     ["password", "passwd", "secret", "superdigest", "readerdigest"].iter().any(|word| text.contains(word))
 }
 
-/// The version of a dynamic file: the hexadecimal number behind the last dot of its name, 0 if that is none (`getVersionFromFilename`).
+/// Parses the hexadecimal version after the last dot in a dynamic file's name, or returns 0 (`getVersionFromFilename`).
 fn version_in_name(file: &Path) -> i64 {
     let extension = file.extension().and_then(|extension| extension.to_str());
     extension.and_then(|digits| i64::from_str_radix(digits, 16).ok()).unwrap_or(0)

@@ -100,7 +100,7 @@ fn a_sample_file_loads() {
     assert_eq!(settings.admin.four_letter_whitelist, "srvr, mntr,ruok");
 }
 
-/// What kazoo's harness gives to every server.
+/// Uses the keys that kazoo's test harness sets on every server.
 #[test]
 fn keys_of_tls_and_sasl_count() {
     let loaded = with("secureClientPort=2281\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
@@ -227,7 +227,7 @@ fn a_data_directory_keeps_the_bytes_that_java_keeps() {
     }
 }
 
-/// A folder for a member with this id, and its lines without those of the servers.
+/// Creates a data directory with this `myid`. Also returns a member's configuration, without the `server.N` lines.
 fn member_folder(id: &str) -> (tempfile::TempDir, String) {
     let dir = tempfile::tempdir().expect("a directory");
     fs::write(dir.path().join("myid"), id).expect("writable");
@@ -470,7 +470,7 @@ fn arguments_stand_for_a_file() {
     assert!(from_arguments(&["1", "/d", "1", "1", "1"].map(str::to_owned), &[]).is_err());
 }
 
-/// Seed 7 of a small linear congruential generator.
+/// The input comes from a linear congruential generator with a fixed seed.
 #[test]
 fn random_bytes_never_panic() {
     let mut state = 7_u64;

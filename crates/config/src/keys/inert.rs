@@ -2,13 +2,13 @@
 
 use crate::notice::Level;
 
-/// Keys with one reason.
+/// A group of keys that have no effect for the same reason.
 pub(crate) struct Group {
     /// How a notice about such a key is logged.
     pub(crate) level: Level,
-    /// What the operator reads.
+    /// The text of the notice.
     pub(crate) reason: &'static str,
-    /// Whether the keys belong to a service that this version does not have: it is as `false` asks for.
+    /// Whether the keys enable a service that this version lacks, so that the value `false` matches the actual behavior.
     pub(crate) is_service: bool,
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn find(key: &str) -> Option<&'static Group> {
     named.or_else(|| PREFIXES.iter().find(|(prefix, _)| key.starts_with(prefix)).map(|(_, group)| group))
 }
 
-/// All keys that are here by their full name.
+/// All keys that the table lists by their full name.
 pub(crate) fn keys() -> impl Iterator<Item = &'static str> {
     TABLE.iter().flat_map(|(_, keys)| keys.iter().copied())
 }

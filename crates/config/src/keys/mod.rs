@@ -37,7 +37,7 @@ struct Key {
     /// The text for the reference page.
     about: &'static str,
     default: DefaultValue,
-    /// Takes the key and its value. Returns `None` if the value alone changes no setting.
+    /// Applies a value, given the key and the value. Returns `None` if the value alone changes no setting.
     set: fn(&mut Settings, &str, &str) -> Option<Outcome>,
     /// Copies the key's field into the settings of a running server; `None` if the key needs a restart.
     reload: Option<fn(&mut Settings, &Settings)>,
@@ -46,17 +46,17 @@ struct Key {
     field: fn(&mut Settings, &str) -> Option<(&'static str, String)>,
 }
 
-/// What holds while a key is not set. The defaults themselves are those of [`Settings::new`]; a test compares the two.
+/// The documented default of a key. The actual defaults come from [`Settings::new`], and a test checks that both agree.
 #[cfg_attr(not(test), expect(dead_code, reason = "only the generator of the page and the tests read the default"))]
 enum DefaultValue {
-    /// The same as this value.
+    /// Omitting the key is equivalent to setting this value.
     Is(&'static str),
-    /// The field is empty, and these words say what that means.
+    /// The field is empty by default, and this text describes the resulting behavior.
     Unset(&'static str),
 }
 
 impl Key {
-    /// The names as a file has them.
+    /// All names of the key, with `[quorum.]` expanded.
     fn spellings(&self) -> impl Iterator<Item = String> {
         self.names.iter().flat_map(|name| {
             let for_quorum = name.contains(OPTIONAL_QUORUM).then(|| name.replace(OPTIONAL_QUORUM, "quorum."));
@@ -76,7 +76,7 @@ fn find(key: &str) -> Option<&'static Key> {
     BY_NAME.get(key).or_else(|| BY_NAME.get(&pattern()?)).copied()
 }
 
-/// Whether a running server takes this key.
+/// Whether this key can be changed without a restart.
 pub(super) fn reloads(key: &str) -> bool {
     find(key).is_some_and(|key| key.reload.is_some())
 }
@@ -86,7 +86,7 @@ pub(super) fn set(settings: &mut Settings, key: &str, value: &str) -> Option<Out
     (find(key)?.set)(settings, key, value)
 }
 
-/// Whether a server knows this key, with an effect or without.
+/// Whether this key is recognized, even if it has no effect.
 pub(super) fn is_known(key: &str) -> bool {
     find(key).is_some() || inert::find(key).is_some() || Members::owns(key)
 }
@@ -101,14 +101,14 @@ pub(super) fn take_reloadable(running: &mut Settings, new: &Settings) {
     all().filter_map(|key| key.reload).for_each(|reload| reload(running, new));
 }
 
-/// Keys that a running server takes, with their aliases.
+/// The keys that can be changed without a restart, including their aliases.
 pub const RELOADABLE_KEYS: &[&str] = &{
     let mut names = [""; list_reloadable(&mut [])];
     list_reloadable(&mut names);
     names
 };
 
-/// Fills `names` as far as it reaches, and returns the number of all names. A constant cannot be made with iterators.
+/// Stores as many reloadable names as fit in `names`, and returns their total count. Uses loops because a `const fn` cannot use iterators.
 const fn list_reloadable(names: &mut [&'static str]) -> usize {
     let mut count = 0;
     let mut sections = TABLE;

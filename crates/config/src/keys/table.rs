@@ -5,11 +5,11 @@
 //! "name" | "alias": DEFAULT, Reload or Restart, FIELD = PARSER;
 //! ```
 //!
-//! * `DEFAULT` is `Is("value")`, or `Unset("words")` where no value means the same as a missing key.
-//! * `Reload` makes a reload copy the field. The server must then read it anew: see `src/server/operator/reload.rs`.
+//! * `DEFAULT` is `Is("value")`, or `Unset("description")` if no value is equivalent to omitting the key.
+//! * `Reload` makes a reload copy the field. The server must then read it again: see `src/server/operator/reload.rs`.
 //! * `FIELD` is a path in [`Settings`]. `ssl` stands for `tls.client` or `tls.quorum`, as the key says, and `tenant` for the
 //!   tenant that the key names.
-//! * `PARSER` makes the field's value from the text, and decides whether a bad one stops the start: see `values.rs`.
+//! * `PARSER` converts the text to the field's value, and decides whether an invalid value prevents startup: see `values.rs`.
 //! * A key without a single field has `_ = SETTER`, a function of the settings and the text.
 
 use super::DefaultValue::{Is, Unset};

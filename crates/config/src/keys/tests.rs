@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::*;
 
-/// Each key with an effect takes one of these values, and differs from its default then.
+/// Sample values. Every key with an effect accepts at least one of them that differs from its default.
 const SAMPLES: [&str; 20] = [
     "77",
     "7777",
