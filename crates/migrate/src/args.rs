@@ -73,7 +73,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// The target of the way back.
+    /// The opposite target, which a rollback uses.
     pub(crate) fn other(self) -> Self {
         match self {
             Self::Paddock => Self::Java,
@@ -81,7 +81,7 @@ impl Target {
         }
     }
 
-    /// What follows a printed command to choose this target.
+    /// The option to append to a printed command to select this target.
     pub(crate) fn option(self) -> &'static str {
         match self {
             Self::Paddock => "",
@@ -124,7 +124,7 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
     duration::parse_with(text, Some(Duration::from_secs(1)), TIMEOUT_MAX)
 }
 
-/// The arguments, checked.
+/// The validated arguments.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The members as given.
@@ -178,7 +178,7 @@ impl Plan {
     }
 }
 
-/// The text as one word of a shell.
+/// Quotes `text` as a single shell word, if necessary.
 fn shell_word(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }

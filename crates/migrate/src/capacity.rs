@@ -14,32 +14,33 @@ use super::member::Member;
 
 const ABOUT: &str = "memory";
 const WARNING_PERCENT: u64 = 80;
-/// Memory of a znode besides its name and data, in the memory store and as an ephemeral of the disk store, bytes.
+/// The memory overhead per znode, excluding name and data: in the memory store, and for an ephemeral znode in the disk store.
 const ZNODE_BYTES: u64 = 144;
 const PINNED_ZNODE_BYTES: u64 = 176;
-/// Usual memory of a watch with its path, of a session, and of a connection, bytes.
+/// The typical memory use of a watch with its path, of a session, and of a connection.
 const WATCH_BYTES: u64 = 64;
 const SESSION_BYTES: u64 = 256;
 const CONNECTION_BYTES: u64 = 2048;
 /// Time for which `paddock config` waits for the members.
 const ASKING_LIMIT: Duration = Duration::from_secs(2);
 
-/// What `paddock config` has found.
+/// The result of comparing a running ensemble's usage with the configured limits, for `paddock config`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
     /// A sentence for each limit that is near or exceeded.
     pub remarks: Vec<String>,
-    /// Whether one is exceeded.
+    /// Whether any limit is exceeded.
     pub is_exceeded: bool,
 }
 
-/// Asks the members that a file names, at their ports without TLS. There are no remarks if none answers.
+/// Queries the configured members on their plaintext ports, and compares their usage with the limits. Returns no remarks if no member
+/// responds.
 #[must_use]
 pub fn compare_with_running(examined: &Examined) -> Comparison {
     let (sender, answers) = mpsc::channel();
     for host in hosts(examined) {
         let sender = sender.clone();
-        // A look-up of a name has no time limit, so nobody waits for the thread.
+        // The thread is not joined, because a DNS lookup has no time limit.
         let _ = thread::Builder::new().spawn(move || {
             let mut member = Member::new(host.to_string());
             for word in ["srvr", "mntr"] {
@@ -74,7 +75,7 @@ fn hosts(Examined { settings, members, .. }: &Examined) -> Vec<Host> {
     std::iter::once(own).chain(others).filter(|host| host.port != 0).collect()
 }
 
-/// Each figure is the highest of any member. The memory is that of this process, unless `paddock.memory` is set.
+/// Compares the highest usage of any member with the limits. The limits derive from this process's memory, unless `paddock.memory` is set.
 pub(super) fn judge(members: &[Member], settings: &Settings, report: &mut Report) {
     if !members.iter().any(Member::serves) {
         return;
@@ -105,7 +106,7 @@ pub(super) fn judge(members: &[Member], settings: &Settings, report: &mut Report
         let Some(limit) = limit.filter(|&limit| used > 0 && used.saturating_mul(100) / limit.max(1) >= WARNING_PERCENT) else { continue };
         let percent = used.saturating_mul(100) / limit.max(1);
         let text = format!("the ensemble has about {used} {what}, {percent} % of the {limit} that {key} allows this member");
-        // The question itself is a connection.
+        // Do not count the connection that made this query.
         let is_above = used > limit + u64::from(key == "maxCnxns");
         report.add(if is_above { Level::Stop } else { Level::Caution }, ABOUT, format!("{text}: raise that limit, or reduce usage"));
     }
@@ -120,7 +121,8 @@ fn most(members: &[Member], name: &str) -> u64 {
     members.iter().filter_map(|member| u64::try_from(member.number(name)?).ok()).max().unwrap_or(0)
 }
 
-/// ZooKeeper counts the whole path of each znode, of which the memory store keeps only the last name. So this is rather too much.
+/// Estimates the tree's memory use. The estimate tends to be high, because ZooKeeper's data size includes each znode's full path, whereas
+/// the memory store keeps only the last component.
 fn tree_bytes(members: &[Member], on_disk: bool) -> u64 {
     let znodes = members.iter().filter_map(|member| member.status.as_ref()?.node_count).max().unwrap_or(0);
     let data_bytes = most(members, "approximate_data_size");

@@ -11,7 +11,7 @@ use super::survey::Survey;
 use super::way::Way;
 
 const BYTES_PER_MB: i64 = 1_000_000;
-/// Schemes of which a client always has an identity on both servers.
+/// The ACL schemes that both ZooKeeper and Paddock support.
 const SCHEMES_SERVED: [&str; 7] = ["world", "digest", "ip", "sasl", "x509", "auth", "super"];
 
 /// Reports on the ensemble as a whole.
@@ -28,7 +28,7 @@ pub fn judge(survey: &Survey, plan: &Plan, report: &mut Report) {
     describe_self_repair(survey, target, report);
 }
 
-/// Says what an ensemble cannot do as long as it has Java members.
+/// Reports the data safety limitations that apply while the ensemble has ZooKeeper members.
 fn describe_self_repair(survey: &Survey, target: Target, report: &mut Report) {
     let has_java = target == Target::Java || survey.members.iter().any(|member| is(member, Target::Java));
     if has_java && (survey.members.len() > 1 || survey.membership.is_some()) {
@@ -85,7 +85,7 @@ fn judge_releases(survey: &Survey, plan: &Plan, report: &mut Report) {
     report.add(Level::Fact, "version", format!("{left} of {} members are still to be replaced", survey.members.len()));
 }
 
-/// What changes between Paddock and an old release.
+/// Warns about differences between Paddock and an old ZooKeeper release.
 fn judge_old_release(survey: &Survey, plan: &Plan, report: &mut Report) {
     let texts: &[&str] = match (Way::new(survey, plan, plan.target).release, plan.target) {
         (None, Target::Java) => &["these steps are for ZooKeeper 3.8.2 or newer. An older one may need more: name it with --release"],
@@ -104,7 +104,7 @@ fn judge_old_release(survey: &Survey, plan: &Plan, report: &mut Report) {
     texts.iter().for_each(|text| report.add(Level::Caution, "version", text));
 }
 
-/// Whether a member is of the target's kind already.
+/// Whether `member` already runs the target product.
 #[must_use]
 pub fn is(member: &Member, target: Target) -> bool {
     match target {
@@ -167,7 +167,7 @@ fn judge_features(survey: &Survey, target: Target, report: &mut Report) {
     }
 }
 
-/// Local sessions cannot move to another server, neither in Java nor here.
+/// Reports local sessions, which cannot move to another server in either ZooKeeper or Paddock.
 fn judge_local_sessions(member: &Member, target: Target, report: &mut Report) {
     let Some(count) = member.number("local_sessions").filter(|count| *count > 0) else { return };
     match config::remark("localSessionsEnabled", "true").filter(|_| target == Target::Paddock) {

@@ -1,4 +1,4 @@
-//! Parsers of the answers to four-letter words. No answer makes them panic or run without end.
+//! Parses the responses to four-letter words. No input may cause a panic or an endless loop.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub struct Status {
 }
 
 impl Status {
-    /// Reads `srvr` or `stat`; `None` when the text has no mode, which is so while a server does not serve.
+    /// Parses `srvr` or `stat`. Returns `None` if the text has no mode, which means that the server is not serving.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
@@ -49,7 +49,7 @@ fn zxid(text: &str) -> Option<Zxid> {
 pub struct Table(BTreeMap<String, String>);
 
 impl Table {
-    /// Reads lines with this separator; others are left out.
+    /// Parses the lines that contain `separator`, and ignores the others.
     #[must_use]
     pub fn parse(text: &str, separator: char) -> Self {
         let pairs = text.lines().filter_map(|line| line.split_once(separator));
@@ -77,7 +77,7 @@ pub fn digests(text: &str) -> BTreeMap<Zxid, String> {
     pairs.filter_map(|(key, digest)| Some((zxid(key.trim())?, digest.trim().to_owned()))).collect()
 }
 
-/// The text without control characters and line ends, and not too long.
+/// Replaces unsafe characters, including newlines, with spaces, and truncates long text.
 #[must_use]
 pub fn clean(text: &str) -> String {
     let mut clean: String =

@@ -13,9 +13,9 @@ pub enum Level {
     Fact,
     /// A condition that is met.
     Good,
-    /// A warning: the migration can go on.
+    /// A warning that does not block the migration.
     Caution,
-    /// A reason not to go on.
+    /// A problem that blocks the migration.
     Stop,
 }
 
@@ -31,7 +31,7 @@ impl Level {
         }
     }
 
-    /// The word in JSON, where programs have always found `care`.
+    /// The level's name in JSON. A warning is called `care` there, for backward compatibility.
     #[must_use]
     pub fn json_word(self) -> &'static str {
         if self == Self::Caution { "care" } else { self.word() }
@@ -56,12 +56,12 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// The next steps, one line each.
     pub next: Vec<String>,
-    /// The steps that undo the verified one.
+    /// The steps that roll back the verified replacement.
     pub back: Vec<String>,
 }
 
 impl Report {
-    /// Adds a finding, without the control characters of texts from servers.
+    /// Adds a finding. Removes control characters, because the text may come from a server.
     pub fn add(&mut self, level: Level, about: &str, text: impl AsRef<str>) {
         self.findings.push(Finding { level, about: clean(about), text: clean(text.as_ref()) });
     }

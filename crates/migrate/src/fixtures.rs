@@ -40,7 +40,7 @@ pub fn member(id: i64, mode: &str) -> Member {
     member
 }
 
-/// Servers 1 to 3 of Java, of which server 2 leads and the others follow in step.
+/// Three ZooKeeper servers. Server 2 is the leader, and both followers are in sync.
 pub fn survey() -> Survey {
     let members = vec![member(1, "follower"), member(2, "leader"), member(3, "follower")];
     let pace = Pace { leader: 1, zxid: Zxid(0x1_0000_0100), lags: vec![Lag::None, Lag::None, Lag::None] };
@@ -75,13 +75,13 @@ pub fn plan(target: Target) -> Plan {
     }
 }
 
-/// Makes it a Paddock server.
+/// Changes `member` into a Paddock server.
 pub fn replace(member: &mut Member) {
     status(member).version = "3.9.6-paddock-0.1.0, built on 2026-11-24 00:00 UTC".to_owned();
     assert!(matches!(member.kind(), Kind::Paddock(_)));
 }
 
-/// Its status, to be changed.
+/// Returns the member's status for modification.
 pub fn status(member: &mut Member) -> &mut Status {
     member.status.as_mut().expect("it has answered srvr")
 }

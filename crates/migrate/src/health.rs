@@ -25,7 +25,7 @@ pub fn judge(survey: &Survey, report: &mut Report) {
     judge_spare(survey, report);
 }
 
-/// Every member has to be among the addresses, since nothing is known of others.
+/// Checks that the given addresses cover all members, because other members cannot be examined.
 fn judge_membership(survey: &Survey, report: &mut Report) {
     let Some(membership) = &survey.membership else {
         let why = survey.config_problem.as_deref().unwrap_or("no server answered");
@@ -144,8 +144,8 @@ fn judge_trees(survey: &Survey, report: &mut Report) {
     }
 }
 
-/// The newest zxid for which two members have a digest. Older ones do not count: a Java server that has loaded a snapshot differs until it
-/// has replayed the txns written meanwhile, while any other difference stays.
+/// The digests of two members at the newest zxid for which both have one. Older digests are ignored: after loading a snapshot, a ZooKeeper
+/// server differs until it has replayed the txns written during that snapshot, whereas a real difference persists.
 struct Twin<'a> {
     zxid: Zxid,
     own: &'a str,
@@ -172,7 +172,8 @@ fn judge_twin(member: &Member, twin: &Twin<'_>, report: &mut Report) {
     report.add(Level::Stop, &member.name(), text);
 }
 
-/// A Java server also counts mismatches while it replays txns over a snapshot that was taken during writes: only current digests are proof.
+/// Reports a member's digest mismatch count. ZooKeeper also counts mismatches while it replays txns over a fuzzy snapshot, so only the
+/// current digests show whether the trees differ.
 fn judge_mismatches(member: &Member, count: i64, agrees_now: bool, report: &mut Report) {
     let seen = format!("has counted {count} digests that did not match");
     if agrees_now {

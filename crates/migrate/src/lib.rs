@@ -43,12 +43,12 @@ use survey::Survey;
 
 use paddock_console as console;
 
-/// Wrong arguments.
+/// The exit status for invalid arguments.
 const INVALID_INVOCATION: u8 = 2;
 /// Pause between two checks of an ensemble that is not healthy yet.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Runs the action and prints its report. Exit codes: 0 go, 1 not now, 2 wrong arguments.
+/// Runs the action and prints its report. The exit status is 0 if it is safe to continue, 1 if not, and 2 for invalid arguments.
 #[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     let common = arguments.action.common();
@@ -65,7 +65,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-/// Asks the servers. Those of 3.4 do not tell who the members are, so the server lines of `--config` stand in.
+/// Queries the servers. ZooKeeper 3.4 does not report its membership, so the server lines of `--config` are used instead.
 fn take_survey(plan: &Plan, common: &Common, timeout: Duration) -> Survey {
     let mut survey = survey::take(&plan.hosts, &plan.transport, timeout);
     if survey.membership.is_none() && survey.members.iter().any(|member| member.is_before_35() && member.mode() != Some("standalone")) {
@@ -131,7 +131,7 @@ fn look_at(plan: &Plan, common: &Common, name: &str, timeout: Duration) -> Resul
 /// The index of the member with this id or address; `None` when it may be one that does not answer.
 ///
 /// # Errors
-/// When no member can be meant.
+/// When `name` cannot refer to any member.
 fn find(members: &[Member], name: &str) -> Result<Option<usize>, String> {
     let by_id = |member: &Member| member.id.is_some_and(|id| id.to_string() == name);
     let found = members.iter().position(|member| member.address == name || by_id(member));

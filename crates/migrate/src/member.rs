@@ -12,7 +12,7 @@ use super::release::{Kind, Release};
 /// The four-letter words in use, in the order of a whitelist line.
 pub const WORDS: [&str; 6] = ["srvr", "ruok", "mntr", "conf", "envi", "hash"];
 
-/// One server, by its answers.
+/// The state of one server, as it reports it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Member {
     /// Its client address, as given.
@@ -23,7 +23,7 @@ pub struct Member {
     pub silence: Option<String>,
     /// Whether it answered that it does not serve requests.
     pub is_without_role: bool,
-    /// Whether it gave a session, where that was tried.
+    /// Whether the server accepted a session, or `None` if that was not tried.
     pub has_given_session: Option<bool>,
     /// `srvr`, or `stat` where that is not allowed.
     pub status: Option<Status>,
@@ -48,7 +48,7 @@ impl Member {
         Self { address, ..Self::default() }
     }
 
-    /// Adds the answer to a word.
+    /// Records the response to a four-letter word.
     pub fn take(&mut self, word: &'static str, answer: Answer) {
         match answer {
             Answer::Text(text) => self.take_text(word, &text),
@@ -112,7 +112,7 @@ impl Member {
         if let Kind::Java(release) = self.kind() { Some(release) } else { None }
     }
 
-    /// Whether its release has this word, as far as that is known. An older one closes the connection, and logs a warning.
+    /// Whether the server's release is expected to support `word`. An older release would close the connection and log a warning.
     #[must_use]
     pub fn knows(&self, word: &str) -> bool {
         word != "hash" || self.status.is_some() && !self.release().is_some_and(Release::lacks_digests)
@@ -124,7 +124,7 @@ impl Member {
         self.release().is_some_and(Release::lacks_containers)
     }
 
-    /// A number of `mntr`, without the `zk_`.
+    /// The value of an `mntr` metric. `name` omits the `zk_` prefix.
     #[must_use]
     pub fn number(&self, name: &str) -> Option<i64> {
         self.numbers.as_ref()?.number(&format!("zk_{name}"))

@@ -16,13 +16,13 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Reads the lines; `None` when there is no server line among them. What is no member line is passed over.
+    /// Parses the membership lines and ignores all others. Returns `None` if there is no server line.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut membership = Self::default();
         for (key, value) in text.lines().take(LINES_MAX).filter_map(|line| line.split_once('=')) {
             if Members::owns(key) {
-                // A line that cannot be parsed is left out: its server is then reported as no member.
+                // Skip a line that cannot be parsed. Its server is then reported as not being a member.
                 let _ = membership.members.add(key, value.trim(), true);
             } else if key == "version" {
                 membership.version = i64::from_str_radix(value.trim(), 16).unwrap_or_default();
@@ -49,7 +49,7 @@ impl Membership {
         !self.members.group_of.is_empty()
     }
 
-    /// Whether this server votes; `false` for one that is no member.
+    /// Whether this server votes. Returns `false` if it is not a member.
     #[must_use]
     pub fn is_voter(&self, id: ServerId) -> bool {
         self.members.servers.get(&id).is_some_and(|line| line.role == Role::Participant)

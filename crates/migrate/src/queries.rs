@@ -7,7 +7,7 @@ use paddock_client::servers::Host;
 use paddock_client::session::{Options, Session, SessionError};
 use paddock_client::transport::Transport;
 
-/// Session timeout asked for: short, since a session that cannot be closed lasts as long.
+/// The requested session timeout. It is short, because a session that cannot be closed remains until it expires.
 const SESSION_TIMEOUT_MS: i32 = 15_000;
 /// Maximum size of one reply, in bytes.
 const FRAME_BYTES_MAX: usize = 4 << 20;
@@ -16,10 +16,10 @@ const CHILDREN_MAX: usize = 100;
 /// The znode with the configuration of the ensemble.
 const CONFIG_PATH: &str = "/zookeeper/config";
 
-/// Opens a session on this server. All that is done in it, `close` too, ends within `timeout`.
+/// Opens a session on this server. `timeout` limits all of the session's operations together, including `close`.
 ///
 /// # Errors
-/// When the server gives none.
+/// When no session can be established.
 pub fn open(host: &Host, transport: &Transport, timeout: Duration) -> Result<Session, SessionError> {
     let options = Options {
         session_timeout_ms: SESSION_TIMEOUT_MS,
@@ -56,7 +56,7 @@ pub fn acl_schemes(session: &mut Session) -> Result<BTreeSet<String>, SessionErr
     Ok(schemes)
 }
 
-/// `None` in place of a refusal.
+/// Converts an error code from the server to `None`, and propagates all other errors.
 fn allowed<T>(answer: Result<T, SessionError>) -> Result<Option<T>, SessionError> {
     match answer {
         Err(SessionError::Refused { .. }) => Ok(None),

@@ -12,7 +12,7 @@ pub enum Kind {
     Paddock(String),
     /// ZooKeeper of this release.
     Java(Release),
-    /// Its version text is not known.
+    /// A server with this unrecognized version string.
     Unknown(String),
 }
 
@@ -20,7 +20,7 @@ pub enum Kind {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Release(pub u32, pub u32, pub u32);
 
-/// The newest tested releases, of all and of the line before.
+/// The newest tested releases of ZooKeeper 3.9 and 3.8.
 const NEWEST: Release = Release(3, 9, 6);
 const NEWEST_38: Release = Release(3, 8, 7);
 
@@ -67,8 +67,8 @@ impl FromStr for Release {
 }
 
 impl Release {
-    /// Verdict on this release, as in the table of docs/migration.md. The defects are ZooKeeper's own, by their numbers in its tracker. It
-    /// has them at each restart, so none is a reason to stay with it.
+    /// Assesses this release, as in the table in docs/migration.md. The listed bugs are ZooKeeper's own, identified by their tracker ids.
+    /// They affect every restart of that release, so they are not a reason to avoid migrating.
     #[must_use]
     pub fn judge(self) -> (Level, String) {
         let Self(major, minor, patch) = self;
@@ -113,14 +113,14 @@ impl Release {
         self < Self(3, 6, 0)
     }
 
-    /// Whether it may fail on files of Paddock, or misread them. Up to 3.7.1 and 3.8.1 it leaves out a multi from a create2 on, which
-    /// Paddock 0.3 has logged (ZOOKEEPER-4026).
+    /// Whether this release may reject or misread Paddock's files. Releases up to 3.7.1 and 3.8.1 skip the rest of a multi from its first
+    /// create2 operation, and Paddock 0.3 logged such multis (ZOOKEEPER-4026).
     #[must_use]
     pub fn needs_translation(self) -> bool {
         self < Self(3, 7, 2) || matches!(self, Self(3, 8, 0 | 1))
     }
 
-    /// Whether its servers run on a log alone until their first snapshot is due (ZOOKEEPER-3056).
+    /// Whether this release has only a log, and no snapshot, until the first snapshot is due (ZOOKEEPER-3056).
     #[must_use]
     pub fn may_lack_snapshot(self) -> bool {
         self < Self(3, 5, 3)

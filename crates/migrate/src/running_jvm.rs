@@ -12,7 +12,7 @@ use super::finding::{Level, Report};
 const ABOUT: &str = "JVM flags";
 const MEMORY: &str = "paddock.memory";
 const MAIN_CLASSES: [&str; 2] = ["org.apache.zookeeper.server.quorum.QuorumPeerMain", "org.apache.zookeeper.server.ZooKeeperServerMain"];
-/// Without these, a server that is protected now would serve everybody.
+/// If these keys were lost, a server that now requires authentication would serve every client.
 const PROTECTIONS: [&str; 2] = ["sessionRequireClientSASLAuth", "enforce.auth.enabled"];
 
 /// Reports each setting on the command line of the JVM that runs with `file`, if neither the file nor `environment` has it.
@@ -28,7 +28,7 @@ pub fn judge(file: &Path, environment: &[(String, String)], report: &mut Report)
             report.add(Level::Caution, ABOUT, format!("ZooKeeper runs with {flag}; Paddock runs no Java agent, and has its own /metrics"));
         }
         let Some(key) = flag.strip_prefix("-D").and_then(config::key_of_property) else { continue };
-        // A key with a remark, such as log.dir, would have no effect anyway.
+        // Skip keys that `config::remark` warns about, such as log.dir, because they would have no effect anyway.
         if !examined.values.contains_key(key) && config::remark(key, value).is_none() {
             let level = if PROTECTIONS.contains(&key) && value.eq_ignore_ascii_case("true") { Level::Stop } else { Level::Caution };
             report.add(level, ABOUT, format!("ZooKeeper runs with {flag}, which Paddock would not get: add it to JVMFLAGS in java.env"));

@@ -53,13 +53,14 @@ fn judge_examined(examined: &Examined, environment: &[(String, String)], members
     }
 }
 
-/// Opens the stores as the server would: Java takes some that Paddock does not. Then tries their certificates as peers would.
+/// Loads the TLS stores as the server would, because Java accepts some that Paddock does not. Then validates their certificates as a peer
+/// would.
 fn judge_stores(examined: &Examined, report: &mut Report) {
     let tls = &examined.settings.tls;
     for (prefix, is_used) in [("ssl.", tls.serves_clients()), ("ssl.quorum.", tls.ssl_quorum || tls.quorum_port_unification)] {
         let options = Options::from_properties(prefix, &examined.values);
         let Some(store) = options.key_store.as_ref().filter(|_| is_used) else { continue };
-        // The check may run on any machine.
+        // A missing file is only a warning, because the check may run on a different machine.
         let level = if store.path.exists() { Level::Stop } else { Level::Caution };
         let is_member = prefix == "ssl.quorum." && tls.ssl_quorum && examined.settings.ensemble.is_member;
         match if is_member { Tls::load_for_member(options, examined.settings.ensemble.own_hosts()) } else { Tls::load(options) } {
@@ -77,7 +78,8 @@ fn judge_stores(examined: &Examined, report: &mut Report) {
     }
 }
 
-/// Opens the stores of the port for Prometheus, without which the server does not start. Its peers are scrapers, so none is tried.
+/// Loads the TLS stores of the Prometheus port, which the server needs to start. Its peers are scrapers, so the certificates are not
+/// validated against the trust store.
 fn judge_metrics_stores(examined: &Examined, report: &mut Report) {
     let metrics = &examined.settings.metrics;
     let mut options = Options::from_properties(metrics.ssl.prefix, &examined.values);
@@ -113,7 +115,7 @@ fn judge_logins(examined @ Examined { settings, .. }: &Examined, report: &mut Re
     }
 }
 
-/// Whether a problem is one of this machine and not of the file: the check may run on any machine.
+/// Whether a problem may only result from running the check on a different machine than the server.
 fn is_local(problem: &Problem) -> bool {
     matches!(problem.reason, Reason::MyIdUnreadable { .. } | Reason::Without { key: paddock_sasl::JAAS_KEY })
 }
@@ -123,9 +125,9 @@ fn level(notice: &Notice, examined: &Examined) -> Level {
     let is_stop = STOPS.iter().any(|(key, on)| notice.key == *key && (on.is_empty() || value.eq_ignore_ascii_case(on)));
     match notice.level {
         _ if is_stop => Level::Stop,
-        // While servers of both kinds are members, one must not write what the others cannot read.
+        // In a mixed ensemble, no server may write txns that are too large for the others to read.
         _ if notice.key == "jute.maxbuffer" => Level::Caution,
-        // A feature that is switched off is not missed.
+        // An unsupported feature does not matter if it is disabled.
         _ if value.eq_ignore_ascii_case("false") => Level::Fact,
         config::Level::Warn => Level::Caution,
         config::Level::Info | config::Level::Debug => Level::Fact,

@@ -23,7 +23,7 @@ const REMEDY: &str = "Paddock does not use reverse DNS: add the address as a sub
 /// Time for a connection, and for its handshake.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Tries the links of the member that `file` configures. What is wrong with the file or its stores is reported by `settings`.
+/// Tests the quorum connections of the member that `file` configures. `settings` reports errors in the file or its stores.
 pub fn judge(file: &Path, environment: &[(String, String)], report: &mut Report) {
     let Ok(examined) = config::examine(file, environment) else { return };
     let settings = &examined.settings;
@@ -62,7 +62,7 @@ impl Links<'_> {
         others.flat_map(|(id, member)| member.addresses.iter().map(|address| (*id, address)))
     }
 
-    /// Makes a handshake with each election port, as this member will, and gives the certificate of each that succeeds.
+    /// Performs a TLS handshake with each other member's election port, and returns the certificates from the successful ones.
     fn connect_to_others(&self, report: &mut Report) -> Vec<Vec<u8>> {
         let mut certificates = Vec::new();
         for (id, MemberAddress { host, election_port, .. }) in self.others() {
@@ -78,12 +78,12 @@ impl Links<'_> {
         certificates
     }
 
-    /// The other members must accept the addresses that the routes of this host give to its connections.
+    /// Checks that this member's certificate is valid for the source addresses of its outgoing connections.
     fn judge_own_sources(&self, report: &mut Report) {
         let schemes = self.client.crypto_provider().signature_verification_algorithms.supported_schemes();
         let Some(key) = self.client.client_auth_cert_resolver.resolve(&[], &schemes) else { return };
         let Some(certificate) = key.cert.first() else { return };
-        // Where the own line has no address of this host, the others may see a translated source.
+        // If this member's server line has no local address, NAT may change the source address that the other members see.
         let is_direct = self.own_addresses().any(|address| !address.is_unspecified() && UdpSocket::bind((address, 0)).is_ok());
         let mut reported = BTreeSet::new();
         for (id, address) in self.others() {
@@ -96,7 +96,7 @@ impl Links<'_> {
         }
     }
 
-    /// This member must accept the addresses from which the others are connected to it now.
+    /// Checks that the other members' certificates are valid for the source addresses of their current connections to this member.
     fn judge_other_sources(&self, certificates: &[Vec<u8>], report: &mut Report) {
         let hosts: Vec<IpAddr> = self.own_addresses().collect();
         let is_own = |local: &SocketAddr| {
@@ -116,7 +116,7 @@ impl Links<'_> {
         self.own.addresses.iter().flat_map(|address| resolve(&address.host, 0)).map(|address| address.ip())
     }
 
-    /// The rule of the server for a connecting host.
+    /// Whether the server would accept `certificate` on a connection from `source`.
     fn covers(&self, certificate: &[u8], source: IpAddr) -> bool {
         let Some(certificate) = Certificate::parse(certificate) else { return false };
         let hosts = self.members.servers.values().flat_map(|member| &member.addresses).map(|address| address.host.clone());
@@ -137,7 +137,7 @@ fn source_for(target: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip().to_canonical())
 }
 
-/// The verified certificate of a server. A refusal by either side is `InvalidData`.
+/// Performs a handshake and returns the server's verified certificate. If either side rejects it, the error kind is `InvalidData`.
 fn handshake(client: &Arc<ClientConfig>, host: &str, port: u16) -> io::Result<Vec<u8>> {
     let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
     for address in (host, port).to_socket_addrs()? {
@@ -161,7 +161,7 @@ fn handshake(client: &Arc<ClientConfig>, host: &str, port: u16) -> io::Result<Ve
         }
     }
     tls.send_close_notify();
-    // The result does not depend on whether the server still listens.
+    // Ignore errors, because the server may already have closed the connection.
     let _ = tls.write_tls(&mut tcp);
     Ok(tls.peer_certificates().and_then(<[_]>::first).map(|certificate| certificate.to_vec()).unwrap_or_default())
 }

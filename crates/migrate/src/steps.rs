@@ -10,7 +10,7 @@ use super::release::Release;
 use super::survey::Survey;
 use super::way::Way;
 
-/// The first step, after a check without problems. Where all members stop, all steps.
+/// The instructions after a successful check: the first step of a rolling migration, or all steps of a full-stop migration.
 #[must_use]
 pub fn first(survey: &Survey, plan: &Plan) -> Vec<String> {
     let names: Vec<String> = left(survey, plan.target).iter().map(|member| member.name()).collect();
@@ -28,7 +28,7 @@ pub fn first(survey: &Survey, plan: &Plan) -> Vec<String> {
     lines
 }
 
-/// The step after this one.
+/// The instructions for replacing the next member.
 #[must_use]
 pub fn next(survey: &Survey, plan: &Plan) -> Vec<String> {
     let way = Way::new(survey, plan, plan.target);
@@ -65,12 +65,12 @@ fn in_order(survey: &Survey) -> Vec<&Member> {
     members
 }
 
-/// The members that are still to be replaced, in that order.
+/// The members that still have to be replaced, in the order in which they stop.
 fn left(survey: &Survey, target: Target) -> Vec<&Member> {
     in_order(survey).into_iter().filter(|member| !is(member, target)).collect()
 }
 
-/// The commands that replace a member, and with it all others if the way demands that.
+/// The commands that replace `member`, or all members in a full-stop migration.
 fn replace(survey: &Survey, member: &Member, plan: &Plan, way: &Way) -> Vec<String> {
     let mut lines = Vec::new();
     let members = match &way.why_all_stop {
@@ -125,7 +125,7 @@ fn verify(member: &Member, plan: &Plan, way: &Way) -> String {
     format!("paddock migrate verify {} --member {id}{}", plan.servers, options(plan, way))
 }
 
-/// The options by which a later command chooses the same steps, also when no ZooKeeper server is left to tell its release.
+/// The options that make a later command choose the same steps, even when no ZooKeeper server is left to report its release.
 fn options(plan: &Plan, way: &Way) -> String {
     let matters = |release: &Release| plan.release.is_some() || release.needs_translation() || release.obstacle().is_some();
     let release = way.release.filter(matters).map(|release| format!(" --release {release}")).unwrap_or_default();

@@ -15,7 +15,7 @@ use super::member::{Member, WORDS};
 use super::membership::Membership;
 use super::queries;
 
-/// Time limit of one session, for all that is done in it.
+/// The total time limit for all operations of one session.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
 /// Number of attempts to see two trees at the same zxid.
@@ -65,11 +65,11 @@ pub struct Survey {
     pub acl_schemes: BTreeSet<String>,
     /// The lags behind the leader, if there is one.
     pub pace: Option<Pace>,
-    /// Leader and verified member at the same zxid, if both were seen there.
+    /// The znode counts of the leader and the verified member, if both were observed at the same zxid.
     pub twins: Option<Twins>,
 }
 
-/// Asks all servers. The members get `timeout` to reach the zxid of the leader.
+/// Queries all servers, and waits up to `timeout` for them to reach the leader's zxid.
 #[must_use]
 pub fn take(hosts: &[Host], transport: &Transport, timeout: Duration) -> Survey {
     let mut survey = Survey { members: hosts.iter().map(|host| meet(host, transport)).collect(), ..Survey::default() };
@@ -88,7 +88,7 @@ fn meet(host: &Host, transport: &Transport) -> Member {
     if may_have_just_started { ask_once(host, transport) } else { member }
 }
 
-/// Sends all words to one server, up to the first without an answer.
+/// Sends each four-letter word to one server, and stops at the first one that gets no response.
 fn ask_once(host: &Host, transport: &Transport) -> Member {
     let mut member = Member::new(host.to_string());
     for word in WORDS {
@@ -111,7 +111,7 @@ fn ask_once(host: &Host, transport: &Transport) -> Member {
     member
 }
 
-/// The id of the server that made a session, unless the ensemble is one server.
+/// Extracts the creating server's id from the top byte of a session id. Returns `None` if that byte is 0.
 fn id_in_session(session: SessionId) -> Option<ServerId> {
     Some(ServerId(i64::from(session.0.to_be_bytes()[0]))).filter(|id| id.0 > 0)
 }
@@ -131,7 +131,7 @@ fn status(host: &Host, transport: &Transport) -> Option<Status> {
     }
 }
 
-/// Asks the leader for its zxid, then the others until they have it.
+/// Reads the leader's zxid, then polls the other members until they reach it or `timeout` expires.
 fn measure(hosts: &[Host], transport: &Transport, members: &[Member], timeout: Duration) -> Option<Pace> {
     let leader = members.iter().position(Member::leads)?;
     let zxid = status(&hosts[leader], transport)?.zxid?;
@@ -143,7 +143,7 @@ fn measure(hosts: &[Host], transport: &Transport, members: &[Member], timeout: D
             lags.iter_mut().zip(hosts.iter().zip(members)).filter(|(lag, (_, member))| **lag != Lag::None && member.serves())
         {
             let reached = status(host, transport).and_then(|status| status.zxid);
-            // A leader that has no txn yet shows the beginning of its epoch, which its followers never reach.
+            // A leader without a txn in its epoch reports the zxid with counter 0, which its followers never report.
             *lag = if reached.is_some_and(|reached| reached >= zxid || zxid.counter() == 0) { Lag::None } else { Lag::Behind(reached) };
         }
         let is_done = lags.iter().zip(members).all(|(lag, member)| *lag == Lag::None || !member.serves());
@@ -155,7 +155,7 @@ fn measure(hosts: &[Host], transport: &Transport, members: &[Member], timeout: D
 }
 
 impl Survey {
-    /// Configuration and ACLs, from the first server that gives a session.
+    /// Reads the membership and the ACL schemes from the first server that accepts a session.
     fn read_config(&mut self, hosts: &[Host], transport: &Transport) {
         let serving = hosts.iter().zip(&self.members).filter(|(_, member)| member.serves() || member.has_given_session == Some(true));
         for (host, member) in serving {
@@ -216,7 +216,8 @@ fn twins(leader: &Host, member: &Host, transport: &Transport) -> Option<Twins> {
     is_quiet.then_some(twins)
 }
 
-/// A server of 3.4 has no configuration in its tree, or an outdated one that Paddock has left there.
+/// Reads the configuration and the ACL schemes. Skips the configuration on ZooKeeper 3.4, where the znode is either missing or an outdated
+/// one left by Paddock.
 fn read(host: &Host, transport: &Transport, member: &Member) -> Result<(Option<String>, BTreeSet<String>), SessionError> {
     let mut session = queries::open(host, transport, SESSION_TIMEOUT)?;
     let text = if member.is_before_35() { None } else { Some(queries::configuration(&mut session)?) };

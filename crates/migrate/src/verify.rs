@@ -8,7 +8,7 @@ use super::member::Member;
 use super::release::Kind;
 use super::survey::Survey;
 
-/// Reports on the member with this index, and on the ensemble. `problem` says why it has not served a client.
+/// Reports on the member with this index, and on the ensemble. `problem` is the error of the test session on that member, if any.
 pub fn judge(survey: &Survey, index: usize, problem: Option<&str>, target: Target, report: &mut Report) {
     let member = &survey.members[index];
     let name = member.name();
@@ -26,7 +26,7 @@ pub fn judge(survey: &Survey, index: usize, problem: Option<&str>, target: Targe
     }
     if let Some(twins) = survey.twins {
         let text = format!("has {} znodes at zxid {}, the leader has {}", twins.member_nodes, twins.zxid, twins.leader_nodes);
-        // ZooKeeper 3.4 has /zookeeper/config only if it got a snapshot of Paddock's.
+        // ZooKeeper 3.4 has /zookeeper/config only if it received a snapshot from Paddock.
         let slack = u64::from(member.is_before_35() || survey.leader().is_some_and(Member::is_before_35));
         match twins.member_nodes.abs_diff(twins.leader_nodes) {
             0 => report.add(Level::Good, &name, text),

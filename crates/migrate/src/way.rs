@@ -6,10 +6,10 @@ use super::member::Member;
 use super::release::{Kind, Release};
 use super::survey::Survey;
 
-/// How this ensemble gets to the target.
+/// The migration strategy for an ensemble.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Way {
-    /// What the members become.
+    /// The product that the members migrate to.
     pub target: Target,
     /// The oldest release of ZooKeeper that runs, or that `--release` names.
     pub release: Option<Release>,
@@ -18,13 +18,13 @@ pub struct Way {
 }
 
 impl Way {
-    /// Chooses the way.
+    /// Chooses the strategy, based on the running releases and the options.
     #[must_use]
     pub fn new(survey: &Survey, plan: &Plan, target: Target) -> Self {
         let releases: Vec<Release> = survey.members.iter().filter_map(Member::release).chain(plan.release).collect();
         let release = releases.iter().min().copied();
         let is_unknown = |member: &Member| member.status.is_some() && matches!(member.kind(), Kind::Unknown(_));
-        // While a server of 3.4 leads, no txn is written that it cannot read.
+        // A rolling rollback to 3.4 is safe while a 3.4 server leads, because that leader writes only txns that 3.4 can read.
         let does_java_lead = survey.leader().is_some_and(|leader| is(leader, Target::Java));
         let why_all_stop = if plan.stop_all {
             Some("--stop-all asks for that".to_owned())
@@ -40,7 +40,7 @@ impl Way {
         Self { target, release, why_all_stop }
     }
 
-    /// The release for which each member's files are adapted on this way, if that is needed.
+    /// The release for which each member's files must be converted, if a conversion is needed.
     #[must_use]
     pub fn adapted_release(&self) -> Option<Release> {
         self.release.filter(|release| match self.target {
