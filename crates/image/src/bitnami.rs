@@ -6,9 +6,9 @@ use crate::Stop;
 use crate::container::Container;
 use crate::translation::{DataDirs, Demand, EXTRA, Translation};
 
-/// The configuration. One that exists is kept.
+/// The configuration file. An existing file is not overwritten.
 pub const FILE: &str = "/opt/bitnami/zookeeper/conf/zoo.cfg";
-/// Users set it to `yes` for older versions, which did not start without it or a login.
+/// Older versions of the image refused to start unless this was `yes` or authentication was configured.
 pub const ANONYMOUS: &str = "ALLOW_ANONYMOUS_LOGIN";
 const AUTH: &str = "ZOO_ENABLE_AUTH";
 const QUORUM_AUTH: &str = "ZOO_ENABLE_QUORUM_AUTH";
@@ -25,7 +25,7 @@ enum Source {
     Text(&'static str, &'static str),
     /// A variable with yes or no, or this default.
     Switch(&'static str, bool),
-    /// A variable. Without it the key has no line.
+    /// An optional variable. The key is omitted if it is not set.
     Optional(&'static str),
     /// A variable that must be set.
     Required(&'static str),
@@ -57,7 +57,7 @@ const KEYS: Keys = &[
     ("admin.serverPort", Text("ZOO_ADMIN_SERVER_PORT_NUMBER", "8080")),
 ];
 
-/// A variable with yes or no, what it asks for, and the keys that it turns on.
+/// Each feature's yes/no variable, the security requirement that it implies, and the keys that it sets.
 const FEATURES: [(&str, Option<Demand>, Keys); 5] = [
     (
         TLS,
@@ -115,12 +115,12 @@ const FEATURES: [(&str, Option<Demand>, Keys); 5] = [
 /// The class that turns the scheme `sasl` on.
 pub const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 
-/// The variables of the two JAAS sections that a switch turns on.
+/// The variables for the two JAAS sections that the variable `switch` enables.
 struct Logins {
     switch: &'static str,
-    /// The section with which one logs in, and the variables of its user and password.
+    /// The section for outgoing authentication, and the variables with its user and password.
     own: [&'static str; 3],
-    /// The section of those who may log in, and the variables of their names and passwords.
+    /// The section for incoming authentication, and the variables with its accepted users and passwords.
     accepted: [&'static str; 3],
 }
 
@@ -156,7 +156,7 @@ pub fn knows(name: &str) -> bool {
     (name.starts_with(ANY_KEY) && name != EXTRA) || names().any(|known| name == known || name.strip_suffix("_FILE") == Some(known))
 }
 
-/// The variables with the contents of those files, and the variables whose files cannot be read, with the reason.
+/// Resolves each `NAME_FILE` variable by reading its file. Also returns the variables whose files are unreadable, with the errors.
 fn with_files(container: &Container) -> (Container, Vec<(&'static str, String)>) {
     let mut resolved = container.clone();
     let mut unreadable = Vec::new();
@@ -174,7 +174,7 @@ fn is_yes(value: &str) -> bool {
     ["yes", "true", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes))
 }
 
-/// The list form of Compose keeps the quotes of `NAME="no"`.
+/// Ignores quotes, because Compose's list syntax keeps them in `NAME="no"`.
 fn is_no(value: &str) -> bool {
     ["no", "false", "0", "off", ""].iter().any(|no| value.trim_matches(['"', '\'']).eq_ignore_ascii_case(no))
 }
@@ -192,7 +192,7 @@ pub fn dirs(container: &Container) -> DataDirs {
     DataDirs::new(container.path("/bitnami/zookeeper/data"), container.get("ZOO_DATA_LOG_DIR").map(|dir| container.resolve(dir)))
 }
 
-/// The variables that ask for members or protection.
+/// The variables that request an ensemble, authentication or TLS.
 pub fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
     let (container, _) = with_files(container);
     let switched = FEATURES.iter().filter(|(switch, ..)| is_on(&container, switch));
@@ -203,13 +203,14 @@ pub fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
     found
 }
 
-/// What the scripts make of the variables. With `has_file` the configuration exists, and they leave it.
+/// Translates the variables as Bitnami's scripts do. If `has_file` is set, a configuration file exists and none is generated.
 pub fn translate(container: &Container, has_file: bool) -> Result<Translation, Stop> {
     let (container, unreadable) = &with_files(container);
     let id = container.get("ZOO_SERVER_ID").unwrap_or("1");
     let mut made = Translation { id: Some(id.to_owned()), ..Translation::default() };
     for (name, why) in unreadable {
-        // A store that needs its password does not open without it. The chart names such files also where it mounts none.
+        // An unreadable store password is only a warning, because Bitnami's chart names these files even when it mounts none. A store that
+        // does need the password fails to open later.
         if !name.ends_with("STORE_PASSWORD") {
             return Err(Stop::configuration(why));
         }
@@ -228,7 +229,7 @@ pub fn translate(container: &Container, has_file: bool) -> Result<Translation, S
     Ok(made)
 }
 
-/// The image takes any other word for no, and would run without the protection.
+/// Rejects security switches that are neither yes nor no. Bitnami's image treats other values as no, and would run unprotected.
 fn check_switches(container: &Container) -> Result<(), Stop> {
     for (name, ..) in FEATURES.iter().filter(|(_, demand, _)| demand.is_some()) {
         if let Some(value) = container.get(name).filter(|value| !is_yes(value) && !is_no(value)) {
@@ -258,7 +259,7 @@ fn configure(container: &Container, made: &mut Translation) -> Result<(), Stop> 
         let mut chosen = FEATURES.iter().filter(|(switch, ..)| switches(switch) && is_on(container, switch));
         chosen.try_for_each(|(switch, _, keys)| set_keys(container, switch, keys, made))
     };
-    // `ZOO_CFG_` overrides the keys of TLS, and not those of logins and metrics.
+    // `ZOO_CFG_*` variables override the TLS keys, but not the authentication and metrics keys.
     let is_of_tls = |switch: &str| [TLS, QUORUM_TLS].contains(&switch);
     set_features(&is_of_tls, made)?;
     for (name, value) in container.variables.iter().filter(|(name, _)| *name != EXTRA) {
@@ -340,7 +341,7 @@ fn sections(container: &Container, logins: &Logins) -> Result<String, Stop> {
     let accounts = accounts(container, logins)?;
     let mut text = section(logins.accepted[0], accounts.iter().map(|(user, password)| (format!("user_{user}"), &**password)).collect());
     let [name, user, password] = logins.own;
-    // Only the shell in the container reads the section Client.
+    // The Client section is optional, because only the shell in the container reads it.
     if logins.switch == QUORUM_AUTH || container.get(user).and(container.get(password)).is_some() {
         let user = required(container, logins.switch, user)?;
         text += &section(name, vec![("username".to_owned(), user), ("password".to_owned(), required(container, logins.switch, password)?)]);

@@ -8,13 +8,13 @@ use crate::Stop;
 use crate::container::Container;
 use crate::translation::{DataDirs, Demand, EXTRA, Translation, words};
 
-/// The configuration, which each start writes.
+/// The configuration file, which is rewritten at every start.
 pub const FILE: &str = "/etc/kafka/zookeeper.properties";
-/// Users add lines to it, or mount their own, for keys without a variable.
+/// The configuration template. Users extend or replace it to set keys that have no variable.
 const TEMPLATE: &str = "/etc/confluent/docker/zookeeper.properties.template";
 const PREFIX: &str = "ZOOKEEPER_";
 
-/// The name of a variable behind the prefix, and its key. The image has no general rule, and ignores all other names.
+/// Each variable name without its prefix, and its key. The image has no general naming rule, and ignores all other variables.
 const KEYS: [(&str, &str); 38] = [
     ("CLIENT_PORT", "clientPort"),
     ("CLIENT_PORT_ADDRESS", "clientPortAddress"),
@@ -55,7 +55,7 @@ const KEYS: [(&str, &str); 38] = [
     ("ADMIN_IDLE_TIMEOUT", "admin.idleTimeout"),
     ("ADMIN_COMMAND_URL", "admin.commandURL"),
 ];
-/// The same behind `SSL_` and `ssl.`, and behind `SSL_QUORUM_` and `ssl.quorum.`. `OCPS` is the image's spelling.
+/// Like `KEYS`, for the prefixes `SSL_` (`ssl.`) and `SSL_QUORUM_` (`ssl.quorum.`). The misspelling `OCPS` comes from the image.
 const TLS_KEYS: [(&str, &str); 14] = [
     ("KEYSTORE_LOCATION", "keyStore.location"),
     ("KEYSTORE_PASSWORD", "keyStore.password"),
@@ -94,7 +94,7 @@ pub fn knows(name: &str) -> bool {
         && ([ID, LOG_LEVEL].contains(&name) || LISTS.iter().any(|(list, _)| *list == name) || keys().any(|(known, _)| known == name))
 }
 
-/// Whether a variable is set as in most examples, from which it is also copied into files for the other images.
+/// Whether a variable has the value used in most examples. Users also copy such settings into definitions for the other images.
 pub fn is_usual(name: &str, value: &str) -> bool {
     [("ZOOKEEPER_CLIENT_PORT", "2181"), ("ZOOKEEPER_TICK_TIME", "2000"), (ID, "1")].contains(&(name, value))
 }
@@ -108,8 +108,9 @@ pub fn dirs(container: &Container) -> DataDirs {
     DataDirs::new(container.path("/var/lib/zookeeper/data"), Some(container.path("/var/lib/zookeeper/log")))
 }
 
-/// Checks that the directories are not what Confluent's image leaves in a volume above them. It declares both as volumes, so the engine has
-/// mounted anonymous ones there, which hold the data. The modes are those of the engine and of that image, and not of this one.
+/// Fails if the data directories are empty mount points that Confluent's image left in a volume mounted above them. That image declares
+/// both as volumes, so its data is in anonymous volumes. Such mount points are recognized by their owner and mode, which differ from those
+/// that this image creates.
 pub fn check_mount_points(container: &Container) -> Result<(), Stop> {
     let is_left = |dir: &PathBuf| {
         let is_foreign = |found: fs::Metadata| found.mode() & 0o002 == 0 && (found.uid() == 0 || found.mode() & 0o020 != 0);
@@ -129,7 +130,7 @@ pub fn check_mount_points(container: &Container) -> Result<(), Stop> {
     )))
 }
 
-/// The variables that ask for members or protection.
+/// The variables that request an ensemble or TLS.
 pub fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
     let asks = |(name, demand): &(&str, Demand)| {
         container.get(name).is_some_and(|value| match demand {
@@ -146,12 +147,12 @@ pub fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
     all.into_iter().filter(asks).collect()
 }
 
-/// What the scripts make of the variables, apart from the configuration file.
+/// Translates the log level and the JVM flags, but does not generate the configuration file.
 pub fn translate_process(container: &Container) -> Translation {
     let mut made = Translation::default();
     made.set_log_level(container, LOG_LEVEL);
     let all = FLAG_VARIABLES.iter().flat_map(|name| words(container.get(name).unwrap_or_default()).map(move |word| (*name, word)));
-    // The others also hold options of the JVM and of the script, such as `-name zookeeper`.
+    // Take only `-D` flags from the other variables, which also contain JVM and script options such as `-name zookeeper`.
     let flags: Vec<_> = all.filter(|(name, word)| *name == "KAFKA_OPTS" || word.starts_with("-D")).map(|(_, word)| word).collect();
     if !flags.is_empty() {
         made.exports.push(("KAFKA_OPTS", flags.join(" ")));
@@ -159,7 +160,7 @@ pub fn translate_process(container: &Container) -> Translation {
     made
 }
 
-/// What the scripts make of the variables.
+/// Translates the variables as Confluent's scripts do.
 pub fn translate(container: &Container) -> Result<Translation, Stop> {
     if !has_port(container) {
         return Err(Stop::configuration("set ZOOKEEPER_CLIENT_PORT or ZOOKEEPER_SECURE_CLIENT_PORT, as for Confluent's image"));
@@ -187,7 +188,7 @@ pub fn translate(container: &Container) -> Result<Translation, Stop> {
     }
     made.lines.extend(template_lines(container)?);
     made.add_words(container.get(EXTRA).unwrap_or_default());
-    // Kubernetes makes the names with _SERVICE_ and _PORT_ for a service.
+    // Do not report names with _SERVICE_ or _TCP, which Kubernetes generates for services.
     let is_ignored = |name: &&String| name.starts_with(PREFIX) && !knows(name) && !name.contains("_SERVICE_") && !name.contains("_TCP");
     let ignored: Vec<_> = container.variables.keys().filter(is_ignored).map(String::as_str).collect();
     if !ignored.is_empty() {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The Dockerfile sets these for scripts that were written for the official image. Bitnami's has the same names and other defaults, so the
-/// values have a spelling that tells them from a user's.
+/// The Dockerfile sets these variables for scripts written for the official image. Bitnami's image uses the same names with different
+/// defaults, so the values are spelled unusually to distinguish them from values that a user has set.
 const OF_IMAGE: [(&str, &str); 3] = [("ZOO_INIT_LIMIT", "05"), ("ZOO_SYNC_LIMIT", "02"), ("ZOO_DATA_LOG_DIR", "/datalog/.")];
 
 /// The variables, and the file system.
@@ -32,7 +32,7 @@ impl Container {
         Self { variables: variables.into_iter().filter(is_of_user).collect(), root, volumes }
     }
 
-    /// A variable that is set, also to nothing.
+    /// The value of a variable, which may be empty.
     pub fn raw(&self, name: &str) -> Option<&str> {
         self.variables.get(name).map(String::as_str)
     }
@@ -47,7 +47,7 @@ impl Container {
         self.root.join(path.trim_start_matches('/'))
     }
 
-    /// A path that a user has given. One that is relative, or below the root already, stays as it is.
+    /// Resolves a user's path against `root`. A relative path, or one already under `root`, is returned unchanged.
     pub fn resolve(&self, path: &str) -> PathBuf {
         if path.starts_with('/') && !Path::new(path).starts_with(&self.root) { self.path(path) } else { path.into() }
     }
@@ -58,7 +58,7 @@ impl Container {
     }
 }
 
-/// The engines name the volumes that they make for an image's `VOLUME` by 64 hexadecimal digits.
+/// Lists the mount points except anonymous volumes, which container engines name with 64 hexadecimal digits.
 fn named_volumes(mountinfo: &str) -> Vec<PathBuf> {
     let is_generated = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
     let volume = |line: &str| {

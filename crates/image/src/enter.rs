@@ -16,9 +16,10 @@ use crate::{Stop, files, official, root_acl, say, user};
 
 const SCRIPT: &str = "zkServer.sh";
 const SERVER: [&str; 2] = [SCRIPT, "start-foreground"];
-/// The `myid` that holds the default. `zkServer.sh` corrects it if a command such as `sh -c 'export ZOO_MY_ID=…; …'` knows better.
+/// The variable that names a `myid` file written with the default id. `zkServer.sh` corrects that file if a command such as
+/// `sh -c 'export ZOO_MY_ID=…; …'` sets the id later.
 const DEFAULT_MYID: &str = "PADDOCK_DEFAULT_MYID";
-/// Prints `ZOO_MY_ID` as the environment files leave it.
+/// A script that prints `ZOO_MY_ID` after sourcing the environment files.
 const ID_READER: &str =
     r#". "$ZOOBINDIR/zkEnv.sh" >&2; [ -z "$PADDOCK_ENV_FAULT" ] || { echo "$PADDOCK_ENV_FAULT" >&2; exit 1; }; printf %s "$ZOO_MY_ID""#;
 
@@ -44,7 +45,7 @@ pub struct Arguments {
     words: Vec<OsString>,
 }
 
-/// Runs the entry point. It returns only if it runs no command.
+/// Runs the entry point. Returns only if it does not replace this process with a command.
 #[must_use]
 pub fn enter(arguments: &Arguments) -> ExitCode {
     run(arguments).unwrap_or_else(|stop| stop.report())
@@ -59,11 +60,11 @@ fn run(arguments: &Arguments) -> Result<ExitCode, Stop> {
     let name = Path::new(&words[0]).file_name().unwrap_or_default();
     let is_program = name == "paddock" || words[0] == program;
     let is_server = name == SCRIPT || (is_program && words.get(1).is_some_and(|word| word == "server"));
-    // A restore into a new volume must not leave the default myid in it.
+    // Run other paddock commands without any setup, so that a restore into a new volume does not get the default myid.
     if is_program && !is_server {
         return Ok(exec(command));
     }
-    // Further words name a configuration, of which the variables know nothing.
+    // Extra server arguments specify a configuration that is independent of the variables.
     let is_custom = is_server && words.len() > SERVER.len() && arguments.style.is_none();
     let request = Request { style: arguments.style.or(is_custom.then_some(Style::Official)), file: arguments.with_file.clone(), is_server };
     let is_checked = !is_custom && !arguments.root_acl && request.file.is_none();
@@ -71,7 +72,7 @@ fn run(arguments: &Arguments) -> Result<ExitCode, Stop> {
     let plan = match plan {
         Ok(plan) if is_server || plan.style == Style::Official => plan,
         Err(stop) if is_server || Style::Official.file(&container).is_dir() => return Err(stop),
-        // The other images prepare nothing for such a command, and a shell must open in a container that does not start.
+        // Bitnami's and Confluent's images do no setup for other commands. A shell must also open if the configuration is invalid.
         other => {
             other.err().inspect(|stop| say(&stop.why));
             return Ok(exec(command));
@@ -97,7 +98,7 @@ fn run(arguments: &Arguments) -> Result<ExitCode, Stop> {
     Ok(exec(command))
 }
 
-/// `docker run IMAGE --help` and `docker run IMAGE backup …` mean the program.
+/// Expands the container's command. For example, `docker run IMAGE --help` and `docker run IMAGE backup …` run the paddock binary.
 fn complete(words: &[OsString], program: &Path) -> Vec<OsString> {
     let mut words = words.to_vec();
     if words.first().is_some_and(|first| !first.as_encoded_bytes().contains(&b'/') && on_path(first).is_none()) {
@@ -116,12 +117,12 @@ fn on_path(name: &OsStr) -> Option<PathBuf> {
 
 fn exec(mut command: Command) -> ExitCode {
     let error = command.exec();
-    // As a shell does.
+    // Use the same exit statuses as a shell.
     let code = if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 };
     Stop { why: format!("cannot run {}: {error}", command.get_program().display()), code }.report()
 }
 
-/// Runs the entry point again as the user of the server, if this is root.
+/// If running as root, re-executes the entry point as the server's user.
 fn leave_root(container: &Container, plan: &Plan, program: &Path) -> Result<(), Stop> {
     if !geteuid().is_root() {
         return Ok(());
@@ -136,13 +137,13 @@ fn leave_root(container: &Container, plan: &Plan, program: &Path) -> Result<(), 
     Err(Stop::system(format!("cannot change from root to user {user}: run the container with --user {user} ({error})")))
 }
 
-/// The folder of `myid`. The official image goes by its variable, also beside a mounted `zoo.cfg`.
+/// The directory for `myid`. The official image uses `ZOO_DATA_DIR` even if a `zoo.cfg` is mounted.
 fn id_dir(container: &Container, plan: &Plan) -> PathBuf {
     let is_named = plan.style == Style::Official && !plan.takes_found_dirs(container);
     if is_named { official::folder(container, "ZOO_DATA_DIR") } else { plan.dirs.data.clone() }
 }
 
-/// Says what a server will do, and checks that it can write.
+/// Prints the plan's notes, and checks that the data directory is writable.
 fn announce(container: &Container, plan: &Plan) -> Result<(), Stop> {
     if plan.style != Style::Official {
         say(format_args!("{plan}; `paddock config` shows the settings"));
@@ -159,11 +160,12 @@ fn announce(container: &Container, plan: &Plan) -> Result<(), Stop> {
     )))
 }
 
-/// Writes the files, and gives the command its variables. `server` is the first word of a command that is a server.
+/// Writes the files, and sets the command's environment. `server` is the command's first word, if the command starts a server.
 fn prepare(container: &Container, plan: &Plan, server: Option<&OsString>, command: &mut Command) -> Result<(), Stop> {
     let file = files::configure(container, plan, server.is_some())?;
     command.envs(plan.translation.exports.iter().cloned());
-    // A published port does not reach the loopback address. This variable has the lowest rank, so any other setting wins.
+    // Bind the AdminServer to all addresses, because a published port cannot reach loopback. JAVA_TOOL_OPTIONS has the lowest precedence,
+    // so any other setting overrides this.
     let options = container.get("JAVA_TOOL_OPTIONS").unwrap_or_default();
     // Bitnami's image retries forever, because the container's own name may not resolve yet.
     let retries = if plan.style == Style::Bitnami { "-Dzookeeper.electionPortBindRetry=0 " } else { "" };
@@ -200,7 +202,8 @@ fn prepare(container: &Container, plan: &Plan, server: Option<&OsString>, comman
     Ok(())
 }
 
-/// `ZOOCFGDIR` is the variable of ZooKeeper's scripts, and `ZOO_CONF_DIR` that of the official image. Users change one of them.
+/// Warns about ignored configuration files. ZooKeeper's scripts use `ZOOCFGDIR` and the official image uses `ZOO_CONF_DIR`, but users often
+/// change only one of them.
 fn name_unread_files(container: &Container) {
     let Some(read) = container.get("ZOOCFGDIR").map(Path::new) else { return };
     let named = official::folder(container, "ZOO_CONF_DIR");
@@ -219,7 +222,7 @@ fn name_unread_files(container: &Container) {
     }
 }
 
-/// `zookeeper-env.sh` or `java.env` may set `ZOO_MY_ID`. If they fail, no id is written: the default would stay in the volume.
+/// Reads `ZOO_MY_ID` from `zookeeper-env.sh` and `java.env`. Fails if they fail, because a default id would persist in the volume.
 fn computed_id(first: &OsStr) -> Result<Option<String>, Stop> {
     let given = Some(PathBuf::from(first)).filter(|path| path.ends_with(SCRIPT) && path.components().count() > 1);
     let Some(script) = given.or_else(|| on_path(SCRIPT.as_ref())).and_then(|script| script.canonicalize().ok()) else { return Ok(None) };

@@ -18,18 +18,18 @@ pub fn is_writable(path: &Path) -> bool {
     access(path, Access::WRITE_OK).is_ok()
 }
 
-/// Writes a file whole or not at all: the next start would keep half of it.
+/// Writes a file atomically, because the next start would keep a partially written file.
 pub fn write(path: &Path, text: &str, mode: u32) -> Result<(), Stop> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let attempt = || {
-        // It may be left of another user, or be a link.
+        // Remove any old temporary file, which may belong to another user or be a symbolic link.
         let _ = fs::remove_file(&temporary);
         let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         match fs::rename(&temporary, path) {
-            // The file is a mount of its own.
+            // The file is a bind mount, so it can only be overwritten in place.
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => fs::remove_file(&temporary).and_then(|()| fs::write(path, text)),
             renamed => renamed,
         }
@@ -37,7 +37,8 @@ pub fn write(path: &Path, text: &str, mode: u32) -> Result<(), Stop> {
     attempt().map_err(|error| Stop::system(format!("cannot write {}: {error}", path.display())))
 }
 
-/// Writes the configuration unless one exists, and returns the one that the server reads. `None` if there is no place for it.
+/// Writes the configuration unless it exists, and returns its path. Returns `None` if the directory is read-only and the command is not a
+/// server.
 pub fn configure(container: &Container, plan: &Plan, is_server: bool) -> Result<Option<PathBuf>, Stop> {
     if plan.style != Style::Official {
         forget_official_file(container);
@@ -55,7 +56,8 @@ pub fn configure(container: &Container, plan: &Plan, is_server: bool) -> Result<
     }
 }
 
-/// The entry point writes it for a command of which it cannot tell that it starts the script of another image. `zkEnv.sh` would prefer it.
+/// Removes a generated official-style `zoo.cfg`, which `zkEnv.sh` would prefer. The entry point writes that file if it cannot tell that the
+/// command will start another image's script.
 fn forget_official_file(container: &Container) {
     let file = Style::Official.file(container);
     if fs::read_to_string(&file).is_ok_and(|text| text == official::translate(container).text()) {
@@ -63,7 +65,8 @@ fn forget_official_file(container: &Container) {
     }
 }
 
-/// The configuration comes last, since its presence tells the next start that all is there.
+/// Writes the JAAS file, `java.env` and the configuration. The configuration is last, because the next start assumes that all files exist
+/// if it does.
 pub fn write_with_logins(file: &Path, translation: &Translation) -> Result<(), Stop> {
     write_logins(file, translation)?;
     write(file, &translation.text(), 0o666)
@@ -83,8 +86,8 @@ fn write_logins(file: &Path, translation: &Translation) -> Result<(), Stop> {
     if flags.is_empty() || earlier.contains(&line) { Ok(()) } else { write(&env_file, &format!("{earlier}\n{line}"), 0o666) }
 }
 
-/// For a read-only root file system; `zkEnv.sh` looks there too. The file outlives the container and reconfigurations rewrite it, so it is
-/// replaced only when the variables have changed.
+/// Writes the configuration to the data volume, for a read-only root file system. `zkEnv.sh` also looks there. The file outlives the
+/// container and reconfigurations rewrite it, so it is replaced only when the variables have changed.
 fn configure_in_volume(container: &Container, translation: &Translation) -> Result<PathBuf, Stop> {
     let folder = official::folder(container, "ZOO_DATA_DIR").join("conf");
     fs::create_dir_all(&folder).map_err(|error| Stop::data(format!("cannot create {}: {error}", folder.display())))?;

@@ -31,7 +31,7 @@ pub use show::show;
 #[derive(Debug)]
 struct Stop {
     why: String,
-    /// As for `paddock server`.
+    /// The exit status, with the same meaning as for `paddock server`.
     code: u8,
 }
 

@@ -47,7 +47,7 @@ pub fn knows(name: &str) -> bool {
     default_of(name).is_some()
 }
 
-/// Whether a variable has the value that the image gives it, and so tells nothing of the user.
+/// Whether a variable has the image's default value, and so does not indicate a choice by the user.
 pub fn is_default(name: &str, value: &str) -> bool {
     default_of(name) == Some(value)
 }
@@ -67,7 +67,7 @@ fn named_dirs(container: &Container) -> DataDirs {
     DataDirs::new(folder(container, "ZOO_DATA_DIR"), Some(folder(container, "ZOO_DATA_LOG_DIR")))
 }
 
-/// The directories of the data, if the volume has another layout and they lie in a usual place in it, as `/data/data`.
+/// Finds the data directories if the volume uses another common layout, such as `/data/data`.
 pub fn found_dirs(container: &Container) -> Option<DataDirs> {
     let named = named_dirs(container);
     let log = if holds_data(&named.log) { &named.data } else { &named.log };
@@ -87,13 +87,13 @@ pub fn dirs(container: &Container) -> DataDirs {
     found_dirs(container).unwrap_or_else(|| named_dirs(container))
 }
 
-/// The variables that ask for members.
+/// The variables that request an ensemble.
 pub fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
     let count = words(value(container, "ZOO_SERVERS")).filter(|word| word.starts_with("server.")).count();
     Vec::from_iter((count > 1).then_some(("ZOO_SERVERS", Demand::Members)))
 }
 
-/// What the entry point of the image makes of the variables.
+/// Translates the variables as the official image's entry point does.
 pub fn translate(container: &Container) -> Translation {
     let mut made = Translation { id: container.get("ZOO_MY_ID").map(str::to_owned), ..Translation::default() };
     for (name, key, _) in KEYS {

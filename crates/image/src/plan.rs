@@ -15,12 +15,12 @@ use crate::{Stop, bitnami, confluent, official};
 /// The files that `zkEnv.sh` reads beside a configuration.
 pub const ENV_FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
-/// What the command of a container says.
+/// The information that the container's command provides.
 #[derive(Default)]
 pub struct Request {
     /// The style of the script that was called.
     pub style: Option<Style>,
-    /// The configuration that the command names. The variables then make none.
+    /// The configuration file that the command specifies. If set, no configuration is generated from the variables.
     pub file: Option<PathBuf>,
     pub is_server: bool,
 }
@@ -28,12 +28,12 @@ pub struct Request {
 /// The style of a container, and the settings of its server.
 pub struct Plan {
     pub style: Style,
-    /// What has told the style.
+    /// The evidence that determined the style, for messages.
     pub clue: &'static str,
     pub translation: Translation,
-    /// The configuration that counts instead of the translated lines.
+    /// An existing configuration file, which takes precedence over the translated lines.
     pub existing: Option<PathBuf>,
-    /// The settings of the one that counts.
+    /// The settings of the effective configuration.
     pub values: BTreeMap<String, String>,
     pub dirs: DataDirs,
 }
@@ -56,7 +56,7 @@ impl Plan {
             Style::Confluent if existing.is_some() => confluent::translate_process(container),
             Style::Confluent => confluent::translate(container)?,
         };
-        // The server says why a file cannot be read.
+        // Ignore read errors here, because the server reports them.
         let read = |file: &PathBuf| paddock_config::examine(file, &[]).map(|examined| examined.values).unwrap_or_default();
         let values = existing.as_ref().map_or_else(|| translation.values(), read);
         let named = |data: &String| DataDirs::new(container.resolve(data), values.get("dataLogDir").map(|log| container.resolve(log)));
@@ -64,7 +64,7 @@ impl Plan {
         Ok(Self { style, clue, translation, existing, values, dirs })
     }
 
-    /// Checks that the server would lack no members, data or protection that the container has or asks for.
+    /// Checks that the server would not miss existing data, or ignore variables that request an ensemble, authentication or TLS.
     pub fn check(&self, container: &Container) -> Result<(), Stop> {
         look_nearby(&self.dirs.data, &self.dirs.log).map_err(|found| Stop::data(found.to_string()))?;
         let is_named = container.get(STYLE_VARIABLE).is_some();
@@ -101,7 +101,7 @@ impl Plan {
         }
     }
 
-    /// Whether a JVM flag names a JAAS file. The environment files are scripts, so their text has to do.
+    /// Whether a JVM flag specifies a JAAS file. The environment files are scripts, so they are only searched for the property name.
     fn names_jaas_file(&self, container: &Container) -> bool {
         let folder = self.existing.as_deref().and_then(Path::parent);
         let mut scripts =
@@ -115,7 +115,7 @@ impl Plan {
             || scripts.any(|text| text.contains(JAAS_KEY))
     }
 
-    /// What the operator should know.
+    /// Notices to print at startup.
     pub fn notes(&self, container: &Container) -> Vec<String> {
         let mut notes = self.translation.notes.clone();
         let is_own = |name: &str| self.style.variables(container).any(|(own, _)| own == name);
@@ -138,12 +138,12 @@ impl Plan {
         notes
     }
 
-    /// Whether the variable wins over an existing `myid`, as in Confluent's image.
+    /// Whether the server id variable overrides an existing `myid`, as in Confluent's image.
     pub fn replaces_id(&self) -> bool {
         self.style == Style::Confluent && self.translation.id.is_some()
     }
 
-    /// Whether the data lies in another folder of the volume than the variables say.
+    /// Whether the plan uses data that was found in a different directory than the variables specify.
     pub fn takes_found_dirs(&self, container: &Container) -> bool {
         self.style == Style::Official && official::found_dirs(container).is_some_and(|found| found == self.dirs)
     }

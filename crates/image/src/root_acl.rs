@@ -28,7 +28,7 @@ const PATHS: [&str; 3] = ["/zookeeper/quota", "/zookeeper", "/"];
 /// The permissions `cdrwa`.
 const ALL: i32 = 31;
 const PAUSE: Duration = Duration::from_millis(100);
-/// Attempts between two messages while a member waits.
+/// The number of failed attempts between two log messages.
 const QUIET_ATTEMPTS: u32 = 600;
 
 fn marker(plan: &Plan) -> PathBuf {
@@ -40,7 +40,7 @@ pub fn is_due(plan: &Plan) -> bool {
     !plan.translation.owners.is_empty() && marker(plan).exists()
 }
 
-/// Marks a new tree, and sets its ACLs if the server is standalone.
+/// Writes the marker file if the tree is new, and sets the ACLs immediately if the server is standalone.
 pub fn prepare(plan: &Plan, program: &Path) -> Result<(), Stop> {
     if !plan.translation.owners.is_empty() && !plan.dirs.hold_data() {
         files::write(&marker(plan), "", 0o666)?;
@@ -81,13 +81,13 @@ fn set_in_private(plan: &Plan, program: &Path) -> Result<(), Box<dyn std::error:
     Ok(result?)
 }
 
-/// Sets the ACLs through the server that is the parent of this process, as soon as it serves.
+/// Waits until the parent process, which is the server, accepts clients, and then sets the ACLs.
 pub fn set_when_served(plan: &Plan) {
     let port = plan.values.get("clientPort").and_then(|port| port.parse().ok()).unwrap_or(DEFAULT_PORT);
     let host = plan.values.get("clientPortAddress").map_or_else(|| Host::loopback(port), |name| Host { name: name.clone(), port });
     let parent = getppid();
     for attempt in (1..).take_while(|_| getppid() == parent) {
-        // The server may demand a login; with a mounted JAAS file it may refuse this one.
+        // Alternate between anonymous and SASL sessions: the server may require SASL, but a mounted JAAS file may lack this user.
         let owner = plan.translation.owners.first().filter(|_| attempt % 2 == 0).cloned();
         let (sasl_user, sasl_password) = owner.unzip();
         let open = |transport| {
@@ -105,7 +105,7 @@ pub fn set_when_served(plan: &Plan) {
     }
 }
 
-/// An ACL that somebody has set stays: server 1 may have been wiped, and have joined an ensemble that has run for years.
+/// Sets only ACLs that were never changed, because server 1 may have been wiped and have rejoined an existing ensemble.
 fn set(plan: &Plan, mut session: Session) -> Result<(), String> {
     let entry = |(user, _): &(String, String)| Acl { perms: ALL, id: Id { scheme: Some("sasl".into()), id: Some(user.clone().into()) } };
     let acl: Vec<_> = plan.translation.owners.iter().map(entry).collect();
@@ -120,7 +120,7 @@ fn set(plan: &Plan, mut session: Session) -> Result<(), String> {
             say(format_args!("restricted the ACL of {path} to the users in ZOO_SERVER_USERS"));
         }
     }
-    // A session that stays expires.
+    // Ignore errors, because the session then simply expires.
     let _ = session.close();
     fs::remove_file(marker(plan)).map_err(|error| format!("cannot remove {DUE_NAME}: {error}"))
 }

@@ -18,7 +18,7 @@ pub fn show(options: &[&str]) -> ExitCode {
     if container.get("ZOO_CONF_DIR").is_none() {
         return Stop::configuration("name a zoo.cfg: the file argument is optional only inside the container image").report();
     }
-    // As for any configuration with which a server does not start.
+    // Report every failure with the exit status for an invalid configuration.
     print_and_check(&container, options).unwrap_or_else(|stop| Stop::configuration(stop.why).report())
 }
 
@@ -33,7 +33,7 @@ fn print_and_check(container: &Container, options: &[&str]) -> Result<ExitCode, 
     let folder;
     match &plan.existing {
         Some(file) if plan.dirs.data.join("myid").exists() || plan.dirs.hold_data() => command.arg(file),
-        // The check needs `myid`, which only a start writes.
+        // Validate a temporary copy, because validation needs `myid`, which is written only at startup.
         _ => {
             folder = tempfile::tempdir().map_err(failed)?;
             write_trial(&mut plan, folder.path())?;
@@ -45,7 +45,7 @@ fn print_and_check(container: &Container, options: &[&str]) -> Result<ExitCode, 
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
-/// The configuration as a start would write it, with `folder` as its data directory.
+/// Writes the configuration into `folder` as startup would, with `folder` as the data directory.
 fn write_trial(plan: &mut Plan, folder: &Path) -> Result<(), Stop> {
     let id = id(plan);
     plan.translation.lines = lines(plan);
@@ -65,7 +65,7 @@ fn id(plan: &Plan) -> String {
     stored.or_else(|| plan.translation.id.clone()).unwrap_or_else(|| official::DEFAULT_ID.to_owned()).trim().to_owned()
 }
 
-/// A `zoo.cfg` without secrets, with comments for the rest.
+/// Formats the plan as a `zoo.cfg` with secrets hidden. Information that has no key appears in comments.
 fn describe(container: &Container, plan: &Plan) -> String {
     let (user, group) = user::choose(container, plan);
     let file = plan.existing.clone().unwrap_or_else(|| plan.style.file(container));

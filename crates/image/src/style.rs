@@ -38,7 +38,7 @@ impl fmt::Display for Style {
 }
 
 impl Style {
-    /// The place of its configuration.
+    /// The path of this style's configuration file.
     pub fn file(self, container: &Container) -> PathBuf {
         match self {
             Self::Official => official::folder(container, "ZOO_CONF_DIR").join("zoo.cfg"),
@@ -55,7 +55,7 @@ impl Style {
         }
     }
 
-    /// Where its variables put the data.
+    /// The data directories according to this style's variables.
     pub fn dirs(self, container: &Container) -> DataDirs {
         match self {
             Self::Official => official::dirs(container),
@@ -64,7 +64,7 @@ impl Style {
         }
     }
 
-    /// Those of its variables that ask for members or protection.
+    /// The variables of this style that request an ensemble, authentication or TLS.
     pub fn demands(self, container: &Container) -> Vec<(&'static str, Demand)> {
         match self {
             Self::Official => official::demands(container),
@@ -73,7 +73,7 @@ impl Style {
         }
     }
 
-    /// Those of its variables that the user has set.
+    /// The variables of this style that the user has set.
     pub fn variables(self, container: &Container) -> impl Iterator<Item = (&str, &str)> {
         let knows = match self {
             Self::Official => official::knows,
@@ -81,18 +81,19 @@ impl Style {
             Self::Confluent => confluent::knows,
         };
         let all = container.variables.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        // Two images have this variable, and only the official one has keys in it.
+        // Both the official and Bitnami's image use ZOO_SERVERS, but only the official format has `server.N=` keys.
         let fits =
             move |name, value: &str| name != "ZOO_SERVERS" || (self == Self::Bitnami) == (value.contains(':') && !value.contains('='));
         all.filter(move |(name, value)| !value.is_empty() && knows(name) && fits(*name, value) && !official::is_default(name, value))
     }
 
-    /// Its user and group.
+    /// The default user id and group id of this style's image.
     pub fn user(self) -> (u32, u32) {
         if self == Self::Bitnami { (1001, 0) } else { (1000, 1000) }
     }
 
-    /// Whether its directory has snapshots or logs. A log directory alone tells nothing, since two styles have the same variable for it.
+    /// Whether this style's data directory has snapshots or logs. The log directory is ambiguous for the official and the Bitnami style,
+    /// which use the same variable for it.
     pub fn holds_data(self, container: &Container) -> bool {
         let dirs = self.dirs(container);
         paddock_config::holds_data(&dirs.data) || (self == Self::Confluent && dirs.hold_data())
@@ -105,9 +106,10 @@ pub fn named(container: &Container) -> Result<Option<Style>, Stop> {
     container.get(STYLE_VARIABLE).map(|value| Style::from_str(value, true).map_err(|_| wrong(value))).transpose()
 }
 
-/// Tells the style, and by what. Each clue keeps those styles that it fits best. The weakest counts only for a command that is a server.
+/// Detects the style, and returns it with the deciding clue. Each clue in turn narrows the candidates to those that match it best. The
+/// weakest clue applies only if the command starts a server.
 pub fn recognize(container: &Container, is_server: bool) -> Result<(Style, &'static str), Stop> {
-    // Without a port Confluent's image has not run.
+    // Confluent's image cannot have run without a client port variable.
     let could_run = |style| style != Style::Confluent || confluent::has_port(container);
     let is_telling = |(name, value): &(&str, &str)| *name != bitnami::ANONYMOUS && !confluent::is_usual(name, value);
     let clues: [(&str, &dyn Fn(Style) -> usize); 6] = [
@@ -132,7 +134,7 @@ pub fn recognize(container: &Container, is_server: bool) -> Result<(Style, &'sta
     Ok((left[0], "default"))
 }
 
-/// `ZOO_DATA_DIR` may name the directory of another image.
+/// Fails if the styles have data in different directories. They may share one, because `ZOO_DATA_DIR` can name another image's directory.
 fn check_one_place(container: &Container, styles: &[Style]) -> Result<(), Stop> {
     let mut places: Vec<_> = styles.iter().map(|style| style.dirs(container).data).collect();
     places.sort();

@@ -15,7 +15,7 @@ const CONFLUENT_DATA: &str = "var/lib/zookeeper/data/version-2/snapshot.0";
 const OFFICIAL_DATA: &str = "data/version-2/snapshot.0";
 const LOGIN: &str = "ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=kafka,nifi|ZOO_SERVER_PASSWORDS=one;two";
 
-/// A container below a folder. `variables` has `|` between them; a file is `NAME` or `NAME=TEXT`, and a volume `NAME/`.
+/// A simulated container in a temporary directory. Variables are separated by `|`. A file is `NAME` or `NAME=TEXT`, and a volume `NAME/`.
 struct Scene {
     root: TempDir,
     container: Container,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use crate::container::Container;
 
-/// Lines of `zoo.cfg` with blanks between them. It comes from the official image, and works beside the variables of the others too.
+/// Extra `zoo.cfg` lines, separated by whitespace. This variable comes from the official image, but works with all styles.
 pub const EXTRA: &str = "ZOO_CFG_EXTRA";
 
 /// The files and variables that the scripts of an image would make.
@@ -21,14 +21,14 @@ pub struct Translation {
     pub flags: Vec<String>,
     /// Variables for the server.
     pub exports: Vec<(&'static str, String)>,
-    /// The users to whom a new tree belongs, with their passwords.
+    /// The users and passwords for the root ACL of a new tree.
     pub owners: Vec<(String, String)>,
-    /// What the operator should know.
+    /// Notices to print at startup.
     pub notes: Vec<String>,
 }
 
 impl Translation {
-    /// Sets a key, in the place of its earlier line if there is one.
+    /// Sets a key, replacing its existing line if there is one.
     pub fn set(&mut self, key: &str, value: impl std::fmt::Display) {
         let line = format!("{key}={value}");
         match self.lines.iter_mut().find(|line| line.split_once('=').is_some_and(|(known, _)| known == key)) {
@@ -42,7 +42,7 @@ impl Translation {
         self.lines.extend(words(text).map(str::to_owned));
     }
 
-    /// Takes the level of a Java logger as that of the server's log, unless `RUST_LOG` is set.
+    /// Sets `RUST_LOG` from the Java log level in the variable `name`, unless `RUST_LOG` is already set.
     pub fn set_log_level(&mut self, container: &Container, name: &str) {
         const LEVELS: [(&str, &str); 7] = [
             ("OFF", "off"),
@@ -95,7 +95,7 @@ impl DataDirs {
     }
 }
 
-/// What a variable asks for that a server must not lack.
+/// A feature that a variable requests, and without which the server must not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Demand {
     Members,
@@ -116,7 +116,7 @@ impl Demand {
         }
     }
 
-    /// Whether a server with these settings has it.
+    /// Whether these settings enable the feature.
     pub fn is_met(self, values: &BTreeMap<String, String>) -> bool {
         let is_on = |key: &str| values.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
         match self {

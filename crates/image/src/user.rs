@@ -12,7 +12,7 @@ use crate::{official, say};
 
 /// The user and the group of the server.
 ///
-/// The official image takes its volumes over. The data of another image keeps its owner, so that the old image can start on it again.
+/// The official image changes the owner of its volumes. Data from another image keeps its owner, so that a rollback to that image works.
 pub fn choose(container: &Container, plan: &Plan) -> (u32, u32) {
     let usual = plan.style.user();
     if plan.style == Style::Official && !plan.takes_found_dirs(container) {
@@ -22,7 +22,7 @@ pub fn choose(container: &Container, plan: &Plan) -> (u32, u32) {
     found.filter(|found| found.uid() != usual.0).map_or(usual, |found| (found.uid(), found.gid()))
 }
 
-/// Lets the user write to the directories. Where that fails, as on NFS, they may be writable all the same.
+/// Makes `user` the owner of the directories. A failure, as on NFS, is only reported, because they may be writable anyway.
 pub fn admit(container: &Container, plan: &Plan, user: u32) {
     let report = |dir: &Path, result: io::Result<()>| {
         if let Err(error) = result {
@@ -36,14 +36,14 @@ pub fn admit(container: &Container, plan: &Plan, user: u32) {
         }
         return;
     }
-    // Not those of a configuration file, which the server's user may have written.
+    // Do not use the directories from a configuration file: this code runs as root, and the server's user may have written that file.
     let dirs = plan.style.dirs(container);
     for dir in [&dirs.data, &dirs.log] {
         report(dir, give_if_closed(dir, user));
     }
 }
 
-/// Only files of other users are touched, and no link is followed. A failure leaves the other files to be tried.
+/// Recursively changes the owner to `user`, without following symbolic links. If one change fails, it continues with the other files.
 fn give_tree(path: &Path, user: u32) -> io::Result<()> {
     let found = fs::symlink_metadata(path)?;
     let mut result = if found.uid() == user { Ok(()) } else { lchown(path, Some(user), None) };
@@ -55,7 +55,7 @@ fn give_tree(path: &Path, user: u32) -> io::Result<()> {
     result
 }
 
-/// For a folder that the engine has made for a mount, and that belongs to root.
+/// Changes the owner of an unused directory that `user` cannot write to, such as a root-owned mount point from the container engine.
 fn give_if_closed(dir: &Path, user: u32) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     let found = fs::symlink_metadata(dir)?;
