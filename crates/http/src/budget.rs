@@ -8,7 +8,7 @@ use bytes::Bytes;
 pub(crate) static REQUESTS: Budget = Budget::new(64 << 20);
 /// Bodies of responses that clients have not read yet.
 pub(crate) static RESPONSES: Budget = Budget::new(64 << 20);
-/// A body up to this size always has room, so that large ones cannot crowd out probes and scrapes. The number of connections bounds them.
+/// Bodies up to this size are always accepted, so that large ones cannot block probes and scrapes. The connection limit bounds their total.
 const SMALL_BYTES_MAX: usize = 128 << 10;
 
 pub(crate) struct Budget {
@@ -40,7 +40,7 @@ impl Share {
         self.bytes <= SMALL_BYTES_MAX || others_bytes < self.budget.bytes_max
     }
 
-    /// The same bytes, which keep the share for as long as they live.
+    /// Wraps `bytes` so that this share is released only when they are dropped.
     pub(crate) fn attach(self, bytes: Bytes) -> Bytes {
         struct Counted {
             bytes: Bytes,

@@ -20,11 +20,11 @@ use crate::response::Content;
 use crate::socket::Socket;
 use crate::{Request, Response, budget, tls};
 
-/// Request line and headers. Jetty allows 8 KiB; paths of znodes and cookies of single sign-on can be longer.
+/// The size limit for the request line and headers. Jetty allows 8 KiB, but znode paths and single sign-on cookies can be longer.
 const HEAD_BYTES_MAX: usize = 32 << 10;
 /// hyper's buffer for each direction.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
-/// Headers of every response that has no others of these names.
+/// Headers that every response gets, unless the handler overrides them.
 const DEFAULT_HEADERS: [(&str, &str); 3] = [
     ("x-content-type-options", "nosniff"),
     ("cache-control", "no-store"),
@@ -66,7 +66,8 @@ async fn converse(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_sin
     builder.serve_connection(socket, service).await.map_err(io::Error::other)
 }
 
-/// The response, or a short one if it has no room. Clients and proxies repeat a request after 503, so a write must not get that.
+/// Charges the response to `budget`, or replaces it with an error if it does not fit. A write gets 504 instead of 503, because clients and
+/// proxies retry after a 503.
 fn counted(mut response: Response, is_read: bool, budget: &'static budget::Budget) -> Response {
     if let Content::Whole(bytes) = &mut response.content {
         let mut share = budget.share();

@@ -7,14 +7,15 @@ use std::net::IpAddr;
 
 use crate::{Method, Options, Request, Response};
 
-/// Domains in which no public site can have a name. `svc` is that of services in Kubernetes.
+/// Domains that no public site can use. Kubernetes uses `svc` for services.
 const PRIVATE_DOMAINS: [&str; 5] = ["localhost", "*.localhost", "*.internal", "*.home.arpa", "*.svc"];
 
 pub(crate) struct Guard {
     /// Patterns of known names, in lower case.
     hosts: Vec<String>,
     probe_paths: &'static [&'static str],
-    /// Whether programs too must use a known name. On a port for the network they reach the server by names that it cannot know.
+    /// Whether non-browser clients must also use a known host name. By default this is off for a non-loopback port, which clients reach
+    /// through names that the server cannot know.
     is_strict: bool,
 }
 
@@ -49,15 +50,15 @@ impl Guard {
     }
 }
 
-/// Any host of the local network can claim such a name (mDNS, LLMNR) and point a browser at this server with it. Programs use these names
-/// for containers and services.
+/// Whether any host on the local network can claim `name` through mDNS or LLMNR, and so direct a browser to this server. Other clients use
+/// such names legitimately for containers and services.
 fn is_multicast_name(name: &str) -> bool {
     !name.contains('.') || name.ends_with(".local")
 }
 
 fn is_cross_site(request: &Request, host: &str) -> bool {
     match request.header("sec-fetch-site") {
-        // The browser's word also holds behind a proxy that rewrites `Host`.
+        // Prefer this header, which stays correct behind a proxy that rewrites `Host`.
         Some(site) => !matches!(site, "same-origin" | "none"),
         None => request.header("origin").or(request.header("referer")).is_some_and(|page| !authority(page).eq_ignore_ascii_case(host)),
     }
@@ -89,8 +90,8 @@ impl Request {
         ["sec-fetch-site", "origin", "referer"].iter().any(|name| self.header(name).is_some())
     }
 
-    /// Whether a browser sent this without naming the page. Over plain HTTP an image on any site can do that: it cannot read the response,
-    /// but a `GET` that changes something must be refused.
+    /// Whether a browser sent this request without identifying the originating page. Over plain HTTP, an image on any site can do that. The
+    /// site cannot read the response, but a `GET` with side effects must be rejected.
     #[must_use]
     pub fn may_be_cross_site(&self) -> bool {
         self.is_from_browser() && !self.names_its_page()

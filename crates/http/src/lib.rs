@@ -22,7 +22,7 @@ pub use response::Response;
 pub use thread::{HttpThread, blocking};
 pub use tls::Https;
 
-/// A response in the making. It is dropped when the client goes away.
+/// A future that produces a response. It is dropped if the client disconnects.
 pub type Reply = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// Answers requests. All handlers share one thread: work that takes long belongs in [`blocking`].

@@ -18,16 +18,16 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How a port is served.
 #[derive(Clone, SmartDefault)]
 pub struct Options {
-    /// Time for a handshake, for the head of a request, for a body that is read whole, and for each step of a streamed one or of a response.
+    /// The timeout for a TLS handshake, for the request headers, for a buffered body, and for each chunk of a streamed body or response.
     #[default(Duration::from_secs(30))]
     pub idle_timeout: Duration,
     /// Names that the operator allows in `Host`: exact, `*.domain` or `*`.
     pub allowed_hosts: Vec<String>,
     /// Names that this server is known to have.
     pub own_hosts: Vec<String>,
-    /// Paths that programs may ask for under any `Host`, as load balancers do.
+    /// Paths that non-browser clients, such as load balancers, may request with any `Host`.
     pub probe_paths: &'static [&'static str],
-    /// Open connections; one more closes another.
+    /// The connection limit. At the limit, a new connection evicts an existing one.
     #[default(512)]
     pub connections_max: usize,
     /// `None` on a port without TLS.
@@ -41,7 +41,7 @@ pub(crate) struct Port {
     pub(crate) handler: Arc<dyn Handler>,
 }
 
-/// Since when a connection waits for a request; `None` while it serves one.
+/// When a connection became idle, or `None` while it serves a request.
 pub(crate) type IdleSince = Arc<Mutex<Option<Instant>>>;
 
 pub(crate) async fn accept(listener: TcpListener, options: Options, handler: Arc<dyn Handler>) {
@@ -60,7 +60,8 @@ pub(crate) async fn accept(listener: TcpListener, options: Options, handler: Arc
         peer.set_ip(peer.ip().to_canonical());
         open.retain(|(_, task)| !task.is_finished());
         if open.len() >= port.options.connections_max.max(1) {
-            // Refusing the new one would let silent connections lock out the probes. If all are busy, the newest has the least to lose.
+            // Evict the connection that has been idle longest, because refusing new ones would let idle connections lock out health probes.
+            // If all are busy, evict the newest, which loses the least work.
             let idlest = open.iter().enumerate().filter_map(|(index, (since, _))| Some(((*since.lock())?, index))).min();
             open.remove(idlest.map_or(open.len() - 1, |(_, index)| index)).1.abort();
         }

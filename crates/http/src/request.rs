@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{Response, budget};
 
-/// Parameters of a query.
+/// The maximum number of query parameters.
 const PARAMETERS_MAX: usize = 100;
 
 /// The method of a request.
@@ -108,7 +108,7 @@ impl Request {
     /// The next piece of the body; `None` at its end.
     ///
     /// # Errors
-    /// The response to a body that stalls or is malformed.
+    /// Returns an error response if the body times out or is malformed.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Response> {
         self.chunk_until(Instant::now() + self.idle_timeout).await
     }
@@ -126,7 +126,7 @@ impl Request {
     /// The whole body.
     ///
     /// # Errors
-    /// The response to a body that is too large, late or malformed, or for which there is no room now.
+    /// Returns an error response if the body is too large, times out, is malformed, or does not fit the memory budget.
     pub async fn body(&mut self, bytes_max: usize) -> Result<Bytes, Response> {
         let too_large = || Response::text(413, format_args!("the body has more than {bytes_max} bytes"));
         if self.body.size_hint().lower() > bytes_max as u64 {

@@ -1,4 +1,4 @@
-//! A response: status, headers, and a body that is whole or streamed.
+//! An HTTP response with a buffered or a streamed body.
 
 use std::fmt::Display;
 use std::io::{self, Read};
@@ -77,7 +77,7 @@ impl Response {
     /// Sets a header. Control characters and those beyond ASCII are percent-encoded, so no value can begin another header.
     ///
     /// # Panics
-    /// When `name` is no name of a header.
+    /// When `name` is not a valid header name.
     #[must_use]
     pub fn with_header(mut self, name: &'static str, value: impl AsRef<str>) -> Self {
         self.headers.push(header(name, value.as_ref()));

@@ -10,10 +10,10 @@ use tokio::time::{Sleep, sleep};
 
 use crate::listener::IdleSince;
 
-/// How long one direction of a connection outlives the other.
+/// How long a half-closed connection stays open.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// The bytes of a connection, with TLS or without.
+/// A plain or TLS connection.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -29,7 +29,7 @@ pub(crate) struct Socket {
     is_shut_down: bool,
 }
 
-/// Starts the timer unless it runs.
+/// Polls the timer, and starts it first if necessary.
 fn poll_timer(timer: &mut Timer, duration: Duration, context: &mut Context<'_>) -> Poll<()> {
     timer.get_or_insert_with(|| Box::pin(sleep(duration))).as_mut().poll(context)
 }
@@ -49,7 +49,8 @@ impl Socket {
 }
 
 impl AsyncRead for Socket {
-    /// hyper drops a request at the end of the input. `nc` ends its output after the request and still reads, so the end is told late.
+    /// Delays end of input while a request is being served, because hyper would abort the request. Clients such as `nc` close their sending
+    /// side after the request, but still read the response.
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
@@ -70,7 +71,7 @@ impl AsyncWrite for Socket {
         self.limited(written, context)
     }
 
-    /// Otherwise hyper copies bodies into a buffer that no budget counts.
+    /// Always true, because hyper would otherwise copy bodies into a buffer that the memory budget does not cover.
     fn is_write_vectored(&self) -> bool {
         true
     }
@@ -80,7 +81,7 @@ impl AsyncWrite for Socket {
         self.limited(flushed, context)
     }
 
-    /// Closing with unread input resets the connection, and the client may never see why its request was refused (RFC 9112, 9.6).
+    /// Drains the input before closing. Unread input causes a TCP reset, and the client could then miss the response (RFC 9112, 9.6).
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.is_shut_down {
             let shut_down = Pin::new(&mut self.stream).poll_shutdown(context);

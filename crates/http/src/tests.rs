@@ -1,4 +1,4 @@
-//! Tests over a socket of what `compat-tests/admin` cannot reach on loopback or through a command.
+//! Socket-level tests of behavior that `compat-tests/admin` cannot trigger on loopback or through a command.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::guard::Guard;
 use crate::listener::Port;
 use crate::{Options, Reply, Request, Response, connection};
 
-/// The response of a port for the network that puts a body of up to 8 bytes into a header.
+/// Sends one request to a server configured as a non-loopback port, whose handler echoes a body of up to 8 bytes in a header.
 async fn exchange(allowed_hosts: &[&str], headers: &str, body: &str) -> String {
     let handler = |mut request: Request| -> Reply {
         Box::pin(async move {

@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use crate::{Handler, Options, listener};
 
-/// Calls of [`blocking`] that run at a time.
+/// The maximum number of concurrent [`blocking`] calls.
 const BLOCKING_MAX: usize = 4;
 
 /// A thread for any number of ports. Dropping it closes them and their connections.
@@ -21,7 +21,7 @@ impl HttpThread {
     /// Starts the thread.
     ///
     /// # Errors
-    /// As the system reports them.
+    /// When the runtime or the thread cannot be created.
     pub fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().thread_name("http-work").enable_all().build()?;
         let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
@@ -44,7 +44,7 @@ impl HttpThread {
     /// Serves a port.
     ///
     /// # Errors
-    /// As the system reports them.
+    /// When the listener cannot be registered with the runtime.
     pub fn serve(&self, port: std::net::TcpListener, options: Options, handler: Arc<dyn Handler>) -> io::Result<()> {
         let _entered = self.runtime.enter();
         port.set_nonblocking(true)?;
@@ -53,7 +53,7 @@ impl HttpThread {
     }
 }
 
-/// Does work on another thread. Work that has not begun is dropped with its caller, so clients that leave build up no queue.
+/// Runs `work` on another thread. Dropping the future cancels work that is still waiting, so disconnected clients leave no backlog.
 ///
 /// # Panics
 /// When the work panics.

@@ -12,17 +12,17 @@ use crate::socket::Stream;
 /// First byte of a TLS connection: the type of a handshake record. No method of HTTP begins with it.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// TLS of a port.
+/// The TLS configuration and callbacks of a port.
 pub trait Https: Send + Sync {
     /// The configuration for the next connection.
     fn config(&self) -> Arc<ServerConfig>;
-    /// Whether a connection without TLS is served. Called once for each.
+    /// Whether to serve a plaintext connection. Called once per plaintext connection.
     fn admit_plain(&self) -> bool;
-    /// A handshake has failed.
+    /// Called when a handshake fails.
     fn handshake_failed(&self);
 }
 
-/// The plain text of a connection and, if it has TLS, the client's verified chain.
+/// The decrypted stream and, for a TLS connection, the client's verified certificate chain.
 pub(crate) type Accepted = (Box<dyn Stream>, Option<Arc<[Vec<u8>]>>);
 
 pub(crate) async fn accept(https: &dyn Https, socket: TcpStream) -> io::Result<Accepted> {
