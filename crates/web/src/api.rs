@@ -7,10 +7,10 @@ use crate::pool::Pool;
 use crate::session::Session;
 use crate::{Caller, Error, Pending, json};
 
-/// Size of a JSON body, as a multiple of the largest request: base64 and escapes make a value longer.
+/// The size limit for a JSON body, as a multiple of `jute.maxbuffer`. It allows for the overhead of base64 and escapes.
 const JSON_GROWTH: usize = 2;
 
-/// The requests for znodes.
+/// The HTTP API for znodes.
 #[derive(Default)]
 pub struct Api {
     pool: Pool,
@@ -36,7 +36,7 @@ enum Route {
     Details,
 }
 
-/// A future that borrows. Boxed, its code is compiled with this crate and not with the server.
+/// A future that borrows its arguments. It is boxed so that its code is compiled in this crate instead of the server crate.
 type Borrowing<'a, T> = std::pin::Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
 impl Api {
@@ -45,7 +45,7 @@ impl Api {
         Box::pin(self.route(caller, request))
     }
 
-    /// Runs `work` if the server would answer a read of the caller now.
+    /// Runs `work` only if the server would currently serve a read for this caller.
     pub fn if_served<'a>(&'a self, caller: &'a dyn Caller, work: Pending<serde_json::Value>) -> Borrowing<'a, Response> {
         Box::pin(async move {
             let mut session = self.pool.take(caller).await?;
@@ -95,7 +95,7 @@ impl Api {
             }
             Err(refusal) => return Ok(refusal),
         };
-        // Like a client, a script must ask for data that may be out of date. The page shows a warning.
+        // Like a ZooKeeper client, a script must opt in to possibly stale reads. The web page shows a warning instead.
         let accepts_read_only = is_page || request.method != Method::Get || parameters.flag("stale")?;
         let mut session = self.pool.take(caller).await?;
         let result = if session.is_read_only && !accepts_read_only {

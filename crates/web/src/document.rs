@@ -28,7 +28,7 @@ static HTML: LazyLock<String> = LazyLock::new(|| {
     MARKUP.replace("<!-- style -->", &style).replace("<!-- script -->", &script)
 });
 
-/// Only this script and this style apply. With Trusted Types and no policy for them, the script cannot turn any text into markup.
+/// Allows only the embedded script and style. Trusted Types are required but no policy is allowed, so the script cannot inject markup.
 static POLICY: LazyLock<String> = LazyLock::new(|| {
     // Browsers normalize line ends before they hash, and a checkout may have CRLF.
     let hash = |text: &str| STANDARD.encode(Sha256::digest(text.replace("\r\n", "\n")));

@@ -5,7 +5,7 @@ use paddock_proto::error_code::ErrorCode;
 use paddock_proto::ids::Zxid;
 use serde_json::json;
 
-/// Characters of the caller's text that a message repeats.
+/// The maximum number of characters of the caller's input that a message quotes.
 const QUOTED_CHARS_MAX: usize = 200;
 
 /// Failure of a request.
@@ -16,7 +16,7 @@ pub struct Error {
     message: String,
     /// Position of the operation that failed in a multi.
     pub(crate) index: Option<usize>,
-    /// The state in which a znode was missing.
+    /// The zxid at which the znode was found to be missing.
     pub(crate) zxid: Option<Zxid>,
 }
 
@@ -44,7 +44,7 @@ impl Error {
         Self::new(504, "CONNECTION_LOSS", message)
     }
 
-    /// The server's refusal of a request for `path`.
+    /// Converts the server's error code for a request on `path`.
     #[must_use]
     pub fn refused(code: ErrorCode, path: &str) -> Self {
         let (status, reason) = match code {

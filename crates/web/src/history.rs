@@ -41,15 +41,15 @@ pub struct Reading {
     pub uptime_ms: i64,
     /// Reads of this server's clients.
     pub reads: Total,
-    /// Their writes.
+    /// Writes of this server's clients.
     pub writes: Total,
     /// Syncs of the transaction log.
     pub fsyncs: Total,
     /// The 99th percentile of the latency of reads since the reading before.
     pub read_p99_ms: Option<i64>,
-    /// The same for writes.
+    /// The 99th percentile of write latency since the previous reading.
     pub write_p99_ms: Option<i64>,
-    /// The last txn, on a member that is in step with a leader.
+    /// The last zxid, if this member is synchronized with a leader.
     pub zxid: Option<Zxid>,
     /// Open connections.
     pub connections: u64,
@@ -85,7 +85,7 @@ impl History {
 fn sample(before: &Reading, now: &Reading) -> Value {
     let rate = |total: Total| rounded(total.count as f64 * 1000.0 / (now.uptime_ms - before.uptime_ms).max(1) as f64);
     let (reads, writes) = (now.reads.since(before.reads), now.writes.since(before.writes));
-    // Each epoch counts its txns from 0. Those at the end of the epoch before are not known.
+    // The zxid counter restarts in each epoch, so txns at the end of the previous epoch cannot be counted.
     let txns = before.zxid.zip(now.zxid).map(|(before, now)| {
         let counted = if before.epoch() == now.epoch() { before.counter() } else { 0 };
         Total { count: now.counter().saturating_sub(counted).into(), sum_ms: 0 }

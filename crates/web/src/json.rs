@@ -12,14 +12,14 @@ use crate::Error;
 use crate::error::quoted;
 use crate::parameters::Parameters;
 
-/// Values in one body. Parsed, each takes up to a hundred times the bytes of its text.
+/// The maximum number of JSON values in a body, because a parsed value can use a hundred times as much memory as its text.
 const VALUES_MAX: usize = 50_000;
 
 pub(crate) fn hex(number: i64) -> String {
     format!("{number:#x}")
 }
 
-/// An object, with the zxid of the state that it describes.
+/// Builds a JSON response, and adds `zxid` to both the body and the headers.
 pub(crate) fn response(status: u16, mut body: Value, zxid: Zxid) -> Response {
     body["zxid"] = hex(zxid.0).into();
     Response::json(status, &body).with_header("X-Zxid", hex(zxid.0))
@@ -75,7 +75,7 @@ pub(crate) fn parse_data(object: &Parameters) -> Result<Option<Vec<u8>>, Error> 
     match (object.0.get("data"), object.text("base64")?) {
         (Some(Value::Null), None) => Ok(None),
         (Some(_), None) => Ok(object.text("data")?.map(Vec::from)),
-        // The `base64` command breaks lines.
+        // Ignore newlines, because the `base64` command wraps its output.
         (None, Some(text)) => match STANDARD.decode(text.replace(['\r', '\n'], "")) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) => Err(Error::bad_request(&format!("base64 cannot be decoded: {error}"))),
@@ -90,7 +90,7 @@ pub(crate) fn parse_acl(list: &Value) -> Result<Vec<Acl<'static>>, Error> {
         let (scheme, rest) = text.split_once(':')?;
         let (id, letters) = rest.rsplit_once(':')?;
         let perms = letters.parse().ok().or_else(|| parse_perms(letters).ok())?;
-        // In a query a plus sign stands for a space, which the hash of a password cannot contain.
+        // Query decoding turns `+` into a space. A base64 hash cannot contain spaces, so restore the `+`.
         let id = match id.split_once(':') {
             Some((user, hash)) if scheme == "digest" => format!("{user}:{}", hash.replace(' ', "+")),
             _ => id.to_owned(),

@@ -1,7 +1,7 @@
 //! The web page of a server, and znodes over HTTP (docs/operating/web-page.md, docs/reference/http-data.md).
 //!
-//! A request for a znode becomes a request of the client protocol, on a connection with the address and the identities of the HTTP caller.
-//! So it passes the same checks as that of any client, and this crate decides nothing about permissions.
+//! Each HTTP request for a znode is translated to the client protocol, on a connection that has the HTTP caller's address and identities.
+//! It therefore passes the same checks as any client request, and this crate makes no authorization decisions.
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
@@ -39,13 +39,13 @@ pub trait Caller: Send + Sync {
     /// Opens a client connection with its address and identities. The socket does not block.
     ///
     /// # Errors
-    /// When the server takes no more connections.
+    /// When the server does not accept another connection.
     fn connect(&self) -> Result<UnixStream, Error>;
 
     /// Offers the children of a znode to `selection`, if the caller may read it. The client protocol can only list all children at once.
     fn children(&self, path: &str, selection: Selection) -> Pending<Selection>;
 
-    /// The permission bits that it has on a znode, to show which actions are possible.
+    /// The caller's permission bits on a znode, which the page uses to show the available actions.
     fn permissions(&self, path: &str) -> Pending<i32>;
 
     /// Largest request of a client, `jute.maxbuffer`.

@@ -14,7 +14,7 @@ use crate::parameters::Parameters;
 use crate::session::Session;
 use crate::{Error, json};
 
-/// Longest TTL, ms: it has 40 bits in the owner of a znode.
+/// The maximum TTL, which is stored in 40 bits of a znode's `ephemeralOwner`.
 const TTL_MS_MAX: i64 = (1 << 40) - 1;
 
 pub(crate) struct Operation {
@@ -79,7 +79,7 @@ impl Operation {
             }
             Some(name @ ("delete" | "check")) => {
                 object.only(&["op", "path", "version"])?;
-                // Both have the same record.
+                // Check and delete requests have the same encoding.
                 let op = if name == "check" { OpCode::CHECK } else { OpCode::DELETE };
                 Ok(Self { op, ..Self::delete(path, object.version()?)? })
             }

@@ -11,7 +11,7 @@ use crate::error::quoted;
 pub(crate) struct Parameters(pub(crate) Map<String, Value>);
 
 impl Parameters {
-    /// Only `acl` may be repeated.
+    /// Collects the query parameters. Only `acl` may be repeated.
     pub(crate) fn of_query(pairs: &[(String, String)]) -> Result<Self, Error> {
         let (mut all, mut acl) = (Map::new(), Vec::new());
         for (name, value) in pairs {
@@ -54,7 +54,7 @@ impl Parameters {
         self.0.get(name).map(|value| value.as_str().ok_or_else(|| self.invalid(name, "a string"))).transpose()
     }
 
-    /// A name without a value is true.
+    /// Reads a boolean parameter. A parameter without a value is true.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, Error> {
         let Some(value) = self.0.get(name) else { return Ok(false) };
         match value.as_str().map(str::to_ascii_lowercase).as_deref() {
@@ -64,7 +64,7 @@ impl Parameters {
         }
     }
 
-    /// Decimal, or hexadecimal behind `0x`.
+    /// Reads a number in `range`, in decimal or with the hexadecimal prefix `0x`.
     pub(crate) fn number(&self, name: &str, range: RangeInclusive<i64>) -> Result<Option<i64>, Error> {
         let Some(value) = self.0.get(name) else { return Ok(None) };
         let parse = |text: &str| text.strip_prefix("0x").map_or_else(|| text.parse(), |digits| i64::from_str_radix(digits, 16)).ok();

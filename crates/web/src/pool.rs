@@ -9,9 +9,9 @@ use tokio::task::AbortHandle;
 use crate::session::Session;
 use crate::{Caller, Error};
 
-/// Idle sessions in total.
+/// The maximum total number of idle sessions.
 const IDLE_MAX: usize = 64;
-/// Idle sessions of one address. They count towards its `maxClientCnxns`.
+/// The maximum number of idle sessions per address, because they count toward `maxClientCnxns`.
 const IDLE_PER_ADDRESS_MAX: usize = 4;
 
 struct Idle {
@@ -45,7 +45,7 @@ impl Pool {
         Some(idle.session)
     }
 
-    /// Keeps a session that has had the reply to its last request, and has no watch.
+    /// Returns a session to the pool. The session must have no outstanding request and no watch.
     pub(crate) fn put(&self, caller: &dyn Caller, session: Session) {
         if !session.is_reusable() {
             return;

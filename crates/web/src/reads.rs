@@ -18,11 +18,11 @@ use crate::{Error, Selection, json};
 
 const WAIT_SECONDS_DEFAULT: i64 = 60;
 const WAIT_SECONDS_MAX: i64 = 600;
-/// Waiting requests: half of the connections of the port, so that probes and scrapes find room.
+/// Limits long polls to half of the port's connections, so that probes and scrapes can still connect.
 const WAITS_MAX: usize = 256;
-/// Missing ancestors that a wait looks at.
+/// The maximum number of ancestors that a long poll examines for a missing znode.
 const ANCESTORS_MAX: usize = 32;
-/// Names in one response.
+/// The maximum number of child names in one response.
 const CHILDREN_MAX: i64 = 10_000;
 /// `AddWatchMode.PERSISTENT`: it fires for the znode and its list of children, and can be set on a missing znode.
 const PERSISTENT_WATCH: i32 = 0;
@@ -49,7 +49,7 @@ impl Call<'_> {
         let mut needs_sync = self.parameters.flag("sync")?;
         if let Some(zxid) = self.parameters.number("wait", 0..=i64::MAX)? {
             self.wait(zxid, of_children, Instant::now() + Duration::from_secs(seconds.unsigned_abs())).await?;
-            // The caller has seen a newer state on another member, and must not go back in time.
+            // Sync if the caller has seen a newer zxid on another member, so that it never reads an older state.
             needs_sync |= self.session.zxid.0 < zxid;
         }
         if needs_sync {
@@ -86,7 +86,7 @@ impl Call<'_> {
         let selection = Selection::new(contains.unwrap_or_default(), after.unwrap_or_default(), limit.unwrap_or(CHILDREN_MAX) as usize);
         let stat = self.session.stat(self.path).await?;
         let page = self.caller.children(self.path, selection).await?;
-        // A member closes its connections before it replaces its tree, which would have left gaps in the page.
+        // Check that the tree was not replaced during the listing, which would leave gaps. A member closes its connections before that.
         self.session.ping().await?;
         if !is_raw {
             let mut znode = json::znode(self.path, &stat);
@@ -94,7 +94,7 @@ impl Call<'_> {
             znode["children"] = page.names.into_keys().collect();
             return Ok(json::response(200, znode, self.session.zxid));
         }
-        // Lines cannot say that the list is incomplete.
+        // The raw format has no way to indicate that the list is incomplete.
         if page.has_more() && limit.is_none() {
             return Err(Error::bad_request(&format!("{} names do not fit into one response; page with limit and after", page.count)));
         }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-/// Bytes of the names on one page. A single name may be longer.
+/// The size limit for the names on one page. A single name may exceed it.
 const BYTES_MAX: usize = 1 << 20;
 
-/// The first names behind `after`.
+/// A page of the alphabetically first names that sort after `after`.
 #[derive(Debug, Default)]
 pub struct Selection {
     contains: String,
@@ -38,7 +38,7 @@ impl Selection {
         self.offer_with(name, || Some(child_count));
     }
 
-    /// The same with a number that is found only for a name that is kept. It is `None` for a znode that the caller may not read.
+    /// Like `offer`, but calls `child_count` only if the name is inserted. It returns `None` for a znode that the caller may not read.
     pub fn offer_with(&mut self, name: &str, child_count: impl FnOnce() -> Option<u32>) {
         self.count += 1;
         if name <= self.after.as_str() || self.ceiling.as_deref().is_some_and(|ceiling| name >= ceiling) {
@@ -57,7 +57,7 @@ impl Selection {
         self.ceiling.is_some()
     }
 
-    /// The page as the web page takes it.
+    /// The selection in the JSON format that the web page expects.
     #[must_use]
     pub fn to_json(&self) -> serde_json::Value {
         serde_json::json!({"rows": self.names.iter().collect::<Vec<_>>(), "count": self.count, "more": self.has_more()})

@@ -77,7 +77,7 @@ impl Session {
         Some(())
     }
 
-    /// The next frame. Nothing is lost if the future is dropped.
+    /// Receives the next frame. This method is cancellation safe.
     async fn receive(&mut self) -> Option<Vec<u8>> {
         loop {
             if let Some(frame) = frames::cut_up_to(&self.input, usize::MAX).ok()? {
@@ -105,12 +105,12 @@ impl Session {
         }
     }
 
-    /// Sends a request and returns the body of its reply. `path` is for the message of a refusal.
+    /// Sends a request, and returns the body of its reply. `path` is used only in error messages.
     pub(crate) async fn call(&mut self, op: OpCode, path: &str, body: &[u8]) -> Result<Vec<u8>, Error> {
         self.xid = self.xid % i32::MAX + 1;
         let mut request = Vec::new();
         frames::encode_request(&mut request, if op == OpCode::PING { PING_XID } else { self.xid }, op, |out| out.extend_from_slice(body));
-        // The server would close the connection without a reason.
+        // Check the size here, because the server would close the connection without an explanation.
         let (bytes, limit) = (request.len() - 4, self.frame_bytes_max);
         if bytes > limit {
             return Err(Error::new(413, "TOO_LARGE", &format!("the request has {bytes} bytes with its paths; jute.maxbuffer is {limit}")));
@@ -125,7 +125,7 @@ impl Session {
         if code == ErrorCode::OK { Ok(reply) } else { Err(Error::refused(code, path)) }
     }
 
-    /// A read whose request is a path and no watch.
+    /// Sends a read request that consists of a path and an unset watch flag.
     pub(crate) async fn read(&mut self, op: OpCode, path: &str) -> Result<Vec<u8>, Error> {
         self.call(op, path, &ExistsRequest { path: Some(path.into()), watch: false }.to_vec()).await
     }
@@ -134,7 +134,7 @@ impl Session {
         Ok(Stat::decode(&mut Reader::new(&self.read(OpCode::EXISTS, path).await?))?)
     }
 
-    /// Keeps `zxid`: a ping reads nothing.
+    /// Sends a ping. `zxid` stays unchanged, because it must describe the state that was last read.
     pub(crate) async fn ping(&mut self) -> Result<(), Error> {
         let zxid = self.zxid;
         self.call(OpCode::PING, "/", &[]).await?;

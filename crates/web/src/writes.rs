@@ -13,16 +13,16 @@ use crate::operation::{self, Operation, check_path};
 use crate::parameters::Parameters;
 use crate::{Error, Selection, json};
 
-/// Znodes that one recursive delete removes.
+/// The maximum number of descendants that one recursive delete removes.
 const SUBTREE_ZNODES_MAX: usize = 10_000;
-/// Depth of a path whose parents are created: each is a txn.
+/// The maximum number of parents that one request creates, because each needs its own txn.
 const PARENTS_MAX: usize = 100;
 
 /// Status and body of the response.
 type Written = Result<(u16, Value), Error>;
 
 impl Call<'_> {
-    /// The body as it is, or with `json` the value in an object like the one that GET returns.
+    /// Returns the raw body or, with the `json` parameter, the value from an object in the format that GET returns.
     fn value(&self, body: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         if !self.parameters.flag("json")? {
             return Ok(Some(body.to_vec()));
@@ -47,7 +47,7 @@ impl Call<'_> {
         let data = self.value(body)?;
         let set = Operation::set(self.path, data.as_deref(), self.parameters.version()?)?;
         let may_create = !self.parameters.0.contains_key("version");
-        // A set that fails would be a txn, and a failure in the audit log.
+        // Check for existence first, because a failed set would cost a txn and appear as a failure in the audit log.
         if !(may_create && self.is_missing(self.path).await?) {
             match set.execute(self.session).await {
                 Err(error) if error.is(ErrorCode::NO_NODE) && may_create => {}
@@ -75,7 +75,7 @@ impl Call<'_> {
         Ok((201, create.execute(self.session).await?))
     }
 
-    /// They get the ACL of the new znode: below an open parent anybody could replace it.
+    /// Creates the missing parents with the new znode's ACL, because an open parent would let anyone replace the znode.
     async fn create_parents(&mut self) -> Result<(), Error> {
         let ends: Vec<usize> = self.path.match_indices('/').skip(1).map(|(end, _)| end).collect();
         if ends.len() > PARENTS_MAX {
@@ -107,7 +107,7 @@ impl Call<'_> {
         Ok((200, json!({"path": self.path, "deleted": all.len()})))
     }
 
-    /// The paths below the znode, each behind its parent.
+    /// Lists the paths of all descendants, with parents before their children.
     async fn descendants(&mut self) -> Result<Vec<String>, Error> {
         self.session.stat(self.path).await?;
         let (mut found, mut bytes, mut parents) = (Vec::new(), 0, vec![self.path.to_owned()]);
