@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 static LOAD_FAILURE: OnceLock<String> = OnceLock::new();
 
-/// Records what the system said when it could not load the RocksDB that is installed.
+/// Records the system's error message from a failed attempt to load the installed RocksDB library.
 pub fn set_load_failure(cause: String) {
     LOAD_FAILURE.get_or_init(|| cause);
 }

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-/// What the caller does with the folder.
+/// The mode in which an engine's directory is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Makes an empty store, and the folder if it is missing. Fails if there is a store.
+    /// Creates an empty store, and its directory if necessary. Fails if a store already exists.
     Create,
-    /// Reads and writes an existing store. One engine at a time can.
+    /// Opens an existing store for reading and writing. Only one engine at a time may do so.
     Write,
-    /// Reads what is durable. Changes no file and takes no lock.
+    /// Reads the durable state, without changing any file or taking a lock.
     Read,
 }
 
-/// Why an engine does not open, or cannot go on.
+/// An error that prevents an engine from opening or from continuing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
     /// The program has no RocksDB, or the system cannot load it.
@@ -33,5 +33,5 @@ pub enum EngineError {
     Io(String),
 }
 
-/// Ends the process when an open engine fails. It runs on the thread that met the failure, which panics if it returns.
+/// A callback that exits the process when an open engine fails. It runs on the failing thread, which panics if the callback returns.
 pub type OnFailure = Arc<dyn Fn(&EngineError) + Send + Sync>;

@@ -1,6 +1,6 @@
 //! A batch of changes that an engine applies atomically.
 
-/// Where a change lies in the buffer.
+/// The offsets of one change in the buffer.
 #[derive(Clone, Copy)]
 struct Place {
     key: usize,
@@ -9,7 +9,7 @@ struct Place {
     end: Option<usize>,
 }
 
-/// Puts and deletions in one buffer. Of several for one key the last counts.
+/// Puts and deletions in one buffer. If a key is changed several times, the last change wins.
 #[derive(Clone, Default)]
 pub struct Batch {
     bytes: Vec<u8>,
@@ -38,7 +38,7 @@ impl Batch {
         self.places.push(Place { key: start, value: self.bytes.len(), end: None });
     }
 
-    /// Sorts by key, and keeps the last change of each. An engine inserts neighbours faster.
+    /// Sorts by key, and keeps only the last change of each key. An engine inserts adjacent keys faster.
     pub fn sort(&mut self) {
         let key = |place: &Place| &self.bytes[place.key..place.value];
         self.places.sort_by(|one, other| key(one).cmp(key(other)).then(other.key.cmp(&one.key)));

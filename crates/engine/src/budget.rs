@@ -5,7 +5,7 @@ const MIB: u64 = 1 << 20;
 /// Bytes for each use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
-    /// Znodes above the engine.
+    /// The znode cache in front of the engine.
     pub znode_cache: usize,
     /// Blocks of the engine's files, with indexes and filters.
     pub block_cache: usize,

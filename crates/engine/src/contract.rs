@@ -56,7 +56,7 @@ fn check_reads(engine: &dyn Engine, keys: &Keys, random: &mut fastrand::Rng) {
     assert!(scan(&*engine.view(), &from, &to, 20).iter().eq(keys.iter().filter(|(key, _)| (&from..&to).contains(key)).take(20)));
 }
 
-/// Compares an engine with a map. `restart` opens an empty engine at first, and then what a crash has left of the last one.
+/// Tests an engine against a reference map. `restart` first opens an empty engine, and later reopens it as after a crash.
 pub(crate) fn check(restart: &mut dyn FnMut() -> Arc<dyn Engine>) {
     let random = &mut fastrand::Rng::with_seed(1);
     let mut since_flush = vec![Keys::new()];
@@ -79,7 +79,7 @@ pub(crate) fn check(restart: &mut dyn FnMut() -> Arc<dyn Engine>) {
             since_flush.push(keys.clone());
             check_reads(&*engine, &keys, random);
         }
-        // What is called durable is what a crash leaves at least.
+        // A crash must not roll back further than the values that `get_durable` reports.
         for key in keys.keys() {
             let durable = engine.get_durable(key);
             since_flush.drain(..since_flush.iter().position(|keys| keys.get(key) == durable.as_ref()).expect("a value since the flush"));

@@ -6,12 +6,14 @@ use crate::Batch;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NeedsDisk;
 
-/// Receives a key and its value, and returns whether it wants the next.
+/// A scan callback that receives a key and its value, and returns whether to continue.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> bool;
 
-/// Keys in the order of their bytes. After a crash it holds the batches up to one of them, each whole, and at least those that were flushed.
+/// A key-value store, ordered by key bytes. After a crash it contains a prefix of the written batches. Each batch is atomic, and the prefix
+/// includes all flushed batches.
 ///
-/// No call returns an error: damage and a failing disk end in [`Engine::fail`], since no request can be answered rightly then.
+/// Storage errors are not returned. Corruption and disk failures stop the server as [`Engine::fail`] does, because requests could no longer
+/// be answered correctly.
 pub trait Engine: Send + Sync {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> Option<Vec<u8>>;
@@ -25,36 +27,36 @@ pub trait Engine: Send + Sync {
     /// The values of sorted keys, in their order.
     fn get_many(&self, keys: &[&[u8]]) -> Vec<Option<Vec<u8>>>;
 
-    /// The value that a key has at least after a crash.
+    /// The durable value of a key. A crash leaves this value or a newer one.
     fn get_durable(&self, key: &[u8]) -> Option<Vec<u8>>;
 
     /// Writes a batch, unless that would mean waiting for a flush or a compaction. Returns whether it is written.
     fn try_write(&self, batch: &Batch) -> bool;
 
-    /// Writes a batch, and waits for room if it must.
+    /// Writes a batch, and waits for a flush or a compaction if necessary.
     fn write(&self, batch: &Batch);
 
     /// Returns when all that was written is durable.
     fn flush(&self);
 
-    /// The keys as they are now. The view keeps the engine open.
+    /// Takes a snapshot of the current state. The view keeps the engine open.
     fn view(&self) -> Box<dyn EngineView>;
 
     /// Stops the server, because the engine's files or their content are damaged.
     fn fail(&self, reason: &str) -> !;
 
-    /// Whether it takes batches: it was not opened for reading only.
+    /// Whether the engine accepts writes, which it does unless it was opened read-only.
     fn is_writable(&self) -> bool {
         true
     }
 
-    /// Stops the server if a flush or a compaction has failed. A write finds that too; an idle server has to ask.
+    /// Stops the server if a background flush or compaction has failed. Writes also detect this, but an idle server must call it.
     fn check(&self) {}
 
     /// Removes the engine's folder once the engine and its views are dropped.
     fn discard(&self) {}
 
-    /// Numbers for operators.
+    /// Returns the engine's metrics.
     fn figures(&self) -> EngineFigures {
         EngineFigures::default()
     }
@@ -75,11 +77,11 @@ pub struct EngineFigures {
     pub refused_writes: u64,
 }
 
-/// The keys of one moment, whatever is written later.
+/// A snapshot that later writes do not affect.
 pub trait EngineView: Send + Sync {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> Option<Vec<u8>>;
 
-    /// Visits the keys from `from` on and before `to`, in order. `visit` may call the engine and this view.
+    /// Visits the keys in `from..to` in order. `visit` may call the engine and this view.
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>);
 }

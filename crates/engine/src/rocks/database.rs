@@ -11,22 +11,22 @@ use super::reclaim::Reclaimer;
 use super::{manifest, options};
 use crate::{Access, Budget, EngineError, OnFailure};
 
-/// A running server may remove a file between the reading of the manifest and the opening of that file.
+/// A read-only open is retried, because a running server may delete a file after the reader has found it in the manifest.
 const READ_ATTEMPTS: usize = 5;
 
 /// Shared by an engine and its views.
 pub(super) struct Database {
     pub db: DB,
-    /// Behind `db`, which has to be closed first.
+    /// Declared after `db`, so that the database is closed before its directory is removed.
     discarded: Discarded,
-    /// Behind `discarded`, whose files it frees too. A reader has none.
+    /// Declared after `discarded`, so that it also frees the files of a removed directory. `None` for a read-only database.
     _reclaimer: Option<Reclaimer>,
-    /// The C interface gives the reason for a failed compaction only to the log.
+    /// The cause of a background failure. It is captured from the log, because RocksDB's C API does not report it otherwise.
     background_error: Arc<OnceLock<String>>,
     on_failure: OnFailure,
 }
 
-/// A folder that is removed with this value.
+/// A directory that is removed when this value is dropped.
 #[derive(Default)]
 struct Discarded(OnceLock<PathBuf>);
 
@@ -50,7 +50,7 @@ impl Database {
         let files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         options::limit_files(&mut options, files_max);
         if access == Access::Read && dir.read_dir().map_or(0, Iterator::count) as u64 <= files_max / 2 {
-            // With all files open, a reader keeps those that a running server's compaction removes.
+            // Keep all files open, so that they stay readable if a running server's compaction deletes them.
             options.set_max_open_files(-1);
         }
         options.create_if_missing(access == Access::Create);
@@ -89,9 +89,9 @@ impl Database {
         self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
 
-    /// RocksDB itself would wait for free space, and try again without end.
+    /// Fails the engine after a background error. RocksDB itself would wait for free space and retry forever.
     pub(super) fn check(&self) {
-        // The reason is logged a moment after the count has risen; the next check finds it then.
+        // RocksDB logs the reason shortly after it increments the count, so it may take until the next check to see both.
         if let Some(reason) = self.background_error.get().filter(|_| self.property(properties::BACKGROUND_ERRORS) > 0) {
             self.fail(&classify(reason));
         }
@@ -112,7 +112,7 @@ fn logger(background_error: Arc<OnceLock<String>>) -> InfoLogger {
     })
 }
 
-/// The C interface has errors as text only.
+/// Classifies an error by its text, which is all that RocksDB's C API provides.
 fn classify(text: &str) -> EngineError {
     if text.contains("While lock file") || text.contains("lock hold by current process") {
         EngineError::Locked

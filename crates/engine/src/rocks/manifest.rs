@@ -40,7 +40,8 @@ fn is_damaged(mut block: &[u8]) -> bool {
         let stored = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
         let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
         let mut sums = checksums(&block[HEADER_BYTES - 1..]);
-        // A record that was cut off matches at no shorter length.
+        // The record extends past the end of the data. If a prefix matches its checksum, the length is corrupt; otherwise the write was
+        // torn.
         let Some(rest) = block.get(HEADER_BYTES + length..) else { return sums.any(|sum| sum == stored) };
         if sums.nth(length) != Some(stored) {
             return true;

@@ -21,9 +21,9 @@ use self::pace::Backlog;
 use self::view::RocksView;
 use crate::{Access, Batch, Budget, Engine, EngineError, EngineFigures, EngineView, NeedsDisk, OnFailure};
 
-/// How long a reading of the backlog is used. Taking one needs RocksDB's mutex.
+/// How long a backlog measurement is cached, because measuring takes RocksDB's mutex.
 const BACKLOG_AGE_MAX: Duration = Duration::from_millis(20);
-/// Pauses add up to this before a batch is refused, since callers cannot wait for less.
+/// Batches are rejected only once the accumulated pause reaches this length, because callers cannot wait for shorter times.
 const PAUSE_MIN: Duration = Duration::from_millis(4);
 /// Keys that RocksDB looks up together. Each pins a block.
 const KEYS_AT_ONCE: usize = 32;
@@ -73,7 +73,8 @@ fn reading(tier: ReadTier) -> ReadOptions {
     options
 }
 
-/// A batch in the form of RocksDB's `db/write_batch.cc`, which is that of its log and so does not change. Saves a foreign call for each key.
+/// Encodes a batch in the format of RocksDB's `db/write_batch.cc`, which saves one FFI call per key. The format is stable, because
+/// RocksDB's write-ahead log also uses it.
 fn serialize(batch: &Batch) -> WriteBatch {
     let count = batch.iter().count();
     let mut bytes = Vec::with_capacity(12 + batch.bytes() + 7 * count);
@@ -114,7 +115,7 @@ impl Rocks {
         if pacing.backlog_expiry <= now {
             (pacing.backlog, pacing.backlog_expiry) = (self.backlog(), now + BACKLOG_AGE_MAX);
         }
-        // The setting is the thread's. By default each comparison of keys is counted.
+        // Disable RocksDB's performance counters, which by default count every key comparison. This setting is per thread.
         rocksdb::perf::set_perf_stats(rocksdb::PerfStatsLevel::Disable);
         match self.database.db.write_opt(serialize(batch), &self.without_waiting) {
             Err(error) if error.kind() == ErrorKind::Incomplete => return false,
@@ -124,8 +125,8 @@ impl Rocks {
         true
     }
 
-    /// One filter for a whole file answers fastest, but is read whole when it is not cached. Once the filters outgrow their part of the
-    /// cache, new files get filters in blocks. Writes a file, so it must not run in [`Engine::try_write`].
+    /// Switches new files to partitioned filters once the filters outgrow their share of the cache. A single filter per file is fastest,
+    /// but must be read in full on a cache miss. This function writes a file, so it must not run in [`Engine::try_write`].
     fn fit_filters(&self) {
         let filter_bytes = self.database.property(properties::ESTIMATE_NUM_KEYS) * u64::from(options::FILTER_BITS_PER_KEY) / 8;
         if filter_bytes > self.budget.block_cache as u64 / 3 && !self.has_partitioned_filters.swap(true, Relaxed) {
@@ -168,7 +169,7 @@ impl Engine for Rocks {
 
     fn write(&self, batch: &Batch) {
         self.fit_filters();
-        // Waiting inside RocksDB would not end on a full disk.
+        // Wait here instead of inside RocksDB, which would block forever on a full disk.
         while !self.write_if_room(batch) {
             std::thread::sleep(PAUSE_MIN);
         }

@@ -18,8 +18,8 @@ pub(super) const FILTER_BITS_PER_KEY: u32 = 10;
 
 /// Options without a setter in the crate.
 const NAMED: [&str; 7] = [
-    // A table is read back before it replaces its sources, and an entry of a write buffer has a checksum: faults of the memory would
-    // otherwise get into tables whose own checksums are right.
+    // Verify each new table before it replaces its inputs, and checksum write buffer entries. Otherwise memory corruption could end up in
+    // tables with valid checksums.
     "paranoid_file_checks=true",
     "memtable_protection_bytes_per_key=2",
     // A failed flush stops the server.
@@ -28,11 +28,11 @@ const NAMED: [&str; 7] = [
     "strict_bytes_per_sync=true",
     "allow_fallocate=false",
     "avoid_flush_during_shutdown=true",
-    // The search for a key's place begins at the last key of the same kind and depth.
+    // Start each memtable insert at the position of the last key with the same kind and depth.
     "memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.2",
 ];
 
-/// Engines with the same budget share a cache, so that a received snapshot does not double it.
+/// Engines with the same budget share a cache, so that installing a received snapshot does not double the cache memory.
 pub(super) fn block_cache(bytes: usize) -> Cache {
     static CACHES: Mutex<Vec<(usize, Cache)>> = Mutex::new(Vec::new());
     let mut caches = CACHES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -50,7 +50,7 @@ pub(super) fn block_cache(bytes: usize) -> Cache {
 
 pub(super) fn for_budget(budget: Budget) -> Result<Options, rocksdb::Error> {
     let mut options = Options::default().get_options_from_string(NAMED.join(";"))?;
-    // Without its own log, RocksDB promises a prefix of the batches only with this.
+    // With the write-ahead log disabled, RocksDB needs this option to guarantee that a crash leaves a prefix of the batches.
     options.set_atomic_flush(true);
     options.set_avoid_unnecessary_blocking_io(true);
     options.set_bytes_per_sync(MIB as u64);
@@ -76,7 +76,7 @@ pub(super) fn for_budget(budget: Budget) -> Result<Options, rocksdb::Error> {
 pub(super) fn limit_files(options: &mut Options, limit: u64) {
     let share = descriptor_share(limit).min(1 << 20);
     options.set_max_open_files((share / 4) as i32);
-    // Each shard rounds its part up.
+    // Limit the number of shards, because each shard rounds up its share of the open file limit.
     options.set_table_cache_num_shard_bits((share / 256).clamp(1, 64).ilog2().cast_signed());
     let level_0_files = (share / 3).clamp(LEVEL_0_FILES_DUE + 2, LEVEL_0_FILES_MAX) as i32;
     options.set_level_zero_slowdown_writes_trigger(level_0_files);
@@ -93,10 +93,10 @@ fn set_compaction(options: &mut Options, buffer: usize) {
     options.set_compaction_readahead_size((buffer / 16).min(2 * MIB));
     options.set_soft_pending_compaction_bytes_limit(0);
     options.set_hard_pending_compaction_bytes_limit(0);
-    // The last level holds nine tenths of the bytes; the others are soon rewritten.
+    // Compress only the last level, which holds 90 % of the data. The other levels are soon rewritten.
     options.set_compression_type(DBCompressionType::None);
     options.set_bottommost_compression_type(DBCompressionType::Lz4);
-    // A drained queue leaves a run of deletions, which each scan of its children has to pass.
+    // Compact files with many tombstones. A drained queue leaves a long run of them, which every scan of its children must skip.
     options.add_compact_on_deletion_collector_factory(50_000, 45_000, 0.0);
 }
 
@@ -108,7 +108,7 @@ fn table(budget: Budget) -> BlockBasedOptions {
     table.set_block_size(8192);
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_index_block_restart_interval(8);
-    // On every level, since each create asks for an absent key.
+    // Use Bloom filters on every level, because each create looks up a key that does not exist.
     table.set_bloom_filter(FILTER_BITS_PER_KEY.into(), false);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);

@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-/// The rate at the first step of a backlog, bytes a second. Every two further steps halve it.
+/// The write rate at backlog step 1, in bytes per second. The rate halves with every two further steps.
 const FIRST_RATE: f64 = 64e6;
 const PAUSE_MAX: Duration = Duration::from_millis(40);
-/// Twice the number at which a compaction begins.
+/// The number of level 0 files allowed without pacing: twice the number that triggers a compaction.
 const LEVEL_0_FILES_FREE: u64 = 12;
 
-/// Work that RocksDB's threads have before them.
+/// The pending work of RocksDB's background threads.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Backlog {
     pub level_0_files: u64,
@@ -23,9 +23,9 @@ pub(super) struct Backlog {
 impl Backlog {
     pub(super) fn pause_after(&self, batch_bytes: usize) -> Duration {
         let of_files = self.level_0_files.saturating_sub(LEVEL_0_FILES_FREE);
-        // The last buffer is being filled.
+        // With two full buffers, writes are filling the last of the three.
         let of_buffers = if self.full_write_buffers >= 2 { 5 } else { 0 };
-        // The estimate counts a byte for each level that it will pass. Pacing begins at the size of the store.
+        // RocksDB's estimate counts each byte once per level that it will pass through, so pace only when it exceeds the store's size.
         let of_bytes = (8 * self.pending_compaction_bytes / self.disk_bytes.max(4 << 30)).saturating_sub(8);
         match of_files.max(of_buffers).max(of_bytes).min(20) {
             0 => Duration::ZERO,

@@ -1,8 +1,8 @@
 //! A thread that frees the space of removed table files a few at a time.
 //!
-//! RocksDB removes all inputs of a compaction at once. A file system that is mounted with `discard` passes their blocks on to the disk, and
-//! an fdatasync of the txn log waits behind that. The crate has no binding of RocksDB's `SstFileManager`, which could pace it. So this
-//! thread keeps the files open: their blocks are freed when it closes them, or when the process ends.
+//! RocksDB deletes all inputs of a compaction at once. A file system mounted with `discard` then sends their blocks to the disk for
+//! trimming, which delays the txn log's fdatasync. RocksDB's `SstFileManager` could pace the deletions, but the Rust crate has no binding
+//! for it. This thread therefore keeps the files open, so that their blocks are freed only when it closes them or the process exits.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::ffi::OsString;
@@ -13,16 +13,16 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 use std::{io, thread};
 
-/// Time between two looks at the folder. A file with a shorter life is freed by RocksDB.
+/// The interval between directory scans. A file that is created and deleted between two scans is freed without pacing.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
-/// Most bytes of a step that has more than one file.
+/// The size limit for the files freed in one step. A single file may exceed it.
 const STEP_BYTES: u64 = 32 << 20;
 /// Pause after a step.
 const REST: Duration = Duration::from_millis(100);
-/// Most bytes of removed files that wait for a later step.
+/// The maximum total size of deleted files that are waiting to be freed.
 const BACKLOG_BYTES_MAX: u64 = 1 << 30;
 
-/// The thread frees what is left, and ends, when this is dropped.
+/// When this is dropped, the thread frees the remaining files and exits.
 pub(super) struct Reclaimer(#[expect(dead_code, reason = "dropping it wakes the thread")] SyncSender<()>);
 
 impl Reclaimer {
@@ -50,10 +50,10 @@ impl Reclaimer {
 
 struct OpenTables {
     dir: PathBuf,
-    /// Only lower descriptors are kept.
+    /// A file is kept open only if its descriptor number is below this.
     descriptors_end: u64,
     present: HashMap<OsString, File>,
-    /// With their bytes, oldest first.
+    /// The deleted files and their sizes, oldest first.
     removed: VecDeque<(File, u64)>,
 }
 
@@ -62,7 +62,7 @@ impl OpenTables {
         Self { dir: dir.to_owned(), descriptors_end, present: HashMap::new(), removed: VecDeque::new() }
     }
 
-    /// Opens new files and notices removed ones. After an error, files are only freed without a rest.
+    /// Opens new files and detects deleted ones. Errors are ignored, because they only cause files to be freed without pacing.
     fn scan(&mut self) {
         let names = self.dir.read_dir().into_iter().flatten().map_while(Result::ok).map(|entry| entry.file_name());
         let names: HashSet<_> = names.filter(|name| name.as_encoded_bytes().ends_with(b".sst")).collect();
@@ -96,7 +96,7 @@ impl OpenTables {
 mod tests {
     use super::*;
 
-    /// Sparse files of these sizes are removed: how many are still open before each step.
+    /// Creates and deletes sparse files of these sizes, and returns how many are still open before each step.
     fn open_by_step(mebibytes: &[u64], descriptors_end: u64) -> Vec<usize> {
         let dir = tempfile::tempdir().unwrap();
         let mut tables = OpenTables::new(dir.path(), descriptors_end);

@@ -14,7 +14,7 @@ fn open(dir: &Path, access: Access) -> Result<Arc<dyn Engine>, EngineError> {
     crate::open(dir, access, Budget::split(0), Arc::new(|error| resume_unwind(Box::new(error.clone()))))
 }
 
-/// What the failure handler was given during `work`.
+/// Runs `work`, and returns any error that was passed to the failure handler.
 fn caught<T>(work: impl FnOnce() -> T) -> Result<T, EngineError> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|error| *error.downcast().expect("a failure of the engine"))
 }
@@ -96,7 +96,7 @@ fn a_flipped_bit_is_refused_or_harmless() {
     drop(engine);
     let mut refused = 0;
     for (path, bytes) in files(dir.path()) {
-        // Every bit of the small files.
+        // Flip every bit of a small file, and a sample of the bits of a larger one.
         for bit in (0..8 * bytes.len()).step_by(if bytes.len() < 800 { 1 } else { (bytes.len() / 64) | 1 }) {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
@@ -127,7 +127,7 @@ fn damage_that_a_compaction_finds_stops_an_idle_engine() {
     let (path, mut bytes) = file(dir.path(), ".sst");
     bytes[5] ^= 1;
     fs::write(path, bytes).unwrap();
-    // The check of a new table leaves its blocks in the cache. These replace them, so the compaction reads the disk.
+    // Verifying a new table leaves its blocks in the cache. Evict them with this write, so that the compaction reads from disk.
     engine.write(&batch(0..100, &[0; 100_000]));
     // The flush that starts the compaction may learn of its failure too.
     let _ = caught(|| engine.flush());
@@ -171,7 +171,7 @@ fn a_store_far_beyond_its_budget_never_denies_a_key() {
     assert!(from_disk > 100);
 }
 
-/// The table files in `dir` that this process has open, once for each descriptor. Linux appends a word to the name of a removed one.
+/// The table files in `dir` that this process has open, once per descriptor. Linux appends " (deleted)" to the name of a deleted file.
 fn open_tables(dir: &Path) -> Vec<PathBuf> {
     let targets = fs::read_dir("/proc/self/fd").unwrap().filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
     targets.filter(|target| target.starts_with(dir) && target.to_string_lossy().contains(".sst")).collect()

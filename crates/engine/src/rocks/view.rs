@@ -24,7 +24,7 @@ fn uncached() -> ReadOptions {
 
 impl EngineView for RocksView {
     fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        // Through the cache, or each call would read a filter again.
+        // Point lookups use the cache, because each would otherwise read a Bloom filter from disk.
         self.borrow_owner().or_fail(self.borrow_dependent().get(key))
     }
 
