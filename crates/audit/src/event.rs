@@ -8,15 +8,15 @@ use jiff::tz::TimeZone;
 use paddock_console::characters::{JsonEscape, is_unsafe};
 use paddock_proto::ids::{SessionId, Zxid};
 
-/// Longer values are cut: a hundred requests with huge paths would rotate all evidence away.
+/// Longer values are truncated. Otherwise a hundred requests with huge paths could rotate all earlier events out of the log.
 const VALUE_BYTES_MAX: usize = 4096;
-/// Each name is cut by itself, so that a long one cannot hide those behind it.
+/// Each user name is truncated separately, so that a long name cannot hide the following ones.
 const NAME_BYTES_MAX: usize = 256;
 
 /// Form of the lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
-    /// ZooKeeper's: local time, level, logger, and `key=value` between tabs.
+    /// ZooKeeper's format: local time, level, logger, and tab-separated `key=value` fields.
     #[default]
     Text,
     /// One object on each line.
@@ -26,12 +26,12 @@ pub enum Format {
 /// The field `result`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was done.
+    /// The operation succeeded.
     #[default]
     Success,
-    /// It was refused.
+    /// The operation failed or was rejected.
     Failure,
-    /// It was begun, and its end is not known.
+    /// The operation was started, and its result is unknown.
     Invoked,
 }
 
@@ -49,7 +49,7 @@ pub struct User<'a> {
 pub struct Event<'a> {
     /// The client's session.
     pub session: Option<SessionId>,
-    /// Who did it.
+    /// The identities of the client.
     pub users: &'a [User<'a>],
     /// The client's address.
     pub ip: Option<&'a str>,
@@ -57,7 +57,7 @@ pub struct Event<'a> {
     pub operation: &'a str,
     /// Keys and values between `operation` and `result`. Those without a value are left out.
     pub fields: &'a [(&'static str, Option<&'a str>)],
-    /// How it ended.
+    /// The result of the operation.
     pub outcome: Outcome,
     /// The txn of a write. In JSON only, since ZooKeeper's line has no such field.
     pub zxid: Option<Zxid>,
@@ -65,7 +65,7 @@ pub struct Event<'a> {
     pub error: Option<&'a str>,
 }
 
-/// As much of a value as a line shows.
+/// Truncates a value to the length that a log line shows.
 #[must_use]
 pub fn shortened(value: &str) -> Cow<'_, str> {
     cut(value, VALUE_BYTES_MAX)
@@ -84,7 +84,7 @@ fn escape(out: &mut String, value: &str, format: Format) -> fmt::Result {
     for (at, character) in value.char_indices() {
         let is_syntax = match format {
             Format::Json => matches!(character, '"' | '\\'),
-            // Other backslashes stay as ZooKeeper writes them, in the subjects of certificates for example.
+            // Escape only a backslash that looks like a Unicode escape. Others, as in certificate subjects, stay as ZooKeeper writes them.
             Format::Text => character == '\\' && value[at + 1..].starts_with('u'),
         };
         if is_syntax || is_unsafe(character) {
@@ -96,7 +96,8 @@ fn escape(out: &mut String, value: &str, format: Format) -> fmt::Result {
 }
 
 impl Format {
-    /// What stands before a key, between it and its value, and behind that. `result` ends a line, so a separator follows every other field.
+    /// The text before a key, between the key and its value, and after the value. Every field can end with a separator, because `result`
+    /// always follows.
     fn punctuation(self) -> [&'static str; 3] {
         match self {
             Self::Text => ["", "=", "\t"],
@@ -106,7 +107,7 @@ impl Format {
 }
 
 impl Event<'_> {
-    /// Appends the line, with its end.
+    /// Appends the event as one line, including the newline.
     pub(crate) fn append(&self, out: &mut String, format: Format, time: Timestamp, zone: &TimeZone) {
         let written = match format {
             Format::Text => self.write_text(out, time, zone),

@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// Lines of setAcl hold hashes of passwords.
+/// The file is not world-readable, because setAcl lines contain password hashes.
 const MODE: u32 = 0o640;
 
 /// Where lines go.
@@ -44,7 +44,7 @@ impl LogFile {
         Ok(Self { destination, file, is_torn })
     }
 
-    /// Writes lines, and takes those that are written whole from the front of `lines`.
+    /// Writes `lines`, and advances the slice past each line that was written completely.
     pub(crate) fn write(&mut self, lines: &mut &[u8]) -> io::Result<()> {
         while !lines.is_empty() {
             let bytes = self.make_room(lines)?;
@@ -66,12 +66,13 @@ impl LogFile {
         if self.file.metadata()?.is_file() { self.file.sync_data() } else { Ok(()) }
     }
 
-    /// Removes the beginning of a line from the end of the file. Standard output may have other writers.
+    /// Truncates a partial line from the end of the file, and returns whether that worked. Standard output is never truncated, because it
+    /// may have other writers.
     fn take_back(&self, bytes: u64) -> bool {
         self.destination.path.is_some() && self.file.metadata().and_then(|own| self.file.set_len(own.len().saturating_sub(bytes))).is_ok()
     }
 
-    /// Follows a file that another program has moved, and rotates a full one. Returns how many bytes of `lines` go into the file now.
+    /// Reopens the file if another program has moved it, and rotates it if it is full. Returns how many bytes of `lines` to write now.
     fn make_room(&mut self, lines: &[u8]) -> io::Result<usize> {
         let Some(path) = self.destination.path.clone() else { return Ok(lines.len()) };
         let own = self.file.metadata()?;
@@ -96,18 +97,18 @@ impl LogFile {
 
 fn open_path(path: &Path) -> io::Result<File> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    // Opened for reading too, a named pipe does not wait for its reader.
+    // Also open for reading, so that opening a named pipe does not block until it has a reader.
     File::options().read(true).append(true).create(true).mode(MODE).open(path)
 }
 
-/// Backups move up to the first free number only, so a rotation that fails again and again deletes no more than one.
+/// Shifts the backups only up to the first unused number, so that a repeatedly failing rotation deletes at most one backup.
 fn rotate(path: &Path, backups: u32) -> io::Result<()> {
     let name = |number: u32| if number == 0 { path.to_owned() } else { path.with_added_extension(number.to_string()) };
     let free = (1..backups).find(|&number| !name(number).exists()).unwrap_or(backups);
     (0..free).rev().try_for_each(|number| fs::rename(name(number), name(number + 1)))
 }
 
-/// Bytes up to the last end of a line.
+/// The length of `bytes` up to and including the last newline.
 fn whole_lines(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1)
 }

@@ -12,7 +12,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::event::{Event, Format, Outcome};
 use crate::file::LogFile;
 
-/// Bytes of queued lines from which events are dropped. The thread holds as many again.
+/// The queue size at which events are dropped. The writer thread can hold the same amount again.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 /// Pause after a write, in which the next batch gathers without waking the thread.
 const GATHER: Duration = Duration::from_millis(5);
@@ -20,9 +20,9 @@ const GATHER: Duration = Duration::from_millis(5);
 const RETRY: Duration = Duration::from_millis(200);
 /// Time after which written lines are synced.
 const SYNC_DELAY: Duration = Duration::from_secs(1);
-/// Time between two messages about a fault that lasts.
+/// The minimum interval between log messages about a persistent failure.
 const REMINDER: Duration = Duration::from_secs(10);
-/// How long an ending process waits for its last lines.
+/// How long an exiting process waits for the remaining lines to be written.
 const LAST_LINES: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
@@ -31,10 +31,10 @@ struct Queue {
     format: Format,
     /// Looked up when the thread starts.
     zone: Option<TimeZone>,
-    /// Events dropped behind `lines`.
+    /// The number of events that were dropped after those in `lines`.
     dropped: u64,
     drops_reported: Option<Instant>,
-    /// The file to go on with, and the bytes of `lines` that are meant for the one before it.
+    /// The file to switch to, and how many bytes of `lines` still belong in the current file.
     next_file: Option<(LogFile, usize)>,
     /// A caller waits until all lines are durable.
     is_finishing: bool,
@@ -47,7 +47,7 @@ impl Queue {
         }
     }
 
-    /// Marks the place of the dropped events.
+    /// Appends an `eventsDropped` line if events were dropped.
     fn push_gap(&mut self) {
         if self.dropped > 0 {
             let count = mem::take(&mut self.dropped).to_string();
@@ -61,16 +61,16 @@ impl Queue {
     }
 }
 
-/// What the thread and the messages of a log call it.
+/// The names that a log uses for its thread and in error messages.
 #[derive(Clone, Copy)]
 pub struct Names {
-    /// The thread, in 15 bytes at most.
+    /// The thread name, at most 15 bytes long.
     pub thread: &'static str,
-    /// The log.
+    /// The name of the log.
     pub log: &'static str,
-    /// Its lines.
+    /// The name of the log's events, in the plural.
     pub events: &'static str,
-    /// What to do when it cannot be written.
+    /// The advice to give when the log cannot be written.
     pub remedy: &'static str,
 }
 
@@ -101,7 +101,7 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// A log of the same kind for other events.
+    /// Creates a log for events other than audit events, with different names in its messages.
     #[must_use]
     pub fn named(names: Names) -> Self {
         Self { shared: Arc::new(Shared { names, ..Shared::default() }), ..Self::default() }
@@ -215,7 +215,7 @@ impl Writer {
         }
     }
 
-    /// Ends the present file with `last`. Returns the bytes that it took: the rest goes to the next one.
+    /// Writes `last` to the current file, then switches to `file`. Returns the number of bytes written; the rest goes to the new file.
     fn switch_to(&mut self, file: LogFile, last: &[u8]) -> usize {
         let mut rest = last;
         if self.file.write(&mut rest).is_ok() {
@@ -225,7 +225,7 @@ impl Writer {
         last.len() - rest.len()
     }
 
-    /// Tries until all lines are written, to another file if a reload names one.
+    /// Retries until all lines are written. Switches to a new file if a reload provides one.
     fn write(&mut self, mut lines: &[u8]) {
         if lines.is_empty() {
             return;
