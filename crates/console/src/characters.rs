@@ -4,14 +4,14 @@
 use std::borrow::Cow;
 use std::fmt;
 
-/// Whether a character could end a line, steer a terminal, reorder the text around it, or hide in it.
+/// Whether a character could break a line, control a terminal, reorder the surrounding text, or be invisible.
 #[inline]
 #[must_use]
 pub fn is_unsafe(character: char) -> bool {
     character.is_control()
         || matches!(
             character,
-            // Marks, embeddings and isolates of direction; separators of lines and paragraphs.
+            // Bidirectional marks, embeddings and isolates, and line and paragraph separators.
             '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{206f}'
             // Characters without width: soft hyphen, joiners, byte order mark, annotations, tags.
             | '\u{ad}' | '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{2065}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e0fff}'

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 const DAY: f64 = 86_400.0;
-/// The names of each unit, and its length in seconds. Month and year are the longest of the calendar, so what is kept for one is there.
+/// The names of each unit, and its length in seconds. A month is 31 days and a year 366, so that a retention period is never too short.
 const UNITS: [(&[&str], f64); 8] = [
     (&["ms", "msec", "millisecond", "milliseconds"], 0.001),
     (&["s", "sec", "secs", "second", "seconds"], 1.0),
@@ -15,7 +15,7 @@ const UNITS: [(&[&str], f64); 8] = [
     (&["y", "year", "years"], 366.0 * DAY),
 ];
 const MONTH: f64 = 31.0 * DAY;
-/// The usual maximum. It can be added to any clock.
+/// The default maximum, which can be added to any clock value without overflow.
 const YEAR: Duration = Duration::from_secs(366 * 86_400);
 
 /// Parses a duration such as `500ms`, `1.5s`, `2m`, `1h30m` or `30 days`, of a year at most. Only 0 needs no unit. The unit `M`
@@ -31,7 +31,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     Ok(duration)
 }
 
-/// The same up to `max`, without the warning. A number without a unit counts in `bare_unit`, if there is one. Case does not matter.
+/// Like `parse`, with the limit `max` and without the warning. A number without a unit uses `bare_unit`, if given. Case is ignored.
 ///
 /// # Errors
 /// A message with the text, and the expected form or the maximum.
@@ -42,7 +42,7 @@ pub fn parse_with(text: &str, bare_unit: Option<Duration>, max: Duration) -> Res
     duration.ok_or_else(|| format!("{text:?} is too long: at most {} seconds", max.as_secs()))
 }
 
-/// Parses the time for which data is kept. People think of months there, so `m` and `M` are refused.
+/// Parses a retention period. Rejects the units `m` and `M`, because users may mean months.
 ///
 /// # Errors
 /// As for [`parse_with`].
@@ -69,10 +69,10 @@ fn refuse_unit(text: &str, refused: &str) -> Result<(), String> {
 fn terms(text: &str) -> Option<Vec<(f64, &str)>> {
     let (mut rest, mut terms) = (text.trim(), Vec::new());
     while !rest.is_empty() {
-        // No unit begins with the `e` of an exponent.
+        // Treat `e` as part of the number, because it can start an exponent but no unit.
         let (number, behind) = rest.split_at(rest.find(|c: char| c.is_ascii_alphabetic() && !matches!(c, 'e' | 'E')).unwrap_or(rest.len()));
         let (unit, behind) = behind.split_at(behind.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(behind.len()));
-        // The exponent of `1e3` looks like a mistyped unit.
+        // Reject an exponent without a unit, such as `1e3`, which may be a mistyped unit.
         if unit.is_empty() && number.contains(['e', 'E']) {
             return None;
         }
@@ -88,7 +88,7 @@ fn seconds(text: &str, bare_unit: Option<Duration>) -> Option<f64> {
         [] => None,
         [(0.0, "")] => Some(0.0),
         [(number, "")] => Some(number * bare_unit?.as_secs_f64()),
-        // The `m` of `1y6m` would be minutes.
+        // Reject `1y6m`, where `m` would be read as minutes but probably means months.
         [(_, first), .., (_, "m" | "M")] if length(first)? > DAY => None,
         ref terms => terms.iter().map(|(number, unit)| Some(number * length(unit)?)).sum(),
     }

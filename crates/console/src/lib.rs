@@ -17,7 +17,7 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
-/// Writes to standard output; `false` when the reader has closed the pipe, so a command that goes on printing can end.
+/// Writes to standard output. Returns `false` if the reader has closed the pipe, so that the command can stop.
 ///
 /// # Errors
 /// When the text cannot be written for another reason, e.g. to a full disk.
@@ -25,7 +25,7 @@ pub fn print(text: impl Display) -> io::Result<bool> {
     print_bytes(text.to_string().as_bytes())
 }
 
-/// The same for bytes that may be no text.
+/// Like `print`, for arbitrary bytes.
 ///
 /// # Errors
 /// As for `print`.
@@ -33,8 +33,7 @@ pub fn print_bytes(bytes: &[u8]) -> io::Result<bool> {
     write(&mut io::stdout().lock(), bytes)
 }
 
-/// Writes the result of a command to standard output. Gives the exit code: `code`, also when the reader has closed the pipe, or 1 when the
-/// result could not be written.
+/// Writes a command's result to standard output. Returns `code`, even if the reader has closed the pipe, or 1 after any other write error.
 #[must_use]
 pub fn finish(result: impl Display, code: ExitCode) -> ExitCode {
     match print(result) {
@@ -46,32 +45,32 @@ pub fn finish(result: impl Display, code: ExitCode) -> ExitCode {
     }
 }
 
-/// Standard output for a command that prints much: buffered, so that it is flushed at the end by the caller.
+/// Returns buffered standard output, for commands with a lot of output. The caller must flush it.
 #[must_use]
 pub fn buffered() -> io::BufWriter<io::StdoutLock<'static>> {
     io::BufWriter::with_capacity(1 << 16, io::stdout().lock())
 }
 
-/// Shows how far a command is, in the last line of the terminal on standard error; an empty text removes it.
+/// Replaces the current terminal line on standard error with a progress message. An empty text clears the line.
 pub fn progress(text: impl Display) {
     let _ = io::stderr().write_all(format!("\r\x1b[K{text}").as_bytes());
 }
 
-/// Writes a line to standard error. A line that cannot be written is dropped: the command is not there for it.
+/// Writes a line to standard error. Write errors are ignored, so that a diagnostic message cannot make the command fail.
 pub fn message(text: impl Display) {
     // One write call, so that lines of two processes on one terminal do not mix.
     let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
 }
 
-/// Says on standard error why a command has failed, and gives its exit code.
+/// Prints a command's error to standard error, and returns `code` as its exit status.
 #[must_use]
 pub fn fail(why: impl Display, code: impl Into<ExitCode>) -> ExitCode {
     message(format_args!("paddock: {why}"));
     code.into()
 }
 
-/// Shows the state of a long command on the terminal of standard error, in a line that the next call replaces; an empty text removes it.
-/// Does nothing where standard error is no terminal.
+/// Shows a status line on standard error, which the next call replaces. An empty text clears the line. Does nothing if standard error is
+/// not a terminal.
 pub fn status(text: impl Display) {
     let mut output = io::stderr().lock();
     if output.is_terminal() {

@@ -17,7 +17,7 @@ pub fn perms(perms: i32) -> String {
 /// The permissions that letters stand for.
 ///
 /// # Errors
-/// The first letter that stands for none.
+/// Returns the first letter that is not a permission.
 pub fn parse_perms(letters: &str) -> Result<i32, char> {
     letters.chars().try_fold(0, |perms, letter| {
         let (_, bit) = PERMS.iter().find(|(known, _)| *known == letter).ok_or(letter)?;
@@ -25,7 +25,7 @@ pub fn parse_perms(letters: &str) -> Result<i32, char> {
     })
 }
 
-/// An entry of an ACL, `scheme:id:perms`. Permissions beyond the known ones make a number of all of them.
+/// Formats an ACL entry as `scheme:id:perms`. If it has unknown permission bits, the permissions are written as a number.
 #[must_use]
 pub fn acl_entry(perms: i32, scheme: Option<&str>, id: Option<&str>) -> String {
     let unknown = PERMS.iter().fold(perms, |perms, (_, bit)| perms & !bit);
@@ -33,7 +33,7 @@ pub fn acl_entry(perms: i32, scheme: Option<&str>, id: Option<&str>) -> String {
     format!("{}:{}:{perms}", scheme.unwrap_or_default(), id.unwrap_or_default())
 }
 
-/// Adds the data of a znode to a JSON object: `data` as text or null, or `base64` when it is no UTF-8.
+/// Adds znode data to a JSON object: as `data` if it is UTF-8 or null, and as `base64` otherwise.
 pub fn add_data(object: &mut Map<String, Value>, data: Option<&[u8]>) {
     let (key, value) = match (data, data.map(std::str::from_utf8)) {
         (_, Some(Ok(text))) => ("data", text.into()),

@@ -17,15 +17,15 @@ const UTC: &str = "%Y-%m-%dT%H:%M:%SZ";
 pub struct Times(pub(crate) TimeZone);
 
 impl Times {
-    /// That of this machine, or of the environment variable TZ.
+    /// Uses the system time zone, or the one in the environment variable TZ.
     #[must_use]
     pub fn local() -> Self {
         let zone = TimeZone::system();
-        // A container may have none.
+        // Fall back to UTC, because a container may have no time zone.
         Self(if zone.is_unknown() { TimeZone::UTC } else { zone })
     }
 
-    /// UTC, whatever the machine has.
+    /// Uses UTC, regardless of the system time zone.
     #[must_use]
     pub fn utc() -> Self {
         Self(TimeZone::UTC)
@@ -55,7 +55,7 @@ impl Times {
         self.format(ms, OWN)
     }
 
-    /// A time that no calendar has, as in a damaged record, is printed in ms.
+    /// Formats a timestamp. An out-of-range value, as in a corrupt record, is printed as milliseconds.
     fn format(&self, ms: i64, format: &str) -> String {
         let time = Timestamp::from_millisecond(ms).map(|time| time.to_zoned_datetime(self.0.clone()).strftime(format).to_string());
         time.unwrap_or_else(|_| format!("{ms} ms"))
@@ -68,14 +68,14 @@ pub fn utc(ms: i64) -> String {
     Times::utc().format(ms, UTC)
 }
 
-/// The last ms of the minute, second or ms that a text names, since 1970. A `T` or a space stands between date and time. The zone is `Z`,
-/// `UTC` or an offset such as `+01:00`; a time without one is in UTC.
+/// Parses a date and time, separated by `T` or a space. Returns the last Unix millisecond of the minute, second or millisecond that it
+/// specifies. The zone is `Z`, `UTC` or an offset such as `+01:00`, and defaults to UTC.
 #[must_use]
 pub fn parse(text: &str) -> Option<i64> {
     parse_span(text).map(|(_, last_ms)| last_ms)
 }
 
-/// The first and the last ms of what [`parse`] takes.
+/// Like [`parse`], but returns both the first and the last millisecond of the specified period.
 #[must_use]
 pub fn parse_span(text: &str) -> Option<(i64, i64)> {
     let (civil, zone) = split_zone(text)?;
@@ -87,19 +87,19 @@ pub fn parse_span(text: &str) -> Option<(i64, i64)> {
     (ms >= 0).then_some((ms, ms + rest_ms))
 }
 
-/// The released name of [`parse`].
+/// An alias of [`parse`], kept for backward compatibility.
 #[must_use]
 pub fn parse_utc(text: &str) -> Option<i64> {
     parse(text)
 }
 
-/// Whether a time that `parse` takes names its zone.
+/// Whether a time in the format of `parse` has an explicit zone.
 #[must_use]
 pub fn has_zone(text: &str) -> bool {
     split_zone(text).is_some_and(|(_, zone)| !zone.is_empty())
 }
 
-/// Date and time, and what follows them.
+/// Splits `text` into the date and time, and the zone that follows them.
 fn split_zone(text: &str) -> Option<(&str, &str)> {
     let text = text.trim();
     let (_, time) = text.split_once(['T', 't', ' '])?;

@@ -13,23 +13,24 @@ const FORMS: &str = "not a time. Valid examples: 2026-12-21T09:30:00Z, \"2026-12
                      \"10 minutes ago\"";
 const AMBIGUOUS: &str = "ambiguous: M may mean minutes or months. Write min or mo";
 const UNKNOWN_ZONE: &str = "in a time zone other than this machine's. Write its offset instead, such as +01:00";
-/// The longest time before now.
+/// The largest accepted relative time.
 const AGO_MAX: Duration = Duration::from_secs(100 * 366 * 86_400);
-/// The forms of [`Times`] with the name of a zone, which is left out here.
+/// The output formats of [`Times`] that include a zone name, with that name removed.
 const NAMED_FORMS: [&str; 4] = ["%m/%d/%y, %I:%M:%S %p", "%a %b %d %H:%M:%S %Y", "%a %b %d %I:%M:%S %p %Y", "%b %d, %Y, %I:%M:%S %p"];
 /// The times in the names of backups and of saved subtrees.
 const FILE_FORMS: [&str; 2] = ["%Y-%m-%dT%H-%M-%SZ", "%Y%m%dT%H%M%SZ"];
 
-/// A first and a last ms since 1970.
+/// An inclusive range of Unix milliseconds.
 type Span = (i64, i64);
 
 impl Times {
-    /// The first and the last ms of what a text names. Date and time without a zone are UTC; a day or a time of day is in this zone.
+    /// Parses a time, and returns the first and last millisecond that it covers. A date with a time defaults to UTC, whereas a day alone or
+    /// a time of day alone uses this time zone.
     ///
     /// # Errors
-    /// What is wrong, as the end of a sentence that begins with "it is".
+    /// A description of the problem that completes the sentence "it is ...".
     pub fn read(&self, text: &str, now_ms: i64) -> Result<Span, &'static str> {
-        // Java and browsers print narrow spaces.
+        // Normalize whitespace, because Java and browsers print narrow no-break spaces.
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         let lower = text.to_ascii_lowercase();
         let length = lower.strip_suffix(" ago").map_or_else(|| text.strip_prefix('-').unwrap_or(&text), |rest| &text[..rest.len()]);
@@ -42,7 +43,7 @@ impl Times {
         found.or_else(|| self.day_and_clock(&lower, now_ms)).map_or_else(|| self.printed(&text), Ok)
     }
 
-    /// A warning about date and time without a zone, if they would be another moment in this zone.
+    /// Returns a warning if `text` is a date and time without a zone, and this time zone differs from UTC at that time.
     #[must_use]
     pub fn zone_warning(&self, text: &str) -> Option<String> {
         let (first_ms, _) = times::parse_span(text).filter(|_| !times::has_zone(text))?;
@@ -52,7 +53,7 @@ impl Times {
         Some(format!("{text} has no time zone and is read as UTC, which is {here} here. For local time write \"{text}{offset}\""))
     }
 
-    /// A day, a time of day or both, and perhaps a zone.
+    /// Parses a day, a time of day or both, with an optional zone.
     fn day_and_clock(&self, text: &str, now_ms: i64) -> Option<Span> {
         let (first, rest) = text.split_once(' ').unwrap_or((text, ""));
         let (day, rest) = if first.contains(':') { ("", text) } else { (first, rest) };
@@ -63,7 +64,7 @@ impl Times {
         let date = match day {
             "" | "today" => today,
             "yesterday" => today.yesterday().ok()?,
-            // With a time it is UTC.
+            // Accept a date only without a time. A date with a time is parsed elsewhere, as UTC.
             _ => Date::strptime("%Y-%m-%d", day).ok().filter(|date| clock.is_empty() && date.year() >= 1970)?,
         };
         if clock.is_empty() {
@@ -75,7 +76,7 @@ impl Times {
         Some((first_ms, first_ms + rest_ms))
     }
 
-    /// A form of ZooKeeper's tools, whose zone is the last word or the one before the year.
+    /// Parses a time as ZooKeeper's tools print it. The zone name is the last word, or the word before the year.
     fn printed(&self, text: &str) -> Result<Span, &'static str> {
         let words: Vec<_> = text.split(' ').collect();
         let without = |index: usize| {
@@ -83,7 +84,7 @@ impl Times {
             Some((NAMED_FORMS.iter().find_map(|form| DateTime::strptime(form, &rest).ok())?, words[index]))
         };
         let (time, name) = (0..words.len()).rev().take(2).find_map(without).ok_or(FORMS)?;
-        // An hour that comes twice has two names.
+        // When daylight saving time ends, an hour occurs twice, and the zone name selects the occurrence.
         let both = || self.0.to_ambiguous_timestamp(time);
         let has_name = |time: &Timestamp| time.to_zoned_datetime(self.0.clone()).strftime("%Z").to_string().eq_ignore_ascii_case(name);
         let local = [both().earlier(), both().later()].into_iter().flatten().find(has_name);
@@ -92,7 +93,7 @@ impl Times {
     }
 }
 
-/// A zone as [`times::parse`] takes it.
+/// Parses a zone in the syntax of [`times::parse`].
 fn offset(zone: &str) -> Option<Offset> {
     const DAY_MS: i64 = 86_400_000;
     let zone = if zone.eq_ignore_ascii_case("GMT") { "Z" } else { zone };
@@ -101,7 +102,7 @@ fn offset(zone: &str) -> Option<Offset> {
     Offset::from_seconds(((DAY_MS - ms) / 1000) as i32).ok()
 }
 
-/// Seconds or ms, which have had ten and thirteen digits since 2001.
+/// Parses a Unix timestamp. Since 2001, timestamps have had ten digits in seconds and thirteen in milliseconds.
 fn since_1970(text: &str) -> Option<Span> {
     let digits = Some(text.strip_prefix('@').unwrap_or(text)).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
     let number: i64 = digits.parse().ok()?;
