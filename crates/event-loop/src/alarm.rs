@@ -11,7 +11,8 @@ use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, 
 
 const NO_DATA: EventData = EventData::new_u64(0);
 
-/// An epoll instance over a timer, a bell and the loop's own instance. Timer and bell are edge-triggered, so nobody has to read them.
+/// An epoll instance that watches a timer, an eventfd (`bell`) and the loop's own epoll instance. The timer and the eventfd are
+/// edge-triggered, so they never need to be read.
 pub(crate) struct Alarm {
     epoll: OwnedFd,
     timer: OwnedFd,
@@ -35,23 +36,23 @@ impl Alarm {
         Ok(alarm)
     }
 
-    /// Returns when it goes off, or after a signal.
+    /// Blocks until the alarm fires or a signal arrives.
     pub(crate) fn wait(&self) {
         let _ = epoll::wait(&self.epoll, &mut [Event { flags: EventFlags::empty(), data: NO_DATA }; 3], None);
     }
 
-    /// Lets it go off now.
+    /// Fires the alarm immediately.
     pub(crate) fn ring(&self) {
         rustix::io::write(&self.bell, &1_u64.to_ne_bytes()).expect("an open eventfd takes a write");
     }
 
-    /// Lets it go off after this time; zero stops the timer.
+    /// Fires the alarm after this delay. Zero cancels the timer.
     pub(crate) fn set_timer(&self, after: Duration) {
         let time = Itimerspec { it_interval: Timespec::default(), it_value: after.try_into().expect("a short time") };
         timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &time).expect("an open timer takes a time");
     }
 
-    /// Whether it goes off at the next event of the loop.
+    /// Sets whether the loop's next socket event fires the alarm.
     pub(crate) fn watch_sockets(&self, is_on: bool) {
         let flags = if is_on { EventFlags::IN | EventFlags::ONESHOT } else { EventFlags::empty() };
         epoll::modify(&self.epoll, &self.sockets, NO_DATA, flags).expect("it was added");

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use mio::event::Event;
 
-/// The code behind one socket. One thread at a time runs it, not always the same.
+/// Handles the events of one socket. It runs on one thread at a time, but not always on the same thread.
 pub trait Handler: Send {
     /// Does a bounded amount of work. `ready` is what has happened since the last call began.
     fn run(&mut self, ready: Ready) -> Next;
@@ -15,18 +15,19 @@ pub trait Handler: Send {
 pub enum Next {
     /// At its next event or wake-up, or at this time if that is earlier.
     Wait(Option<Instant>),
-    /// After the others that are ready.
+    /// In the next round, after the other ready handlers.
     Again,
-    /// Never: it is dropped. Closing the socket ends its events.
+    /// Never. The handler is dropped, and closing its socket stops further events.
     Done,
 }
 
-/// Events of a handler. Each is told once (edge-triggered), and may be spurious: meant for a former handler in the same slot.
+/// The events of a handler. They are edge-triggered, so each is reported once. An event may be spurious if it was meant for an earlier
+/// handler in the same slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ready {
     /// A read would not block.
     pub is_readable: bool,
-    /// The input ends behind the bytes that wait. No further event tells so.
+    /// The peer has closed its side, so the input ends after the buffered bytes. No further event reports this.
     pub is_read_closed: bool,
     /// A write would not block: see [`crate::Registration::await_writable`].
     pub is_writable: bool,

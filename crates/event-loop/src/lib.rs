@@ -1,13 +1,13 @@
 //! Event loop for many sockets, run by as few threads as the load needs.
 //!
-//! There is one epoll instance and one run queue. A thread that finds the queue empty polls, or sleeps if another one polls. So one
-//! thread does all work while it keeps up, and wakes no other. More threads join in three cases:
+//! There is one epoll instance and one run queue. A thread that finds the queue empty polls, or sleeps if another thread is polling. A
+//! single thread therefore does all the work as long as it keeps up. More threads join in three cases:
 //!
-//! * A round has many handlers left, or takes long: the thread that takes the next handler wakes one.
-//! * A handler takes long: a timer runs while nobody polls, and wakes one sleeping thread, the standby.
+//! * A round has many handlers left, or takes long. The thread that takes the next handler wakes another thread.
+//! * A handler takes long. A timer runs while no thread polls, and wakes a designated sleeping thread, the standby.
 //! * A thread does work that may block ([`after_batch`]): the next event wakes the standby.
 //!
-//! Sockets do not belong to threads, as they would with a loop for each core: there one slow request stalls all sockets of its loop.
+//! Sockets are not assigned to threads. With one loop per core, a single slow request would stall all sockets of its loop.
 
 mod alarm;
 mod handler;
@@ -31,17 +31,18 @@ pub use handler::{Handler, Next, Ready};
 use run_queue::RunQueue;
 pub use task::Stream;
 
-/// Most sockets that one poll adds to a round. The kernel keeps the others in their order.
+/// The maximum number of sockets that one poll adds to a round. The kernel keeps the remaining events in order.
 const EVENTS_MAX: usize = 256;
-/// Age of a round from which more threads join. Waking one takes some ten µs.
+/// More threads join once a round has lasted this long. Waking a thread takes tens of microseconds.
 const LONG_ROUND: Duration = Duration::from_micros(250);
-/// Handlers left in a round from which more threads join at once.
+/// More threads join immediately if a round has this many handlers left.
 const BACKLOG: usize = 32;
-/// Age of a batch from which it ends although more handlers are ready.
+/// A batch ends after this time, even if more handlers are ready.
 const LONG_BATCH: Duration = Duration::from_micros(200);
-/// Longest time for which nobody polls before the standby looks.
+/// The standby wakes if no thread has polled for this long.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(5);
-/// Number of short waits in a row from which the standby's timer is left running: its wake-ups then cost less than stopping it each time.
+/// After this many consecutive short polls, the standby's timer is left running, because its wake-ups cost less than cancelling it each
+/// time.
 const SHORT_POLLS: u32 = 16;
 const SHORT_POLL: Duration = Duration::from_micros(200);
 /// The token of the waker. No slot has it.
@@ -55,10 +56,10 @@ thread_local! {
     static AFTER_BATCH: Cell<Option<BlockingWork>> = const { Cell::new(None) };
 }
 
-/// Has this thread call `work` at the end of its batch, which saves waking another one for it. False, and it is never called, unless this
-/// thread runs a loop and has no such work yet.
+/// Schedules `work` on this thread at the end of its batch, which avoids waking another thread. Returns false and drops `work` if this
+/// thread does not run a loop, or already has such work.
 ///
-/// `work` is told whether it may block: no handler is due, and another thread takes the next event.
+/// The argument of `work` says whether it may block, which requires that no handler is due and another thread can take the next event.
 pub fn after_batch(work: impl FnOnce(bool) + 'static) -> bool {
     let earlier = AFTER_BATCH.take();
     let is_taken = RUNS_LOOP.get() && earlier.is_none();
@@ -81,16 +82,17 @@ struct LoopState {
     queue: RunQueue,
     /// `None` while a thread polls.
     poll: Option<(Poll, Events)>,
-    /// A thread polls with a timeout other than zero, or the standby watches the sockets; and it has not been interrupted.
+    /// Whether new work must interrupt a wait: a thread is polling with a nonzero timeout, or the standby is watching the sockets, and no
+    /// interrupt has been sent yet.
     is_poll_blocking: bool,
     poll_deadline: Option<Instant>,
     round_began: Instant,
     short_poll_count: u32,
-    /// With the standby.
+    /// The number of sleeping threads, including the standby.
     sleeper_count: usize,
     has_standby: bool,
     is_timer_set: bool,
-    /// Since when a thread does work that may block.
+    /// When a thread started work that may block, if such work is running.
     blocked_since: Option<Instant>,
     /// A sleeping thread was notified and has not woken yet.
     is_notified: bool,
@@ -107,35 +109,35 @@ impl LoopState {
     }
 }
 
-/// The place of a handler in its loop.
+/// A handle to a handler's slot in its loop.
 pub struct Registration {
     event_loop: Arc<EventLoop>,
     index: usize,
 }
 
 impl Registration {
-    /// Lets the handler run, once more if it is running. Any thread may call it, under any lock.
+    /// Schedules the handler. If it is running, it will run again. Any thread may call this while holding any lock.
     pub fn wake(&self) {
         let mut state = self.event_loop.state.lock();
         state.queue.schedule(self.index, Ready { is_woken: true, ..Ready::default() });
         self.event_loop.unlock(state);
     }
 
-    /// Moves the time for which the handler waits, if this one is later.
+    /// Postpones the handler's timer to `time`, if the timer is set to an earlier time.
     pub fn postpone(&self, time: Instant) {
         self.event_loop.state.lock().queue.postpone(self.index, time);
     }
 
-    /// Ends the events of a socket that stays open, for another loop. Its handler returns [`Next::Done`].
+    /// Deregisters a socket without closing it, so that it can move to another loop. Its handler must return [`Next::Done`].
     pub fn remove(self, socket: RawFd) {
         // If this fails, the next handler in the slot gets spurious events, which it must expect anyway.
         let _ = self.event_loop.registry.deregister(&mut SourceFd(&socket));
     }
 
-    /// Asks for an event when the handler's socket takes bytes: at once if it does now.
+    /// Requests an event when the socket is writable. The event comes immediately if it is writable now.
     ///
     /// # Errors
-    /// As the system reports them.
+    /// When the epoll registration cannot be changed.
     pub fn await_writable(&self, socket: RawFd) -> io::Result<()> {
         self.event_loop.registry.reregister(&mut SourceFd(&socket), Token(self.index), Interest::READABLE | Interest::WRITABLE)
     }
@@ -172,7 +174,7 @@ impl EventLoop {
         Ok(Arc::new(Self { state: Mutex::new(state), sleepers: Condvar::new(), alarm, registry, waker }))
     }
 
-    /// Adds a non-blocking socket. `make` returns its handler, and when that runs first.
+    /// Adds a non-blocking socket. `make` returns the socket's handler, and when it should first run.
     ///
     /// # Errors
     /// When the system refuses to poll one more socket. `make` is not called then.
@@ -192,10 +194,10 @@ impl EventLoop {
         Registration { event_loop: Arc::clone(self), index }
     }
 
-    /// Works for the loop until it is stopped. Any number of threads may call it.
+    /// Runs the loop on the calling thread until the loop is stopped. Any number of threads may call this.
     ///
-    /// `end_batch` finishes what handlers on this thread have deferred. It is called after a fraction of a millisecond of handlers, and
-    /// before the thread polls or sleeps.
+    /// `end_batch` completes the work that handlers on this thread have deferred. It is called after handlers have run for a fraction of a
+    /// millisecond, and before the thread polls or sleeps.
     pub fn run(&self, end_batch: &dyn Fn()) {
         let (mut batch_began, mut job_count) = (None, 0);
         RUNS_LOOP.set(true);
@@ -203,7 +205,7 @@ impl EventLoop {
         while !state.is_stopped {
             let is_polled = state.poll.is_none();
             let queue = &mut state.queue;
-            // The next round waits for a poll only if no other thread is in one.
+            // Handlers of the next round normally wait for a poll, but can run now if another thread is already polling.
             let due = queue.round.pop_front().or_else(|| queue.next_round.pop_front_if(|_| is_polled));
             if let Some(index) = due {
                 let (mut handler, ready) = queue.take(index);
@@ -248,7 +250,7 @@ impl EventLoop {
         }
         state.blocked_since = Some(Instant::now());
         if !is_polled {
-            // The standby's timer stands in for those of the handlers.
+            // While no thread polls, the standby's timer ensures that the handlers' timers still fire.
             self.set_timer(&mut state);
             (state.is_poll_blocking, state.poll_deadline) = (true, state.queue.first_timer());
             self.alarm.watch_sockets(true);
@@ -261,7 +263,7 @@ impl EventLoop {
         }
     }
 
-    /// Has each thread call `job` once between two batches, also those that sleep. It replaces a job that a thread has not begun.
+    /// Makes every thread, including sleeping ones, call `job` once between batches. Replaces an earlier job that a thread has not started.
     pub fn run_on_each_thread(&self, job: fn()) {
         let mut state = self.state.lock();
         (state.job, state.job_count) = (job, state.job_count + 1);
@@ -269,7 +271,7 @@ impl EventLoop {
         self.wake_all();
     }
 
-    /// Drops all handlers, and lets the threads return when their current one has.
+    /// Drops all handlers. Each thread returns from `run` once its current handler has finished.
     pub fn stop(&self) {
         let mut state = self.state.lock();
         state.is_stopped = true;
@@ -299,7 +301,7 @@ impl EventLoop {
         state
     }
 
-    /// Releases the lock, and interrupts a poll that would last beyond the time of a handler.
+    /// Releases the lock, and interrupts a blocking poll if a handler is due before that poll would time out.
     fn unlock(&self, mut state: MutexGuard<'_, LoopState>) {
         let is_earlier = |timer| state.poll_deadline.is_none_or(|deadline| timer < deadline);
         if state.is_poll_blocking && (!state.queue.next_round.is_empty() || state.queue.first_timer().is_some_and(is_earlier)) {
@@ -321,7 +323,8 @@ impl EventLoop {
         if state.is_poll_blocking && state.short_poll_count < SHORT_POLLS && std::mem::take(&mut state.is_timer_set) {
             self.alarm.set_timer(Duration::ZERO);
         }
-        // After a signal, and after the process was stopped, timers must not fire ahead of the bytes that came meanwhile.
+        // An interrupted poll does not start a round. After a signal or a process suspension, timers must not fire before the data that
+        // arrived meanwhile is seen.
         let polled = MutexGuard::unlocked(state, || poll.poll(&mut events, timeout));
         match polled {
             Ok(()) => {
@@ -357,7 +360,7 @@ impl EventLoop {
         }
     }
 
-    /// Has the standby look after its interval, if nobody polls.
+    /// Arms the standby's timer if no thread is polling.
     fn set_timer(&self, state: &mut LoopState) {
         if state.has_standby && state.poll.is_some() && !std::mem::replace(&mut state.is_timer_set, true) {
             self.alarm.set_timer(STANDBY_INTERVAL);

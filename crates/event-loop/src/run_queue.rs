@@ -7,10 +7,10 @@ use crate::handler::{Handler, Next, Ready};
 
 #[derive(Default)]
 struct Slot {
-    /// `None` while it runs, and in a free slot.
+    /// `None` while the handler is running, or if the slot is free.
     handler: Option<Box<dyn Handler>>,
     ready: Ready,
-    /// It is in a round, or goes into one when its run ends.
+    /// Whether the handler is queued in a round, or will be queued when its current run ends.
     is_due: bool,
     timer: Option<Instant>,
 }
@@ -44,14 +44,14 @@ impl RunQueue {
         self.free.push(index);
     }
 
-    /// Notes events. True if the caller has to put the slot into a round.
+    /// Records events for a slot. Returns true if the caller must add the slot to a round.
     fn mark(&mut self, index: usize, ready: Ready) -> bool {
         let Some(slot) = self.slots.get_mut(index) else { return false };
         slot.ready.add(ready);
         !std::mem::replace(&mut slot.is_due, true) && slot.handler.is_some()
     }
 
-    /// Lets a handler run in the next round, unless it waits for a run already.
+    /// Schedules a handler for the next round, unless it is already scheduled.
     pub(crate) fn schedule(&mut self, index: usize, ready: Ready) {
         if self.mark(index, ready) {
             self.next_round.push_back(index);
@@ -79,7 +79,7 @@ impl RunQueue {
         (slot.handler.take().expect("a slot is in a round once, and not while it runs"), std::mem::take(&mut slot.ready))
     }
 
-    /// Ends a run.
+    /// Returns a handler to its slot after a run, and schedules it according to `next`.
     pub(crate) fn put_back(&mut self, index: usize, handler: Box<dyn Handler>, next: Next) {
         let slot = &mut self.slots[index];
         slot.handler = Some(handler);

@@ -13,11 +13,12 @@ use parking_lot::Mutex;
 
 use crate::{EventLoop, Handler, Next, Ready, Registration};
 
-/// Most bytes of one read.
+/// The maximum size of one read.
 const READ_BYTES_MAX: usize = 256 << 10;
 
 thread_local! {
-    /// Safe code cannot read into the unused capacity of a `BytesMut`, and zeroing that costs more than a copy of what has come.
+    /// A reusable read buffer. Safe code cannot read into the spare capacity of a `BytesMut`, and zeroing that capacity costs more than
+    /// copying the received bytes.
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES_MAX]);
 }
 
@@ -50,11 +51,11 @@ impl EventLoop {
     }
 }
 
-/// Events of a stream that are not used up, and who waits for them.
+/// A stream's unconsumed readiness events, and the tasks that wait for them.
 #[derive(Default)]
 struct Waiting {
     ready: Ready,
-    /// The last read has filled its buffer. Other handlers have their turn before the next one.
+    /// Set if the last read filled its buffer. The reader then yields to other handlers before it reads again.
     must_yield: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -76,7 +77,7 @@ impl Handler for Watcher {
     }
 }
 
-/// A connection that an event loop polls, for futures of any executor. One of them may wait for input, and one for room to write.
+/// A socket that an event loop polls, usable from futures on any executor. One task may wait to read, and one to write.
 pub struct Stream {
     socket: TcpStream,
     waiting: Arc<Mutex<Waiting>>,
@@ -103,10 +104,10 @@ impl Stream {
         &self.socket
     }
 
-    /// Reads once, at most `bytes_max`, and gives the bytes to `take`. None are the end of the input.
+    /// Reads at most `bytes_max` bytes, and passes them to `take`. An empty slice means end of input.
     ///
     /// # Errors
-    /// As the system reports them.
+    /// When the read fails.
     pub fn poll_read<T>(&self, context: &Context<'_>, bytes_max: usize, take: impl FnOnce(&[u8]) -> T) -> Poll<io::Result<T>> {
         SCRATCH.with_borrow_mut(|scratch| {
             let space = &mut scratch[..bytes_max.min(READ_BYTES_MAX)];
@@ -118,7 +119,7 @@ impl Stream {
     /// Reads once, directly into the spare capacity of `buffer`, which must have some. Zero bytes mean the end of the input.
     ///
     /// # Errors
-    /// As the system reports them.
+    /// When the read fails.
     pub fn poll_read_into(&self, context: &Context<'_>, buffer: &mut Vec<u8>) -> Poll<io::Result<usize>> {
         let space = buffer.capacity() - buffer.len();
         self.poll_receive(context, space, || Ok(rustix::io::read(&self.socket, rustix::buffer::spare_capacity(buffer))?))
@@ -131,7 +132,7 @@ impl Stream {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
-        // The lock is held through the read, so that an event that comes meanwhile counts for the next one.
+        // Hold the lock during the read, so that a concurrent event is not lost and applies to the next read.
         let read = if waiting.ready.is_readable { receive() } else { Err(io::ErrorKind::WouldBlock.into()) };
         if let Ok(bytes) = read {
             // A short read has emptied the socket (epoll(7)), so no second call has to find that out.
@@ -145,10 +146,10 @@ impl Stream {
         Poll::Ready(read)
     }
 
-    /// Waits until the socket takes bytes.
+    /// Waits until the socket is writable.
     ///
     /// # Errors
-    /// As the system reports them.
+    /// When the epoll registration cannot be changed.
     pub async fn writable(&self) -> io::Result<()> {
         self.waiting.lock().ready.is_writable = false;
         self.registration.await_writable(self.socket.as_raw_fd())?;
