@@ -65,7 +65,7 @@ impl Cloud {
         }
     }
 
-    /// Gets credentials, unless there are some that are valid.
+    /// Fetches credentials, unless valid ones are cached.
     pub(crate) async fn log_in(&self) -> Result<()> {
         match self {
             Self::S3(s3) => s3.store.credentials().get_credential().await.map(drop),
@@ -95,7 +95,7 @@ fn open_google(bucket: &str, variables: &Variables, transport: Transport, retry:
 }
 
 fn open_azure(container: &str, variables: &Variables, transport: Transport, retry: RetryConfig) -> Result<Cloud, String> {
-    // The second name is that of the command `az`.
+    // The Azure CLI, `az`, uses the second name.
     let account = variables.first(&["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT"]);
     let (_, account) = account.ok_or("set AZURE_STORAGE_ACCOUNT_NAME to the name of the storage account")?;
     variables.url(&["AZURE_STORAGE_ENDPOINT"])?;

@@ -16,13 +16,13 @@ pub enum Error {
     Refused(String),
 }
 
-/// What differs between the clouds in the advice.
+/// The provider-specific remedies for error messages.
 pub(crate) struct Advice {
-    /// If there are no credentials.
+    /// The remedy for missing credentials.
     pub(crate) login: &'static str,
-    /// If they do not suffice.
+    /// The remedy for insufficient permissions.
     pub(crate) permission: &'static str,
-    /// The variables that lead to the server.
+    /// The settings that determine the server's address.
     pub(crate) address: &'static str,
 }
 
@@ -33,10 +33,10 @@ pub(crate) struct Attempt {
 }
 
 pub(crate) enum Outcome {
-    /// The status, and the code of an error.
+    /// The HTTP status, and the store's error code if there is one.
     Answer(u16, Option<String>),
     Silent(String),
-    /// TLS failed. With the variable for the CAs.
+    /// A TLS error, and the name of the variable that configures the trusted CAs.
     Untrusted(String, &'static str),
 }
 
@@ -52,7 +52,7 @@ impl Outcome {
 impl Attempt {
     pub(crate) fn may_pass(&self) -> bool {
         match &self.outcome {
-            // The second: another conditional write of this object is under way.
+            // ConditionalRequestConflict means that another conditional write of this object is in progress.
             Outcome::Answer(_, Some(code)) if code == "RequestTimeout" || code == "ConditionalRequestConflict" => true,
             Outcome::Answer(status, _) => matches!(status, 408 | 429 | 500 | 502..),
             Outcome::Silent(_) => true,
@@ -71,9 +71,9 @@ impl fmt::Display for Attempt {
     }
 }
 
-/// The end of all attempts.
+/// The final failure of a request, after all retries.
 pub(crate) struct Failure {
-    /// It was the request for credentials.
+    /// Whether the failure occurred while fetching credentials.
     pub(crate) is_login: bool,
     pub(crate) attempt: Option<Attempt>,
     pub(crate) error: Box<object_store::Error>,
@@ -92,12 +92,12 @@ impl Failure {
         self.answer().map(|(status, _)| status)
     }
 
-    /// Whether the object is missing. Another 404 is that of a missing bucket, or of a server that is no store.
+    /// Whether the object does not exist. Other 404 responses indicate a missing bucket, or a server that is not an object store.
     pub(crate) fn is_absence(&self) -> bool {
         matches!(self.answer(), Some((404, "NoSuchKey" | "BlobNotFound")))
     }
 
-    /// Whether a conditional write has found the object.
+    /// Whether a conditional write failed because the object exists.
     pub(crate) fn is_presence(&self) -> bool {
         matches!(self.answer(), Some((304 | 412, _) | (409, "BlobAlreadyExists")))
     }
@@ -106,7 +106,7 @@ impl Failure {
         let what = if self.is_login { format!("{what}, since there are no credentials") } else { what.to_owned() };
         let check_address = format!("Check {}", advice.address);
         let Some(attempt) = self.attempt.as_ref().filter(|attempt| !matches!(attempt.outcome, Outcome::Answer(200..300, _))) else {
-            // A file is missing, or an answer is not as it should be.
+            // No HTTP exchange failed, so a local file is missing or a successful response was malformed.
             let remedy = if self.is_login { advice.login } else { &check_address };
             return Error::Refused(format!("{what}: {:.300}. {remedy}", self.error.to_string()));
         };
@@ -131,7 +131,7 @@ impl Failure {
                 _ => &format!("{check_address}, the bucket's quota, and the log of the server"),
             },
         };
-        // Outside a cloud no service for credentials will ever answer.
+        // An unreachable credential service is a permanent failure, because outside a cloud it will never respond.
         let may_pass = attempt.may_pass() && !(self.is_login && matches!(attempt.outcome, Outcome::Silent(_)));
         (if may_pass { Error::Unavailable } else { Error::Refused })(format!("{what}: {attempt}. {remedy}"))
     }

@@ -1,7 +1,7 @@
 //! A blocking client for the objects under one prefix in S3, Google's Cloud Storage or Azure's Blob Storage.
 //!
-//! The crate `object_store` signs the requests, gets and renews the credentials of roles, and tries again with growing pauses.
-//! `s3` and `clouds` set it up from the environment, `transport` sends its requests, and `failure` explains what went wrong.
+//! The `object_store` crate signs requests, fetches and renews role credentials, and retries with backoff. `s3` and `clouds` configure it
+//! from the environment, `transport` sends its requests, and `failure` explains its errors.
 
 mod clouds;
 mod failure;
@@ -24,19 +24,19 @@ use crate::variables::Variables;
 
 /// The forms of a location, for messages.
 pub const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX";
-/// A list of more objects is taken for one that never ends.
+/// A listing with more objects than this is assumed to be endless.
 const LISTED_MAX: usize = 10_000_000;
 const PAUSE_FIRST: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
-/// What the caller decides.
+/// The retry and size limits that the caller chooses.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Time for which a request is repeated while the store is overloaded or away. A signature is valid for five minutes at least.
+    /// How long a request is retried while the store is overloaded or unreachable. A signature stays valid for at least five minutes.
     pub patience: Duration,
     /// Maximum size of an object.
     pub bytes_max: usize,
-    /// Gets the cause of each failed attempt that may be repeated.
+    /// Called with the cause of each failed attempt that can be retried.
     pub notice: fn(&str),
 }
 
@@ -51,14 +51,14 @@ pub struct Objects {
 }
 
 impl Objects {
-    /// Prepares requests for a location of one of the [`FORMS`], and sends none.
+    /// Creates a client for a location in one of the [`FORMS`], without sending a request.
     ///
     /// # Errors
     /// When the location or a variable is missing or wrong.
     pub fn new(location: &str, environment: impl IntoIterator<Item = (String, String)>, limits: Limits) -> Result<Self, String> {
         let (scheme, rest) = location.split_once("://").unwrap_or_default();
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        // The location is not repeated: it may have the form key:secret@bucket.
+        // Do not quote the location in errors, because it may have the form key:secret@bucket.
         let wrong = |why: &str| format!("a location in an object store looks like {FORMS}, but {why}");
         let open = Cloud::opener(scheme).ok_or_else(|| wrong("this URL has an unsupported scheme"))?;
         if !bucket.starts_with(|c: char| c.is_ascii_alphanumeric())
@@ -132,12 +132,12 @@ impl Objects {
         if self.get(name)?.is_some() { Ok(false) } else { self.replace(name, content).map(|()| true) }
     }
 
-    /// Whether the store has refused a conditional write as not implemented. `create` then looks and writes in two steps.
+    /// Whether the store has rejected conditional writes as not implemented. `create` then checks and writes in two non-atomic steps.
     pub fn lacks_conditions(&self) -> bool {
         self.lacks_conditions.load(Ordering::Relaxed)
     }
 
-    /// Writes an object, also over one that exists.
+    /// Writes an object, overwriting any existing one.
     ///
     /// # Errors
     /// As for `create`.
@@ -167,11 +167,11 @@ impl Objects {
         Ok(Path::parse(format!("{}{name}", self.prefix))?)
     }
 
-    /// Runs a request on this thread, where `transport` blocks and notes its answers.
+    /// Runs a request on this thread, because `transport` blocks and records its last attempt in a thread-local variable.
     fn run<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<T, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime without IO needs no resource");
         let failed = |is_login, error| Failure { is_login, attempt: transport::take_last_attempt(), error: Box::new(error) };
-        // The request would get the credentials too. Apart from it, it is known whose failure an error is.
+        // Fetch the credentials in a separate step, so that their errors can be distinguished from the request's.
         transport::take_last_attempt();
         runtime.block_on(self.cloud.log_in()).map_err(|error| failed(true, error))?;
         transport::take_last_attempt();

@@ -32,7 +32,7 @@ pub(crate) const ADVICE: Advice = Advice {
 
 pub(crate) struct S3 {
     pub(crate) store: AmazonS3,
-    /// With the credentials of `store`.
+    /// A builder that shares the credentials of `store`.
     builder: AmazonS3Builder,
 }
 
@@ -52,8 +52,8 @@ impl S3 {
         Ok(Self { builder: builder.with_credentials(Arc::clone(store.credentials())), store })
     }
 
-    /// The store for one write. A bucket with Object Lock demands a checksum, and `Content-MD5` is the one that every server knows.
-    /// `object_store` signs this header only as a default of a store.
+    /// Builds a store for a single write, with a `Content-MD5` header. Buckets with Object Lock require a checksum, and every server
+    /// supports this one. `object_store` signs the header only if it is one of the store's default headers.
     pub(crate) fn with_checksum_of(&self, content: &[u8]) -> object_store::Result<AmazonS3> {
         let mut headers = HeaderMap::new();
         headers.insert("content-md5", STANDARD.encode(Md5::digest(content)).try_into().expect("Base64 fits into a header"));
@@ -65,7 +65,7 @@ impl S3 {
 pub(crate) fn endpoint(bucket: &str, region: Option<&str>, variables: &Variables) -> Result<(Uri, bool), String> {
     let given = variables.url(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])?;
     let is_virtual = match variables.get("AWS_S3_ADDRESSING_STYLE") {
-        // Amazon's certificates do not cover a name with dots.
+        // Amazon's wildcard certificates do not cover bucket names that contain dots.
         None | Some("auto") => given.is_none() && !bucket.contains('.'),
         Some("path") => false,
         Some("virtual") => true,
@@ -96,7 +96,7 @@ fn with_encryption(builder: AmazonS3Builder, variables: &Variables) -> Result<Am
     }))
 }
 
-/// Takes the first source that the variables name. Without one `object_store` would ask EC2's metadata service.
+/// Selects the first credential source that the variables configure. Without one, `object_store` would query EC2's metadata service.
 fn with_credentials(builder: AmazonS3Builder, variables: &Variables, endpoint: &Uri) -> Result<AmazonS3Builder, String> {
     let get = |name| variables.get(name);
     if let Some(credentials) = credentials_of(&|key| variables.get(&key.to_ascii_uppercase()))? {
@@ -107,7 +107,7 @@ fn with_credentials(builder: AmazonS3Builder, variables: &Variables, endpoint: &
         file.read()?;
         return Ok(builder.with_credentials(Arc::new(file)));
     }
-    // With half of the keys, the operator has not meant a role.
+    // Incomplete credentials show that the operator did not intend to use a role, so do not fall back to one.
     if let Some((name, _)) = variables.first(&["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_PROFILE"]) {
         return Err(format!("{name} alone is not enough: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or {FILE_VARIABLE}"));
     }
@@ -122,13 +122,13 @@ fn with_credentials(builder: AmazonS3Builder, variables: &Variables, endpoint: &
         return Ok(builder.with_config(Key::ContainerCredentialsRelativeUri, path));
     }
     if let Some(url) = variables.url(&["AWS_CONTAINER_CREDENTIALS_FULL_URI"])? {
-        // `object_store` takes this source only with a file, and ECS has no token.
+        // `object_store` uses this source only if a token file is set, but ECS provides no token.
         let file = get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").unwrap_or("/dev/null");
         return Ok(builder
             .with_config(Key::ContainerCredentialsFullUri, url.to_string())
             .with_config(Key::ContainerAuthorizationTokenFile, file));
     }
-    // The role of the machine means nothing to another server, which must not get its token.
+    // By default, use the EC2 instance role only for Amazon's endpoints, so that its token is not sent to another server.
     let is_amazon = endpoint.host().is_some_and(|host| host.trim_end_matches(".cn").ends_with(".amazonaws.com"));
     let is_allowed = !get("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"));
     match variables.url(&["AWS_EC2_METADATA_SERVICE_ENDPOINT"])? {
@@ -147,7 +147,7 @@ fn credentials_of<'a>(get: &dyn Fn(&str) -> Option<&'a str>) -> Result<Option<Aw
     Ok(Some(AwsCredential { key_id: key_id.to_owned(), secret_key: secret_key.to_owned(), token: token.map(str::to_owned) }))
 }
 
-/// It is read for each request, so that another program can renew the credentials.
+/// An AWS credentials file. It is read for each request, so that another program can renew the credentials.
 #[derive(Debug)]
 struct CredentialsFile {
     path: PathBuf,

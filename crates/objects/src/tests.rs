@@ -1,6 +1,6 @@
-//! The client against servers on loopback that give prepared answers. The stage `archive` runs it against real ones.
+//! Tests the client against mock servers on loopback. The `archive` stage tests it against real servers.
 //!
-//! Each test that sends a request names every endpoint, so that none reaches for a cloud or its metadata service.
+//! Each test that sends a request sets every endpoint explicitly, so that no test contacts a cloud or its metadata service.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -28,7 +28,7 @@ struct Mock {
 }
 
 impl Mock {
-    /// It keeps a connection after each answer that [`answer`] has made.
+    /// Starts a server that sends `answers` in order. It keeps the connection open after each response built by [`answer`].
     fn new(answers: Vec<String>) -> Self {
         let port = TcpListener::bind("127.0.0.1:0").expect("a port");
         let (url, (sender, requests)) = (format!("http://{}", port.local_addr().expect("an address")), mpsc::channel());
@@ -167,7 +167,8 @@ fn a_proxy_gets_the_requests_that_are_not_exempt() {
     assert!(!["myexample.com", "10.2.0.1", "host:9001", "[::1]"].into_iter().any(is_exempt));
 }
 
-/// Reads twice with the credentials of a service, whose URL replaces `$URL`. Returns the requests to that, and the last to the store.
+/// Reads an object twice with credentials from a mock service, whose URL replaces `$URL`. Returns the requests to that service, and the
+/// last request to the store.
 fn with_role(location: &str, variables: &[(&str, &str)], answers: &[&str]) -> (Vec<String>, String) {
     let (service, store) = (Mock::new(answers.iter().map(|body| answer(200, body)).collect()), Mock::new(vec![answer(200, "1"); 2]));
     let token = tempfile::NamedTempFile::new().expect("a file");

@@ -21,13 +21,13 @@ use crate::Limits;
 use crate::failure::{Attempt, Outcome};
 use crate::variables::Variables;
 
-/// Time without any progress.
+/// The timeout for a single read or write.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// Time for a whole exchange, so that a server that sends byte by byte holds nobody for ever.
+/// The time limit for a whole request, so that a server that sends very slowly cannot block the caller forever.
 const EXCHANGE_TIME_MAX: Duration = Duration::from_secs(600);
 
 thread_local! {
-    /// `object_store` does not give out the status of an answer, and its errors repeat the server's text, which may have secrets.
+    /// Recorded here because `object_store` does not expose the response status, and its errors quote server text that may contain secrets.
     static LAST_ATTEMPT: Cell<Option<Attempt>> = const { Cell::new(None) };
 }
 
@@ -36,18 +36,18 @@ pub(crate) fn take_last_attempt() -> Option<Attempt> {
     LAST_ATTEMPT.take()
 }
 
-/// Its clones share their connections.
+/// The HTTP transport for `object_store`. Clones share a connection pool.
 #[derive(Clone, Debug)]
 pub(crate) struct Transport(Arc<Routes>);
 
 #[derive(Debug)]
 struct Routes {
     direct: HttpClient,
-    /// For each scheme that has a proxy, the name of its variable.
+    /// For each proxied scheme: the scheme, the name of the proxy variable, and the client.
     proxied: Vec<(&'static str, &'static str, HttpClient)>,
     /// The entries of `NO_PROXY`, in lower case.
     exempt: Vec<String>,
-    /// The variable for the CAs, and why there are none if so.
+    /// The name of the variable that configures the trusted CAs, and the error if they could not be loaded.
     trust: (&'static str, Option<String>),
     limits: Limits,
     has_answered: AtomicBool,
@@ -78,7 +78,8 @@ impl Transport {
     }
 }
 
-/// Whether a request goes past the proxy: by `NO_PROXY` as curl reads it, or since its host hands out the credentials of this machine.
+/// Whether a request bypasses the proxy, either because it matches `NO_PROXY` by curl's rules, or because its host provides this machine's
+/// credentials.
 pub(crate) fn is_exempt(url: &Uri, exempt: &[String]) -> bool {
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_ascii_lowercase();
     let address = host.parse::<IpAddr>().ok();
@@ -115,7 +116,7 @@ impl Routes {
         }
         let (mut head, body) = client.send(request)?.into_parts();
         let body = read_all(body, self.limits.bytes_max)?;
-        // `object_store` wants it for an object, and a proxy may have sent chunks.
+        // `object_store` requires Content-Length for an object, but a proxy may have used chunked encoding.
         head.headers.insert(CONTENT_LENGTH, body.len().into());
         Ok(Response::from_parts(head, body.into()))
     }
@@ -140,13 +141,13 @@ impl HttpService for Transport {
             Err(error) => Outcome::Silent(error.to_string()),
         };
         let attempt = Attempt { server, outcome };
-        // An address that has never answered is more likely wrong than away, and its user must not wait for the message.
+        // Do not retry an address that has never responded. It is probably misconfigured, so the user should see the error immediately.
         let is_repeated = (routes.has_answered.fetch_or(answer.is_ok(), Ordering::Relaxed) || answer.is_ok()) && attempt.may_pass();
         if is_repeated {
             (routes.limits.notice)(&attempt.to_string());
         }
         LAST_ATTEMPT.set(Some(attempt));
-        // `object_store` repeats each request after a failure of this kind. That is safe: a second conditional write finds the first.
+        // `object_store` retries any request after a `Request` error. This is safe, because a repeated conditional write detects the first.
         let kind = if is_repeated { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
         answer.map(|answer| answer.map(HttpResponseBody::from)).map_err(|error| HttpError::new(kind, error))
     }

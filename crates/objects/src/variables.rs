@@ -15,12 +15,12 @@ impl Variables {
         self.0.get(name).map(String::as_str)
     }
 
-    /// The first that is set, with its name.
+    /// Returns the name and value of the first variable in `names` that is set.
     pub(crate) fn first<'a>(&self, names: &[&'a str]) -> Option<(&'a str, &str)> {
         names.iter().find_map(|&name| Some((name, self.get(name)?)))
     }
 
-    /// The first that is set, which must be the URL of a server. It is not repeated in the error, since it may have a password.
+    /// Parses the first set variable as an HTTP or HTTPS URL. The error omits the value, which may contain a password.
     pub(crate) fn url(&self, names: &[&str]) -> Result<Option<Uri>, String> {
         let Some((name, text)) = self.first(names) else { return Ok(None) };
         let is_sound = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some_and(|host| !host.is_empty());
@@ -28,14 +28,14 @@ impl Variables {
         url.map(Some).ok_or_else(|| format!("{name} is not a URL with http:// or https:// and a host name"))
     }
 
-    /// Those whose names begin with `prefix` and are keys of `object_store`.
+    /// Returns the variables that start with `prefix` and are `object_store` configuration keys.
     pub(crate) fn keys<Key: std::str::FromStr>(&self, prefix: &str) -> Vec<(Key, &str)> {
         let own = self.0.iter().filter(|(name, _)| name.starts_with(prefix));
         own.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value.as_str()))).collect()
     }
 }
 
-/// Without a slash at its end.
+/// Formats `url` without a trailing slash.
 pub(crate) fn text_of(url: &Uri) -> String {
     url.to_string().trim_end_matches('/').to_owned()
 }
