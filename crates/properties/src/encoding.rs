@@ -7,8 +7,8 @@ const MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The bytes of a file without byte-order marks. UTF-16 with a mark becomes UTF-8, so that a file means the same in both encodings.
 ///
-/// Marks go from the start of every line, since files are put together from others. NUL goes too: it fills the end of a file after a power
-/// cut, and stands beside each letter in UTF-16 without a mark.
+/// Byte order marks are removed from the start of every line, because files are often concatenated. NUL bytes are also removed: they can
+/// pad a file after a power failure, and accompany each ASCII character in UTF-16 without a mark.
 pub fn decode(bytes: &[u8]) -> Vec<u8> {
     let text = match bytes {
         [0xff, 0xfe, units @ ..] => Cow::Owned(utf_16(units, u16::from_le_bytes)),

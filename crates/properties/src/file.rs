@@ -3,7 +3,7 @@
 //! ISO-8859-1 with `\uXXXX`; `#` and `!` comments; `=`, `:` or a blank between key and value; a backslash at the end of a line joins the next
 //! one to it without its leading blanks. Rules and corner cases are those of the JDK's `Properties.load(InputStream)`.
 
-/// One `key=value` of the file, in file order; a key may come again.
+/// One `key=value` entry of a file. The same key may occur in several entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The line on which the entry begins, counted from 1.
@@ -12,7 +12,7 @@ pub struct Entry {
     pub key: String,
     /// The value, unescaped, not trimmed.
     pub value: String,
-    /// The value as the file has it, with its escapes. Where another line was joined to it stands a backslash and a line feed.
+    /// The value as written, including escapes. Each line continuation appears as a backslash and a line feed.
     pub raw_value: String,
 }
 
@@ -32,17 +32,17 @@ pub fn parse(text: &[u8]) -> Result<Vec<Entry>, BadUnicodeEscape> {
     logical_lines(text).into_iter().map(|line| entry(&line).ok_or(BadUnicodeEscape { line: line.number })).collect()
 }
 
-/// A line with those that continue it; escapes are still in.
+/// A line joined with its continuation lines. Escapes are not yet resolved.
 #[derive(Default)]
 struct LogicalLine {
     /// Its first line, counted from 1.
     number: usize,
     content: Vec<u8>,
-    /// Where in `content` further lines begin.
+    /// The offsets in `content` at which continuation lines start.
     joints: Vec<usize>,
 }
 
-/// The text with every character beyond ASCII as an escape: it is read back as it is, in every encoding.
+/// Escapes all non-ASCII characters, so that the text reads back unchanged regardless of the file's encoding.
 pub fn escape(text: &str) -> String {
     text.encode_utf16().map(|unit| if unit < 128 { char::from(unit as u8).to_string() } else { format!("\\u{unit:04x}") }).collect()
 }
@@ -118,7 +118,7 @@ fn entry(line: &LogicalLine) -> Option<Entry> {
     Some(Entry { line: line.number, key: unescape(key)?, value: unescape(rest)?, raw_value: raw_value(line, rest) })
 }
 
-/// `value`, the end of a line, as the file has it.
+/// Restores the line continuations in `value`, which must be a suffix of `line`.
 fn raw_value(line: &LogicalLine, value: &[u8]) -> String {
     let begin = line.content.len() - value.len();
     let mut joints = line.joints.iter().filter(|joint| **joint >= begin).peekable();

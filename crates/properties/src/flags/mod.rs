@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
 
-/// The variables of a server; a later one wins. The JVM puts its own around the command line that the scripts make.
+/// The variables that a server reads, in increasing order of precedence. The JVM's own variables apply before and after the command line
+/// that the scripts build.
 pub const SERVER_VARIABLES: [&str; 6] =
     ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_OPTS", "SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS"];
-/// The same for `zkCli.sh`.
+/// The variables that `zkCli.sh` reads, in increasing order of precedence.
 const CLIENT_VARIABLES: [&str; 5] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "CLIENT_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS"];
 
 /// Options of the `java` command whose value is the next word.
@@ -30,11 +31,11 @@ const WITH_ARGUMENT: [&str; 13] = [
     "--patch-module",
     "--enable-native-access",
 ];
-/// Beginnings of the properties that may ask for protection.
+/// The prefixes of properties that can enable security features.
 const PROTECTING: [&str; 2] = ["zookeeper.", "java.security."];
-/// What a shell would remove from a word.
+/// The quoting characters that a shell would remove from a word.
 const QUOTING: [char; 3] = ['"', '\'', '\\'];
-/// The largest file with flags, bytes.
+/// The maximum size of a JVM options file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The flags of one variable.
@@ -44,7 +45,7 @@ pub struct Reading {
     pub properties: Vec<(String, String)>,
     /// All other options.
     pub options: Vec<String>,
-    /// What is read as ZooKeeper reads it, and is probably meant otherwise.
+    /// Warnings about flags that are parsed as in ZooKeeper, but probably not as their author intended.
     pub warnings: Vec<String>,
     /// Why ZooKeeper would get other flags, or would not start.
     pub difference: Option<String>,
@@ -53,7 +54,7 @@ pub struct Reading {
 /// Reads the value of a variable, and the files that it names.
 ///
 /// # Errors
-/// What to change, if a JVM would not start with the flags, or if quotes make a setting lose its effect.
+/// When a JVM would not start with the flags, or quotes would disable a setting. The message says what to change.
 pub fn read(variable: &str, text: &str) -> Result<Reading, String> {
     let mut reading = Reading::default();
     let words = match variable {
@@ -88,7 +89,7 @@ impl Reading {
 /// The properties that `zkCli.sh` would give to a client in the environment of this process, and the warnings about them.
 ///
 /// # Errors
-/// The variable that cannot be read, and what to change.
+/// When a variable cannot be parsed. The message names the variable and says what to change.
 pub fn read_for_client() -> Result<(BTreeMap<String, String>, Vec<String>), String> {
     let mut properties = BTreeMap::new();
     let mut warnings = Vec::new();
@@ -110,7 +111,7 @@ fn client_readings() -> impl Iterator<Item = (&'static str, Result<Reading, Stri
     CLIENT_VARIABLES.into_iter().filter_map(|name| Some((name, read(name, &std::env::var_os(name)?.to_string_lossy()))))
 }
 
-/// The properties of a text in which quotes hold words together, as (name, value). For the value of a variable use [`read`].
+/// Extracts the properties from `flags` as (name, value), honoring quotes. To parse an environment variable, use [`read`] instead.
 pub fn properties(flags: &str, has_escapes: bool) -> Vec<(String, String)> {
     let words = words::quoted(flags, has_escapes).words;
     words.iter().filter_map(|word| property(word)).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
@@ -125,7 +126,7 @@ fn holds_property(text: &str) -> bool {
     PROTECTING.iter().any(|beginning| text.contains(&format!("-D{beginning}")))
 }
 
-/// Splits as the scripts do, at white space only. A text with which Java would not start may have the quotes of a shell.
+/// Splits only at whitespace, as ZooKeeper's scripts do. If Java would reject the result, falls back to shell-style quoting.
 fn script_words(text: &str, reading: &mut Reading) -> Result<Vec<String>, String> {
     let plain: Vec<String> = text.split_ascii_whitespace().map(str::to_owned).collect();
     if let Err(why) = check_options(&plain, true) {
@@ -150,7 +151,7 @@ fn script_words(text: &str, reading: &mut Reading) -> Result<Vec<String>, String
     Ok(plain)
 }
 
-/// The warning about a property with quotes or backslashes. It is an error if they hide a setting, or turn a switch off.
+/// Returns a warning if a property contains quotes or backslashes. Fails if they would hide a setting or turn a boolean off.
 fn judge_quoting(name: &str, value: &str) -> Result<Option<String>, String> {
     if !name.contains(QUOTING) && !value.contains(QUOTING) {
         return Ok(None);
@@ -200,7 +201,7 @@ fn command_line(words: Vec<String>) -> Result<Vec<String>, String> {
     Ok(expanded)
 }
 
-/// Refuses a word that is no option: Java takes it for the main class, and it is often the rest of a setting.
+/// Rejects a word that is not an option. Java would treat it as the main class, and it is often the remainder of a split setting.
 fn check_options(words: &[String], is_command_line: bool) -> Result<(), String> {
     let mut previous = "";
     for (index, word) in words.iter().enumerate() {
@@ -218,7 +219,7 @@ fn check_options(words: &[String], is_command_line: bool) -> Result<(), String> 
     Ok(())
 }
 
-/// Any word with a dash counts, except a misspelt property and one that has run into the option before it.
+/// Accepts any word that starts with a dash, except a misspelt property, or an option with a property appended without a space.
 fn is_option(word: &str) -> bool {
     let bare = word.trim_start_matches(['-', 'D', 'd']);
     let is_misspelt = PROTECTING.iter().any(|beginning| bare.starts_with(beginning));

@@ -6,8 +6,8 @@ pub(super) struct Words {
     pub(super) is_complete: bool,
 }
 
-/// Splits at white space outside of quotes, and removes the quotes. That is how a JVM reads its variables. With `has_escapes` a backslash
-/// takes the next character as it is, as in a shell.
+/// Splits at whitespace outside quotes, and removes the quotes, as a JVM does with its variables. With `has_escapes`, a backslash escapes
+/// the next character, as in a shell.
 pub(super) fn quoted(text: &str, has_escapes: bool) -> Words {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
