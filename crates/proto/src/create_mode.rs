@@ -1,4 +1,4 @@
-//! The modes of a create, as its field `flags` has them (ZooKeeper's `CreateMode`). They are numbers, not bits.
+//! The values of a create request's `flags` field (ZooKeeper's `CreateMode`). They are enumerated values, not bit flags.
 
 /// The znode stays until it is deleted.
 pub const PERSISTENT: i32 = 0;
@@ -8,7 +8,7 @@ pub const EPHEMERAL: i32 = 1;
 pub const PERSISTENT_SEQUENTIAL: i32 = 2;
 /// Ephemeral, with a number appended to the name.
 pub const EPHEMERAL_SEQUENTIAL: i32 = 3;
-/// The servers delete the znode after its last child.
+/// The servers delete the znode after its last child is deleted.
 pub const CONTAINER: i32 = 4;
 /// The servers delete the znode when it has had no child and no change for its time to live.
 pub const PERSISTENT_WITH_TTL: i32 = 5;

@@ -58,8 +58,8 @@ impl fmt::Display for ErrorCode {
 }
 
 impl ErrorCode {
-    /// The answer of a limit that ZooKeeper does not have. QUOTAEXCEEDED came with ZooKeeper 3.7, and ends some older clients. BADARGUMENTS
-    /// is `compatible`: every client knows it, and none retries it.
+    /// The error code for exceeding a limit that only Paddock has. QUOTAEXCEEDED was added in ZooKeeper 3.7, and is fatal to some older
+    /// clients. The `compatible` choice is BADARGUMENTS, which every client knows and none retries.
     #[must_use]
     pub fn of_own_limit(is_compatible: bool) -> Self {
         if is_compatible { Self::BAD_ARGUMENTS } else { Self::QUOTA_EXCEEDED }

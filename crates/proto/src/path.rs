@@ -1,6 +1,6 @@
 //! Syntax of the paths of znodes (docs/protocol/client.md §6.1).
 
-/// Bytes that are looked at together.
+/// The number of bytes that are checked at a time.
 const WORD: usize = 8;
 
 /// Whether a path may name a znode that is created, written or checked (`PathUtils.validatePath`).
@@ -20,7 +20,7 @@ fn is_plain(path: &[u8]) -> bool {
         if rest.first_chunk().is_some_and(is_unusual) {
             return false;
         }
-        // Words overlap, so that each pair of neighbours lies within one.
+        // Overlap the words by one byte, so that every pair of adjacent bytes falls within one word.
         rest = &rest[WORD - 1..];
     }
     let last = path.last_chunk().copied().unwrap_or_else(|| std::array::from_fn(|at| path.get(at).copied().unwrap_or(b'a')));
@@ -55,7 +55,7 @@ pub fn is_within(path: &str, top: &str) -> bool {
     path.strip_prefix(top.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// The highest bit of each byte that is a slash. No carry leaves a byte.
+/// Returns a mask with the high bit set in each byte that is a slash. The addition cannot carry between bytes.
 #[inline]
 fn slashes(word: u64) -> u64 {
     let differences = word ^ each(b'/');

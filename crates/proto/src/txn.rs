@@ -11,7 +11,7 @@ pub use records::{TxnDigest, TxnHeader};
 
 /// Bytes of a TxnHeader (clientId 8, cxid 4, zxid 8, time 8, type 4): no payload is shorter.
 pub const TXN_HEADER_BYTES: usize = 32;
-/// Bytes of a digest behind the body.
+/// The size of the digest that follows the body.
 const DIGEST_BYTES: usize = 12;
 
 /// Reasons why a payload is not a txn.
@@ -31,7 +31,7 @@ pub enum TxnError {
 /// The body of a txn, borrowed from its payload.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Body<'a> {
-    /// create and create2: the parent's cversion afterwards, -1 for one more than before.
+    /// create and create2. The record holds the parent's new cversion, where -1 means the previous value plus one.
     Create(records::CreateTxn<'a>),
     /// createContainer.
     CreateContainer(records::CreateContainerTxn<'a>),
@@ -117,7 +117,7 @@ impl<'a> Body<'a> {
     }
 }
 
-/// A create record, or the form of servers before 3.4 that ends before the parent's cversion.
+/// Decodes a create record. Records from servers before 3.4 lack the parent's cversion.
 fn decode_create<'a>(reader: &mut Reader<'a>) -> Result<records::CreateTxn<'a>, TxnError> {
     let (path, data) = (Decode::decode(reader)?, Decode::decode(reader)?);
     let (acl, ephemeral) = (open_acl::decode(reader)?, reader.read_bool()?);

@@ -4,16 +4,16 @@ use jute::{Decode, Encode, Reader};
 use paddock_proto::records;
 use proptest::prelude::*;
 
-/// Longest random input, in bytes: above any record without long text.
+/// The maximum length of a random input, which exceeds that of any record without long strings.
 const NOISE_LENGTH_MAX: usize = 160;
 
-/// Random bytes, small numbers among them so that lengths and counts are met now and then.
+/// Random bytes, biased toward small values so that length and count fields are sometimes valid.
 fn noise() -> impl Strategy<Value = Vec<u8>> {
     let byte = prop_oneof![3 => Just(0_u8), 1 => Just(0xff_u8), 2 => 0_u8..9, 2 => any::<u8>()];
     proptest::collection::vec(byte, 0..NOISE_LENGTH_MAX)
 }
 
-/// Four tests of one record; the strategy makes values of it.
+/// Generates four tests for a record type, using values from `$strategy`.
 macro_rules! check_record {
     ($name:ident, $record:path, $strategy:expr) => {
         mod $name {
