@@ -1,7 +1,6 @@
 //! Loopback ports for tests that must name a port before a server binds it.
 //!
-//! A port that the kernel chose for port 0 is no good for that: once it is released, the kernel may give it to another test or to an
-//! outgoing connection.
+//! Binding port 0 does not work for this: once the port is released, the kernel may assign it to another test or an outgoing connection.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::Range;
@@ -9,12 +8,12 @@ use std::sync::{Mutex, PoisonError};
 
 use socket2::{Domain, Socket, Type};
 
-/// Below the ports of `compat-tests/lib/servers.py`, which lie below those of outgoing connections.
+/// This range is below that of `compat-tests/lib/servers.py`, which is below the ephemeral port range.
 const PORTS: Range<u16> = 10_000..13_000;
 /// Ports are claimed in blocks, since each claim costs an open file.
 const BLOCK: u16 = 20;
 
-/// A port that nobody listens on, and that no other call returns while this process lives, in this process or in another.
+/// Returns an unused port. While this process lives, no other call in any process returns the same port.
 pub fn free_port() -> u16 {
     static CLAIMED: Mutex<Range<u16>> = Mutex::new(0..0);
     let mut claimed = CLAIMED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -26,7 +25,7 @@ pub fn free_port() -> u16 {
     }
 }
 
-/// The claim is a UDP socket on the first port of the block: the kernel grants it once, and takes it back however the process ends.
+/// Claims a block by binding a UDP socket to its first port. The kernel makes the claim exclusive, and releases it when the process exits.
 fn claim_block() -> Range<u16> {
     for first in PORTS.step_by(BLOCK.into()) {
         if let Ok(claim) = UdpSocket::bind((Ipv4Addr::LOCALHOST, first)) {
@@ -37,7 +36,7 @@ fn claim_block() -> Range<u16> {
     panic!("other tests have claimed all ports of {PORTS:?}");
 }
 
-/// The probe does not listen, so the copy that a child of another thread has until its `exec` is not in a server's way.
+/// The probe binds without listening. A child forked by another thread holds a copy of it until `exec`, which must not block a server.
 fn is_free(port: u16) -> bool {
     let probe = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     probe.set_reuse_address(true).expect("an option of every socket");
