@@ -14,7 +14,7 @@ use super::workload::Workload;
 
 /// Maximum size of a znode's data, in bytes: the default frame limit of a server, less the rest of the frame.
 const SIZE_MAX: usize = 1_000_000;
-/// Maximum number of connections: one address has no more ports.
+/// The maximum number of connections, limited by the source ports of one address.
 const CONNECTIONS_MAX: usize = 60_000;
 /// Maximum number of requests in flight on one connection.
 const OUTSTANDING_MAX: usize = 10_000;
@@ -166,7 +166,7 @@ impl RunPlan {
     /// Fills in the defaults and checks the limits.
     ///
     /// # Errors
-    /// When an argument is out of its range, or two do not go together.
+    /// When an argument is out of range, or two arguments conflict.
     pub fn new(arguments: &Arguments, progress: bool) -> Result<Self, BenchError> {
         let workload = arguments.workload;
         let (connections, outstanding) = match workload {

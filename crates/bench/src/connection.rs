@@ -95,7 +95,7 @@ impl LoadConnection {
         self.outstanding.len()
     }
 
-    /// When the attempt began that led to the open session, in ns of the run's clock.
+    /// When the current session's connection attempt started, in ns of the run's clock.
     #[must_use]
     pub fn begun_at(&self) -> u64 {
         self.begun_at
@@ -106,7 +106,7 @@ impl LoadConnection {
         self.send_encoded(kind, since, |xid, out| request.encode(xid, out));
     }
 
-    /// The same for the frame that `encode` appends with the given xid.
+    /// Like `send`, but `encode` appends the frame with the given xid.
     pub fn send_encoded(&mut self, kind: OperationKind, since: u64, encode: impl FnOnce(i32, &mut Vec<u8>)) {
         self.xid = if self.xid == i32::MAX { 1 } else { self.xid + 1 };
         encode(self.xid, &mut self.out);
@@ -174,7 +174,7 @@ impl LoadConnection {
         let Some(socket) = self.socket.as_mut() else { return };
         let mut scratch = mem::take(&mut context.scratch);
         let got = socket.read(&mut scratch);
-        // Read after each socket, not once for all: the time a reply waited behind other connections is part of its latency.
+        // Read the clock for each socket, because the time that a reply waits behind other connections is part of its latency.
         let now = context.now();
         let outcome = match got {
             Ok(0) => Err("the server closed the connection".to_owned()),
@@ -189,7 +189,7 @@ impl LoadConnection {
         }
     }
 
-    /// Lets the load send, and sends the buffer with one write call.
+    /// Lets the workload queue more requests, then flushes the buffer with one write call.
     pub(super) fn finish_turn<L: Load>(&mut self, context: &mut LoopContext, load: &mut L, now: u64) {
         if self.phase == SessionPhase::Open {
             load.refill(self, now);

@@ -18,10 +18,10 @@ pub enum BenchError {
         /// What is wrong with it, and what it may be.
         why: String,
     },
-    /// The connection string.
+    /// An invalid connection string.
     #[error(transparent)]
     Servers(#[from] BadServers),
-    /// The session that creates and deletes the znodes of the run.
+    /// An error in the session that creates and deletes the benchmark's znodes.
     #[error("{}{}", .0, advice(.0))]
     Session(#[from] SessionError),
     /// Some connections of the run do not open.
@@ -34,10 +34,10 @@ pub enum BenchError {
         /// Why the last attempt failed.
         last: String,
     },
-    /// No connection of the run is open, and none comes back.
+    /// All connections were lost, and none could be reopened in time.
     #[error("no session was open for {seconds} s; the last failure: {last}")]
     AllLost {
-        /// How long it was waited.
+        /// How long the benchmark waited.
         seconds: u64,
         /// Why the last attempt failed.
         last: String,
@@ -45,9 +45,9 @@ pub enum BenchError {
     /// The operating system refused something.
     #[error("{what}: {source}")]
     System {
-        /// What was asked of it.
+        /// The operation that failed.
         what: String,
-        /// Its answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// Ctrl-C before there was anything to report.

@@ -25,7 +25,7 @@ const READ_BYTES: usize = 256 << 10;
 const EVENTS_MAX: usize = 1_024;
 /// Interval of the checks for timeouts, retries and pings, in ns.
 const SWEEP_EVERY: u64 = 10_000_000;
-/// Time without a further open connection after which the run fails, in ns.
+/// The run fails if no additional connection opens for this long, in ns.
 const OPENING_TIMEOUT: u64 = 10_000_000_000;
 
 /// Time to wait for the replies to closeSession at the end, in ns.
@@ -41,7 +41,7 @@ pub trait Load {
     fn lost(&mut self, connection: &mut LoadConnection, sent: Sent, now: u64);
     /// A watch event has arrived.
     fn told(&mut self, _connection: &mut LoadConnection, _now: u64) {}
-    /// The events of an open connection are handled: it may send.
+    /// Called after an open connection's events have been handled, so that the workload can send more requests.
     fn refill(&mut self, _connection: &mut LoadConnection, _now: u64) {}
 }
 
@@ -71,7 +71,7 @@ pub struct ConnectionCounts {
     pub reconnects: u64,
     /// Sessions that could not be resumed.
     pub expired: u64,
-    /// Replies out of order or to no request, and zxids that went back.
+    /// The number of out-of-order replies, unexpected replies and decreasing zxids.
     pub disorder: u64,
 }
 
@@ -133,7 +133,7 @@ impl EventLoop {
     /// Makes `count` closed connections, spread over the servers.
     ///
     /// # Errors
-    /// When the system gives no epoll.
+    /// When the epoll instance cannot be created.
     pub fn new(servers: &Servers, plan: &RunPlan, count: usize) -> Result<Self, BenchError> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(|error| system("epoll_create")(error.into()))?;
         let context = LoopContext {
@@ -226,7 +226,7 @@ impl EventLoop {
 
     /// Waits until there are events, at most until `until`. The timeout of [`Self::turn`] is rounded up to milliseconds; this one is not.
     pub(super) fn wait_exactly(&self, until: u64) {
-        // The turn that follows reports an error.
+        // Ignore errors here, because the following `turn` reports them.
         let _ = poll(&mut [PollFd::new(&self.context.epoll, PollFlags::IN)], Some(&self.timeout(until)));
     }
 
@@ -238,7 +238,7 @@ impl EventLoop {
     /// Waits for events, at most until `until`, and handles them.
     ///
     /// # Errors
-    /// When the system refuses to wait.
+    /// When `epoll_wait` fails.
     pub fn turn<L: Load>(&mut self, load: &mut L, until: u64) -> Result<(), BenchError> {
         let timeout = self.timeout(until);
         self.events.clear();
@@ -263,7 +263,7 @@ impl EventLoop {
     /// Closes all sessions and waits for the replies, up to a limit.
     ///
     /// # Errors
-    /// When the system refuses to wait.
+    /// When `epoll_wait` fails.
     pub fn close_all<L: Load>(&mut self, load: &mut L) -> Result<(), BenchError> {
         for index in 0..self.connections.len() {
             if self.connections[index].is_open() {

@@ -22,7 +22,7 @@ pub fn requested() -> bool {
 /// Starts the handler, on its own thread.
 ///
 /// # Errors
-/// When the system gives no thread or no signal handler.
+/// When the thread or the signal handlers cannot be set up.
 pub fn watch() -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
     let _inside = runtime.enter();

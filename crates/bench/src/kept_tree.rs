@@ -16,15 +16,15 @@ use paddock_proto::op_code::OpCode;
 use paddock_proto::{create_mode, open_acl};
 
 const BLOCK_KEYS: u64 = 1_000;
-/// Parent of the folders.
+/// The parent of the per-block parent znodes.
 const FOLDERS: &str = "/parts";
 const WIDE: &str = "/wide-1-percent";
 const WIDEST: &str = "/wide-12-percent";
-/// A folder's name ends with none to all of this.
+/// Each per-block parent's name ends with a prefix of this text, to vary the path lengths.
 const PADDING: &str = "analytics_events_by_customer_and_region_replicated_shard_07_replica_02";
 /// Bytes of one multi, unless a single znode is larger.
 const MULTI_BYTES: usize = 64 << 10;
-/// Bytes of a create in a multi besides the root's path and the data, at most.
+/// The maximum size of a create in a multi, excluding the root path and the data.
 const CREATE_BYTES: usize = 160;
 
 fn wide_parent(key: u64) -> Option<&'static str> {
@@ -90,7 +90,7 @@ pub fn count_keys(session: &mut Session, root: &str, most: u64) -> Result<u64, S
     session.sync(root)?;
     let (mut present, mut limit, mut path) = (0, most, String::new());
     while present < limit {
-        // Usually all are there.
+        // Check the last key first, because usually all keys exist.
         let key = if limit == most { most - 1 } else { present.midpoint(limit) };
         key_path(root, key, &mut path);
         if session.exists(&path, false)?.is_some() {
@@ -102,7 +102,8 @@ pub fn count_keys(session: &mut Session, root: &str, most: u64) -> Result<u64, S
     Ok(present)
 }
 
-/// Appends a multi that creates the first keys of `missing` with their folders, and takes them from it. `data` is a buffer of their size.
+/// Appends a multi that creates the first keys of `missing` and their parents, and removes those keys from `missing`. `data` is a buffer of
+/// the znode data size.
 pub fn encode_multi(root: &str, missing: &mut Range<u64>, data: &mut [u8], random: &mut Rng, xid: i32, out: &mut Vec<u8>) {
     let acl = [open_acl::entry()];
     let mut path = String::new();

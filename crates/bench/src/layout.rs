@@ -4,7 +4,7 @@ use super::args::RunPlan;
 use super::kept_tree;
 use super::workload::Workload;
 
-/// Keys in one folder.
+/// The number of keys per parent znode, which this crate calls a folder.
 const FOLDER_KEYS: u64 = 1_000;
 
 /// Paths of the znodes of one run.
@@ -64,7 +64,7 @@ impl Layout {
         push_number(path, key);
     }
 
-    /// Writes the path of a folder in which connection `connection` creates.
+    /// Writes the path of a parent for the znodes that `connection` creates.
     pub fn made_folder(&self, connection: usize, folder: u32, path: &mut String) {
         path.clear();
         path.push_str(&self.root);

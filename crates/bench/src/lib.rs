@@ -44,7 +44,7 @@ use paddock_client::servers::Servers;
 use paddock_client::session::SessionError;
 use paddock_console as console;
 
-/// Wrong arguments.
+/// The exit status for invalid arguments.
 const INVALID_INVOCATION: u8 = 2;
 /// Open files besides the connections.
 const FILES_BESIDES: u64 = 64;
@@ -126,7 +126,7 @@ fn run_in_turns(targets: [&Servers; 2], plan: &RunPlan, rounds: u32) -> Result<(
 /// Creates the znodes, puts load on the servers, and deletes the znodes in any case, unless they are a kept tree.
 fn run_once(servers: &Servers, plan: &RunPlan) -> Result<RunResult, BenchError> {
     if plan.workload == Workload::Sessions {
-        // Errors that stop every session are reported before thousands of them are tried.
+        // Open one session first, so that a general error is reported before thousands of sessions are attempted.
         prepare::open(servers, plan)?.close()?;
         return started(session_load::run(servers, plan)?);
     }
@@ -135,7 +135,7 @@ fn run_once(servers: &Servers, plan: &RunPlan) -> Result<RunResult, BenchError> 
     }
     let layout = Layout::new(&servers.chroot, plan);
     let created = match prepare::create_root(servers, plan, &layout) {
-        // Only a request whose answer was lost may have created the root all the same.
+        // After a connection loss, the root may exist and need cleanup. Any other error means that it was not created.
         Err(error) if !matches!(error, SessionError::ConnectionLost { .. }) => return Err(error.into()),
         created => created.map_err(BenchError::from),
     };

@@ -16,7 +16,7 @@ pub struct Pauses {
 }
 
 impl Pauses {
-    /// A write was acknowledged at `now`, or the measurement began or ended.
+    /// Ends the current pause at `now`. Called when a write is acknowledged, and when the measurement starts or ends.
     pub fn heard(&mut self, now: u64) {
         let Some(last) = self.last.replace(now) else { return };
         let pause = now.saturating_sub(last);

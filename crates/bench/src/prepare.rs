@@ -22,10 +22,10 @@ const SLICE: u64 = 10_000;
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
 const REMOVE_PAUSE: Duration = Duration::from_millis(500);
 
-/// Opens a session as the plan says. Its paths are full paths: the layout knows the chroot.
+/// Opens a session with the plan's options. It has no chroot, because the layout's paths already include it.
 ///
 /// # Errors
-/// When no server gives one.
+/// When no session can be established.
 pub fn open(servers: &Servers, plan: &RunPlan) -> Result<Session, SessionError> {
     let options = Options {
         session_timeout_ms: plan.session_timeout_ms,
@@ -56,7 +56,7 @@ pub fn open_tree(servers: &Servers, plan: &RunPlan, path: &str) -> Result<Layout
     Ok(Layout::kept(root, plan, present))
 }
 
-/// Creates the root of the run. Gives the session for the rest.
+/// Creates the benchmark's root znode, and returns the session for creating the other znodes.
 ///
 /// # Errors
 /// When a server refuses or the connection breaks.
@@ -130,7 +130,7 @@ pub fn remove(servers: &Servers, plan: &RunPlan, root: &str) -> Result<(), Sessi
             Ok(())
         });
         match removed {
-            // Requests of the run that were still in flight have created more.
+            // Retry, because requests that were still in flight have created more znodes.
             Err(SessionError::Refused { code: ErrorCode::NOT_EMPTY, .. }) if Instant::now() <= deadline => {}
             Err(error @ (SessionError::Refused { .. } | SessionError::AuthFailed { .. })) => return Err(error),
             Err(error) if Instant::now() > deadline => return Err(error),

@@ -150,7 +150,7 @@ fn row_json(row: &Row, outcome: &RunResult) -> Value {
     json!({"count": row.latencies.len(), "per_second": row_rate(row, outcome), "latency_us": latency})
 }
 
-/// The ratios of two results, B to A: more than 1 is more operations, or more time.
+/// The ratios of result B to result A. A ratio above 1 means that B has higher throughput or higher latency.
 fn ratios(a: &RunResult, b: &RunResult) -> Vec<(String, f64)> {
     let ratio = |a: f64, b: f64| if a > 0.0 { b / a } else { f64::NAN };
     let mut ratios = vec![("ops/s".to_owned(), ratio(a.per_second(), b.per_second()))];

@@ -29,7 +29,7 @@ impl RateSchedule {
         1 + (since as f64 * self.per_second / 1e9) as u64
     }
 
-    /// The time the next operation was due, if that has come; it counts as begun.
+    /// Takes the next operation if it is due, and returns its scheduled time.
     pub fn take(&mut self, now: u64) -> Option<u64> {
         let due = self.next_due();
         if due > now {

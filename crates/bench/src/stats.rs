@@ -43,7 +43,7 @@ pub struct RunStats {
     pub reconnects: u64,
     /// Number of sessions that had expired when their connection was replaced.
     pub expired: u64,
-    /// Number of replies out of order or to no request, and of zxids that went back.
+    /// The number of out-of-order replies, unexpected replies and decreasing zxids.
     pub disorder: u64,
     /// Pauses without an acknowledged write.
     pub silence: Pauses,

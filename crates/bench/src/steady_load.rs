@@ -29,7 +29,7 @@ const MADE_FOLDER_MAX: u32 = 10_000;
 const DRAIN_TIMEOUT: u64 = 30_000_000_000;
 /// Time without any open session after which the run fails, in ns.
 const LOST_TIMEOUT: u64 = 120_000_000_000;
-/// Maximum time between two looks at the clock, in ns.
+/// The maximum interval between deadline checks, in ns.
 const LOOK_EVERY: u64 = 100_000_000;
 /// Maximum number of handshakes in flight.
 const OPENING_AT_ONCE: usize = 128;
@@ -97,7 +97,7 @@ pub fn run(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<RunResu
         next_link = stream.pump(&mut event_loop, next_link);
         let wake_at = stream.next_due(&event_loop).min(now + LOOK_EVERY).min(stream.window.stop_at);
         if stream.schedule.is_some() {
-            // A late operation would count as the server's latency.
+            // Wait precisely, because any delay in sending an operation would count as server latency.
             event_loop.wait_exactly(wake_at);
         }
         event_loop.turn(&mut stream, wake_at)?;
@@ -193,13 +193,13 @@ impl<'a> SteadyLoad<'a> {
             self.random.fill(&mut self.data);
         }
         match self.plan.workload {
-            // A fill that went on after a failure would leave a gap, which the next one does not find.
+            // Stop at the first failure. Continuing would leave a gap that the next fill's binary search would miss.
             Workload::Fill if self.missing.is_empty() || self.stats.failures() > 0 => return self.window.close(now),
             Workload::Fill => connection.send_encoded(OperationKind::Multi, since, |xid, out| {
                 kept_tree::encode_multi(&self.layout.root, &mut self.missing, &mut self.data, &mut self.random, xid, out);
             }),
             Workload::Create if is_kept => {
-                // Not from the seed: a repeated run needs new names.
+                // Do not use the seeded generator for the suffix, because a repeated run needs new names.
                 kept_tree::sibling_path(&self.layout.root, self.keys.draw(&mut self.random), fastrand::u64(..), &mut self.path);
                 connection.send(&Request::Create(&self.path, &self.data), OperationKind::Create, since);
             }
@@ -269,7 +269,7 @@ impl<'a> SteadyLoad<'a> {
 
 impl Load for SteadyLoad<'_> {
     fn opened(&mut self, connection: &mut LoadConnection, now: u64) {
-        // This server may be behind the one on which the znodes were created.
+        // Sync first, because this server may lag behind the one on which the znodes were created.
         connection.send(&Request::Sync(&self.layout.root), OperationKind::Aside, now);
         // Requests in flight on a lost connection may have been carried out or not: continue with names that are free in both cases.
         let builder = &mut self.makers[connection.index];

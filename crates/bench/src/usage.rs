@@ -27,7 +27,7 @@ pub struct Used {
 }
 
 impl Usage {
-    /// Reads the clocks.
+    /// Records the CPU times at the start of a measurement.
     ///
     /// # Errors
     /// When there is no such process.
@@ -35,10 +35,10 @@ impl Usage {
         Ok(Self { client: own_cpu(), servers: sum(pids, cpu)? })
     }
 
-    /// Reads them again.
+    /// Returns the resource usage since `begin`.
     ///
     /// # Errors
-    /// Never for a process that has ended meanwhile: it counts as nothing.
+    /// Does not currently fail. A process that has exited counts as zero.
     pub fn end(self, pids: &[u32]) -> Result<Used, BenchError> {
         let servers = sum(pids, |pid| Ok(cpu(pid).unwrap_or(0.0)))?;
         let resident = sum(pids, |pid| Ok(resident(pid).unwrap_or(0.0)))?;
@@ -60,7 +60,7 @@ fn sum(pids: &[u32], read: impl Fn(u32) -> io::Result<f64>) -> Result<f64, Bench
 /// User and system time of all threads, in seconds.
 fn cpu(pid: u32) -> io::Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The name of the program, in parentheses, may hold anything.
+    // Skip the parenthesized program name, which may contain any character.
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
     let ticks: u64 = fields.split_whitespace().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
     Ok(ticks as f64 / clock_ticks_per_second() as f64)

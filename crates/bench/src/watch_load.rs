@@ -182,7 +182,7 @@ impl Load for WatchLoad {
         if sent.kind == OperationKind::Set && self.is_measured {
             self.stats.record(OperationKind::Set, now.saturating_sub(sent.since));
         }
-        // The reply to the read that set the watch; the reply to sync has only the path.
+        // The watch is set once both the sync and the read that follows it have been answered.
         let is_armed = sent.kind == OperationKind::Aside && connection.outstanding() == 0;
         if is_armed && connection.index < self.watchers.len() && self.watchers[connection.index] == WatcherState::Arming {
             self.set_watcher(connection.index, WatcherState::Armed);

@@ -33,13 +33,13 @@ impl Window {
         since >= self.measure_from
     }
 
-    /// Whether an operation may begin that counts from `since`.
+    /// Whether an operation with the start time `since` may still be sent.
     #[must_use]
     pub fn is_open(&self, since: u64) -> bool {
         since < self.stop_at
     }
 
-    /// An operation begins that counts from `since`; when it was the last one, the window ends now.
+    /// Counts an operation with the start time `since`. Closes the window if that exhausts the operation budget.
     pub fn begin(&mut self, since: u64, now: u64) {
         if self.counts(since) {
             self.budget -= 1;

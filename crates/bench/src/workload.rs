@@ -25,7 +25,7 @@ pub enum Workload {
     Children(u32),
     /// setData on the keys.
     Set,
-    /// create, in folders of their own.
+    /// create, under separate parents for each connection.
     Create,
     /// create and delete in turns.
     Delete,
@@ -162,7 +162,7 @@ impl OperationKind {
         }
     }
 
-    /// Whether a success of it changes the tree.
+    /// Whether this operation modifies the tree.
     #[must_use]
     pub fn is_write(self) -> bool {
         matches!(self, Self::Set | Self::Create | Self::Delete | Self::Multi)
