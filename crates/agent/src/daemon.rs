@@ -70,9 +70,11 @@ fn start_parts(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
     let mut threads = output::start(agent)?;
     for (name, candidacy) in &agent.candidacies {
         let service = service::open(&candidacy.role, &agent.config.name, &agent.config.dir, &agent.config.run_dir)?;
-        let (own, role) = (Arc::clone(agent), name.clone());
+        let own = Arc::clone(agent);
+        let role = name.clone();
         threads.push(spawn("role", move || worker::run(&own, &own.candidacies[&role], service))?);
-        let (own, role) = (Arc::clone(agent), name.clone());
+        let own = Arc::clone(agent);
+        let role = name.clone();
         spawn("term file", move || own.candidacies[&role].keep_term_file(&own))?;
     }
     Ok(threads)

@@ -126,7 +126,8 @@ impl Event<'_> {
 
     /// The pattern of the audit appender in ZooKeeper's `logback.xml` is `%d{ISO8601} %p %c{2}: %m%n`.
     fn write_text(&self, out: &mut String, time: Timestamp, zone: &TimeZone) -> fmt::Result {
-        let (local, level) = (zone.to_datetime(time), if self.outcome == Outcome::Failure { "ERROR" } else { "INFO" });
+        let local = zone.to_datetime(time);
+        let level = if self.outcome == Outcome::Failure { "ERROR" } else { "INFO" };
         write!(out, "{} {:.0},{:03} {level} o.a.z.a.Slf4jAuditLogger: ", local.date(), local.time(), local.millisecond())?;
         self.write_fields(out, Format::Text)?;
         writeln!(out, "result={}", self.result())

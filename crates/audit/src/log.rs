@@ -128,7 +128,8 @@ impl AuditLog {
             queue.next_file = Some((file, queue.lines.len()));
             self.shared.work.notify_one();
         }
-        (queue.zone, queue.format) = (Some(zone), format);
+        queue.zone = Some(zone);
+        queue.format = format;
         self.is_on.store(true, Relaxed);
         Ok(())
     }
@@ -200,7 +201,9 @@ impl Writer {
             let is_idle = |queue: &mut Queue| queue.lines.is_empty() && queue.next_file.is_none() && !queue.is_finishing;
             self.shared.work.wait_while_until(&mut queue, is_idle, self.sync_at.unwrap_or_else(|| Instant::now() + REMINDER));
             queue.push_gap();
-            let (lines, next_file, is_finishing) = (mem::take(&mut queue.lines), queue.next_file.take(), queue.is_finishing);
+            let lines = mem::take(&mut queue.lines);
+            let next_file = queue.next_file.take();
+            let is_finishing = queue.is_finishing;
             drop(queue);
             let written = next_file.map_or(0, |(file, bytes)| self.switch_to(file, &lines.as_bytes()[..bytes]));
             self.write(&lines.as_bytes()[written..]);

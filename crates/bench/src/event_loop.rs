@@ -201,14 +201,17 @@ impl EventLoop {
     /// # Errors
     /// When no further connection opens for a while.
     pub fn open_all<L: Load>(&mut self, load: &mut L, at_once: usize) -> Result<(), BenchError> {
-        let (mut begun, mut opened, mut since) = (0, 0, self.now());
+        let mut begun = 0;
+        let mut opened = 0;
+        let mut since = self.now();
         loop {
             let open = self.connections.iter().filter(|connection| connection.is_open()).count();
             if open == self.connections.len() {
                 return Ok(());
             }
             if open > opened {
-                (opened, since) = (open, self.now());
+                opened = open;
+                since = self.now();
             }
             while begun < self.connections.len() && begun - open.min(begun) < at_once {
                 self.open(load, begun);
@@ -247,7 +250,8 @@ impl EventLoop {
             Err(error) => return Err(system("epoll_wait")(error.into())),
         }
         for event in &self.events {
-            let (index, flags) = (event.data.u64() as usize, event.flags);
+            let index = event.data.u64() as usize;
+            let flags = event.flags;
             self.connections[index].ready(&mut self.context, load, flags);
         }
         let now = self.context.now();

@@ -26,7 +26,8 @@ pub fn requested() -> bool {
 pub fn watch() -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
     let _inside = runtime.enter();
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     drop(_inside);
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
         runtime.block_on(async {

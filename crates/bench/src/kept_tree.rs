@@ -73,7 +73,8 @@ fn push_hex(text: &mut String, number: u64, digits: u32) {
 /// When a server refuses or the connection breaks.
 pub fn create_parents(session: &mut Session, root: &str) -> Result<(), SessionError> {
     for name in ["", FOLDERS, WIDE, WIDEST] {
-        let (path, mut code) = (format!("{root}{name}"), ErrorCode::OK);
+        let path = format!("{root}{name}");
+        let mut code = ErrorCode::OK;
         session.pipeline(1, |_, out, xid| Request::Create(&path, b"").encode(xid, out), |_, reply| code = reply.err)?;
         if code != ErrorCode::OK && code != ErrorCode::NODE_EXISTS {
             return Err(SessionError::Refused { what: format!("create {path}"), code });
@@ -88,7 +89,9 @@ pub fn create_parents(session: &mut Session, root: &str) -> Result<(), SessionEr
 /// When a server refuses or the connection breaks.
 pub fn count_keys(session: &mut Session, root: &str, most: u64) -> Result<u64, SessionError> {
     session.sync(root)?;
-    let (mut present, mut limit, mut path) = (0, most, String::new());
+    let mut present = 0;
+    let mut limit = most;
+    let mut path = String::new();
     while present < limit {
         // Check the last key first, because usually all keys exist.
         let key = if limit == most { most - 1 } else { present.midpoint(limit) };

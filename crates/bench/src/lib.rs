@@ -83,7 +83,8 @@ fn run_all(arguments: &Arguments) -> Result<(String, bool), BenchError> {
     };
     let targets = [&servers, &other];
     let (outcomes, rounds) = run_in_turns(targets, &plan, arguments.rounds)?;
-    let (names, outcomes) = (targets.map(|target| target.text.as_str()), [&outcomes[0], &outcomes[1]]);
+    let names = targets.map(|target| target.text.as_str());
+    let outcomes = [&outcomes[0], &outcomes[1]];
     let result = if arguments.json {
         format!("{:#}\n", report::compare_json(&plan, names, outcomes, rounds))
     } else {

@@ -33,7 +33,8 @@ pub fn run(servers: &Servers, plan: &RunPlan) -> Result<RunResult, BenchError> {
     let mut load = SessionLoad { is_measured: false, stats: RunStats::default(), progress: ProgressLine::new(plan.progress) };
     let mut event_loop = EventLoop::new(servers, plan, plan.connections)?;
     let mut window = Window::new(plan, event_loop.now());
-    let (mut usage, mut began) = (None, 0);
+    let mut usage = None;
+    let mut began = 0;
     while !interrupt::requested() && (window.is_open(event_loop.now()) || load.stats.operations() == 0) {
         if usage.is_none() && window.counts(event_loop.now()) {
             usage = Some(Usage::begin(&plan.pids)?);
@@ -72,7 +73,8 @@ impl SessionLoad {
 
     fn close_all(&mut self, event_loop: &mut EventLoop, at_once: usize) -> Result<(), BenchError> {
         let mut next = 0;
-        let (mut closing, mut since) = (usize::MAX, event_loop.now());
+        let mut closing = usize::MAX;
+        let mut since = event_loop.now();
         while event_loop.connections().iter().any(|connection| connection.is_open() || connection.outstanding() > 0)
             && event_loop.now() - since < CLOSING_TIMEOUT
         {
@@ -86,7 +88,8 @@ impl SessionLoad {
             }
             let left = event_loop.connections().len() - next + under_way;
             if left < closing {
-                (closing, since) = (left, event_loop.now());
+                closing = left;
+                since = event_loop.now();
             }
             let until = event_loop.now() + CLOSING_TIMEOUT;
             event_loop.turn(self, until)?;

@@ -72,7 +72,8 @@ pub fn run(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<RunResu
     let mut event_loop = EventLoop::new(servers, plan, plan.connections + 1)?;
     event_loop.open_all(&mut load, OPENING_AT_ONCE)?;
     let mut window = Window::new(plan, event_loop.now());
-    let (mut usage, mut began) = (None, 0);
+    let mut usage = None;
+    let mut began = 0;
     while !interrupt::requested() && (window.is_open(event_loop.now()) || load.stats.operations() == 0) {
         let deadline = event_loop.now() + ROUND_TIMEOUT;
         load.wait_until(&mut event_loop, deadline, WatchLoad::is_all_armed)?;
@@ -197,7 +198,8 @@ impl Load for WatchLoad {
     }
 
     fn told(&mut self, connection: &mut LoadConnection, now: u64) {
-        let (Some(set_at), index) = (self.set_at, connection.index) else { return };
+        let Some(set_at) = self.set_at else { return };
+        let index = connection.index;
         if index < self.watchers.len() && self.watchers[index] == WatcherState::Armed {
             self.set_watcher(index, WatcherState::Told);
             self.last_told = now;

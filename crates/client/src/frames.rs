@@ -204,9 +204,9 @@ impl<'a> Reply<'a> {
     pub fn multi_error(&self) -> ErrorCode {
         let mut reader = Reader::new(self.body);
         loop {
-            let (Ok(kind), Ok(done), Ok(err)) = (reader.read_int(), reader.read_bool(), reader.read_int()) else {
-                return ErrorCode::MARSHALLING_ERROR;
-            };
+            let Ok(kind) = reader.read_int() else { return ErrorCode::MARSHALLING_ERROR };
+            let Ok(done) = reader.read_bool() else { return ErrorCode::MARSHALLING_ERROR };
+            let Ok(err) = reader.read_int() else { return ErrorCode::MARSHALLING_ERROR };
             let err = ErrorCode(err);
             let is_culprit = err != ErrorCode::OK && err != ErrorCode::RUNTIME_INCONSISTENCY;
             match OpCode(kind) {

@@ -115,7 +115,8 @@ impl Session {
     ) -> Result<String, SessionError> {
         let full = self.full_path(path);
         let flags = if is_sequential { PERSISTENT_SEQUENTIAL_WITH_TTL } else { PERSISTENT_WITH_TTL };
-        let (path, acl) = (Some(full.as_str().into()), Some(acl.to_vec()));
+        let path = Some(full.as_str().into());
+        let acl = Some(acl.to_vec());
         let request = CreateTtlRequest { path, data: data.map(Cow::Borrowed), acl, flags, ttl: ttl_ms };
         let body = self.call(&format!("create {full}"), OpCode::CREATE_TTL, &request)?;
         let response: Create2Response<'_> = self.decode(&body)?;

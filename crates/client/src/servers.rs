@@ -91,7 +91,8 @@ impl Servers {
     /// When a part is empty, a port is not a number, a name does not resolve, or the chroot is not a path.
     pub fn resolve(text: &str) -> Result<Self, BadServers> {
         let (hosts, chroot) = parse(text)?;
-        let (mut addresses, mut names) = (Vec::new(), Vec::new());
+        let mut addresses = Vec::new();
+        let mut names = Vec::new();
         for host in &hosts {
             let local = (host.name == "localhost").then(|| Host::loopback(host.port));
             addresses.extend(local.as_ref().unwrap_or(host).resolve().map_err(|why| bad(text, &why))?);

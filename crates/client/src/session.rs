@@ -465,7 +465,8 @@ impl Session {
     ) -> Result<(), SessionError> {
         // The connection is put back only on success, so any error drops it.
         let mut connection = self.connected()?;
-        let (mut sent, mut done) = (0, 0);
+        let mut sent = 0;
+        let mut done = 0;
         let mut out = Vec::new();
         while done < count {
             while sent < count && sent - done <= BATCH {

@@ -144,7 +144,8 @@ impl Socket {
         let mut interrupted_at: Option<Instant> = None;
         loop {
             self.flush(deadline)?;
-            let (mut time, interrupted) = (left(deadline)?, self.interrupted.as_ref());
+            let mut time = left(deadline)?;
+            let interrupted = self.interrupted.as_ref();
             if let Some(interrupted) = interrupted {
                 if interrupted.load(Ordering::Relaxed) && interrupted_at.get_or_insert_with(Instant::now).elapsed() >= INTERRUPT_TIMEOUT {
                     return Err(io::Error::other("the wait for an answer was interrupted"));

@@ -114,6 +114,7 @@ fn replace(store: &mut Option<Store>, path: &Option<PathBuf>, password: &Option<
         *store = Some(Store { path: path.clone(), ..Store::default() });
     }
     if let Some(store) = store.as_mut().filter(|_| password.is_some() || password_file.is_some()) {
-        (store.password, store.password_file) = (password.clone(), password_file.clone());
+        store.password = password.clone();
+        store.password_file = password_file.clone();
     }
 }

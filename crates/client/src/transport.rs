@@ -100,7 +100,8 @@ impl Read for Stream {
                 // ZooKeeper may close without close_notify. Frames have a length prefix, so truncation is still detected.
                 return if tls.is_handshaking() { Err(refusal(CLOSED_IN_HANDSHAKE)) } else { Ok(0) };
             }
-            let (mut records, mut plain) = (&buffer[..count], Vec::new());
+            let mut records = &buffer[..count];
+            let mut plain = Vec::new();
             while !records.is_empty() && !self.is_closed {
                 tls.read_tls(&mut records)?;
                 let state = tls.process_new_packets().map_err(|error| {

@@ -101,12 +101,15 @@ impl Watches {
 /// Uses `setWatches2` only if there are persistent watches, because servers before 3.6 support only `setWatches` (opcode 101).
 fn encode(seen: Zxid, [data, missing, children, persistent, recursive]: [Vec<Option<std::borrow::Cow<'_, str>>>; 5]) -> Vec<u8> {
     let mut out = Vec::new();
-    let (data_watches, exist_watches, child_watches) = (Some(data), Some(missing), Some(children));
+    let data_watches = Some(data);
+    let exist_watches = Some(missing);
+    let child_watches = Some(children);
     if persistent.is_empty() && recursive.is_empty() {
         let request = SetWatches { relative_zxid: seen.0, data_watches, exist_watches, child_watches };
         frames::encode_request(&mut out, SET_WATCHES_XID, OpCode::SET_WATCHES, |out| request.encode(out));
     } else {
-        let (persistent_watches, persistent_recursive_watches) = (Some(persistent), Some(recursive));
+        let persistent_watches = Some(persistent);
+        let persistent_recursive_watches = Some(recursive);
         let relative_zxid = seen.0;
         let request =
             SetWatches2 { relative_zxid, data_watches, exist_watches, child_watches, persistent_watches, persistent_recursive_watches };

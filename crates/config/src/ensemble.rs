@@ -145,9 +145,11 @@ impl Members {
     /// # Errors
     /// When a line is malformed, or the lines are inconsistent.
     pub fn parse(text: &[u8]) -> Result<(Self, i64), MembersTextError> {
-        let (mut members, mut version) = (Self::default(), 0);
+        let mut members = Self::default();
+        let mut version = 0;
         for entry in properties::parse(&escaped(text)).map_err(|bad| MembersTextError::BadEscape { line: bad.line })? {
-            let (key, value) = (trim(&entry.key), trim(&entry.value));
+            let key = trim(&entry.key);
+            let value = trim(&entry.value);
             if key == "version" {
                 let number = i64::from_str_radix(value, 16).ok().filter(|number| *number >= 0);
                 version = number.ok_or_else(|| MembersTextError::BadVersion { found: value.to_owned() })?;

@@ -41,8 +41,8 @@ pub(super) fn oddity(path: &str, raw: &str) -> Option<&'static str> {
 /// Returns notices about misplaced or missing files in the data directories, each with its level and key.
 pub(super) fn contents(storage: &StorageSettings) -> Vec<(Level, &'static str, String)> {
     let mut found = Vec::new();
-    let (snapshots, log) =
-        (&storage.data_dir, if storage.data_log_dir == PathBuf::new() { &storage.data_dir } else { &storage.data_log_dir });
+    let snapshots = &storage.data_dir;
+    let log = if storage.data_log_dir == PathBuf::new() { &storage.data_dir } else { &storage.data_log_dir };
     let is_empty =
         ["snapshot.", "log."].iter().all(|kind| !has_data(&snapshots.join("version-2"), kind) && !has_data(&log.join("version-2"), kind));
     for (key, dir, kind) in [("dataDir", snapshots, "snapshot."), ("dataLogDir", log, "log.")] {

@@ -53,9 +53,13 @@ impl Loaded {
     pub fn reloaded(&self, new: &Self) -> Result<(Self, Changes), Vec<String>> {
         let mut next = Self { notices: new.notices.clone(), ..self.clone() };
         keys::take_reloadable(&mut next.settings, &new.settings);
-        let (mut changes, mut errors, mut scratch) = (Changes::default(), contradictions(&next.settings), new.settings.clone());
+        let mut changes = Changes::default();
+        let mut errors = contradictions(&next.settings);
+        let mut scratch = new.settings.clone();
         for key in self.values.0.keys().chain(new.values.0.keys()).collect::<BTreeSet<_>>() {
-            let (old, value, name) = (self.values.0.get(key), new.values.0.get(key), as_typed(key).into_owned());
+            let old = self.values.0.get(key);
+            let value = new.values.0.get(key);
+            let name = as_typed(key).into_owned();
             let shown = |text: &String| if may_be_secret(key) || may_be_secret(text) { "***".into() } else { as_typed(text).into_owned() };
             let change = Change { key: name.clone(), old: old.map(shown), new: value.map(shown) };
             let outcome = value.or(old).and_then(|text| keys::set(&mut scratch, key, text));
@@ -103,8 +107,11 @@ impl Loaded {
 
 /// Finds conflicts between reloaded values and old values that stay in effect until a restart.
 fn contradictions(settings: &Settings) -> Vec<String> {
-    let (session, ensemble, mut errors) = (&settings.session, &settings.ensemble, Vec::new());
-    let (min_ms, max_ms) = (session.min_session_timeout_ms(), session.max_session_timeout_ms());
+    let session = &settings.session;
+    let ensemble = &settings.ensemble;
+    let mut errors = Vec::new();
+    let min_ms = session.min_session_timeout_ms();
+    let max_ms = session.max_session_timeout_ms();
     if min_ms > max_ms {
         errors.push(format!(
             "{}, since tickTime stays {} until a restart",

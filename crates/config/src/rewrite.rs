@@ -25,7 +25,8 @@ fn without_members(text: &[u8], dynamic_file: &str, erased: &[&str]) -> Vec<u8> 
     let text = &decode(text)[..];
     let mut kept = Vec::with_capacity(text.len());
     // A line that ends with a backslash continues in the next one: both are kept or dropped.
-    let (mut goes_on, mut is_dropped) = (false, false);
+    let mut goes_on = false;
+    let mut is_dropped = false;
     for line in lines(text) {
         let content = line.trim_ascii_end();
         let is_comment = !goes_on && matches!(content.trim_ascii_start().first(), Some(b'#' | b'!'));

@@ -99,7 +99,8 @@ impl TenantSettings {
 
     /// Checks the tenant keys against each other. Returns each invalid key with its reason.
     pub(super) fn problems(&self, is_bad: impl Fn(&str) -> bool) -> Vec<(String, Reason)> {
-        let (mut problems, mut owners) = (Vec::new(), BTreeMap::new());
+        let mut problems = Vec::new();
+        let mut owners = BTreeMap::new();
         for (index, (name, tenant)) in self.named.iter().enumerate() {
             let key = |last| format!("{PREFIX}{name}.{last}");
             let limit = if tenant.rate.is_some() { Some("rate") } else { tenant.watches_max.map(|_| "maxWatches") };
@@ -163,7 +164,8 @@ pub(super) fn limit(value: &str, min: i32) -> Result<Option<u32>, Reason> {
 /// The entries of a `match` line.
 pub(super) fn matches(value: &str) -> Result<Vec<TenantMatch>, Reason> {
     let refuse = |text: &str| Reason::Tenant(text.to_owned());
-    let (mut is_quoted, mut all) = (false, Vec::new());
+    let mut is_quoted = false;
+    let mut all = Vec::new();
     let is_separator = |letter| {
         is_quoted ^= letter == '"';
         letter == ',' && !is_quoted

@@ -67,7 +67,8 @@ impl Value {
     }
 
     fn of_entry(file: &Path, entry: &Entry) -> Self {
-        let (text, typed) = (trim(&entry.value).to_owned(), as_typed(trim(&entry.raw_value)).replace("\\\n", "\\ "));
+        let text = trim(&entry.value).to_owned();
+        let typed = as_typed(trim(&entry.raw_value)).replace("\\\n", "\\ ");
         Self { origin: Origin::line(file, entry.line), text, typed }
     }
 }
@@ -482,7 +483,8 @@ impl Builder {
     }
 
     fn check_sessions(&mut self) {
-        let (min_ms, max_ms) = (self.settings.session.min_session_timeout_ms(), self.settings.session.max_session_timeout_ms());
+        let min_ms = self.settings.session.min_session_timeout_ms();
+        let max_ms = self.settings.session.max_session_timeout_ms();
         if min_ms > max_ms && !self.is_bad(&["tickTime", "minSessionTimeout", "maxSessionTimeout"]) {
             self.refuse(self.whole.clone(), "", Reason::SessionClampsCross { min_ms, max_ms });
         }
@@ -506,7 +508,8 @@ impl Builder {
     /// Warns about values such as `yes`, or `true` followed by a comment, which count as false. If authentication is otherwise configured,
     /// such a value leaves a port unprotected by mistake.
     fn check_login_switches(&mut self) {
-        let (has_jaas, has_schemes) = (self.settings.sasl.jaas_file.is_some(), self.seen.contains_key("enforce.auth.schemes"));
+        let has_jaas = self.settings.sasl.jaas_file.is_some();
+        let has_schemes = self.seen.contains_key("enforce.auth.schemes");
         for (key, is_set_up) in [(sasl::REQUIRE_CLIENTS, has_jaas), (sasl::ENABLE, has_jaas), ("enforce.auth.enabled", has_schemes)] {
             if let Some(value) = self.seen.get(key).filter(|_| is_set_up).cloned()
                 && let Some(remark) = property_bool(&value.text).remark
@@ -548,7 +551,8 @@ impl Builder {
 
     /// Validates the membership. A server is standalone by default if there are no server lines, or only one participant.
     fn check_members(&mut self) {
-        let (voters, observers) = (self.members.count(Role::Participant), self.members.count(Role::Observer));
+        let voters = self.members.count(Role::Participant);
+        let observers = self.members.count(Role::Observer);
         let whole = self.whole.clone();
         if self.has_bad_members() {
             if voters > 1 {

@@ -67,7 +67,8 @@ fn refuse_unit(text: &str, refused: &str) -> Result<(), String> {
 
 /// Each number with its unit, which may be empty.
 fn terms(text: &str) -> Option<Vec<(f64, &str)>> {
-    let (mut rest, mut terms) = (text.trim(), Vec::new());
+    let mut rest = text.trim();
+    let mut terms = Vec::new();
     while !rest.is_empty() {
         // Treat `e` as part of the number, because it can start an exponent but no unit.
         let (number, behind) = rest.split_at(rest.find(|c: char| c.is_ascii_alphabetic() && !matches!(c, 'e' | 'E')).unwrap_or(rest.len()));

@@ -49,7 +49,9 @@ impl Times {
         let (first_ms, _) = times::parse_span(text).filter(|_| !times::has_zone(text))?;
         let typed = TimeZone::UTC.to_datetime(Timestamp::from_millisecond(first_ms).ok()?);
         let local = typed.to_zoned_datetime(self.0.clone()).ok().filter(|local| local.offset() != Offset::UTC)?;
-        let (text, here, offset) = (text.trim(), self.own(first_ms), local.strftime("%:z"));
+        let text = text.trim();
+        let here = self.own(first_ms);
+        let offset = local.strftime("%:z");
         Some(format!("{text} has no time zone and is read as UTC, which is {here} here. For local time write \"{text}{offset}\""))
     }
 

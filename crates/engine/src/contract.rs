@@ -52,7 +52,8 @@ fn check_reads(engine: &dyn Engine, keys: &Keys, random: &mut fastrand::Rng) {
         assert_eq!(&engine.get_cached(key).unwrap_or_else(|_| engine.get(key)), value);
     }
     assert!(engine.get_many(&asked.iter().map(Vec::as_slice).collect::<Vec<_>>()) == expected);
-    let (from, to) = (key(random), key(random));
+    let from = key(random);
+    let to = key(random);
     assert!(scan(&*engine.view(), &from, &to, 20).iter().eq(keys.iter().filter(|(key, _)| (&from..&to).contains(key)).take(20)));
 }
 
@@ -91,7 +92,8 @@ pub(crate) fn check(restart: &mut dyn FnMut() -> Arc<dyn Engine>) {
 
 #[test]
 fn the_model_keeps_the_contract() {
-    let (mut model, mut seed) = (Model::default(), 0);
+    let mut model = Model::default();
+    let mut seed = 0;
     check(&mut || {
         seed += 3;
         model = model.crashed(seed);

@@ -153,7 +153,8 @@ impl EventLoop {
     /// When the process has no descriptors left.
     pub fn new() -> io::Result<Arc<Self>> {
         let poll = Poll::new()?;
-        let (registry, waker) = (poll.registry().try_clone()?, Waker::new(poll.registry(), INTERRUPT)?);
+        let registry = poll.registry().try_clone()?;
+        let waker = Waker::new(poll.registry(), INTERRUPT)?;
         let alarm = Alarm::new(&registry)?;
         let state = LoopState {
             queue: RunQueue::default(),
@@ -199,7 +200,8 @@ impl EventLoop {
     /// `end_batch` completes the work that handlers on this thread have deferred. It is called after handlers have run for a fraction of a
     /// millisecond, and before the thread polls or sleeps.
     pub fn run(&self, end_batch: &dyn Fn()) {
-        let (mut batch_began, mut job_count) = (None, 0);
+        let mut batch_began = None;
+        let mut job_count = 0;
         RUNS_LOOP.set(true);
         let mut state = self.state.lock();
         while !state.is_stopped {
@@ -209,7 +211,8 @@ impl EventLoop {
             let due = queue.round.pop_front().or_else(|| queue.next_round.pop_front_if(|_| is_polled));
             if let Some(index) = due {
                 let (mut handler, ready) = queue.take(index);
-                let (now, is_last) = (Instant::now(), queue.round.is_empty());
+                let now = Instant::now();
+                let is_last = queue.round.is_empty();
                 self.notify_sleeper(&mut state, now);
                 self.unlock(state);
                 let next = handler.run(ready);
@@ -243,7 +246,8 @@ impl EventLoop {
 
     fn do_blocking(&self, work: BlockingWork) {
         let mut state = self.state.lock();
-        let (is_polled, is_idle) = (state.poll.is_none(), state.queue.round.is_empty() && state.queue.next_round.is_empty());
+        let is_polled = state.poll.is_none();
+        let is_idle = state.queue.round.is_empty() && state.queue.next_round.is_empty();
         if !is_idle || !(is_polled || state.has_standby) || state.blocked_since.is_some() {
             drop(state);
             return work(false);
@@ -252,7 +256,8 @@ impl EventLoop {
         if !is_polled {
             // While no thread polls, the standby's timer ensures that the handlers' timers still fire.
             self.set_timer(&mut state);
-            (state.is_poll_blocking, state.poll_deadline) = (true, state.queue.first_timer());
+            state.is_poll_blocking = true;
+            state.poll_deadline = state.queue.first_timer();
             self.alarm.watch_sockets(true);
         }
         MutexGuard::unlocked(&mut state, || work(true));
@@ -266,7 +271,8 @@ impl EventLoop {
     /// Makes every thread, including sleeping ones, call `job` once between batches. Replaces an earlier job that a thread has not started.
     pub fn run_on_each_thread(&self, job: fn()) {
         let mut state = self.state.lock();
-        (state.job, state.job_count) = (job, state.job_count + 1);
+        state.job = job;
+        state.job_count += 1;
         drop(state);
         self.wake_all();
     }

@@ -90,7 +90,8 @@ impl Stream {
     /// # Errors
     /// When the system refuses to poll one more socket.
     pub fn new(socket: TcpStream, event_loop: &Arc<EventLoop>) -> io::Result<Self> {
-        let (waiting, mut place) = (Arc::default(), None);
+        let waiting = Arc::default();
+        let mut place = None;
         event_loop.add(socket.as_raw_fd(), |registration| {
             place = Some(registration);
             (Box::new(Watcher(Arc::clone(&waiting))), Next::Wait(None))
@@ -140,7 +141,8 @@ impl Stream {
             waiting.ready.is_readable = bytes == 0 || waiting.must_yield || waiting.ready.is_read_closed;
         }
         if read.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
-            (waiting.ready.is_readable, waiting.reader) = (false, Some(context.waker().clone()));
+            waiting.ready.is_readable = false;
+            waiting.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
         Poll::Ready(read)

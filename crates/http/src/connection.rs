@@ -44,13 +44,15 @@ async fn converse(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_sin
         Some(https) => timeout(idle_timeout, tls::accept(https.as_ref(), socket)).await??,
         None => (Box::new(socket) as _, None),
     };
-    let (is_secure, certificates) = (chain.is_some(), chain.unwrap_or_default());
+    let is_secure = chain.is_some();
+    let certificates = chain.unwrap_or_default();
     let is_admitted = is_secure || port.options.https.as_ref().is_none_or(|https| https.admit_plain());
     let socket = TokioIo::new(Socket::new(stream, Arc::clone(&idle_since), idle_timeout));
     let service = hyper::service::service_fn(move |request: hyper::Request<_>| {
         let is_read = request.method().is_safe();
         *idle_since.lock() = None;
-        let (port, idle_since) = (Arc::clone(&port), Arc::clone(&idle_since));
+        let port = Arc::clone(&port);
+        let idle_since = Arc::clone(&idle_since);
         let request = Request::new(request, peer, is_secure, Arc::clone(&certificates), idle_timeout);
         async move {
             let response = match request.and_then(|request| port.guard.admit(request)) {

@@ -82,7 +82,8 @@ impl Request {
             "TRACE" => return Err(Response::empty(403)),
             _ => Method::Other,
         };
-        let (path, query) = (decoded(head.uri.path())?, parameters(head.uri.query().unwrap_or_default())?);
+        let path = decoded(head.uri.path())?;
+        let query = parameters(head.uri.query().unwrap_or_default())?;
         let is_head = head.method == hyper::Method::HEAD;
         Ok(Self { method, is_head, path, peer, is_secure, certificates, query, headers: head.headers, body, idle_timeout })
     }
@@ -132,7 +133,9 @@ impl Request {
         if self.body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large());
         }
-        let (deadline, mut share, mut body) = (Instant::now() + self.idle_timeout, budget::REQUESTS.share(), Vec::new());
+        let deadline = Instant::now() + self.idle_timeout;
+        let mut share = budget::REQUESTS.share();
+        let mut body = Vec::new();
         while let Some(chunk) = self.chunk_until(deadline).await? {
             if body.len() + chunk.len() > bytes_max {
                 return Err(too_large());

@@ -24,7 +24,8 @@ impl HttpThread {
     /// When the runtime or the thread cannot be created.
     pub fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().thread_name("http-work").enable_all().build()?;
-        let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+        let handle = runtime.handle().clone();
+        let (stop, stopped) = oneshot::channel();
         std::thread::Builder::new().name("http".to_owned()).spawn(move || {
             let _ = runtime.block_on(stopped);
             runtime.shutdown_background();

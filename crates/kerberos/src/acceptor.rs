@@ -169,7 +169,8 @@ impl Acceptor {
         };
         let ticket = self.decrypt_ticket(&request)?;
         let ticket = Ticket::decode(&ticket).ok_or_else(|| Error::malformed("the ticket"))?;
-        let (client, session_key) = (&ticket.client, self.key(ticket.session_key)?);
+        let client = &ticket.client;
+        let session_key = self.key(ticket.session_key)?;
         let Some(authenticator) = request.authenticator.decrypt(&session_key, Usage::Authenticator) else {
             bail!("the client presented a ticket of {client} but does not have its session key");
         };
@@ -214,7 +215,8 @@ impl Acceptor {
 /// Validates the names and times in a ticket and its authenticator. As in Java, transited realms are left to the KDC, and addresses are
 /// ignored.
 pub fn check(ticket: &Ticket, authenticator: &Authenticator, now: i64, clock_skew: i64) -> Result<()> {
-    let (client, here) = (&ticket.client, clock::text(now));
+    let client = &ticket.client;
+    let here = clock::text(now);
     if authenticator.client != *client {
         bail!("{} presented a ticket that belongs to {client}", authenticator.client);
     }

@@ -199,7 +199,8 @@ pub fn random_number() -> Result<u32> {
 /// Stretches `input`, which is not empty, to one block: RFC 3961, section 5.1.
 pub fn n_fold(input: &[u8]) -> Block {
     let bits = input.len() * 8;
-    let (mut sum, mut word) = (0u128, 0u128);
+    let mut sum = 0u128;
+    let mut word = 0u128;
     for at in 0.. {
         // Each copy of the input is rotated 13 bits further to the right.
         let source = (at + bits - 13 * (at / bits) % bits) % bits;
@@ -272,7 +273,9 @@ impl Aes {
         }
         let mut previous = [0; BLOCK];
         for block in &mut blocks {
-            (*block, previous) = (xor(self.decrypt(*block), &previous), *block);
+            let encrypted = *block;
+            *block = xor(self.decrypt(encrypted), &previous);
+            previous = encrypted;
         }
         blocks.as_flattened()[..ciphertext.len()].to_vec()
     }

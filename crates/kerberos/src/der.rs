@@ -56,7 +56,8 @@ impl<'a> Fields<'a> {
     }
 
     pub fn strings(self, number: u8) -> Option<Vec<String>> {
-        let (mut members, mut strings) = (self.fields(number)?.0, Vec::new());
+        let mut members = self.fields(number)?.0;
+        let mut strings = Vec::new();
         while !members.is_empty() {
             strings.push(String::from_utf8(members.content(GENERAL_STRING)?.to_vec()).ok()?);
         }

@@ -53,7 +53,8 @@ pub fn wrap(key: &Key, sender: Sender, sequence: u32, data: &[u8]) -> Vec<u8> {
 /// implementations disagree on the acceptor's first number.
 pub fn unwrap(key: &Key, sender: Sender, token: &[u8]) -> Option<Vec<u8>> {
     let (header, body) = token.split_first_chunk::<16>()?;
-    let (mut header, mut body) = (*header, body.to_vec());
+    let mut header = *header;
+    let mut body = body.to_vec();
     let [5, 4, flags, 0xff, ..] = header else { return None };
     if flags & 1 != sender as u8 {
         return None;

@@ -86,7 +86,8 @@ impl Initiator {
     pub fn start_before(&self, service: &str, deadline: Option<Instant>) -> Result<(ClientExchange, Vec<u8>)> {
         let ticket = self.ticket(&self.service_principal(service)?, deadline)?;
         let credential = &ticket.credential;
-        let (subkey, sequence) = (Key::random(credential.session_key.enctype())?, crypto::random_number()?);
+        let subkey = Key::random(credential.session_key.enctype())?;
+        let sequence = crypto::random_number()?;
         let (time, microseconds) = clock::now_precise();
         let authenticator = Authenticator {
             client: credential.client.clone(),
@@ -101,7 +102,8 @@ impl Initiator {
     }
 
     fn service_principal(&self, name: &str) -> Result<Principal> {
-        let (config, mut service) = (&self.login.config, Principal::parse(name)?);
+        let config = &self.login.config;
+        let mut service = Principal::parse(name)?;
         let mut realm = config.default_realm();
         if let [_, host] = &mut service.components[..] {
             *host = host.trim_end_matches('.').to_ascii_lowercase();

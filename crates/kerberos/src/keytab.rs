@@ -60,7 +60,8 @@ impl Keytab {
 
     /// Tries every key version, because keytabs made with ktutil or ktpass often have wrong numbers.
     pub fn decrypt(&self, principal: &Principal, usage: Usage, data: &EncryptedData) -> Result<Vec<u8>> {
-        let (path, keys) = (self.path.display(), self.keys(principal)?);
+        let path = self.path.display();
+        let keys = self.keys(principal)?;
         if let Some(plaintext) = keys.iter().find_map(|(_, key)| data.decrypt(key, usage)) {
             return Ok(plaintext);
         }
@@ -93,7 +94,8 @@ pub fn distinct(texts: BTreeSet<String>) -> String {
 }
 
 fn decode_entries(bytes: &[u8]) -> Option<Vec<Entry>> {
-    let (mut file, mut entries) = (Cursor(bytes.strip_prefix(&[5, 2])?), Vec::new());
+    let mut file = Cursor(bytes.strip_prefix(&[5, 2])?);
+    let mut entries = Vec::new();
     while let Some(length) = file.number(4).map(u32::cast_signed).filter(|length| *length != 0) {
         let mut record = Cursor(file.take(length.unsigned_abs() as usize)?);
         // A negative length marks a deleted entry.
@@ -146,7 +148,10 @@ impl KeytabFile {
         let stamp = settled.map(|file| (file.ino(), file.size(), file.ctime()));
         if stamp.is_none() || stamp != *known {
             match Self::read(&keytab.path) {
-                Ok(new) => (*known, *keytab) = (stamp, new),
+                Ok(new) => {
+                    *known = stamp;
+                    *keytab = new;
+                }
                 Err(failure) => return (keytab.clone(), Some(failure)),
             }
         }

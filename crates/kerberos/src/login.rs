@@ -79,13 +79,15 @@ impl Login {
     }
 
     fn cached_tgt(&self, path: &Path) -> Result<Credential> {
-        let (stored, path) = (ticket_cache::read_tgt(path)?, path.display());
+        let stored = ticket_cache::read_tgt(path)?;
+        let path = path.display();
         if !stored.client.eq_ignore_case(&self.principal) {
             bail!("the ticket cache {path} belongs to {}; run kinit {}", stored.client, self.principal);
         }
         let tgt = self.renewed.lock().clone().filter(|renewed| renewed.end > stored.end).unwrap_or(stored);
         if tgt.end <= clock::now() {
-            let (end, now) = (clock::text(tgt.end), clock::text(clock::now()));
+            let end = clock::text(tgt.end);
+            let now = clock::text(clock::now());
             bail!("the ticket of {} in {path} expired at {end}, and it is {now} here; run kinit", tgt.client);
         }
         Ok(tgt)

@@ -34,7 +34,8 @@ enum Piece {
 impl NameRules {
     /// Parses a list of rules. Their regular expressions cannot use look-around or backreferences.
     pub fn parse(rules: &str) -> Result<Self> {
-        let (mut rest, mut parsed) = (rules.trim(), Vec::new());
+        let mut rest = rules.trim();
+        let mut parsed = Vec::new();
         while !rest.is_empty() {
             let (rule, after) = Rule::parse(rest).map_err(|error| Error::new(format!("auth_to_local: {error}, at {rest}")))?;
             parsed.push(rule);
@@ -72,10 +73,12 @@ impl Rule {
         let (components, rest) = text.strip_prefix("RULE:[").and_then(|rest| rest.split_once(':')).ok_or_else(syntax)?;
         let components = components.parse().map_err(|_| syntax())?;
         let (format, mut rest) = rest.split_once(']').ok_or_else(syntax)?;
-        let (mut filter, mut substitution) = (None, None);
+        let mut filter = None;
+        let mut substitution = None;
         if let Some(inner) = rest.strip_prefix('(') {
             let (pattern, after) = inner.split_once(')').ok_or_else(syntax)?;
-            (filter, rest) = (Some(compile(&format!("^(?:{pattern})$"))?), after);
+            filter = Some(compile(&format!("^(?:{pattern})$"))?);
+            rest = after;
         }
         if let Some(inner) = rest.strip_prefix("s/") {
             let (pattern, after) = inner.split_once('/').ok_or_else(syntax)?;
@@ -104,7 +107,9 @@ impl Rule {
 impl Substitution {
     /// Does not use `Regex::replace_all`, which skips an empty match directly after another match. Java replaces such a match.
     fn apply(&self, name: &str) -> String {
-        let (mut result, mut copied, mut from) = (String::new(), 0, 0);
+        let mut result = String::new();
+        let mut copied = 0;
+        let mut from = 0;
         while from <= name.len()
             && let Some(groups) = self.pattern.captures_at(name, from)
             && let Some(whole) = groups.get(0)
@@ -123,7 +128,8 @@ impl Substitution {
 
 /// Compiles a regular expression. Also supports Java's `\Q…\E` quoting, which Cloudera Manager puts around realms.
 fn compile(pattern: &str) -> Result<Regex> {
-    let (mut plain, mut rest) = (String::new(), pattern);
+    let mut plain = String::new();
+    let mut rest = pattern;
     while let Some((before, after)) = rest.split_once(r"\Q")
         && let Some((quoted, after)) = after.split_once(r"\E")
     {
@@ -135,7 +141,8 @@ fn compile(pattern: &str) -> Result<Regex> {
 
 impl Template {
     fn parse(text: &str, highest: usize, has_escapes: bool) -> Result<Self> {
-        let (mut characters, mut pieces) = (text.chars(), Vec::new());
+        let mut characters = text.chars();
+        let mut pieces = Vec::new();
         while let Some(character) = characters.next() {
             pieces.push(match character {
                 '\\' if has_escapes => Piece::Literal(characters.next().unwrap_or('\\')),

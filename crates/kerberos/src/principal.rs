@@ -17,7 +17,9 @@ pub struct Principal {
 impl Principal {
     /// The realm is empty if `text` has none.
     pub fn parse(text: &str) -> Result<Self> {
-        let (mut components, mut part, mut in_realm) = (Vec::new(), String::new(), false);
+        let mut components = Vec::new();
+        let mut part = String::new();
+        let mut in_realm = false;
         let mut characters = text.chars();
         while let Some(character) = characters.next() {
             match character {

@@ -50,13 +50,17 @@ fn decode_principal(file: &mut Cursor) -> Option<Principal> {
 }
 
 fn decode_credential(file: &mut Cursor, version: u8) -> Option<Result<Credential>> {
-    let (client, service) = (decode_principal(file)?, decode_principal(file)?);
+    let client = decode_principal(file)?;
+    let service = decode_principal(file)?;
     if version == 3 {
         let _repeated_enctype = file.take(2)?;
     }
     let key = Key::new(file.number(2)?.into(), file.counted(4)?);
     let mut time = || file.number(4).map(i64::from);
-    let (authenticated, start, end, renew_until) = (time()?, time()?, time()?, time()?);
+    let authenticated = time()?;
+    let start = time()?;
+    let end = time()?;
+    let renew_until = time()?;
     let _flags = file.take(5)?;
     for _addresses_then_authorization_data in 0..2 {
         for _ in 0..file.number(4)? {
@@ -64,6 +68,7 @@ fn decode_credential(file: &mut Cursor, version: u8) -> Option<Result<Credential
             file.counted(4)?;
         }
     }
-    let (ticket, _second_ticket) = (file.counted(4)?.to_vec(), file.counted(4)?);
+    let ticket = file.counted(4)?.to_vec();
+    let _second_ticket = file.counted(4)?;
     Some(key.map(|session_key| Credential { client, service, session_key, start: start.max(authenticated), end, renew_until, ticket }))
 }

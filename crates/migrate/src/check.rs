@@ -43,7 +43,8 @@ pub fn describe(member: &Member, report: &mut Report) {
     let Some(status) = &member.status else { return };
     let count = |count: Option<u64>| count.map_or_else(|| "?".to_owned(), |count| count.to_string());
     let zxid = status.zxid.map_or_else(|| "?".to_owned(), |zxid| zxid.to_string());
-    let (connections, nodes) = (count(status.connection_count), count(status.node_count));
+    let connections = count(status.connection_count);
+    let nodes = count(status.node_count);
     let text = format!("{}, {}, zxid {zxid}, {connections} connections, {nodes} znodes", status.mode, member.kind());
     report.add(Level::Fact, &member.name(), text);
     if let Some(line) = member.missing_whitelist() {

@@ -210,7 +210,9 @@ impl Survey {
 
 /// The sizes of both trees, if nothing was written meanwhile.
 fn twins(leader: &Host, member: &Host, transport: &Transport) -> Option<Twins> {
-    let (before, own, after) = (status(leader, transport)?, status(member, transport)?, status(leader, transport)?);
+    let before = status(leader, transport)?;
+    let own = status(member, transport)?;
+    let after = status(leader, transport)?;
     let is_quiet = before.zxid == own.zxid && own.zxid == after.zxid && before.node_count == after.node_count;
     let twins = Twins { zxid: own.zxid?, leader_nodes: before.node_count?, member_nodes: own.node_count? };
     is_quiet.then_some(twins)

@@ -83,7 +83,8 @@ impl Objects {
     /// # Errors
     /// When the store cannot be reached, or refuses.
     pub fn list(&self) -> Result<Vec<(String, u64)>, Error> {
-        let (mut found, mut token) = (Vec::new(), None::<String>);
+        let mut found = Vec::new();
+        let mut token = None::<String>;
         loop {
             let options = PaginatedListOptions { page_token: token.clone(), ..PaginatedListOptions::default() };
             let prefix = Some(self.prefix.as_str()).filter(|prefix| !prefix.is_empty());

@@ -139,7 +139,8 @@ fn with_credentials(builder: AmazonS3Builder, variables: &Variables, endpoint: &
 }
 
 fn credentials_of<'a>(get: &dyn Fn(&str) -> Option<&'a str>) -> Result<Option<AwsCredential>, String> {
-    let (Some(key_id), Some(secret_key)) = (get("aws_access_key_id"), get("aws_secret_access_key")) else { return Ok(None) };
+    let Some(key_id) = get("aws_access_key_id") else { return Ok(None) };
+    let Some(secret_key) = get("aws_secret_access_key") else { return Ok(None) };
     let token = get("aws_session_token");
     if [key_id, token.unwrap_or_default()].concat().contains(|c: char| c.is_control() || !c.is_ascii()) {
         return Err("the access key or the session token contains a control character or a non-ASCII character".to_owned());
@@ -156,7 +157,9 @@ struct CredentialsFile {
 
 impl CredentialsFile {
     fn read(&self) -> Result<AwsCredential, String> {
-        let (path, profile, mut text) = (&self.path, &self.profile, String::new());
+        let path = &self.path;
+        let profile = &self.profile;
+        let mut text = String::new();
         let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text));
         read.map_err(|error| format!("cannot read {} ({FILE_VARIABLE}): {error}", path.display()))?;
         let is_head =

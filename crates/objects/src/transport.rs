@@ -131,7 +131,8 @@ impl HttpConnector for Transport {
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (routes, (head, body)) = (&self.0, request.into_parts());
+        let routes = &self.0;
+        let (head, body) = request.into_parts();
         let content = HttpResponseBody::new(body).bytes().await?;
         let (client, server) = routes.route(&head.uri);
         let answer = routes.exchange(client, Request::from_parts(head, &content[..]));

@@ -119,8 +119,10 @@ impl<'a> Body<'a> {
 
 /// Decodes a create record. Records from servers before 3.4 lack the parent's cversion.
 fn decode_create<'a>(reader: &mut Reader<'a>) -> Result<records::CreateTxn<'a>, TxnError> {
-    let (path, data) = (Decode::decode(reader)?, Decode::decode(reader)?);
-    let (acl, ephemeral) = (open_acl::decode(reader)?, reader.read_bool()?);
+    let path = Decode::decode(reader)?;
+    let data = Decode::decode(reader)?;
+    let acl = open_acl::decode(reader)?;
+    let ephemeral = reader.read_bool()?;
     let parent_c_version = if reader.remaining() >= 4 { reader.read_int()? } else { -1 };
     Ok(records::CreateTxn { path, data, acl, ephemeral, parent_c_version })
 }

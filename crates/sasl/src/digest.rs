@@ -74,7 +74,8 @@ impl Directives {
     /// and empty for the server's.
     fn proof(&self, password: &str, method: &str) -> Result<String, Error> {
         let hex = |bytes: &[u8]| Md5::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        let (nonce, cnonce) = (self.get("nonce")?, self.get("cnonce")?);
+        let nonce = self.get("nonce")?;
+        let cnonce = self.get("cnonce")?;
         let mut a1 = Md5::digest([self.get("username")?, self.get("realm")?, password].map(latin_1_or_utf_8).join(&b':')).to_vec();
         for part in [nonce, cnonce].into_iter().chain(self.optional("authzid")) {
             a1.extend(format!(":{part}").bytes());
@@ -86,7 +87,8 @@ impl Directives {
 
 /// The text up to the closing quote, and what follows it.
 fn unquote(text: &str) -> Option<(String, &str)> {
-    let (mut value, mut rest) = (String::new(), text.chars());
+    let mut value = String::new();
+    let mut rest = text.chars();
     loop {
         match rest.next()? {
             '"' => return Some((value, rest.as_str())),
@@ -131,7 +133,8 @@ pub(crate) fn respond(port: Port, user: &str, password: &str, challenge: &[u8]) 
 
 /// Verifies a client's response. Returns the user and the server's final message.
 pub(crate) fn verify(port: Port, passwords: &BTreeMap<String, String>, nonce: &str, response: &[u8]) -> Result<(User, Vec<u8>), Error> {
-    let (response, (realm, uri)) = (Directives::parse(response)?, port.names());
+    let response = Directives::parse(response)?;
+    let (realm, uri) = port.names();
     let name = response.get("username")?;
     let refuse = |text: &str| Err(Error::new(text).of_user(name));
     if response.get("nonce")? != nonce || response.get("nc")? != NONCE_COUNT {

@@ -44,7 +44,8 @@ impl Jaas {
     /// # Errors
     /// When it cannot be read or parsed.
     pub fn read(file: &Path, properties: &Options) -> Result<Self, Error> {
-        let (mut bytes, name) = (Vec::new(), file.display().to_string());
+        let mut bytes = Vec::new();
+        let name = file.display().to_string();
         match File::open(file).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
             Ok(size) if size as u64 <= FILE_BYTES_MAX => Self::parse(&bytes, &name, properties),
             Ok(_) => Err(Error::new(format!("{name} is not a JAAS file: it has more than {FILE_BYTES_MAX} bytes"))),
@@ -205,7 +206,8 @@ impl Parser<'_> {
     /// A string with the escapes of `java.io.StreamTokenizer`.
     fn quoted(&mut self, quote: char) -> Parsed<String> {
         const OPEN: &str = "a quote is not closed in its line";
-        let (mut text, mut rest) = (String::new(), self.rest[1..].chars());
+        let mut text = String::new();
+        let mut rest = self.rest[1..].chars();
         loop {
             text.push(match rest.next().filter(|c| *c != '\n').ok_or(OPEN)? {
                 '\\' => match rest.next().ok_or(OPEN)? {

@@ -254,7 +254,8 @@ impl Context {
         let mut link = self.shared.link.lock();
         link.is_closed = next.is_none();
         link.added.clear();
-        (link.seen, link.is_lost) = (None, false);
+        link.seen = None;
+        link.is_lost = false;
         if let Some(server) = next {
             server.clone_into(&mut link.server);
         }
@@ -383,7 +384,8 @@ impl Link {
             }
             (Some(now), _) => {
                 let line = self.is_lost.then(|| format!("connected again, to {now}; the session and its watches are still valid"));
-                (self.seen, self.is_lost) = (Some(now), false);
+                self.seen = Some(now);
+                self.is_lost = false;
                 line
             }
             _ => None,
@@ -395,11 +397,15 @@ impl Link {
         match self.session.as_mut()?.reconnect(within) {
             Ok(()) => self.observe(),
             Err(SessionError::Expired(session)) => {
-                (self.session, self.seen, self.is_lost) = (None, None, false);
+                self.session = None;
+                self.seen = None;
+                self.is_lost = false;
                 Some(format!("session {session} has expired: its ephemeral znodes and watches are gone. The next command opens a new one"))
             }
             Err(error @ SessionError::AuthFailed { .. }) => {
-                (self.session, self.seen, self.is_lost) = (None, None, false);
+                self.session = None;
+                self.seen = None;
+                self.is_lost = false;
                 Some(error.to_string())
             }
             Err(_) => None,

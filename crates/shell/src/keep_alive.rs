@@ -34,7 +34,8 @@ fn step(shared: &Weak<Shared>) -> bool {
         shared.opened.wait_for(&mut link, LOOK);
         return true;
     };
-    let (socket, timeout) = (session.socket(), session.timeout());
+    let socket = session.socket();
+    let timeout = session.timeout();
     let Some(socket) = socket else {
         shared.take_events(&mut link);
         if let Some(line) = link.reconnect(ATTEMPT) {

@@ -118,7 +118,8 @@ impl<'a> Reader<'a> {
         if element.tag & CONSTRUCTED == 0 {
             return Some(element.content.to_vec());
         }
-        let (mut pieces, mut bytes) = (Reader(element.content), Vec::new());
+        let mut pieces = Reader(element.content);
+        let mut bytes = Vec::new();
         while !pieces.is_empty() {
             bytes.extend(pieces.content(OCTET_STRING)?);
         }

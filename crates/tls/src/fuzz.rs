@@ -20,7 +20,8 @@ pub fn chain(data: &[u8]) {
     let elements: Vec<_> = std::iter::from_fn(|| rest.any()).map(|element| element.encoded).take(ELEMENTS_MAX).collect();
     let certificates: Vec<_> = elements.iter().filter_map(|der| Certificate::parse(der)).collect();
     let lists: Vec<_> = elements.iter().filter_map(|der| Crl::parse(der)).collect();
-    let (Some(peer), Some(anchor)) = (certificates.first(), certificates.last()) else { return };
+    let Some(peer) = certificates.first() else { return };
+    let Some(anchor) = certificates.last() else { return };
     let mut policies = Policies::new(certificates.len());
     for (depth, certificate) in certificates.iter().enumerate().rev() {
         let _ = policies.add(certificate, depth == 0);

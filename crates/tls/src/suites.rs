@@ -63,7 +63,8 @@ fn versions(options: &Options, warnings: &mut Vec<String>) -> Result<Versions, E
             _ => Err(complaint("protocol", name)),
         };
     }
-    let (mut versions, mut unknown) = (Vec::new(), Vec::new());
+    let mut versions = Vec::new();
+    let mut unknown = Vec::new();
     for name in &options.protocols {
         match name.trim() {
             "TLSv1.3" => versions.push(&TLS13),

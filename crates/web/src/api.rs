@@ -57,7 +57,8 @@ impl Api {
 
     async fn route(&self, caller: &dyn Caller, mut request: Request) -> Result<Response, Error> {
         let mut parts = request.path.splitn(4, '/').skip(1);
-        let (is_page, resource) = (parts.next() == Some("page"), parts.next().unwrap_or_default());
+        let is_page = parts.next() == Some("page");
+        let resource = parts.next().unwrap_or_default();
         let path = format!("/{}", parts.next().unwrap_or_default());
         let route = match (resource, request.method) {
             ("data", Method::Get) => Route::Get,

@@ -24,7 +24,8 @@ const SCRIPT: &str = concat!(
 );
 
 static HTML: LazyLock<String> = LazyLock::new(|| {
-    let (style, script) = (format!("<style>{STYLE}</style>"), format!("<script type=\"module\">{SCRIPT}</script>"));
+    let style = format!("<style>{STYLE}</style>");
+    let script = format!("<script type=\"module\">{SCRIPT}</script>");
     MARKUP.replace("<!-- style -->", &style).replace("<!-- script -->", &script)
 });
 

@@ -84,7 +84,8 @@ impl History {
 
 fn sample(before: &Reading, now: &Reading) -> Value {
     let rate = |total: Total| rounded(total.count as f64 * 1000.0 / (now.uptime_ms - before.uptime_ms).max(1) as f64);
-    let (reads, writes) = (now.reads.since(before.reads), now.writes.since(before.writes));
+    let reads = now.reads.since(before.reads);
+    let writes = now.writes.since(before.writes);
     // The zxid counter restarts in each epoch, so txns at the end of the previous epoch cannot be counted.
     let txns = before.zxid.zip(now.zxid).map(|(before, now)| {
         let counted = if before.epoch() == now.epoch() { before.counter() } else { 0 };

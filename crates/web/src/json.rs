@@ -58,7 +58,9 @@ pub(crate) fn parse(body: &[u8]) -> Result<Value, Error> {
 
 /// Counts the opening brackets and commas outside of strings.
 fn value_count(text: &[u8]) -> usize {
-    let (mut count, mut is_in_string, mut bytes) = (0, false, text.iter());
+    let mut count = 0;
+    let mut is_in_string = false;
+    let mut bytes = text.iter();
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_in_string = !is_in_string,

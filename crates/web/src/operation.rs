@@ -34,7 +34,8 @@ pub(crate) fn check_path(path: &str) -> Result<(), Error> {
 impl Operation {
     /// Takes `sequential`, `container`, `ttl` and `acl` from the parameters.
     pub(crate) fn create(path: &str, data: Option<&[u8]>, parameters: &Parameters) -> Result<Self, Error> {
-        let (is_sequential, ttl_ms) = (parameters.flag("sequential")?, parameters.number("ttl", 1..=TTL_MS_MAX)?);
+        let is_sequential = parameters.flag("sequential")?;
+        let ttl_ms = parameters.number("ttl", 1..=TTL_MS_MAX)?;
         check_path(&format!("{path}{}", if is_sequential { "0" } else { "" }))?;
         let (op, flags) = match (parameters.flag("container")?, is_sequential, ttl_ms) {
             (false, false, None) => (OpCode::CREATE2, create_mode::PERSISTENT),
@@ -127,7 +128,8 @@ pub(crate) async fn multi(session: &mut Session, operations: &[Operation]) -> Re
         }
     });
     let reply = session.call(OpCode::MULTI, operations.first().map_or("/", |first| &first.path), &body).await?;
-    let (mut reader, mut results) = (Reader::new(&reply), Vec::new());
+    let mut reader = Reader::new(&reply);
+    let mut results = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
         match OpCode(MultiHeader::decode(&mut reader)?.type_) {
             // The operations before the one that failed have the code 0.

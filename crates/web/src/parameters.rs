@@ -13,7 +13,8 @@ pub(crate) struct Parameters(pub(crate) Map<String, Value>);
 impl Parameters {
     /// Collects the query parameters. Only `acl` may be repeated.
     pub(crate) fn of_query(pairs: &[(String, String)]) -> Result<Self, Error> {
-        let (mut all, mut acl) = (Map::new(), Vec::new());
+        let mut all = Map::new();
+        let mut acl = Vec::new();
         for (name, value) in pairs {
             if name == "acl" {
                 acl.push(Value::from(value.as_str()));

@@ -50,12 +50,14 @@ impl Pool {
         if !session.is_reusable() {
             return;
         }
-        let (key, mut all) = (caller.key(), self.0.lock());
+        let key = caller.key();
+        let mut all = self.0.lock();
         let of_address = all.iter().enumerate().filter(|(_, idle)| idle.key.0 == key.0).nth_back(IDLE_PER_ADDRESS_MAX - 1);
         if let Some(oldest) = of_address.map(|(position, _)| position).or((all.len() == IDLE_MAX).then_some(0)) {
             all.remove(oldest).timer.abort();
         }
-        let (pool, end) = (Arc::clone(&self.0), session.ping_due);
+        let pool = Arc::clone(&self.0);
+        let end = session.ping_due;
         let timer = tokio::spawn(async move {
             tokio::time::sleep_until(end).await;
             pool.lock().retain(|idle| idle.timer.id() != tokio::task::id());

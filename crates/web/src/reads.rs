@@ -41,7 +41,8 @@ fn add_data(znode: &mut Value, data: Option<&[u8]>) {
 
 impl Call<'_> {
     pub(crate) async fn get(&mut self) -> Result<Response, Error> {
-        let (of_children, is_raw) = (self.parameters.flag("children")?, self.parameters.flag("raw")?);
+        let of_children = self.parameters.flag("children")?;
+        let is_raw = self.parameters.flag("raw")?;
         let for_lists: &[&str] = if of_children { &["after", "limit", "contains"] } else { &[] };
         self.parameters.only(&[&["raw", "children", "sync", "stale", "wait", "timeout"], for_lists].concat())?;
         check_path(self.path)?;
@@ -82,7 +83,8 @@ impl Call<'_> {
     /// The names are read after the zxid, so a caller that waits with it misses no change.
     async fn children(&mut self, is_raw: bool) -> Result<Response, Error> {
         let limit = self.parameters.number("limit", 1..=CHILDREN_MAX)?;
-        let (contains, after) = (self.parameters.text("contains")?, self.parameters.text("after")?);
+        let contains = self.parameters.text("contains")?;
+        let after = self.parameters.text("after")?;
         let selection = Selection::new(contains.unwrap_or_default(), after.unwrap_or_default(), limit.unwrap_or(CHILDREN_MAX) as usize);
         let stat = self.session.stat(self.path).await?;
         let page = self.caller.children(self.path, selection).await?;
@@ -122,7 +124,8 @@ impl Call<'_> {
             Err(error) if error.is(ErrorCode::NO_NODE) => {}
             Err(_) => return None,
         }
-        let (missing_at, mut path) = (self.session.zxid.0, self.path);
+        let missing_at = self.session.zxid.0;
+        let mut path = self.path;
         for _ in 0..ANCESTORS_MAX {
             let Some(ancestor) = parent(path) else { break };
             match self.session.stat(ancestor).await {

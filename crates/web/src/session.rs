@@ -61,7 +61,8 @@ impl Session {
     }
 
     async fn handshake(&mut self) -> Option<i32> {
-        let (mut ticket, mut frame) = (Ticket::new(TIMEOUT.as_millis() as i32), Vec::new());
+        let mut ticket = Ticket::new(TIMEOUT.as_millis() as i32);
+        let mut frame = Vec::new();
         ticket.encode_for(true, &mut frame);
         self.send(&frame).await?;
         let reply = self.receive().await?;
@@ -111,7 +112,8 @@ impl Session {
         let mut request = Vec::new();
         frames::encode_request(&mut request, if op == OpCode::PING { PING_XID } else { self.xid }, op, |out| out.extend_from_slice(body));
         // Check the size here, because the server would close the connection without an explanation.
-        let (bytes, limit) = (request.len() - 4, self.frame_bytes_max);
+        let bytes = request.len() - 4;
+        let limit = self.frame_bytes_max;
         if bytes > limit {
             return Err(Error::new(413, "TOO_LARGE", &format!("the request has {bytes} bytes with its paths; jute.maxbuffer is {limit}")));
         }
@@ -166,7 +168,8 @@ impl Session {
 impl Drop for Session {
     /// Closes the session, which would otherwise stay until it expires.
     fn drop(&mut self) {
-        let (Some(mut stream), Ok(runtime)) = (self.stream.take(), Handle::try_current()) else { return };
+        let Some(mut stream) = self.stream.take() else { return };
+        let Ok(runtime) = Handle::try_current() else { return };
         let mut request = Vec::new();
         frames::encode_request(&mut request, self.xid % i32::MAX + 1, OpCode::CLOSE_SESSION, |_| {});
         runtime.spawn(timeout(TIMEOUT, async move {

@@ -68,7 +68,8 @@ impl Call<'_> {
     }
 
     async fn create(&mut self, data: Option<&[u8]>) -> Written {
-        let (create, with_parents) = (Operation::create(self.path, data, self.parameters)?, self.parameters.flag("parents")?);
+        let create = Operation::create(self.path, data, self.parameters)?;
+        let with_parents = self.parameters.flag("parents")?;
         if with_parents {
             self.create_parents().await?;
         }
@@ -110,7 +111,9 @@ impl Call<'_> {
     /// Lists the paths of all descendants, with parents before their children.
     async fn descendants(&mut self) -> Result<Vec<String>, Error> {
         self.session.stat(self.path).await?;
-        let (mut found, mut bytes, mut parents) = (Vec::new(), 0, vec![self.path.to_owned()]);
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        let mut parents = vec![self.path.to_owned()];
         while let Some(parent) = parents.pop() {
             let children = self.caller.children(&parent, Selection::new("", "", SUBTREE_ZNODES_MAX - found.len())).await?;
             bytes += children.names.keys().map(|name| parent.len() + 1 + name.len()).sum::<usize>();

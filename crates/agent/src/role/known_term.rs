@@ -64,7 +64,7 @@ impl KnownTerm {
     /// that znode. Returns a message if the znode is missing, older than what this host remembers, or restored from a backup.
     pub fn learn(&mut self, role: &Role, view: &RoleView, versions: Versions, is_holder: bool) -> Option<String> {
         let known = self.term.as_ref();
-        let (Some(term), Some(version)) = (&view.term, versions.term) else {
+        let Some((term, version)) = view.term.as_ref().zip(versions.term) else {
             return known.map(|known| format!("the ensemble has lost the record of term {}", known.number));
         };
         // With a wrong connection string, this host may have remembered a term of unrelated hosts in another ensemble. That term must not

@@ -50,7 +50,8 @@ fn queue(children: &[String]) -> Vec<QueueEntry<'_>> {
     let mut places = BTreeMap::new();
     for name in children {
         let Some((head, digits)) = name.split_at_checked(name.len().saturating_sub(10)) else { continue };
-        let (Some(prefix), Ok(sequence)) = (MARKERS.iter().find_map(|marker| head.strip_suffix(marker)), digits.parse()) else { continue };
+        let Some(prefix) = MARKERS.iter().find_map(|marker| head.strip_suffix(marker)) else { continue };
+        let Ok(sequence) = digits.parse() else { continue };
         let slots = prefix.strip_prefix("paddock-").and_then(|rest| rest.split('-').nth(1)?.parse().ok());
         let owner = if slots.is_some() { prefix } else { name };
         let place = places.entry(owner).or_insert(QueueEntry { owner, sequence, slots: slots.unwrap_or(1), names: Vec::new() });

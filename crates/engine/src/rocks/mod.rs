@@ -113,7 +113,8 @@ impl Rocks {
             return false;
         }
         if pacing.backlog_expiry <= now {
-            (pacing.backlog, pacing.backlog_expiry) = (self.backlog(), now + BACKLOG_AGE_MAX);
+            pacing.backlog = self.backlog();
+            pacing.backlog_expiry = now + BACKLOG_AGE_MAX;
         }
         // Disable RocksDB's performance counters, which by default count every key comparison. This setting is per thread.
         rocksdb::perf::set_perf_stats(rocksdb::PerfStatsLevel::Disable);

@@ -29,7 +29,8 @@ impl Reclaimer {
     pub(super) fn start(dir: &Path, files_max: u64) -> io::Result<Self> {
         // The other descriptors stay for RocksDB, the server and its clients.
         let descriptors_end = files_max / 4;
-        let (mut tables, (alive, dropped)) = (OpenTables::new(dir, descriptors_end), sync_channel(0));
+        let mut tables = OpenTables::new(dir, descriptors_end);
+        let (alive, dropped) = sync_channel(0);
         thread::Builder::new().name("reclaim".to_owned()).spawn(move || {
             loop {
                 let pause = if tables.free_step() { REST } else { SCAN_INTERVAL };
@@ -86,7 +87,8 @@ impl OpenTables {
         let Some((_, mut freed)) = self.removed.pop_front() else { return false };
         let mut backlog: u64 = self.removed.iter().map(|(_, bytes)| bytes).sum();
         while let Some((_, bytes)) = self.removed.pop_front_if(|(_, bytes)| freed + *bytes <= STEP_BYTES || backlog > BACKLOG_BYTES_MAX) {
-            (freed, backlog) = (freed + bytes, backlog - bytes);
+            freed += bytes;
+            backlog -= bytes;
         }
         true
     }

@@ -64,7 +64,8 @@ fn config(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fai
 
 /// Version and client addresses of a configuration (`ConfigUtils.getClientConfigStr`).
 fn client_addresses(text: &str) -> (&str, Vec<String>) {
-    let (mut version, mut clients) = ("", Vec::new());
+    let mut version = "";
+    let mut clients = Vec::new();
     for (name, value) in text.lines().filter_map(|line| line.split_once('=')) {
         if name == "version" {
             version = value;
@@ -84,7 +85,8 @@ fn client_addresses(text: &str) -> (&str, Vec<String>) {
 
 fn reconfig(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let list = |name: &str| Some(call.values(name).collect::<Vec<_>>().join(",")).filter(|list| !list.is_empty());
-    let (joining, leaving) = (list("add"), list("remove"));
+    let joining = list("add");
+    let leaving = list("remove");
     let members = match call.value("file") {
         Some(file) => Some(members_of(file)?),
         None => list("members"),

@@ -113,7 +113,8 @@ fn get_acl(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fa
     let path = call.path(0)?;
     let (acl, stat) = context.session()?.acl_and_stat(path).at(path)?;
     for entry in &acl {
-        let (scheme, id) = (entry.id.scheme.as_deref().unwrap_or_default(), entry.id.id.as_deref().unwrap_or_default());
+        let scheme = entry.id.scheme.as_deref().unwrap_or_default();
+        let id = entry.id.id.as_deref().unwrap_or_default();
         output.line(format!("'{scheme},'{id}\n: {}", perms(entry.perms)))?;
     }
     super::print_asked_stat(call, &stat, output)?;

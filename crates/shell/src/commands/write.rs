@@ -116,7 +116,9 @@ fn data(context: &Context, call: &Call, argument: Option<&str>) -> Result<Option
 
 fn create(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let wrong = |why: &str| Err(Failure::Message(why.to_owned()));
-    let (sequential, ephemeral, container) = (call.has("s"), call.has("e"), call.has("c"));
+    let sequential = call.has("s");
+    let ephemeral = call.has("e");
+    let container = call.has("c");
     let ttl: Option<i64> = call.number("t").map_err(|_| Failure::Message("-t argument must be a long value".to_owned()))?;
     if container && (sequential || ephemeral) {
         return wrong("-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential.");
@@ -199,7 +201,9 @@ fn delete_all(context: &Context, call: &Call, output: &mut Output) -> Result<(),
     let mut paths = listing::paths(context, path)?;
     // The listing has parents first, but children must be deleted first.
     paths.reverse();
-    let (mut start, mut deleted, mut refused) = (0, 0, None);
+    let mut start = 0;
+    let mut deleted = 0;
+    let mut refused = None;
     while start < paths.len() {
         // `flush` fails after Ctrl-C, which stops the command between two requests.
         output.flush()?;

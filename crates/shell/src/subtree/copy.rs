@@ -86,7 +86,8 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     let rules = report::rules(call)?;
     let mut from = RemoteSubtree::open(context, call, 0)?;
     let mut to = RemoteSubtree::open(context, call, 1)?;
-    let (source, target) = (from.full_path(), to.full_path());
+    let source = from.full_path();
+    let target = to.full_path();
     let is_inside = target != source && target.starts_with(&format!("{}/", source.trim_end_matches('/')));
     if is_inside && from.name.starts_with('/') && to.name.starts_with('/') {
         return Err(Failure::Message(format!("{target} is inside {source}: a subtree cannot be copied into itself")));

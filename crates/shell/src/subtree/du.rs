@@ -59,7 +59,9 @@ impl Largest {
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let mut largest = Largest { count: call.number("n")?.unwrap_or(LISTED), heap: BinaryHeap::new() };
     let mut place = RemoteSubtree::open(context, call, 0)?;
-    let (mut all, mut child, mut name) = (Total::default(), Total::default(), String::new());
+    let mut all = Total::default();
+    let mut child = Total::default();
+    let mut name = String::new();
     let walked = place.walk(context, Extent::default(), output, |znode, _| {
         let own = Total { bytes: u64::from(znode.stat.data_length.unsigned_abs()), znodes: 1 };
         all.add(own);

@@ -84,8 +84,10 @@ impl Export {
     /// Writes the znodes as they are read, and returns their count.
     fn write(&mut self, output: impl Write) -> Result<u64, Failure> {
         let mut json = JsonWriter::new(BufWriter::with_capacity(BUFFER_BYTES, output), self.subtree.name()).map_err(unwritten)?;
-        let (containers, reporter) = (&self.containers, &mut self.reporter);
-        let (mut znodes, mut failure) = (0_u64, None);
+        let containers = &self.containers;
+        let reporter = &mut self.reporter;
+        let mut znodes = 0_u64;
+        let mut failure = None;
         let read = self.subtree.read(&mut |mut record| {
             if containers.as_ref().is_some_and(|pattern| pattern.matches(&record.path)) {
                 record.kind = ZnodeKind::Container;

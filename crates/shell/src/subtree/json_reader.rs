@@ -113,7 +113,9 @@ impl<'de> Visitor<'de> for FileVisitor<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
-        let (mut version, mut source, mut znodes) = (None, None, None);
+        let mut version = None;
+        let mut source = None;
+        let mut znodes = None;
         while let Some(key) = map.next_key::<String>()? {
             match key.as_str() {
                 "version" => {
@@ -178,7 +180,12 @@ impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let (mut path, mut data, mut base64, mut acl, mut container, mut ttl) = (None, None, None, None, None, None);
+        let mut path = None;
+        let mut data = None;
+        let mut base64 = None;
+        let mut acl = None;
+        let mut container = None;
+        let mut ttl = None;
         while let Some(key) = map.next_key::<String>()? {
             match key.as_str() {
                 "path" => {

@@ -58,7 +58,8 @@ impl RemoteSubtree {
         mut each: impl FnMut(Znode, &mut Output) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let mut walk = Walk::new(&self.full_path(), extent);
-        let (mut is_missing, mut refused) = (true, 0_u64);
+        let mut is_missing = true;
+        let mut refused = 0_u64;
         while let Some(step) = walk.next(&mut self.session).at(&self.name)? {
             is_missing = false;
             if context.interrupted.load(Ordering::Relaxed) {

@@ -309,7 +309,8 @@ impl Destination {
             let (index, action) = actions[number as usize];
             let record = &batch[index];
             let path = self.full(&record.path);
-            let (text, data) = (Some(Cow::Borrowed(path.as_str())), record.data.as_deref());
+            let text = Some(Cow::Borrowed(path.as_str()));
+            let data = record.data.as_deref();
             match action {
                 ZnodeWrite::Create => {
                     frames::encode_request(out, xid, op_of(record.kind), |out| encode_create(&path, data, &record.acl, record.kind, out));
@@ -359,7 +360,8 @@ impl Destination {
             }
         };
         session.pipeline(2 * batch.len() as u64, encode, |number, reply| {
-            let (record, found) = (&batch[number as usize / 2], &mut found[number as usize / 2]);
+            let record = &batch[number as usize / 2];
+            let found = &mut found[number as usize / 2];
             compare(record, found, number.is_multiple_of(2), reply);
         })?;
         Ok(found)
@@ -422,7 +424,9 @@ fn borrowed<'a>(entry: &'a Acl<'static>) -> Acl<'a> {
 }
 
 pub(super) fn encode_create(path: &str, data: Option<&[u8]>, acl: &[Acl<'static>], kind: ZnodeKind, out: &mut Vec<u8>) {
-    let (path, data, acl) = (Some(Cow::Borrowed(path)), data.map(Cow::Borrowed), Some(acl.iter().map(borrowed).collect()));
+    let path = Some(Cow::Borrowed(path));
+    let data = data.map(Cow::Borrowed);
+    let acl = Some(acl.iter().map(borrowed).collect());
     match kind {
         ZnodeKind::Persistent => CreateRequest { path, data, acl, flags: PERSISTENT }.encode(out),
         ZnodeKind::Container => CreateRequest { path, data, acl, flags: CONTAINER }.encode(out),

@@ -108,7 +108,8 @@ fn refuse_differences(
     target: &Destination,
     reporter: &Reporter,
 ) -> Result<(), String> {
-    let (mut listed, mut count) = (String::new(), 0);
+    let mut listed = String::new();
+    let mut count = 0;
     in_batches(source, &mut |batch| {
         check_interrupt(reporter)?;
         for (path, what) in target.differences(session, &batch).map_err(|error| error.to_string())? {
@@ -144,7 +145,8 @@ fn in_batches(source: &mut dyn ZnodeSource, handle: &mut dyn FnMut(Vec<ZnodeReco
 }
 
 fn send_batches(source: &mut dyn ZnodeSource, sender: &SyncSender<Vec<ZnodeRecord>>) -> Result<(), String> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     let send = |batch| sender.send(batch).map_err(|_| "stopped".to_owned());
     source.read(&mut |record| {
         bytes += record.bytes();

@@ -29,8 +29,10 @@ fn only_in<'a>(own: &'a [String], other: &[String]) -> Vec<&'a String> {
 /// Returns the removed lines prefixed with `-`, and the added lines prefixed with `+`. `None` stands for an absent value.
 #[must_use]
 pub fn lines(old: Option<&[u8]>, new: Option<&[u8]>) -> Vec<String> {
-    let (old, new) = (split(old), split(new));
-    let (mut gone, mut come) = (only_in(&old, &new), only_in(&new, &old));
+    let old = split(old);
+    let new = split(new);
+    let mut gone = only_in(&old, &new);
+    let mut come = only_in(&new, &old);
     if gone.is_empty() && come.is_empty() {
         // Only the order differs.
         (gone, come) = old.iter().zip(&new).filter(|(old, new)| old != new).unzip();

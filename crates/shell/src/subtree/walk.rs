@@ -177,7 +177,8 @@ impl Walk {
                 return Err(error);
             }
         }
-        let (mut bytes, mut count) = (0, 0);
+        let mut bytes = 0;
+        let mut count = 0;
         for task in tasks.into_iter().rev() {
             let before = self.stack.len();
             self.put_back(task);
@@ -196,7 +197,8 @@ impl Walk {
     fn take_tasks(&mut self) -> Vec<Task> {
         let waiting: usize = self.stack.iter().map(Item::bytes).sum();
         let mut budget = AHEAD_BYTES_MAX.saturating_sub(waiting).max(ROUND_BYTES_MIN);
-        let (mut tasks, mut requests) = (Vec::new(), 0);
+        let mut tasks = Vec::new();
+        let mut requests = 0;
         while requests < ROUND_MAX && (budget > 0 || requests == 0) {
             let (path, cost, item) = match self.stack.pop() {
                 None => break,
@@ -221,7 +223,9 @@ impl Walk {
     fn ask(&mut self, session: &mut Session, tasks: &mut [Task]) -> Result<(), SessionError> {
         let mut requests = Vec::with_capacity(tasks.len() * 2);
         for (index, task) in tasks.iter_mut().enumerate() {
-            (task.node, task.acl, task.names) = (None, None, None);
+            task.node = None;
+            task.acl = None;
+            task.names = None;
             match task.item {
                 Item::Ready(_) => {}
                 Item::Unlisted { .. } => requests.push((index, OpCode::GET_CHILDREN)),
@@ -232,7 +236,8 @@ impl Walk {
             }
         }
         let paths: Vec<String> = requests.iter().map(|&(index, _)| full_path(&self.base, &tasks[index].path)).collect();
-        let (mut kept, mut unreadable) = (0, None);
+        let mut kept = 0;
+        let mut unreadable = None;
         let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
             let path = Some(Cow::Borrowed(paths[number as usize].as_str()));
             let op = requests[number as usize].1;
@@ -270,7 +275,8 @@ impl Walk {
                 Some(Err(code)) => self.stack.push(Item::Ready(WalkStep::Refused { path, code })),
                 Some(Ok(names)) if names.len() == 0 => {}
                 Some(Ok(names)) => {
-                    let (end, path) = (names.len(), if path == "/" { String::new() } else { path });
+                    let end = names.len();
+                    let path = if path == "/" { String::new() } else { path };
                     self.stack.push(Item::Unread { parent: Arc::new(Parent { path, names }), next: 0, end });
                 }
             },

@@ -67,7 +67,8 @@ struct Follower<'a> {
 
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let left = call.number("n")?.unwrap_or(u64::MAX);
-    let (place, with_values) = (RemoteSubtree::open(context, call, 0)?, call.has("values"));
+    let place = RemoteSubtree::open(context, call, 0)?;
+    let with_values = call.has("values");
     let mut follower = Follower { output, place, known: BTreeMap::new(), looks: 0, is_stale: true, is_lost: false, with_values, left };
     while follower.left > 0 {
         if context.interrupted.load(Ordering::Relaxed) {
@@ -76,7 +77,10 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
         match follower.step() {
             Ok(()) => {}
             Err(Failure::Session(SessionError::Expired(_))) => match RemoteSubtree::open(context, call, 0) {
-                Ok(place) => (follower.place, follower.is_stale) = (place, true),
+                Ok(place) => {
+                    follower.place = place;
+                    follower.is_stale = true;
+                }
                 Err(failure) => follower.lose(failure)?,
             },
             Err(failure) => follower.lose(failure)?,

@@ -184,7 +184,8 @@ fn paths(typed: &str, quote: Option<char>, znodes: &mut Znodes) -> Vec<Candidate
         // The paths of another server are not looked up.
         return if typed.is_empty() { vec![Candidate { shown: "/".to_owned(), text: "/".to_owned() }] } else { Vec::new() };
     };
-    let (above, prefix) = (&typed[..=slash], &typed[slash + 1..]);
+    let above = &typed[..=slash];
+    let prefix = &typed[slash + 1..];
     let parent = if slash == 0 { "/" } else { &typed[..slash] };
     let names = znodes.children(parent, prefix);
     let quote = quote.or_else(|| names.iter().any(|name| name.contains(char::is_whitespace)).then_some('"'));

@@ -18,12 +18,15 @@ const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
 pub fn decode(bytes: &[u8], password: &Password<'_>, contents: &mut Contents) -> Result<(), Fault> {
     let password = password.utf16();
     let mut input = Cursor(bytes);
-    let (_magic, version) = (input.take(4).intact()?, input.number(4).intact()?);
+    let _magic = input.take(4).intact()?;
+    let version = input.number(4).intact()?;
     if !matches!(version, 1 | 2) {
         return Err(Fault::Unsupported(format!("version {version} of JKS")));
     }
     for _ in 0..input.number(4).intact()? {
-        let (tag, _alias, _time) = (input.number(4).intact()?, input.counted(2).intact()?, input.take(8).intact()?);
+        let tag = input.number(4).intact()?;
+        let _alias = input.counted(2).intact()?;
+        let _time = input.take(8).intact()?;
         let certificates = match tag {
             KEY_ENTRY => {
                 contents.keys.push(decrypt_key(input.counted(4).intact()?, &password));

@@ -92,7 +92,8 @@ impl<'a> Password<'a> {
     /// Decrypts `fields`: an algorithm and the encrypted bytes.
     pub fn decrypt(&mut self, mut fields: Reader<'_>) -> Result<Vec<u8>, Fault> {
         let (scheme, mut rest) = fields.identified().intact()?;
-        let (mut parameters, data) = (rest.sequence().intact()?, fields.octets().intact()?);
+        let mut parameters = rest.sequence().intact()?;
+        let data = fields.octets().intact()?;
         if scheme == PBES2 {
             return self.decrypt_pbes2(parameters, data);
         }
@@ -149,7 +150,8 @@ impl<'a> Password<'a> {
             "2.16.840.1.101.3.4.2.3" => hmac::HMAC_SHA512,
             other => return Err(Fault::Unsupported(format!("the MAC algorithm {other}"))),
         };
-        let (mac, hash) = (info.content(OCTET_STRING).intact()?, algorithm.digest_algorithm());
+        let mac = info.content(OCTET_STRING).intact()?;
+        let hash = algorithm.digest_algorithm();
         let (salt, rounds) = self.salt_and_rounds(&mut fields)?;
         loop {
             let key = self.derive(hash, Material::Mac, salt, rounds, hash.output_len());

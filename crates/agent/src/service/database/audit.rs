@@ -63,7 +63,8 @@ impl Database {
     /// Returns warnings about `my.cnf` settings that would be unsafe at the next restart.
     pub(super) fn option_findings(&self, options: Option<&Options>, has_events: bool) -> Vec<String> {
         let Some(options) = options else { return Vec::new() };
-        let (product, read_only) = (self.dialect.product, self.dialect.read_only_option);
+        let product = self.dialect.product;
+        let read_only = self.dialect.read_only_option;
         let all = [
             (self.is_mariadb() && !options.is_on(read_only))
                 .then(|| format!("add {read_only}=1 to my.cnf: after a restart {product} would be writable without the role")),

@@ -290,7 +290,8 @@ impl Database {
     }
 
     fn not_admitted(&self, term: &Term) -> String {
-        let (host, role) = (&term.host, &self.role.name);
+        let host = &term.host;
+        let role = &self.role.name;
         format!(
             "{host} is the master, but does not accept the password in {} from this host; correct that, or add this host to peers there, \
              and run `paddock agent setup {role}` there first",

@@ -81,8 +81,8 @@ fn is_sequential(path: &str) -> bool {
 }
 
 fn read(session: &mut Session, base: &str) -> Result<BTreeMap<String, Znode>, String> {
-    let (mut walk, mut present) =
-        (Walk::new(base, Extent { data: true, acl: true, without_system: true, ..Extent::default() }), BTreeMap::new());
+    let mut walk = Walk::new(base, Extent { data: true, acl: true, without_system: true, ..Extent::default() });
+    let mut present = BTreeMap::new();
     session.sync(base).map_err(|error| error.to_string())?;
     while let Some(step) = walk.next(session).map_err(|error| error.to_string())? {
         match step {
@@ -144,7 +144,8 @@ impl Plan {
             *creates.entry(parent).or_default() += 1;
         });
         for (path, past) in &self.past {
-            let (present, full) = (self.present.get(path), || full_path(&self.base, path));
+            let present = self.present.get(path);
+            let full = || full_path(&self.base, path);
             let writes = match present {
                 None => vec![Write::Create],
                 Some(present) if is_ephemeral(present) => {
@@ -206,7 +207,8 @@ impl Plan {
     /// Describes the plan in readable lines, with at most `limit` writes of each kind.
     #[must_use]
     pub fn describe(&self, limit: usize) -> Vec<String> {
-        let (mut lines, mut seen) = (Vec::new(), BTreeMap::<_, usize>::new());
+        let mut lines = Vec::new();
+        let mut seen = BTreeMap::<_, usize>::new();
         for ((path, write), (full, word)) in self.writes.iter().zip(self.writes()) {
             let count = seen.entry(word).or_default();
             *count += 1;

@@ -98,7 +98,8 @@ impl Plan {
 
     /// Tests whether the current ACL of `guard` grants `need`. A wrong version makes a safe test, because servers check the ACL first.
     pub(super) fn try_present(&self, session: &mut Session, guard: &str, path: &str, need: Need) -> Result<Option<ErrorCode>, String> {
-        let (guard, full) = (full_path(&self.base, guard), full_path(&self.base, path));
+        let guard = full_path(&self.base, guard);
+        let full = full_path(&self.base, path);
         let child = || Part::create(&full_path(&guard, TRIAL_PATH), None, &open_acl(), ZnodeKind::Persistent);
         match need {
             Need::Valid => Ok(None),
@@ -122,17 +123,15 @@ impl Plan {
     }
 
     fn refused(&self, guard: &str, need: Need, code: ErrorCode) -> String {
-        let (full, what) = (
-            full_path(&self.base, guard),
-            match need {
-                Need::Valid => "recreate the znode with its ACL",
-                Need::Create => "restore its children",
-                Need::CreateAndDelete => "restore its sequence counter (--skip-counters skips this step)",
-                Need::Delete => "delete its newer children",
-                Need::Write => "restore its data",
-                Need::Admin => "restore its ACL",
-            },
-        );
+        let full = full_path(&self.base, guard);
+        let what = match need {
+            Need::Valid => "recreate the znode with its ACL",
+            Need::Create => "restore its children",
+            Need::CreateAndDelete => "restore its sequence counter (--skip-counters skips this step)",
+            Need::Delete => "delete its newer children",
+            Need::Write => "restore its data",
+            Need::Admin => "restore its ACL",
+        };
         match code {
             ErrorCode::NO_AUTH => {
                 format!(

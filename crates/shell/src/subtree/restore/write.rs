@@ -81,7 +81,8 @@ fn failure(reply: &Reply<'_>, op: OpCode) -> Option<(usize, ErrorCode)> {
 
 /// Sends `parts` as one atomic request. If an operation fails, returns its index and error code.
 pub(super) fn send(session: &mut Session, parts: &[Part]) -> Result<Option<(usize, ErrorCode)>, SessionError> {
-    let ((op, body), mut failed) = (request(parts), None);
+    let (op, body) = request(parts);
+    let mut failed = None;
     let encode = |_, out: &mut Vec<u8>, xid| frames::encode_request(out, xid, op, |out| out.extend_from_slice(&body));
     session.pipeline(1, encode, |_, reply| failed = failure(reply, op))?;
     Ok(failed.map(|(index, code)| (index.min(parts.len() - 1), code)))
@@ -91,8 +92,10 @@ impl Plan {
     /// Converts the writes to groups of operations. A group must not be split across requests.
     fn groups(&self) -> impl Iterator<Item = Vec<Part>> {
         self.writes.iter().flat_map(move |(path, write)| {
-            let (full, count) = (full_path(&self.base, path), if let Write::Fill(count) = write { *count } else { 1 });
-            let (past, stat) = (move || &self.past[path], move || &self.present[path].stat);
+            let full = full_path(&self.base, path);
+            let count = if let Write::Fill(count) = write { *count } else { 1 };
+            let past = move || &self.past[path];
+            let stat = move || &self.present[path].stat;
             (0..count).map(move |_| match write {
                 Write::Delete => vec![Part::delete(&full, stat().version)],
                 Write::SetAcl => vec![Part::set_acl(&full, &past().acl, stat().aversion)],
