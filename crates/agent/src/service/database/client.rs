@@ -15,6 +15,11 @@ const END: &[u8] = b"paddock_end\npaddock_end\n";
 /// The maximum size of a result, which is enough for the checksums of 100,000 tables.
 const RESULT_BYTES_MAX: usize = 16 << 20;
 
+// Error numbers that MariaDB and MySQL share.
+const UNKNOWN_SCHEMA: u32 = 1049;
+const TABLE_ACCESS_DENIED: u32 = 1142;
+const UNKNOWN_TABLE: u32 = 1146;
+
 pub(super) const TLS_REMEDY: &str = "; check tls_ca, and that the peer's certificate has its name or address";
 
 /// The single-row results of a batch of statements, merged into one map from column name to value.
@@ -60,7 +65,10 @@ pub(super) enum QueryError {
     /// No connection was made.
     #[error("{0}")]
     Unreachable(String),
-    /// A statement has failed, or the connection was lost.
+    /// The client printed any other `ERROR` line: a statement failed, or the connection was lost. `code` is the error number, if any.
+    #[error("{message}")]
+    Sql { code: Option<u32>, message: String },
+    /// The client could not start, or exited without an `ERROR` line.
     #[error("{0}")]
     Failed(String),
     #[error("the database did not answer in time")]
@@ -72,7 +80,20 @@ pub(super) enum QueryError {
 impl QueryError {
     /// Whether the schema or the table does not exist.
     pub fn is_missing_object(&self) -> bool {
-        matches!(self, Self::Failed(why) if why.contains("ERROR 1049 ") || why.contains("ERROR 1146 "))
+        matches!(self, Self::Sql { code: Some(UNKNOWN_SCHEMA | UNKNOWN_TABLE), .. })
+    }
+
+    /// Whether the account lacks a privilege on a table.
+    pub fn is_table_access_denied(&self) -> bool {
+        matches!(self, Self::Sql { code: Some(TABLE_ACCESS_DENIED), .. })
+    }
+
+    /// Whether the client exited with an `ERROR` line, as opposed to crashing or being abandoned by the agent.
+    pub fn is_sql_error(&self) -> bool {
+        match self {
+            Self::LoginRefused(_) | Self::Locked(_) | Self::Unreachable(_) | Self::Sql { .. } => true,
+            Self::Failed(_) | Self::TimedOut | Self::TooLong => false,
+        }
     }
 }
 
@@ -173,6 +194,9 @@ pub(super) fn classify(product: &str, text: &str) -> QueryError {
         QueryError::Locked(message)
     } else if has(&["ERROR 2002 ", "ERROR 2003 ", "ERROR 2005 "]) {
         QueryError::Unreachable(message)
+    } else if let Some(rest) = error.strip_prefix("ERROR ") {
+        let code = rest.split(' ').next().and_then(|number| number.parse().ok());
+        QueryError::Sql { code, message }
     } else {
         QueryError::Failed(message)
     }
@@ -196,6 +220,17 @@ mod tests {
         for printed in ["ERROR 1524 (HY000): Plugin 'mysql_native_password' is not loaded", "ERROR 2061 (HY000): Authentication plugin"] {
             assert!(classify("MySQL", printed).to_string().ends_with("into defaults_file"), "{printed}");
         }
+    }
+
+    #[test]
+    fn an_sql_error_is_identified_by_its_own_number() {
+        assert!(classify("MariaDB", "ERROR 1049 (42000): Unknown database 'paddock_agent'").is_missing_object());
+        assert!(classify("MariaDB", "ERROR 1146 (42S02) at line 1: Table 'a.b' doesn't exist").is_missing_object());
+        assert!(classify("MariaDB", "ERROR 1142 (42000) at line 1: SELECT command denied").is_table_access_denied());
+        let quoting = classify("MariaDB", "ERROR 1062 (23000) at line 1: Duplicate entry 'ERROR 1146 x'");
+        assert!(quoting.is_sql_error());
+        assert!(!quoting.is_missing_object());
+        assert!(!classify("MariaDB", "").is_sql_error());
     }
 
     #[test]

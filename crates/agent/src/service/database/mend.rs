@@ -10,6 +10,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::process::{ChildStdout, Stdio};
 use std::time::Duration;
 
+use super::client::QueryError;
 use super::{Call, Database};
 use crate::records::Term;
 use crate::records::advice::{HARMLESS, UNFINISHED_REBUILD};
@@ -259,14 +260,12 @@ impl Database {
         // The next errant transaction may reuse a discarded GTID, so the verdict must not outlive the binary log.
         self.verdict = None;
         // Cancelling the statements halfway would leave the host in need of a rebuild.
-        let result = self.query(&statements, self.role.hook_timeout, &Call::PLAIN);
+        let result = self.query_with_cause(&statements, self.role.hook_timeout, &Call::PLAIN);
         // After an SQL error nothing is still running, and the host is intact if it has kept its position.
-        if result.as_ref().is_err_and(|why| why.contains(": ERROR "))
-            && self.read_status(&Call::PLAIN)?.position("position")?.covers(&shared)
-        {
+        if result.as_ref().is_err_and(QueryError::is_sql_error) && self.read_status(&Call::PLAIN)?.position("position")?.covers(&shared) {
             self.query(&self.sql("proven", &[]), self.role.hook_timeout, &Call::PLAIN)?;
         }
-        result.map(drop)
+        result.map(drop).map_err(String::from)
     }
 
     /// Without a running receiver, a start would drop the relay log. Only `follow` may do that, because it also reports the loss.

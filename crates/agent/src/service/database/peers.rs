@@ -74,7 +74,7 @@ impl Database {
             Ok(facts) => return Ok(Answer::Accepted(peer.clone(), Box::new(facts))),
             Err(QueryError::LoginRefused(_)) => {}
             // An interrupted `setup` has created the account, but has not granted its privileges.
-            Err(QueryError::Failed(why)) if why.contains("ERROR 1142 ") => return Ok(Answer::Refused),
+            Err(why) if why.is_table_access_denied() => return Ok(Answer::Refused),
             Err(why) => return Err(format!("cannot query the peer {peer}: {why}")),
         }
         let marker = self.remote(&self.settings.client, peer, MARKER_USER, MARKER_PASSWORD);
