@@ -7,7 +7,7 @@ use crate::service;
 use crate::service::database::Database;
 use crate::system::environment;
 
-pub(super) const SHELL_ONLY: &str =
+const SHELL_ONLY: &str =
     "; the login works only in this shell, because the service does not get its HOME (for ~/.my.cnf), MYSQL_PWD or PATH";
 
 /// Reads the configuration and the files that it names.
@@ -31,15 +31,23 @@ pub(crate) fn ask_servers(config: &Config) -> Result<Option<String>, String> {
     }
 }
 
+/// A failed trial login in the environment of the agent service.
+pub(super) struct RefusedLogin {
+    pub message: String,
+    /// Whether the same login succeeds in this process's environment.
+    pub works_in_shell: bool,
+}
+
 /// Returns the reason why the agent service cannot log in to a running database.
-pub(super) fn refused_login(config: &Config, database: &Database) -> Option<String> {
+pub(super) fn refused_login(config: &Config, database: &Database) -> Option<RefusedLogin> {
     // The service runs as root, so another user's failure says nothing about it.
     if !rustix::process::geteuid().is_root() {
         return None;
     }
     let why = database.refused_login(&|command| environment::imitate_service(&config.run_dir, command))?;
-    let remark = if database.refused_login(&|_| ()).is_none() { SHELL_ONLY } else { "" };
-    Some(format!("the agent service cannot log in: {why}{remark}"))
+    let works_in_shell = database.refused_login(&|_| ()).is_none();
+    let remark = if works_in_shell { SHELL_ONLY } else { "" };
+    Some(RefusedLogin { message: format!("the agent service cannot log in: {why}{remark}"), works_in_shell })
 }
 
 pub(super) fn run(file: &Path) -> Result<String, String> {
@@ -51,8 +59,8 @@ pub(super) fn run(file: &Path) -> Result<String, String> {
     text.extend(missing.iter().flatten().map(|warning| format!("\nwarning: {warning}")));
     for (name, role) in &config.roles {
         let Ok(database) = Database::new(role, &config.dir, &config.run_dir) else { continue };
-        if let Some(why) = refused_login(&config, &database) {
-            return Err(format!("{}: role {name}: {why}", file.display()));
+        if let Some(RefusedLogin { message, .. }) = refused_login(&config, &database) {
+            return Err(format!("{}: role {name}: {message}", file.display()));
         }
         let warnings = database.inspect();
         text.extend(warnings.iter().map(|warning| format!("\nwarning: role {name}: {warning}")));

@@ -210,8 +210,8 @@ fn open_database(file: &Path, name: &str) -> Result<Database, Failure> {
     let config = Config::load(file).map_err(Failure::Invalid)?;
     let role = config.roles.get(name).ok_or_else(|| Failure::Invalid(format!("{} has no [role.{name}]", file.display())))?;
     let database = Database::new(role, &config.dir, &config.run_dir).map_err(Failure::Invalid)?;
-    if let Some(why) = check::refused_login(&config, &database).filter(|why| why.ends_with(check::SHELL_ONLY)) {
-        paddock_console::message(format_args!("warning: {why}"));
+    if let Some(refused) = check::refused_login(&config, &database).filter(|refused| refused.works_in_shell) {
+        paddock_console::message(format_args!("warning: {}", refused.message));
     }
     Ok(database)
 }
