@@ -23,6 +23,7 @@ mod json_reader;
 mod json_writer;
 mod names;
 mod place;
+mod read_op;
 mod record;
 mod report;
 pub mod restore;

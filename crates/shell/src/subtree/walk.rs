@@ -8,16 +8,14 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use jute::{Decode, Encode, Reader};
-use paddock_client::frames::{self, Reply};
+use paddock_client::frames::Reply;
 use paddock_client::session::{Session, SessionError};
 use paddock_proto::error_code::ErrorCode;
-use paddock_proto::op_code::OpCode;
-use paddock_proto::records::client::{
-    ExistsRequest, ExistsResponse, GetAclRequest, GetAclResponse, GetChildrenRequest, GetDataRequest, GetDataResponse,
-};
+use paddock_proto::records::client::{ExistsResponse, GetAclResponse, GetDataResponse};
 use paddock_proto::records::data::{Acl, Stat};
 
 use super::names::ChildNames;
+use super::read_op::ReadOp;
 
 /// The maximum number of znodes and child lists requested in one round.
 const ROUND_MAX: usize = 1_000;
@@ -221,17 +219,17 @@ impl Walk {
 
     /// Sends the requests of all tasks, and stores the replies. Replies far beyond the read-ahead limit are dropped and read again later.
     fn ask(&mut self, session: &mut Session, tasks: &mut [Task]) -> Result<(), SessionError> {
-        let mut requests = Vec::with_capacity(tasks.len() * 2);
+        let mut requests: Vec<(usize, ReadOp)> = Vec::with_capacity(tasks.len() * 2);
         for (index, task) in tasks.iter_mut().enumerate() {
             task.node = None;
             task.acl = None;
             task.names = None;
             match task.item {
                 Item::Ready(_) => {}
-                Item::Unlisted { .. } => requests.push((index, OpCode::GET_CHILDREN)),
+                Item::Unlisted { .. } => requests.push((index, ReadOp::Children)),
                 Item::Unread { .. } => {
-                    requests.push((index, if self.extent.data { OpCode::GET_DATA } else { OpCode::EXISTS }));
-                    requests.extend(self.extent.acl.then_some((index, OpCode::GET_ACL)));
+                    requests.push((index, if self.extent.data { ReadOp::Data } else { ReadOp::Exists }));
+                    requests.extend(self.extent.acl.then_some((index, ReadOp::Acl)));
                 }
             }
         }
@@ -239,14 +237,8 @@ impl Walk {
         let mut kept = 0;
         let mut unreadable = None;
         let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
-            let path = Some(Cow::Borrowed(paths[number as usize].as_str()));
-            let op = requests[number as usize].1;
-            frames::encode_request(out, xid, op, |out| match op {
-                OpCode::GET_CHILDREN => GetChildrenRequest { path, watch: false }.encode(out),
-                OpCode::GET_DATA => GetDataRequest { path, watch: false }.encode(out),
-                OpCode::GET_ACL => GetAclRequest { path }.encode(out),
-                _ => ExistsRequest { path, watch: false }.encode(out),
-            });
+            let (_, op) = requests[number as usize];
+            op.encode(out, xid, &paths[number as usize]);
         };
         session.pipeline(requests.len() as u64, encode, |number, reply| {
             let (index, op) = requests[number as usize];
@@ -329,19 +321,19 @@ impl Walk {
 
 impl Task {
     /// Keeps the reply to one of its requests.
-    fn take(&mut self, op: OpCode, reply: &Reply<'_>, last_acl: &mut Option<(Vec<u8>, SharedAcl)>) -> Result<(), jute::DecodeError> {
+    fn take(&mut self, op: ReadOp, reply: &Reply<'_>, last_acl: &mut Option<(Vec<u8>, SharedAcl)>) -> Result<(), jute::DecodeError> {
         let is_refused = reply.err != ErrorCode::OK;
         match op {
-            _ if is_refused && op == OpCode::GET_CHILDREN => self.names = Some(Err(reply.err)),
-            _ if is_refused && op == OpCode::GET_ACL => self.acl = Some(Err(reply.err)),
-            _ if is_refused => self.node = Some(Err(reply.err)),
-            OpCode::GET_CHILDREN => self.names = Some(Ok(ChildNames::decode(reply.body)?)),
-            OpCode::GET_ACL => self.acl = Some(Ok(acl_of(reply.body, last_acl)?)),
-            OpCode::GET_DATA => {
+            ReadOp::Children if is_refused => self.names = Some(Err(reply.err)),
+            ReadOp::Acl if is_refused => self.acl = Some(Err(reply.err)),
+            ReadOp::Data | ReadOp::Exists if is_refused => self.node = Some(Err(reply.err)),
+            ReadOp::Children => self.names = Some(Ok(ChildNames::decode(reply.body)?)),
+            ReadOp::Acl => self.acl = Some(Ok(acl_of(reply.body, last_acl)?)),
+            ReadOp::Data => {
                 let response = GetDataResponse::decode(&mut Reader::new(reply.body))?;
                 self.node = Some(Ok((response.data.map(Cow::into_owned), response.stat)));
             }
-            _ => self.node = Some(Ok((None, ExistsResponse::decode(&mut Reader::new(reply.body))?.stat))),
+            ReadOp::Exists => self.node = Some(Ok((None, ExistsResponse::decode(&mut Reader::new(reply.body))?.stat))),
         }
         Ok(())
     }
@@ -383,6 +375,7 @@ mod tests {
     use super::super::fake::with_server;
     use super::super::record::open_acl;
     use super::*;
+    use paddock_proto::op_code::OpCode;
     use paddock_proto::records::client::GetChildrenResponse;
 
     /// A tree of znodes whose data is their own path.

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;
 use std::sync::Arc;
 
-use jute::{Decode, Encode, Reader};
-use paddock_client::frames::{self, Reply};
+use jute::{Decode, Reader};
+use paddock_client::frames::Reply;
 use paddock_client::session::{ANY_VERSION, Session};
 use paddock_proto::error_code::ErrorCode;
-use paddock_proto::op_code::OpCode;
-use paddock_proto::records::client::{ExistsRequest, ExistsResponse, GetAclRequest, GetAclResponse, GetDataRequest, GetDataResponse};
+use paddock_proto::records::client::{ExistsResponse, GetAclResponse, GetDataResponse};
 use paddock_proto::records::data::{Acl, Id, Stat};
 
 use super::PastZnode;
 use super::plan::{Plan, RestoreCounts, Write, counter_of};
 use crate::subtree::acl_text;
+use crate::subtree::read_op::ReadOp;
 use crate::subtree::record::parent;
 use crate::subtree::walk::Znode;
 
@@ -67,15 +67,8 @@ fn ancestors(path: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Sends a read for each path.
-fn ask(session: &mut Session, op: OpCode, paths: &[&str], mut answered: impl FnMut(&str, &Reply<'_>)) -> Result<(), String> {
-    let encode = |index: u64, out: &mut Vec<u8>, xid| {
-        let path = Some(paths[index as usize].into());
-        frames::encode_request(out, xid, op, |out| match op {
-            OpCode::EXISTS => ExistsRequest { path, watch: false }.encode(out),
-            OpCode::GET_DATA => GetDataRequest { path, watch: false }.encode(out),
-            _ => GetAclRequest { path }.encode(out),
-        });
-    };
+fn ask(session: &mut Session, op: ReadOp, paths: &[&str], mut answered: impl FnMut(&str, &Reply<'_>)) -> Result<(), String> {
+    let encode = |index: u64, out: &mut Vec<u8>, xid: i32| op.encode(out, xid, paths[index as usize]);
     session.pipeline(paths.len() as u64, encode, |index, reply| answered(paths[index as usize], reply)).map_err(|error| error.to_string())
 }
 
@@ -94,7 +87,7 @@ impl Deleted {
     pub fn read_present(&self, session: &mut Session) -> Result<BTreeMap<String, PresentZnode>, String> {
         session.sync("/").map_err(|error| error.to_string())?;
         let mut present = BTreeMap::new();
-        ask(session, OpCode::EXISTS, &Vec::from_iter(self.paths()), |path, reply| {
+        ask(session, ReadOp::Exists, &Vec::from_iter(self.paths()), |path, reply| {
             if reply.err != ErrorCode::NO_NODE {
                 // If the stat is unreadable, use a placeholder whose sequence counter is so high that it is never raised.
                 let unknown = Stat { cversion: -1, aversion: ANY_VERSION, ..Stat::default() };
@@ -103,12 +96,12 @@ impl Deleted {
             }
         })?;
         let found: Vec<_> = self.paths().into_iter().filter(|path| present.contains_key(*path)).collect();
-        ask(session, OpCode::GET_DATA, &found, |path, reply| {
+        ask(session, ReadOp::Data, &found, |path, reply| {
             let response = GetDataResponse::decode(&mut Reader::new(reply.body)).ok().zip(self.znodes.get(path));
             let is_same = response.is_some_and(|(response, past)| response.data.as_deref() == past.data.as_deref());
             present.entry(path.to_owned()).or_default().has_past_data = is_same;
         })?;
-        ask(session, OpCode::GET_ACL, &found, |path, reply| {
+        ask(session, ReadOp::Acl, &found, |path, reply| {
             let entries = GetAclResponse::decode(&mut Reader::new(reply.body)).ok().and_then(|response| response.acl).unwrap_or_default();
             let owned = |text: Option<std::borrow::Cow<'_, str>>| text.map(|text| text.into_owned().into());
             let acl = entries.into_iter().map(|Acl { perms, id }| Acl { perms, id: Id { scheme: owned(id.scheme), id: owned(id.id) } });
