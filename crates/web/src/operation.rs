@@ -109,7 +109,11 @@ impl Operation {
                 json::znode(&created.path.unwrap_or_default(), &created.stat)
             }
             OpCode::SET_DATA => json::znode(&self.path, &Stat::decode(reader)?),
-            _ => json!({"path": self.path}),
+            OpCode::DELETE | OpCode::CHECK => json!({"path": self.path}),
+            _ => {
+                let message = format!("the server's reply has a result of the unexpected type {op}");
+                return Err(Error::new(500, ErrorCode::MARSHALLING_ERROR.name(), &message));
+            }
         })
     }
 }
