@@ -1,6 +1,6 @@
 //! Tests the initiator and the acceptor against MIT's KDC, which compat-tests/lib/kdc.py installs and starts.
 //!
-//! `cargo test` must not depend on a KDC, so it omits these tests. `compat-tests/pytest compat-tests/sasl -k library` runs them.
+//! `cargo test` must not depend on a KDC, so it omits these tests. `compat-tests/pytest -k kerberos_crate` runs them.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
