@@ -34,7 +34,10 @@ def expect(what, got, wanted):
 def stands_still(server):
     """Whether every thread of a stopped process has come to a stop."""
     tasks = pathlib.Path(f"/proc/{server.pid}/task").iterdir()
-    return all((task / "stat").read_text().rpartition(")")[2].split()[0] == "T" for task in tasks)
+    try:
+        return all((task / "stat").read_text().rpartition(")")[2].split()[0] == "T" for task in tasks)
+    except (FileNotFoundError, ProcessLookupError):
+        return False
 
 
 def a_tail_goes(ensemble):
