@@ -293,6 +293,7 @@ impl Store {
 
     /// The stat fields that are stored; `cversion` counts creations of children.
     #[must_use]
+    #[inline(always)]
     pub fn stat(&self, id: NodeId) -> StatFields {
         let node = self.node(id);
         match self.more.get(node.more) {
@@ -319,6 +320,7 @@ impl Store {
     }
 
     /// Replaces the stat fields, which were `old`.
+    #[inline]
     pub fn set_stat(&mut self, id: NodeId, old: &StatFields, new: &StatFields) {
         let node = self.node_mut(id);
         if node.name_and_flags & IN_DIGEST != 0 {
@@ -480,12 +482,14 @@ impl Store {
 
     /// Number of children.
     #[must_use]
+    #[inline(always)]
     pub fn child_count(&self, id: NodeId) -> u32 {
         self.more.get(self.node(id).more).map_or(0, |more| more.child_count)
     }
 
     /// Whether the list of a znode's children is long, by their number or by their names.
     #[must_use]
+    #[inline]
     pub fn has_long_list(&self, id: NodeId, count_max: u32, long_names_kib_max: u32) -> bool {
         let more = self.more.get(self.node(id).more);
         more.is_some_and(|more| more.child_count > count_max || more.long_names_kib > long_names_kib_max)
