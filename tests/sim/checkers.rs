@@ -10,17 +10,17 @@ use crate::disk::State;
 
 #[derive(Debug, Default)]
 pub struct Checkers {
-    /// The one order: what any server delivered.
+    /// The total order of all txns that any server has delivered.
     committed: State,
-    /// The txns that were broadcast, by leader and zxid.
+    /// The leader and zxid of each broadcast txn, by txn id.
     broadcast: BTreeMap<u64, (usize, Zxid)>,
     /// The leader of each epoch: the server and its run.
     leaders: BTreeMap<Epoch, (usize, u64)>,
-    /// Number of txns at the front of the order up to the last one that is acknowledged to a client.
+    /// Length of the prefix of `committed` that ends with the last txn acknowledged to a client.
     acknowledged: usize,
     /// When the newest epoch was established.
     newest: Option<(Epoch, i64)>,
-    /// The first txn of each history that there has been.
+    /// The first txn of every history in this run, including lost histories.
     origins: BTreeSet<(Zxid, u64)>,
 }
 
@@ -29,7 +29,7 @@ impl Checkers {
         &self.committed
     }
 
-    /// How much of the order a client may already know of.
+    /// The number of committed txns up to and including the last acknowledged txn.
     pub fn acknowledged(&self) -> usize {
         self.acknowledged
     }
@@ -44,15 +44,15 @@ impl Checkers {
         self.newest = None;
     }
 
-    /// A leader is established.
+    /// Records a newly established leader, and checks its epoch and history.
     pub fn established(&mut self, node: usize, run: u64, epoch: Epoch, state: &State, now: i64) {
         if self.newest.is_none_or(|(newest, _)| newest < epoch) {
             self.newest = Some((epoch, now));
         }
         let leader = *self.leaders.entry(epoch).or_insert((node, run));
         assert_eq!(leader, (node, run), "Leadership1, Leadership2: epoch {epoch} has one established leader over all time");
-        // One that stood still begins when others have gone on in a later epoch. It has no clients then, and `leads` sees to it that it
-        // ends.
+        // A paused leader can become established after a later epoch has begun. It has no clients at that point, and `leads` checks that it
+        // stops serving.
         let before = &self.committed[..self.committed.partition_point(|(zxid, _)| zxid.epoch() < epoch)];
         assert!(
             state.starts_with(before),
@@ -62,7 +62,7 @@ impl Checkers {
         assert!(earlier, "GlobalPrimaryOrder: an established leader begins with txns of earlier epochs");
     }
 
-    /// A leader of this epoch serves. One that was replaced must stop within a bound, or clients would take it for the master.
+    /// Checks that a replaced leader stops serving within `bound_ms`. Otherwise clients would mistake it for the current leader.
     pub fn leads(&self, epoch: Epoch, now: i64, bound_ms: i64) {
         if let Some((newest, since)) = self.newest.filter(|(newest, _)| *newest > epoch) {
             assert!(now - since <= bound_ms, "a leader of epoch {epoch} serves {} ms after epoch {newest} was established", now - since);
@@ -74,14 +74,14 @@ impl Checkers {
         self.newest.is_some_and(|(newest, _)| newest > epoch)
     }
 
-    /// A leader broadcasts a txn.
+    /// Records a broadcast, and checks that it comes from the epoch's leader.
     pub fn broadcast(&mut self, node: usize, run: u64, id: u64, zxid: Zxid) {
         assert_eq!(self.leaders.get(&zxid.epoch()), Some(&(node, run)), "only the leader of its epoch broadcasts {zxid}");
         let before = self.broadcast.insert(id, (node, zxid));
         assert_eq!(before, None, "a txn is broadcast once");
     }
 
-    /// A server serves this state.
+    /// Checks a server's txns from index `from` against the total order, and appends those that are new.
     pub fn served(&mut self, node: usize, state: &State, from: usize) {
         for (index, &txn) in state.iter().enumerate().skip(from) {
             match self.committed.get(index) {
@@ -111,24 +111,24 @@ impl Checkers {
         self.committed.push((zxid, id));
     }
 
-    /// A client changes the tree only after its session, the first txn, was committed.
+    /// Whether `state` contains client data. The first txn represents a session, which must be committed before its client can write.
     pub fn has_data(&self, state: &State) -> bool {
         state.len() > 1 && self.origins.contains(&state[0])
     }
 
-    /// A client is told that its txn is done.
+    /// Records that a txn was acknowledged to its client.
     pub fn acknowledge(&mut self, zxid: Zxid, id: u64) {
         let index = self.committed.iter().rposition(|txn| *txn == (zxid, id));
         let index = index.expect("an acknowledged txn was delivered");
         self.acknowledged = self.acknowledged.max(index + 1);
     }
 
-    /// A `sync` that came when `before` txns were acknowledged is answered by a server in this state.
+    /// Checks that the server that answers a `sync` has the `before` txns that were acknowledged when the `sync` arrived.
     pub fn synced(&self, before: usize, state: &State) {
         assert!(state.len() >= before, "a sync shows everything that was acknowledged before it: {} of {before}", state.len());
     }
 
-    /// Faults are over, and everything has come to rest.
+    /// Checks that a server has exactly the committed txns, once the faults have ended and the ensemble is idle.
     pub fn at_rest(&self, node: usize, state: &State) {
         assert_eq!(state, &self.committed, "acknowledged writes are durable, on every server: server index {node}");
     }

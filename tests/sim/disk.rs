@@ -15,15 +15,15 @@ pub type State = Vec<(Zxid, u64)>;
 /// How many snapshots a purge leaves.
 const SNAPSHOTS_KEPT: usize = 2;
 
-/// Number of epochs that are left to an ensemble near the last one.
+/// Number of epochs that remain after `begin_late`.
 const LATE_EPOCHS: i64 = 1000;
 
-/// The number that a payload carries.
+/// The txn id in the first eight bytes of a payload.
 pub fn id_of(payload: &Bytes) -> u64 {
     payload.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
-/// A write that was asked for.
+/// A queued disk operation.
 #[derive(Clone, Debug)]
 pub enum Write {
     Append(Zxid, Bytes),
@@ -33,14 +33,14 @@ pub enum Write {
     Install(Zxid, State),
     /// A leader's snapshot that cannot be loaded.
     RefuseInstall(Zxid),
-    /// A snapshot of this server's own.
+    /// A snapshot that this server took itself.
     Snapshot(Zxid, State),
-    /// The file of the configuration.
+    /// Writes the configuration file.
     File(Configuration),
     Diverged(bool),
 }
 
-/// One step of a write; the last of them makes it done.
+/// An atomic step of a write. A crash can occur between any two steps.
 #[derive(Clone, Debug)]
 enum Step {
     Append(Zxid, Bytes),
@@ -63,30 +63,30 @@ pub struct Disk {
     pub current_epoch: Option<Epoch>,
     snapshots: BTreeMap<Zxid, State>,
     log: Vec<(Zxid, Bytes)>,
-    /// A snapshot that is taking the place of everything else.
+    /// The snapshot being installed, which replaces the log and all other snapshots.
     installing: Option<(Zxid, State)>,
     queue: VecDeque<Write>,
-    /// The writes that the disk is busy with, as steps.
+    /// The steps of the writes in progress.
     busy: Vec<Step>,
     busy_inputs: Vec<Input>,
-    /// A file that was written and is not taken note of.
+    /// A written configuration file that `finish` has not returned yet.
     file: Option<Configuration>,
-    /// There was a database.
+    /// The database is missing, but the epoch files show that it existed.
     pub is_lost: bool,
-    /// The database was gone once.
+    /// The disk has lost data at some time, even if it has been repaired since.
     pub was_lost: bool,
-    /// A start cannot use snapshots and log.
+    /// Corruption prevents the server from loading its snapshots and log.
     pub is_damaged: bool,
-    /// The last txn behind damage, or 0.
+    /// The last txn that corruption has made unreadable, or 0.
     pub hidden: Zxid,
-    /// The last run has found that the readable part up to this txn is the best copy.
+    /// Set if the server found, before restarting, that its readable data up to this txn is the ensemble's best copy.
     pub accepted: Option<Zxid>,
-    /// By how much the tree of these files is wrong, and that of the snapshot that is installed next.
+    /// The digest offsets (see `trees.rs`) of the stored tree and of the next snapshot to be installed.
     pub wrong_by: u64,
     pub incoming_wrong_by: u64,
-    /// The next installation keeps them.
+    /// Whether the next snapshot installation keeps the old files.
     keeps_files: bool,
-    /// Why files were kept, each time.
+    /// The reason given with each request to keep the old files.
     pub kept: Vec<Option<Doubt>>,
     /// The epoch in which its server was the only voter.
     pub sole_in: Option<Epoch>,
@@ -103,39 +103,39 @@ impl Disk {
         self.kept.push(doubt);
     }
 
-    /// The first epochs are long over.
+    /// Sets both epochs close to the maximum.
     pub fn begin_late(&mut self) {
         let epoch = Some(Epoch(Epoch::LAST.0 - LATE_EPOCHS));
         (self.accepted_epoch, self.current_epoch) = (epoch, epoch);
     }
 
-    /// Only the epochs are left.
+    /// Deletes the snapshots and the log, but keeps the epoch files.
     pub fn lose(&mut self) {
         (self.snapshots, self.log, self.installing) = (BTreeMap::new(), Vec::new(), None);
         self.is_lost = self.accepted_epoch.max(self.current_epoch) > Some(Epoch(0));
         (self.was_lost, self.is_damaged, self.hidden) = (true, false, Zxid::ZERO);
     }
 
-    /// Nothing is left: the volume is a new one.
+    /// Replaces the disk with an empty one.
     pub fn wipe(&mut self) {
         *self = Self { was_lost: true, ..Self::default() };
     }
 
-    /// Some txns at the end of the log are gone, as in a copy that is not whole. The synced mark shows it.
+    /// Drops a random tail of the log, as an incomplete copy would. A real server detects this with the synced mark.
     pub fn lose_end(&mut self, random: &mut Random) {
         self.finish_install();
         self.log.truncate(random.between(0, self.log.len() as i64) as usize);
         (self.is_damaged, self.was_lost) = (true, true);
     }
 
-    /// The last txns lie behind damage.
+    /// Makes the last `count` txns unreadable, as a corrupt record would.
     pub fn hide(&mut self, count: usize) {
         self.hidden = self.last_zxid();
         self.log.truncate(self.log.len() - count);
         (self.is_damaged, self.was_lost) = (true, true);
     }
 
-    /// A record or an epoch file has rotted.
+    /// Corrupts a log record or the epoch files.
     pub fn rot(&mut self, random: &mut Random) {
         self.finish_install();
         if self.log.is_empty() || random.chance(40) {
@@ -148,12 +148,12 @@ impl Disk {
         (self.is_damaged, self.was_lost) = (true, true);
     }
 
-    /// What can be read.
+    /// The state that the readable snapshots and log contain.
     pub fn readable(&self) -> State {
         self.rebuild(self.last_zxid()).expect("what is durable can be read back")
     }
 
-    /// What a start tells of damaged files.
+    /// The readable data that the server reports at startup, or `None` if the files are intact.
     pub fn copy(&self, has_data: bool) -> Option<ReadableCopy> {
         let last = self.last_zxid();
         let payload = self.log.last().filter(|(zxid, _)| *zxid == last).map(|(_, payload)| &payload[..]);
@@ -165,7 +165,7 @@ impl Disk {
         self.log.first().map(|(zxid, _)| *zxid).filter(|first| self.readable().first().is_some_and(|(zxid, _)| zxid == first))
     }
 
-    /// Makes the readable part the history, if the last run has found it to be the best. Returns whether it did.
+    /// Adopts the readable data as the history if it was accepted as the best copy before the restart. Returns whether it was adopted.
     pub fn accept(&mut self) -> bool {
         let last = self.last_zxid();
         if self.accepted.take() != Some(last) {
@@ -184,12 +184,12 @@ impl Disk {
         }
     }
 
-    /// Whether it is as a new one, by a loss or since its server has never had a leader.
+    /// Whether the disk looks new, because it was wiped or its server has never had a leader.
     pub fn is_blank(&self) -> bool {
         !self.is_lost && !self.is_damaged && self.current_epoch <= Some(Epoch(0)) && self.last_zxid() == Zxid::ZERO
     }
 
-    /// The txn that a start would replay last.
+    /// The id of the last txn that the server would replay at startup.
     pub fn last_replayed(&self) -> Option<u64> {
         self.log
             .last()
@@ -201,7 +201,7 @@ impl Disk {
         !self.busy_inputs.is_empty()
     }
 
-    /// Takes the next writes off the queue: all appends that stand together, or one other. True when there are any.
+    /// Starts the next batch of consecutive appends, or a single other write. Returns false if the queue was empty.
     pub fn begin(&mut self) -> bool {
         assert!(!self.is_busy(), "one write at a time");
         while let Some(write) = self.queue.front() {
@@ -247,7 +247,7 @@ impl Disk {
             Write::RefuseInstall(zxid) => self.busy_inputs.push(Input::InstallationRefused(zxid)),
             Write::Snapshot(zxid, state) => {
                 self.busy.extend([Step::AddSnapshot(zxid, state), Step::Purge]);
-                // It has no answer.
+                // Zab expects no completion for this write, but `is_busy` needs an input.
                 self.busy_inputs.push(Input::Tick);
             }
             Write::Diverged(has_diverged) => {
@@ -261,7 +261,7 @@ impl Disk {
         }
     }
 
-    /// The writes are done: what the core is told.
+    /// Completes the writes in progress. Returns the inputs for Zab, and the configuration file if it was written.
     pub fn finish(&mut self) -> (Vec<Input>, Option<Configuration>) {
         for step in std::mem::take(&mut self.busy) {
             self.step(step);
@@ -304,7 +304,7 @@ impl Disk {
         }
     }
 
-    /// The power goes: some of the steps under way were done, the rest and everything queued is lost.
+    /// Simulates a power failure: a random prefix of the steps in progress takes effect, and all other writes are lost.
     pub fn crash(&mut self, random: &mut Random) {
         let done = random.between(0, self.busy.len() as i64) as usize;
         for step in std::mem::take(&mut self.busy).into_iter().take(done) {
@@ -329,7 +329,7 @@ impl Disk {
         zxid <= self.last_zxid()
     }
 
-    /// The state at exactly `to`, from a snapshot and the log behind it; `None` when they do not lead there.
+    /// Rebuilds the state at exactly `to` from a snapshot and the log. Returns `None` if a txn is missing.
     pub fn rebuild(&self, to: Zxid) -> Option<State> {
         let (mut at, mut state) = match self.snapshots.range(..=to).next_back() {
             Some((zxid, state)) => (*zxid, state.clone()),
@@ -347,7 +347,7 @@ impl Disk {
         (at == to).then_some(state)
     }
 
-    /// A start: what is there, and the state. What was half installed is finished. A log that ends below the newest snapshot is of no use.
+    /// Loads the disk at startup. Completes an interrupted snapshot installation, and discards a log that ends before the newest snapshot.
     pub fn recover(&mut self, recent_count: usize) -> (Recovered, State) {
         self.finish_install();
         let found = Recovered { accepted_epoch: self.accepted_epoch, current_epoch: self.current_epoch, ..Recovered::default() };
@@ -363,7 +363,7 @@ impl Disk {
         (Recovered { last_zxid: self.last_zxid(), recent, is_uninitialized: self.is_lost, ..found }, self.readable())
     }
 
-    /// Some of the log behind `after`.
+    /// Reads up to `count` txns that follow `after` in the log.
     pub fn read_history(&self, after: Zxid, count: usize) -> Option<HistorySlice> {
         let first = self.log.iter().position(|(zxid, _)| *zxid >= after)?;
         let begins_exactly = self.log[first].0 == after;

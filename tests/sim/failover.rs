@@ -10,20 +10,21 @@ use paddock::zab::{FailoverEvent, FailoverOp, Input, ServerState, SignalKind, Ti
 use super::{Event, World};
 use crate::{faults, members};
 
-/// What the world keeps of one server's fast failover.
+/// The fast failover state of one simulated server.
 #[derive(Default)]
 pub struct Failover {
-    /// Its lease, by its own clock; `None` while it needs none.
+    /// When the lease expires on the server's own clock, or `None` if the server needs no lease.
     lease_until_ms: Option<i64>,
-    /// Until this time its lease may rest on a grant that a crash or a reset has ended without its knowledge.
+    /// The lease is not checked until this time, because a crash or connection reset may have ended a grant without the leader's knowledge.
     excused_until: i64,
     events: Vec<FailoverEvent>,
-    /// When the last signal to each server arrives. One TCP connection keeps their order; only late ones, as of an older connection, do not.
+    /// When the last signal to each server arrives. Signals arrive in order, as over TCP, except for late signals, which simulate an older
+    /// connection.
     arrivals: std::collections::BTreeMap<usize, i64>,
 }
 
 impl World {
-    /// Turns it on for the Paddock servers, and sets each clock to one of two rates that are more than 10 % apart.
+    /// Enables fast failover on the Paddock servers, and sets each clock to one of two rates that are more than 10 % apart.
     pub fn turn_on_failover(&mut self, leader_timeout_ms: i64) {
         self.timing.leader_timeout_ms = leader_timeout_ms;
         let is_mixed = self.random.chance(25);
@@ -59,7 +60,7 @@ impl World {
                 let leader = self.network.streams[stream].ends[1].node;
                 let is_cut = self.network.is_cut(node, leader) || self.network.is_cut(leader, node);
                 if is_cut || self.nodes[leader].zab.is_none() || self.network.latency_max_ms > limit_ms {
-                    // An early answer must do no harm.
+                    // A probe that fails before its timeout must be safe too.
                     let delay = self.random.between(0, limit_ms);
                     self.after(delay, Event::Answer { node, run: self.nodes[node].run, input: Input::ProbeFailed(stamp_ms) });
                 }
@@ -73,7 +74,7 @@ impl World {
         }
     }
 
-    /// A stream ends by the will of neither server.
+    /// Suspends the leader's lease check for syncLimit, after a crash, shutdown or connection reset has ended this stream.
     pub(super) fn void_grant(&mut self, stream: usize) {
         let leader = self.network.streams[stream].ends[1];
         if leader.is_open {
@@ -81,7 +82,8 @@ impl World {
         }
     }
 
-    /// No leader has a lease once a later epoch is established. That holds for a stopped one too: it may answer a read first when it wakes.
+    /// Checks that no leader holds a lease once a later epoch is established. This includes a paused leader, which could answer a read as
+    /// soon as it resumes.
     pub(super) fn check_leases(&self) {
         for node in self.nodes.iter().filter(|node| node.failover.excused_until < self.now) {
             if let Some((ServerState::Leading, epoch)) = node.serving {
@@ -176,7 +178,7 @@ impl Scene {
 
 fn as_it_is(_: &mut World) {}
 
-/// The clock of the last voter, which is elected first, is the slow one.
+/// Gives a slow clock to the last voter, which is elected first, and fast clocks to the other servers.
 fn with_slow_leader(world: &mut World) {
     let leader = world.nodes.len() - 2;
     world.nodes.iter_mut().enumerate().for_each(|(index, node)| node.rate = if index == leader { 950 } else { 1050 });
@@ -269,7 +271,7 @@ fn old_grants_renew_no_lease() {
     });
 }
 
-/// The replica disconnects clients by this time, before the new leader may expire their sessions.
+/// The replica uses `heard_of_ms` to disconnect its clients before the new leader can expire their sessions.
 #[test]
 fn a_learner_of_a_replaced_leader_knows_that_it_is_isolated() {
     Scene::each(as_it_is, |scene| {

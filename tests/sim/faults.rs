@@ -5,14 +5,14 @@ use crate::world::{Event, World};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// One server loses power; the others see its connections close, or do not.
+    /// One server loses power. Its peers may or may not see its connections close.
     Crash,
     CrashLeader,
     CrashAll,
     ShutDown,
-    /// The servers fall into two groups.
+    /// A network partition splits the servers into two random groups.
     Halves,
-    /// The leader's paths are cut: to it, from it, or both.
+    /// Blocks the leader's incoming traffic, outgoing traffic, or both.
     LeaderAlone,
     /// Each server hears its two neighbours only.
     Ring,
@@ -23,7 +23,7 @@ enum Fault {
     Break,
     SlowDisk,
     Snapshot,
-    /// A server is asked to move the leader to some server, or to any.
+    /// Requests a leadership transfer, with or without a named successor.
     Transfer,
 }
 
@@ -43,7 +43,7 @@ const ALL: [Fault; 13] = [
     Fault::Transfer,
 ];
 
-/// The mixture of one run.
+/// The weighted mix of faults for one run.
 #[derive(Debug)]
 pub struct Faults {
     mixture: Vec<Fault>,
@@ -61,7 +61,7 @@ impl Faults {
         Self { mixture, pause_max_ms: [30, 150, 600][random.between(0, 2) as usize] }
     }
 
-    /// One fault, and when the next one comes.
+    /// Injects a random fault, and schedules the next one.
     pub fn strike(&self, world: &mut World) {
         let fault = world.random.pick(&self.mixture).expect("there is always something that goes wrong");
         world.say(|| format!("fault: {fault:?}"));
@@ -126,7 +126,7 @@ impl Faults {
     }
 }
 
-/// Every path works again, and the last notifications over the cut ones are sent again.
+/// Ends all partitions and gray failures, and resends the last notification between each pair of servers.
 pub fn heal(world: &mut World) {
     world.network.heal();
     world.cure();

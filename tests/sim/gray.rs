@@ -5,29 +5,29 @@ use paddock::zab::{Input, Placement, Vitals};
 
 use super::{Event, World};
 
-/// A throttled process runs for this part of each period.
+/// A throttled process runs for `1 / RUNNING_PART` of each period.
 const RUNNING_PART: i64 = 10;
 
-/// A fault that leaves a member alive.
+/// A gray failure: the server is degraded, but keeps running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sickness {
     HungDisk,
-    /// Nothing passes its quorum port.
+    /// All traffic on the server's quorum port is dropped.
     FilteredPort,
-    /// Its quorum links stop at the first large packet.
+    /// The server's quorum connections stall at the first large packet, as with an MTU mismatch.
     NarrowPath,
-    /// It runs for a tenth of each period of so many ms.
+    /// CPU throttling with this period in ms. The process runs for a tenth of each period.
     Throttled(i64),
-    /// Each way to it and from it takes so many ms longer.
+    /// Extra latency in ms to and from the server.
     Far(i64),
 }
 
-/// The state of a server's host, which outlasts its process. Times are those of the world.
+/// The state of a server's host, which survives restarts. Times use the simulation's global clock.
 #[derive(Clone, Copy, Default)]
 pub struct Host {
     pub priority: Option<u8>,
     pub keeps_lead: bool,
-    /// When the first call began that the disk never answers, the probe of an idle log at the latest.
+    /// When the first hanging disk call began. If the log is idle, that call is the periodic disk probe.
     hung_at: Option<i64>,
     /// The disk has a write to finish when it works again.
     owes_write: bool,
@@ -38,7 +38,7 @@ pub struct Host {
 }
 
 impl World {
-    /// The Paddock servers measure themselves from their next start on.
+    /// Enables health checks on the Paddock servers from their next start.
     pub fn turn_on_health(&mut self, pulse_ms: i64) {
         self.timing.pulse_ms = pulse_ms;
         self.hosts = vec![Host::default(); self.nodes.len()];
@@ -85,7 +85,7 @@ impl World {
         !host.owes_write
     }
 
-    /// Stops a throttled process whose share is used up.
+    /// Pauses a throttled process that has used its CPU quota for this period.
     pub(super) fn throttle(&mut self, node: usize) {
         if let Some(period_ms) = self.hosts.get(node).and_then(|host| host.period_ms)
             && self.now % period_ms >= period_ms / RUNNING_PART
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    /// Any sickness, in proportion to the pulse.
+    /// Picks a random gray failure, with durations scaled to the pulse interval.
     pub fn any_sickness(&mut self) -> Sickness {
         let period_ms = self.timing.pulse_ms / self.random.pick(&[10, 2, 1]).expect("a period");
         let distance_ms = self.random.between(0, self.timing.pulse_ms / 5);
@@ -126,7 +126,7 @@ impl World {
         self.random.pick(&all).expect("a sickness")
     }
 
-    /// Now and then one of these falls ill, or gets another priority.
+    /// Occasionally gives one of `nodes` a gray failure and a random leader priority.
     pub fn infect_one_of(&mut self, nodes: &[usize]) {
         if !self.hosts.is_empty() && self.random.chance(30) {
             let (node, sickness) = (self.random.pick(nodes).expect("there is a server"), self.any_sickness());
@@ -135,7 +135,7 @@ impl World {
         }
     }
 
-    /// Ends every sickness.
+    /// Ends all gray failures.
     pub fn cure(&mut self) {
         for node in 0..self.hosts.len() {
             let host = &mut self.hosts[node];

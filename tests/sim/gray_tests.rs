@@ -7,7 +7,7 @@ use super::super::gray::Sickness;
 use super::super::{Event, World};
 use super::Scene;
 
-/// Clocks that are a tenth apart make round trips wrong by up to 100 ms.
+/// Keeps clock rates that differ by 10 %, which distorts the measured round-trip times by up to 100 ms.
 fn with_health_and_drift(world: &mut World) {
     world.turn_on_health(1000);
     world.workload_pause_max_ms = 400;
@@ -19,7 +19,7 @@ fn with_health(world: &mut World) {
 }
 
 impl Scene {
-    /// These scenes last minutes, so the quick run has one with three voters and one with five.
+    /// These scenarios simulate minutes, so by default they run only twice: with three voters and with five.
     fn some(prepare: fn(&mut World), scenario: impl Fn(&mut Self)) {
         Self::each_of(crate::environment("SIM_SEEDS").map_or(2, |seeds| seeds / 100), prepare, scenario);
     }
@@ -40,7 +40,7 @@ impl Scene {
         self.world.nodes.iter().filter_map(|node| node.disk.current_epoch).max().map_or(0, |epoch| epoch.0)
     }
 
-    /// One of these leads within the time. It is the leader of the scene from then on.
+    /// Asserts that one of `nodes` leads within `ms`, and stores it in `self.leader`.
     fn expect_leader_among(&mut self, nodes: &[usize], ms: i64) {
         let deadline = self.world.now + ms;
         while !nodes.iter().any(|&node| self.world.is_leading(node)) {
@@ -72,7 +72,7 @@ impl Scene {
         node.zab.as_ref().expect("it runs").is_unfit(node.local(self.world.now))
     }
 
-    /// The leader falls ill, loses the lead for this cause within the time, and the next one stays.
+    /// Degrades the leader, and asserts that leadership moves for `cause` within `ms` and is then stable.
     fn expect_move(&mut self, sickness: Sickness, cause: MoveCause, ms: i64) {
         let old = self.leader;
         self.world.infect(old, sickness);
@@ -93,7 +93,7 @@ fn a_leader_whose_quorum_port_is_filtered_lets_another_try() {
     Scene::some(with_health, |scene| scene.expect_move(Sickness::FilteredPort, MoveCause::Links, 3000));
 }
 
-/// It has the longest log, since the large proposal has reached nobody else.
+/// The old leader has the longest log, because no other server has received the large proposal.
 #[test]
 fn a_leader_whose_path_drops_large_packets_lets_another_try() {
     Scene::some(with_health, |scene| {
@@ -376,12 +376,12 @@ fn the_choice_of_an_operator_stands_until_that_member_gets_much_worse() {
         scene.pass(15_000);
         scene.transfer_to(chosen);
         scene.expect_same_leader_for(90_000);
-        // Its cost has to triple, which only two of three random samples of this throttle show. That takes longer than the usual rule.
+        // The leader's cost must triple. Only two in three samples of this throttling show that, so the transfer takes longer than usual.
         scene.expect_move(Sickness::Throttled(500), MoveCause::Cpu, 90_000);
     });
 }
 
-/// As with a limit on the CPU that only the work of a leader reaches.
+/// Simulates a CPU limit that only a leader's load reaches.
 #[test]
 fn a_fault_that_follows_the_lead_moves_it_at_most_every_five_minutes() {
     Scene::each_of(1, with_health, |scene| {
@@ -426,12 +426,12 @@ fn a_sick_leader_gives_way_though_it_hears_only_one_of_the_others() {
     }
 }
 
-/// A minority falls ill, one after the other and for good, mostly whoever leads.
+/// Injects permanent faults into a minority of the voters, one at a time, usually into the current leader.
 #[test]
 fn a_healthy_quorum_comes_to_serve_after_a_bounded_number_of_changes() {
     let seeds = crate::environment("SIM_SEEDS").unwrap_or(4);
-    // In the named seeds followers join a sick leader again and again, two sick members cannot follow each other, one hears no quorum,
-    // a healthy one cannot hear the leader that it dials, or one sick member completes the quorum of another and is ahead of it.
+    // The named seeds cover: followers keep rejoining a degraded leader; two degraded servers cannot follow each other; one hears no
+    // quorum; a healthy server cannot hear the leader that it dials; a degraded server completes another's quorum and is ahead of it.
     Scene::each_in((0..seeds).chain([3349, 4517, 11_181, 12_567, 13_207, 18_225]).collect(), with_health_and_drift, |scene| {
         let (first_epoch, mut healthy) = (scene.newest_epoch(), scene.voters());
         if scene.world.random.chance(50) {

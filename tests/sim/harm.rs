@@ -24,24 +24,24 @@ const ALL: [Harm; 7] =
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CommonHarm {
-    /// Each member gets back a copy that was made while it ran, or the power fails without `forceSync`.
+    /// Each voter is restored from a copy taken while it was running, or loses power without `forceSync`.
     OwnCopies,
-    /// All get such a copy of one member.
+    /// All voters are restored from the same copy of one running server.
     SameCopy,
-    /// Each has some damage.
+    /// Each voter has a random kind of corruption or data loss.
     Mixed,
-    /// One has such a copy, and the others have new volumes.
+    /// One voter is restored from a copy of a running server, and the others get empty disks.
     OneCopy,
 }
 
 #[derive(Default)]
 pub(super) struct Harms {
-    /// Without this, servers lose their databases only, and rarely.
+    /// Enables all kinds of disk faults. Otherwise the only fault is an occasional lost database.
     is_on: bool,
     strikes_all: bool,
-    /// A txn that no voter can read lies behind damage, and no operator has given it up.
+    /// Corruption has made a txn unreadable on every voter, and no operator has accepted the loss yet.
     must_wait: bool,
-    /// For each stream, whether its learner has promised anew, and has told a history or vouched for the leader.
+    /// For each stream, whether the learner's ACKEPOCH counted as a new promise, and reported a history or vouched for the leader.
     has_promised: BTreeMap<usize, bool>,
 }
 
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// Now and then one of these is harmed, if the promise covers that.
+    /// Occasionally corrupts one of `nodes`, if Paddock guarantees to survive that. With `strikes_all`, it may corrupt all servers instead.
     pub fn harm_one_of(&mut self, nodes: &[usize]) {
         let is_on = self.harms.is_on;
         let Some(random) = self.losses.as_mut() else { return };
@@ -102,14 +102,14 @@ impl World {
         self.after(pause, Event::Restart { node });
     }
 
-    /// Harms a healthy ensemble that meets no further fault. Returns whether it has to end with the right tree.
+    /// Corrupts a healthy ensemble after all other faults have ended. Returns whether the ensemble must recover the correct tree.
     pub fn harm_in_calm(&mut self) -> bool {
         let voters: Vec<usize> = (0..self.first.verifier.participants().len()).collect();
         let has_java = self.nodes.iter().any(|node| node.is_java);
         match self.random.between(0, if has_java { 1 } else { 3 }) {
             0 => {
                 let holder = self.harm_all(CommonHarm::OneCopy);
-                // New members that have not heard of the copy would begin another history, as ZooKeeper's do.
+                // Start the server with the copy first. Otherwise the empty servers would begin a new history, as in ZooKeeper.
                 self.restart(holder);
                 self.run_until(self.now + 300);
             }
@@ -127,7 +127,7 @@ impl World {
         false
     }
 
-    /// What a voter can still read must survive. Returns the member whose copy others get.
+    /// Corrupts every disk. Txns that a voter can still read must survive. Returns the source server of `SameCopy` and `OneCopy`.
     fn harm_all(&mut self, harm: CommonHarm) -> usize {
         self.say(|| format!("all are harmed: {harm:?}"));
         let voters = self.first.verifier.participants().len();
@@ -162,22 +162,23 @@ impl World {
             Harm::LoseEnd => disk.lose_end(&mut self.random),
             Harm::Rot | Harm::WrongValue => disk.rot(&mut self.random),
         }
-        // The operator writes the current members into its file: the old one may name servers that are gone.
+        // The operator updates the server's configuration file, because the old file may list removed servers.
         let known = self.nodes.iter().filter_map(|node| Some(node.zab.as_ref()?.membership().committed()));
         self.nodes[node].file = known.max_by_key(|known| known.version).cloned();
     }
 
-    /// The sound servers must be a quorum. If all others are blank, it is enough that those are none: each write has a sound copy then.
+    /// Whether Paddock guarantees to survive this fault. The intact servers must form a quorum. If all affected servers are empty, it is
+    /// enough that they do not form a quorum, because every write then still has an intact copy.
     fn is_covered(&self, node: usize, harm: Harm) -> bool {
         let (harmed, sound): (Vec<&Node>, Vec<&Node>) =
             self.nodes.iter().partition(|other| other.id == self.nodes[node].id || other.is_harmed());
         let ids = |nodes: &[&Node]| nodes.iter().map(|node| node.id).collect::<BTreeSet<ServerId>>();
         if harm == Harm::WrongValue {
-            // ZooKeeper tolerates trees that differ. The log is whole, so any number of them may be wrong.
+            // ZooKeeper tolerates diverged trees, so Java servers are excluded. The logs stay intact, so any number of trees may be wrong.
             return !self.nodes.iter().any(|node| node.is_java) && self.changes.is_none() && self.nodes[node].serving.is_some();
         }
         if self.changes.is_some() {
-            // A server that does not run may know of other members.
+            // All servers must be running, because a stopped server may have a different configuration.
             let can_do_without = |node: &Node| node.zab.as_ref().is_some_and(|zab| zab.membership().contains_quorum(&ids(&sound)));
             return self.nodes.iter().all(|node| can_do_without(node) && (!node.is_harmed() || !node.disk.was_lost));
         }
@@ -185,7 +186,7 @@ impl World {
         self.first.verifier.contains_quorum(&ids(&sound)) || (are_blank && !self.first.verifier.contains_quorum(&ids(&harmed)))
     }
 
-    /// What a start finds beside the history.
+    /// The results of the server's startup checks.
     pub(super) fn findings(&self, node: usize) -> StartFindings {
         let disk = &self.nodes[node].disk;
         let stored =
@@ -196,7 +197,7 @@ impl World {
         StartFindings { is_tree_suspect: self.contradicts_log(disk), origin: disk.origin(), sole_in: disk.sole_in, ..stored }
     }
 
-    /// As the server does it, after its next look.
+    /// Schedules a restart if the server's readable data was accepted as the best copy. A real server polls for this, hence the delay.
     pub(super) fn restart_if_best(&mut self, node: usize) {
         let Node { zab, disk, run, .. } = &mut self.nodes[node];
         if let Some(last) = zab.as_ref().and_then(Zab::accepted_copy).filter(|_| disk.accepted.is_none()) {
@@ -207,8 +208,8 @@ impl World {
         }
     }
 
-    /// A quorum of promises may include one that a lost disk has forgotten. So before a leader is established, it replaces the history of a
-    /// voter only if it has just compared that.
+    /// Checks that a leader that is not yet established replaces a voter's history only after comparing it on this connection. The leader's
+    /// quorum of promises is not enough, because a server may have lost its promise with its disk.
     pub(super) fn check_synchronization(&mut self, node: usize, stream: usize, packet: &Packet) {
         let learner = self.nodes[self.network.streams[stream].ends[0].node].id;
         match packet {
@@ -231,7 +232,8 @@ impl World {
         assert!(self.nodes[node].doubt().is_none(), "a server with a doubt does not serve");
     }
 
-    /// The one wait that needs an operator when all members run. Each names the txn, and one command on any voter ends the wait.
+    /// Accepts the loss of unreadable txns, the only case that needs an operator when all servers are running. Checks that a random voter
+    /// reports the last such txn, and forces the recovery on that voter alone.
     pub fn give_up_what_is_hidden(&mut self) {
         if !self.harms.must_wait {
             return;

@@ -5,7 +5,7 @@ use paddock::zab::{HistoryLimits, Holding, Notification, ServerState, Signal, Si
 
 use super::*;
 
-/// Runs a history from several seeds, each with voters that are down and have never run.
+/// Runs a scenario with several seeds. Each run begins with stopped voters that have empty disks.
 fn play(voters: usize, history: impl Fn(&mut World)) {
     for seed in 0..12 {
         let mut world = World::new(seed, false, std::env::var_os("SIM_TRACE").is_some());
@@ -23,7 +23,7 @@ impl World {
         self.run_until(self.now + ms);
     }
 
-    /// Starts these, and waits until they serve.
+    /// Starts `nodes`, and waits until they serve.
     fn serve(&mut self, nodes: &[usize]) {
         nodes.iter().for_each(|&node| self.restart(node));
         let deadline = self.now + 3000;
@@ -61,7 +61,7 @@ impl World {
         (0..self.nodes.len()).for_each(|node| self.checkers.at_rest(node, &self.nodes[node].state));
     }
 
-    /// All serve for this time, and lose power.
+    /// Lets all servers serve for `ms`, and then crashes them.
     fn stop_all_after(&mut self, ms: i64) {
         self.serve(&(0..self.nodes.len()).collect::<Vec<_>>());
         self.pass(ms);
@@ -69,7 +69,7 @@ impl World {
         self.pass(200);
     }
 
-    /// Servers 1 and 2 commit txns that server 0 lacks. Then 1 is harmed and 2 goes down.
+    /// Servers 1 and 2 commit txns that server 0 lacks. Then server 1 gets the disk fault, and server 2 crashes.
     fn leave_one_copy(&mut self, harm: Harm) {
         self.serve(&[0, 1, 2]);
         self.pass(200);
@@ -93,7 +93,7 @@ fn a_harmed_server_waits_for_the_last_copy() {
     }
 }
 
-/// Old notifications of the absent server elect one that lacks txns, and make the harmed one follow it.
+/// Stale notifications from the stopped server elect a server that lacks txns, and make the wiped server follow it.
 #[test]
 fn a_harmed_server_does_not_establish_a_leader() {
     play(3, |world| {
@@ -144,7 +144,7 @@ fn empty_servers_that_have_heard_of_a_history_begin_no_new_one() {
         world.pass(500);
         world.crash(0, true);
         [1, 2].into_iter().for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
-        // As after their promise to server 0.
+        // Simulate that both have already accepted an epoch from server 0.
         [1, 2].into_iter().for_each(|node| world.nodes[node].disk.accepted_epoch = Some(Epoch(2)));
         [1, 2].into_iter().for_each(|node| world.restart(node));
         world.expect_no_leader();
@@ -165,7 +165,7 @@ fn an_empty_server_backs_no_vote_that_may_be_old() {
     });
 }
 
-/// A part of the history, left by a crash, would vote.
+/// A crash during a DIFF could leave the server with a partial history, with which it would then vote.
 #[test]
 fn a_wiped_server_that_hears_only_the_first_election_gets_a_snapshot() {
     play(3, |world| {
@@ -195,7 +195,7 @@ fn an_empty_server_does_not_overrule_txns_behind_damage() {
     });
 }
 
-/// The holder of the best copy is away while it starts again with that copy.
+/// The other servers must wait while the server with the best copy restarts to adopt that copy.
 #[test]
 fn giving_up_does_not_waive_a_member_that_runs() {
     for told in 0..3 {
@@ -218,7 +218,7 @@ fn giving_up_does_not_waive_a_member_that_runs() {
     }
 }
 
-/// Two members get older files back, which are whole. The third has a later copy of a running server.
+/// Two servers are restored from older, intact files. The third has a newer copy that was taken from a running server.
 #[test]
 fn a_later_copy_leads_before_older_files_that_are_whole() {
     play(3, |world| {
@@ -234,7 +234,7 @@ fn a_later_copy_leads_before_older_files_that_are_whole() {
     });
 }
 
-/// Clients would write to the empty tree at once.
+/// If the empty servers formed a quorum without waiting, clients would immediately write to the empty tree.
 #[test]
 fn new_members_wait_for_one_that_starts_with_them() {
     play(3, |world| {
@@ -260,7 +260,7 @@ fn the_only_voter_serves_with_one_of_two_new_ones() {
     });
 }
 
-/// Two new members begin a history before the one with the data starts. No client has written to it.
+/// Two empty servers begin a new history before the server with the data starts. No client has written to the new history.
 #[test]
 fn a_history_without_data_gives_way() {
     for first_epoch in [0, 5] {
@@ -314,7 +314,8 @@ fn a_first_start_needs_a_quorum_only() {
     });
 }
 
-/// The fifth server may be a candidate that has a promise from before the loss. That candidate has to compare again.
+/// The unreachable server may be a candidate that holds a promise from before the wipe. Not waiting for it is safe, because that candidate
+/// must compare histories again.
 #[test]
 fn a_server_without_its_promises_does_not_wait() {
     play(5, |world| {
@@ -486,7 +487,7 @@ fn a_wrong_tree_is_replaced_on_a_follower_and_on_a_leader() {
             world.pass(300);
             let wrong = (0..voters).find(|&node| (node == world.leader()) == is_leader).expect("there is one");
             if restarts {
-                // No txn shows it: it has to be found before the server serves again.
+                // Without writes, no txn digest reveals the mismatch. It must be detected before the server serves again.
                 world.stop_workload();
                 world.pass(100);
             }
@@ -501,7 +502,8 @@ fn a_wrong_tree_is_replaced_on_a_follower_and_on_a_leader() {
     }
 }
 
-/// One follower has seen the difference while the other one was down. The count waits for that one, though not for ever.
+/// One follower detects a digest mismatch while the other is down. The vote on the correct tree waits for the second follower, up to a
+/// timeout.
 #[test]
 fn a_tie_of_two_trees_waits_for_the_third_member() {
     for (away_ms, wrong_by) in [(500, 0), (3000, 7)] {
@@ -524,7 +526,7 @@ fn a_tie_of_two_trees_waits_for_the_third_member() {
     }
 }
 
-/// One follower has seen the difference, and the other one is cut off before it could.
+/// One follower detects a digest mismatch, and the other is partitioned from the leader before it can.
 #[test]
 fn a_wrong_leader_gives_no_snapshot_before_a_quorum_has_seen_its_txns() {
     play(3, |world| {
@@ -562,7 +564,7 @@ fn a_far_later_accepted_epoch_costs_one_election() {
         let follower = (world.leader() + 1) % 3;
         world.crash(follower, true);
         world.nodes[follower].disk.accepted_epoch = Some(Epoch(5000));
-        // It is too slow to be in the first quorum of any leader.
+        // The slow disk keeps this follower out of every leader's initial quorum.
         world.nodes[follower].disk_max_ms = 100;
         world.expect_equal_trees();
     });

@@ -6,12 +6,12 @@ use paddock::zab::{Introduction, Packet, SessionPacket, SessionPacketKind};
 
 use crate::random::Random;
 
-/// A partner's knowledge of the core that it attacks.
+/// What a faulty peer knows about the server under test.
 pub struct Knowledge {
     pub epoch: Epoch,
     pub last: Zxid,
     pub delivered: Zxid,
-    /// It may send these again.
+    /// Earlier packets, which the peer may replay.
     pub sent: Vec<Packet>,
 }
 
@@ -25,7 +25,7 @@ impl Knowledge {
         match random.between(0, 9) {
             0 => Zxid([0, -1, i64::MIN, i64::MAX][random.between(0, 3) as usize]),
             1 => Zxid(random.next() as i64),
-            // Only the first txn of an epoch can stand behind that of another.
+            // Prefer counter 1, because only an epoch's first txn can follow a txn from another epoch.
             2..=4 => Zxid::new(Epoch(self.epoch.0 + random.between(-1, 2)), [0, 1, 1, 1, 2, u32::MAX][random.between(0, 5) as usize]),
             _ => Zxid(near.0.wrapping_add(random.between(-3, 3))),
         }
@@ -52,7 +52,7 @@ impl Knowledge {
         Packet::Session(SessionPacket { kind, zxid: self.zxid(random), data, authinfo: None })
     }
 
-    /// Anything.
+    /// Returns a random packet, or replays an earlier one.
     pub fn packet(&self, random: &mut Random) -> Packet {
         if random.chance(25)
             && let Some(index) = (self.sent.len() as i64).checked_sub(1).filter(|last| *last >= 0)

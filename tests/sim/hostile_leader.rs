@@ -22,15 +22,15 @@ const OBSERVER: ServerId = ServerId(4);
 const OUTPUTS_MAX: usize = 500;
 const STEPS: usize = 400;
 
-/// How far a leader that follows the protocol has come.
+/// The protocol phase that a correct leader would be in.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
     Hello,
     Promise,
     History,
-    /// Behind DIFF, TRUNC or SNAP.
+    /// After DIFF, TRUNC or SNAP.
     Collecting,
-    /// Behind NEWLEADER.
+    /// After NEWLEADER.
     Adopting,
     Broadcast,
 }
@@ -51,11 +51,11 @@ struct Follower {
     has_epoch: bool,
     step: Step,
     known: Knowledge,
-    /// What this leader committed.
+    /// The highest zxid that the current leader has reported as committed.
     told: Zxid,
-    /// What clients may have seen since the start of this process.
+    /// The last zxid that clients may have seen since this process started.
     shown: Zxid,
-    /// How often it served.
+    /// How many times the learner began to serve.
     served: usize,
 }
 
@@ -157,7 +157,7 @@ impl Follower {
                 Output::FromLeader(ping) if ping.kind == SessionPacketKind::Ping => {
                     self.pending.push_back(Input::ToLeader(answer_ping(&ping, Some(Bytes::new()))));
                 }
-                // Only a snapshot of a later epoch may take back what was shown, and only if the old files are kept for good.
+                // Only a snapshot from a later epoch may roll back visible txns, and only if the old files are kept permanently.
                 Output::Storage(StorageOp::KeepFiles(Some(Doubt::OtherHistory))) if self.shown.epoch() < self.known.epoch => {
                     self.shown = Zxid::ZERO;
                 }
@@ -168,7 +168,7 @@ impl Follower {
         }
     }
 
-    /// A vote for itself tells what is durable.
+    /// Checks that the server's vote for itself reports its durable zxid and epoch.
     fn voted(&self, notification: &Notification) {
         if notification.state == ServerState::Looking && notification.vote.leader == self.own {
             let told = (notification.vote.zxid, Some(notification.vote.peer_epoch));
@@ -239,7 +239,7 @@ impl Follower {
         }
     }
 
-    /// The others have a leader: the same one, in some round.
+    /// Tells the learner that the other voters have elected `LEADER`, in a random election round.
     fn elect(&mut self) {
         self.round += self.random.between(0, 2);
         let election_epoch = if self.random.chance(5) { i64::MAX } else { self.round };
@@ -297,10 +297,10 @@ impl Follower {
     }
 }
 
-/// One run; how often the follower served.
+/// Runs one seed. Returns how many times the learner began to serve.
 pub fn run(seed: u64) -> usize {
     let mut follower = Follower::new(seed);
-    // Few hostile packets let it get far, many are found early.
+    // A low rate of invalid packets reaches the later protocol phases, and a high rate tests the early phases.
     let hostile_percent = [0, 2, 10, 50][(seed % 4) as usize];
     (0..STEPS).for_each(|_| follower.step(hostile_percent));
     follower.served

@@ -23,7 +23,7 @@ const FOLLOWER: ServerId = ServerId(1);
 const OUTPUTS_MAX: usize = 500;
 const STEPS: usize = 600;
 
-/// The follower that follows the protocol, as a Java server does. What it logs is durable at once.
+/// The correct follower, which behaves like a Java server. Its log writes are durable immediately.
 #[derive(Default)]
 struct Follower {
     link: Option<LinkId>,
@@ -56,7 +56,7 @@ impl Follower {
                 self.accepted = epoch;
                 self.answers.push(Packet::AckEpoch { last_zxid: self.last, current_epoch });
             }
-            // What it has is the leader's history.
+            // DIFF means that the follower's log is a prefix of the leader's history.
             Packet::Diff { .. } => self.committed = self.last,
             Packet::UpToDate => {}
             Packet::Snap { zxid } => (self.last, self.committed) = (zxid, zxid),
@@ -90,13 +90,13 @@ struct Leader {
     round: i64,
     pending: VecDeque<Input>,
     follower: Follower,
-    /// The links of the others, and what each says of itself.
+    /// The links of the faulty learners, with the server id that each claims.
     hostile: BTreeMap<LinkId, Option<ServerId>>,
     next_link: u64,
     next_sync: u64,
     port_is_open: bool,
     is_serving: bool,
-    /// What each voter was heard to have of what was proposed by then.
+    /// The highest zxid that each voter has acknowledged, ignoring ACKs for txns that were not yet proposed.
     claims: BTreeMap<ServerId, Zxid>,
     known: Knowledge,
     committed: usize,
@@ -197,7 +197,7 @@ impl Leader {
         (self.known.last, self.known.delivered) = (self.zab.last_logged(), self.zab.last_delivered());
     }
 
-    /// A txn is committed: two of three have it, as far as they were heard.
+    /// Checks that two of the three voters have a committed txn, according to the ACKs and the leader's own disk.
     fn delivered(&mut self, zxid: Zxid) {
         if self.is_serving {
             let heard = self.claims.iter().filter(|(_, claimed)| **claimed >= zxid).count();
@@ -303,7 +303,7 @@ impl Leader {
     }
 }
 
-/// One run; how many txns were committed.
+/// Runs one seed. Returns the number of committed txns.
 pub fn run(seed: u64) -> usize {
     let mut leader = Leader::new(seed);
     let hostile_percent = [2, 10, 30, 60][(seed % 4) as usize];

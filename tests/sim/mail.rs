@@ -13,8 +13,8 @@ impl World {
         self.post(from, to, notification);
     }
 
-    /// A vote for oneself tells nothing that is not durable. Who had lost its database may be told by others what it voted for before, and
-    /// repeat it: the histories themselves are compared when it leads.
+    /// Checks that a server's vote for itself reports only durable state. A server that has lost data is exempt, because it may adopt its
+    /// own earlier vote from a peer. That is safe, because the actual histories are compared when it leads.
     fn check_vote(&self, node: usize, notification: &Notification) {
         let Node { id, disk, .. } = &self.nodes[node];
         if notification.state == ServerState::Looking && notification.vote.leader == *id && !disk.was_lost {
@@ -35,7 +35,7 @@ impl World {
         let late = if self.random.chance(self.network.late_percent) { self.random.between(20, 100) } else { 0 };
         let arrival = self.now + self.network.latency(&mut self.random) + late + self.network.distance(from, to);
         let mailbox = &mut self.network.mailboxes[from][to];
-        // The newest takes the place of the one that is waiting, and comes no later.
+        // The new notification replaces a pending one, and arrives no later than that one would have.
         let arrival = mailbox.due.as_ref().map_or(arrival, |(due, _)| arrival.min(*due).max(self.now));
         mailbox.due = Some((arrival, notification));
         self.at(arrival, Event::Mail { from, to });

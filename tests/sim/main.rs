@@ -22,24 +22,24 @@ use std::time::Instant;
 use faults::Faults;
 use world::{Event, World};
 
-/// Seeds that always run: the first ones, and those that found a fault once.
+/// Number of seeds, starting at 0, that always run.
 const FIXED_SEEDS: u64 = 200;
-/// Faults strike for this time, ms.
+/// Duration of the fault injection phase.
 const FAULTS_MS: i64 = 4000;
 
-/// One run. Panics when an invariant is broken; returns how many events there were, how many txns, and how many proposals of other members.
+/// Runs one seed, and panics if an invariant is violated. Returns the numbers of events, committed txns and proposed reconfigurations.
 fn run(seed: u64, changes: bool, trace: bool) -> (u64, usize, usize) {
     strike_and_recover(World::new(seed, changes, trace))
 }
 
-/// The same with fast failover, whose timeout is a fifth of syncLimit.
+/// Like `run`, with fast failover and a leader timeout of a fifth of syncLimit.
 fn run_with_failover(seed: u64, trace: bool) -> (u64, usize, usize) {
     let mut world = World::new(seed, seed % 11 < 4, trace);
     world.turn_on_failover(100);
     strike_and_recover(world)
 }
 
-/// The same with disks and trees that are harmed often.
+/// Like `run`, with frequent corruption of disks and trees.
 fn run_with_harm(seed: u64, trace: bool) -> (u64, usize, usize) {
     let mut world = World::new(seed, seed % 13 < 2, trace);
     world.turn_on_harm(seed);
@@ -49,7 +49,7 @@ fn run_with_harm(seed: u64, trace: bool) -> (u64, usize, usize) {
     strike_and_recover(world)
 }
 
-/// The same with three or five voters, and with harm that strikes all of them at once: among the faults, and in the calm after them.
+/// Like `run`, with three or five voters that are all corrupted at once, both during and after the other faults.
 fn run_with_common_harm(seed: u64, trace: bool) -> (u64, usize, usize) {
     let mut world = World::new(seed, false, trace);
     world.turn_on_common_harm(seed);
@@ -69,7 +69,7 @@ fn harm_all_and_recover(mut world: World) -> (u64, usize, usize) {
     (world.event_count, world.checkers.committed().len(), world.change_count)
 }
 
-/// The same with members that are half alive, and cores that judge them. A pulse is a tenth of syncLimit.
+/// Like `run`, with gray failures and health checks. The pulse interval is a tenth of syncLimit.
 fn run_with_sickness(seed: u64, trace: bool) -> (u64, usize, usize) {
     let has_common_harm = seed % 19 < 4;
     let mut world = World::new(seed, !has_common_harm && seed % 13 < 3, trace);
@@ -110,7 +110,7 @@ fn recover(world: &mut World) {
         world.restart(node);
     }
     world.give_up_what_is_hidden();
-    // A leader that waits for a quorum, its election, discovery and synchronization, twice over.
+    // Allow two rounds of waiting for a quorum, election, discovery and synchronization.
     let mut deadline = world.now + 8 * world.init_limit_ms();
     let committed = world.checkers.committed().len();
     while world.now < deadline {
@@ -127,7 +127,7 @@ fn recover(world: &mut World) {
         8 * world.init_limit_ms()
     );
     if world.now >= deadline {
-        // A server may be outside the ensemble: the others have to come to rest.
+        // A server may be unable to join (see `is_outside`). The other servers must still converge.
         world.stop_workload();
         deadline += world.init_limit_ms();
     }
@@ -215,7 +215,7 @@ fn a_late_report_of_a_difference_loses_no_count() {
     run_with_common_harm(150_510_941_833_457, false);
 }
 
-/// With these seeds a voter hears that the old leader leads, then that it looks, and then of one more follower of it.
+/// With these seeds a voter sees the old leader as LEADING, then as LOOKING, and then hears from another of its followers.
 #[test]
 fn a_voter_does_not_miss_the_count_for_a_leader_that_has_stepped_down() {
     run_with_common_harm(25_730_123_171_505, false);
@@ -232,7 +232,7 @@ fn hostile_learners_break_no_promise() {
     attacks("hostile_learners", hostile_learners::run);
 }
 
-/// Runs attacks from the fixed seeds and the fresh ones. All of them together must have had some effect.
+/// Runs a faulty-peer test with fixed and fresh seeds. The server under test must make progress in at least one run.
 fn attacks(name: &str, run: fn(u64) -> usize) {
     let fresh = environment("SIM_SEEDS").unwrap_or(50);
     let first = environment("SIM_FIRST").unwrap_or_else(fresh_start);
@@ -284,7 +284,7 @@ fn hold_in(fixed: u64, run: fn(u64, bool) -> (u64, usize, usize)) {
     assert!(failed.is_empty(), "seeds that broke an invariant: {failed:?}");
 }
 
-/// Where fresh seeds begin: another place in each long run. `make test` always uses the same seeds.
+/// The first fresh seed, which is random if `SIM_SEEDS` is set. `make test` always uses the same seeds.
 fn fresh_start() -> u64 {
     use std::hash::{BuildHasher, RandomState};
     if environment("SIM_SEEDS").is_some() { RandomState::new().hash_one("seed") >> 16 } else { FIXED_SEEDS }

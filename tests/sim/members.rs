@@ -9,7 +9,7 @@ use paddock::zab::{Configuration, ConfigurationReader, QuorumVerifier};
 use crate::disk::{State, id_of};
 use crate::random::Random;
 
-/// Set in the numbers of such txns.
+/// The bit that marks a txn id as a reconfiguration.
 const TAG: u64 = 1 << 63;
 /// Maximum number of servers in the lists.
 const SERVERS_MAX: u64 = 12;
@@ -56,13 +56,13 @@ fn proposed_by(payload: &Bytes) -> Option<Bytes> {
     Some(text(voters, observers, version))
 }
 
-/// What the operators wrote: the first servers vote, the next ones observe, the rest is in no list.
+/// The initial configuration: the first servers vote, the next ones observe, and the rest are not members.
 pub fn first(voters: usize, observers: usize) -> Configuration {
     let (voters, observers) = (voters as u64, observers as u64);
     configuration(bits(1..=voters), bits(voters + 1..=voters + observers), 0)
 }
 
-/// The same servers in groups, with weights. Some have none.
+/// Assigns random groups and weights to the voters. A weight may be 0.
 pub fn weighted(first: Configuration, random: &mut Random) -> Configuration {
     let mut groups: BTreeMap<i64, BTreeMap<ServerId, i64>> = BTreeMap::new();
     let count = random.between(1, 3);
@@ -74,7 +74,7 @@ pub fn weighted(first: Configuration, random: &mut Random) -> Configuration {
     if verifier.contains_quorum(&verifier.participants()) { Configuration { verifier, ..first } } else { first }
 }
 
-/// The number of a txn that is unlike every other.
+/// Returns the id of a reconfig txn with random voters and observers. `counter` makes the id unique.
 pub fn number(counter: u64, count: usize, random: &mut Random) -> u64 {
     let mut order: Vec<u64> = (1..=count as u64).collect();
     for index in (1..order.len()).rev() {
@@ -86,14 +86,13 @@ pub fn number(counter: u64, count: usize, random: &mut Random) -> u64 {
     TAG | counter << (2 * SERVERS_MAX) | lists
 }
 
-/// The payload of the txn.
 pub fn payload(number: u64, zxid: Zxid) -> Bytes {
     let payload = [number.to_be_bytes(), zxid.0.to_be_bytes()].concat();
     assert_eq!(payload.len(), PAYLOAD_BYTES);
     payload.into()
 }
 
-/// What a txn would make of the ensemble.
+/// The configuration that a txn proposes, or `None` for an ordinary txn.
 pub fn proposed(number: u64, zxid: Zxid) -> Option<Configuration> {
     lists(number).map(|(voters, observers)| configuration(voters, observers, zxid.0))
 }
@@ -103,7 +102,7 @@ pub fn newest(state: &State) -> Option<Configuration> {
     state.iter().rev().find_map(|&(zxid, id)| proposed(id, zxid))
 }
 
-/// What a start finds of the configurations: the newest, and the one before it if the log behind the snapshot holds the change.
+/// The configurations that a server recovers at startup: the newest, and also its predecessor if the change is newer than the snapshot.
 pub fn recalled(state: &State, snapshot: Option<Zxid>) -> impl Iterator<Item = Configuration> {
     let mut found = state.iter().rev().filter_map(|&(zxid, id)| proposed(id, zxid));
     let newest = found.next();

@@ -8,21 +8,20 @@ use paddock::zab::{LinkId, Notification, Packet};
 use crate::disk::State;
 use crate::random::Random;
 
-/// A narrow path drops packets with more content than this, and the proposals of every so many txns.
+/// For the servers in `Network::narrow`, larger packets are dropped, and one proposal in `LARGE_TXN_PERIOD` counts as large.
 const SMALL_BYTES_MAX: usize = 1400;
 const LARGE_TXN_PERIOD: u32 = 16;
 
-/// What travels on a stream.
 #[derive(Clone, Debug)]
 pub enum Message {
     Packet(Packet),
-    /// The bytes of a snapshot, behind SNAP.
+    /// The snapshot data that follows a SNAP packet.
     Snapshot(State),
     /// The other end closed.
     Closed,
 }
 
-/// An end of a stream: which run of which server, and what that calls the link.
+/// One end of a stream: the server, its run number, and its id for the link.
 #[derive(Clone, Copy, Debug)]
 pub struct End {
     pub node: usize,
@@ -42,32 +41,31 @@ pub struct Stream {
 /// The newest notification of one server to another.
 #[derive(Clone, Debug, Default)]
 pub struct Mailbox {
-    /// Arrives at this time.
+    /// The notification in flight, with its arrival time.
     pub due: Option<(i64, Notification)>,
-    /// The last one that was sent at all: said again when the two find each other.
+    /// The last notification sent, which is resent when the servers reconnect.
     pub last: Option<Notification>,
 }
 
 #[derive(Debug)]
 pub struct Network {
     pub streams: Vec<Stream>,
-    /// So many of the first streams deliver nothing, though their paths work.
+    /// Streams with an index below this deliver nothing, even without a partition.
     pub stalled_streams: usize,
     /// `cut[from][to]`.
     pub cut: Vec<Vec<bool>>,
     pub mailboxes: Vec<Vec<Mailbox>>,
     pub latency_max_ms: i64,
-    /// How many notifications of a hundred come late.
     pub late_percent: i64,
-    /// What each server adds to each way, ms.
+    /// Extra one-way latency to and from each server.
     pub distance_ms: Vec<i64>,
     /// Servers whose quorum port passes nothing.
     pub filtered: Vec<usize>,
     /// Servers whose streams pass no large packet.
     pub narrow: Vec<usize>,
-    /// The streams and ends to which nothing comes any more.
+    /// The `(stream, end)` pairs that no longer receive messages.
     pub blocked: BTreeSet<(usize, usize)>,
-    /// Connections between election ports that carry nothing until they are made again.
+    /// Election connections that silently drop all traffic until they are reopened.
     pub forgotten: Vec<[usize; 2]>,
 }
 
@@ -105,7 +103,7 @@ impl Network {
         self.is_cut(from, to) || self.forgotten.contains(&[from, to])
     }
 
-    /// Whether the next message to this end cannot pass, and with it all behind it.
+    /// Whether the next message to this end is blocked, which also blocks all later messages.
     pub fn blocks(&mut self, stream: usize, end: usize) -> bool {
         let Stream { ends, queues } = &self.streams[stream];
         let is_large = match queues[end].front() {
@@ -131,7 +129,7 @@ impl Network {
         }
     }
 
-    /// Cuts a path that is never healed. What waits on it is not looked at again.
+    /// Cuts a path permanently, so that the delivery of its queued messages is not retried.
     pub fn cut_for_good(&mut self, from: usize, to: usize) {
         self.cut[from][to] = true;
         for (index, stream) in self.streams.iter().enumerate() {
@@ -140,7 +138,7 @@ impl Network {
         }
     }
 
-    /// Puts a message on a stream; gives the time at which it arrives.
+    /// Queues a message on a stream, and returns its arrival time.
     pub fn send(&mut self, stream: usize, to_end: usize, message: Message, now: i64, random: &mut Random) -> i64 {
         let [learner, leader] = self.streams[stream].ends;
         let arrival = now + random.between(0, self.latency_max_ms) + self.distance(learner.node, leader.node);

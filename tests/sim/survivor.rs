@@ -20,7 +20,7 @@ enum Disaster {
     Loss,
 }
 
-/// One run. Returns the same counts as the other runs.
+/// Runs one seed. Returns the numbers of events, committed txns and reconfigurations (always 0).
 pub fn run(seed: u64, trace: bool) -> (u64, usize, usize) {
     let mut world = World::with_survivors(seed, trace);
     let all: Vec<usize> = (0..world.nodes.len()).collect();
@@ -163,7 +163,7 @@ impl World {
         assert!(!self.reaches(1500, |world| world.served_epoch() != epoch), "the survivor disturbs the ensemble: {}", self.describe());
     }
 
-    /// The advice for the case that the survivor's data is right.
+    /// Follows the server's advice for keeping the survivor's data.
     fn choose_survivor(&mut self, survivor: usize, others: &[usize]) {
         self.say(|| "the operator chooses the survivor's data".to_owned());
         others.iter().for_each(|&node| self.crash(node, true));
@@ -186,7 +186,7 @@ impl World {
         }
     }
 
-    /// The advice for the case that the data of the other servers is right. The server reads the decision again after a restart.
+    /// Follows the server's advice for keeping the other servers' data. A real server reads the decision again after a restart.
     fn choose_others(&mut self, survivor: usize, all: &[usize]) {
         if self.has_diverged(survivor) {
             self.input(survivor, Input::GiveUp);

@@ -6,11 +6,11 @@ use paddock::zab::{Configuration, FailoverEvent, Input, QuorumVerifier, TRANSFER
 use super::super::{Event, World};
 use super::{Scene, as_it_is};
 
-/// Less than any wait for a timer of an election or for a grant.
+/// Shorter than any election timer or lease grant, so a transfer within this time has waited for neither.
 const QUICK_MS: i64 = 100;
 
 impl World {
-    /// One of these servers is asked for a transfer. The successor may be any server, or one that does not exist.
+    /// Asks one of `nodes` for a leadership transfer. The successor is unspecified, a random server, or a server that does not exist.
     pub fn transfer_somewhere(&mut self, nodes: &[usize]) {
         let asked = self.random.pick(nodes).expect("there is a server");
         let to = self.random.chance(70).then(|| ServerId(self.random.between(0, self.nodes.len() as i64)));
@@ -35,7 +35,7 @@ impl Scene {
         self.world.nodes[node].serving.map(|(_, epoch)| epoch.0)
     }
 
-    /// All servers are in the next epoch within this time. Returns its leader.
+    /// Asserts that all servers serve in the next epoch within `ms`. Returns the new leader.
     fn expect_next_epoch_within(&mut self, ms: i64) -> usize {
         let (deadline, next) = (self.world.now + ms, self.epoch_of(self.leader).map(|epoch| epoch + 1));
         let mut all = 0..self.world.nodes.len();
@@ -153,7 +153,7 @@ fn a_transfer_needs_a_quorum_that_knows_transfers() {
     });
 }
 
-/// The leader dies while it hands over. Those that were told, and those that were not, find one another.
+/// The leader crashes during a transfer. The remaining servers elect a leader, although only some were told about the transfer.
 #[test]
 fn a_transfer_that_reaches_some_ends_in_an_election() {
     Scene::each(as_it_is, |scene| {

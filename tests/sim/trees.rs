@@ -12,21 +12,21 @@ use crate::disk::Disk;
 
 #[derive(Default)]
 pub(super) struct Trees {
-    /// The txns of leaders with a wrong tree, and by how much that was wrong.
+    /// The digest offset of each txn proposed by a leader with a corrupt tree, by txn id.
     wrong_txns: BTreeMap<u64, u64>,
-    /// The same of the snapshot on each stream.
+    /// The digest offset of the snapshot sent on each stream.
     pub(super) sent: BTreeMap<usize, u64>,
-    /// The trees with which a member may begin to serve in an epoch: the leader's, as it was at some time.
+    /// Every digest offset that each epoch's leader has had. A server may begin to serve with any of them.
     offered: BTreeSet<(Epoch, u64)>,
-    /// The same of followers, for their observers.
+    /// The digest offsets of corrupted followers, which their observers may inherit.
     relayed: BTreeSet<(Epoch, u64)>,
 }
 
-/// The tree of one server, beside its txns.
+/// The digest state of one server's tree.
 #[derive(Default)]
 pub(super) struct Tree {
     pub(super) wrong_by: u64,
-    /// That of the snapshot that it has received last.
+    /// The digest offset of the last snapshot received.
     pub(super) received: u64,
     /// The result of each comparison since the last report; `None` if the digests were equal.
     compared: Vec<Option<Difference>>,
@@ -45,7 +45,7 @@ impl Node {
 }
 
 impl World {
-    /// A value in the memory of this server changes.
+    /// Corrupts a value in the server's memory.
     pub(super) fn falsify(&mut self, node: usize, wrong_by: u64) {
         self.nodes[node].tree.wrong_by = wrong_by;
         if let Some((state, epoch)) = self.nodes[node].serving {
@@ -73,7 +73,7 @@ impl World {
         self.trees.wrong_txns.get(&txn).copied().unwrap_or(0)
     }
 
-    /// As the replica does it.
+    /// Compares the tree's digest with the digest in an applied txn, as the replica does.
     pub(super) fn compare_with_txn(&mut self, node: usize, zxid: Zxid, txn: u64) {
         let own = self.nodes[node].digest(zxid);
         let leader = own.value - self.nodes[node].tree.wrong_by + self.stamp_of(txn);
@@ -87,7 +87,7 @@ impl World {
         }
     }
 
-    /// Tells the core of the tree after its outputs were carried out.
+    /// Reports the tree's digest and the comparison results to Zab, after Zab's outputs have been executed.
     pub(super) fn report_tree(&mut self, node: usize) {
         let Some(applied) = self.nodes[node].zab.as_ref().map(|zab| self.nodes[node].digest(zab.last_delivered())) else { return };
         let has_data = self.checkers.has_data(&self.nodes[node].state);
@@ -103,7 +103,7 @@ impl World {
         }
     }
 
-    /// A wrong value may have reached the disk, with a digest of its own.
+    /// Randomly persists in-memory corruption, as a snapshot with a self-consistent digest would.
     pub(super) fn store_tree(&mut self, node: usize) {
         let Node { tree, disk, .. } = &mut self.nodes[node];
         if tree.wrong_by != disk.wrong_by && self.random.chance(50) {
@@ -111,7 +111,7 @@ impl World {
         }
     }
 
-    /// A start compares the last txn that it replays.
+    /// Whether the stored tree's digest differs from that of the last txn replayed at startup.
     pub(super) fn contradicts_log(&self, disk: &Disk) -> bool {
         disk.last_replayed().is_some_and(|txn| self.stamp_of(txn) != disk.wrong_by)
     }

@@ -28,7 +28,7 @@ use crate::members;
 use crate::network::{End, Message, Network, Stream};
 use crate::random::Random;
 
-/// A stream whose path is cut is looked at again after this time, ms.
+/// Retry interval for delivery across a network partition.
 const STALL_MS: i64 = 7;
 /// Timeout of a connection attempt over a cut path, ms.
 const CONNECT_TIMEOUT_MS: i64 = 150;
@@ -74,7 +74,7 @@ pub enum Event {
     Restart {
         node: usize,
     },
-    /// The process runs its program again.
+    /// The server restarts itself.
     RunAgain {
         node: usize,
         run: u64,
@@ -92,20 +92,20 @@ pub enum Event {
 pub struct Node {
     pub id: ServerId,
     pub zab: Option<Zab>,
-    /// Counts its starts.
+    /// How many times the server has started.
     pub run: u64,
     pub disk: Disk,
     pub state: State,
-    /// It speaks as a Java server does: one ACK and one COMMIT for each txn, and no exact truncation.
+    /// Behaves like a Java server: one ACK and one COMMIT for each txn, and no exact truncation.
     pub is_java: bool,
     pub serving: Option<(ServerState, Epoch)>,
-    /// A leader lets clients in when a quorum has answered it since it serves: with a txn, or by a sync.
+    /// A serving leader accepts clients once a quorum has confirmed a txn or a sync.
     has_clients: bool,
-    /// Its clock runs at `rate` thousandths of the true time.
+    /// The speed of the server's clock, where 1000 is exact.
     rate: i64,
     wake_at: Option<i64>,
     links: BTreeMap<LinkId, (usize, usize)>,
-    /// The link to the leader that the core asked for and that has not ended.
+    /// The link to the leader, from Zab's connect request until the disconnect.
     leader_link: Option<LinkId>,
     port_is_open: bool,
     serves_observers: bool,
@@ -113,14 +113,14 @@ pub struct Node {
     frozen: BTreeMap<LinkId, State>,
     /// Proposals whose clients wait.
     proposed: VecDeque<(Zxid, u64)>,
-    /// Syncs, with what was acknowledged when they came.
+    /// Pending syncs, each with the number of txns that were acknowledged when it arrived.
     syncs: BTreeMap<SyncId, usize>,
     pub disk_max_ms: i64,
-    /// What its file says of the members; `None`: what the operators wrote.
+    /// The membership in the server's configuration file, or `None` for the initial configuration.
     file: Option<Configuration>,
-    /// Its file can be written.
+    /// Whether the configuration file is writable.
     keeps_file: bool,
-    /// Its process stands still until then.
+    /// The process is paused until this time.
     stopped_until: Option<i64>,
     failover: failover::Failover,
     tree: trees::Tree,
@@ -134,22 +134,22 @@ pub struct World {
     pub nodes: Vec<Node>,
     pub network: Network,
     pub checkers: Checkers,
-    /// What the operators wrote.
+    /// The initial configuration.
     first: Configuration,
-    /// Members change, and this decides how: with it other decisions stay what they are without.
+    /// Random source for reconfigurations, if enabled. It is separate so that they do not consume numbers from `random`.
     changes: Option<Random>,
     timing: Timing,
     limits: HistoryLimits,
-    /// Txns that a start keeps in memory; `None`: a few.
+    /// Number of txns kept in memory at startup, or `None` for a small random number.
     recent: Option<usize>,
     reads_disk: bool,
-    /// Observers come to followers.
+    /// Observers connect to followers.
     has_observer_masters: bool,
     /// Every learner gets a snapshot.
     forces_snapshot: bool,
-    /// Processes stand still, and this decides when.
+    /// Random source for process pauses, if enabled.
     stops: Option<Random>,
-    /// Databases are lost, and snapshots of leaders cannot be loaded, and this decides when.
+    /// Random source for data loss and failed snapshot installations, if enabled.
     pub losses: Option<Random>,
     harms: harm::Harms,
     trees: trees::Trees,
@@ -160,7 +160,7 @@ pub struct World {
     next_sync: u64,
     trace: bool,
     pub event_count: u64,
-    /// How often other members were proposed.
+    /// Number of proposed reconfigurations.
     pub change_count: usize,
 }
 
@@ -241,7 +241,7 @@ impl World {
         }
     }
 
-    /// The next event that the world itself does not handle, or none until `until`.
+    /// Handles events up to `until`. Returns early with an `Event::Fault`, which the caller must handle.
     pub fn run_until(&mut self, until: i64) -> Option<Event> {
         while let Some(entry) = self.events.first_entry() {
             if entry.key().0 > until {
@@ -268,7 +268,7 @@ impl World {
             if self.now < until {
                 return self.at(until, event);
             }
-            // It goes on, and is told the time before anything else.
+            // A resumed process receives a tick before any other input.
             self.input(node, Input::Tick);
             self.nodes[node].stopped_until = None;
         }
@@ -332,7 +332,7 @@ impl World {
         }
     }
 
-    /// Now and then the process of one of these stands still.
+    /// Occasionally pauses one of `nodes`.
     pub fn stop_one_of(&mut self, nodes: &[usize]) {
         let Some(random) = self.stops.as_mut() else { return };
         if !random.chance(20) {
@@ -351,7 +351,7 @@ impl World {
         self.nodes[node].run == run && self.nodes[node].zab.is_some()
     }
 
-    // Starts and ends.
+    // Starting and stopping servers.
 
     pub fn restart(&mut self, node: usize) {
         if self.nodes[node].zab.is_some() {
@@ -395,7 +395,7 @@ impl World {
         }
     }
 
-    /// What was sent last is said again: there is a new connection.
+    /// Simulates a new election connection, which resends the last notification.
     pub fn repeat_mail(&mut self, from: usize, to: usize) {
         if self.nodes[from].zab.is_none() || self.nodes[to].zab.is_none() || self.network.is_cut(from, to) {
             return;
@@ -408,7 +408,7 @@ impl World {
         }
     }
 
-    /// The power of one server goes. If it is `clean`, the others see its connections close.
+    /// Simulates a power failure on one server. If `clean` is set, its peers see its connections close.
     pub fn crash(&mut self, node: usize, clean: bool) {
         if self.nodes[node].zab.take().is_none() {
             return;
@@ -442,7 +442,7 @@ impl World {
         }
     }
 
-    // The core.
+    // Zab's inputs and outputs.
 
     pub fn input(&mut self, node: usize, input: Input) {
         // Clocks may be slow by a twentieth.
@@ -525,7 +525,7 @@ impl World {
             }
             Output::Learner(LearnerOp::ReadHistory { link, after, is_optional }) => {
                 let count = self.random.between(1, 8) as usize;
-                // Sometimes the log is too long.
+                // Skip some optional reads, as a server does when the log is too long.
                 let is_read = !is_optional || after.counter() % 4 > 0;
                 let slice = self.nodes[node].disk.read_history(after, if is_read { count } else { 0 });
                 self.answer_later(node, Input::HistoryRead(link, slice));
@@ -627,14 +627,14 @@ impl World {
         self.nodes[node].file = file.or(self.nodes[node].file.take());
         for input in inputs {
             match &input {
-                // What lies above is gone; what is applied above it is read back.
+                // Txns after `to` are gone. If any were applied, the state is reloaded from disk.
                 Input::Truncated(to) | Input::SnapshotInstalled(to) => {
                     let state = self.nodes[node].disk.rebuild(*to).expect("the disk leads to where it was cut");
                     if matches!(input, Input::SnapshotInstalled(_)) {
                         self.nodes[node].tree = trees::Tree::of(&self.nodes[node].disk);
                     }
                     let applied = &mut self.nodes[node].state;
-                    // What was logged but not applied stays to be delivered.
+                    // Txns that were logged but not applied are left for Zab to deliver.
                     if matches!(input, Input::SnapshotInstalled(_)) || applied.len() > state.len() {
                         *applied = state;
                         let newest = members::newest(&self.nodes[node].state);
@@ -701,7 +701,7 @@ impl World {
         self.transmit(stream, 1 - end, Message::Packet(packet));
     }
 
-    /// What a packet promises is durable when it leaves (docs/protocol/quorum.md §11.2).
+    /// Checks that the state a packet promises is durable before the packet is sent (docs/protocol/quorum.md §11.2).
     fn check_promise(&self, node: usize, packet: &Packet) {
         let disk = &self.nodes[node].disk;
         match packet {
@@ -772,7 +772,7 @@ impl World {
         }
     }
 
-    /// One end closes. The other learns of it behind what was sent, unless the close is not clean.
+    /// Closes one end. If `clean` is set, the other end sees the close after the messages in flight.
     fn close(&mut self, stream: usize, end: usize, clean: bool) {
         if std::mem::replace(&mut self.network.streams[stream].ends[end].is_open, false) && clean {
             self.transmit(stream, 1 - end, Message::Closed);
@@ -820,7 +820,7 @@ impl World {
         self.after(pause, Event::Workload);
     }
 
-    /// Sometimes a leader is asked for other members, and it may be that it can.
+    /// Occasionally proposes a random reconfiguration, if the leader can accept it.
     fn change_members(&mut self, node: usize) {
         let count = self.nodes.len();
         let Some(random) = self.changes.as_mut() else { return };
@@ -830,7 +830,7 @@ impl World {
         let number = members::number(self.next_id + 1, count, random);
         let Some(zab) = &self.nodes[node].zab else { return };
         let zxid = zab.next_zxid();
-        // The leader may not know yet that a server has lost its data: if that one is needed for a quorum, there is no leader any more.
+        // The leader may not know yet that a server has lost its data. If the new quorum needed that server, no leader could be elected.
         let sound = self.nodes.iter().filter(|node| !node.is_harmed()).map(|node| node.id).collect();
         let can =
             |next: Configuration| !zab.membership().is_changing() && zab.is_quorum_in_sync(&next) && next.verifier.contains_quorum(&sound);
@@ -875,7 +875,7 @@ impl World {
         self.nodes.iter().all(|node| agrees(node) || self.is_outside(node)) && self.has_one_tree()
     }
 
-    /// Whether a server has promised a later epoch than the leader's: as with Java's, it joins when an election goes beyond that.
+    /// Whether a server has accepted a later epoch than the leader's. As in ZooKeeper, it can join only once an election passes that epoch.
     pub fn is_outside(&self, node: &Node) -> bool {
         let epoch = self.nodes.iter().filter_map(|node| node.serving).map(|(_, epoch)| epoch).max();
         node.serving.is_none() && epoch.is_some() && node.disk.accepted_epoch > epoch
@@ -895,7 +895,6 @@ impl World {
         format!("{} committed\n{}", self.checkers.committed().len(), nodes.join("\n"))
     }
 
-    /// Whether all servers serve.
     pub fn is_serving(&self) -> bool {
         self.nodes.iter().all(|node| node.serving.is_some())
     }
@@ -948,13 +947,13 @@ impl Node {
         global * self.rate / 1000
     }
 
-    /// The first ms at which the local clock shows at least this.
+    /// The earliest global time at which the server's clock shows at least `local`.
     fn global(&self, local: i64) -> i64 {
         (local * 1000 + self.rate - 1) / self.rate
     }
 }
 
-/// What a Java server would have said.
+/// Converts a packet to the form that a Java server sends.
 fn as_java(packet: Packet) -> Packet {
     match packet {
         Packet::FollowerInfo(info) => Packet::FollowerInfo(paddock::zab::Introduction { is_paddock: false, ..info }),
