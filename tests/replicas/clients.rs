@@ -19,7 +19,7 @@ use crate::requests::{self, Part, Read};
 use crate::watches::Watches;
 use crate::world::{Answer, Event, TICK_MS, Told, World};
 
-/// Chosen by seed. The shortest expire long before an isolated server leaves its leader.
+/// Session timeouts, chosen by seed. The shortest expire long before an isolated server leaves its leader.
 const SESSION_TICKS: [i32; 3] = [3, 8, 30];
 /// Maximum time for which a server may serve a session that the others have closed, ms.
 const BEHIND_MAX_MS: i64 = TICK_MS / 2;
@@ -44,11 +44,11 @@ enum Asked {
 #[derive(Default)]
 struct Client {
     session: Option<SessionId>,
-    /// The session whose end it has asked for last, on any connection. That may take effect at any time.
+    /// The last session that the client asked to close, on any connection. The close may take effect at any time.
     closing: Option<SessionId>,
     cell: Option<Arc<SessionCell>>,
     connection: Option<(usize, ConnectionId)>,
-    /// With the number of each request, in their order.
+    /// The pending requests with their xids, oldest first.
     asked: VecDeque<(i32, Asked)>,
     asked_ms: i64,
     xid: i32,
@@ -115,7 +115,7 @@ impl Clients {
         }
     }
 
-    /// A client waits for replies.
+    /// Checks that a waiting client has not waited too long, and occasionally abandons its connection.
     fn wait(&mut self, index: usize, node: usize, connection: ConnectionId, world: &mut World) {
         let client = &self.clients[index];
         let sync_limit_ms = world.timing.sync_limit_ms();
@@ -132,7 +132,7 @@ impl Clients {
                 self.check_alive(index, world);
             }
         }
-        // Only early, or a lost request would never be noticed.
+        // Give up only soon after sending, or a lost request would never be detected.
         if client.cell.is_some() && world.now - client.asked_ms < 3 * TICK_MS && world.random.chance(3) {
             self.give_up(index);
         }
@@ -179,7 +179,7 @@ impl Clients {
             world.at(at, Event::Late { node, connection, sent });
             return self.give_up(index);
         }
-        // One of them does nothing else while its server is cut off: a client that waits for a write gets no reply.
+        // Client 0 only reads while its server is unplugged, because a pending write would block all further replies.
         let only_reads = world.random.chance(30) || (index == 0 && world.unplugged.contains(&node));
         let writes = if only_reads { 0 } else { world.random.pick(&[1, 1, 1, 2, 4]).expect("there are some") };
         for _ in 0..writes {
@@ -197,7 +197,7 @@ impl Clients {
         }
     }
 
-    /// Any write, or a sync.
+    /// Builds a random write, sync or session close.
     fn write(&mut self, index: usize, connection: ConnectionId, world: &mut World) -> Sent {
         let session = Arc::clone(self.clients[index].cell.as_ref().expect("it has a session"));
         let (op, body, asked) = match world.random.between(0, 99) {
@@ -283,7 +283,7 @@ impl Clients {
         }
     }
 
-    /// The owner of a lock must get no reply that confirms it after its ephemeral is gone.
+    /// Checks that a server stops serving a closed session in time. Otherwise a client could believe that it still holds a lock.
     fn check_alive(&self, index: usize, world: &mut World) {
         let client = &self.clients[index];
         if let (Some((node, _)), Some(session)) = (client.connection, client.session) {
@@ -297,7 +297,7 @@ impl Clients {
         self.clients[index].cell = None;
     }
 
-    /// Returns the request of a reply.
+    /// Checks the order of a reply, and returns the request that it answers.
     fn replied(&mut self, index: usize, xid: i32, zxid: Zxid) -> Option<Asked> {
         let client = &mut self.clients[index];
         assert!(zxid >= client.seen, "session order: the zxid of a session goes back from {} to {zxid}", client.seen);

@@ -39,10 +39,10 @@ pub struct Connection {
     unread: VecDeque<Sent>,
     /// The xid of the newest write that has no reply yet.
     writing: Option<i32>,
-    /// While it is suspended: since when, and what it holds back.
+    /// While the connection is suspended: the time of the suspension, and the buffered replies and events.
     held: Option<(i64, Vec<Told>)>,
     is_closed: bool,
-    /// The end of its session is proposed.
+    /// Set once the session's close has been proposed.
     drops_requests: bool,
 }
 
@@ -61,7 +61,7 @@ impl World {
         self.nodes[node].connections.insert(connection, Connection::default());
     }
 
-    /// A connection ends, and its watches with it. False when it had ended before.
+    /// Removes a connection and its watches. Returns false if it was already removed.
     pub fn end(&mut self, node: usize, connection: ConnectionId) -> bool {
         let own = &mut self.nodes[node];
         own.behind.retain(|(of, _), _| *of != connection);
@@ -75,7 +75,7 @@ impl World {
         own.held.as_ref().map(|(since, _)| self.now - since)
     }
 
-    /// A request arrives. Now and then a write was read just before its connection was suspended.
+    /// Receives a request. Some writes bypass a suspension, as if the server had read them just before it.
     pub fn receive(&mut self, node: usize, connection: ConnectionId, sent: Sent) {
         let was_read = self.random.chance(30);
         let Some(own) = self.nodes[node].connections.get_mut(&connection).filter(|own| !own.is_closed) else { return };
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// Has the requests executed that may have waited for this turn.
+    /// Schedules the queued requests that this turn may have unblocked.
     pub fn wake_connections(&mut self, node: usize) {
         let waiting = self.nodes[node].connections.iter().filter(|(_, own)| own.held.is_none() && !own.unread.is_empty());
         for connection in waiting.map(|(&connection, _)| connection).collect::<Vec<_>>() {
@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    /// The process has ended.
+    /// Closes all client connections of a crashed server.
     pub fn drop_connections(&mut self, node: usize) {
         for connection in self.nodes[node].connections.keys().copied().collect::<Vec<_>>() {
             self.tell(node, connection, Told::Closed);

@@ -16,7 +16,7 @@ use crate::store::Store;
 
 pub type History = Vec<(Zxid, Bytes)>;
 
-/// A history up to some txn, and the txn after which its tree was falsified.
+/// A prefix of the history, and the txn after which its tree was corrupted, if any.
 pub type Snapshot = (History, Option<Zxid>);
 
 /// A write in the queue.
@@ -25,7 +25,7 @@ pub enum Write {
     AcceptedEpoch(Epoch),
     CurrentEpoch(Epoch),
     Truncate(Zxid),
-    /// The end of the history that a snapshot stands for, and that history.
+    /// Installs a leader's snapshot at this zxid.
     Install(Zxid, Snapshot),
 }
 
@@ -34,12 +34,12 @@ pub struct Disk {
     accepted_epoch: Option<Epoch>,
     current_epoch: Option<Epoch>,
     history: History,
-    /// Where the history ends; above its last txn after a snapshot that is named after an epoch.
+    /// The history's last zxid. It exceeds the last txn's zxid after installing a snapshot taken at the start of an epoch.
     end: Zxid,
     queue: VecDeque<Write>,
     install_count: u32,
     pub has_diverged: bool,
-    /// A start cannot use the files.
+    /// Corruption prevents the server from loading its files.
     is_damaged: bool,
     /// The tree has a wrong value after this txn, which no checksum on this disk shows.
     pub false_after: Option<Zxid>,
@@ -47,16 +47,16 @@ pub struct Disk {
     pub store: Option<Store>,
 }
 
-/// Of this many snapshots of a leader one cannot be loaded.
+/// One in this many snapshot installations fails.
 const BAD_SNAPSHOT: u32 = 5;
 
-/// Its place in the header of a txn.
+/// Byte offset in the txn header.
 const LAST_BYTE_OF_TIME: usize = 27;
 
 /// Result of a finished write, for the replica.
 pub struct Done {
     pub answer: Input,
-    /// The applied state is replaced.
+    /// The tree and sessions that replace the applied state, if any.
     pub reload: Option<(DataTree, Vec<(SessionId, i32)>)>,
 }
 
@@ -82,14 +82,14 @@ impl Disk {
         *self = Self { store: self.store.as_ref().map(|_| Store::new(seed)), ..Self::default() };
     }
 
-    /// The start has found damage, and goes on without the files.
+    /// Simulates a server that detects corruption at startup, and continues with only its epoch files.
     pub fn give_up_files(&mut self, seed: u64) {
         let epochs = (self.accepted_epoch, self.current_epoch);
         self.wipe(seed);
         ((self.accepted_epoch, self.current_epoch), self.is_damaged) = (epochs, true);
     }
 
-    /// The time of the newest txn that changes the tree rots, unseen by its checksum. The start has to find that by the digest.
+    /// Corrupts the timestamp of the newest create or setData txn, bypassing its checksum. Checks that replay detects the digest mismatch.
     pub fn rot(&mut self, seed: u64) {
         let is_write = |payload: &Bytes| matches!(Txn::decode(payload).expect("a txn").body, Body::SetData(_) | Body::Create(_));
         let Some(last) = self.history.iter().rposition(|(_, payload)| is_write(payload)) else { return };
@@ -103,7 +103,7 @@ impl Disk {
         self.give_up_files(seed);
     }
 
-    /// Returns whether there is a tree to falsify.
+    /// Corrupts the tree of a memory store that has at least one txn. Returns whether the tree is now corrupt.
     pub fn falsify(&mut self) -> bool {
         if self.store.is_none() && self.false_after.is_none() {
             self.false_after = self.history.last().map(|(zxid, _)| *zxid);
@@ -114,7 +114,7 @@ impl Disk {
     pub fn crash(&mut self) {
         if let Some(store) = &mut self.store {
             store.crash();
-            // Others committed what this log still lacks. A start then writes a snapshot of the store.
+            // The store has committed txns that the local log lacks. A real server then writes a snapshot of the store at startup.
             let stored = store.zxid();
             if stored > self.end {
                 self.history = self.history_to(stored);
@@ -175,7 +175,7 @@ impl Disk {
         self.state_to(Zxid(i64::MAX))
     }
 
-    /// The same up to a txn: what was in memory before something was refused.
+    /// The state after replaying up to `to`. Restores the in-memory state after a refused truncation or snapshot.
     fn state_to(&self, to: Zxid) -> (DataTree, Vec<(SessionId, i32)>) {
         let mut restored = Restored::new(1, OwnerRules::default(), true);
         for (zxid, payload) in self.history.iter().filter(|(zxid, _)| *zxid <= to) {
@@ -192,7 +192,7 @@ impl Disk {
         stored
     }
 
-    /// Whether a replay without a falsification gives the digests of the leaders.
+    /// Whether replaying the log without the injected corruption reproduces the leaders' digests.
     pub fn has_right_digests(&self) -> bool {
         let mut restored = Restored::new(1, OwnerRules::default(), true);
         self.history.iter().for_each(|(_, payload)| restored.txn(payload).expect("a txn"));
@@ -211,7 +211,8 @@ impl Disk {
         Recovered { accepted_epoch, current_epoch, last_zxid, recent, is_uninitialized: is_damaged, is_damaged, may_be_wiped: true }
     }
 
-    /// The history up to a txn that is applied: a snapshot of it. A leader may have applied what its own disk has yet to write.
+    /// The history up to an applied txn, for use as a snapshot. Includes queued appends, because a leader may apply a txn before its own
+    /// disk has written it.
     pub fn history_to(&self, zxid: Zxid) -> History {
         let waiting =
             self.queue.iter().filter_map(|write| if let Write::Append(zxid, payload) = write { Some((zxid, payload)) } else { None });

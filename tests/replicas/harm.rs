@@ -11,17 +11,17 @@ use paddock::zab::Doubt;
 
 use crate::world::{Node, World};
 
-/// No client writes to it, and it counts in the digest.
+/// The znode to corrupt. No client writes to it, and the digest includes it.
 const FALSIFIED: &str = "/zookeeper";
 
-/// A txn that no log has. It changes a value as if a snapshot at this zxid had it, with a digest of its own.
+/// Builds a txn that is never logged. Applying it simulates a snapshot at `zxid` with a wrong value and a self-consistent digest.
 pub fn falsification(zxid: Zxid) -> Vec<u8> {
     let header = TxnHeader { client_id: 0, cxid: 0, zxid: zxid.0, time: 0, type_: OpCode::SET_DATA.0 };
     let body = Body::SetData(SetDataTxn { path: Some(FALSIFIED.into()), data: Some(b"wrong".as_slice().into()), version: 1 });
     txn::encode(&header, &body, None).to_vec()
 }
 
-/// The zxid at which this tree was falsified, or 0.
+/// The zxid at which this tree was corrupted, or 0.
 pub fn falsified_at(tree: &DataTree) -> i64 {
     tree.get(FALSIFIED).expect("it is always there").stat().mzxid
 }
@@ -31,7 +31,7 @@ fn is_harmed(node: &Node) -> bool {
     node.disk.is_harmed() || waiting.is_some_and(|waiting| waiting.doubt != Doubt::Differs)
 }
 
-/// Harms a server, if the sound ones are a quorum without it. Returns whether it did.
+/// Injects a disk fault into an intact server, if the other intact servers form a quorum. Returns whether it did.
 pub fn strike(world: &mut World, node: usize) -> bool {
     let sound = (0..world.nodes.len()).filter(|&other| other != node && !is_harmed(&world.nodes[other]));
     let sound: BTreeSet<ServerId> = sound.map(|other| ServerId(other as i64 + 1)).collect();
@@ -44,7 +44,7 @@ pub fn strike(world: &mut World, node: usize) -> bool {
     let disk = &mut world.nodes[node].disk;
     match kind {
         0 => disk.wipe(seed),
-        // The synced mark shows a missing end.
+        // A lost log tail, which a real server detects with the synced mark.
         1 => disk.give_up_files(seed),
         2 => disk.rot(seed),
         _ => world.has_false_tree |= disk.falsify(),

@@ -52,7 +52,7 @@ impl Run {
         text
     }
 
-    /// Ends with the first members, which the operator then writes into all configuration files.
+    /// Finally restores the initial membership, which the operator then writes into all configuration files.
     fn reconfigure_under_faults(&mut self, members: String) {
         self.world.has_harm = false;
         self.random_faults();
@@ -116,7 +116,7 @@ impl Run {
         assert_eq!(self.world.close_causes, [], "a fault of {duration_ms} ms disconnects nobody");
     }
 
-    /// All servers but one are wiped or get their backups. What clients write after their recovery has to stay.
+    /// Wipes or rolls back all servers but one. Writes made after their recovery must survive.
     fn disaster(&mut self, backups: Vec<Disk>) {
         let survivor = if self.world.random.chance(50) { self.all.len() - 1 } else { self.leader_or_any() };
         let others: Vec<usize> = self.all.iter().copied().filter(|&node| node != survivor).collect();
@@ -146,7 +146,8 @@ impl Run {
         self.follow_advice(&self.all.clone());
     }
 
-    /// Wipes all of these servers, none, or as many as are no quorum. Returns whether some have data, but too few for a quorum.
+    /// Wipes none, a minority or all of `nodes`, and restores the rest from backups. Returns whether some have data, but too few for a
+    /// quorum.
     fn destroy(&mut self, nodes: &[usize], mut backups: Vec<Disk>) -> bool {
         let is_quorum = |nodes: &[usize]| self.world.membership.contains_quorum(&nodes.iter().copied().map(id).collect());
         let minority = (0..nodes.len()).rfind(|&count| !is_quorum(&nodes[..count])).unwrap_or(0);

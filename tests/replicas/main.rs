@@ -50,7 +50,7 @@ fn fault(world: &mut World) -> i64 {
         13..=15 => world.turn(node, vec![Input::Zab(zab::Input::TransferLeader(Some(ServerId(any as i64 + 1))))]),
         _ => world.heal(),
     }
-    // Many strike while an election is in progress.
+    // Short pauses make many faults occur during an election.
     let pause_ms_max = if world.random.chance(45) { 80 } else { 1000 };
     world.random.between(1, pause_ms_max)
 }
@@ -77,7 +77,7 @@ fn run_to(world: &mut World, clients: &mut Clients, until: i64, (has_faults, has
 /// Runs without faults and requests until all servers are at rest, or for [`REST_MS`].
 fn rest(world: &mut World, clients: &mut Clients) {
     let is_over = |world: &World| world.is_at_rest() && (0..world.nodes.len()).all(|node| world.sessions(node).0.is_empty());
-    // Two seconds in a row: every disk has caught up then.
+    // Require two consecutive idle seconds, so that every disk has caught up.
     let (mut calm_seconds, end) = (0, world.now + REST_MS);
     while calm_seconds < 2 && world.now < end {
         let until = world.now + 1000;
@@ -86,8 +86,8 @@ fn rest(world: &mut World, clients: &mut Clients) {
     }
 }
 
-/// One run. Returns the number of acknowledged creates, of watches that fired, of committed reconfigurations, of engines' batches, and
-/// of connections that were kept.
+/// Runs one seed. Returns the numbers of acknowledged creates, fired watches, committed reconfigurations, disk store batches, and
+/// connections that survived a leader change.
 fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
     let mut world = World::new(seed, variant, trace);
     let mut clients = Clients::new(seed, Random::new(seed).between(2, 6) as usize);

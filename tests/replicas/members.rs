@@ -25,7 +25,7 @@ pub fn parse(text: &str) -> Configuration {
     configuration(&members, 0)
 }
 
-/// A client asks for any other members.
+/// Builds a reconfig request with random voters and observers.
 pub fn change(count: usize, random: &mut Random) -> Part {
     let mut ids: Vec<usize> = (1..=count).collect();
     for index in (1..count).rev() {

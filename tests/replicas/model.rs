@@ -11,7 +11,7 @@ use paddock::tree::watch::EventType;
 
 use crate::requests::CONFIG;
 
-/// Stands in the names of sequential znodes in front of their number, and in no other name.
+/// Precedes the sequence number in a sequential znode's name, and occurs in no other name.
 pub const SEQUENTIAL: char = 'q';
 
 #[derive(Default)]
@@ -59,7 +59,7 @@ fn name_of(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()
 }
 
-/// The parts of a txn, or nothing of a multi that failed.
+/// The operations of a txn. Empty for a failed multi.
 fn parts(txn: Txn<'_>) -> Vec<Body<'_>> {
     match txn.body {
         Body::Multi(parts) if parts.iter().any(|(op, _)| *op == OpCode::ERROR) => Vec::new(),
@@ -100,7 +100,7 @@ impl Model {
                 Body::SetData(set) => {
                     let path = set.path.expect("a path");
                     if path == CONFIG {
-                        // Its version does not count, and no client here watches it.
+                        // The model ignores this znode's version, and no simulated client watches it.
                         self.members = set.data.unwrap_or_default().into_owned();
                         (self.change_count, self.member_changes) = (self.change_count + 1, self.member_changes + 1);
                         continue;
@@ -124,12 +124,12 @@ impl Model {
         done
     }
 
-    /// Clients here count their requests up, also from one connection to the next.
+    /// Checks that each session's requests are committed once and in order. Simulated clients keep increasing their xid across connections.
     fn check_order(&mut self, zxid: Zxid, txn: &Txn<'_>) {
         let for_the_session = [ErrorCode::SESSION_MOVED, ErrorCode::SESSION_EXPIRED, ErrorCode::BAD_ARGUMENTS];
         let is_refused = matches!(&txn.body, Body::Error(error) if for_the_session.contains(&ErrorCode(error.err)));
         let (session, cxid) = (txn.header.client_id, txn.header.cxid);
-        // With local sessions a leader takes a session that is over for a local one, as ZooKeeper's does.
+        // Skip closed sessions: with local sessions enabled, the leader treats them as local, as ZooKeeper does.
         if cxid > 0 && !is_refused && !self.ended.contains(&session) && !matches!(txn.body, Body::CloseSession(_)) {
             let newest = self.newest_cxids.insert(session, cxid);
             assert!(

@@ -60,7 +60,7 @@ fn is_justified(model: &Model, part: &Part, error: ErrorCode) -> bool {
         (Part::Create { .. }, ErrorCode::NO_CHILDREN_FOR_EPHEMERALS) => parent.is_some_and(|parent| parent.owner != 0),
         (Part::Create { flags, .. }, ErrorCode::EPHEMERAL_ON_LOCAL_SESSION) => crate::requests::is_ephemeral(*flags),
         (Part::Reconfig { .. }, error) => {
-            // Only the leader at that time could tell.
+            // These errors depend on the leader's state at the time, which the model does not know.
             let passing = [ErrorCode::RECONFIG_IN_PROGRESS, ErrorCode::NEW_CONFIG_NO_QUORUM, ErrorCode::SESSION_EXPIRED];
             passing.contains(&error)
         }
@@ -141,7 +141,7 @@ impl Promises {
         assert!(writes.next().is_none(), "every acknowledged write has its txn");
         self.check_watches(&model);
         for part in self.writes.iter().filter(|written| written.outcome.is_err()).flat_map(|written| &written.parts) {
-            // The other names may come again.
+            // Only the names that multis create are checked, because other requests may reuse a path.
             let is_unique = part.path().starts_with("/m");
             assert!(!is_unique || !model.created.contains(part.path()), "{part:?} failed, and was done");
         }

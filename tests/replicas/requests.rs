@@ -34,7 +34,7 @@ pub enum Part {
         path: String,
         version: i32,
     },
-    /// Other members of the ensemble; never in a multi.
+    /// Replaces the ensemble's membership. Never part of a multi.
     Reconfig {
         members: String,
     },
@@ -122,7 +122,7 @@ fn shared(random: &mut Random) -> String {
     random.pick(&SHARED).expect("there are some").to_owned()
 }
 
-/// Any write. `number` is in no name so far.
+/// Builds a random write. `number` must be unique, because it is used in znode names.
 pub fn write(random: &mut Random, number: u64) -> Vec<Part> {
     let is_ephemeral = random.chance(30);
     let flags = i32::from(is_ephemeral);
@@ -139,7 +139,7 @@ pub fn write(random: &mut Random, number: u64) -> Vec<Part> {
     }
 }
 
-/// Its parts have different paths, so each can be checked against the state before the multi.
+/// Builds a random multi. Its operations use different paths, so each can be checked against the state before the multi.
 fn multi(random: &mut Random, number: u64) -> Vec<Part> {
     let data = number.to_be_bytes();
     let mut parts = if random.chance(50) {
@@ -154,7 +154,6 @@ fn multi(random: &mut Random, number: u64) -> Vec<Part> {
     parts
 }
 
-/// Any read.
 pub fn read(random: &mut Random) -> Read {
     let query = random.pick(&[Query::Data, Query::Exists, Query::Children]).expect("there are some");
     let path = if random.chance(15) { "/".into() } else { shared(random) };

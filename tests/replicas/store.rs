@@ -24,7 +24,7 @@ pub struct Store {
     loaded: Zxid,
     /// The zxids of the batches that the replica has written.
     written: BTreeSet<Zxid>,
-    /// Fetches on their way, and whether each has read the engine.
+    /// Fetches in progress, and whether each has already read from the engine.
     fetches: Vec<(Fetch, bool)>,
 }
 
@@ -49,7 +49,7 @@ impl Store {
         Head::read(&self.engine).expect("every batch has the head").zxid
     }
 
-    /// The engine forgets any number of the last batches since its flush.
+    /// Drops a random number of the newest unflushed batches.
     pub fn crash(&mut self) {
         self.engine = self.engine.crashed(self.random.next());
         self.fetches.clear();
@@ -63,7 +63,7 @@ impl Store {
         assert_eq!(loader.finish(self.loaded, false).expect("a sound tree").digest, tree.digest(), "a loaded store has the tree's digest");
     }
 
-    /// The engine's state with the later txns up to `to` in the layer.
+    /// Opens the engine's state, and replays the later txns up to `to` into the in-memory layer.
     pub fn state(&self, history: &History, to: Zxid) -> State {
         let options = DiskOptions { seed: 1, rules: OwnerRules::default(), digest_enabled: true, cache_bytes: self.cache_bytes };
         let (mut tree, sessions) = DataTree::open(Arc::new(self.engine.clone()), options).expect("a sound store");
@@ -114,7 +114,7 @@ impl Store {
 
     /// Checks the engine and the tree over it against the final history. Returns the number of batches that were checked.
     pub fn check(&self, tree: &DataTree, history: &History) -> usize {
-        // The beginning of an epoch is no txn.
+        // Skip zxids with counter 0, which mark the start of an epoch and have no txn.
         for written in self.written.iter().filter(|zxid| zxid.epoch().zxid() != **zxid) {
             assert!(
                 history.binary_search_by_key(written, |(zxid, _)| *zxid).is_ok(),

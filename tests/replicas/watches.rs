@@ -10,7 +10,7 @@ use crate::requests::{Found, Query, Read};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Set by a read of the data, or of whether there is a znode.
+    /// Set by `getData` or `exists`.
     Data,
     Child,
 }
@@ -25,7 +25,7 @@ impl Kind {
     }
 }
 
-/// A watch that has not fired: what its client saw when it was set, and what it has seen since.
+/// A watch that has not fired, with the zxids of the reply that set it and of the client's latest reply.
 struct Waiting {
     since: Zxid,
     seen: Zxid,
@@ -37,7 +37,7 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// A read was answered.
+    /// Records the watch that an answered read has set, if any.
     pub fn answered(&mut self, read: &Read, found: &Found, zxid: Zxid) {
         // A znode that is not there can only be watched by `exists`.
         if read.watch && (read.query == Query::Exists || *found != Found::Nothing) {
@@ -62,7 +62,7 @@ impl Watches {
         assert!(is_awaited, "{event:?} of {path} at {zxid} is told to a client that does not wait for it");
     }
 
-    /// The connection is over.
+    /// Records the watches that had not fired when the connection closed.
     pub fn end(&mut self, promises: &mut Promises) {
         let ended = std::mem::take(&mut self.waiting).into_iter();
         promises.quiet.extend(ended.map(|((path, kind), Waiting { since, seen })| Quiet { path, kind, since, seen }));

@@ -26,7 +26,7 @@ use crate::{harm, members};
 pub const TICK_MS: i64 = 100;
 /// Maximum number of events in a run.
 const EVENTS_MAX: u64 = 2_000_000;
-/// The first number of a leader's links.
+/// Link ids on the leader's side start here, which distinguishes them from the learners' ids.
 const LEADER_LINKS: u64 = 1 << 32;
 
 /// The paths that a write created, or the error and the index of the part that failed.
@@ -99,7 +99,7 @@ struct Turn {
     outputs: Vec<Output>,
     acts: Vec<Act>,
     behind: Behind,
-    /// Some tree of the ensemble was falsified.
+    /// Whether corruption was injected into any server's tree.
     expects_mismatch: bool,
     close_causes: Vec<CloseCause>,
 }
@@ -112,7 +112,7 @@ fn answer(applied: &Applied<'_>) -> Answer {
             let mut created = Vec::new();
             for (index, part) in parts.iter().enumerate() {
                 match part {
-                    // Stands for a part before the one that failed.
+                    // This code marks an operation that precedes the failed one.
                     Applied::Failed(ErrorCode::OK) => {}
                     Applied::Failed(error) => return Err((*error, index)),
                     part => created.extend(answer(part)?),
@@ -202,7 +202,7 @@ pub struct Node {
     pub serving: Option<ServerState>,
     pub connections: BTreeMap<ConnectionId, Connection>,
     pub behind: Behind,
-    /// Reads wait after this time.
+    /// When the lease expires. Later reads wait for its renewal.
     pub lease_until_ms: i64,
     port_is_open: bool,
     serves_observers: bool,
@@ -216,18 +216,18 @@ type End = (usize, LinkId);
 struct Link {
     learner: End,
     leader: End,
-    /// When the last packet to each arrives.
+    /// The arrival times of the last packets to the learner and to the leader.
     arrivals: [i64; 2],
 }
 
-/// What a run has beside crashes and faults of the network.
+/// What a run simulates in addition to crashes and network faults.
 #[derive(Clone, Copy)]
 pub struct Variant {
     /// Clients reconfigure the ensemble.
     pub changes: bool,
     /// Three servers in four have a disk store.
     pub has_disk_stores: bool,
-    /// Disks are harmed.
+    /// Disks are wiped or corrupted.
     pub has_harm: bool,
 }
 
@@ -249,7 +249,7 @@ pub struct World {
     pub membership: Membership,
     pub has_harm: bool,
     pub has_false_tree: bool,
-    /// Where the tree of each epoch was falsified.
+    /// For each epoch, the zxid at which its tree was corrupted, or 0.
     pub trees: BTreeMap<Epoch, i64>,
     pub changes: bool,
     limits: HistoryLimits,
@@ -258,7 +258,7 @@ pub struct World {
     has_observer_masters: bool,
     /// A server that joins gets a snapshot.
     forces_snapshot: bool,
-    /// Servers may start without keeping connections and recording moves, as those of other releases.
+    /// Some servers behave like older releases, which neither keep connections across a leader change nor record session moves.
     is_mixed: bool,
     pub timing: Timing,
     pub holds_connections: bool,
@@ -269,7 +269,7 @@ pub struct World {
     pub close_causes: Vec<CloseCause>,
     /// The newest epoch in which a server has begun to serve.
     pub epoch: Epoch,
-    /// Connections that went on after a change of leader.
+    /// Number of connections that survived a leader change.
     pub kept: usize,
     latency_max_ms: i64,
     disk_max_ms: i64,
@@ -363,7 +363,7 @@ impl World {
         self.random.between(0, self.latency_max_ms)
     }
 
-    /// The next event that is not the world's own, or none until `until`.
+    /// Handles events up to `until`. Returns early with a client, workload or fault event, which the caller must handle.
     pub fn run_until(&mut self, until: i64) -> Option<Event> {
         while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= until) {
             let ((time, _), event) = entry.remove_entry();
@@ -497,7 +497,7 @@ impl World {
         }
     }
 
-    /// Breaks one link of a server, which can make it again at once.
+    /// Breaks one of a server's links. The server can reconnect immediately.
     pub fn break_a_link(&mut self, node: usize) {
         if let Some(end) = self.random.pick(&self.ends_of(node)) {
             self.say(|| format!("{node} loses a link"));
@@ -735,7 +735,7 @@ impl World {
     fn stream(&mut self, node: usize, link: LinkId) {
         let Some(frozen) = self.nodes[node].frozen.remove(&link) else { return };
         if let Some(to) = self.other((node, link)) {
-            // A snapshot that is not the newest comes too late: its link is gone.
+            // Overwriting an earlier snapshot is safe, because its link is already closed.
             self.nodes[to.0].received = Some(frozen);
             self.arrive(to, zab::Input::SnapshotReceived(to.1));
         }
@@ -751,7 +751,7 @@ impl World {
         self.links.retain(|link| link.learner != end && link.leader != end);
     }
 
-    /// The network closes it for this end too.
+    /// Reports a disconnect to `end` itself. `break_link` notifies only the other end.
     fn hang_up(&mut self, end: End) {
         let is_leader = end.1.0 >= LEADER_LINKS;
         self.zab_later(end.0, if is_leader { zab::Input::LearnerDisconnected(end.1) } else { zab::Input::LeaderDisconnected(end.1) });
