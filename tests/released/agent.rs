@@ -1,4 +1,4 @@
-//! Znodes and local files of released agents: the agent of today reads them, and its terms and tokens go on from theirs.
+//! Tests that the current agent reads the znodes and local files of released agents, and continues their terms and fencing tokens.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use super::data::{open, unpack};
 use super::program::{Daemon, Server, free_port, json_in, run_in};
 use super::{assert_includes, read_json, recorded};
 
-/// The files of a recorded agent, configured for a server of today.
+/// The files of a recorded agent, configured to use the server under test.
 struct Host(TempDir);
 
 impl Host {
@@ -46,7 +46,7 @@ impl Host {
     }
 }
 
-/// The role db while both agents ran, and the name of its holder.
+/// The status of the role `db` while both agents were running, and the name of its holder.
 fn recorded_role(agents: &Path) -> (Value, String) {
     let role = read_json(agents.join("running/status.json"))["roles"]["db"].take();
     let holder = role["holder"].as_str().expect("a holder").to_owned();
@@ -88,7 +88,7 @@ fn terms_and_the_local_copy_go_on() {
         }
         assert_eq!(status["roles"]["mailer"]["paused"], true);
 
-        // Two versions are kept, so the older of the recorded ones goes.
+        // Two versions are kept, so the older recorded version is deleted.
         agent.await_value(
             || host.copy(),
             |now| now["limits"] == "rate=3" && now["versions"] == json!([copy["versions"][1], now["state"]["zxid"]]),
@@ -105,7 +105,7 @@ fn each_host_remembers_its_term_and_its_copy() {
             let folder = TempDir::new().expect("a temporary folder");
             let server = Server::start(folder.path(), "");
             let host = Host::unpack(&agents, name, &server);
-            // No new term begins while a peer is not heard.
+            // An unreachable peer prevents a new term from starting.
             host.configure(|text| text.replace("[role.db]\n", &format!("[role.db]\npeers = [\"{peer}\"]\n")));
             let copy = host.copy();
             let mut agent = host.start();

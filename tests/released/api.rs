@@ -1,4 +1,4 @@
-//! A program that uses the public items of a release still compiles. `make-api` in this folder writes it; nothing of it runs.
+//! Checks that code using each release's public items still compiles. `make-api` in this directory generates the code, which never runs.
 
 // Each line is there only to be checked by the compiler, and some use items that have been deprecated since.
 #![allow(unused, deprecated, irrefutable_let_patterns, clippy::all)]

@@ -1,4 +1,4 @@
-//! Archives of released archivers: the program of today lists, verifies, restores and continues them.
+//! Tests that the current binary lists, verifies, restores and continues the archives that releases wrote.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -13,7 +13,7 @@ use super::data::{assert_sessions, assert_znodes, open, unpack};
 use super::program::{Daemon, Server, free_port, json_in};
 use super::{assert_includes, read_json, recorded};
 
-/// A server on what the archive in the folder `data` has at a moment.
+/// Restores the archive in `data` to the point that the `moment` options select, and starts a server on the result.
 fn restored(folder: &Path, name: &str, moment: &[&str]) -> Server {
     json_in(folder, &[&["restore", "data", "--data-dir", &format!("{name}/data")], moment].concat());
     Server::start(&folder.join(name), "")
@@ -31,7 +31,7 @@ fn archives_are_verified_and_restored() {
         assert_znodes(&mut open(&server), &listing);
         assert_sessions(&server, &listing);
 
-        // This moment lies between the two bases.
+        // This zxid is between the archive's two base snapshots.
         let zxid = listing["znodes"]["/kinds/empty"]["stat"][0].as_i64().expect("a zxid");
         let server = restored(folder.path(), "early", &["--to-zxid", &format!("{zxid:#x}")]);
         assert_eq!(open(&server).children("/kinds", false).expect("children"), ["empty"]);
@@ -51,7 +51,7 @@ fn update_source_inode(archive: &Path, source: &Path) {
     }
 }
 
-/// The recorded line goes on, without a gap and without a new line.
+/// The archiver must extend the recorded timeline without a gap, instead of starting a new one.
 #[test]
 fn archives_are_continued() {
     for archive in recorded("archive") {

@@ -1,4 +1,4 @@
-//! Data directories of released servers, opened by the server of today: every znode, stat, ACL, quota, session, epoch and digest is there.
+//! Tests that the current server opens each release's data directories with every znode, stat, ACL, quota, session, epoch and digest.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
@@ -59,7 +59,7 @@ pub fn assert_znodes(session: &mut Session, listing: &Value) {
     let (mut paths, mut count) = (vec!["/".to_owned()], 0);
     while let Some(path) = paths.pop() {
         let expected = recorded.get(&path).unwrap_or_else(|| panic!("{path} was not there"));
-        // The members are those of today's configuration file.
+        // Skip the membership, which comes from this test's configuration file.
         if path != "/zookeeper/config" {
             assert_eq!(&describe(session, &path), expected, "{path}");
         }
@@ -157,7 +157,7 @@ fn history_names_the_recorded_writer() {
     assert!(count > 0, "at least one release has recorded a writer");
 }
 
-/// With the first snapshot alone the whole log is replayed, and leads to the digest that the released server had at the same zxid.
+/// Keeping only the first snapshot forces a replay of the whole log, which must reproduce the released server's digests.
 #[test]
 fn logs_lead_to_the_recorded_digest() {
     for release in releases() {
@@ -180,7 +180,7 @@ fn logs_lead_to_the_recorded_digest() {
     }
 }
 
-/// Two members start on what one left: the tree is the same, and the next epoch follows the recorded one.
+/// Starts two servers on copies of one recorded data directory. They must serve the recorded tree in a later epoch.
 #[test]
 fn members_go_on_after_their_epoch() {
     for release in releases() {

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::{read_json, recorded};
 
-/// What the examples in a manual leave out.
+/// Required settings that the manual's examples omit.
 const CONTEXT: &str = "clientPort=2181\nsecureClientPort=2281\ninitLimit=5\nsyncLimit=5\njava.security.auth.login.config=jaas.conf\n\
                        ssl.keyStore.location=a.pem\nssl.trustStore.location=a.pem\n\
                        ssl.quorum.keyStore.location=a.pem\nssl.quorum.trustStore.location=a.pem\n";

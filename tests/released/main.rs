@@ -1,4 +1,4 @@
-//! What each release offered is still offered, and what it stored opens. `make` in this folder records a release.
+//! Tests backward compatibility with each release's interfaces and stored data. The `make` script in this directory records a release.
 
 mod agent;
 mod api;
@@ -31,7 +31,7 @@ fn recorded(name: &str) -> Vec<PathBuf> {
     folders
 }
 
-/// Today's JSON has each recorded value. More keys may have been added.
+/// Asserts that `today` contains every recorded value. Additional keys are allowed.
 fn assert_includes(today: &Value, recorded: &Value, path: &str) {
     match (today, recorded) {
         (Value::Object(today), Value::Object(recorded)) => {

@@ -1,4 +1,4 @@
-//! The program of today as a process.
+//! Runs the current `paddock` binary as a child process.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -20,12 +20,12 @@ pub fn run(arguments: &[&str]) -> Output {
     run_in(Path::new("."), arguments)
 }
 
-/// The same, in a folder.
+/// Runs a command to completion in `folder`.
 pub fn run_in(folder: &Path, arguments: &[&str]) -> Output {
     Command::new(PADDOCK).args(arguments).current_dir(folder).stdin(Stdio::null()).output().expect("the binary runs")
 }
 
-/// What a command that must succeed prints with `--json`.
+/// Runs a command with `--json`, asserts that it succeeds, and parses its output.
 pub fn json_in(folder: &Path, arguments: &[&str]) -> Value {
     let output = run_in(folder, &[arguments, &["--json"]].concat());
     assert!(output.status.success(), "{arguments:?}: {output:?}");
@@ -39,7 +39,7 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Starts it in a folder, with more environment variables.
+    /// Starts the command in `folder`, with additional environment variables.
     pub fn start(folder: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
         let log = folder.join("daemon.log");
         let output = File::create(&log).expect("the folder can be written");
@@ -48,7 +48,7 @@ impl Daemon {
         Self { process: command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output).spawn().expect("the binary runs"), log }
     }
 
-    /// Looks again and again until the value is the wanted one, and returns that.
+    /// Polls `look` until its value satisfies `is_wanted`, and returns that value.
     pub fn await_value(&mut self, look: impl Fn() -> Value, is_wanted: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + 2 * START_TIMEOUT;
         loop {
@@ -64,7 +64,7 @@ impl Daemon {
 }
 
 impl Drop for Daemon {
-    /// After SIGKILL the guards of an agent would outlive the test.
+    /// Sends SIGTERM first, because after SIGKILL an agent's guard processes would outlive the test.
     fn drop(&mut self) {
         let deadline = Instant::now() + START_TIMEOUT;
         if matches!(self.process.try_wait(), Ok(None)) {
@@ -88,7 +88,7 @@ pub fn http(port: u16, request: &str) -> (u64, String) {
         }
         thread::sleep(Duration::from_millis(10));
     };
-    // An answer to HTTP/1.0 has no chunks.
+    // HTTP/1.0 avoids a chunked response.
     socket.write_all(format!("{request} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n").as_bytes()).expect("it is sent");
     let mut answer = String::new();
     socket.read_to_string(&mut answer).expect("an answer");
@@ -105,7 +105,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server in a folder, on the data in its folder `data`, with more lines of configuration.
+    /// Starts a server with the data directory `folder/data`, and with `lines` appended to its configuration.
     pub fn launch(folder: &Path, lines: &str) -> Self {
         let port = free_port();
         let log = folder.join("log");
@@ -122,7 +122,7 @@ impl Server {
         Self { process: process.expect("the binary runs"), port, log }
     }
 
-    /// The same, and waits until it serves clients.
+    /// Like `launch`, but waits until the server serves clients.
     pub fn start(folder: &Path, lines: &str) -> Self {
         let mut server = Self::launch(folder, lines);
         await_serving(std::slice::from_mut(&mut server));
@@ -136,7 +136,7 @@ impl Server {
     /// The answer to a four-letter word; empty when there is none.
     pub fn ask(&self, word: &str) -> String {
         let mut answer = String::new();
-        // A connection that is refused or closed is no answer either.
+        // Ignore connection errors, which callers see as a missing answer.
         let _ = TcpStream::connect(("127.0.0.1", self.port))
             .and_then(|mut socket| socket.write_all(word.as_bytes()).and_then(|()| socket.read_to_string(&mut answer)));
         answer
@@ -154,7 +154,7 @@ impl Drop for Server {
     }
 }
 
-/// Waits until all of them serve clients. One that has ended fails the test at once, since the others may be waiting for it.
+/// Waits until all servers serve clients. Fails immediately if a server exits, because the others may be waiting for it.
 pub fn await_serving(servers: &mut [Server]) {
     let deadline = Instant::now() + START_TIMEOUT;
     while !servers.iter().all(|server| server.ask("srvr").contains("Mode: ")) {

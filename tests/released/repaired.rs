@@ -1,4 +1,4 @@
-//! Members that a release has repaired: `paddock.marked`, `paddock.repairs` and `version-2.damaged` mean today what they meant then.
+//! Tests data directories that a release has repaired: `paddock.marked`, `paddock.repairs` and `version-2.damaged` keep their meaning.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -13,7 +13,7 @@ use super::data::{assert_sessions, assert_znodes, open, unpack};
 use super::program::{Server, await_serving, free_port};
 use super::{read_json, recorded};
 
-/// Unpacks a member, with its one repair moved into the last hour.
+/// Unpacks a data directory, and sets the time of its recorded repair to now, so that the repair counts as recent.
 fn unpack_member(member: &Path) -> TempDir {
     let folder = unpack(member);
     let file = folder.path().join("data/paddock.repairs");
@@ -67,7 +67,7 @@ fn repaired_members_vote_and_leave_the_kept_files() {
     }
 }
 
-/// Without `paddock.marked`, snapshots without a log and a mark would be sound.
+/// Without `paddock.marked`, a directory with snapshots but no log or synced mark would look intact.
 #[test]
 fn a_lost_log_is_noticed_and_repaired_again() {
     for member in recorded("repaired") {

@@ -1,5 +1,5 @@
-//! Commands, options, exit codes, words, routes, metrics, JSON keys, configuration keys and public functions of each release: the program of
-//! today still has them. More may have been added, and texts may have changed.
+//! Tests that the current binary still has each release's commands, options, exit statuses, four-letter words, routes, metrics, JSON keys,
+//! configuration keys and public functions. Additions and changed wording are allowed.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -89,7 +89,7 @@ fn options_are_there_with_their_defaults() {
     assert!(run(&["--version"]).status.success());
 }
 
-/// Waits until each word of the list answers with its keys.
+/// Waits until the response to each four-letter word contains its recorded keys.
 fn assert_words(server: &Server, role: &str, words: &Value) {
     let deadline = Instant::now() + METRICS_TIMEOUT;
     for (word, keys) in words.as_object().expect("words") {
@@ -110,7 +110,7 @@ fn is_after_key(rest: &str) -> bool {
     rest.trim_start_matches(' ').starts_with(['=', ':', '\t'])
 }
 
-/// The JSON keys of a command, each with those above it. Members of lists are left out where a list may be empty.
+/// Collects the full path of every JSON key. Array elements appear as `[]`.
 fn key_paths(value: &Value, path: &str, found: &mut BTreeSet<String>) {
     match value {
         Value::Object(fields) => {
@@ -150,7 +150,7 @@ fn a_standalone_server_and_the_commands_answer_as_before() {
     }
 }
 
-/// The entries of a part of the surface that earlier releases did not have.
+/// The entries of a section of `surface.json`. Empty for releases that predate the section.
 fn entries(part: &Value) -> impl Iterator<Item = (&String, &Value)> {
     part.as_object().into_iter().flatten()
 }
@@ -206,7 +206,7 @@ fn members_of_each_role_answer_as_before() {
         fs::write(folder.join("data/myid"), format!("{id}\n")).expect("the folder can be written");
         Server::launch(folder, &lines)
     };
-    // The recorded names have the ids of the learners, so 3 must lead: the others have no quorum without it until it does.
+    // Recorded metric names contain the learners' ids, so server 3 must lead. Starting only servers 3 and 2 first ensures that.
     let mut members = vec![launch(3), launch(2)];
     await_serving(&mut members);
     members.extend([launch(1), launch(4)]);
@@ -273,7 +273,7 @@ fn exit_codes_keep_their_meaning() {
     assert_eq!(run(&["migrate", "check", "host:port"]).status.code(), Some(2));
 }
 
-/// What a program that embeds the server calls. That it compiles is the test; what it returns is looked at on the way.
+/// Checks that the calls for embedding a server still compile, and spot-checks their results.
 #[test]
 fn public_functions_of_the_server_are_there() {
     let environment: [(String, String); 0] = [];
