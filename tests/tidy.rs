@@ -111,7 +111,7 @@ fn upward_imports(source: &Source) -> Vec<String> {
 
 fn forbidden_imports(source: &Source) -> Vec<String> {
     let forbidden: &[&str] = match source.module().as_deref() {
-        // It may use only those records that servers exchange.
+        // Zab may use only the records that servers exchange with each other.
         Some("zab") => {
             &["crate::tree", "crate::request", "crate::session", "proto::txn", "proto::op_code", "records::client", "records::txn"]
         }
@@ -164,7 +164,7 @@ fn the_checks_of_imports_can_fail() {
     assert_eq!(complaints("use std::collections::{BTreeMap, HashMap};"), [0, 0, 1]);
 }
 
-/// Cargo refuses a dependency on the server, which would be a cycle, but not one of tests.
+/// Cargo rejects a dependency on the server as a cycle, but allows a dev-dependency.
 #[test]
 fn crates_know_nothing_of_the_server() {
     for entry in fs::read_dir("crates").expect("the folder is there") {
@@ -177,10 +177,10 @@ fn crates_know_nothing_of_the_server() {
     }
 }
 
-/// A search for a type must find one thing.
+/// Searching for a type name should find a single definition.
 #[test]
 fn a_type_name_has_one_meaning_in_its_crate() {
-    // Every command has its arguments and every state machine its input; both types `Mark` are released.
+    // Each command has an `Arguments`, and each state machine an `Input`. Both `Mark` types are released, so neither can be renamed.
     const QUALIFIED_BY_MODULE: [&str; 3] = ["Arguments", "Input", "Mark"];
     let (mut seen, mut complaints) = (BTreeMap::new(), Vec::new());
     let sources = all_sources(&["src", "crates"]);
@@ -354,7 +354,7 @@ fn without_line_ends(text: &str) -> String {
     lines.collect::<Vec<_>>().join(" ")
 }
 
-/// The number behind a `§` at the start of a text, and what follows it.
+/// Splits a text that starts with `§` into the section number and the rest.
 fn section(text: &str) -> Option<(&str, &str)> {
     let text = text.strip_prefix('§')?;
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
@@ -362,7 +362,7 @@ fn section(text: &str) -> Option<(&str, &str)> {
     (!number.is_empty()).then(|| (number, &text[number.len()..]))
 }
 
-/// The citations of a text: pages, each with the sections named behind it, and sections without a page.
+/// Finds the cited pages, each with the section numbers that follow it. Sections cited without a page get an empty page name.
 fn citations(text: &str) -> Vec<(&str, Vec<&str>)> {
     let mut found = Vec::new();
     let mut rest = text;
@@ -372,7 +372,7 @@ fn citations(text: &str) -> Vec<(&str, Vec<&str>)> {
         let start = rest.ceil_char_boundary(start);
         let page = if is_page { &rest[start..at + 3] } else { "" };
         let mut behind = if is_page { &rest[at + 3..] } else { &rest[at..] };
-        // The text of a link is followed by its target, and that counts.
+        // In a Markdown link, check the target and skip the link text.
         let is_no_page = || start == at || page.starts_with("//") || behind.starts_with("](") || behind.starts_with(char::is_alphanumeric);
         if is_page && is_no_page() {
             rest = behind;

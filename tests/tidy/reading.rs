@@ -1,6 +1,6 @@
 //! Prepares a source file for the tidy checks by removing its test modules and expanding its import paths.
 
-/// The text with empty lines in the place of modules of tests and of comments. A module that is only declared hides nothing behind it.
+/// Replaces inline test modules and comment lines with empty lines. Code after a `mod tests;` declaration is kept.
 pub fn product(text: &str) -> String {
     let mut is_in_tests = false;
     let mut previous = "";
@@ -17,12 +17,12 @@ pub fn product(text: &str) -> String {
     kept
 }
 
-/// All paths in a text, with groups expanded. One that begins with `super` is made to begin with `crate`; `module` is the path of the
-/// text's own module below the crate.
+/// Returns all paths in `text`, with import groups expanded. A leading `super` is resolved to a `crate` path using `module`, which is the
+/// file's module path within its crate.
 pub fn paths(text: &str, module: &[&str]) -> Vec<String> {
     let is_in_name = |c: char| c.is_alphanumeric() || c == '_';
     let mut found = Vec::new();
-    // The prefix of each open brace; empty for those that are no groups.
+    // The path prefix of each open brace. Empty for a brace that does not start an import group.
     let mut groups: Vec<String> = Vec::new();
     let mut rest = text;
     while let Some(start) = rest.find(|c: char| is_in_name(c) || c == '{' || c == '}') {
