@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The change feed, for the user `super` with the password `secret`, and snapshots without a pause.
+/// Enables the change feed for the user `super` with the password `secret`, and disables the snapshot rate limit.
 const FEED: &str = "admin.changes.enabled=true\nDigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n\
                     admin.rateLimiterIntervalInMS=0\n";
-/// No address: a command that uses it ends with 2.
+/// An invalid address. A command that uses it exits with status 2.
 const WRONG: &str = "host:port";
 const WRONG_VARIABLES: [(&str, &str); 2] = [("PADDOCK_SERVER", WRONG), ("PADDOCK_ADMIN_SERVER", WRONG)];
 

@@ -11,7 +11,7 @@ const TRIED: Duration = Duration::from_millis(700);
 /// Longest input.
 const BYTES_MAX: usize = 4096;
 
-/// A small generator of numbers: what is needed is that the seed says all.
+/// A xorshift generator, so that the seed alone determines the mutations.
 struct Random(u64);
 
 impl Random {
@@ -34,7 +34,7 @@ fn corpus(target: &str) -> Vec<Vec<u8>> {
     paths.iter().map(|path| fs::read(path).expect("readable")).collect()
 }
 
-/// One input from two others: flipped, cut, repeated, spliced, with numbers that are at a limit.
+/// Mutates a random corpus input by flipping bits, truncating, repeating, splicing with another input, or inserting boundary values.
 fn mutate(random: &mut Random, corpus: &[Vec<u8>]) -> Vec<u8> {
     const ODD: [&[u8]; 6] =
         [&[0xff; 4], &[0x7f, 0xff, 0xff, 0xff], &[0x80, 0, 0, 0], &[0; 4], &[0, 0, 0xff, 0xff], &[0xff, 0xff, 0xff, 0xfe]];
@@ -64,7 +64,7 @@ fn mutate(random: &mut Random, corpus: &[Vec<u8>]) -> Vec<u8> {
     input
 }
 
-/// Says which input it was when a target panics.
+/// Prints the target's name and input if the target panics.
 struct Tell<'a>(&'a str, &'a [u8]);
 
 impl Drop for Tell<'_> {

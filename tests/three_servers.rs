@@ -12,11 +12,11 @@ use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 use zookeeper_client::{Acls, AddWatchMode, Client, CreateMode, Error, EventType, LockPrefix, OwnedLockClient};
 
-/// Only a failing test waits so long.
+/// A generous timeout that only a failing test reaches.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 struct Ensemble {
-    /// Those that run. They end before their folders are removed.
+    /// The running servers. Declared before `folders`, so that they are killed before their directories are removed.
     servers: Vec<Server>,
     folders: [TempDir; 3],
     lines: String,
@@ -43,7 +43,7 @@ impl Ensemble {
         await_serving(&mut self.servers);
     }
 
-    /// Waits for a server whose answer to a four-letter word has this part, and gives its place.
+    /// Waits until a server's response to a four-letter word contains `part`, and returns that server's index.
     async fn one_that_says(&self, word: &str, part: &str) -> usize {
         soon(part, async {
             loop {
@@ -128,7 +128,7 @@ async fn a_lock_and_a_watch_outlive_the_leader() {
     let waiter = ensemble.client().await;
     let (_, done) = waiter.check_and_watch_stat("/done").await.expect("a watch");
     let waiting = tokio::spawn(lock(waiter.clone()));
-    // The second in line watches the znode of the first.
+    // Wait until the second client watches the lock holder's znode.
     ensemble.one_that_says("wchp", "/lock/").await;
 
     ensemble.kill_leader().await;

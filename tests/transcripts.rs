@@ -29,7 +29,7 @@ struct Server {
     zab: Option<Zab>,
     accepted_epoch: Option<Epoch>,
     current_epoch: Option<Epoch>,
-    /// A snapshot, and the log behind it.
+    /// The zxid of the snapshot that `log` follows.
     base: Zxid,
     log: Vec<(Zxid, Bytes)>,
     writes: VecDeque<Output>,
@@ -242,7 +242,7 @@ impl Cluster {
         }
     }
 
-    /// Time passes in the steps in which the servers wake; what that leads to happens at once.
+    /// Advances the clock from timer to timer. The resulting messages and disk writes take no time.
     fn pass(&mut self, ms: i64) {
         let until = self.now_ms + ms;
         // The servers that were woken at this moment.
@@ -307,7 +307,7 @@ impl Cluster {
         }
     }
 
-    /// One write of a disk: all appends that stand together, or one other.
+    /// Completes a batch of consecutive appends, or a single other write.
     fn write(&mut self, id: i64) {
         let server = self.server(id);
         let (line, input) = match server.writes.pop_front().expect("there is one") {
@@ -448,7 +448,7 @@ impl Cluster {
     }
 }
 
-/// Plays a file; gives it with what happened in the place of what was expected.
+/// Runs a transcript, and returns it with the expected output replaced by the actual output.
 fn play(text: &str) -> String {
     let mut cluster = Cluster { memory: 500, ..Cluster::default() };
     for line in text.lines() {
