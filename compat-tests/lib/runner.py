@@ -56,7 +56,7 @@ def record_outcome(element: ElementTree.Element, case: Case, folder: pathlib.Pat
 
 
 def command_line() -> argparse.ArgumentParser:
-    """The options that every stage has. A stage can add its own, and pass the parser to `main`."""
+    """The options of the stages that use this runner. A stage can add its own, and pass the parser to `main`."""
     parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="CASE", help="run only these cases")
     parser.add_argument("--only", nargs="+", default=[], metavar="CASE", help="the same")
