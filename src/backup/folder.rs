@@ -20,7 +20,7 @@ const PARTIAL: &str = ".partial";
 /// A backup that is being removed.
 const REMOVED: &str = ".removed";
 const LOCK: &str = ".lock";
-/// Free space that is left to others, bytes.
+/// The disk space that must remain free after a write.
 const SPARE_BYTES: u64 = 1 << 20;
 
 /// The folder, locked against a second `paddock backup`.
@@ -60,8 +60,8 @@ impl Folder {
         Ok(partial)
     }
 
-    /// Removes all but the newest `count` backups; never `newest`, and none that reaches farther than all of these. Returns the paths of those
-    /// that were removed, and of those that stay for that reason.
+    /// Removes all but the newest `count` backups. Never removes `newest`, or an old backup with a higher zxid than all retained backups.
+    /// Returns the removed backups, and the backups kept because of their zxid.
     pub(super) fn keep(&self, count: Option<u32>, newest: &Path) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
         let Some(count) = count else { return Ok(Default::default()) };
         let mut old: Vec<PathBuf> = list(&self.path)?.into_iter().filter(|path| path != newest).collect();
@@ -82,7 +82,7 @@ pub(super) fn last_of(backup: &Path) -> Option<Zxid> {
     Manifest::read(backup).ok().map(|manifest| manifest.last)
 }
 
-/// The folder of backups in which a backup is, if it is in one.
+/// The parent directory of `backup`, if `paddock backup` manages it.
 pub(super) fn containing(backup: &Path) -> Option<&Path> {
     backup.parent().filter(|folder| folder.join(LOCK).exists())
 }
@@ -128,7 +128,7 @@ impl Partial {
         self.path.join("exact")
     }
 
-    /// Makes that snapshot a part of the backup.
+    /// Moves the snapshot from the `exact` directory into the backup.
     pub(super) fn add_exact(&self) -> Result<()> {
         let (from, to) = (self.exact(), self.options().snap_dir);
         let names = RealFileSystem.list(&from).map_err(|error| BackupError::io("list", &from, &error))?;
@@ -164,7 +164,7 @@ impl Partial {
         Ok(path)
     }
 
-    /// The time without colons, which `tar` and `rsync` take for the end of a host name. A second backup of the same second gets a number.
+    /// Builds an unused name from the start time, with a number if needed. It has no colons, which `tar` and `rsync` read as `host:path`.
     fn free_name(&self, started_ms: i64) -> Result<PathBuf> {
         let name = format!("{PREFIX}{}", times::utc(started_ms).replace(':', "-"));
         let number = |path: PathBuf| {
@@ -179,7 +179,7 @@ impl Partial {
 impl Drop for Partial {
     fn drop(&mut self) {
         if !self.is_finished {
-            // The next run removes it too.
+            // If this fails, the next run removes the directory.
             let _ = fs::remove_dir_all(&self.path);
         }
     }

@@ -17,7 +17,7 @@ use crate::tree::stat::StatFields;
 /// Size above which a snapshot is not loaded.
 pub(super) const LARGE_BYTES: u64 = 256 << 20;
 
-/// A snapshot of exactly one txn, as a backup has it.
+/// A backup's snapshot file, which holds the exact state at one zxid.
 pub(super) struct LargeSnapshot {
     path: PathBuf,
     pub(super) bytes: u64,
@@ -49,7 +49,7 @@ impl LargeSnapshot {
     }
 }
 
-/// What the database in a directory holds, whose newest snapshot is of its last txn.
+/// Summarizes the database in a directory. Its newest snapshot must be at `last`, its last txn.
 pub(super) fn summarize(options: &RecoveryOptions, last: Zxid) -> Result<StateSummary, StorageError> {
     match LargeSnapshot::read(&options.snap_dir, last, LARGE_BYTES)? {
         Some(large) => Ok(large.summary),

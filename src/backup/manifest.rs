@@ -38,8 +38,8 @@ impl SavedEpochs {
         Ok(Self { accepted: read(ACCEPTED_EPOCH)?, current: read(CURRENT_EPOCH)? })
     }
 
-    /// Writes the epoch files, neither below the last txn: Java does not start otherwise. They are never lowered, also where the history
-    /// is shortened.
+    /// Writes the epoch files. Both are raised to at least the epoch of `last`, or ZooKeeper would not start. They are never lowered, even
+    /// for a restore to an earlier point.
     pub(super) fn store(&self, snap_dir: &Path, last: Zxid) -> std::result::Result<(), StorageError> {
         if self.accepted.max(self.current).is_none_or(|epoch| epoch <= 0) {
             return Ok(());
@@ -61,13 +61,12 @@ struct Entry {
     sha256: String,
 }
 
-/// The manifest.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Manifest {
     /// The first zxid to which the backup can be restored.
     #[serde(rename = "first_zxid", serialize_with = "write_zxid", deserialize_with = "read_zxid")]
     pub(super) first: Zxid,
-    /// The last one.
+    /// The last zxid to which the backup can be restored.
     #[serde(rename = "last_zxid", serialize_with = "write_zxid", deserialize_with = "read_zxid")]
     pub(super) last: Zxid,
     znodes: u64,
@@ -142,7 +141,7 @@ impl Manifest {
         times::parse(&self.started).is_some_and(|started_ms| started_ms > time_ms)
     }
 
-    /// The points to which it can be restored.
+    /// Describes the range of txns to which the backup can be restored.
     pub(super) fn range(&self) -> String {
         let Self { first, last, started, .. } = self;
         if first == last {

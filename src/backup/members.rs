@@ -5,16 +5,16 @@ use std::time::Instant;
 
 use crate::client::admin_server::Address;
 
-/// Why a member gave no txns.
+/// The reason why a change feed request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FeedFault {
-    /// There is no answer that can be read.
+    /// The member sent no valid response.
     Silent,
-    /// It has no leader.
+    /// The member has no leader.
     NotServing,
-    /// Its settings or the login must be changed first.
+    /// The member rejects the request until its configuration or the credentials are corrected.
     Refused,
-    /// Its history does not go on from where the follower is.
+    /// The member's history does not continue from the reader's position.
     Apart,
     Other,
 }
@@ -30,7 +30,7 @@ impl FeedFault {
     }
 }
 
-/// A fault for the follower, and its text for the operator.
+/// The kind of failure, and its message for the operator.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{1}")]
 pub(super) struct FeedFailure(pub(super) FeedFault, pub(super) String);
@@ -40,12 +40,12 @@ pub(super) struct FeedMembers {
     current: usize,
     /// The last failure of each member since the last success of any.
     failures: Vec<Option<FeedFailure>>,
-    /// When the first of them was apart.
+    /// When the first `Apart` failure since the last success occurred.
     pub(super) apart_since: Option<Instant>,
 }
 
 impl FeedMembers {
-    /// There is at least one address.
+    /// `addresses` must not be empty.
     pub(super) fn new(addresses: Vec<Address>) -> Self {
         let failures = vec![None; addresses.len()];
         Self { addresses: addresses.into_iter().map(Arc::new).collect(), current: 0, failures, apart_since: None }
@@ -67,7 +67,7 @@ impl FeedMembers {
         self.current = (self.current + 1) % self.addresses.len();
     }
 
-    /// Asks one member.
+    /// Runs `request` against the current member. On failure, records the error and selects the next member.
     pub(super) fn ask<T>(&mut self, request: impl FnOnce(&Address) -> Result<T, FeedFailure>) -> Result<T, FeedFailure> {
         let failure = match request(&self.addresses[self.current]) {
             Ok(answer) => {

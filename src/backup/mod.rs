@@ -47,7 +47,7 @@ const FEED_IS_GONE: u8 = 3;
 /// Why a backup or a restore failed: a text for the operator.
 #[derive(Debug, thiserror::Error)]
 enum BackupError {
-    /// The arguments make no sense.
+    /// The arguments are invalid.
     #[error("{0}")]
     Arguments(String),
     /// A server could not answer now: another attempt may succeed.
@@ -91,7 +91,7 @@ impl From<LocateError> for BackupError {
 
 type Result<T> = std::result::Result<T, BackupError>;
 
-/// What a source gives.
+/// The data read from a backup source.
 struct SourceDetails {
     /// The state at one zxid.
     state: LoadedState,
@@ -104,7 +104,7 @@ struct SourceDetails {
 /// Makes a backup and prints where it is. Exit codes: 0 done, 1 failed, 2 wrong arguments.
 #[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
-    // Values of znodes are often secrets: no other user reads a backup.
+    // Znode data often contains secrets, so only the owner may read the backup.
     rustix::process::umask(Mode::from_raw_mode(0o077));
     finish(back_up(arguments), arguments.json)
 }
@@ -166,7 +166,7 @@ fn finish(result: Result<BackupReport>, json: bool) -> ExitCode {
     }
 }
 
-/// A text without characters that are unsafe on a terminal, which names of files and answers of servers may contain.
+/// Replaces characters that are unsafe on a terminal. File names and server responses may contain them.
 fn printable(text: &str) -> String {
     console::characters::replaced(text, true).into_owned()
 }
@@ -197,7 +197,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
                 .to_owned(),
         );
     }
-    // Not among the files of the backup yet: the history is verified without it.
+    // Keep this snapshot separate for now, so that verifying the history has to replay the log.
     origin.state.write(&partial.exact(), &source.form())?;
     let mut first = summary.last;
     console::status("copying the log");

@@ -14,16 +14,16 @@ use crate::storage::epoch_file::{self, ACCEPTED_EPOCH};
 use crate::storage::restored_epoch::{beyond_lost_history, next_step};
 use crate::storage::{RealFileSystem, list_logs, list_snapshots, whole_file};
 
-/// The list: the epoch of the last restore, then a line for each directory that got it.
+/// The file that lists the last restore's epoch, followed by one line for each data directory restored with that epoch.
 const LIST_NAME: &str = ".restores";
 const LIST_BYTES_MAX: usize = 1 << 20;
-/// Old data that was moved away inside of the data directory, which may be the root of a disk. No server reads it.
+/// The name prefix of old data that was moved aside within the data directory, which may be a mount point. Servers ignore this data.
 pub(super) const MOVED_AWAY: &str = "version-2.";
 
 /// The epoch of a restore.
 pub(super) struct NewEpoch {
     pub(super) epoch: Epoch,
-    /// The list with this restore in it; none if the backup is not in a folder of backups.
+    /// The path and updated content of the restore list. `None` if the backup is not in a backup directory.
     list: Option<(PathBuf, String)>,
 }
 
@@ -36,7 +36,7 @@ impl NewEpoch {
         let mut lines = text.lines();
         let listed = Epoch(lines.next().and_then(|line| line.parse::<i32>().ok()).unwrap_or(0).into());
         let (own, mut targets) = (name_of(target), lines.collect::<Vec<_>>());
-        // Another directory belongs to another member of the same restore.
+        // A directory that is already listed starts a new restore. An unlisted directory is another member of the listed restore.
         let by_list = if targets.contains(&own.as_str()) { next_step(listed) } else { listed };
         let epoch = beyond_lost_history(of_backup, now_ms).max(by_list).max(next_step(moved_away(&target.data_dir)));
         if epoch != listed {
@@ -51,7 +51,7 @@ impl NewEpoch {
     }
 }
 
-/// Members on several machines may share the folder, and have the same path.
+/// Identifies a data directory by host and path, because members with the same path may share one backup directory.
 fn name_of(target: &DataPaths) -> String {
     let path = std::path::absolute(&target.data_dir).unwrap_or_else(|_| target.data_dir.clone());
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();

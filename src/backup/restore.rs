@@ -33,11 +33,11 @@ use crate::times;
 const TEMPORARY: &str = "paddock-restore.tmp";
 /// What may be in a data directory before a restore: files of an operator or of the file system.
 const HARMLESS: [&str; 6] = ["myid", "initialize", "lost+found", "zookeeper_server.pid", "paddock.repairs", TEMPORARY];
-/// Beginnings of such names: the rotated files of audit log and writers, and what a repair or an operator has set aside.
+/// Name prefixes that are also allowed, such as those of rotated audit and writer logs, and of data that was moved aside.
 const HARMLESS_PREFIXES: [&str; 5] = [crate::config::IGNORE_NEARBY_NAME, "zookeeper_audit.log", writers::FILE_NAME, "repair-", MOVED_AWAY];
 /// Notes about the old data, which a restore removes.
 const OUTDATED: [&str; 3] = [WAITING_NAME, ACCEPT_LOSS_NAME, crate::findings::file::NAME];
-/// Names listed in a refusal.
+/// The maximum number of file names in the error for a non-empty directory.
 const LISTED_MAX: usize = 5;
 
 /// A zxid: hexadecimal with `0x`, else decimal.
@@ -109,12 +109,12 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     Ok(BackupReport { text, json, notes })
 }
 
-/// What a backup or an archive gives to a restore.
+/// The data to restore, read from a backup or an archive.
 struct RestoreOrigin {
     backup: PathBuf,
     state: Chosen,
     epochs: SavedEpochs,
-    /// The highest epoch that it knows of.
+    /// The highest epoch in the backup or archive.
     of_backup: Epoch,
     remarks: Vec<String>,
 }
@@ -199,7 +199,7 @@ fn read(backup: &Path, manifest: &Manifest, zxid: Zxid) -> Result<Chosen> {
     Ok(state)
 }
 
-/// Refuses directories that hold anything of a server: newer files would count together with the backup.
+/// Rejects directories that contain server data, because startup would combine those files with the restored snapshot.
 fn check_empty(target: &DataPaths) -> Result<()> {
     for (dir, inner) in [(&target.data_dir, target.options().snap_dir), (&target.data_log_dir, target.options().log_dir)] {
         let mut names = self::names(dir)?;
@@ -282,7 +282,7 @@ fn give_away(owner: &Path, dir: &Path) -> Result<()> {
     for path in names(dir)?.into_iter().map(|name| dir.join(name)).chain([dir.to_path_buf()]) {
         let own = fs::metadata(&path).map_err(|error| BackupError::io("look for", &path, &error))?;
         if (own.uid(), own.gid()) != (wanted.uid(), wanted.gid()) {
-            // Only root may. The server says so if it cannot use them.
+            // This requires root. The server reports an error later if it cannot access the files.
             let _ = chown(&path, Some(wanted.uid()), Some(wanted.gid()));
         }
     }

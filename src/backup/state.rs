@@ -19,7 +19,7 @@ use crate::tree::stat::OwnerRules;
 /// Bytes of znodes written at once.
 const SLICE_BYTES: usize = 1 << 20;
 
-/// Sections behind the body of a snapshot. A server with other settings cannot read it (docs/protocol/files.md §4.4).
+/// The optional sections after a snapshot's body. They must match the reading server's settings (docs/protocol/files.md §4.4).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SnapshotSections {
     pub(super) with_digest: bool,
@@ -38,7 +38,7 @@ pub(super) struct LoadedState {
     sessions: Vec<(SessionId, i32)>,
 }
 
-/// What tells one state from another.
+/// The values that are compared to check that two states are equal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct StateSummary {
     /// The last txn.
@@ -96,8 +96,8 @@ impl LoadedState {
         Ok(Self { tree, sessions })
     }
 
-    /// Reads a single snapshot. Its zxid is the last one applied when it was complete, or `begun` if it does not tell. Returns
-    /// too whether its digest differs.
+    /// Loads a snapshot without a log. The state's zxid is the last one that the snapshot records, or `begun` if it records none. Also
+    /// returns whether there is a digest mismatch.
     pub(super) fn of_snapshot(path: &Path, compression: Compression, begun: Zxid) -> Result<(Self, bool), StorageError> {
         let mut target = Self::begin();
         Restore::reset(&mut target, true);
@@ -123,7 +123,6 @@ impl LoadedState {
         self.tree.engine().is_some()
     }
 
-    /// Bytes of its snapshot.
     pub(super) fn snapshot_bytes(&self) -> u64 {
         self.tree.snapshot_bytes()
     }

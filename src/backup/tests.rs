@@ -87,12 +87,12 @@ impl Place {
         state::load(&self.options(name)).expect("a database").summary()
     }
 
-    /// The last txn whose znode is there, beside the five that a server counts in an empty tree.
+    /// The number of applied txns, derived from the znode count. An empty tree counts as five znodes.
     fn last(&self, name: &str) -> i64 {
         self.summary(name).znodes as i64 - 5
     }
 
-    /// Makes the data that of a member in epoch 1.
+    /// Turns the data directory into an ensemble member's, in epoch 1.
     fn join(&self) {
         for name in ["myid", "version-2/acceptedEpoch", "version-2/currentEpoch"] {
             fs::write(self.path("data").join(name), "1").expect("writable");
@@ -178,7 +178,7 @@ fn a_member_that_is_empty_or_waits_is_refused_and_any_other_gets_a_note() {
 fn members_get_the_same_new_epoch_and_a_later_one_from_the_next_restore() {
     let place = Place::new(3);
     place.join();
-    // Above the epoch of any day, so that midnight changes nothing.
+    // This exceeds any date-based epoch, so the test also passes across midnight.
     fs::write(place.path("data/version-2/acceptedEpoch"), "50000001").expect("writable");
     place.back_up(None).expect("a sound source");
     let restore = |name: &str| {

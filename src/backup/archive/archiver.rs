@@ -22,14 +22,14 @@ use crate::backup::members::{FeedFailure, FeedFault, FeedMembers};
 use crate::backup::{BackupError, Result, now_ms};
 use crate::ids::Zxid;
 
-/// Time between two requests to a member that had little to send, and after a failure.
+/// The longest pause before the next request, after a small page or a failure.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// After a page of this size the next one is read at once.
 const BUSY_PAGE_BYTES: usize = 512 << 10;
-/// A restore replays at most this much stored log, or as much as `LOG_PER_BASE` bases.
+/// A new base snapshot is due when the stored log since the last base reaches both this size and `LOG_PER_BASE` times the base's size.
 const LOG_BYTES_PER_BASE_MIN: u64 = 256 << 20;
 const LOG_PER_BASE: u64 = 4;
-/// A snapshot is work for a member, so attempts that fail become rarer.
+/// The initial backoff after a failed base snapshot. It doubles, because snapshots are expensive for a member.
 const BASE_PAUSE_FIRST: Duration = Duration::from_secs(1);
 const BASE_PAUSE_MAX: Duration = Duration::from_secs(600);
 const RETENTION_PERIOD_MAX: Duration = Duration::from_secs(3600);
@@ -40,18 +40,18 @@ struct Archiver<'a> {
     arguments: &'a ArchiveArguments,
     store: Arc<ObjectStore>,
     members: FeedMembers,
-    /// Time for which a member may be silent.
+    /// The current read timeout for the change feed.
     silence_max: Duration,
     metrics: Arc<ArchiveMetrics>,
     phase: ArchiverPhase,
-    /// Until then a wrong setting ends the process. Later the archiver waits for it to be put right.
+    /// Whether the feed has been read successfully. Until then, a configuration error is fatal. Afterwards, the archiver keeps retrying.
     has_worked: bool,
     upload: Option<JoinHandle<Result<StoredSnapshot>>>,
     next_base: Instant,
     base_pause: Duration,
     retention: Option<JoinHandle<Upkeep>>,
     next_retention: Instant,
-    /// For each task, since when it fails, and when that was last logged.
+    /// For each failing task, the time of its first failure and of its last log message.
     failing: [Option<(Instant, Instant)>; TASK_NAMES.len()],
 }
 
@@ -63,11 +63,11 @@ enum ArchiverPhase {
     Following(Box<LineTail>),
 }
 
-/// What the thread of the retention has found.
+/// The result of the retention thread.
 struct Upkeep {
-    /// The line that was followed, and the copies that have its history.
+    /// The timeline that was being written, and the copy ids of the members that have its history.
     copies: Option<(LineId, Vec<String>)>,
-    /// The newest line that is left.
+    /// The newest timeline that remains after pruning.
     newest: Result<ArchiveLine>,
     /// Whether the line that was followed had a base.
     had_base: bool,
@@ -122,7 +122,7 @@ impl Archiver<'_> {
         Ok(is_busy)
     }
 
-    /// Counts and logs a failure, and logs its end.
+    /// Counts and logs a task's failure, or logs that the task has recovered.
     fn note<T>(&mut self, task: ArchiveTask, result: std::result::Result<T, impl std::fmt::Display>) -> Option<T> {
         let (failing, name, now) = (&mut self.failing[task as usize], TASK_NAMES[task as usize], Instant::now());
         match &result {
@@ -140,7 +140,7 @@ impl Archiver<'_> {
         result.ok()
     }
 
-    /// A failure of the target ends the process only at its start, and only if it is that of a setting.
+    /// Records the result of a request to the target. An error is fatal only at startup, and only if it is not transient.
     fn note_target<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         match result {
             Err(error) if !self.has_worked && !matches!(error, BackupError::Unavailable(_)) => Err(error),
@@ -176,7 +176,7 @@ impl Archiver<'_> {
         Ok(true)
     }
 
-    /// Whether a member passes a test; `None` while none does and some do not answer.
+    /// Whether any member satisfies `passes`. Returns `None` if no member does, but some did not answer.
     fn find_member(&mut self, passes: impl Fn(&MemberCopy) -> bool) -> Result<Option<bool>> {
         let mut have_all_answered = true;
         for _ in 0..self.members.all().len() {
@@ -189,7 +189,7 @@ impl Archiver<'_> {
         Ok(have_all_answered.then_some(false))
     }
 
-    /// `purged` is as for a [`Succession`].
+    /// Stops writing `line`, and starts checking whether a new timeline may begin. See [`Succession`] for `purged`.
     fn end_line(&mut self, line: LineId, why: String, purged: Option<Zxid>) -> Result<bool> {
         let succession = Succession::new(&self.store, line, why, purged);
         self.phase =
@@ -240,7 +240,7 @@ impl Archiver<'_> {
             Ok(is_written) if is_written || store.lacks_conditions() => {
                 log::warn(format_args!("{store} does not support conditional writes (create if absent): never run two archivers on it"));
             }
-            // A full target must get its retention.
+            // Continue even if the target is full, so that retention can free space.
             Ok(_) | Err(BackupError::Unavailable(_)) => {}
             Err(error) => return Err(error),
         }
@@ -252,7 +252,7 @@ impl Archiver<'_> {
         }
     }
 
-    /// Ends the process if no member has ever given the feed, and all refuse it.
+    /// Records the result of a feed request. An error is fatal if the feed has never been read and all members refuse the request.
     fn note_read<T>(&mut self, result: std::result::Result<T, FeedFailure>) -> Result<Option<T>> {
         match result {
             Err(failure) if !self.has_worked && self.members.all_are(FeedFault::Refused) => Err(BackupError::new(failure)),
@@ -260,7 +260,7 @@ impl Archiver<'_> {
         }
     }
 
-    /// A line begins at a snapshot. Its log is followed while that is uploaded, since members do not keep their logs for long.
+    /// Starts a timeline with a snapshot. The log is archived during the snapshot's upload, because members may purge it soon.
     fn begin(&mut self, line: LineId) -> Result<bool> {
         if Instant::now() < self.next_base {
             return Ok(false);
@@ -320,7 +320,7 @@ impl Archiver<'_> {
             return Ok(is_busy);
         };
         self.members.forget_failures();
-        // An ensemble that goes back under the eyes of its archiver is no clone.
+        // If this process has already read the timeline from these members, they were rolled back and are not a clone.
         self.end_line(tail.line, why, Some(tail.cursor.zxid).filter(|_| !tail.is_confirmed))
     }
 
@@ -383,7 +383,7 @@ impl Archiver<'_> {
         }
         let own = match &self.phase {
             ArchiverPhase::Following(tail) if tail.is_confirmed => Some((tail.line, tail.cursor, tail.base.is_some())),
-            // A target that is full cannot begin a line before it has room. An empty one has nothing to remove.
+            // Also prune before starting a timeline, because the target may be full. A new archive has nothing to prune.
             ArchiverPhase::Beginning(line) if *line > LineId(1) => None,
             _ => return,
         };
@@ -399,7 +399,7 @@ impl Archiver<'_> {
         }
     }
 
-    /// Stores what the members have now.
+    /// Reads and stores one last page before shutdown.
     fn finish(mut self) -> Result<()> {
         if let ArchiverPhase::Following(mut tail) = std::mem::replace(&mut self.phase, ArchiverPhase::Joining) {
             self.read(&mut tail)?;
@@ -421,7 +421,7 @@ fn prune(store: &ObjectStore, wanted: Option<Duration>) -> Result<()> {
         let before = recorded.map(|recorded| format!(" (set by --keep; previously {})", retention::words(recorded))).unwrap_or_default();
         log::info(format_args!("the retention of {store} is now {}{before}", retention::words(keep)));
     }
-    // A full target takes the record only when it has room again.
+    // Report a failure only after pruning, because this write fails on a full target.
     let noted = if is_new { retention::record(store, keep) } else { Ok(()) };
     let removed = retention::prune(store, now_ms() - keep.as_millis() as i64, now_ms())?;
     if removed > 0 {

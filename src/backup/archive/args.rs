@@ -69,7 +69,7 @@ struct KeepOption {
     keep: Duration,
 }
 
-/// `--keep`, if it was written out.
+/// The value of `--keep`, or `None` if it was not given on the command line.
 #[derive(Clone, Debug)]
 pub(super) struct GivenKeep(pub(super) Option<Duration>);
 

@@ -20,11 +20,11 @@ use crate::ids::Zxid;
 use crate::storage::{RealFileSystem, Restore, StorageError, compression_of, read_snapshot};
 
 const PART_BYTES: u64 = 8 << 20;
-/// A short outage of the target must not cost a member another snapshot.
+/// Uploads are retried, so that a short outage of the target does not require a new snapshot.
 const PART_ATTEMPTS: u32 = 30;
 const PART_PAUSE: Duration = Duration::from_secs(1);
 
-/// A file without a name, of which a killed process leaves nothing.
+/// An anonymous temporary file, which disappears even if the process is killed.
 pub(super) struct Scratch(File);
 
 impl Scratch {
@@ -45,7 +45,7 @@ impl Scratch {
     }
 }
 
-/// A snapshot on this machine, checked.
+/// A downloaded and verified snapshot.
 pub(super) struct LocalSnapshot {
     pub(super) id: SnapshotId,
     file: Scratch,
@@ -93,7 +93,7 @@ impl LocalSnapshot {
             }
             let object = compress(&[&part]);
             if let Err(error) = patiently(PART_ATTEMPTS, PART_PAUSE, || store.create(&line.part(self.id, parts), &object)) {
-                // The log needs the room more. What stays is removed with the next old objects.
+                // Free the space for the log. Retention later removes any parts that remain.
                 let _ = (0..parts).try_for_each(|index| store.remove(&line.part(self.id, index)));
                 return Err(error);
             }

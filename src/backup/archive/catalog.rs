@@ -12,11 +12,11 @@ use super::store::ObjectStore;
 use crate::backup::{BackupError, Result};
 use crate::ids::Zxid;
 
-/// The object that makes a place an archive.
+/// The object that marks a directory or prefix as an archive.
 pub(super) const MARKER: &str = "paddock-archive.json";
 pub(super) const LINE_PREFIX: &str = "line-";
 const FORMAT: i64 = 1;
-/// What the clocks of a leader and of two archivers may differ by. A new line begins 3 s after the last one at the earliest.
+/// The tolerated clock skew between a leader and two archivers. A new timeline begins at least 3 s after the previous one ends.
 const OVERLAP_MS_MAX: i64 = 2000;
 
 /// Whether the store holds an archive. Fails if this version cannot read it.
@@ -38,7 +38,7 @@ pub(super) fn marker_text() -> String {
     format!("{}\n", json!({"format": FORMAT}))
 }
 
-/// The number of a line, from 1 on. It makes the names of the line's objects.
+/// The number of a timeline, starting at 1. It is part of the name of each object in the timeline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct LineId(pub(super) u32);
 
@@ -89,7 +89,7 @@ pub(super) struct SnapshotId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Base {
     pub(super) snapshot: SnapshotId,
-    /// None of its txns is later.
+    /// The earliest time that can be restored from this base. The snapshot contains no later txn.
     pub(super) from_ms: i64,
 }
 
@@ -98,19 +98,19 @@ pub(super) struct Base {
 pub(super) struct ArchiveLine {
     pub(super) id: LineId,
     pub(super) bases: Vec<Base>,
-    /// For each the txn before its first, and its size.
+    /// For each segment, the zxid that precedes its first txn, and the segment's size in bytes.
     pub(super) segments: Vec<(Zxid, u64)>,
     /// The parts of snapshots, each with its index and size.
     pub(super) parts: Vec<(SnapshotId, u64, u64)>,
 }
 
-/// How far a line goes.
+/// The extent of a timeline.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct LineEnd {
     pub(super) last: Zxid,
     /// The line has all txns up to this time.
     pub(super) complete_ms: i64,
-    /// When its archiver began it, or where the line before it ended then, if that is later.
+    /// The timeline's start time, or the previous timeline's end as recorded at that start, whichever is later.
     pub(super) began_ms: Option<i64>,
 }
 
@@ -161,12 +161,12 @@ impl ArchiveLine {
         self.segments.iter().map(|(_, bytes)| bytes).chain(self.parts.iter().map(|(.., bytes)| bytes)).sum()
     }
 
-    /// The index of the segment that has the txn behind `zxid`, if any has it.
+    /// The index of the segment that would contain the first txn after `zxid`.
     pub(super) fn segment_behind(&self, zxid: Zxid) -> usize {
         self.segments.partition_point(|(after, _)| *after <= zxid).saturating_sub(1)
     }
 
-    /// The end by what is readable. The note of the progress tells of times without a write, and of segments that were lost.
+    /// Finds the timeline's end from its last segment and `progress.json`, which also covers idle periods and lost segments.
     pub(super) fn end(&self, store: &ObjectStore) -> Result<LineEnd> {
         let progress = store.get_json(&self.id.progress())?;
         let last_segment = self.segments.last().map(|(after, _)| *after);
@@ -182,7 +182,7 @@ impl ArchiveLine {
         Ok(LineEnd { last: last.unwrap_or_default(), complete_ms: complete_ms.unwrap_or_default(), began_ms })
     }
 
-    /// The highest zxid that the line knows of. That of a base may be the beginning of an epoch, which is no txn.
+    /// The highest zxid in the timeline, including its bases. A base's zxid may be the start of an epoch, which has no txn.
     pub(super) fn highest(&self, end: LineEnd) -> Zxid {
         self.bases.last().map_or(end.last, |base| base.snapshot.zxid.max(end.last))
     }

@@ -10,12 +10,12 @@ use crate::backup::members::{FeedFailure, FeedFault, FeedMembers};
 use crate::client::admin_server::{AUTHORIZATION, Address, AnswerHead};
 use crate::ids::Zxid;
 
-/// Time for which a member may be silent. It is short, since it adds to what a disaster loses, and doubles when all members fail.
+/// The initial read timeout. It is short because it adds to the data lost in a disaster. It doubles when all members fail.
 pub(super) const SILENCE_FIRST: Duration = Duration::from_secs(4);
 const SILENCE_MAX: Duration = Duration::from_secs(64);
-/// Time for which all members must lack the archive's last txn before that counts: a follower may be a moment behind.
+/// How long all members must lack the archive's last txn before a gap is declared. A follower may lag briefly.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// The same while some members do not answer. Waiting protects nothing: only a new line saves the writes that go on meanwhile.
+/// Replaces `PATIENCE` while some members do not answer. The wait is limited, because no write is archived until a new timeline starts.
 const PATIENCE_WITH_ABSENT: Duration = Duration::from_secs(20);
 const ONE_TXN: &str = "&limit=1";
 const COPY_BYTES_MAX: usize = 64;
@@ -34,7 +34,7 @@ impl From<TxnHead> for FeedCursor {
     }
 }
 
-/// The txns behind a cursor.
+/// One response of the change feed, with the txns after a cursor.
 pub(super) struct LogPage {
     /// The txn at the cursor, if the member has it.
     pub(super) anchor: Option<TxnHead>,
@@ -42,19 +42,19 @@ pub(super) struct LogPage {
     pub(super) last: Option<TxnHead>,
     /// The member's zxid, if it has nothing beyond this page.
     pub(super) exhausts: Option<Zxid>,
-    /// The member's copy of the data.
+    /// The id of the member's copy of the data.
     pub(super) copy: Option<String>,
 }
 
-/// What a member tells of its copy of the data.
+/// A member's description of its copy of the data.
 pub(super) struct MemberCopy {
-    /// A released member names none.
+    /// `None` if the member runs an older release that reports no copy id.
     pub(super) id: Option<String>,
-    /// Its log has the txns behind this one.
+    /// The member's log contains the txns after this zxid.
     pub(super) log_after: Zxid,
 }
 
-/// Asks one member, and adapts the time for which the next one may be silent.
+/// Reads the next page from the current member, and adapts the read timeout `silence_max`.
 pub(super) fn read(members: &mut FeedMembers, cursor: FeedCursor, silence_max: &mut Duration) -> Result<LogPage, FeedFailure> {
     let started = Instant::now();
     let page = members.ask(|member| request(member, cursor, "", *silence_max)).inspect_err(|_| be_patient(members, silence_max))?;
@@ -62,7 +62,7 @@ pub(super) fn read(members: &mut FeedMembers, cursor: FeedCursor, silence_max: &
     Ok(page)
 }
 
-/// Asks one member whether it has the feed at all.
+/// Checks that the current member serves the change feed, and returns the description of its data.
 pub(super) fn probe(members: &mut FeedMembers, silence_max: &mut Duration) -> Result<MemberCopy, FeedFailure> {
     let probed = members.ask(|member| {
         let (head, body) = fetch(member, Zxid::ZERO, ONE_TXN, *silence_max)?;
@@ -76,7 +76,7 @@ pub(super) fn probe(members: &mut FeedMembers, silence_max: &mut Duration) -> Re
     probed.inspect_err(|_| be_patient(members, silence_max))
 }
 
-/// The copies of those members that have the history of the cursor.
+/// Returns the copy ids of the members whose history contains `cursor`.
 pub(super) fn copies_at(members: &[Arc<Address>], cursor: FeedCursor) -> Vec<String> {
     members.iter().filter_map(|member| request(member, cursor, ONE_TXN, SILENCE_FIRST).ok()?.copy).collect()
 }
@@ -124,14 +124,14 @@ fn request(member: &Address, cursor: FeedCursor, limit: &str, silence_max: Durat
         (Some(theirs), Some(ours)) if theirs != ours => {
             return Err(FeedFailure(FeedFault::Apart, format!("{member} has diverged from the archive: transaction {after} differs")));
         }
-        // Its snapshot of that zxid may be of another history.
+        // A snapshot with this zxid is not enough, because it may belong to a different history.
         (None, Some(_)) => return Err(FeedFailure(FeedFault::Apart, format!("{member} has no transaction {after} in its log"))),
         _ => {}
     }
     let txns = &txns[usize::from(anchor.is_some())..];
     segment::check_order(after, txns).map_err(|why| unavailable(&why))?;
     let last = txns.last().map(|txn| txn.head);
-    // Before the first txn of an epoch a member names a zxid that no log has.
+    // Until an epoch's first txn, a member reports a zxid with counter 0, which is in no log.
     let is_all = last.map_or(after >= applied || applied.counter() == 0, |last| last.zxid() >= applied);
     Ok(LogPage {
         anchor,

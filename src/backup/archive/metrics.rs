@@ -10,7 +10,7 @@ use paddock_http::{HttpThread, Options, Reply, Request, Response};
 
 use crate::backup::{BackupError, Result, now_ms};
 
-/// What the archiver can fail at.
+/// The tasks whose failures are counted separately.
 #[derive(Clone, Copy)]
 pub(super) enum ArchiveTask {
     Read,
@@ -21,7 +21,7 @@ pub(super) enum ArchiveTask {
 
 pub(super) const TASK_NAMES: [&str; 4] = ["read", "write", "base", "retention"];
 
-/// The probe fails from this lag on, or from three intervals if they are longer.
+/// The readiness probe fails when the lag exceeds both this limit and three write intervals.
 const LAG_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -66,7 +66,7 @@ impl ArchiveMetrics {
             |name: &str, kind: &str, help: &str| format!("# HELP paddock_archive_{name} {help}\n# TYPE paddock_archive_{name} {kind}\n");
         let single = |name: &str, kind: &str, help: &str, value: f64| format!("{}paddock_archive_{name} {value}\n", head(name, kind, help));
         let seconds = |ms: i64| ms.max(0) as f64 / 1000.0;
-        // A page that shows the progress after a gap shows the gap too.
+        // Load the lag before `gap_ms`, so that a page that shows progress after a gap also shows the gap.
         let lag = seconds(self.lag_ms());
         let mut page = single("lag_seconds", "gauge", "Age of the last moment to which the archive can be restored.", lag);
         page += &single("last_gap_timestamp_seconds", "gauge", "End of the last gap; 0 for none.", seconds(self.gap_ms.load(Relaxed)));

@@ -36,7 +36,7 @@ use super::{BackupError, finish};
 /// Archives until SIGTERM or SIGINT, or lists or verifies an archive. Exit codes: 0 done, 1 failed, 2 wrong arguments.
 #[must_use]
 pub fn run_archive(arguments: &ArchiveArguments) -> ExitCode {
-    // Values of znodes are often secrets: no other user reads an archive.
+    // Znode data often contains secrets, so only the owner may read the archive.
     rustix::process::umask(Mode::from_raw_mode(0o077));
     match &arguments.command {
         None => run_archiver(arguments),

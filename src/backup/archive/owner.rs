@@ -15,17 +15,17 @@ use super::store::ObjectStore;
 use crate::backup::{BackupError, Result, now_ms};
 use crate::ids::Zxid;
 
-/// More than the members of any ensemble, with those that were replaced lately.
+/// The maximum number of recorded copy ids. It is enough for any ensemble, including recently replaced members.
 const COPIES_MAX: usize = 64;
-/// That of a released archiver, which does not note its own.
+/// The write interval assumed for older archivers, which do not record theirs.
 const INTERVAL_DEFAULT_MS: u64 = 10_000;
-/// What a write of the progress may take beyond its interval.
+/// How late an update of `progress.json` may be.
 const DELAY_MAX: Duration = Duration::from_secs(2);
 const QUIET_TIME_MAX: Duration = Duration::from_secs(120);
-/// A line has not grown for long if it ends so much earlier than its interval explains, whatever the clocks say.
+/// The tolerated clock skew. A timeline whose end is older than both this and two write intervals is considered inactive.
 const CLOCK_DIFFERENCE_MAX_MS: i64 = 300_000;
 
-/// The copies that have a line's history, the one that was seen last at the end. A line of a released archiver has none.
+/// The ids of the data copies that have a timeline's history, most recently seen last. Older archivers recorded none.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownCopies(pub(super) Vec<String>);
 
@@ -55,7 +55,8 @@ pub(super) struct Succession {
     pub(super) line: LineId,
     pub(super) why: String,
     copies: KnownCopies,
-    /// The line's last txn, if the members must have purged it. A clone of their disks has their copies, and another history.
+    /// If set, the timeline's last txn, which a member must have purged to start the next timeline. This rejects clones of the members'
+    /// disks, which have the same copy ids but a different history.
     purged: Option<Zxid>,
     progress: Value,
     quiet_until: Instant,
@@ -77,7 +78,7 @@ impl Succession {
         Ok(Self { line, why, copies: KnownCopies::of([&start, &progress]), purged, progress, quiet_until: Instant::now() + quiet_time })
     }
 
-    /// Whether this member shows that the next line would be of the same ensemble.
+    /// Whether `member` proves that the next timeline would belong to the same ensemble.
     pub(super) fn is_heir(&self, member: &MemberCopy) -> bool {
         self.copies.has(member) && self.purged.is_none_or(|last| member.log_after >= last)
     }

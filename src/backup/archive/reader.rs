@@ -16,9 +16,9 @@ use crate::times::Times;
 
 /// Segments that are fetched at once. A day has thousands, and each costs a round trip to an object store.
 const FETCHED_AT_ONCE: usize = 8;
-/// A time that names a second stands for its last millisecond.
+/// A time given in whole seconds means the last millisecond of that second.
 const REST_OF_SECOND_MS: i64 = 999;
-/// Stored bytes of log that a replay without a time reads.
+/// Without `--since`, a replay goes back until it covers this many bytes of stored log.
 const REPLAY_BYTES: u64 = 256 << 20;
 
 /// An archive as it was when it was opened. An archiver may go on writing it.
@@ -113,7 +113,7 @@ impl Archive {
         }
         walked?;
         match moment {
-            // The beginning of an epoch is the zxid of a state, and of no txn.
+            // The start of an epoch has no txn, but is a valid target if a base has that zxid.
             Moment::Zxid(zxid) if zxid != last && !(zxid.counter() == 0 && line.0.bases.iter().any(|base| base.snapshot.zxid == zxid)) => {}
             Moment::Before(zxid) if next != Some(zxid) => {}
             _ => return Ok(last),
@@ -121,7 +121,7 @@ impl Archive {
         Err(self.out_of_reach(moment))
     }
 
-    /// Gives the txns of a line behind `from` to `visit`, until that returns false.
+    /// Passes each txn after `from` to `visit`, until `visit` returns false.
     fn walk(&self, (line, end): (&ArchiveLine, LineEnd), from: Zxid, visit: &mut dyn FnMut(&LoggedTxn<'_>) -> Result<bool>) -> Result<()> {
         let mut chain = SegmentChain { store: &self.store, line, reached: from, last_stored: from, visit };
         for group in line.segments[line.segment_behind(from)..].chunks(FETCHED_AT_ONCE) {
@@ -139,7 +139,7 @@ impl Archive {
         chain.reach(end.last).map(drop)
     }
 
-    /// Refuses a line that began while an earlier one still grew, as released archivers allowed it.
+    /// Rejects a timeline that began while an earlier one was still being written. Older archivers allowed this.
     pub(super) fn check_single(&self, line: &ArchiveLine, end: LineEnd) -> Result<()> {
         let Some((earlier, _)) = self.lines.iter().find(|(other, its_end)| other.id < line.id && its_end.overlaps(end)) else {
             return Ok(());
@@ -154,7 +154,7 @@ impl Archive {
         )))
     }
 
-    /// The line that has a moment.
+    /// Finds the timeline from which `moment` can be restored.
     fn line_of(&self, moment: Moment) -> Result<&(ArchiveLine, LineEnd)> {
         let has_base = |line: &ArchiveLine| line.bases.iter().any(|base| !moment.excludes(base.snapshot.zxid, base.from_ms));
         let reaches = |line: &ArchiveLine, end: LineEnd| match moment {
@@ -179,7 +179,7 @@ impl Archive {
         }
     }
 
-    /// The zxids of lines overlap after the ensemble went back.
+    /// Finds the newest timeline that contains txn `zxid`. After a rollback, timelines can have different txns with that zxid: an error.
     fn line_with<'a>(&self, zxid: Zxid, lines: &[&'a (ArchiveLine, LineEnd)]) -> Result<Option<&'a (ArchiveLine, LineEnd)>> {
         let mut found = Vec::new();
         for &entry @ (line, _) in lines {
@@ -206,7 +206,7 @@ impl Archive {
         (from_ms / 1000 <= to_ms / 1000).then_some((from_ms, to_ms))
     }
 
-    /// What a line has, in words.
+    /// Describes the period and the zxid range that a timeline covers.
     pub(super) fn describe(line: &ArchiveLine, end: LineEnd) -> String {
         let Some(first) = line.bases.first() else { return format!("{} has no base snapshot, and cannot be restored", line.id) };
         let times = Times::local();
@@ -227,7 +227,7 @@ impl Archive {
     }
 }
 
-/// The segments of a line as they are read. Each function returns whether the visitor wants more.
+/// Reads a timeline's segments in order, and detects gaps. Each method returns whether the visitor wants more txns.
 struct SegmentChain<'a> {
     store: &'a ObjectStore,
     line: &'a ArchiveLine,
@@ -254,7 +254,7 @@ impl SegmentChain<'_> {
         Ok(true)
     }
 
-    /// Reads the segments up to `zxid` that the list lacks, because they were written while it was made.
+    /// Reads any segments up to `zxid` that are missing from the listing because they were written concurrently.
     fn reach(&mut self, zxid: Zxid) -> Result<bool> {
         while self.reached < zxid {
             let after = self.last_stored;

@@ -48,7 +48,7 @@ fn contents(archive: &Archive) -> Result<BackupReport> {
     })
 }
 
-/// Restores each base, and replays the log to the next one. That must give the state of the next one.
+/// Restores each base, replays the log up to the next base, and checks that the result matches that base.
 pub(super) fn verify(location: &Path) -> Result<BackupReport> {
     let archive = open(location)?;
     let mut findings = Vec::new();
@@ -80,7 +80,7 @@ fn verify_period(archive: &Archive, line: (&ArchiveLine, LineEnd), base: &Base, 
     archive.advance(line, base, next.map_or(Moment::End, |next| Moment::Zxid(next.snapshot.zxid)), &mut target)?;
     let wrong = |why: String| BackupError::Damaged(format!("the log of {store}/{id} after transaction {} {why}", base.snapshot.zxid));
     let found = LoadedState::finish(target).map_err(|zxid| wrong(format!("has a digest mismatch at transaction {zxid}")))?.summary();
-    // A manifest that cannot be read is a finding of its own period.
+    // An unreadable manifest is reported when its own base is verified.
     let expected = next.map(|next| store.get_json(&id.manifest(next))).transpose()?.filter(Value::is_object);
     match expected {
         Some(expected) if expected["digest"] != format!("{:#x}", found.digest) || expected["sessions"] != found.sessions => {

@@ -15,7 +15,7 @@ pub(super) const KEEP_MAX: Duration = Duration::from_secs(100 * 366 * 86_400);
 const DAY_MS: u64 = 86_400_000;
 const KEEP_DAYS_DEFAULT: u64 = 7;
 const RECORD: &str = "retention.json";
-/// Age from which parts without a manifest are not those of an upload under way.
+/// The age at which snapshot parts without a manifest count as an abandoned upload.
 const ABANDONED_MS: i64 = 86_400_000;
 
 pub(super) fn recorded(store: &ObjectStore) -> Result<Option<Duration>> {
@@ -26,14 +26,14 @@ pub(super) fn record(store: &ObjectStore, keep: Duration) -> Result<()> {
     store.replace(RECORD, format!("{}\n", json!({"keep_ms": keep.as_millis() as u64})).as_bytes())
 }
 
-/// For an archive without a record, such as a released one: the default, or as many days as it reaches back.
+/// The retention period for an archive that has none recorded: the default, extended if necessary to cover the oldest base.
 pub(super) fn harmless(store: &ObjectStore, now_ms: i64) -> Result<Duration> {
     let oldest_ms = catalog::lines(store)?.iter().flat_map(|line| &line.bases).map(|base| base.from_ms).min().unwrap_or(now_ms);
     let days = u64::try_from(now_ms.saturating_sub(oldest_ms)).unwrap_or(0).div_ceil(DAY_MS).max(KEEP_DAYS_DEFAULT);
     Ok(Duration::from_millis(days * DAY_MS).min(KEEP_MAX))
 }
 
-/// As `--keep` takes it.
+/// Formats a retention period in the syntax of `--keep`.
 pub(super) fn words(keep: Duration) -> String {
     let ms = keep.as_millis() as u64;
     match [(DAY_MS, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")].into_iter().find(|(length, _)| ms.is_multiple_of(*length)) {
@@ -51,8 +51,8 @@ pub(super) fn prune(store: &ObjectStore, from_ms: i64, now_ms: i64) -> Result<us
     let mut removed = 0;
     for line in &lines {
         let end = line.end(store)?;
-        // A later line with lower zxids is that of an ensemble that lost its data: the last state before must stay.
-        // So must a line that went on beside a later one, which is of another ensemble.
+        // Keep a timeline's last state if the newest timeline has lower zxids (the ensemble lost its data), or if both were written at the
+        // same time (they belong to different ensembles).
         let is_replaced = newest.is_some_and(|(id, highest, its_end)| {
             id > line.id && (highest >= line.highest(end) || line.bases.is_empty()) && !end.overlaps(its_end)
         });

@@ -13,10 +13,10 @@ use crate::zab::follows;
 
 /// Bytes of a record before its payload: checksum and length.
 const RECORD_HEADER_BYTES: usize = 12;
-/// Bytes at the beginning of a txn: its session, its number there, its zxid, its time and its type.
+/// The size of a txn header: session id, cxid, zxid, time and type.
 const HEAD_BYTES: usize = 32;
 
-/// The beginning of a txn. It tells txns of two histories apart that have the same zxid.
+/// An encoded txn header. It distinguishes txns that have the same zxid in different histories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TxnHead(pub(super) [u8; HEAD_BYTES]);
 
@@ -43,7 +43,7 @@ pub(super) struct LoggedTxn<'a> {
     pub(super) record: &'a [u8],
 }
 
-/// The txns of a log file, all checked.
+/// Splits a log file into its txns, and verifies their checksums.
 pub(super) fn parse(log: &[u8]) -> Result<Vec<LoggedTxn<'_>>, String> {
     let mut rest = log.strip_prefix(&log_header()).ok_or("it is not a transaction log")?;
     let mut txns = Vec::new();
@@ -70,7 +70,7 @@ pub(super) fn check_order(after: Zxid, txns: &[LoggedTxn<'_>]) -> Result<(), Str
     txns.iter().map(|txn| txn.head.zxid()).try_fold(after, step).map(drop)
 }
 
-/// The txns of the segment behind `after`, without its compression. There is at least one.
+/// Parses the decompressed segment that follows `after`. Fails if it is empty or its txns are not consecutive.
 pub(super) fn parse_segment(log: &[u8], after: Zxid) -> Result<Vec<LoggedTxn<'_>>, String> {
     let txns = parse(log)?;
     check_order(after, &txns)?;

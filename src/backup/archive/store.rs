@@ -15,17 +15,17 @@ use crate::backup::{BackupError, Result};
 use crate::shell::new_file;
 use crate::storage::{FileSystem, RealFileSystem};
 
-/// Maximum size of an object, also without its compression. It leaves room for a txn far above any usual `jute.maxbuffer`.
+/// The maximum size of an object, compressed or not. It allows for a txn far above any usual `jute.maxbuffer`.
 pub(super) const OBJECT_BYTES_MAX: usize = 256 << 20;
-/// How the name of a file begins while it is written.
+/// The name prefix of files that are still being written.
 const TEMPORARY: &str = ".partial";
-/// Age from which such a file is that of a killed process.
+/// The age at which a temporary file is assumed to be left over from a killed process.
 const ABANDONED_AGE: Duration = Duration::from_secs(3600);
-/// How often a write makes its folder. Another archiver removes it if it finds it empty.
+/// How many times a write may create its directory, which another archiver removes whenever it is empty.
 const FOLDER_ATTEMPTS: u32 = 100;
-/// A restore that gives up must begin anew.
+/// How long a reader retries a request. This is long, because a failed restore must start over.
 const READER_PATIENCE: Duration = Duration::from_secs(180);
-/// The archiver tries again for ever, and must meanwhile read the feed and count the failure.
+/// How long the archiver retries a request. This is short, because its main loop also retries, and must read the feed and count failures.
 const ARCHIVER_PATIENCE: Duration = Duration::from_secs(2);
 
 pub(super) enum ObjectStore {
@@ -52,7 +52,7 @@ impl fmt::Display for ObjectStore {
 }
 
 impl ObjectStore {
-    /// For a command that reads. It touches nothing yet.
+    /// Creates the store for a read-only command, without accessing the location.
     pub(super) fn new(location: &Path) -> Result<Self> {
         fn notice(why: &str) {
             static ONCE: Once = Once::new();
@@ -79,7 +79,7 @@ impl ObjectStore {
         Ok(Self::Folder(location.to_path_buf()))
     }
 
-    /// Whether `create` looks and writes in two steps. For a bucket that is known after the first one.
+    /// Whether the store lacks an atomic create-if-absent. For a bucket, this is known only after the first `create`.
     pub(super) fn lacks_conditions(&self) -> bool {
         match self {
             Self::Bucket(_, objects) => objects.lacks_conditions(),
@@ -126,7 +126,7 @@ impl ObjectStore {
         Ok(self.get(name)?.and_then(|content| serde_json::from_slice(&content).ok()).unwrap_or_default())
     }
 
-    /// Writes an object unless it exists. Returns whether it was written. This is how two archivers agree.
+    /// Writes an object unless it exists, and returns whether it was written. Concurrent archivers rely on this to detect each other.
     pub(super) fn create(&self, name: &str, content: &[u8]) -> Result<bool> {
         match self {
             Self::Folder(root) => write(root, name, content, false),
@@ -167,7 +167,6 @@ impl ObjectStore {
         Ok(())
     }
 
-    /// The error for an object that is not as it was written.
     pub(super) fn damaged(&self, name: &str, why: impl fmt::Display) -> BackupError {
         BackupError::Damaged(format!("{self}/{name} is corrupt: {why}"))
     }
@@ -184,7 +183,7 @@ pub(super) fn patiently<T>(attempts: u32, pause: Duration, request: impl Fn() ->
     request()
 }
 
-/// What is removed meanwhile is left out.
+/// Lists a directory, skipping entries that are removed concurrently.
 fn entries(dir: &Path) -> Result<Vec<(String, fs::Metadata)>> {
     let entry = |entry: fs::DirEntry| Some((entry.file_name().to_string_lossy().into_owned(), fs::metadata(entry.path()).ok()?));
     match fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
@@ -221,7 +220,7 @@ fn write(root: &Path, name: &str, content: &[u8], replaces: bool) -> Result<bool
         if made_count > 0 {
             RealFileSystem.sync_dir(root)?;
         }
-        // Also for the file of another writer, on which this one goes on.
+        // Sync even if another archiver created the file, because this archiver's next writes depend on it.
         RealFileSystem.sync_dir(dir).map(|()| is_written)
     };
     write().map_err(|error: io::Error| match error.kind() {

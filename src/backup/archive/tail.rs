@@ -16,9 +16,9 @@ use crate::backup::{BackupError, Result, now_ms};
 use crate::ids::Zxid;
 use crate::storage::log_header;
 
-/// Bytes of records from which a segment is written before its time. While the target fails, no more are read.
+/// At this many buffered bytes, a segment is written before the interval ends. Reading pauses until the write succeeds.
 const SEGMENT_BYTES: usize = 8 << 20;
-/// A txn has its time before it is committed, so a member may not have the txns of the last moment yet.
+/// The allowance for txns in flight. A txn is timestamped before it commits, so a member may still lack the most recent txns.
 const IN_FLIGHT_MS: i64 = 1000;
 
 #[derive(Default)]
@@ -29,7 +29,7 @@ pub(super) struct LineTail {
     /// The addresses from which the line was last read.
     pub(super) members: Vec<String>,
     pub(super) copies: KnownCopies,
-    /// Tells another archiver how long to watch whether the line grows.
+    /// The write interval. It is recorded so that another archiver knows how long to wait for signs of activity.
     pub(super) interval: Duration,
     /// Whether a member has shown this process that it has the line's history.
     pub(super) is_confirmed: bool,
@@ -37,11 +37,11 @@ pub(super) struct LineTail {
     pub(super) cursor: FeedCursor,
     /// The newest base, and its size.
     pub(super) base: Option<(Base, u64)>,
-    /// Stored bytes behind it.
+    /// The size of the log stored since the newest base.
     pub(super) log_bytes: u64,
     /// The last txn that is stored.
     stored: Zxid,
-    /// The txns from there to the cursor.
+    /// The log records after `stored`, up to `cursor`.
     records: Vec<u8>,
     /// All txns up to this time were read.
     read_ms: i64,
@@ -51,7 +51,7 @@ pub(super) struct LineTail {
     answered: Option<Instant>,
     /// When a member last answered before the last write.
     written: Option<Instant>,
-    /// A snapshot that waits for its manifest, and whether the feed has shown since then that it is of this history.
+    /// An uploaded snapshot that has no manifest yet, and whether the feed has since confirmed that it belongs to this history.
     offered: Option<(StoredSnapshot, bool)>,
 }
 
@@ -66,7 +66,7 @@ impl LineTail {
         let (began_ms, head) = (now_ms(), cursor.head.map(|head| STANDARD.encode(head.0)));
         let mut tail = Self::new(line, cursor, began_ms);
         tail.copies.add(copy);
-        // The last line may have the times of a clock that was ahead.
+        // Record the previous timeline's end, because its clock may have been ahead of this one.
         let previous_ms = store.get_json(&LineId(line.0 - 1).progress())?["complete_ms"].take();
         let start = json!({"began_ms": began_ms, "previous_ms": previous_ms, "zxid": cursor.zxid.to_string(), "txn_header": head, "copies": tail.copies.0});
         Ok(store.create(&line.start(), format!("{start}\n").as_bytes())?.then_some(tail))
@@ -82,7 +82,7 @@ impl LineTail {
         let cursor = cursor.ok_or_else(|| store.damaged(&line.id.to_string(), "its last transaction is not known"))?;
         let mut tail = Self::new(line.id, cursor, start["began_ms"].as_i64().unwrap_or_default());
         tail.copies = KnownCopies::of([&start, &progress]);
-        // The note may tell of segments that are lost.
+        // Ignore the recorded progress if it refers to segments that were lost.
         let noted_ms = progress["complete_ms"].as_i64().filter(|_| zxid_of(&progress["last_zxid"]) <= Some(cursor.zxid));
         tail.stored_ms = noted_ms.max(cursor.head.map(|head| head.time_ms().saturating_sub(1))).unwrap_or_default();
         tail.read_ms = tail.stored_ms;
@@ -93,7 +93,7 @@ impl LineTail {
         Ok(tail)
     }
 
-    /// Adds the answer to a request of the time `asked_ms`.
+    /// Buffers a page that was requested at `asked_ms`.
     pub(super) fn add(&mut self, page: &LogPage, asked_ms: i64) {
         self.records.extend_from_slice(&page.records);
         self.copies.add(page.copy.as_deref());
@@ -142,7 +142,7 @@ impl LineTail {
         Ok(bytes)
     }
 
-    /// Goes on behind the segments of another archiver, or behind one of its own whose write seemed to fail.
+    /// Skips past segments that already exist. They come from another archiver, or from a write that only appeared to fail.
     fn catch_up(&mut self, store: &ObjectStore) -> Result<()> {
         let missing = || BackupError::Unavailable(format!("{store}/{} can be neither created nor read", self.line.segment(self.stored)));
         let mut last = catalog::last_txn(store, self.line, self.stored)?.ok_or_else(missing)?;

@@ -59,7 +59,7 @@ impl Written {
         LineTail::create(store, LineId(number), FeedCursor { zxid, head: None }, None).expect("writable").expect("it is new")
     }
 
-    /// The ensemble goes on from its first `count` txns, whose last is `zxid`.
+    /// Starts a new timeline after rolling back to the first `count` txns, which end at `zxid`.
     fn new_line(mut self, count: usize, zxid: Zxid) -> Self {
         self.payloads.truncate(count);
         self.time_ms += 10_000;
@@ -118,7 +118,7 @@ impl Written {
 
 const SECOND_EPOCH: i64 = 2 << 32;
 
-/// Twelve txns, and bases behind 0, 6 and 9 of them. The last base is of the beginning of an epoch.
+/// Twelve txns, with bases after 0, 6 and 9 txns. The last base is at the start of an epoch.
 fn twelve() -> Written {
     let written = Written::new().segment(1, 3).segment(4, 6).base(Zxid(6)).segment(7, 9);
     written.base(Epoch(2).zxid()).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 2).segment(SECOND_EPOCH + 3, SECOND_EPOCH + 3)

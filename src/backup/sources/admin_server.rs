@@ -21,7 +21,7 @@ use crate::storage::{RealFileSystem, compression_of};
 
 /// The server writes its snapshot before it sends the first byte.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
-/// Attempts to find a moment without a write.
+/// The number of attempts to get a snapshot without concurrent writes.
 const ATTEMPTS: u32 = 5;
 /// The server refuses a snapshot 0.3 s after another one.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(in crate::backup) enum DownloadError {
     #[error("{0} refuses a snapshot so soon after the last one: try later")]
     TooSoon(String),
-    /// The server has sent none, or not a whole one.
+    /// The server sent no snapshot, or an incomplete one.
     #[error("{0}")]
     Server(String),
     /// The local file cannot be written.
@@ -47,7 +47,7 @@ pub(in crate::backup) fn fetch(address: &Address, partial: &Partial) -> Result<S
             Ok(begun) => {
                 let (state, differs) = LoadedState::of_snapshot(&path, compression_of(&RealFileSystem, &path)?, begun)?;
                 let last = state.summary().last;
-                // While clients write, the digest in a snapshot of ZooKeeper is not that of its znodes.
+                // During concurrent writes, the digest in a ZooKeeper snapshot may not match its znodes.
                 if last == begun && differs && attempt == ATTEMPTS {
                     return Err(BackupError::new(format!("{address} sent a snapshot with a digest mismatch: back up another server")));
                 }

@@ -17,7 +17,7 @@ use crate::storage::{FileSystem, RealFileSystem, StorageError, list_logs, list_s
 
 /// Attempts to read a directory.
 const ATTEMPTS: usize = 20;
-/// The same failure this many times in a row is damage, and not the work of the server.
+/// This many identical failures in a row indicate corruption rather than concurrent writes by the server.
 const SAME_FAILURES: usize = 3;
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -40,12 +40,12 @@ pub(in crate::backup) fn read(directories: &DataPaths, access: &Access) -> Resul
              is not known: {why}"
         )],
     };
-    // Behind the log: a server stores an epoch before it logs the first txn of it, and Java compares the two.
+    // Read the epochs after the log: a server stores an epoch before logging its first txn, and ZooKeeper checks this at startup.
     let epochs = SavedEpochs::read(&options.snap_dir)?;
     Ok(SourceDetails { state, epochs, notes })
 }
 
-/// Reads the state, which must reach `needed`: a member applies what a quorum has logged, also before its own log has it.
+/// Loads the state, retrying until it reaches `needed`. A member can apply a committed txn before writing it to its own log.
 fn load(directories: &DataPaths, needed: Zxid) -> Result<LoadedState> {
     let mut failures: Vec<String> = Vec::new();
     loop {
@@ -67,7 +67,7 @@ fn load(directories: &DataPaths, needed: Zxid) -> Result<LoadedState> {
     }
 }
 
-/// Finds the mistakes that would give an old or empty backup.
+/// Rejects wrong directory arguments that would produce a stale or empty backup.
 fn check_place(directories: &DataPaths) -> Result<()> {
     let (options, data_dir) = (directories.options(), &directories.data_dir);
     for dir in [&options.snap_dir, &options.log_dir] {

@@ -22,18 +22,18 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Time limit of the session.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What is known of a source that may be backed up.
+/// How up to date a backup source is known to be.
 pub(in crate::backup) enum Currency {
     /// Every write that was acknowledged so far is at or before this txn.
     Reaches(Zxid),
-    /// Nothing is; the text says why.
+    /// The source may lack acknowledged writes. The text explains why this could not be checked.
     Unknown(String),
 }
 
 /// How to reach the client port of a member, or why there is no way.
 pub(in crate::backup) type Access = std::result::Result<(Host, Transport), String>;
 
-/// Fails if the member is known not to be in step.
+/// Fails if the member is known to be out of sync with the leader.
 pub(in crate::backup) fn check(source: &DataPaths, access: &Access) -> Result<Currency> {
     let started = Instant::now();
     loop {
@@ -50,7 +50,7 @@ pub(in crate::backup) fn check(source: &DataPaths, access: &Access) -> Result<Cu
     }
 }
 
-/// The error says why the member is not in step.
+/// Checks the member once. The error explains why it is out of sync.
 fn look(source: &DataPaths, access: &Access) -> std::result::Result<Currency, String> {
     let by_files = |otherwise| match waiting_line(&source.data_dir) {
         Some(line) => Err(format!("{} says: {line}", source.data_dir.join(WAITING_NAME).display())),
@@ -73,7 +73,7 @@ fn look(source: &DataPaths, access: &Access) -> std::result::Result<Currency, St
     }
     let deadline = Instant::now() + SYNC_TIMEOUT;
     match sync(host, transport, deadline) {
-        // Before the first txn of an epoch a server names a zxid that no log has.
+        // Until an epoch's first txn, a server reports a zxid with counter 0, which is in no log.
         Ok(zxid) => Ok(Currency::Reaches(if zxid.counter() == 0 { Zxid::ZERO } else { zxid })),
         Err(error) if Instant::now() >= deadline => Err(format!("{host} has not answered a sync in {} s: {error}", SYNC_TIMEOUT.as_secs())),
         // A partitioned member can close connections while `srvr` still shows its role. A missing login gets an error reply instead.

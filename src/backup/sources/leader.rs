@@ -40,7 +40,7 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 const SESSION_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for one server to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time without any bytes from the leader.
+/// The read and write timeout on the connection to the leader.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Maximum size of a packet's content and of a field in a snapshot, in bytes: what a Paddock server reads from others.
 const FIELD_BYTES_MAX: usize = 64 << 20;
@@ -50,7 +50,7 @@ const PACKET_OVERHEAD_BYTES: usize = 1 << 20;
 const BATCH_BYTES: usize = 4 << 20;
 /// Bytes received between two messages on the terminal.
 const STATUS_BYTES: u64 = 10_000_000;
-/// An election, or a leader that synchronizes too many observers already, ends an attempt.
+/// An attempt can fail during an election, or if the leader is already synchronizing too many observers.
 const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -71,7 +71,7 @@ impl fmt::Display for LeaderSearch {
 
 /// Receives the state of an ensemble.
 pub(in crate::backup) fn receive(ensemble: &LeaderSearch, transport: &Transport, partial: &Partial) -> Result<SourceDetails> {
-    // A SASL login is for the ports that the user has named.
+    // Use SASL on the quorum port only if the user gave quorum addresses. Otherwise the credentials are for the client port.
     let to_leader = if matches!(ensemble, LeaderSearch::Quorum(_)) { transport.clone() } else { transport.clone().with_sasl(None) };
     let mut attempt = 1;
     let epoch = loop {
@@ -115,7 +115,7 @@ fn quorum_addresses(ensemble: &LeaderSearch, transport: &Transport) -> Result<Ve
 fn voters(text: &str, asked: Option<&str>) -> Vec<Host> {
     let mut members = Members::default();
     for (key, value) in text.lines().filter_map(|line| line.split_once('=')).filter(|(key, _)| Members::owns(key)) {
-        // A line that cannot be parsed is one of a later release: the other servers may do.
+        // Skip a line that cannot be parsed, such as one from a later release. The leader may be among the other servers.
         let _ = members.add(key, value.trim(), true);
     }
     let addresses = members.servers.values().filter(|member| member.role == Role::Participant).flat_map(|member| &member.addresses);
@@ -123,11 +123,11 @@ fn voters(text: &str, asked: Option<&str>) -> Vec<Host> {
     addresses.map(|address| Host { name: host(&address.host), port: address.quorum_port }).collect()
 }
 
-/// Returns the epoch of the leader. What it sent is in the directory for received data.
+/// Downloads the leader's state into `partial.received()`, and returns the leader's epoch.
 fn receive_once(hosts: &[Host], transport: &Transport, partial: &Partial) -> Result<Epoch> {
     let mut silent = Vec::new();
     let mut leader: Option<(Epoch, LeaderConnection)> = None;
-    // A server that was separated from the others may still believe that it leads: the later epoch counts.
+    // A partitioned server may still act as leader, so choose the leader with the highest epoch.
     for host in hosts {
         match LeaderConnection::open(host, transport) {
             Ok(found) if leader.as_ref().is_none_or(|(epoch, _)| found.0 > *epoch) => leader = Some(found),
@@ -148,7 +148,7 @@ fn receive_once(hosts: &[Host], transport: &Transport, partial: &Partial) -> Res
 struct LeaderConnection {
     name: String,
     socket: Socket,
-    /// Bytes received; those before `start` are used.
+    /// The receive buffer. The bytes before `start` have been consumed.
     input: Vec<u8>,
     start: usize,
 }
@@ -161,7 +161,7 @@ impl LeaderConnection {
         if let Some(client) = transport.sasl() {
             link.log_in(client, &host.name).map_err(io::Error::other)?;
         }
-        // A negative id is that of no member.
+        // A negative id cannot collide with a member's id.
         let sid = Some(ServerId(-1 - i64::from(fastrand::u32(..))));
         let info = Introduction {
             accepted_epoch: Epoch(0),
@@ -174,7 +174,7 @@ impl LeaderConnection {
         };
         link.send(&Packet::ObserverInfo(info))?;
         let Packet::LeaderInfo { epoch, is_paddock, .. } = link.packet()? else { return Err(io::Error::other("it sent no LEADERINFO")) };
-        // By this a leader sends a snapshot, whatever its log has (docs/protocol/quorum.md §5.2).
+        // This zxid makes the leader send a snapshot, regardless of its log (docs/protocol/quorum.md §5.2).
         let last_zxid = if is_paddock { Zxid(-1) } else { Zxid::ZERO };
         link.send(&Packet::AckEpoch { last_zxid, current_epoch: None })?;
         Ok((epoch, link))
@@ -252,7 +252,7 @@ impl LeaderConnection {
         Ok(epoch)
     }
 
-    /// Receives the snapshot that stands behind a SNAP, as the only history of a directory.
+    /// Receives the snapshot that follows a SNAP packet, and replaces the directory's data with it.
     fn snapshot(&mut self, zxid: Zxid, options: &RecoveryOptions, lost: &impl Fn(io::Error) -> BackupError) -> Result<()> {
         let (fs, limit) = (Arc::new(RealFileSystem), FIELD_BYTES_MAX as u32);
         let mut receiver = SnapshotReceiver::new(fs, &options.snap_dir, zxid, Compression::None, limit)?;
@@ -294,7 +294,7 @@ impl Committed {
         Ok(())
     }
 
-    /// A leader may repeat what is in the snapshot.
+    /// Appends a txn, unless the leader has resent one that the snapshot or log already contains.
     fn append(&mut self, zxid: Zxid, payload: &[u8]) -> Result<()> {
         if zxid <= self.log.last_zxid() {
             return Ok(());

@@ -22,7 +22,7 @@ use crate::storage::{
 /// Bytes of records written at once.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Copies the history since the snapshot number `count`, counted from the newest. Returns the zxid with which it begins.
+/// Copies the history, going back at most `count` snapshots. Returns its first zxid, or `None` if nothing was copied.
 pub(in crate::backup) fn copy(source: &DataPaths, partial: &Partial, summary: &StateSummary, count: usize) -> Result<Option<Zxid>> {
     if count == 0 || replacement_marker(&RealFileSystem, &source.options().snap_dir)?.is_some() {
         return Ok(None);
@@ -49,7 +49,7 @@ pub(in crate::backup) fn copy(source: &DataPaths, partial: &Partial, summary: &S
 }
 
 enum CopyError {
-    /// The source does not have it, or not undamaged.
+    /// A source file is missing or corrupt.
     Source,
     /// The backup cannot be written.
     Fatal(BackupError),
@@ -102,7 +102,7 @@ fn copy_file(mut from: File, path: &Path) -> Result<()> {
 fn open_logs(dir: &Path, base: Zxid, last: Zxid) -> std::result::Result<Vec<(LogReader, u64)>, StorageError> {
     let logs = list_logs(&RealFileSystem, dir)?;
     let mut first = logs.iter().rposition(|(name, _)| *name <= base.next()).unwrap_or(0);
-    // A file without a record may stand before one that reaches beyond the snapshot.
+    // If this file has no records, an earlier file may still contain txns after the snapshot.
     while first > 0 && !matches!(LogReader::open(&RealFileSystem, &dir.join(&logs[first].1))?.read_next()?, LogEntry::Record { .. }) {
         first -= 1;
     }
