@@ -6,9 +6,9 @@ const MODULUS: i64 = 65_521;
 /// The bit that was flipped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum FlippedBit {
-    /// It is in the stored checksum.
+    /// The bit is in the stored checksum.
     Checksum,
-    /// It is in this byte of the payload, which should have this value.
+    /// The bit is in the payload byte at `index`, whose correct value is `value`.
     Payload { index: usize, value: u8 },
 }
 
@@ -18,7 +18,7 @@ pub(super) fn find(payload: &[u8], stored: u64, checksum: u32) -> Option<Flipped
         return Some(FlippedBit::Checksum);
     }
     let stored = u32::try_from(stored).ok()?;
-    // One half sums up the bytes, the other one the bytes times their distance from the end.
+    // Adler-32's low half sums the bytes. Its high half weights each byte by its distance from the end.
     let halves = |adler: u32| (i64::from(adler & 0xffff), i64::from(adler >> 16));
     let ((sum, weighted), (wanted_sum, wanted_weighted)) = (halves(checksum), halves(stored));
     let (sum, weighted) = ((wanted_sum - sum).rem_euclid(MODULUS), (wanted_weighted - weighted).rem_euclid(MODULUS));

@@ -16,27 +16,25 @@ use crate::zab::follows;
 
 /// State of the files.
 pub(super) enum Diagnosis {
-    /// A server starts on them, and has nothing to repair.
+    /// A server can start without any repair.
     Sound(Box<RestoredDatabase>),
     /// There is something to repair.
     Repairable(RepairStep),
-    /// The files have this problem, and a start goes on with what they have up to that txn.
+    /// The files have the described problem, but a server with self-repair can start with the data up to this zxid.
     Salvageable(String, Zxid),
-    /// No repair helps; the text says what does.
+    /// The files cannot be repaired. The text tells the operator what to do instead.
     Hopeless(String),
 }
 
-/// A repair.
 pub(super) struct RepairStep {
     /// What is wrong.
     pub(super) problem: String,
     /// What is done about it, as a sentence.
     pub(super) remedy: String,
-    /// What was acknowledged and is lost, or may be.
+    /// The acknowledged data that this repair may lose.
     pub(super) loss: Option<String>,
-    /// Whether a server of Paddock starts without it. One of ZooKeeper may not.
+    /// Whether Paddock can start without this repair. ZooKeeper may still need it.
     pub(super) is_optional: bool,
-    /// The change.
     pub(super) action: FileAction,
 }
 
@@ -52,15 +50,15 @@ pub(super) enum FileAction {
     Create(PathBuf),
     /// Writes bytes into a file.
     Write { path: PathBuf, offset: u64, bytes: Vec<u8> },
-    /// Cuts a log file, and moves all later ones and the synced mark away.
+    /// Truncates a log file, and moves all later log files and the synced mark away.
     Cut { path: PathBuf, offset: u64, later: Vec<PathBuf> },
-    /// Lets the server's own recovery do what it does at a start.
+    /// Runs the server's startup recovery.
     Recover,
     /// Writes an epoch file.
     WriteEpoch { name: &'static str, epoch: i64 },
 }
 
-/// Reads everything as a start does, and changes nothing.
+/// Reads all files as server startup does, without changing them.
 pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataFolders) -> Result<Diagnosis, ToolError> {
     let options = &place.options;
     let found = match check_log_dir(fs, &place.data_dir, &options.snap_dir, &options.log_dir).and_then(|()| place.inspect(fs)) {
@@ -87,7 +85,7 @@ fn damaged_store(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, problem: 
     wrong_tree::without_store(fs, place, last, &problem).map_or(Diagnosis::Hopeless(problem), Diagnosis::Repairable)
 }
 
-/// What a server starts with all the same.
+/// Finds the first remaining problem in files from which the database could be loaded.
 fn left_to_repair(fs: &dyn FileSystem, place: &DataFolders, found: &RestoredDatabase) -> Result<Option<RepairStep>, ToolError> {
     let last = found.report.last_zxid;
     if !found.report.damaged_snapshots.is_empty() {
@@ -207,7 +205,7 @@ fn explain(fs: &dyn FileSystem, place: &DataFolders, error: StorageError) -> Res
     }
 }
 
-/// A remedy that keeps the damaged record: it is whole, and little is wrong with it.
+/// Finds a repair that keeps a corrupt but complete record, by correcting the file header, end marker, checksum or a flipped bit.
 fn whole_record(fs: &dyn FileSystem, path: &Path, offset: u64, last: Zxid, problem: &str) -> Result<Option<RepairStep>, ToolError> {
     let mut log = LogReader::open(fs, path)?;
     if log.header()?.is_none() {
@@ -248,7 +246,7 @@ fn whole_record(fs: &dyn FileSystem, path: &Path, offset: u64, last: Zxid, probl
     })
 }
 
-/// Ends the log before an offset: there is no way past it.
+/// Plans to truncate the log at `offset`, past which it cannot be replayed.
 fn cut(fs: &dyn FileSystem, place: &DataFolders, path: &Path, offset: u64, last: Zxid, problem: String) -> Result<RepairStep, ToolError> {
     let dir = &place.options.log_dir;
     let logs: Vec<_> = list_logs(fs, dir)?.into_iter().map(|(_, name)| dir.join(name)).skip_while(|log| log != path).collect();
@@ -262,7 +260,7 @@ fn cut(fs: &dyn FileSystem, place: &DataFolders, path: &Path, offset: u64, last:
         (None, None) => format!("transactions after {last}, if there were any"),
     };
     let remedy = format!("the log is truncated after {last}, and the server continues from there");
-    // A file without a record is of no use.
+    // Move the whole file away if no record would remain.
     let kept = usize::from(offset > log_header().len() as u64);
     let later = logs.into_iter().skip(kept).chain(place.mark_files()).collect();
     let action = if kept == 0 { FileAction::SetAside(later) } else { FileAction::Cut { path: path.to_owned(), offset, later } };

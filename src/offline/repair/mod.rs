@@ -57,7 +57,7 @@ impl DataFolders {
         };
         let store_dir = configured.map(|settings| settings.storage.store_dir());
         let options = RecoveryOptions { is_member, ..RecoveryOptions::new(&data_dir, &data_log_dir, false) };
-        // A new disk for the log has no such folder, and the diagnosis tells what to do about that.
+        // A replaced log disk has no `version-2` directory. Accept that here, so that the diagnosis can offer a remedy.
         let is_log_needed = configured.is_none() || arguments.refetch;
         for dir in [&options.snap_dir, if is_log_needed { &options.log_dir } else { &data_log_dir }] {
             if !dir.is_dir() {
@@ -79,18 +79,18 @@ impl DataFolders {
         Ok(snapshots.chain(logs).chain(self.mark_files()).collect())
     }
 
-    /// One directory, or two.
+    /// The snapshot directory, and the log directory if it is separate.
     fn directories(&self) -> impl Iterator<Item = &Path> {
         let log_dir = Some(self.options.log_dir.as_path()).filter(|dir| *dir != self.options.snap_dir);
         std::iter::once(self.options.snap_dir.as_path()).chain(log_dir)
     }
 
-    /// The synced mark and its witness, as far as they are there.
+    /// The files of the synced mark and its witness, if they exist.
     fn mark_files(&self) -> Vec<PathBuf> {
         [WITNESS_NAME, MARK_NAME].iter().map(|name| self.options.log_dir.join(name)).filter(|path| path.exists()).collect()
     }
 
-    /// Fails if a Paddock server uses the files. ZooKeeper's servers cannot be noticed.
+    /// Fails if a Paddock server is using the files. A running ZooKeeper server cannot be detected.
     fn refuse_running_server(&self, fs: &dyn FileSystem) -> Result<(), ToolError> {
         for dir in self.directories() {
             let lock = dir.join(LOCK_NAME);
@@ -102,7 +102,7 @@ impl DataFolders {
     }
 }
 
-/// What is printed, as lines or at the end as one JSON object.
+/// Prints the repair's progress line by line, or as one JSON object at the end.
 struct RepairReport<'a, 'b> {
     printer: &'a mut Printer<'b>,
     is_json: bool,
@@ -127,7 +127,7 @@ impl RepairReport<'_, '_> {
         }
     }
 
-    /// Notes that the last step was made.
+    /// Marks the last step as completed.
     fn done(&mut self) {
         if let Some(step) = self.steps.last_mut() {
             step["isDone"] = true.into();
@@ -144,7 +144,6 @@ impl RepairReport<'_, '_> {
     }
 }
 
-/// Runs the command.
 pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let load = |file: &PathBuf| config::load(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()));
     let configured = arguments.config.as_ref().map(load).transpose()?.map(|loaded| loaded.settings);
@@ -202,7 +201,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
     }
 }
 
-/// Why a step may not be done; `None` if it may.
+/// Gets consent for a step from the flags or a prompt. Returns the message to print if consent is missing.
 fn refusal(arguments: &RepairArguments, is_lossy: bool, report: &mut RepairReport<'_, '_>) -> Result<Option<&'static str>, ToolError> {
     if arguments.yes {
         return Ok((is_lossy && !arguments.accept_loss).then_some(
@@ -236,7 +235,7 @@ fn refetch(
     let newest = snapshots.iter().map(|snapshot| snapshot.zxid).chain(logs.iter().map(|(zxid, _)| *zxid)).max().unwrap_or_default();
     let read = |name| epoch_file::read(fs, &options.snap_dir, name).ok().flatten();
     let (accepted, current) = (read(ACCEPTED_EPOCH), read(CURRENT_EPOCH));
-    // A member without epochs would vote as a new one, and could outvote what it has forgotten.
+    // Without epoch files, the member would vote as a new server, and could help elect a leader that lacks acknowledged writes.
     let epoch = accepted.max(current).unwrap_or_default().max(newest.epoch().0);
     let (place, mut paths) = (change.place, change.place.history_files(fs)?);
     paths.extend(replacement_marker(fs, &options.snap_dir)?.map(|name| options.snap_dir.join(name)));
@@ -260,7 +259,7 @@ fn refetch(
         return Ok(DAMAGED);
     }
     if let Some(store) = unreadable_store {
-        // The directories cannot be opened with a link that cannot be read.
+        // Do this first, because `Directories::open` fails on an unreadable store link.
         change.set_store_aside(fs, &store)?;
         change.set_aside(&[options.snap_dir.join(STORE_LINK_NAME)])?;
     }
@@ -294,25 +293,25 @@ fn unreadable_store(fs: &dyn FileSystem, place: &DataFolders) -> Result<Option<P
     }
 }
 
-/// What in the folder of a disk store is a part of it: its identity, a note of damage, and the generations.
+/// The entries of `dir` that belong to the disk store: its identity file, its corruption marker and its generations.
 fn parts_of_store(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     paths.filter(|path| path.ends_with(IDENTITY_NAME) || path.ends_with("damaged") || database::generation_number(path).is_some()).collect()
 }
 
-/// Changes of the files, each after a copy.
+/// Applies repairs, and saves a copy of each file before changing it.
 struct FileEditor<'a> {
     place: &'a DataFolders,
-    /// The folder of the copies, once there is one.
+    /// The `repair-N` directory for the original files, created on first use.
     copies: Option<PathBuf>,
-    /// Keeps a server out from the first change on.
+    /// Directory locks, taken at the first change so that no server can start during the repair.
     locks: Option<Directories>,
 }
 
 impl FileEditor<'_> {
     fn apply(&mut self, fs: &dyn FileSystem, action: &FileAction) -> Result<(), ToolError> {
         let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
-        // The directories cannot be opened before that.
+        // Create the file first, because `Directories::open` fails without it.
         if let FileAction::Create(path) = action {
             path.parent().map_or(Ok(()), |dir| fs.create_dir_all(dir)).and_then(|()| fs.create(path)).context("create", path)?;
         }
@@ -365,7 +364,7 @@ impl FileEditor<'_> {
         Ok(())
     }
 
-    /// The new snapshot is durable before anything is moved. The log goes too: its digests contradict the tree.
+    /// Writes the tree as a durable snapshot, then moves the old data away. This includes the log, whose digests do not match the tree.
     fn accept_tree(&mut self, fs: &Arc<dyn FileSystem>) -> Result<(), StorageError> {
         let (place, snap_dir) = (self.place, &self.place.options.snap_dir);
         let (mut old, mut found) = (place.history_files(fs.as_ref())?, place.inspect(fs.as_ref())?);
@@ -384,7 +383,7 @@ impl FileEditor<'_> {
         self.set_aside(&old)
     }
 
-    /// The content stays in the store's own folder, which may be a large disk of its own.
+    /// Moves a disk store's files into a subdirectory of `dir`, because the store may be on a separate, larger disk.
     fn set_store_aside(&mut self, fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError> {
         let parts = parts_of_store(dir);
         if parts.is_empty() {
@@ -397,7 +396,7 @@ impl FileEditor<'_> {
         fs.sync_dir(dir).context("sync", dir)
     }
 
-    /// Gives new files the owner and the permissions of those from before: root may repair what another user's server must write.
+    /// Gives new files the owner and permissions of the old files, so that the server can still write them after a repair by root.
     fn keep_access(&self, fs: &dyn FileSystem) -> Result<(), StorageError> {
         for dir in self.place.directories() {
             let is_old = |name: &String| ["snapshot.", "log."].iter().any(|begin| name.starts_with(begin));
@@ -411,7 +410,7 @@ impl FileEditor<'_> {
         Ok(())
     }
 
-    /// The folder of the copies.
+    /// Returns the directory for the original files, creating it if necessary.
     fn copies(&mut self) -> Result<PathBuf, StorageError> {
         if let Some(copies) = &self.copies {
             return Ok(copies.clone());
@@ -421,7 +420,7 @@ impl FileEditor<'_> {
         Ok(dir)
     }
 
-    /// Where the copy of a file goes: a later one does not replace an earlier one.
+    /// Chooses an unused path for the copy of a file, so that earlier copies are kept.
     fn target(&mut self, path: &Path) -> Result<PathBuf, StorageError> {
         let target = self.copies()?.join(path.file_name().unwrap_or_default());
         let numbered = (1..).map(|number| target.with_added_extension(number.to_string()));
@@ -430,7 +429,7 @@ impl FileEditor<'_> {
 
     fn copy(&mut self, path: &Path) -> Result<(), StorageError> {
         let target = self.target(path)?;
-        // Snapshots are never written to, so a second name keeps them.
+        // Snapshots are never modified in place, so a hard link is enough.
         let is_snapshot = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("snapshot."));
         if is_snapshot && fs::hard_link(path, &target).is_ok() {
             return Ok(());

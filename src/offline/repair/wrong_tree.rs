@@ -9,7 +9,7 @@ use crate::database::{self, RestoredDatabase, older_right_snapshot};
 use crate::ids::Zxid;
 use crate::storage::{FileSystem, StorageError, StoreLink};
 
-/// What to do about a tree that ends in `last` and is wrong.
+/// Chooses the repair for a tree with a digest mismatch. `last` is the tree's last zxid.
 pub(super) fn remedy(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, problem: String) -> Result<RepairStep, StorageError> {
     let step = |remedy, loss, action| RepairStep { problem: problem.clone(), remedy, loss, is_optional: false, action };
     if let Some(step) = without_store(fs, place, last, &problem) {
@@ -25,7 +25,7 @@ pub(super) fn remedy(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, probl
     Ok(step(remedy, Some(loss.to_owned()), FileAction::AcceptTree))
 }
 
-/// The step that has a disk store built again, if snapshot and log give the right tree up to `last` at least.
+/// Plans a rebuild of the disk store, if the snapshot and log yield a correct tree up to at least `last`.
 pub(super) fn without_store(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, problem: &str) -> Option<RepairStep> {
     let (options, link) = (&place.options, StoreLink::in_use(fs, &place.options.snap_dir).ok()??);
     let store = link.store_dir(&options.snap_dir);
