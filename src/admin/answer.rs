@@ -22,7 +22,7 @@ const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requ
 
 /// Answers the four-letter words of one server.
 pub trait FourLetterWords: Send + Sync {
-    /// Whether a word may be executed. Only then its argument is read.
+    /// Whether a word may be executed. The caller reads the word's argument only if so.
     fn allows(&self, word: Word) -> bool;
 
     /// The answer to a word; a refusal is an answer too. `argument` is the trace mask of `stmk`.
@@ -64,9 +64,9 @@ pub(crate) fn lock_large_list(word: Word) -> Option<MutexGuard<'static, ()>> {
     word.is_large_list().then(|| BUILDING.lock())
 }
 
-/// The bytes to write before the connection is closed; none for the end of a telnet session.
+/// Returns the response to write before closing the connection. It is empty for a telnet close sequence.
 ///
-/// `trace_mask` holds the eight bytes behind an enabled `stmk`; without them it changes nothing and answers nothing.
+/// `trace_mask` holds the eight bytes that follow `stmk`. Without them, `stmk` has no effect and an empty response.
 #[must_use]
 pub fn answer(word: Word, view: &dyn ServerView, whitelist: &Whitelist, trace_mask: Option<[u8; 8]>) -> Vec<u8> {
     if !whitelist.allows(word) {
@@ -91,7 +91,7 @@ pub fn answer(word: Word, view: &dyn ServerView, whitelist: &Whitelist, trace_ma
     out.into_bytes()
 }
 
-/// The words that need a server that serves.
+/// Answers the words that are available only while the server is serving requests.
 fn write_serving(out: &mut String, word: Word, view: &dyn ServerView) -> fmt::Result {
     match word {
         Word::Conf => write_conf(out, view),
@@ -156,7 +156,7 @@ fn write_directories(out: &mut String, view: &dyn ServerView) -> fmt::Result {
     writeln!(out, "datadir_size: {}\nlogdir_size: {}", sizes.data_dir_bytes, sizes.log_dir_bytes)
 }
 
-/// `srvr`, and with the connections `stat` (`StatCommand`, `ServerStats.toString`).
+/// Writes the response to `srvr`, or to `stat` if `with_connections` is set (`StatCommand`, `ServerStats.toString`).
 fn write_status(out: &mut String, view: &dyn ServerView, with_connections: bool) -> fmt::Result {
     let mode = view.mode();
     writeln!(out, "Zookeeper version: {}", view.version())?;
@@ -181,7 +181,7 @@ fn write_status(out: &mut String, view: &dyn ServerView, with_connections: bool)
     }
 }
 
-/// A head line and, indented by a tab, its members; an empty line at the end.
+/// Writes each group as a heading followed by its tab-indented members. The output ends with an empty line.
 fn write_groups<H: fmt::Display, M: fmt::Display>(out: &mut String, groups: &[(H, Vec<M>)]) -> fmt::Result {
     for (head, members) in groups {
         writeln!(out, "{head}")?;

@@ -14,7 +14,7 @@ pub(crate) enum Detail {
     Full,
 }
 
-/// One line per connection, then an empty line.
+/// Writes one line per connection, then an empty line.
 ///
 /// # Errors
 /// Only those of `out`.

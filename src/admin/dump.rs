@@ -5,7 +5,7 @@ use std::fmt::{self, Write};
 use super::format::{java_address, java_date};
 use super::view::{ExpiryBucket, GlobalSessionsView, ServerView, SessionsView};
 
-/// Writes the three parts (`DumpCommand`, `ExpiryQueue.dump`, `DataTree.dumpEphemerals`).
+/// Writes the sessions, ephemerals and connections (`DumpCommand`, `ExpiryQueue.dump`, `DataTree.dumpEphemerals`).
 ///
 /// # Errors
 /// Only those of `out`.

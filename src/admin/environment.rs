@@ -5,8 +5,7 @@ use std::fmt::{self, Write};
 
 use super::process::proc_mebibytes;
 
-/// Names and values in the order of printing, without the version that comes first. Keys about a Java machine stay, since tools look
-/// for them, and say that there is none.
+/// The entries that `envi` prints after the version, in order. The JVM keys have placeholder values, because tools expect them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Environment {
     entries: Vec<(&'static str, String)>,
@@ -25,8 +24,8 @@ impl Environment {
         &self.entries
     }
 
-    /// The environment of this process (`org.apache.zookeeper.Environment.list`). Memory: free is what the system could still
-    /// give, max what the machine has, total what this process holds.
+    /// The environment of this process (`org.apache.zookeeper.Environment.list`). In `os.memory.*`, `free` is the system's available
+    /// memory, `max` is its total memory, and `total` is this process's resident memory.
     #[must_use]
     pub fn of_process() -> Self {
         let system = rustix::system::uname();
@@ -54,7 +53,7 @@ impl Environment {
     }
 }
 
-/// Writes `envi`.
+/// Writes the response to `envi`.
 ///
 /// # Errors
 /// Only those of `out`.
@@ -63,7 +62,7 @@ pub(crate) fn write_environment(out: &mut String, version: &str, environment: &E
     environment.entries.iter().try_for_each(|(key, value)| writeln!(out, "{key}={value}"))
 }
 
-/// Java's name of the processor.
+/// Java's name for the CPU architecture.
 fn java_architecture() -> &'static str {
     match env::consts::ARCH {
         "x86_64" => "amd64",

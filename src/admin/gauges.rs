@@ -3,7 +3,7 @@
 use super::process::{max_file_descriptors, open_file_descriptors};
 use super::view::{EnsembleView, QuotaView, ServerView};
 
-/// Value of a metric. The kinds are Java's: Telegraf takes only integers as numbers.
+/// A metric's value. Each metric has the same type as in ZooKeeper, because Telegraf treats only integers as numbers.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Number {
     Integer(i64),

@@ -17,15 +17,15 @@ use crate::tree::acl::Identity;
 pub const SECONDS_KEPT: u32 = 60;
 /// Memory for the samples of one second: about a thousand with short paths.
 const SECOND_BYTES_MAX: usize = 96 << 10;
-/// What the period aims at, so that a steady load seldom reaches the limit.
+/// The target memory use per second. It is below the limit, so that a steady load rarely reaches the limit.
 const SECOND_BYTES_WANTED: usize = SECOND_BYTES_MAX / 8 * 7;
-/// Cost in a second up to which all work is chosen.
+/// Up to this cost per second, every request and event is sampled.
 const LIGHT_COST_MAX: f32 = 400.0;
-/// The shortest period above that cost. A sample takes about 600 instructions, a third of a read.
+/// The minimum sampling period above `LIGHT_COST_MAX`. A sample takes about 600 instructions, a third of a read.
 const BUSY_PERIOD_MIN: f32 = 32.0;
 /// Bytes that are kept of a path, and of an identity.
 pub const TEXT_BYTES_MAX: usize = 256;
-/// Units after which a connection learns the present period, also without a sample.
+/// A connection picks up the current sampling period after at most this many cost units, even if it takes no sample.
 const COUNTDOWN_MAX: u32 = 256;
 /// Length, header, type and state come before the path of an event.
 const EVENT_PATH_OFFSET: usize = 28;
@@ -37,9 +37,9 @@ const MULTI_PATH_OFFSET: usize = 9;
 pub struct Sampler {
     /// Units before the next call of [`Load::record`].
     left: u32,
-    /// Further units before the chosen one.
+    /// The cost units between the end of `left` and the next sample.
     beyond: u32,
-    /// The period with which they were drawn.
+    /// The sampling period with which this countdown was drawn.
     period: f32,
 }
 
@@ -53,7 +53,8 @@ impl Sampler {
         false
     }
 
-    /// The gap is geometric, so it has no memory: a new one may be drawn at any time, and no rhythm of a client can hide in it.
+    /// Draws the gap to the next sample from a geometric distribution. This is memoryless, so the gap can be redrawn at any time, and
+    /// periodic request patterns cause no bias.
     fn draw(period: f32, random: &mut fastrand::Rng) -> Self {
         let gap = if period > 1.0 { ((1.0 - random.f32()).ln() / (-1.0 / period).ln_1p()) as u32 } else { 0 };
         Self { left: gap.min(COUNTDOWN_MAX), beyond: gap.saturating_sub(COUNTDOWN_MAX), period }
@@ -93,10 +94,10 @@ impl<'a> Work<'a> {
     }
 }
 
-/// For whom work was done.
+/// The client that caused the work.
 #[derive(Clone, Copy, Debug)]
 pub struct Client<'a> {
-    /// [`SessionId::NONE`] before it has one.
+    /// [`SessionId::NONE`] until the client has a session.
     pub session: SessionId,
     /// Its address.
     pub address: IpAddr,
@@ -120,14 +121,14 @@ pub struct Sample {
     pub cost: u32,
     /// Bytes of request and reply.
     pub bytes: u32,
-    /// For how many like it this one stands.
+    /// The number of requests or events that this sample represents.
     pub weight: f32,
 }
 
 impl Sample {
     fn new(work: Work<'_>, cost: u32, bytes: usize, client: Client<'_>, weight: f32) -> Self {
         let path = work.path().unwrap_or_default();
-        // One byte more than is shown tells that the path was longer.
+        // Keep one extra byte, so that truncation can be detected.
         let path = String::from_utf8_lossy(&path[..path.len().min(TEXT_BYTES_MAX + 1)]);
         let login = client.identities.iter().find(|identity| !matches!(identity.scheme.as_str(), "ip" | "super"));
         let text = match login {
@@ -138,7 +139,7 @@ impl Sample {
         Self { text, path_bytes: path.len() as u16, op: work.op(), session, address: address.to_canonical(), cost, bytes, weight }
     }
 
-    /// Empty if it has none. One longer than [`TEXT_BYTES_MAX`] lacks its end.
+    /// The path, or an empty string if there is none. A result longer than [`TEXT_BYTES_MAX`] may be truncated.
     #[must_use]
     pub fn path(&self) -> &str {
         &self.text[..self.path_bytes.into()]
@@ -155,12 +156,12 @@ impl Sample {
     }
 }
 
-/// The inverse of the chance that work of this cost is chosen.
+/// The inverse of the probability that work of this cost is sampled.
 fn weight_of(cost: u32, period: f32) -> f32 {
     if period > 1.0 { -1.0 / (cost as f32 * (-1.0 / period).ln_1p()).exp_m1() } else { 1.0 }
 }
 
-/// Decides whether a sample remains under a period. Its weight grows by the inverse of that chance, so sums keep their expected value.
+/// Randomly decides whether to keep a sample at a new period. Raises its weight to compensate, so that sums stay unbiased.
 fn remains(weight: &mut f32, cost: u32, period: f32, random: &mut fastrand::Rng) -> bool {
     let before = *weight;
     *weight = before.max(weight_of(cost, period));
@@ -173,9 +174,9 @@ struct Seconds {
     second: i64,
     present: Vec<Sample>,
     present_bytes: usize,
-    /// The cost for which they stand.
+    /// The total cost that the samples in `present` represent.
     present_cost: f32,
-    /// Up to 1, all work is chosen.
+    /// The mean number of cost units between samples. At 1 or below, all work is sampled.
     period: f32,
     /// Oldest first.
     past: VecDeque<(i64, Arc<[Sample]>)>,
@@ -218,7 +219,7 @@ impl Seconds {
 pub struct Load(Mutex<Seconds>);
 
 impl Load {
-    /// Takes work for which [`Sampler::is_due`] was true. `bytes` are those of request and reply. The caller may hold any lock.
+    /// Records work for which [`Sampler::is_due`] returned true. `bytes` counts request and reply. The caller may hold any lock.
     #[cold]
     #[inline(never)]
     pub fn record(&self, sampler: &mut Sampler, work: Work<'_>, cost: u32, bytes: usize, client: Client<'_>, now_ms: i64) {
@@ -226,7 +227,7 @@ impl Load {
         seconds.advance(now_ms);
         let period = seconds.period.max(1.0);
         if cost.saturating_sub(sampler.left) > sampler.beyond {
-            // A countdown from the time of a flood would make a quiet client look like one after it.
+            // Cap the weight, because a countdown drawn during a load spike would overstate a quiet client's load afterwards.
             let mut weight = weight_of(cost, sampler.period.min(4.0 * period));
             if remains(&mut weight, cost, period, &mut seconds.random) {
                 seconds.push(Sample::new(work, cost, bytes, client, weight));
@@ -244,7 +245,7 @@ impl Load {
         recent.map(|(_, samples)| Arc::clone(samples)).collect()
     }
 
-    /// Samples whose choice is the same in each run.
+    /// Makes sampling deterministic.
     #[cfg(test)]
     pub(super) fn with_seed(seed: u64) -> Self {
         Self(Mutex::new(Seconds { random: fastrand::Rng::with_seed(seed), ..Seconds::default() }))

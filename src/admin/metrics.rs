@@ -60,7 +60,7 @@ registry! {
         add_dead_watcher_stall_time,
         /// Times the throttler stalled.
         request_throttle_wait_count,
-        /// See the property of that name.
+        /// Requests that ZooKeeper did not forward to its commit processor.
         requests_not_forwarded_to_commit_processor,
         /// GetData replies not in cache.
         response_packet_cache_misses,
@@ -90,7 +90,7 @@ registry! {
         request_commit_queued,
         /// "ensemble" auth calls without a name or feature off.
         ensemble_auth_skip,
-        /// See the property of that name.
+        /// Learner requests that ZooKeeper did not pass to its next request processor.
         skip_learner_request_to_next_processor_count,
         /// Proposals issued by this leader.
         proposal_count,
@@ -120,7 +120,7 @@ registry! {
         snapshot_error_count,
         /// Session connect requests seen.
         connection_request_count,
-        /// Same for getChildren.
+        /// GetChildren replies not in cache.
         response_packet_get_children_cache_misses,
         /// Learners synced by whole snapshot.
         snap_count,
@@ -128,7 +128,7 @@ registry! {
         stale_sessions_expired,
         /// Restore commands refused by the limiter.
         restore_rate_limited_count,
-        /// Same for getChildren.
+        /// GetChildren replies served from cache.
         response_packet_get_children_cache_hits,
         /// Requests queued for the log writer.
         sync_processor_request_queued,
@@ -146,27 +146,27 @@ registry! {
         socket_closing_time,
         /// Ms in the proposal stage.
         proposal_process_time,
-        /// Same, measured when it becomes leader.
+        /// Ms this peer was not in broadcast before it became leader.
         leader_unavailable_time,
         /// Watches fired per create.
         node_created_watch_count,
         /// Session queues emptied per turn.
         session_queues_drained,
-        /// Writes queued at the stage.
+        /// Writes queued at the commit stage.
         write_commit_proc_req_queued,
         /// Tokens missing in the connection throttle.
         connection_token_deficit,
-        /// Reads queued at the stage.
+        /// Reads queued at the commit stage.
         read_commit_proc_req_queued,
         /// Watches fired per delete.
         node_deleted_watch_count,
-        /// Ms of that replay.
+        /// Ms to replay the log at startup.
         startup_txns_load_time,
         /// Length of the log writer's queue.
         sync_processor_queue_size,
         /// Ms to bring a follower in sync.
         follower_sync_time,
-        /// Length of that queue.
+        /// Length of the first write stage's queue.
         prep_processor_queue_size,
         /// Ms per log fsync.
         fsynctime,
@@ -190,7 +190,7 @@ registry! {
         requests_in_session_queue,
         /// Writes issued per turn.
         write_commit_proc_issued,
-        /// Ms in that stage.
+        /// Ms in the first write stage.
         prep_process_time,
         /// Sessions with pending requests.
         pending_session_queue_size,
@@ -206,7 +206,7 @@ registry! {
         netty_queued_buffer_capacity,
         /// Ms from looking to decided.
         election_time,
-        /// Commits queued at the stage.
+        /// Commits queued at the commit stage.
         commit_commit_proc_req_queued,
         /// Transactions per flush (group commit size).
         sync_processor_batch_size,
@@ -216,7 +216,7 @@ registry! {
         write_batch_time_in_commit_processor,
         /// Reads issued per turn.
         read_commit_proc_issued,
-        /// Requests in flight in the stage.
+        /// Requests in flight in the commit stage.
         concurrent_request_processing_in_commit_processor,
         /// Ms to bring an observer in sync.
         observer_sync_time,
@@ -238,7 +238,7 @@ registry! {
         jvm_pause_time_ms,
         /// Ms to prepare a close-session txn.
         close_session_prep_time,
-        /// Ms a read spent in the stage.
+        /// Ms a read spent in the commit stage.
         read_commitproc_time_ms,
         /// Ms of writes issued on this server.
         updatelatency,
@@ -270,13 +270,13 @@ registry! {
         sync_processor_queue_and_flush_time_ms,
         /// Ms from leader's receipt to apply here.
         propagation_latency,
-        /// Same, writes of other servers.
+        /// Ms from commit to apply, for writes received by other servers.
         server_write_committed_time_ms,
         /// Wait in the log writer's queue.
         sync_processor_queue_time_ms,
         /// Time of a flush.
         sync_processor_queue_flush_time_ms,
-        /// Ms a write spent in the stage.
+        /// Ms a write spent in the commit stage.
         write_commitproc_time_ms,
     }
 }
@@ -392,7 +392,7 @@ registry! {
         paddock_leader_suspicions_withdrawn,
         /// Times that this leader made reads wait because no quorum had renewed its lease.
         paddock_leader_lease_lapses,
-        /// Connections of clients that went on after a change of leader.
+        /// Client connections that stayed open across a leader change.
         paddock_connections_kept,
     }
 }
@@ -422,7 +422,7 @@ pub struct Gauges {
     pub outstanding_tls_handshake: Gauge,
     /// Connections without a client certificate that came from this machine.
     pub non_mtls_local_conn_count: Gauge,
-    /// Those that came from other machines.
+    /// Connections without a client certificate that came from other machines.
     pub non_mtls_remote_conn_count: Gauge,
     /// Failed authentications.
     pub auth_failed_count: Gauge,

@@ -14,7 +14,7 @@ use super::own_metrics;
 use super::summary::{Percentiles, Summary, Values};
 use super::view::{LearnerView, ServerView};
 
-/// Writes `mntr`.
+/// Writes the response to `mntr`.
 ///
 /// # Errors
 /// Only those of `out`.
@@ -62,7 +62,7 @@ impl Entries {
         for family in own_metrics::families(view, &learners) {
             for (label, value) in family.samples {
                 match family.label {
-                    // Collectors make names of metrics from these keys, and the name of an automatic tenant does not fit into one.
+                    // Collectors turn these keys into metric names, in which an automatic tenant's name would be invalid.
                     Some(own_metrics::TENANT_LABEL) if label.starts_with(['/', '(']) => {}
                     Some(_) => entries.add(&["paddock", family.name, &label], value),
                     None => entries.add(&["paddock", family.name], value),
@@ -105,7 +105,7 @@ impl Entries {
             set.all().iter().for_each(|(label, summary)| self.add_summary(&format!("{label}_{name}"), summary.values(), None));
         }
         for LearnerView { id, .. } in learners {
-            // A link queues bytes, not packets: these have no values.
+            // These summaries are always empty, because a peer connection queues bytes rather than packets.
             let empty = Summary::default().values();
             self.add_summary(&format!("{id}_learner_handler_qp_size"), empty, None);
             self.add_summary(&format!("{id}_learner_handler_qp_time_ms"), empty, Some(Percentiles::default()));

@@ -9,9 +9,9 @@ use crate::replica::CloseCause;
 
 pub(super) const TENANT_LABEL: &str = "tenant";
 
-/// The samples of one name.
+/// A metric family: all samples with the same metric name.
 pub(super) struct Family {
-    /// Without `paddock_`. That of a counter ends in `_total`.
+    /// The name without the `paddock_` prefix. A counter's name ends in `_total`.
     pub(super) name: &'static str,
     pub(super) help: &'static str,
     /// Name of the label; `None` if there is a single sample.

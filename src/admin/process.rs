@@ -3,13 +3,13 @@
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
 
-/// Open file descriptors; -1 where the system does not tell.
+/// The number of open file descriptors, or -1 if it is unavailable.
 pub(crate) fn open_file_descriptors() -> i64 {
     // Since Linux 6.2, the directory's size is the count, which saves listing one entry per connection.
     if let Ok(count @ 1..) = std::fs::metadata("/proc/self/fd").map(|dir| dir.len()) {
         return count as i64;
     }
-    // The listing itself needs one, which is closed again when we have counted it.
+    // Exclude the descriptor that the listing itself uses.
     std::fs::read_dir("/proc/self/fd").map_or(-1, |entries| entries.count() as i64 - 1)
 }
 
@@ -18,7 +18,7 @@ pub(crate) fn max_file_descriptors() -> i64 {
     getrlimit(Resource::Nofile).current.map_or(i64::MAX, |limit| i64::try_from(limit).unwrap_or(i64::MAX))
 }
 
-/// Name, type and value of the metrics that every client library of Prometheus has. One that the system does not tell is NaN.
+/// The name, type and value of each standard Prometheus process metric. An unavailable value is NaN.
 pub(super) fn standard_metrics() -> [(&'static str, &'static str, f64); 6] {
     let read = |file| std::fs::read_to_string(file).unwrap_or_default();
     let number = |text: Option<&str>| text.and_then(|text| text.parse().ok()).unwrap_or(f64::NAN);

@@ -35,7 +35,7 @@ pub fn page(view: &dyn ServerView, window: &QuantileWindow, prefix: &str) -> Str
     page.text
 }
 
-/// The samples of a page that have one of these names, with the comments of their families: the query parameter `name[]`.
+/// Implements the `name[]` query parameter: keeps only the samples with these names, and their HELP and TYPE lines.
 #[must_use]
 pub fn select(page: &str, names: &[&str]) -> String {
     let names: BTreeSet<&str> = names.iter().copied().collect();
@@ -150,7 +150,7 @@ impl Page<'_> {
 
     fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
         self.begin(name, "histogram", help);
-        // Taken from the last bucket, which it must equal although values are recorded meanwhile.
+        // Take the count from the last bucket, so that the two agree even while values are being recorded.
         let mut total = 0;
         for (bound, count) in histogram.cumulative() {
             let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };

@@ -38,7 +38,7 @@ impl SizeStats {
         }
     }
 
-    /// Adds sizes of which these are the last, the smallest and the largest.
+    /// Records a batch of sizes, given its last, smallest and largest size.
     pub fn record_all(&self, last: usize, min: usize, max: usize) {
         self.record(min);
         self.record(max);
@@ -108,15 +108,15 @@ pub struct ConnectionStats {
 /// A reply that was just made, for the statistics of its connection. Times are on the server's monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Reply {
-    /// xid of the request; negative ones (ping) leave the last one in place.
+    /// The request's xid. A negative xid, such as a ping's, does not update the connection's last xid.
     pub xid: i32,
     /// zxid in the reply's header.
     pub zxid: Zxid,
-    /// Of the request.
+    /// The request's opcode.
     pub op_code: OpCode,
     /// When the request was read.
     pub received_ms: i64,
-    /// Now.
+    /// When the reply was created.
     pub answered_ms: i64,
 }
 
@@ -140,7 +140,7 @@ impl ConnectionStats {
         }
     }
 
-    /// Counts a reply as sent, and keeps what it was.
+    /// Records a sent reply and its latency.
     pub fn replied(&mut self, reply: Reply) {
         self.sent += 1;
         if reply.xid >= 0 {
@@ -157,7 +157,7 @@ impl ConnectionStats {
         self.latency_sum_ms += latency_ms;
     }
 
-    /// Forgets everything but when the connection was accepted, as `crst` does; what was last is then unknown instead of null.
+    /// Resets everything except the connection time, as `crst` does. The last operation becomes `NA`, and its xid and zxid become -1.
     pub fn reset(&mut self) {
         let fresh = Self::new(self.established_epoch_ms);
         *self = Self { last_operation: "NA", last_cxid: -1, last_zxid: Zxid(-1), ..fresh };
@@ -187,7 +187,7 @@ impl ConnectionStats {
     }
 }
 
-/// How `cons` calls the operation with this op code (`FinalRequestProcessor`); `NA` for one that is not answered there.
+/// The operation's abbreviation in `cons`, or `NA` if ZooKeeper's `FinalRequestProcessor` does not handle the operation.
 fn last_operation_name(op_code: OpCode) -> &'static str {
     match op_code {
         OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL => "CREA",

@@ -116,7 +116,7 @@ impl Batch {
     }
 }
 
-/// Values of one thread that come in runs of equals, as latencies in milliseconds do. A single run allocates nothing.
+/// One thread's values, run-length encoded because latencies in milliseconds often repeat. A single run does not allocate.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Runs {
     /// The current run: the value and its count.
@@ -150,7 +150,7 @@ pub struct Summary {
     max: AtomicI64,
     count: AtomicU64,
     sum: AtomicI64,
-    /// For the median of the Prometheus page. Most summaries never get a value, and need none.
+    /// Buckets for the median on the Prometheus page. Allocated on first use, because most summaries stay empty.
     buckets: OnceLock<Box<[AtomicU64]>>,
 }
 
@@ -186,7 +186,7 @@ impl Summary {
         self.sum.fetch_add(batch.sum, Relaxed);
     }
 
-    /// A load is much cheaper than a read-modify-write, and most values lie inside what is known.
+    /// Updates the minimum and maximum. Loads them first, because they rarely change and a read-modify-write costs much more.
     fn widen(&self, low: i64, high: i64) {
         if low < self.min.load(Relaxed) {
             self.min.fetch_min(low, Relaxed);
@@ -243,11 +243,11 @@ pub struct PercentileSummary {
 pub struct Percentiles {
     /// Median.
     pub p50: i64,
-    /// 95 of 100 values are not above this.
+    /// The 95th percentile.
     pub p95: i64,
-    /// 99 of 100.
+    /// The 99th percentile.
     pub p99: i64,
-    /// 999 of 1,000.
+    /// The 99.9th percentile.
     pub p999: i64,
 }
 
@@ -292,7 +292,7 @@ impl PercentileSummary {
     }
 }
 
-/// A copy of the buckets of a summary. Two of them give the quantiles of the time between.
+/// A copy of a summary's buckets. The difference between two copies gives the quantiles for that interval.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Distribution {
     /// Buckets that are not empty, ascending, with their counts.
@@ -352,7 +352,7 @@ fn bucket_of(value: i64) -> usize {
     EXACT as usize + doubling * PER_DOUBLING + within
 }
 
-/// The largest value of a bucket (of the last one: the largest of those that it tells apart).
+/// A bucket's inclusive upper bound. The last bucket also counts all larger values.
 fn largest_of(bucket: usize) -> u64 {
     if bucket < EXACT as usize {
         return bucket as u64;
@@ -522,7 +522,7 @@ mod tests {
         assert_eq!(set.all().len(), LABELS_MAX);
     }
 
-    /// The definition, on the sorted values themselves.
+    /// The reference implementation, which computes a quantile directly from sorted values.
     fn sorted_quantile(values: &[i64], q: f64) -> f64 {
         let position = q * (values.len() as f64 + 1.0);
         let index = position as usize;

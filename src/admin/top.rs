@@ -12,33 +12,33 @@ use crate::ids::SessionId;
 use crate::proto::op_code::OpCode;
 use crate::request::auth::{AuthRules, digest_id};
 
-/// What is summed. The first is the default order.
+/// The quantities that are summed. The first is the default sort key.
 pub const MEASURES: [&str; 4] = ["cost", "requests", "bytes", "events"];
 /// The keys by which load is summed, and `size` for the largest subtrees.
 pub const TABLES: [&str; 7] = ["subtree", "path", "identity", "address", "session", "operation", "size"];
-/// Rows of a table.
+/// The maximum number of rows in a table.
 pub const LIMIT_MAX: usize = 100;
-/// Bytes of the rows that one server sends for all tables. They share a link with its heartbeats.
+/// The size limit for one server's rows across all tables. The rows share a connection with the server's heartbeats.
 const ROWS_BYTES_MAX: usize = 32 << 10;
 const DEPTH_MAX: usize = 16;
 
 /// A sum for each of [`MEASURES`].
 type Sums = [f64; 4];
 
-/// What a caller wants to see.
+/// The parameters of a `top` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     /// Some of [`TABLES`].
     pub tables: Vec<&'static str>,
-    /// The place in [`MEASURES`] of the one that orders the rows.
+    /// The index of the sort key in [`MEASURES`].
     sort: usize,
-    /// Rows of each table.
+    /// The maximum number of rows per table.
     pub limit: usize,
-    /// The last seconds that count.
+    /// The number of recent seconds to include.
     pub seconds: u32,
-    /// Only this znode and those below it count. The root is empty.
+    /// Restricts the report to this subtree. An empty string means the root.
     pub path: String,
-    /// Names below `path` that make a subtree.
+    /// The number of path components below `path` by which subtrees are grouped.
     pub depth: usize,
     session: Option<SessionId>,
     identity: Option<String>,
@@ -110,7 +110,7 @@ impl Query {
         self.tables.iter().copied().filter(|table| *table != "size")
     }
 
-    /// The heaviest rows first. Among equals the cost decides.
+    /// Sorts rows by the sort key in descending order, breaking ties by cost.
     fn ordered<K: Ord, T>(&self, rows: HashMap<K, (Sums, T)>) -> Vec<(K, (Sums, T))> {
         let mut rows = Vec::from_iter(rows);
         rows.sort_unstable_by(|(key, (sums, _)), (other, (others, _))| {
@@ -120,7 +120,7 @@ impl Query {
     }
 }
 
-/// A login without its secret. The name in a digest login without a colon is its password.
+/// Removes the secret from a login. If digest credentials had no colon, the user name is the password, so it is hidden too.
 fn public_name(login: &str, rules: &AuthRules) -> String {
     let Some(id) = login.strip_prefix("digest:") else { return login.to_owned() };
     let name = id.split_once(':').map(|(name, _)| name);
@@ -152,8 +152,8 @@ fn sums_of(sample: &Sample) -> Sums {
     [sample.cost, 1 - is_event, sample.bytes, is_event].map(|amount| f64::from(amount) * f64::from(sample.weight))
 }
 
-/// One server's part: `total` has its sums, and each table its heaviest rows as `[KEY, SUMS]`. A session's row goes on with its address and
-/// identity. There are more rows than the query's limit, since a key may be heavy only in the sum of all servers.
+/// Summarizes one server's samples. `total` holds the sums, and each table holds its top rows as `[KEY, SUMS]`. A session's row also has
+/// its address and identity. Rows beyond the query's limit are included, because a key may rank high only across all servers.
 #[must_use]
 pub fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) -> Value {
     let (samples, mut total, mut key) = (chosen(seconds, query, rules), Sums::default(), String::new());
@@ -196,7 +196,7 @@ fn read_sums(sums: &Value) -> Sums {
     [0, 1, 2, 3].map(|place| sums[place].as_u64().unwrap_or(0) as f64)
 }
 
-/// The amounts a second.
+/// Converts sums to rates per second.
 fn rates(sums: Sums, query: &Query) -> Map<String, Value> {
     let rate = |sum: f64| (sum * 100.0 / f64::from(query.seconds)).round() / 100.0;
     MEASURES.into_iter().zip(sums).map(|(name, sum)| (name.to_owned(), rate(sum).into())).collect()
@@ -208,8 +208,8 @@ pub fn total(part: &Value, query: &Query) -> Value {
     rates(read_sums(&part["total"]), query).into()
 }
 
-/// Adds up the parts of servers, each with its id, to `total` and `tables`. `visible` returns the front of a path that the caller may learn:
-/// all paths behind one front make one row, with `is_cut`.
+/// Merges the servers' summaries, each given with its server id, into `total` and `tables`. `visible` returns the prefix of a path that the
+/// caller may see. Paths that are truncated to the same prefix form one row, marked `is_cut`.
 pub fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str) -> &str) -> Value {
     let (mut total, mut tables) = (Sums::default(), Map::new());
     parts.iter().for_each(|(_, part)| add(&mut total, read_sums(&part["total"])));
@@ -238,7 +238,7 @@ pub fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str
     json!({ "total": rates(total, query), "tables": tables })
 }
 
-/// Indented JSON that is safe on a terminal: serde escapes only the controls of ASCII.
+/// Formats indented JSON that is safe on a terminal. serde alone escapes only ASCII control characters.
 #[must_use]
 pub fn printable_json(value: &Value) -> String {
     crate::console::characters::json_escaped(&format!("{value:#}\n"), true)

@@ -79,7 +79,7 @@ fn the_ten_heaviest_keys_of_a_zipf_load_come_in_their_order() {
     assert!((top["total"]["requests"].as_f64().expect("a rate") - 45_000.0).abs() < 900.0, "{}", top["total"]);
 }
 
-/// The cost of a round is a multiple of small periods, in which a fixed countdown would always meet the same request.
+/// Each round's cost is a multiple of several small periods, so a fixed countdown would always sample the same request.
 #[test]
 fn rates_are_right_for_any_mix_of_costs_and_after_a_sudden_flood() {
     let mut server = Server::new(4);

@@ -15,17 +15,17 @@ use crate::tree::watch::{ReplayCounts, WatchQuota};
 /// One application, as this member sees it.
 #[derive(Clone, Debug)]
 pub struct TenantView {
-    /// That of its keys. An automatic one is `/COMPONENT`, `(sessions)` or `(other)`.
+    /// The name in the tenant's configuration keys. An automatic tenant is named `/COMPONENT`, `(sessions)` or `(other)`.
     pub name: String,
     /// Requests since the start.
     pub requests: u64,
     /// Their cost.
     pub cost: u64,
-    /// Time for which its connections were held, added up, ms.
+    /// The total time for which the tenant's connections were throttled, in ms.
     pub held_ms: u64,
-    /// Whether it yields to other tenants now.
+    /// Whether the tenant is currently throttled in favor of other tenants.
     pub is_heavy: bool,
-    /// Its limit, in units of cost a second.
+    /// The rate limit, in cost units per second.
     pub rate: Option<u32>,
     /// `None` unless it is configured.
     pub watches: Option<Arc<WatchQuota>>,
@@ -60,12 +60,12 @@ impl Mode {
     }
 }
 
-/// A member that doubts its data, and so neither serves nor votes.
+/// The state of a member that neither serves nor votes, because its data may be incomplete or wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaitingView {
     /// One of [`Self::REASONS`].
     pub reason: &'static str,
-    /// Why, and for whom it waits.
+    /// A description of why the member is waiting, and for which servers.
     pub text: String,
 }
 
@@ -77,26 +77,26 @@ impl WaitingView {
 /// The health of a member, and of the others as it sees them. Times are ms.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HealthView {
-    /// The usual time for which it waits for a processor.
+    /// The median CPU scheduling delay.
     pub cpu_wait_ms: i64,
     /// The round trip to its nearest quorum, if it knows that.
     pub quorum_round_trip_ms: Option<i64>,
     /// `paddock.leaderPriority`.
     pub priority: u8,
-    /// Those of [`Self::CAUSES`] that it has.
+    /// The [`Self::CAUSES`] for which this member is unhealthy.
     pub own_causes: Vec<&'static str>,
     /// The other members.
     pub peers: Vec<PeerView>,
-    /// How often it has given up the lead, for each reason.
+    /// How many times this member has stepped down as leader, by reason.
     pub moves: Vec<(&'static str, u64)>,
-    /// A sentence for each fault of a member. All members that hear it know those.
+    /// One message per member fault. Every member that is in contact with the affected member reports it.
     pub member_findings: Vec<String>,
-    /// A sentence for each fault of a link of this member.
+    /// One message per fault in this member's peer connections.
     pub link_findings: Vec<String>,
 }
 
 impl HealthView {
-    /// All sentences.
+    /// Returns the member findings, followed by the link findings.
     #[must_use]
     pub fn into_findings(self) -> Vec<String> {
         [self.member_findings, self.link_findings].concat()
@@ -113,9 +113,9 @@ pub struct PeerView {
     pub id: i64,
     /// The round trip, ms; `None` unless it sends pulses.
     pub round_trip_ms: Option<i64>,
-    /// Its pulses have stopped, or its quorum link stands still.
+    /// Whether the peer's health pulses have stopped, or its quorum connection has stalled.
     pub is_link_down: bool,
-    /// Links that were closed because its bytes had changed on their way.
+    /// The number of connections closed because of corrupt packets from this peer.
     pub damaged_count: u64,
 }
 
@@ -188,7 +188,7 @@ pub struct WatchSummary {
     pub connection_count: u64,
     /// Paths with at least one data watch.
     pub path_count: u64,
-    /// Pairs of the two.
+    /// Data watches, counted once per connection and path.
     pub watch_count: u64,
 }
 
@@ -197,16 +197,16 @@ pub struct WatchSummary {
 pub struct ExpiryBucket<T> {
     /// When they expire, in milliseconds since 1970.
     pub expires_epoch_ms: i64,
-    /// Those that do.
+    /// The sessions or connections in this bucket.
     pub members: Vec<T>,
 }
 
 /// The sessions, as `dump` shows them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SessionsView {
-    /// Those that only this server knows, by expiry, soonest first; `None` where there are no such.
+    /// The local sessions by expiry, soonest first. `None` if this server does not use local sessions.
     pub local: Option<Vec<ExpiryBucket<SessionId>>>,
-    /// All others.
+    /// The global sessions.
     pub global: GlobalSessionsView,
 }
 
@@ -215,7 +215,7 @@ pub struct SessionsView {
 pub enum GlobalSessionsView {
     /// By expiry, soonest first: on a leader, and on a standalone server.
     ByExpiry(Vec<ExpiryBucket<SessionId>>),
-    /// By id, each with its timeout in ms: on a server that lets none of them expire.
+    /// By id, each with its timeout in ms. Used on servers that do not expire global sessions.
     ById(Vec<(SessionId, i32)>),
 }
 
@@ -274,16 +274,16 @@ pub struct QuotaView {
     pub count_limit: i64,
     /// Bytes allowed; -1: not limited.
     pub bytes_limit: i64,
-    /// Nodes there.
+    /// The current znode count.
     pub count_usage: i64,
-    /// Bytes there.
+    /// The current data size in bytes.
     pub bytes_usage: i64,
 }
 
 /// Sessions that this server tracks.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct SessionCounts {
-    /// Sessions that are transactions.
+    /// Sessions that are replicated through the transaction log.
     pub global: u64,
     /// Sessions that only this server knows.
     pub local: u64,
@@ -305,9 +305,9 @@ pub struct ProposalSizes {
 pub struct LeadershipView {
     /// Connected learners, observers among them.
     pub learners: u64,
-    /// Learners that follow and serve, and have a vote.
+    /// Synchronized voting followers.
     pub synced_followers: u64,
-    /// Learners that follow and serve, and have none.
+    /// Synchronized non-voting followers.
     pub synced_non_voting_followers: u64,
     /// Observers that serve.
     pub synced_observers: u64,
@@ -341,7 +341,7 @@ pub struct LearnerView {
 /// A queue of the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QueueView {
-    /// Ends in the unit of length and limit.
+    /// The queue's name, which ends with the unit of `length` and `limit`.
     pub name: &'static str,
     /// Current length.
     pub length: u64,
@@ -358,17 +358,17 @@ pub struct EnsembleView {
     pub quorum_size: u64,
     /// How long the last election took, ms; -1 before the first.
     pub election_ms: i64,
-    /// Of a leader.
+    /// Set only on a leader.
     pub leadership: Option<LeadershipView>,
-    /// Of an observer: the server that it observes through.
+    /// On an observer, the id of the server that it replicates from.
     pub observer_master: Option<i64>,
-    /// Of a follower that serves observers: how many of them serve.
+    /// On an observer master, the number of synchronized observers.
     pub synced_observers: Option<u64>,
 }
 
 /// Metrics of a disk store.
 pub struct StoreView<'a> {
-    /// Name behind `paddock_`, description and value.
+    /// Each metric's name without the `paddock_` prefix, its description and its value.
     pub values: Vec<(&'static str, &'static str, u64)>,
     /// Durations of fetches.
     pub fetch_times: &'a Histogram,
@@ -377,7 +377,7 @@ pub struct StoreView<'a> {
 /// Read access to a running server. Each method returns a copy and takes its locks itself, so values of different methods may be of
 /// different moments.
 pub trait ServerView {
-    /// The version, without the words in front of it.
+    /// The version string, without the `Zookeeper version:` prefix.
     fn version(&self) -> String {
         full_version()
     }
@@ -482,7 +482,7 @@ pub trait ServerView {
         None
     }
 
-    /// The age of the log's call that the disk has not answered, ms; 0 if there is none.
+    /// How long the pending transaction log I/O operation has taken, in ms; 0 if there is none.
     fn disk_wait_ms(&self) -> i64 {
         0
     }
@@ -502,12 +502,12 @@ pub trait ServerView {
         0
     }
 
-    /// The time since which its files let every deletion be undone, in seconds since 1970; 0 if they do not.
+    /// The Unix time in seconds since which every deletion can be undone from this server's files; 0 if none can.
     fn history_since_seconds(&self) -> u64 {
         0
     }
 
-    /// Txns that the present epoch has room for.
+    /// The number of txns left before the zxid counter rolls over.
     fn zxids_left(&self) -> u64 {
         0
     }
@@ -531,7 +531,7 @@ pub trait ServerView {
     /// Memory that clients occupy, and the limits: names and values for the end of `mntr`.
     fn holdings(&self) -> Vec<(&'static str, u64)>;
 
-    /// The bytes of the recent watch events, and what was replayed of them; `None` if none are kept.
+    /// The memory used by recent watch events, and the replay counters. `None` if no events are kept.
     fn watch_replay(&self) -> Option<(u64, ReplayCounts)> {
         None
     }

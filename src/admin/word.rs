@@ -74,7 +74,7 @@ words! {
 }
 
 impl Word {
-    /// How many bytes the client sends behind the word.
+    /// The number of argument bytes that follow the word.
     #[must_use]
     pub fn argument_bytes(self) -> usize {
         if self == Self::Stmk { 8 } else { 0 }
