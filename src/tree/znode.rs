@@ -12,7 +12,7 @@ use super::store::{NodeId, ROOT};
 use crate::proto::limits::CHILDREN_PER_QUICK_LIST_MAX;
 use crate::proto::records::data::Stat;
 
-/// A znode in a locked tree. What a disk store has not cached is read when it is asked for.
+/// A znode in a locked tree. With a disk store, uncached parts are read on demand.
 pub struct Znode<'a> {
     tree: &'a DataTree,
     place: ZnodePlace,

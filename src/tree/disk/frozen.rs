@@ -204,10 +204,10 @@ impl FrozenTree {
         due
     }
 
-    /// Reads every znode, and compares its digest with its content and the sums with the head.
+    /// Reads every znode, checks its digest against its content, and checks the totals against the head.
     ///
     /// # Errors
-    /// What differs.
+    /// A description of the mismatch.
     pub fn verify(&self) -> Result<Head, String> {
         let mut sums = Head { digest: 0, znodes: 0, data_size: 0, ..self.head };
         let (mut promised, mut names_bytes, mut wrong) = ((1, 0), 0, None);

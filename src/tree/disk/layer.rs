@@ -96,7 +96,7 @@ impl DiskState {
         }
     }
 
-    /// A znode was created. Its parent has its new cversion.
+    /// Records a znode's creation. The parent must already have its new cversion.
     #[inline(never)]
     pub(in crate::tree) fn created(&mut self, store: &Store, parent: NodeId, id: NodeId, new: &NewNode<'_>, rules: OwnerRules) {
         let data_len = new.data.map_or(0, <[u8]>::len);

@@ -44,7 +44,7 @@ impl Loader {
         self.write_beyond(BATCH_BYTES);
     }
 
-    /// An ACL of the snapshot. They come before the znodes.
+    /// Adds an ACL from the snapshot. All ACLs precede the znodes.
     pub fn acl(&mut self, id: AclId, entries: Vec<AclEntry>) {
         self.acls.put(id.0, entries);
     }
