@@ -143,7 +143,7 @@ impl PendingGrowth {
         self.changes.push_back((number, growth));
     }
 
-    /// Forgets the changes that are no longer among the `pending` ones, because they were applied or taken back.
+    /// Drops the changes that are no longer `pending`, because they were applied or rolled back.
     #[inline]
     pub(super) fn keep_only(&mut self, pending: Range<u64>) {
         let is_gone = |(number, _): &mut (u64, Footprint)| !pending.contains(number);

@@ -82,7 +82,7 @@ impl PendingUsage {
         self.changes.push_back((number, quota, growth));
     }
 
-    /// Forgets the changes that are no longer among the `pending` ones, because they were applied or taken back.
+    /// Drops the changes that are no longer `pending`, because they were applied or rolled back.
     #[inline]
     pub(super) fn keep_only(&mut self, pending: std::ops::Range<u64>) {
         let is_gone = |(number, ..): &mut (u64, Arc<str>, Growth)| !pending.contains(number);

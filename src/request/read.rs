@@ -201,7 +201,7 @@ impl<'a> ReadContext<'a> {
         }
     }
 
-    /// Appends the answer to one read to `out`, events of setWatches before it.
+    /// Appends the reply to one read to `out`. Events that setWatches triggers precede the reply.
     pub fn answer(&mut self, xid: i32, op: OpCode, body: &[u8], out: &mut Vec<u8>) -> After {
         let zxid = self.tree.last_zxid();
         if op == OpCode::PING {

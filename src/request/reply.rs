@@ -8,7 +8,7 @@ use crate::proto::op_code::OpCode;
 use crate::proto::records::client::{ErrorResponse, MultiHeader};
 use crate::tree::apply::Applied;
 
-/// The error code in the reply header. That of a failed multi is 0: the errors are in its parts.
+/// The error code for the reply header. It is 0 for a failed multi, which reports an error per operation.
 #[must_use]
 pub fn header_error(applied: &Applied<'_>) -> ErrorCode {
     match applied {
