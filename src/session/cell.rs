@@ -29,7 +29,7 @@ impl Owner {
 #[derive(Debug)]
 pub struct SessionCell {
     id: SessionId,
-    /// The timeout of the createSession txn: what a snapshot holds.
+    /// The timeout from the createSession txn, which snapshots store.
     created_timeout_ms: i32,
     /// The last txn before a local session began; else zero.
     opened_after: Zxid,
@@ -97,7 +97,7 @@ impl SessionCell {
         self.last_touch_ms.load(Ordering::Relaxed) + i64::from(self.timeout_ms())
     }
 
-    /// A closeSession is proposed: later requests of the session are refused.
+    /// Records that a closeSession was proposed, so that the session's later requests are refused.
     pub fn set_closing(&self) {
         self.closing.store(true, Ordering::Release);
     }

@@ -36,8 +36,8 @@ pub struct SessionTable {
 }
 
 impl SessionTable {
-    /// An empty table. Ids are formed as in `SessionTrackerImpl.initializeNextSessionId`, but from the wall clock: a machine's uptime
-    /// may come again after a reboot, and with it the ids of sessions that clients still remember.
+    /// Creates an empty table. Ids are formed as in `SessionTrackerImpl.initializeNextSessionId`, but from the wall clock. Uptime repeats
+    /// after a reboot, so it could produce ids that clients still hold.
     #[must_use]
     pub fn new(server_id: u8, wall_ms: i64, tick_time_ms: i64) -> Self {
         let seed = ((wall_ms << 24) as u64 >> 8) as i64 | i64::from(server_id) << 56;
@@ -124,7 +124,7 @@ impl SessionTable {
         }
     }
 
-    /// The createSession of a session is applied, or was found on disk. An unknown one is added, with its whole timeout from `now_ms` on.
+    /// Records that a session's createSession was applied or loaded from disk. Adds an unknown session with a full timeout from `now_ms`.
     pub fn created(&mut self, id: SessionId, timeout_ms: i32, now_ms: i64) {
         if !self.sessions.contains_key(&id) {
             self.track(id, timeout_ms, now_ms);
@@ -132,7 +132,7 @@ impl SessionTable {
         self.sessions.get_mut(&id).expect("the session is tracked").is_created = true;
     }
 
-    /// Replaces all sessions by these, each created and with its whole timeout from `now_ms` on.
+    /// Replaces all sessions. Each new session is marked as created, and gets a full timeout from `now_ms`.
     pub fn reload(&mut self, sessions: &[(SessionId, i32)], now_ms: i64) {
         self.clear();
         for &(session, timeout_ms) in sessions {
@@ -270,7 +270,7 @@ impl SessionTable {
         self.sessions.len()
     }
 
-    /// Whether there is none.
+    /// Whether the table has no sessions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
