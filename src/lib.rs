@@ -2,7 +2,7 @@
 
 // See `console`.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
-// Tests may look at the cache of a disk store alone: see `tree::memory_tree`.
+// Tests may use the deprecated methods that see only a disk store's cache: see `tree::memory_tree`.
 #![cfg_attr(test, allow(deprecated))]
 
 pub mod admin;

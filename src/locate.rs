@@ -14,18 +14,18 @@ use crate::client::tls_args::TlsArguments;
 use crate::config::{self, HttpSettings, Settings};
 use crate::console;
 
-/// The variable that stands for `--admin-server`.
+/// The environment variable for `--admin-server`.
 pub(crate) const ADMIN_VARIABLE: &str = "PADDOCK_ADMIN_SERVER";
 /// The default of `--admin-server` for commands that have one. It also reaches `::1`.
 pub(crate) const ADMIN_DEFAULT: &str = "127.0.0.1:8080";
 pub(crate) const GIVEN_TWICE: &str = "the server is given twice, by its zoo.cfg and by --server; give one";
-/// Their crates work with any ZooKeeper-compatible server and read no `zoo.cfg`, so `--config` becomes their `--server` here.
+/// Commands that work with any ZooKeeper-compatible server and cannot read `zoo.cfg`. Their `--config` is translated to `--server` here.
 const CLIENT_COMMANDS: [&str; 6] = ["cli", "bench", "lock", "elect", "watch", "render"];
 
-/// Why a command has no server to ask.
+/// The reason why a command cannot determine its server's address.
 #[derive(Debug, thiserror::Error)]
 pub enum LocateError {
-    /// The arguments make no sense.
+    /// The arguments are invalid.
     #[error("{0}")]
     Arguments(String),
     /// The `zoo.cfg` cannot be read, or has no such port.
@@ -34,7 +34,7 @@ pub enum LocateError {
 }
 
 impl LocateError {
-    /// Prints it, and returns the exit code of the command.
+    /// Prints the error, and returns the command's exit status.
     #[must_use]
     pub fn report(&self) -> ExitCode {
         console::message(format_args!("paddock: {self}"));
@@ -59,7 +59,7 @@ impl ConfigOption {
     }
 }
 
-// The same for a command without another plain argument, which takes the file as that too.
+// `--config` for commands that also accept the file as their only positional argument.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ZooCfg {
     /// The same as --config.
@@ -91,7 +91,7 @@ impl AdminArguments {
         Self { admin_server: admin_server.to_vec(), tls: tls.clone() }
     }
 
-    /// The AdminServer in the `zoo.cfg`, or else those of the option, the variable or the default. There is at least one.
+    /// Returns at least one AdminServer address: from `config` if given, otherwise from the option, its variable or its default.
     pub(crate) fn addresses(&self, config: Option<&Path>) -> Result<Vec<Address>, LocateError> {
         let urls = match (config, &self.admin_server[..]) {
             (Some(file), _) => vec![self.url_in(file)?],
@@ -129,14 +129,14 @@ fn settings_in(file: &Path) -> Result<Settings, LocateError> {
     examined.map(|examined| examined.settings).map_err(|error| LocateError::Config(error.to_string()))
 }
 
-/// Where a port is, if it is bound to one address.
+/// The host and port of a listener, or `None` if it is bound to all addresses.
 pub(crate) fn bound_host(address: Option<&str>, port: u16) -> Option<Host> {
     let name = address?.trim_matches(['[', ']']);
     let is_any = name.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
     (!is_any).then(|| Host { name: name.to_owned(), port })
 }
 
-/// Where clients on its own host reach a server.
+/// The addresses at which local clients can reach a server.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LocalPorts {
     plain: Option<Host>,
@@ -162,16 +162,16 @@ impl LocalPorts {
     }
 }
 
-/// Gives `--config` to the commands of the program that are plain clients.
+/// Adds the `--config` option to the subcommands that are ordinary ZooKeeper clients.
 #[must_use]
 pub fn with_config_option(program: Command) -> Command {
-    // In place, since the order of the commands is that of the man page.
+    // Modify the subcommands in place, to preserve their order in the man page.
     program.mut_subcommands(
         |command| if CLIENT_COMMANDS.contains(&command.get_name()) { ConfigOption::augment_args(command) } else { command },
     )
 }
 
-/// The `--server` that the `--config` of such a command stands for.
+/// Translates a client subcommand's `--config` into the equivalent `--server` option.
 ///
 /// # Errors
 /// When the file has no client port, or the command line names a server too.

@@ -22,7 +22,7 @@ use paddock::shell;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// Returns memory to the system after a mass deletion, as glibc's allocator does not, and compiles in seconds.
+/// Unlike glibc's allocator, mimalloc returns memory to the system after a mass deletion. It also compiles in seconds.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -135,7 +135,7 @@ fn main() -> ExitCode {
     match locate::server_option(&matches) {
         Ok(None) => {}
         Ok(Some(option)) => {
-            // Right after the name of the command: later words may be those of a program to run.
+            // Insert directly after the subcommand, because later arguments may belong to a child program.
             words.insert(2, option);
             command = parse(&words).0;
         }
@@ -187,7 +187,7 @@ fn zoo_cfg<'a>(command: &'a Command, matches: &'a ArgMatches) -> Option<&'a Path
     match command {
         Command::Server { arguments, .. } if arguments.len() == 1 => arguments.first().map(Path::new),
         Command::Purge(arguments) if arguments.zoo_cfg().is_some() => arguments.zoo_cfg(),
-        // The agent's file is no zoo.cfg, and the program of a tool must not get the environment of a server.
+        // The agent's configuration is not a zoo.cfg, and a tool's child program must not inherit the server's environment.
         Command::Agent(_) | Command::Tool(_) => None,
         _ => std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1))
             .find_map(|inner| ["config", "zoo_cfg"].into_iter().find_map(|id| inner.try_get_raw(id).ok()??.next()))
@@ -244,7 +244,7 @@ fn serve(arguments: &[String]) -> ExitCode {
     code
 }
 
-/// Returns what is wrong with `RUST_LOG`.
+/// Sets up the server's logging. Returns the error in `RUST_LOG`, if any.
 fn start_log() -> Option<server::WrongLevel> {
     let (filter, wrong) = server::log_filter(std::env::var_os("RUST_LOG").map(|value| value.to_string_lossy().into_owned()).as_deref());
     let log = tracing_subscriber::fmt::layer().with_ansi(std::io::stderr().is_terminal());

@@ -54,7 +54,7 @@ pub struct Pages {
     directory: Option<PathBuf>,
 }
 
-/// Has the help of `program` list its commands under their tasks, for which clap has no headings, and wraps all help text.
+/// Groups the subcommands by task in the help of `program`, which clap cannot do itself, and wraps all help text.
 #[must_use]
 pub fn list_by_task(program: Command, tasks: &[(&str, &[&str])]) -> Command {
     let columns = help_layout::width();
@@ -127,7 +127,7 @@ fn page(mut command: Command, names: &[String]) -> Option<Vec<u8>> {
 fn render(command: &Command) -> io::Result<Vec<u8>> {
     let mut page = Vec::new();
     Man::new(command.clone()).render(&mut page)?;
-    // The text behind the options has examples, whose lines must stay as they are.
+    // Disable line filling after the options, so that the examples keep their line breaks.
     let text = String::from_utf8_lossy(&page).replace(".SH EXTRA\n", ".SH NOTES\n.nf\n").replace(".SH VERSION\n", ".fi\n.SH VERSION\n");
     Ok(text.into_bytes())
 }
