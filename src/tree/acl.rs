@@ -303,7 +303,7 @@ impl AclTable {
         id
     }
 
-    /// The list of these records: the shared one if it was interned last, else a new one.
+    /// Returns the ACL for these records. Reuses the most recently interned list if it matches, and otherwise builds a new list.
     #[must_use]
     pub fn list_of(&self, records: &[Acl<'_>]) -> Arc<AclList> {
         match self.by_id.get(&self.last).filter(|interned| interned.list.is_of(records)) {

@@ -86,7 +86,7 @@ pub(super) struct Pinned {
 }
 
 impl DataTree {
-    /// The memory of this tree. A disk store knows only the length of whole paths, so it overrates `whole` by the paths of the parents.
+    /// The tree's memory use. A disk store overestimates `whole`, because it knows the length of full paths rather than of names.
     #[must_use]
     pub fn footprint(&self) -> Footprint {
         let (znodes, payload_bytes) = match &self.disk {
@@ -115,7 +115,7 @@ impl DataTree {
         !self.pinned.ancestors.is_empty() && self.store.find(path).is_some_and(|id| self.pinned.ancestors.contains_key(&id))
     }
 
-    /// Counts a znode that has entered the slab (`sign` 1) or is about to leave the tree (-1). It is in the index of its owner.
+    /// Accounts for a znode that was just added (`sign` 1) or is about to be removed (-1). The znode must be in its owner's index.
     pub(super) fn count_pinned(&mut self, id: NodeId, path: &str, owner: i64, sign: i64) {
         if self.is_pinned(path, owner) {
             self.resize_own(owner, sign * pinned_bytes(path.len(), self.data_len(id)));

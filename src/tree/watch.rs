@@ -83,7 +83,7 @@ struct WatchedPath {
     watchers: Watchers,
 }
 
-/// Access of a request to the watches: most requests need none, and do not wait for the lock.
+/// A request's access to the watch table. Most requests use no watches, and so never wait for the table's lock.
 pub enum WatchAccess<'a> {
     /// The lock is held by the caller.
     Held(&'a mut WatchTable),

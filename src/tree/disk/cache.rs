@@ -88,7 +88,7 @@ pub(in crate::tree) fn is_of_server(path: &str) -> bool {
     path == path::CONFIG || path.strip_prefix(path::QUOTA).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Whether a znode stays in the cache. The index of ephemerals names them by their ids.
+/// Whether a znode must never be evicted. This includes ephemerals, because their index refers to them by slab id.
 pub(super) fn is_pinned(path: &str, owner: i64, rules: OwnerRules) -> bool {
     path.is_empty() || is_of_server(path) || matches!(rules.kind(owner), OwnerKind::Ephemeral(_))
 }

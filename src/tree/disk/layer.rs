@@ -19,7 +19,7 @@ use crate::tree::store::{NewNode, NodeId, Store};
 
 /// A batch buffer above this size is freed instead of reused.
 const BATCH_BYTES_KEPT: usize = 1 << 20;
-/// The least [`DataTree::catch_up_bytes_max`]: room for the largest txn of the default settings.
+/// The minimum of [`DataTree::catch_up_bytes_max`], which fits the largest txn under the default settings.
 const CATCH_UP_BYTES_MIN: usize = 1 << 20;
 /// Uncommitted changes are written once they reach this size, because a batch is copied three times on its way into RocksDB.
 const UNCOMMITTED_BYTES_MAX: usize = 16 << 20;
