@@ -119,8 +119,8 @@ fn decode_one<'a>(op: OpCode, reader: &mut Reader<'a>) -> Result<Write<'a>, Writ
     })
 }
 
-/// The ops up to the header that says done. Java decodes all of them before it checks the first, and one malformed op fails the whole request.
-/// A read at the beginning fails it too, but only after the next op is decoded.
+/// Decodes a multi's ops up to its end marker. As in ZooKeeper, all ops are decoded before any is checked, so one malformed op fails the
+/// whole request. A leading read also fails the request, but only after the next op is decoded.
 fn decode_multi<'a>(reader: &mut Reader<'a>) -> Result<Write<'a>, WriteError> {
     let mut ops = Vec::new();
     let mut first_read = None;

@@ -263,7 +263,7 @@ impl Overlay {
         changes.filter_map(|change| Some(pinned_bytes(self.paths.get(&change.path).len(), change.record.as_ref()?.data_len))).sum()
     }
 
-    /// The size above which the reserve of the tree began at the last check, if there was one.
+    /// The tree size at which the memory reserve started in the last check, or `None` before the first check.
     pub(crate) fn reserve_base(&self) -> Option<Footprint> {
         self.growth.base()
     }

@@ -70,7 +70,7 @@ impl SizeLimits {
     /// Checks `bytes` against the limit that `of` selects.
     ///
     /// # Errors
-    /// With that limit.
+    /// The limit, if `bytes` exceeds it.
     pub fn check(&self, bytes: usize, of: fn(&Sizes) -> usize, readers: &dyn Readers) -> Result<(), usize> {
         let (java, paddock) = (of(&self.java), of(&self.paddock));
         if bytes <= java.min(paddock) {

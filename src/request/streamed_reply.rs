@@ -27,7 +27,7 @@ pub fn is_streamed_list(znode: &Znode<'_>) -> bool {
 
 /// A missing part of a reply.
 pub struct Gap {
-    /// Its place in the frame, not counting the gaps before it.
+    /// The gap's offset in the frame, not counting earlier gaps.
     pub(super) offset: usize,
     /// The total size of this gap and all earlier gaps.
     pub(super) total_bytes: u64,
@@ -55,7 +55,7 @@ impl Gap {
 pub struct StreamedReply {
     tree: FrozenTree,
     frame: Vec<u8>,
-    /// Bytes of `frame` that were put out.
+    /// The number of bytes of `frame` that were already emitted.
     position: usize,
     gaps: VecDeque<Gap>,
 }

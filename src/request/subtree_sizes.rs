@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::tree::data_tree::DataTree;
 use crate::tree::footprint::ZNODE_BYTES;
 
-/// Znodes of the largest subtree that is measured. With the disk store each may cost a read under the tree's lock.
+/// The maximum number of znodes in a measured subtree. It is lower for the disk store, where each may need a read under the tree's lock.
 const ZNODES_MAX: usize = 20_000;
 const ZNODES_ON_DISK_MAX: usize = 500;
 /// The minimum time for which a measured size is cached. Sizes are cached for 1 ms per znode, which bounds the leader's time spent
