@@ -401,7 +401,7 @@ mod tests {
         }
     }
 
-    /// Walks three znodes and returns any corruption found. After the first slice, `rot` runs, and then `/c` gets a child.
+    /// Applies `rot` to a tree of three znodes, walks it, and returns any corruption found. `/c` gets a child after the first slice.
     fn fault_after(rot: fn(&mut DataTree), only_checks: bool) -> Option<String> {
         let mut tree = DataTree::new(1, OwnerRules::default(), true);
         ["/a", "/b", "/c"].into_iter().zip(1..).for_each(|(path, zxid)| create(&mut tree, path, zxid));
