@@ -89,8 +89,7 @@ pub(super) struct Core {
     /// The last zxid that is durable in the log.
     pub(super) persisted: Zxid,
     pub(super) accepted_epoch: Epoch,
-    /// The next leader's epoch must exceed this epoch. Either a member has already accepted this epoch, or lost txns may have used it and
-    /// an operator has told the ensemble to continue without them (`repair --give-up`).
+    /// The next leader's epoch must exceed this epoch. Either a member has already accepted this epoch, or lost txns may have used it.
     pub(super) epoch_floor: Epoch,
     /// This observer was ahead of its last observer master, so it must connect to the leader, which alone can detect a rollback.
     pub(super) needs_leader: bool,
@@ -373,6 +372,7 @@ impl Core {
             delaying: self.health.delaying_voters(),
             eligibility: &self.eligibility,
             accepted_epoch: self.accepted_epoch,
+            last_logged: self.history.last(),
             failed_elections: self.vote_delay.failed_elections,
             is_changeable: self.reader.is_some(),
             is_behind_followers: self.is_behind_followers(),

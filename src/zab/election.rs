@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use smart_default::SmartDefault;
 
-use super::eligibility::{EMPTY, Holding, UNINITIALIZED, VoteEligibility, outranks};
+use super::eligibility::{DataReport, EMPTY, UNINITIALIZED, VoteEligibility, outranks};
 use super::membership::Membership;
 use super::output::{FailoverOp, NetworkOp, Output};
 use super::timing::Timing;
@@ -50,6 +50,7 @@ pub(super) struct ElectionContext<'a> {
     pub(super) delaying: BTreeSet<ServerId>,
     pub(super) eligibility: &'a VoteEligibility,
     pub(super) accepted_epoch: Epoch,
+    pub(super) last_logged: Zxid,
     pub(super) failed_elections: u64,
     /// Reconfiguration is enabled.
     pub(super) is_changeable: bool,
@@ -139,13 +140,17 @@ pub(super) struct Election {
     /// For each voter: the round of its first notification (possibly a stale one, resent on a new connection), and its latest ballot.
     heard: BTreeMap<ServerId, (i64, Ballot)>,
     /// For each voter that may have lost data: the election round of its last report, and how much data it still has.
-    holdings: BTreeMap<ServerId, (i64, Holding)>,
+    holdings: BTreeMap<ServerId, (i64, DataReport)>,
+    /// The voters that have reported data loss. Their votes do not show it once they have finished a ranking, or have won one.
+    not_intact: BTreeSet<ServerId>,
     /// A server that claims to be the only voter that has ever held its txns, and the election round in which it made the claim.
     sole: Option<(ServerId, i64)>,
     /// This server may have lost data, but has compared all voters' data in this round and now votes for the most recent.
     has_heard_all: bool,
     /// This server may have lost data, but a comparison showed that no other voter has more.
     pub(super) is_best: bool,
+    /// The winner of that comparison may lack acknowledged txns.
+    pub(super) may_lose_txns: bool,
     round_began_ms: i64,
     pub(super) started_ms: i64,
     interval_ms: i64,
@@ -206,8 +211,8 @@ impl Election {
 
     /// Sends the current vote to a voter. Reports on this server's data (such as data loss) can get lost, so they are resent first.
     pub(super) fn notify(&self, to: ServerId, context: &ElectionContext<'_>, outputs: &mut Vec<Output>) {
-        for kind in context.eligibility.signals(context.accepted_epoch).filter(|_| self.initial != Vote::NONE) {
-            outputs.push(Output::Failover(FailoverOp::Signal { to, signal: Signal { kind, epoch: Epoch(0), stamp_ms: *context.round } }));
+        for signal in context.eligibility.signals(context.accepted_epoch, context.last_logged).filter(|_| self.initial != Vote::NONE) {
+            outputs.push(Output::Failover(FailoverOp::Signal { to, signal: Signal { stamp_ms: *context.round, ..signal } }));
         }
         outputs.push(Output::Network(NetworkOp::Notify { to, notification: self.notification(context) }));
     }
@@ -367,10 +372,10 @@ impl Election {
     /// if all other voters are reachable.
     fn is_outranked(&self, context: &ElectionContext<'_>) -> bool {
         let is_there = |sid: &ServerId| !context.unreachable.contains(sid);
-        self.holdings.iter().any(|(holder, (_, holding))| {
+        self.holdings.iter().any(|(holder, (_, report))| {
             let has_voted = self.heard.get(holder).is_some_and(|(_, ballot)| ballot.has_history());
             let are_all_there = || context.membership.participants().iter().all(|sid| sid == holder || is_there(sid));
-            !has_voted && outranks(holding, &self.proposal) && are_all_there()
+            !has_voted && outranks(report, &self.proposal) && are_all_there()
         })
     }
 

@@ -37,6 +37,7 @@ impl Voter {
             delaying: BTreeSet::new(),
             eligibility: &self.eligibility,
             accepted_epoch: Epoch(2),
+            last_logged: Zxid::ZERO,
             failed_elections: 0,
             is_changeable: false,
             is_behind_followers: false,

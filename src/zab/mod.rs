@@ -44,6 +44,7 @@ mod zab;
 
 pub use ceilings::Ceiling;
 pub use core::{Recovered, Settings};
+pub(crate) use eligibility::data_loss;
 pub use eligibility::{Difference, Doubt, Holding, Objection, ReadableCopy, Stake, StartFindings, TreeDigest, Waiting};
 pub use health::placement::Placement;
 pub use health::report::{Ailment, HealthReport, MemberHealth};

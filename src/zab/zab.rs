@@ -391,9 +391,9 @@ impl Zab {
     #[must_use]
     pub fn stake(&self) -> Stake {
         let Core { own, membership, unreachable, eligibility, history, .. } = &self.core;
-        let last = eligibility.copy().map_or(history.last(), |_| eligibility.holding().map_or(Zxid::ZERO, |holding| holding.last));
+        let last = eligibility.last_readable(history.last());
         let stake = if let ZabRole::Looking(election) = &self.role {
-            election.stake(*own, eligibility, membership, unreachable)
+            election.stake(*own, eligibility.report(history.last()), membership, unreachable)
         } else {
             Stake::default()
         };
@@ -535,11 +535,11 @@ impl Zab {
     /// Dispatches a Paddock-specific message that arrived on the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        use SignalKind::{Check, Checked, Differs, Holds, OtherHistory, Pulse, Resigns, SoleVoter, Upheld};
+        use SignalKind::{Check, Checked, Differs, Holds, OtherHistory, Pulse, Resigns, SkippedEpochs, SoleVoter, Upheld};
         if let Pulse(_) | Resigns | Check { .. } | Checked(_) = signal.kind {
             return self.health_signal(from, signal, now_ms, outputs);
         }
-        if let Holds(_) | SoleVoter | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
+        if let Holds(_) | SoleVoter | SkippedEpochs | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
             return if self.core.membership.is_participant(from) { self.recovery_signal(from, signal, now_ms, outputs) } else { Ok(()) };
         }
         if let SignalKind::PreVote(leader) = signal.kind {
@@ -724,12 +724,14 @@ impl Zab {
     fn conclude_election(&mut self, elected: Option<Elected>, now_ms: i64, outputs: &mut Vec<Output>) {
         let ZabRole::Looking(election) = &self.role else { unreachable!("only an election elects") };
         let accepted = self.core.accepted_epoch;
+        let may_lose_txns = election.may_lose_txns;
         if election.is_best {
-            // If an operator has accepted data loss (`repair --give-up`), skip the epochs that the lost txns may have used. Store the
-            // raised epoch now, because this server restarts and may then form a quorum with voters that are unaware of the loss.
-            let known = accepted.max(self.stake().own.epoch());
-            if let Some(epoch) = self.core.eligibility.forced_epoch(known).filter(|epoch| *epoch > accepted) {
-                self.core.store_accepted_epoch(epoch, outputs);
+            if may_lose_txns {
+                // Store the raised epoch now, because this server may restart and then form a quorum with voters unaware of the loss.
+                let epoch = self.core.eligibility.skip_epochs(self.stake().own, accepted);
+                if epoch > accepted {
+                    self.core.store_accepted_epoch(epoch, outputs);
+                }
             }
             self.core.eligibility.accept_copy();
             self.role = ZabRole::Pausing { since_ms: now_ms, designated: None };
@@ -740,7 +742,8 @@ impl Zab {
         let backs_best = election.ranked_best(&elected.vote);
         let leader_has_quorum = election.has_quorum_without(self.core.own, elected.vote.leader, &self.core.membership);
         self.core.eligibility.elected(backs_best);
-        if backs_best && let Some(epoch) = self.core.eligibility.forced_epoch(accepted.max(elected.vote.peer_epoch)) {
+        if backs_best && may_lose_txns {
+            let epoch = self.core.eligibility.skip_epochs(elected.vote.zxid.max(Zxid::ZERO), accepted.max(elected.vote.peer_epoch));
             self.core.epoch_floor = self.core.epoch_floor.max(epoch);
         }
         if backs_best && elected.state == ServerState::Leading && elected.vote.zxid == EMPTY {

@@ -34,12 +34,17 @@ impl Checkers {
         self.acknowledged
     }
 
-    /// What none of these histories has is lost, outside of the promise. So is the memory of epochs.
+    /// What none of these histories has is lost, outside of the promise. Its epochs must still not be used again.
     pub fn forget_all_but(&mut self, histories: &[State]) {
         let shared = |history: &State| self.committed.iter().zip(history).take_while(|(committed, txn)| committed == txn).count();
         let kept = histories.iter().map(shared).max().unwrap_or(0);
         self.committed.truncate(kept);
         self.acknowledged = self.acknowledged.min(kept);
+    }
+
+    /// A quorum has received intact older files, or has started as a new ensemble. No server can notice that, so epochs repeat.
+    pub fn start_unnoticed_history(&mut self, histories: &[State]) {
+        self.forget_all_but(histories);
         self.leaders.clear();
         self.newest = None;
     }

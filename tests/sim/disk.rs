@@ -157,7 +157,7 @@ impl Disk {
     pub fn copy(&self, has_data: bool) -> Option<ReadableCopy> {
         let last = self.last_zxid();
         let payload = self.log.last().filter(|(zxid, _)| *zxid == last).map(|(_, payload)| &payload[..]);
-        self.is_damaged.then(|| ReadableCopy::new(last, payload, self.hidden, has_data))
+        self.is_damaged.then(|| ReadableCopy::new(last, payload, self.hidden, has_data).with_current_epoch(self.current_epoch))
     }
 
     /// The first txn of the history, if the log has it.

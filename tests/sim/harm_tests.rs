@@ -257,6 +257,7 @@ fn the_only_voter_serves_with_one_of_two_new_ones() {
         world.restart(0);
         world.pass(100);
         world.serve(&[0, 1]);
+        assert!(world.nodes[0].disk.current_epoch < Some(Epoch(100)), "growth loses nothing, and so skips no epochs");
     });
 }
 
@@ -268,13 +269,13 @@ fn a_history_without_data_gives_way() {
             (0..=first_epoch).for_each(|_| world.stop_all_after(200));
             world.stop_workload();
             [1, 2].into_iter().for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
-            world.checkers.forget_all_but(&[]);
+            world.checkers.start_unnoticed_history(&[]);
             world.pass(200);
             world.serve(&[1, 2]);
             let (leader, data) = (world.leader(), world.nodes[0].disk.readable());
             world.propose(leader);
             world.pass(100);
-            world.checkers.forget_all_but(&[]);
+            world.checkers.start_unnoticed_history(&[]);
             world.checkers.served(0, &data, 0);
             world.restart(0);
             world.pass(5000);
@@ -295,7 +296,7 @@ fn files_that_may_be_the_only_copy_are_marked_so() {
         world.stop_all_after(500);
         [world.nodes[0].disk, world.nodes[2].disk] = older;
         [0, 2].into_iter().for_each(|node| world.nodes[node].disk.crash(&mut world.random));
-        world.checkers.forget_all_but(&[0, 2].map(|node| world.nodes[node].disk.readable()));
+        world.checkers.start_unnoticed_history(&[0, 2].map(|node| world.nodes[node].disk.readable()));
         world.serve(&[0, 2]);
         world.nodes[1].disk.is_damaged = true;
         world.serve(&[1]);
@@ -345,7 +346,7 @@ fn a_server_of_another_history_stays_out_with_its_files() {
             [1, 2].into_iter().for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
             world.pass(200);
             let old = world.nodes[0].disk.readable();
-            world.checkers.forget_all_but(&[]);
+            world.checkers.start_unnoticed_history(&[]);
             world.serve(&[1, 2]);
             world.pass(writing_ms);
             if elects || returns_with_them {
@@ -448,7 +449,7 @@ fn two_survivors_do_not_overturn_a_rollback() {
         let older = [0, 1, 2].map(|node| world.nodes[node].disk.clone());
         (0..4).for_each(|_| world.stop_all_after(200));
         [world.nodes[0].disk, world.nodes[1].disk, world.nodes[2].disk] = older;
-        world.checkers.forget_all_but(&[0, 1, 2].map(|node| world.nodes[node].disk.readable()));
+        world.checkers.start_unnoticed_history(&[0, 1, 2].map(|node| world.nodes[node].disk.readable()));
         world.network.cut_paths(&[3, 4], &[0, 1, 2]);
         world.network.cut_paths(&[0, 1, 2], &[3, 4]);
         [3, 4].into_iter().for_each(|node| world.restart(node));
@@ -567,5 +568,106 @@ fn a_far_later_accepted_epoch_costs_one_election() {
         // The slow disk keeps this follower out of every leader's initial quorum.
         world.nodes[follower].disk_max_ms = 100;
         world.expect_equal_trees();
+    });
+}
+
+/// The wiped servers may have committed txns by themselves only if they are a quorum.
+#[test]
+fn an_automatic_recovery_skips_epochs_exactly_if_it_may_lose_txns() {
+    for (voters, wiped, skips) in [(3, 1, false), (3, 2, true), (2, 1, false), (4, 2, false), (5, 3, true), (5, 4, true)] {
+        play(voters, |world| {
+            world.stop_all_after(300);
+            if skips {
+                world.serve(&(0..wiped).collect::<Vec<_>>());
+                world.pass(300);
+            }
+            (0..wiped).for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
+            world.pass(200);
+            if skips {
+                world.checkers.forget_all_but(&world.nodes.iter().map(|node| node.disk.readable()).collect::<Vec<_>>());
+            }
+            (wiped..voters).for_each(|node| world.restart(node));
+            world.serve(&(0..voters).collect::<Vec<_>>());
+            assert_eq!(world.nodes[0].disk.current_epoch > Some(Epoch(100)), skips, "{wiped} of {voters}");
+        });
+    }
+}
+
+/// The leader no longer has the last txn that it shares with the returning server.
+#[test]
+fn discarded_writes_are_kept_for_good_after_many_new_writes() {
+    play(3, |world| {
+        world.reads_disk = false;
+        world.recent = Some(1);
+        world.limits.delivered_count_max = 2;
+        world.leave_one_copy(Harm::LoseEverything);
+        world.expect_no_leader();
+        world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
+        world.input(1, Input::GiveUp);
+        world.serve(&[0, 1]);
+        world.pass(1000);
+        world.nodes[2].disk.kept.clear();
+        world.serve(&[2]);
+        assert_eq!(world.nodes[2].disk.kept, [Some(Doubt::OtherHistory)]);
+    });
+}
+
+/// Server 0 started epoch 2 without the last txns of epoch 1, but synchronized no follower. Epoch 3 then committed those txns.
+#[test]
+fn a_damaged_server_keeps_txns_that_a_later_epoch_committed() {
+    play(3, |world| {
+        world.serve(&[1, 2]);
+        world.serve(&[0]);
+        world.pass(300);
+        world.crash(0, true);
+        world.pass(500);
+        world.harm_disk(1, Harm::LoseEverything, true);
+        world.crash(2, true);
+        for (node, epoch) in [(0, 2), (2, 3)] {
+            world.nodes[node].disk.accepted_epoch = Some(Epoch(epoch));
+            world.nodes[node].disk.current_epoch = Some(Epoch(epoch));
+        }
+        world.nodes[2].disk.is_damaged = true;
+        world.expect_equal_trees();
+    });
+}
+
+#[test]
+fn the_diverged_server_with_the_last_txn_wins_over_a_higher_id() {
+    play(5, |world| {
+        world.stop_all_after(300);
+        world.serve(&[0, 1, 3]);
+        world.pass(500);
+        world.crash(3, true);
+        (0..3).for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
+        for node in [3, 4] {
+            world.nodes[node].disk.has_diverged = true;
+            world.restart(node);
+        }
+        world.pass(200);
+        world.serve(&[0, 1, 2, 3]);
+        assert_eq!(world.leader(), 3);
+    });
+}
+
+/// Server 0 has won a forced recovery, and votes again. Before it leads, server 2 returns with a longer, but also incomplete log.
+#[test]
+fn a_second_winner_also_skips_epochs() {
+    play(3, |world| {
+        world.stop_all_after(300);
+        let older = [0, 1].map(|node| world.nodes[node].disk.clone());
+        world.stop_all_after(500);
+        [world.nodes[0].disk, world.nodes[1].disk] = older;
+        world.nodes[0].disk.accepted_epoch = Some(Epoch(101));
+        world.nodes[2].disk.is_damaged = true;
+        world.checkers.forget_all_but(&[world.nodes[2].disk.readable()]);
+        world.restart(2);
+        world.pass(100);
+        [0, 1].into_iter().for_each(|node| world.restart(node));
+        while world.nodes[2].disk.accepted.is_none() {
+            assert!(world.now < 10_000, "server 2 wins the ranking");
+            world.pass(1);
+        }
+        assert!(world.nodes[2].disk.accepted_epoch > Some(Epoch(100)));
     });
 }

@@ -130,10 +130,17 @@ impl World {
                 self.nodes[node].disk.is_damaged = self.random.chance(50);
             }
         }
-        self.checkers.forget_all_but(&others.iter().map(|&node| self.nodes[node].disk.readable()).collect::<Vec<_>>());
+        let histories: Vec<_> = others.iter().map(|&node| self.nodes[node].disk.readable()).collect();
         let intact: Vec<usize> = others.iter().copied().filter(|&node| !self.nodes[node].is_harmed()).collect();
         let is_voter_absent = self.first.verifier.participants().iter().any(|id| !others.contains(&(id.0 as usize - 1)));
-        disaster == Disaster::Loss && !self.is_quorum(&intact) && is_voter_absent
+        let harmed: Vec<usize> = others.iter().copied().filter(|node| !intact.contains(node)).collect();
+        let is_forced = disaster == Disaster::Loss && !self.is_quorum(&intact) && is_voter_absent;
+        if is_forced || (disaster == Disaster::Loss && self.is_quorum(&harmed)) {
+            self.checkers.forget_all_but(&histories);
+        } else {
+            self.checkers.start_unnoticed_history(&histories);
+        }
+        is_forced
     }
 
     fn recover_by_force(&mut self, nodes: &[usize]) {
@@ -175,7 +182,11 @@ impl World {
         }
         let mut data = self.nodes[survivor].disk.clone();
         data.was_lost = true;
-        self.checkers.forget_all_but(&[]);
+        if self.may_lead(survivor) {
+            self.checkers.forget_all_but(&[]);
+        } else {
+            self.checkers.start_unnoticed_history(&[]);
+        }
         self.checkers.served(survivor, &data.readable(), 0);
         for &node in others {
             self.nodes[node].disk = data.clone();

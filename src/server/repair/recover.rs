@@ -250,7 +250,8 @@ impl Recovery<'_> {
         } else {
             (None, RestoredDatabase::stand_in(database_settings, seed))
         };
-        let findings = StartFindings { copy: Some(copy), ..self.findings()? };
+        let current_epoch = epoch_file::read(fs.as_ref(), directories.snap_dir(), epoch_file::CURRENT_EPOCH).ok().flatten().map(Epoch);
+        let findings = StartFindings { copy: Some(copy.with_current_epoch(current_epoch)), ..self.findings()? };
         Ok(RecoveredData { database, store, member: Some(join::damaged(fs.as_ref(), directories)), findings, seed })
     }
 }

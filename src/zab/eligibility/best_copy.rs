@@ -4,10 +4,12 @@
 //! Once all voters are present, waiting cannot produce better data. The exception is txns after a corrupt record, which a repair may make
 //! readable. They are reported as `hidden`, and only an operator may decide to discard them.
 
+use std::cmp::Reverse;
+
 use super::super::election::beats;
 use super::super::history::fingerprint;
 use super::super::membership::Membership;
-use super::Stake;
+use super::{EMPTY, Stake};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::wire::notification::Vote;
 
@@ -18,6 +20,7 @@ pub struct ReadableCopy {
     pub(super) hidden: Zxid,
     pub(super) fingerprint: Option<u32>,
     pub(super) has_data: bool,
+    pub(super) current_epoch: Epoch,
 }
 
 impl ReadableCopy {
@@ -28,7 +31,13 @@ impl ReadableCopy {
     /// the corruption, or 0. `has_data` is true if clients have ever changed the tree.
     #[must_use]
     pub fn new(last: Zxid, payload: Option<&[u8]>, hidden: Zxid, has_data: bool) -> Self {
-        Self { last, hidden, fingerprint: payload.map(fingerprint), has_data }
+        Self { last, hidden, fingerprint: payload.map(fingerprint), has_data, current_epoch: Epoch(0) }
+    }
+
+    /// Adds the value of the `currentEpoch` file, if that file is readable.
+    #[must_use]
+    pub fn with_current_epoch(self, epoch: Option<Epoch>) -> Self {
+        Self { current_epoch: epoch.unwrap_or_default(), ..self }
     }
 }
 
@@ -37,10 +46,34 @@ impl ReadableCopy {
 pub struct Holding {
     /// The last readable txn, or a negative value if the voter has no usable data.
     pub last: Zxid,
-    /// The last txn that may exist after a corrupt part of the files, or 0.
+    /// The last txn that may exist after a corrupt part of the files, or 0. A diverged voter sends its negated last zxid here, because
+    /// releases up to 0.5.0 ignore a negative value.
     pub hidden: Zxid,
     /// An operator has accepted possible data loss by running `repair --give-up`.
     pub has_given_up: bool,
+}
+
+/// A [`Holding`], and the epoch field of the signal that carries it.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::zab) struct DataReport {
+    pub(in crate::zab) holding: Holding,
+    /// The `currentEpoch` of damaged files. It is 0 if that file is unreadable, or the voter runs a release up to 0.5.0.
+    pub(in crate::zab) current_epoch: Epoch,
+}
+
+impl DataReport {
+    /// Whether this voter's txn `zxid` may be committed, but is missing from a history with the given [`rank`].
+    ///
+    /// A later epoch alone proves nothing, because a damaged log may have lost the txns that its epoch file stands for. A higher zxid alone
+    /// is not enough either, because the leader of a later epoch has discarded that txn.
+    fn exceeds(&self, zxid: Zxid, (epoch, last): (Epoch, Zxid)) -> bool {
+        zxid > last && self.current_epoch.max(zxid.epoch()) >= epoch
+    }
+
+    /// Orders the voters that cannot vote. All diverged voters report the same `last`, so their real last zxid breaks the tie.
+    fn order(&self) -> (Zxid, Reverse<Zxid>) {
+        (self.holding.last, Reverse(self.holding.hidden.min(Zxid::ZERO)))
+    }
 }
 
 /// What one voter claims to have when the voters compare their data to choose a leader after data loss.
@@ -49,7 +82,14 @@ pub(in crate::zab) enum Candidacy {
     /// The voter has cast an ordinary vote, which other servers can support.
     Vote(Vote),
     /// The voter cannot rely on its data, and reports what it still has. It resumes voting if no other voter has more.
-    Copy(Holding),
+    Copy(DataReport),
+}
+
+impl Candidacy {
+    /// The claim of a voter that cannot vote. An empty voter remains a candidate, in case that all voters are empty.
+    pub(in crate::zab) fn of_report(sid: ServerId, report: DataReport) -> Self {
+        if report.holding.last == EMPTY { Self::Vote(Vote { leader: sid, zxid: EMPTY, peer_epoch: Epoch(0) }) } else { Self::Copy(report) }
+    }
 }
 
 /// The voter that was found to have the most recent data in an election after data loss.
@@ -61,36 +101,42 @@ pub(in crate::zab) enum Winner {
     Copy(ServerId),
 }
 
-/// Returns the key that orders histories by recency. An empty history ranks as epoch 0. For a server with corrupt files, callers pass the
-/// epoch of the last readable txn, because the epoch file may be newer than the log.
+/// Returns the key that orders histories by recency. An empty history ranks as epoch 0.
 fn rank(epoch: Epoch, last: Zxid) -> (Epoch, Zxid) {
     (if last > Zxid::ZERO { epoch } else { Epoch(0) }, last)
 }
 
-/// Whether a damaged voter's data (`holding`) is more recent than that of the candidate of `vote`, and no later txns are unreadable.
-pub(in crate::zab) fn outranks(holding: &Holding, vote: &Vote) -> bool {
-    holding.last > Zxid::ZERO
-        && holding.hidden <= holding.last
-        && rank(holding.last.epoch(), holding.last) > rank(vote.peer_epoch, vote.zxid)
+/// Whether a damaged voter's data is more recent than that of the candidate of `vote`, and no later txns are unreadable.
+pub(in crate::zab) fn outranks(report: &DataReport, vote: &Vote) -> bool {
+    let Holding { last, hidden, .. } = report.holding;
+    last > Zxid::ZERO && hidden <= last && report.exceeds(last, rank(vote.peer_epoch, vote.zxid))
 }
 
 /// Picks the voter with the newest data among those that may lead. The returned `Stake` tells whether that choice would lose txns that
 /// follow a corrupt record. The caller must set `Stake::own`.
 pub(in crate::zab) fn judge(claims: &[(ServerId, Candidacy)], membership: &Membership) -> (Option<Winner>, Stake) {
-    let candidate = |(sid, claim): &(ServerId, Candidacy)| match *claim {
-        Candidacy::Vote(vote) => Some((rank(vote.peer_epoch, vote.zxid), true, vote.leader)),
-        Candidacy::Copy(holding) => (holding.last >= Zxid::ZERO).then(|| (rank(holding.last.epoch(), holding.last), false, *sid)),
-    };
-    let best = claims.iter().filter_map(candidate).filter(|(.., sid)| membership.committed().verifier.weight(*sid) != 0).max();
-    let hidden = claims.iter().filter_map(|(sid, claim)| match claim {
-        Candidacy::Copy(Holding { hidden, .. }) if *hidden > Zxid::ZERO => Some((*hidden, *sid)),
-        _ => None,
-    });
-    let hidden = hidden.max().filter(|(hidden, _)| best.is_none_or(|(best, ..)| rank(hidden.epoch(), *hidden) > best));
+    let may_lead = |sid: ServerId| membership.committed().verifier.weight(sid) != 0;
     let votes = claims.iter().filter_map(|(_, claim)| if let Candidacy::Vote(vote) = claim { Some(*vote) } else { None });
-    let votes = votes.filter(|vote| membership.committed().verifier.weight(vote.leader) != 0);
-    let best_vote = votes.reduce(|best, vote| if beats(&vote, &best, membership) { vote } else { best });
-    let verdict = best.and_then(|(_, is_vote, sid)| if is_vote { best_vote.map(Winner::Back) } else { Some(Winner::Copy(sid)) });
-    let best = best.map(|((_, last), _, sid)| (sid, last.max(Zxid::ZERO)));
-    (verdict, Stake { own: Zxid::ZERO, best, hidden: hidden.map(|(last, sid)| (sid, last)) })
+    let votes = votes.filter(|vote| may_lead(vote.leader));
+    let reports = claims.iter().filter_map(|(sid, claim)| if let Candidacy::Copy(report) = claim { Some((*sid, report)) } else { None });
+
+    let best_intact = votes.clone().map(|vote| (rank(vote.peer_epoch, vote.zxid), vote.leader)).max();
+    let best_damaged = reports
+        .clone()
+        .filter(|(sid, report)| may_lead(*sid) && report.holding.last >= Zxid::ZERO)
+        .filter(|(_, report)| best_intact.is_none_or(|(best, _)| report.exceeds(report.holding.last, best)))
+        .max_by_key(|(sid, report)| (report.order(), *sid))
+        .map(|(sid, report)| (rank(report.holding.last.epoch(), report.holding.last), sid));
+    let verdict = match best_damaged {
+        Some((_, sid)) => Some(Winner::Copy(sid)),
+        None => votes.reduce(|best, vote| if beats(&vote, &best, membership) { vote } else { best }).map(Winner::Back),
+    };
+
+    let best = best_damaged.or(best_intact);
+    let hidden = reports
+        .filter(|(_, report)| report.holding.hidden > Zxid::ZERO)
+        .filter(|(_, report)| best.is_none_or(|(best, _)| report.exceeds(report.holding.hidden, best)))
+        .map(|(sid, report)| (sid, report.holding.hidden))
+        .max_by_key(|&(sid, hidden)| (hidden, sid));
+    (verdict, Stake { own: Zxid::ZERO, best: best.map(|((_, last), sid)| (sid, last.max(Zxid::ZERO))), hidden })
 }

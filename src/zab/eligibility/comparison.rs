@@ -6,14 +6,15 @@
 use super::super::core::Core;
 use super::super::learner::{Learner, LearnerPhase};
 use super::super::output::{Output, Reason, StorageOp};
-use super::{Doubt, SKIPPED_EPOCHS};
+use super::Doubt;
+use super::data_loss::SKIPPED_EPOCHS;
 use crate::ids::Zxid;
 use crate::zab::wire::signal::{Signal, SignalKind};
 
 impl Core {
     /// The last txn of this server's history, or the last readable txn if its files are corrupt.
     fn own_end(&self) -> Zxid {
-        self.eligibility.copy().map_or(self.history.last(), |copy| copy.last)
+        self.eligibility.last_readable(self.history.last())
     }
 
     fn own_fingerprint(&self, zxid: Zxid) -> Option<u32> {
@@ -74,13 +75,17 @@ impl Learner {
         Ok(())
     }
 
+    /// Whether the ensemble has recovered from data loss since this server last synchronized. Half of the usual gap is enough, because this
+    /// server may have been some epochs ahead of the surviving data.
+    fn has_skipped_epochs(&self, core: &Core) -> bool {
+        self.epoch.0 - core.current_epoch.0 > SKIPPED_EPOCHS / 2
+    }
+
     /// Records and returns whether the ensemble was rolled back, given that the leader lacks this server's txns after `shared`. It was if
-    /// this server saw any of those txns committed, or if a jump in the epoch reveals a restore or `repair --give-up`.
+    /// this server saw any of those txns committed, or if a jump in the epoch reveals a recovery from data loss.
     pub(in crate::zab) fn detect_rollback(&self, shared: Zxid, core: &mut Core) -> bool {
         let last = core.history.last();
-        // A restore or `repair --give-up` skips `SKIPPED_EPOCHS`. Half is enough here, as this server may have been some epochs ahead.
-        let has_skipped_epochs = self.epoch.0 - core.current_epoch.0 > SKIPPED_EPOCHS / 2;
-        let is_rollback = last.epoch() < self.epoch && shared < if has_skipped_epochs { last } else { core.committed };
+        let is_rollback = last.epoch() < self.epoch && shared < if self.has_skipped_epochs(core) { last } else { core.committed };
         core.has_seen_rollback |= is_rollback;
         is_rollback
     }
@@ -88,8 +93,11 @@ impl Learner {
     /// Keeps the old data files when a snapshot replaces them, unless they are intact and the leader has confirmed their last txn.
     pub(in crate::zab) fn keep_files(&self, core: &Core, outputs: &mut Vec<Output>) {
         let doubt = core.eligibility.reason_to_keep(self.shares_end).or(core.digest_vote.is_open().then_some(Doubt::Differs));
-        let doubt = doubt.or(core.has_seen_rollback.then_some(Doubt::OtherHistory));
-        if doubt.is_some() || (!self.shares_end && core.own_end() > Zxid::ZERO) {
+        let is_unconfirmed = !self.shares_end && core.own_end() > Zxid::ZERO;
+        // A leader that has logged many txns since a recovery can no longer tell which of this server's txns the recovery discarded.
+        let may_be_only_copy = core.has_seen_rollback || (is_unconfirmed && self.has_skipped_epochs(core));
+        let doubt = doubt.or(may_be_only_copy.then_some(Doubt::OtherHistory));
+        if doubt.is_some() || is_unconfirmed {
             outputs.push(Output::Storage(StorageOp::KeepFiles(doubt)));
         }
     }

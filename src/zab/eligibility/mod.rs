@@ -6,11 +6,14 @@
 
 mod best_copy;
 mod comparison;
+pub(crate) mod data_loss;
 mod digest_vote;
+#[cfg(test)]
+mod model_tests;
 
 use std::collections::BTreeSet;
 
-pub(super) use best_copy::{Candidacy, Winner, judge, outranks};
+pub(super) use best_copy::{Candidacy, DataReport, Winner, judge, outranks};
 pub use best_copy::{Holding, ReadableCopy};
 pub use digest_vote::{Difference, Objection, TreeDigest};
 pub(super) use digest_vote::{DigestCount, DigestVote, Mismatch};
@@ -18,7 +21,7 @@ pub(super) use digest_vote::{DigestCount, DigestVote, Mismatch};
 use super::core::Recovered;
 use super::membership::Membership;
 use super::wire::notification::Vote;
-use super::wire::signal::SignalKind;
+use super::wire::signal::{Signal, SignalKind};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// The last zxid that a server reports so that neither its vote nor its ACKEPOCH counts, as in ZooKeeper (ZOOKEEPER-261).
@@ -30,9 +33,6 @@ pub(super) const GIVEN_UP: Zxid = Zxid(-3);
 /// A placeholder zxid in the vote of a server with damaged data, which reports its real last zxid in `SignalKind::Holds`. Peers join the
 /// election round of such a vote, whereas they ignore a vote with [`UNINITIALIZED`].
 pub(super) const HOLDS_COPY: Zxid = Zxid(-4);
-
-/// After a restore or `repair --give-up`, the ensemble skips at least this many epochs, because the discarded history may have used them.
-const SKIPPED_EPOCHS: i64 = 100;
 
 /// Why a server cannot rely on its data, and therefore serves no clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub struct StartFindings {
     pub sole_in: Option<Epoch>,
     /// Whether an earlier run recorded on disk that this server's history has diverged from the ensemble's.
     pub has_diverged: bool,
-    /// An epoch derived from the wall clock, which no earlier history has reached. After `repair --give-up`, new epochs start above it.
+    /// An epoch derived from the wall clock, which no earlier history has reached. After possible data loss, new epochs start above it.
     pub clock_epoch: Epoch,
 }
 
@@ -122,8 +122,8 @@ pub(super) struct VoteEligibility {
     /// Whether the disk records that this server has diverged.
     is_divergence_stored: bool,
     clock_epoch: Epoch,
-    /// The epoch that the next leader must exceed after `repair --give-up`. It is chosen once, so that repeated elections agree on it.
-    forced_epoch: Option<Epoch>,
+    /// After possible data loss: the last surviving txn, and the epoch that the next leader must exceed. Repeated elections reuse it.
+    skipped_to: Option<(Zxid, Epoch)>,
 }
 
 impl VoteEligibility {
@@ -215,7 +215,7 @@ impl VoteEligibility {
         self.has_abandoned = false;
         self.has_given_up = false;
         self.backs_best = false;
-        self.forced_epoch = None;
+        self.skipped_to = None;
         self.diverged_peers.clear();
         self.enter(Eligibility::Eligible);
     }
@@ -287,11 +287,10 @@ impl VoteEligibility {
         self.doubt().is_some() && !std::mem::replace(&mut self.has_given_up, true)
     }
 
-    /// After `repair --give-up`, returns the epoch that the next leader must exceed in order to reuse no zxid of the discarded history.
-    /// `known` is the highest epoch seen so far. The result is capped at half of the epoch range, to leave room for later elections.
-    pub(super) fn forced_epoch(&mut self, known: Epoch) -> Option<Epoch> {
-        let raised = Epoch(known.0 + SKIPPED_EPOCHS).max(self.clock_epoch).min(Epoch(Epoch::LAST.0 / 2));
-        self.has_given_up.then(|| *self.forced_epoch.get_or_insert(raised))
+    /// Returns the epoch that the next leader must exceed if txns after `last` may be lost. `known` is the highest epoch seen so far.
+    pub(super) fn skip_epochs(&mut self, last: Zxid, known: Epoch) -> Epoch {
+        self.skipped_to.take_if(|(after, _)| *after != last);
+        self.skipped_to.get_or_insert((last, data_loss::epoch_after_loss(known.max(last.epoch()), self.clock_epoch))).1
     }
 
     /// Why this server is not eligible to vote, or `None` if it is eligible.
@@ -323,21 +322,31 @@ impl VoteEligibility {
     }
 
     /// How much data this server still has, as it reports in elections after data loss or divergence. `None` if it may vote normally.
-    pub(super) fn holding(&self) -> Option<Holding> {
+    /// `last_logged` is the end of the history that the server has loaded.
+    pub(super) fn report(&self, last_logged: Zxid) -> Option<DataReport> {
         let (last, hidden) = match (self.doubt()?, self.copy()) {
-            // Zxids of diverged histories are not comparable, so a diverged server outranks only empty servers.
-            (Doubt::OtherHistory, _) => (Zxid(1), Zxid::ZERO),
+            // Zxids of different histories are not comparable, so a diverged server never outranks a server of the ensemble's history.
+            (Doubt::OtherHistory, _) => (Zxid(1), Zxid(-self.last_readable(last_logged).0.max(0))),
             (_, Some(copy)) => (copy.last, copy.hidden),
             (_, None) => (EMPTY, Zxid::ZERO),
         };
-        Some(Holding { last, hidden, has_given_up: self.has_given_up })
+        let current_epoch = self.copy().map_or(Epoch(0), |copy| copy.current_epoch);
+        Some(DataReport { holding: Holding { last, hidden, has_given_up: self.has_given_up }, current_epoch })
+    }
+
+    /// The last readable txn if the files are corrupt, and otherwise `last_logged`.
+    pub(super) fn last_readable(&self, last_logged: Zxid) -> Zxid {
+        self.copy().map_or(last_logged, |copy| copy.last)
     }
 
     /// Returns the messages sent before each vote to tell peers that this server has lost data, has diverged, or was the only voter.
-    pub(super) fn signals(&self, accepted_epoch: Epoch) -> impl Iterator<Item = SignalKind> {
+    pub(super) fn signals(&self, accepted_epoch: Epoch, last_logged: Zxid) -> impl Iterator<Item = Signal> {
+        let holds = self.report(last_logged).map(|report| Signal::new(SignalKind::Holds(report.holding), report.current_epoch));
         let is_sole = self.state == Eligibility::Eligible && self.sole_in == Some(accepted_epoch);
         let other_history = self.is_diverged().then_some(SignalKind::OtherHistory { is_established: false });
-        [self.holding().map(SignalKind::Holds), other_history, is_sole.then_some(SignalKind::SoleVoter)].into_iter().flatten()
+        let has_skipped = last_logged > Zxid::ZERO && data_loss::has_loss_between(last_logged.epoch(), accepted_epoch.next());
+        let flags = [other_history, is_sole.then_some(SignalKind::SoleVoter), has_skipped.then_some(SignalKind::SkippedEpochs)];
+        holds.into_iter().chain(flags.into_iter().flatten().map(|kind| Signal::new(kind, Epoch(0))))
     }
 
     /// Returns this server's vote for itself, normally `intact`. After possible data loss, a negative zxid makes the vote rank last.
@@ -393,7 +402,8 @@ mod tests {
     #[test]
     fn a_later_epoch_outranks_a_longer_log_unless_its_server_is_empty() {
         let holding = Holding { last: Zxid::new(Epoch(1), 9), hidden: Zxid::ZERO, has_given_up: false };
+        let report = DataReport { holding, current_epoch: Epoch(1) };
         let vote = |zxid| Vote { leader: ServerId(1), zxid, peer_epoch: Epoch(2) };
-        assert_eq!([Zxid::new(Epoch(1), 5), Zxid::ZERO].map(|zxid| outranks(&holding, &vote(zxid))), [false, true]);
+        assert_eq!([Zxid::new(Epoch(1), 5), Zxid::ZERO].map(|zxid| outranks(&report, &vote(zxid))), [false, true]);
     }
 }

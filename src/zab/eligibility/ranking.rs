@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::super::eligibility::{Candidacy, EMPTY, GIVEN_UP, HOLDS_COPY, Holding, Stake, UNINITIALIZED, VoteEligibility, Winner, judge};
+use super::super::eligibility::data_loss::{may_have_lost_txns, reveals_loss};
+use super::super::eligibility::{Candidacy, DataReport, GIVEN_UP, HOLDS_COPY, Holding, Stake, UNINITIALIZED, Winner, judge};
 use super::super::membership::Membership;
 use super::super::output::Output;
 use super::{Ballot, Elected, Election, ElectionContext};
@@ -25,11 +26,6 @@ struct Present {
     claim: Candidacy,
 }
 
-fn own_claim(own: ServerId, holding: Holding) -> (ServerId, Candidacy) {
-    let empty = Vote { leader: own, zxid: EMPTY, peer_epoch: Epoch(0) };
-    (own, if holding.last == EMPTY { Candidacy::Vote(empty) } else { Candidacy::Copy(holding) })
-}
-
 impl Election {
     /// Whether this server is a voter that may have lost data, and has not yet chosen a candidate in this round.
     pub(super) fn is_ranking(&self) -> bool {
@@ -38,8 +34,13 @@ impl Election {
 
     /// Records the message in which a peer describes its data before each vote. `stamp_ms` carries the peer's election round.
     pub(in crate::zab) fn note_signal(&mut self, from: ServerId, signal: Signal) {
+        if reveals_loss(signal.kind) {
+            self.not_intact.insert(from);
+        }
         match signal.kind {
-            SignalKind::Holds(holding) => drop(self.holdings.insert(from, (signal.stamp_ms, holding))),
+            SignalKind::Holds(holding) => {
+                self.holdings.insert(from, (signal.stamp_ms, DataReport { holding, current_epoch: signal.epoch }));
+            }
             SignalKind::SoleVoter => self.sole = Some((from, signal.stamp_ms)),
             _ => {}
         }
@@ -50,7 +51,10 @@ impl Election {
         let claim = match ballot.vote.zxid {
             UNINITIALIZED | HOLDS_COPY => Candidacy::Copy(self.holdings.get(&sid).filter(|(round, _)| *round == ballot.election_epoch)?.1),
             // Older releases send this zxid after an operator has told them to discard their data.
-            GIVEN_UP => Candidacy::Copy(Holding { last: GIVEN_UP, hidden: Zxid::ZERO, has_given_up: true }),
+            GIVEN_UP => Candidacy::Copy(DataReport {
+                holding: Holding { last: GIVEN_UP, hidden: Zxid::ZERO, has_given_up: true },
+                current_epoch: Epoch(0),
+            }),
             _ => Candidacy::Vote(ballot.vote),
         };
         Some(Present { sid, first_round, ballot, claim })
@@ -67,22 +71,26 @@ impl Election {
     pub(in crate::zab) fn stake(
         &self,
         own: ServerId,
-        eligibility: &VoteEligibility,
+        report: Option<DataReport>,
         membership: &Membership,
         unreachable: &BTreeSet<ServerId>,
     ) -> Stake {
         let others = membership.participants().into_iter().filter(|sid| !unreachable.contains(sid)).filter_map(|sid| self.present(sid));
         let claims: Vec<_> =
-            others.map(|other| (other.sid, other.claim)).chain(eligibility.holding().map(|holding| own_claim(own, holding))).collect();
+            others.map(|other| (other.sid, other.claim)).chain(report.map(|report| (own, Candidacy::of_report(own, report)))).collect();
         judge(&claims, membership).1
+    }
+
+    /// Whether a reachable voter reports that no other voter has ever had its data.
+    fn grows_from_sole_voter(&self, context: &ElectionContext<'_>) -> bool {
+        self.sole.is_some_and(|(sid, round)| {
+            !context.unreachable.contains(&sid) && self.present(sid).is_some_and(|sole| sole.ballot.election_epoch == round)
+        })
     }
 
     /// The other voters whose data is compared to choose a leader, or `None` while a voter that may have more data is still awaited.
     fn voters_to_rank(&self, has_given_up: bool, now_ms: i64, context: &ElectionContext<'_>) -> Option<Vec<Present>> {
-        let is_sole = |(sid, round): (ServerId, i64)| {
-            !context.unreachable.contains(&sid) && self.present(sid).is_some_and(|sole| sole.ballot.election_epoch == round)
-        };
-        let needs_all = !has_given_up && !self.sole.is_some_and(is_sole);
+        let needs_all = !has_given_up && !self.grows_from_sole_voter(context);
         // After `repair --give-up`, the timeout for voters that have never answered runs once per election instead of once per round.
         let is_late = now_ms - if has_given_up { self.started_ms } else { self.round_began_ms } > STRAGGLERS_MS;
         let mut voters = Vec::new();
@@ -100,12 +108,14 @@ impl Election {
     }
 
     pub(super) fn rank_replicas(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
-        let holding = context.eligibility.holding()?;
+        let report = context.eligibility.report(context.last_logged)?;
+        let holding = report.holding;
+        let own_claim = (context.own, Candidacy::of_report(context.own, report));
         let others = self.voters_to_rank(holding.has_given_up, now_ms, context)?;
-        let claims: Vec<_> = others.iter().map(|other| (other.sid, other.claim)).chain([own_claim(context.own, holding)]).collect();
+        let claims: Vec<_> = others.iter().map(|other| (other.sid, other.claim)).chain([own_claim]).collect();
         let (verdict, stake) = judge(&claims, context.membership);
         let verdict = verdict.filter(|_| stake.hidden.is_none() || holding.has_given_up)?;
-        let voting = others.iter().filter(|other| other.ballot.has_history()).map(|other| other.sid).collect();
+        let voting: BTreeSet<_> = others.iter().filter(|other| other.ballot.has_history()).map(|other| other.sid).collect();
         if matches!(verdict, Winner::Back(_)) && context.membership.committed().verifier.contains_quorum(&voting) {
             return None;
         }
@@ -124,11 +134,14 @@ impl Election {
         if !others.iter().all(is_current) {
             return None;
         }
+        let intact = &voting - &self.not_intact;
+        self.may_lose_txns =
+            holding.has_given_up || (may_have_lost_txns(&claims, &intact, context.membership) && !self.grows_from_sole_voter(context));
         match verdict {
             Winner::Copy(sid) => {
                 // The winner may restart, and would forget that an operator ran `repair --give-up`, so all waiting voters must know first.
                 let is_told =
-                    |other: &Present| self.holdings.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.has_given_up);
+                    |other: &Present| self.holdings.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.holding.has_given_up);
                 self.is_best = sid == context.own && (!holding.has_given_up || others.iter().all(is_told));
                 None
             }
