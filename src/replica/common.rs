@@ -100,10 +100,11 @@ impl Common {
         self.sessions.has_left(id, connection) || self.local_sessions.table().has_left(id, connection)
     }
 
-    /// Writes the committed configuration to `/zookeeper/config`. With `reconfigEnabled`, an equal or newer version in the znode is kept.
+    /// Writes the committed configuration to `/zookeeper/config`. With `reconfigEnabled`, a newer version in the znode is kept. An equal
+    /// version is replaced if an operator has edited the dynamic configuration file.
     pub(super) fn put_config(&self, tree: &mut DataTree, now: Now) {
         let config = self.zab.membership().committed();
-        let is_known = || configuration::of_tree(tree).is_some_and(|known| known.version >= config.version);
+        let is_known = || configuration::of_tree(tree).is_some_and(|known| known.version > config.version || known.text == config.text);
         let is_due = !self.settings.rules.reconfig_enabled || !is_known();
         if is_due && !config.text.is_empty() {
             tree.put_config(&config.text, Zxid(config.version), now.wall_ms);
