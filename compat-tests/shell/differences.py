@@ -47,6 +47,7 @@ SHELLS = (
     Difference("a closed session is an error", theirs="^Not connected", ours="^\nNot connected$"),
     Difference("a wrong number is named", theirs="NumberFormatException happens", ours="not a whole number in range"),
     Difference("a file that cannot be read is named once", line="^reconfig -file", theirs="Error processing", ours="Error processing"),
+    Difference("a refused reconfig names the cause", line="^reconfig", theirs=r"(permission|not valid) : ?$", ours=r" : \w"),
     Difference("null is not printed as base64 or a table", line="^get -[bx] /c$", ours="^null\n$"),
     Difference("a value of two words without quotes is refused", line="^set /c/one two words", ours="in quotes"),
     Difference("a negative number is no number of the history", line="^redo -1$", ours="redo cmdno"),

@@ -68,6 +68,22 @@ impl Failure {
 /// `CliWrapperException.getMessage`.
 fn write_refusal(code: &ErrorCode, path: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match *code {
+        // Only `reconfig` has no path. Its messages begin like zkCli's, which end where the path would be.
+        ErrorCode::NO_AUTH if path.is_empty() => {
+            f.write_str("Insufficient permission : reconfig requires the super user, or write permission on /zookeeper/config")
+        }
+        ErrorCode::BAD_VERSION if path.is_empty() => {
+            f.write_str("version No is not valid : the configuration has another version, which `config` shows")
+        }
+        ErrorCode::BAD_ARGUMENTS if path.is_empty() => f.write_str(
+            "Arguments are not valid : each added line must have the form server.ID=HOST:PORT:PORT;CLIENT_PORT with unused ports, and two \
+             voters must remain (one with standaloneEnabled=false). With groups, use -members",
+        ),
+        ErrorCode::NEW_CONFIG_NO_QUORUM => {
+            write!(f, "KeeperErrorCode = {code}: too few voters of the new configuration are in sync with the leader. Start them first")
+        }
+        ErrorCode::RECONFIG_IN_PROGRESS => write!(f, "KeeperErrorCode = {code}: another reconfiguration has not finished. Try again"),
+        ErrorCode::RECONFIG_DISABLED => write!(f, "KeeperErrorCode = {code}: set reconfigEnabled=true on all servers, and restart them"),
         ErrorCode::NO_NODE => write!(f, "Node does not exist: {path}"),
         ErrorCode::NO_CHILDREN_FOR_EPHEMERALS => write!(f, "Ephemerals cannot have children: {path}"),
         ErrorCode::NODE_EXISTS => write!(f, "Node already exists: {path}"),
@@ -82,6 +98,7 @@ fn write_refusal(code: &ErrorCode, path: &str, f: &mut fmt::Formatter<'_>) -> fm
         ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH => {
             write!(f, "KeeperErrorCode = {code} for {path}: the server requires authentication; give the --sasl options or --auth")
         }
+        code if path.is_empty() => write!(f, "KeeperErrorCode = {code}"),
         code => write!(f, "KeeperErrorCode = {code} for {path}"),
     }
 }
