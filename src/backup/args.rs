@@ -132,6 +132,10 @@ pub struct RestoreArguments {
     /// and time without a zone are UTC.
     #[arg(long, value_name = "TIME")]
     pub to_time: Option<String>,
+    /// Lets clients resume the backup's sessions, and skips no epochs. This is safe only if the servers were stopped before the backup and
+    /// have not run since, as in a move to new hosts. By default all sessions end, so that clients notice lost locks.
+    #[arg(long, conflicts_with_all = ["to_time", "to_zxid", "before_zxid", "path"])]
+    pub keep_sessions: bool,
     /// Prints the result as JSON.
     #[arg(long)]
     pub json: bool,

@@ -5,6 +5,7 @@
 //!
 //! The server continues in a much later epoch (`new_epoch.rs`). An ensemble member stores it as `acceptedEpoch`, which the next leader must
 //! exceed but which does not affect the election. A standalone server reads no epoch file, so its snapshot gets that epoch's first zxid.
+//! The snapshot also gets a marker that makes the first leader end all sessions (`replica/leader/data_loss.rs`).
 
 use std::fs;
 use std::io;
@@ -72,20 +73,24 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     };
     let target = arguments.target()?;
     check_empty(&target)?;
-    let RestoreOrigin { backup, state, epochs, of_backup, remarks } = match Archive::open(source)? {
+    let RestoreOrigin { backup, mut state, epochs, of_backup, remarks } = match Archive::open(source)? {
         Some(archive) => from_archive(source, &archive, limit)?,
         None => from_backups(source, limit)?,
     };
-    let summary = state.summary;
-    let new = NewEpoch::choose(&backup, of_backup, &target, now_ms());
+    let summary = state.summary();
+    let new = (!arguments.keep_sessions).then(|| NewEpoch::choose(&backup, of_backup, &target, now_ms()));
+    let epoch = new.as_ref().map_or(of_backup, |new| new.epoch);
+    if !arguments.keep_sessions {
+        state.end_sessions();
+    }
     let is_member = target.is_member.unwrap_or_else(|| epochs.accepted.is_some() || target.data_dir.join("myid").exists());
     console::status(format_args!("writing {}", target.data_dir.display()));
     match is_member {
-        true => write(state, summary.last, &SavedEpochs { accepted: Some(new.epoch.0), ..epochs }, &target)?,
-        false => write(state, new.epoch.zxid().max(summary.last), &epochs, &target)?,
+        true => write(state, summary.last, &SavedEpochs { accepted: Some(epoch.0), ..epochs }, &target)?,
+        false => write(state, epoch.zxid().max(summary.last), &epochs, &target)?,
     }
-    let mut notes = notes(&target, summary.last);
-    notes.push(epoch_note(new.epoch, is_member, new.record()));
+    let mut notes = notes(&target, summary.last, arguments.keep_sessions);
+    notes.extend(new.map(|new| epoch_note(new.epoch, new.record())));
     notes.extend(remarks);
     let moment = match limit {
         Moment::Time(time_ms) => format!(", as of {}", times::Times::local().own(time_ms)),
@@ -102,7 +107,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
         "backup": backup.display().to_string(),
         "data_dir": target.data_dir.display().to_string(),
         "last_zxid": summary.last.to_string(),
-        "epoch": new.epoch.0,
+        "epoch": epoch.0,
         "znodes": summary.znodes,
         "digest": format!("{:#x}", summary.digest),
     });
@@ -164,32 +169,58 @@ pub(super) fn choose(path: &Path, limit: Moment) -> Result<(PathBuf, Manifest, Z
     Err(BackupError::new(format!("no backup can be restored to that point: {}", ranges.join("; "))))
 }
 
-/// Writes a snapshot under a zxid into a directory.
-type WriteSnapshot = Box<dyn FnOnce(Zxid, &Path, &SnapshotSections) -> std::result::Result<(), StorageError>>;
-
 /// The state to restore, in memory or in a file.
-struct Chosen {
-    summary: StateSummary,
-    snapshot_bytes: u64,
-    write: WriteSnapshot,
+enum Chosen {
+    Loaded(Box<LoadedState>),
+    Large(LargeSnapshot),
 }
 
 impl From<LoadedState> for Chosen {
     fn from(state: LoadedState) -> Self {
-        let (summary, snapshot_bytes) = (state.summary(), state.snapshot_bytes());
-        Self { summary, snapshot_bytes, write: Box::new(|at, dir, form| state.at(at).write(dir, form)) }
+        Self::Loaded(Box::new(state))
+    }
+}
+
+impl Chosen {
+    fn summary(&self) -> StateSummary {
+        match self {
+            Self::Loaded(state) => state.summary(),
+            Self::Large(large) => large.summary,
+        }
+    }
+
+    fn end_sessions(&mut self) {
+        match self {
+            Self::Loaded(state) => state.end_sessions(),
+            Self::Large(large) => large.end_sessions(),
+        }
+    }
+
+    fn snapshot_bytes(&self) -> u64 {
+        match self {
+            Self::Loaded(state) => state.snapshot_bytes(),
+            Self::Large(large) => large.bytes,
+        }
+    }
+
+    /// Writes the state into `dir` as a snapshot with the zxid `at`.
+    fn write(self, at: Zxid, dir: &Path, form: &SnapshotSections) -> std::result::Result<(), StorageError> {
+        match self {
+            Self::Loaded(state) => state.at(at).write(dir, form),
+            Self::Large(large) => large.at(at).write(dir, form),
+        }
     }
 }
 
 fn read(backup: &Path, manifest: &Manifest, zxid: Zxid) -> Result<Chosen> {
     let options = options(backup);
     let large = if zxid == manifest.last { LargeSnapshot::read(&options.snap_dir, zxid, LARGE_BYTES)? } else { None };
-    let state = if let Some(large) = large {
-        Chosen { summary: large.summary, snapshot_bytes: large.bytes, write: Box::new(move |at, dir, form| large.at(at).write(dir, form)) }
-    } else {
-        if zxid == manifest.last { state::load(&options)? } else { state::load_up_to(&options, zxid)? }.into()
+    let state = match large {
+        Some(large) => Chosen::Large(large),
+        None if zxid == manifest.last => state::load(&options)?.into(),
+        None => state::load_up_to(&options, zxid)?.into(),
     };
-    let found = state.summary;
+    let found = state.summary();
     if zxid == manifest.last && !manifest.is_of(&found) {
         return Err(BackupError::new(format!(
             "{} does not read back as it was written: {found}. Restore another backup",
@@ -254,9 +285,9 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, target: &DataPaths) -> R
     create(&target.options().log_dir)?;
     remove(&temporary)?;
     create(&prepared.snap_dir)?;
-    let (expected, form) = (StateSummary { last: at, ..state.summary }, target.form);
-    let written = check_room(&target.data_dir, state.snapshot_bytes).and_then(|()| {
-        (state.write)(at, &prepared.snap_dir, &form)?;
+    let (expected, form) = (StateSummary { last: at, ..state.summary() }, target.form);
+    let written = check_room(&target.data_dir, state.snapshot_bytes()).and_then(|()| {
+        state.write(at, &prepared.snap_dir, &form)?;
         epochs.store(&prepared.snap_dir, expected.last)?;
         let found = summarize(&prepared, expected.last)?;
         if found != expected {
@@ -289,26 +320,28 @@ fn give_away(owner: &Path, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn epoch_note(Epoch(epoch): Epoch, is_member: bool, is_recorded: bool) -> String {
-    let same = if is_member {
-        ". If another member is restored with a higher epoch, write that epoch into version-2/acceptedEpoch here"
-    } else {
-        ""
-    };
+fn epoch_note(Epoch(epoch): Epoch, is_recorded: bool) -> String {
     let again = if is_recorded {
         ""
     } else {
         ". This epoch could not be recorded with the backups: before another restore today, keep this data as version-2.before"
     };
-    format!("new transactions use epoch {epoch} or later, so that no zxid is reused{same}{again}")
+    format!("new transactions use epoch {epoch} or later, so that no zxid is reused{again}")
 }
 
 /// What else is to be done.
-fn notes(target: &DataPaths, last: Zxid) -> Vec<String> {
-    let mut notes = vec!["restart the clients too: they may have seen zxids and data that the restored server no longer has".to_owned()];
+fn notes(target: &DataPaths, last: Zxid, keeps_sessions: bool) -> Vec<String> {
+    let sessions = match keeps_sessions {
+        true => "the sessions continue. If any server has run since the backup, restore again without --keep-sessions",
+        false => {
+            "Paddock ends all sessions when it starts on this data. ZooKeeper does not, so stop all clients before you start ZooKeeper"
+        }
+    };
+    let option = if keeps_sessions { "--keep-sessions".to_owned() } else { format!("--to-zxid {last}") };
+    let mut notes = vec![sessions.to_owned()];
     if target.member_count > 0 {
         notes.push(format!(
-            "this server is one of {} members: restore the same backup with --to-zxid {last} on every other member, and start \
+            "this server is one of {} members: restore the same backup with {option} on every other member, and start \
              no member until all are restored. If only one member has lost its data, it needs no backup: see docs/operating/backup.md",
             target.member_count
         ));

@@ -78,6 +78,7 @@ impl Place {
             to_zxid: to_zxid.map(str::to_owned),
             before_zxid: None,
             to_time: to_time.map(str::to_owned),
+            keep_sessions: false,
             subtree: Default::default(),
             json: false,
         })
@@ -267,5 +268,33 @@ fn a_snapshot_that_is_not_loaded_is_summed_up_and_copied_all_the_same() {
     large.write(&copy.snap_dir, &state::SnapshotSections::default()).expect("writable");
     for options in [place.options("data"), copy] {
         assert_eq!(state::load(&options).expect("a database").summary(), large.summary);
+    }
+}
+
+#[test]
+fn loaded_and_streamed_snapshots_get_the_marker_that_ends_their_sessions() {
+    use crate::ids::SessionId;
+    use crate::session::{LOSS_MARKER, LOSS_MARKER_TIMEOUT_MS};
+
+    let place = Place::new(0);
+    let form = state::SnapshotSections::default();
+    let mut restored = state::LoadedState::begin();
+    restored.session(SessionId(7), 4000);
+    restored.txn(&create(1)).expect("a txn");
+    state::LoadedState::finish(restored).expect("intact").write(&place.options("data").snap_dir, &form).expect("writable");
+    let mut loaded = state::load(&place.options("data")).expect("a database");
+    let mut large =
+        super::large_snapshot::LargeSnapshot::read(&place.options("data").snap_dir, Zxid(1), 0).expect("intact").expect("there");
+    loaded.end_sessions();
+    large.end_sessions();
+    let copies = ["loaded", "large"].map(|name| place.options(name));
+    copies.iter().for_each(|copy| fs::create_dir_all(&copy.snap_dir).expect("writable"));
+    loaded.write(&copies[0].snap_dir, &form).expect("writable");
+    large.write(&copies[1].snap_dir, &form).expect("writable");
+    for copy in copies {
+        assert_eq!(state::load(&copy).expect("a database").summary(), large.summary);
+        let mut found = state::LoadedState::begin();
+        crate::storage::rebuild(&RealFileSystem, &copy, Zxid(1), &mut found).expect("a database");
+        assert_eq!(found.finish().1, [(SessionId(7), 4000), (LOSS_MARKER, LOSS_MARKER_TIMEOUT_MS)]);
     }
 }

@@ -93,6 +93,7 @@ impl Replica {
         let zab = standalone(&settings, last_zxid, now);
         let role = Role::Leading(Box::new(Leading::new(settings.seed, digest)));
         let mut replica = Self::new(Common::new(settings, zab, Vec::new(), sessions, now), role, shared);
+        replica.end_sessions_after_loss(now);
         replica.close_orphans(now);
         replica
     }

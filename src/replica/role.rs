@@ -67,6 +67,7 @@ impl Replica {
         } else {
             Role::Learning(Learning::new(now.monotonic_ms))
         };
+        self.end_sessions_after_loss(now);
         self.close_orphans(now);
         if state == ServerState::Leading && self.common.differs_since.is_some() {
             // The digest in the last txn differs from this new leader's tree, so a restart would report corruption. Startup judges the tree
@@ -79,6 +80,15 @@ impl Replica {
         shared.tree.write().set_committed(false);
         let next = Role::Idle { looking_since_ms: reason.map(|_| now.monotonic_ms) };
         self.end_role(next, reason, &mut Step::new(now, &shared.tree.read(), shared, effects));
+    }
+
+    /// On a new leader, ends all sessions if acknowledged txns may have been lost.
+    pub(super) fn end_sessions_after_loss(&mut self, now: Now) {
+        if let Role::Leading(leading) = &mut self.role {
+            let tree = self.shared.tree.read();
+            LeaderTurn { leading, common: &mut self.common, step: &mut Step::new(now, &tree, &self.shared, &mut ()) }
+                .end_sessions_after_loss();
+        }
     }
 
     /// Closes unknown sessions that still own ephemerals, which ZooKeeper can leave behind. A ZooKeeper leader deletes such ephemerals only

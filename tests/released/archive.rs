@@ -27,7 +27,7 @@ fn archives_are_verified_and_restored() {
             let report = json_in(folder.path(), &["archive", command, "data"]);
             assert_includes(&report["lines"], &vec![read_json(archive.join("list.json"))].into(), command);
         }
-        let server = restored(folder.path(), "end", &[]);
+        let server = restored(folder.path(), "end", &["--keep-sessions"]);
         assert_znodes(&mut open(&server), &listing);
         assert_sessions(&server, &listing);
 

@@ -132,7 +132,9 @@ fn backups_are_restored() {
     assert!(!recorded.is_empty());
     for release in recorded {
         let (backups, listing) = (unpack(&release.join("backup")), read_json(release.join("standalone/listing.json")));
-        let restored = run_in(backups.path(), &["restore", "data", "--data-dir", "restored/data"]);
+        let restored = run_in(backups.path(), &["restore", "data", "--data-dir", "without-sessions/data"]);
+        assert!(restored.status.success(), "{restored:?}");
+        let restored = run_in(backups.path(), &["restore", "data", "--data-dir", "restored/data", "--keep-sessions"]);
         assert!(restored.status.success(), "{restored:?}");
         let server = Server::start(&backups.path().join("restored"), "");
         assert_znodes(&mut open(&server), &listing);

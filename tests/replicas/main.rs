@@ -5,6 +5,7 @@
 
 mod clients;
 mod connections;
+mod data_loss;
 mod disk;
 mod harm;
 mod interactions;

@@ -2,6 +2,7 @@
 //! zxid order. Syncs and session resumptions first wait for a quorum to confirm the leadership, since a deposed leader has stale data.
 
 pub(super) mod closes;
+mod data_loss;
 mod learner_requests;
 pub(super) mod moves;
 pub(super) mod propose;

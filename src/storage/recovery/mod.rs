@@ -5,6 +5,7 @@
 //! stops at an earlier zxid, for a log truncation.
 
 pub(crate) mod divergence;
+pub(crate) mod lost_members;
 mod overlap;
 pub(super) mod replay;
 pub(crate) mod salvage;

@@ -1,0 +1,156 @@
+//! Checks that all sessions end after a quorum has lost its disks, even if leaders fail while they close them, and that no session ends
+//! otherwise. The sessions are too long to expire within a run.
+
+use std::collections::BTreeSet;
+
+use paddock::ids::{ConnectionId, Epoch, SessionId};
+use paddock::proto::password;
+use paddock::replica::{Input, LocalSessions};
+use paddock::zab::{self, ServerState};
+
+use crate::world::{Event, Told, Variant, World};
+
+const SESSION_COUNT: usize = 20;
+const TIMEOUT_MS: i32 = 3_600_000;
+
+struct Run {
+    world: World,
+    /// The sessions that a server has opened or resumed for a client.
+    opened: BTreeSet<SessionId>,
+    next_slot: u32,
+}
+
+impl Run {
+    /// Starts an ensemble, and returns it with the sessions that all its servers have logged.
+    fn start(seed: u64) -> (Self, Vec<SessionId>) {
+        let mut world = World::with_health(seed, Variant { changes: false, has_disk_stores: false, has_harm: true }, false);
+        world.local_sessions = LocalSessions::Off;
+        let mut run = Self { world, opened: BTreeSet::new(), next_slot: 0 };
+        run.start_all();
+        run.settle();
+        for _ in 0..SESSION_COUNT {
+            run.connect(|connection| Input::OpenSession { connection, timeout_ms: TIMEOUT_MS, takes_read_only: false });
+        }
+        run.settle();
+        let sessions = Vec::from_iter(std::mem::take(&mut run.opened));
+        assert_eq!(sessions.len(), SESSION_COUNT, "seed {seed}");
+        (run, sessions)
+    }
+
+    fn start_all(&mut self) {
+        for node in (0..self.world.nodes.len()).rev() {
+            self.world.start(node);
+            self.world.nodes[node].replica.as_mut().expect("it runs").close_sessions_one_by_one();
+        }
+    }
+
+    fn wipe(&mut self, count: usize) {
+        for node in 0..count {
+            self.world.crash(node);
+            self.world.nodes[node].disk.wipe(0);
+        }
+        self.pass(100);
+        self.start_all();
+    }
+
+    fn connect(&mut self, input: impl FnOnce(ConnectionId) -> Input) {
+        let node = self.world.random.between(0, self.world.nodes.len() as i64 - 1) as usize;
+        self.next_slot += 1;
+        let connection = ConnectionId { slot: self.next_slot, generation: 0 };
+        self.world.connect_client(node, connection);
+        self.world.turn(node, vec![input(connection)]);
+    }
+
+    fn resume(&mut self, sessions: &[SessionId]) {
+        for &session in sessions {
+            let password = password::generate(session).to_vec();
+            self.connect(|connection| Input::ResumeSession {
+                connection,
+                session,
+                password,
+                timeout_ms: TIMEOUT_MS,
+                takes_read_only: false,
+            });
+        }
+    }
+
+    fn pass(&mut self, ms: i64) {
+        let until = self.world.now + ms;
+        while let Some(event) = self.world.run_until(until) {
+            if let Event::Client { told: Told::Opened(cell), .. } = event {
+                self.opened.insert(cell.id());
+            }
+        }
+    }
+
+    fn await_that(&mut self, condition: impl Fn(&World) -> bool) {
+        let deadline = self.world.now + 30_000;
+        while !condition(&self.world) {
+            assert!(self.world.now < deadline, "the ensemble does not recover");
+            self.pass(1);
+        }
+    }
+
+    fn await_leader(&mut self) -> usize {
+        let leader = |world: &World| world.nodes.iter().position(|node| node.serving == Some(ServerState::Leading));
+        self.await_that(|world| leader(world).is_some());
+        leader(&self.world).expect("there is a leader")
+    }
+
+    fn settle(&mut self) {
+        self.await_that(World::is_at_rest);
+        self.pass(1000);
+    }
+
+    fn quorum(&self) -> usize {
+        self.world.membership.participants().len() / 2 + 1
+    }
+}
+
+#[test]
+fn no_session_survives_the_loss_of_a_quorum() {
+    let mut interrupted = 0;
+    for seed in 0..12 {
+        let (mut run, sessions) = Run::start(seed);
+        run.wipe(run.quorum());
+        for wait_ms in [0, 20, 40].into_iter().skip(seed as usize % 2) {
+            let leader = run.await_leader();
+            run.resume(&sessions);
+            run.pass(wait_ms);
+            interrupted += usize::from((1..SESSION_COUNT).contains(&run.world.sessions(leader).0.len()));
+            run.world.crash(leader);
+            run.start_all();
+        }
+        run.settle();
+        run.resume(&sessions);
+        run.settle();
+        assert_eq!(run.opened, BTreeSet::new(), "seed {seed}: clients resumed these sessions");
+        (0..run.world.nodes.len()).for_each(|node| assert_eq!(run.world.sessions(node).0, [], "seed {seed}"));
+    }
+    assert!(interrupted > 0, "some leaders fail after they have closed only a part of the sessions");
+}
+
+#[test]
+fn all_sessions_survive_the_loss_of_a_minority() {
+    for seed in 0..4 {
+        let (mut run, sessions) = Run::start(seed);
+        (0..run.world.nodes.len()).for_each(|node| run.world.crash(node));
+        run.wipe(run.quorum() - 1);
+        run.settle();
+        run.resume(&sessions);
+        run.settle();
+        assert_eq!(Vec::from_iter(run.opened), sessions, "seed {seed}");
+    }
+}
+
+#[test]
+fn many_elections_without_a_write_end_no_session() {
+    let (mut run, sessions) = Run::start(0);
+    while run.world.epoch < Epoch(120) {
+        let leader = run.await_leader();
+        run.world.turn(leader, vec![Input::Zab(zab::Input::TransferLeader(None))]);
+        run.pass(200);
+    }
+    run.settle();
+    assert_eq!(run.world.sessions(0).0, sessions);
+}
