@@ -44,6 +44,9 @@ A recovering member cannot vote, and waits for other members. If they are perman
 member runs. Acknowledged writes that only the absent members have are lost:
   paddock repair --config zoo.cfg --give-up --yes --accept-loss
 
+If most hosts are permanently lost, stop a surviving member and continue with its data alone. Keep the lost hosts off afterwards:
+  paddock repair --config zoo.cfg --force-new-ensemble
+
 Exit codes: 0 a server can start on these files, 1 it cannot, 2 wrong arguments, 3 a file cannot be read or written.";
 
 /// Prints and checks transaction logs.
@@ -269,6 +272,10 @@ pub struct RepairArguments {
     /// and copies the data of the other members.
     #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir"])]
     pub give_up: bool,
+    /// Make this stopped server the only member, because most hosts of its ensemble are permanently lost. Rewrites the server lines in
+    /// zoo.cfg. Acknowledged writes that this server lacks are lost, and all sessions end. Refuses while a quorum is reachable.
+    #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "give_up"])]
+    pub force_new_ensemble: bool,
     /// Print the report as JSON.
     #[arg(long)]
     pub json: bool,

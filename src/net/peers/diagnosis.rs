@@ -90,6 +90,13 @@ impl Peers {
         Some(format!("this server is not serving, because it cannot {step} the leader, server {leader} at {addresses}: {error}"))
     }
 
+    /// The addresses of the server `sid`, if it is connected to the election port. That server need not be a member.
+    pub(crate) fn connected_from(&self, sid: ServerId) -> Option<String> {
+        let peer = self.election.peer(sid)?;
+        let state = peer.state.lock();
+        state.link.is_some().then(|| self.election.names.describe(&state.addresses()))
+    }
+
     pub(crate) fn forget_join_failure(&self) {
         *self.quorum.join_attempt.lock() = None;
     }

@@ -49,7 +49,8 @@ pub(super) fn run(
     whole_file::write(fs, &path, if leaves_history { &[] } else { KEEPS_HISTORY.as_bytes() })?;
     report.done();
     let text = format!(
-        "The wait ends as soon as this member and a quorum are running. To cancel before this member starts, remove {}.",
+        "The wait ends as soon as this member and a quorum are running. To cancel before this member starts, remove {}. If too few hosts \
+         remain for a quorum, use --force-new-ensemble instead.",
         path.display()
     );
     report.finish(true, &text, None)?;

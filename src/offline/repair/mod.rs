@@ -6,6 +6,7 @@
 mod bits;
 mod diagnosis;
 mod give_up;
+mod new_ensemble;
 mod wrong_tree;
 
 use std::fs;
@@ -25,8 +26,8 @@ use crate::storage::directory::{check_log_dir, is_of_member};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::{
     Directories, FileSystem, IDENTITY_NAME, IoContext, LOCK_NAME, MARK_NAME, RealFileSystem, RecoveryOptions, STORE_LINK_NAME,
-    StorageError, StoreIdentity, StoreLink, WITNESS_NAME, behind_store, kept_files, list_logs, list_snapshots, replacement_marker,
-    snapshot_name,
+    StorageError, StoreIdentity, StoreLink, WITNESS_NAME, behind_store, kept_files, list_logs, list_snapshots, lost_members,
+    replacement_marker, snapshot_name,
 };
 
 const REFETCH_ADVICE: &str = "For a member of an ensemble whose other members are healthy, --refetch loses nothing.";
@@ -154,6 +155,9 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
     let place = DataFolders::new(arguments, configured.as_ref())?;
     place.refuse_running_server(fs)?;
     let mut change = FileEditor { place: &place, copies: None, locks: None };
+    if let Some(settings) = configured.as_ref().filter(|_| arguments.force_new_ensemble) {
+        return new_ensemble::run(fs, &settings.ensemble, arguments, &mut change, &mut report);
+    }
     if arguments.refetch {
         return refetch(fs, arguments, &mut change, &mut report);
     }
@@ -402,7 +406,7 @@ impl FileEditor<'_> {
             let is_old = |name: &String| ["snapshot.", "log."].iter().any(|begin| name.starts_with(begin));
             let old_in = |dir: &Path| fs.list(dir).ok()?.into_iter().find(is_old).map(|name| dir.join(name));
             let Some(like) = old_in(dir).or_else(|| self.copies.as_deref().and_then(old_in)) else { continue };
-            let new = [LOCK_NAME, MARK_NAME, WITNESS_NAME, ACCEPTED_EPOCH, CURRENT_EPOCH].map(|name| dir.join(name));
+            let new = [LOCK_NAME, MARK_NAME, WITNESS_NAME, ACCEPTED_EPOCH, CURRENT_EPOCH, lost_members::NAME].map(|name| dir.join(name));
             for path in new.iter().filter(|path| path.exists()) {
                 fs.copy_access(&like, path).context("set the permissions of", path)?;
             }

@@ -55,6 +55,15 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair
     if !settings.reconfig_enabled || status.serving.is_none() {
         peers.membership_mismatches(&members).into_iter().for_each(|(sid, text)| add(Code::MembershipMismatch, sid, text));
     }
+    for &sid in ensemble.lost_members.iter().filter(|sid| !members.servers.contains_key(sid)) {
+        if let Some(addresses) = peers.connected_from(sid) {
+            let text = format!(
+                "server {sid} at {addresses} is running, although `paddock repair --force-new-ensemble` has removed it. Stop that server, \
+                 because removed servers can form a second ensemble"
+            );
+            add(Code::MembershipMismatch, sid, text);
+        }
+    }
     peers.loopback_problem(&members).into_iter().for_each(|text| add(Code::LoopbackAddress, own, text));
     if status.serving.is_some() {
         peers.forget_join_failure();
@@ -82,7 +91,7 @@ fn why_not_serving(status: &MemberStatus, members: &Members, peers: &Peers) -> (
         voters.filter(|(sid, _)| peers.election_failure(**sid).is_some()).map(|(sid, _)| format!("server {sid}")).collect();
     let text = format!(
         "this server has no quorum, and accepts no writes. Of the {} voters, it {} (cause of the last election: {reason}). Start the \
-         missing servers, and check the findings of all servers",
+         missing servers, and check the findings of all servers. If they are permanently lost, see docs/operating/disaster-recovery.md",
         members.count(Role::Participant),
         if missing.is_empty() { "reaches all".to_owned() } else { format!("cannot reach {}", missing.join(" and ")) }
     );

@@ -20,7 +20,7 @@ pub(super) mod vitals;
 pub(crate) mod waiting;
 mod wake;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
@@ -40,10 +40,10 @@ use crate::admin::stats::SizeStats;
 use crate::admin::summary::Counter;
 use crate::admin::view::ProposalSizes;
 use crate::config::EnsembleSettings;
-use crate::ids::{Epoch, Zxid};
+use crate::ids::{Epoch, ServerId, Zxid};
 use crate::net::peers::{Outbox, Peers};
 use crate::replica::Input;
-use crate::storage::HistoryReader;
+use crate::storage::{HistoryReader, lost_members};
 use crate::zab::{self, ConfigurationChange, HistorySlice, LinkId, MoveCause, NetworkOp, RoleChange, ServerState};
 
 pub(crate) struct Ensemble {
@@ -54,6 +54,8 @@ pub(crate) struct Ensemble {
     frozen: Mutex<BTreeMap<LinkId, LearnerSnapshot>>,
     snapshots: Snapshots,
     pub(crate) members: CurrentMembers,
+    /// The members that `paddock repair --force-new-ensemble` has removed.
+    lost_members: BTreeSet<ServerId>,
     status: Mutex<MemberStatus>,
     /// Signals a role change to the task that holds a file lock while this server has no leader (`election_lock.rs`).
     role_changes: Notify,
@@ -78,6 +80,7 @@ impl Ensemble {
             runtime,
             history: Arc::new(Mutex::new(history)),
             frozen: Mutex::default(),
+            lost_members: lost_members::read(snapshots.fs.as_ref(), snapshots.directories.snap_dir()),
             snapshots,
             members: CurrentMembers::new(settings),
             status: Mutex::default(),
