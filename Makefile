@@ -161,6 +161,10 @@ docs: ## checks that rustdoc builds without warnings
 sim: ## simulates ensembles of Zab state machines, with SEEDS (20000) seeds
 	SIM_SEEDS=$(SEEDS) $(CARGO) test --release --locked --test sim -- --nocapture
 
+.PHONY: recovery-model
+recovery-model: ## the exhaustive model of the recovery rules, with up to five voters
+	MODEL_LARGE=1 $(CARGO) test --release --locked --lib eligibility::model_tests -- --nocapture
+
 sim-replicas: ## simulates ensembles of complete replicas with clients, with REPLICA_SEEDS (1000) seeds
 	REPLICA_FIRST_SEED=$${REPLICA_FIRST_SEED:-$$(date +%s)} REPLICA_SEEDS=$(REPLICA_SEEDS) $(CARGO) test --release --locked --test replicas -- --nocapture
 
@@ -225,6 +229,7 @@ self-repair-rounds: build build-disk-store ## wiped and corrupt members under lo
 .PHONY: procedures
 procedures: build build-disk-store ## SEQUENCES (500) of operators' procedures, with ZooKeeper as the control; PROCEDURES=--help
 	compat-tests/procedures/run --count $(SEQUENCES) $(if $(RELEASED),--released $(RELEASED)) $(PROCEDURES)
+	SEQUENCES=$(SEQUENCES) compat-tests/pytest compat-tests/procedures/test_disasters.py::test_random_sequences_of_disasters
 
 tenants-long: build ## five real clients throttled to one request per second for ten session timeouts; fairness between two heavy tenants
 	compat-tests/pytest compat-tests/tenants --long

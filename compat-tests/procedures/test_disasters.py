@@ -1,0 +1,324 @@
+"""Follows docs/operating/disaster-recovery.md while a kazoo client keeps running and holds a lock.
+
+After a procedure that may lose writes, the client must lose its session and reconnect by itself, fencing tokens must keep increasing, and
+the discarded writes must stay on disk. After any other procedure, the client must keep its session and its lock.
+"""
+import contextlib
+import json
+import os
+import pathlib
+import random
+import re
+import shutil
+import urllib.request
+
+import pytest
+from kazoo.client import KazooClient, KazooState
+from kazoo.retry import KazooRetry
+from testkit import Server, free_port, run_paddock, sync, wait_for, zk
+
+SECONDS = 60
+COMMIT_LOG_COUNT = 500
+CONSENT = ("--yes", "--accept-loss")
+SETTINGS = {
+    "tickTime": "500", "initLimit": "40", "syncLimit": "20", "maxSessionTimeout": "600000", "preAllocSize": "64", "skipACL": "yes",
+    "paddock.drainTimeMs": "0", "snapshotSizeFactor": "-1", "admin.enableServer": "true", "admin.rateLimiterIntervalInMS": "0",
+}
+
+
+def start(*members):
+    """Starts the servers in this order, so that empty servers hear of the data before they are a quorum."""
+    for member in members:
+        launch(member)
+    for member in members:
+        member.wait_serving(SECONDS)
+
+
+def launch(member):
+    before = member.log_text().count("joining the ensemble")
+    member.launch()
+    wait_for(lambda: member.log_text().count("joining the ensemble") > before, "the start of the server", SECONDS)
+
+
+def kill(*members):
+    for member in members:
+        member.kill()
+
+
+def wipe(*members):
+    for member in members:
+        shutil.rmtree(member.data_dir / "version-2")
+        member.remove_store()
+
+
+def status(member):
+    return run_paddock("status", "--config", member.config_path).stdout
+
+
+def findings(member):
+    with contextlib.suppress(FileNotFoundError):
+        return (member.data_dir / "paddock.findings").read_text()
+    return ""
+
+
+def has_on_disk(member, text):
+    return any(text.encode() in path.read_bytes() for path in member.data_dir.rglob("log.*"))
+
+
+class Site:
+    """Three servers, and the client that holds the lock."""
+
+    def __init__(self, folder, is_dynamic):
+        self.folder = folder
+        self.is_dynamic = is_dynamic
+        self.lines = {}
+        self.members = [self.new_member() for _ in range(3)]
+        self.list_members(self.members, self.members)
+        start(*self.members)
+        self.token = 0
+        self.batches = 0
+        self.discarded = []
+        self.states = []
+        forever = KazooRetry(max_tries=-1, max_delay=0.2)
+        self.holder = KazooClient(self.hosts(), timeout=600, connection_retry=forever, command_retry=KazooRetry(-1, deadline=SECONDS))
+        self.holder.add_listener(self.states.append)
+        self.holder.start(SECONDS)
+        self.take_lock()
+
+    def close(self):
+        self.holder.stop()
+        self.holder.close()
+
+    def hosts(self):
+        return ",".join(member.address for member in self.members)
+
+    def new_member(self):
+        sid = len(self.lines) + 1
+        settings = SETTINGS | {"reconfigEnabled": str(self.is_dynamic).lower(), "admin.serverPort": free_port()}
+        member = Server("paddock", self.folder / str(sid), settings)
+        member.keeps_config = True
+        member.data_dir.mkdir()
+        (member.data_dir / "myid").write_text(str(sid))
+        self.lines[member] = f"server.{sid}={member.host}:{free_port()}:{free_port()}:participant;{member.address}"
+        return member
+
+    def list_members(self, targets, members):
+        for target in targets:
+            target.config_path.write_text(target.config_text() + "".join(f"{self.lines[member]}\n" for member in members))
+
+    def take_lock(self):
+        self.lock = self.holder.Lock("/lock")
+        assert self.lock.acquire(timeout=SECONDS)
+        self.states.clear()
+        self.write()
+
+    def write(self, count=1):
+        """Makes `count` writes, waits until the running servers have logged them, and returns a text that identifies the last one."""
+        self.batches += 1
+        path = f"/batch-{self.batches}-end"
+        self.holder.retry(lambda: [reply.get(timeout=SECONDS) for reply in [self.holder.set_async("/lock", b"") for _ in range(count - 1)]])
+        running = [member for member in self.members if member.running()]
+        for member in running:
+            member.wait_serving(SECONDS)
+        self.holder.retry(self.holder.ensure_path, path)
+        token = self.holder.retry(self.holder.exists, path).czxid
+        assert token > self.token, "a fencing token went backward"
+        self.token = token
+        wait_for(lambda: all(has_on_disk(member, path) for member in running), "the write in every log", SECONDS)
+        return path
+
+    def expect_lock_lost(self):
+        wait_for(lambda: KazooState.LOST in self.states and self.holder.connected, "a new session of the lock holder", SECONDS)
+        self.take_lock()
+
+    def expect_lock_kept(self):
+        self.write()
+        assert KazooState.LOST not in self.states
+        assert self.holder.retry(self.holder.get_children, "/lock") == [self.lock.node]
+
+    def expect_discarded(self, path, keeper):
+        assert not self.holder.retry(self.holder.exists, path)
+        self.discarded.append((path, keeper))
+
+    def back_up(self):
+        return json.loads(run_paddock("backup", "--config", self.members[0].config_path, "--json", self.folder / "backups").stdout)
+
+    def restore(self, backup, *options):
+        for member in self.members:
+            (member.data_dir / "version-2").rename(member.data_dir / f"version-2.before-{self.batches}")
+            member.remove_store()
+            run_paddock("restore", backup["path"], "--config", member.config_path, *options)
+        start(*self.members)
+
+    def verify(self):
+        for path, keeper in self.discarded:
+            assert has_on_disk(keeper, path), f"{keeper.folder} has deleted the discarded write {path}"
+        for member in self.members:
+            with zk.Client(member.host, member.port) as client:
+                sync(client)
+                listed = re.findall("^server.*", client.get_data("/zookeeper/config")[0].decode(), re.MULTILINE)
+            assert set(listed) == {self.lines[other] for other in self.members}
+
+
+def replace_one_disk(site):
+    kill(*site.members)
+    wipe(site.members[1])
+    start(*site.members)
+    site.expect_lock_kept()
+
+
+def move_with_a_backup(site):
+    kill(*site.members)
+    site.restore(site.back_up(), "--keep-sessions")
+    site.expect_lock_kept()
+
+
+def restore_offline(site):
+    backup = site.back_up()
+    later = site.write()
+    kill(*site.members)
+    site.restore(backup)
+    site.expect_lock_lost()
+    site.expect_discarded(later, site.members[0])
+
+
+def restore_online(site):
+    backup = site.back_up()
+    later = site.write()
+    leader = next(member for member in site.members if "Mode: leader" in status(member))
+    snapshot = pathlib.Path(backup["path"], "version-2", f"snapshot.{backup['last_zxid'].removeprefix('0x')}")
+    url = f"http://{leader.host}:{leader.settings['admin.serverPort']}/commands/restore"
+    request = urllib.request.Request(url, snapshot.read_bytes(), {"Authorization": "ip", "Content-Type": "application/octet-stream"})
+    urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=SECONDS).close()
+    site.expect_lock_lost()
+    site.expect_discarded(later, leader)
+
+
+def write_without_first_member(site):
+    """Returns a write from an epoch that the first member has never seen. Afterwards no server runs."""
+    kill(*site.members)
+    start(*site.members[1:])
+    path = site.write(20)
+    kill(*site.members)
+    return path
+
+
+def lose_two_disks(site):
+    write_without_first_member(site)
+    wipe(*site.members[1:])
+    start(*site.members)
+    site.expect_lock_lost()
+
+
+def force_recovery(site):
+    stale, wiped, absent = site.members
+    later = write_without_first_member(site)
+    wipe(wiped)
+    run_paddock("repair", "--config", wiped.config_path, "--give-up", *CONSENT)
+    start(stale, wiped)
+    site.expect_lock_lost()
+    # The second catch-up is a routine one, which deletes the files that the previous routine catch-up has replaced.
+    for _ in range(2):
+        kill(absent)
+        site.write(COMMIT_LOG_COUNT + 50)
+        start(absent)
+    site.expect_lock_kept()
+    site.expect_discarded(later, absent)
+
+
+def lose_two_hosts(site):
+    survivor, *lost = site.members
+    later = write_without_first_member(site)
+    run_paddock("repair", "--config", survivor.config_path, "--force-new-ensemble", *CONSENT)
+    start(survivor)
+    site.members = [survivor, site.new_member(), site.new_member()]
+    site.holder.set_hosts(site.hosts())
+    site.expect_lock_lost()
+    if site.is_dynamic:
+        for count, member in enumerate(site.members[1:], 2):
+            site.list_members([member], site.members[:count])
+            start(member)
+            run_paddock("cli", "--server", survivor.address, "reconfig", "-add", site.lines[member])
+    else:
+        kill(survivor)
+        site.list_members(site.members, site.members)
+        start(*site.members)
+    site.expect_lock_kept()
+
+    # The lost hosts return first, and are serving when the recovered ensemble holds an election.
+    kill(*site.members)
+    start(*lost)
+    start(*site.members)
+    lost[0].kill()
+    wait_for(lambda: "can form a second ensemble" in findings(survivor), "a finding about the lost host", SECONDS)
+    kill(*lost)
+    site.expect_lock_kept()
+    site.expect_discarded(later, lost[1])
+
+
+PROCEDURES = [replace_one_disk, move_with_a_backup, restore_offline, restore_online, lose_two_disks, force_recovery, lose_two_hosts]
+
+
+def play(folder, is_dynamic, procedures, chance):
+    with contextlib.closing(Site(folder, is_dynamic)) as site:
+        for procedure in procedures:
+            print(procedure.__name__)
+            chance.shuffle(site.members)
+            procedure(site)
+            site.verify()
+
+
+@pytest.mark.parametrize("is_dynamic", [False, True], ids=["static", "dynamic"])
+def test_each_procedure_ends_sessions_exactly_if_it_may_lose_writes(tmp_path, is_dynamic):
+    play(tmp_path, is_dynamic, PROCEDURES, random)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(int(os.environ.get("SEQUENCES", "20"))))
+def test_random_sequences_of_disasters(tmp_path, seed):
+    chance = random.Random(seed)
+    play(tmp_path, seed % 2 == 1, chance.choices(PROCEDURES, k=4), chance)
+
+
+def test_a_new_ensemble_needs_a_stopped_survivor_a_lost_quorum_and_consent(ensemble):
+    survivor, second, third = ensemble.servers.values()
+    with ensemble.client(1) as client:
+        client.create("/data")
+    wait_for(lambda: has_on_disk(survivor, "/data"), "the write in the log")
+    command = ("repair", "--config", survivor.config_path, "--force-new-ensemble")
+    assert "paddock.lock" in run_paddock(*command, *CONSENT, code=1).stderr
+    kill(survivor, second)
+    files = [survivor.config_path, survivor.data_dir / "version-2/acceptedEpoch"]
+    before = [path.read_text() for path in files]
+    assert "are a quorum (servers 1, 3)" in run_paddock(*command, *CONSENT, code=1).stderr
+    kill(third)
+    assert "LOST: any write after transaction 0x" in run_paddock(*command, "--yes", code=1).stdout
+    assert [path.read_text() for path in files] == before
+    assert "Keep servers 2, 3 off" in run_paddock(*command, *CONSENT).stdout
+    assert (survivor.data_dir / "repair-1/zoo.cfg").read_text() == before[0]
+
+
+def test_the_config_znode_shows_an_edited_dynamic_file(tmp_path):
+    with contextlib.closing(Site(tmp_path, is_dynamic=True)) as site:
+        run_paddock("cli", "--server", site.hosts(), "reconfig", "-add", site.lines[site.members[0]])
+        site.write()
+        for member in site.members:
+            member.stop()
+        site.members.pop()
+        for member in site.members:
+            dynamic_file = pathlib.Path(re.search("dynamicConfigFile=(.*)", member.config_path.read_text())[1])
+            dynamic_file.write_text("\n".join(site.lines[other] for other in site.members))
+        start(*site.members)
+        site.verify()
+
+
+def test_a_restored_standalone_server_ends_its_sessions(server, client, tmp_path):
+    client.create("/lock", flags=zk.EPHEMERAL)
+    run_paddock("backup", "--config", server.config_path, tmp_path / "backups")
+    restored = Server("paddock", tmp_path / "restored")
+    run_paddock("restore", tmp_path / "backups", "--data-dir", restored.data_dir)
+    with zk.Client(restored.start().host, restored.port) as successor:
+        sync(successor)
+        successor.create("/lock", flags=zk.EPHEMERAL)
+    with pytest.raises(zk.Expired):
+        zk.Client(restored.host, restored.port, session=client.session)
