@@ -21,13 +21,13 @@ pub(crate) fn next_step(epoch: Epoch) -> Epoch {
 }
 
 /// Returns the epoch to use after restoring a backup from epoch `of_backup`. The ensemble may have used later epochs since the backup, so
-/// the result includes a safety margin and grows with each calendar day.
+/// the result includes a safety margin and exceeds [`of_clock`] until the end of the day. Members restored on the same day agree.
 pub(crate) fn beyond_lost_history(of_backup: Epoch, now_ms: i64) -> Epoch {
-    let of_day = Epoch((now_ms - ORIGIN_MS).max(0) / DAY_MS * PER_DAY).min(RAISED_MAX);
+    let of_day = Epoch(((now_ms - ORIGIN_MS).div_euclid(DAY_MS) + 1) * PER_DAY + STEP).min(RAISED_MAX);
     next_step(Epoch(of_backup.0 + STEP)).max(of_day).max(of_backup)
 }
 
-/// The lowest epoch that a forced recovery may choose now. It grows during the day, to exceed the epoch of a restore earlier that day.
+/// The lowest epoch that a recovery may choose now. It grows during the day, to exceed the epoch of a recovery earlier that day.
 pub(crate) fn of_clock(now_ms: i64) -> Epoch {
     Epoch((now_ms - ORIGIN_MS).max(0) / (DAY_MS / PER_DAY)).min(RAISED_MAX)
 }
@@ -37,15 +37,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clock_epoch_lies_between_those_of_restores_on_this_day_and_the_next() {
+    fn a_restore_exceeds_the_clock_epoch_of_any_recovery_on_the_same_day() {
+        assert!(beyond_lost_history(Epoch(1), ORIGIN_MS + 10 * DAY_MS).0 > of_clock(ORIGIN_MS + 11 * DAY_MS - 1).0 + STEP);
         assert_eq!([-DAY_MS, 10 * DAY_MS, 11 * DAY_MS - 1].map(|ms| of_clock(ORIGIN_MS + ms).0), [0, 5000, 5499]);
     }
 
     #[test]
     fn the_epoch_follows_backup_and_day_within_its_bits() {
         let raised = |epoch, day_ms| beyond_lost_history(Epoch(epoch), ORIGIN_MS + day_ms).0;
-        assert_eq!([raised(3, 10 * DAY_MS), raised(7, 11 * DAY_MS - 1), raised(3, 11 * DAY_MS)], [5000, 5000, 5500]);
-        assert_eq!([raised(3, -ORIGIN_MS), raised(5099, 10 * DAY_MS)], [200, 5200]);
+        assert_eq!([raised(3, 10 * DAY_MS), raised(7, 11 * DAY_MS - 1), raised(3, 11 * DAY_MS)], [5600, 5600, 6100]);
+        assert_eq!([raised(3, -ORIGIN_MS), raised(5699, 10 * DAY_MS)], [200, 5800]);
         assert_eq!([raised(3, i64::MAX / 2), raised(RAISED_MAX.0 + 7, 0)], [RAISED_MAX.0, RAISED_MAX.0 + 7]);
     }
 }
