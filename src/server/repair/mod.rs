@@ -153,7 +153,10 @@ impl Repairs {
             }
             self.exit_if_too_often(&damage);
         }
-        self.count();
+        // Files from before a restore or a recovery are intact, and must not raise the alert for corruption.
+        if doubt != Doubt::OtherHistory {
+            self.count();
+        }
     }
 
     /// Exits if there were too many recent repairs. Resets the count, so that the next start attempts a repair again.
