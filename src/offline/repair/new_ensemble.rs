@@ -16,6 +16,7 @@ use crate::offline::args::RepairArguments;
 use crate::offline::failure::{DAMAGED, OK, ToolError};
 use crate::storage::epoch_file::{ACCEPTED_EPOCH, CURRENT_EPOCH, Epochs};
 use crate::storage::{FileSystem, IoContext, StorageError, lost_members, restored_epoch, whole_file};
+use crate::tree::path::CONFIG;
 use crate::zab::data_loss::epoch_after_loss;
 
 /// How long each IP address of a member may take to accept a connection. This allows for one lost packet.
@@ -34,18 +35,18 @@ pub(super) fn run(
         let text = "--force-new-ensemble is for a member of an ensemble, but this configuration has no server.N lines that make it one";
         return Err(ToolError::Arguments(text.to_owned()));
     };
-    let others: BTreeSet<ServerId> = ensemble.members.servers.keys().copied().filter(|&sid| sid != own).collect();
-    let running = reachable(&ensemble.members, &others);
-    let available = running.iter().copied().chain([own]).collect();
-    if crate::replica::configuration(&ensemble.members, 0).verifier.contains_quorum(&available) {
-        return Err(ToolError::Unfit(format!(
-            "nothing was changed, because this server and the reachable members are a quorum ({}). Start this server, and run `paddock \
-             status` if it does not serve",
-            names(&available)
-        )));
-    }
+    let mut members = ensemble.members.clone();
+    let mut absent = absent_members(&members, own)?;
     let last = match diagnosis::diagnose(fs, change.place)? {
-        Diagnosis::Sound(found) => found.report.last_zxid,
+        Diagnosis::Sound(found) => {
+            // A generated or read-only file does not show reconfigurations.
+            let logged = found.tree.get(CONFIG).and_then(|znode| Members::parse(&znode.data()?).ok());
+            if let Some((newer, _)) = logged.filter(|(_, version)| ensemble.reconfig_enabled && *version > ensemble.config_version) {
+                absent.extend(absent_members(&newer, own)?);
+                members.servers.extend(newer.servers);
+            }
+            found.report.last_zxid
+        }
         Diagnosis::Salvageable(_, last) => last,
         _ => {
             return Err(ToolError::Unfit(
@@ -56,13 +57,14 @@ pub(super) fn run(
     if last == Zxid::ZERO {
         return Err(ToolError::Unfit("this server has no data. Run the command on another survivor, or restore a backup".to_owned()));
     }
+    let others: BTreeSet<ServerId> = members.servers.into_keys().filter(|&sid| sid != own).collect();
     let snap_dir = &change.place.options.snap_dir;
     let epochs = Epochs::read(fs, snap_dir, last)?;
     let now_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64);
     let known = epochs.accepted.unwrap_or_default().max(last.epoch());
     let epoch = epoch_after_loss(known, restored_epoch::of_clock(now_ms)).max(known);
     let step = RepairStep {
-        problem: format!("the ensemble has no quorum without {}, which cannot be reached", names(&(&others - &running))),
+        problem: format!("the ensemble has no quorum without {}, which cannot be reached", names(&absent)),
         remedy: format!("{} is rewritten with server {own} as the only member, and all sessions end", file.display()),
         loss: Some(format!("any write after transaction {last}, the last one on this server")),
         is_optional: false,
@@ -113,13 +115,22 @@ fn names(servers: &BTreeSet<ServerId>) -> String {
     format!("{} {}", if ids.len() == 1 { "server" } else { "servers" }, ids.join(", "))
 }
 
-/// Those of `servers` whose election port accepts a connection. That port is open even on a server without a leader.
-fn reachable(members: &Members, servers: &BTreeSet<ServerId>) -> BTreeSet<ServerId> {
+/// Returns the other members whose election port accepts no connection, or fails if the remaining members are a quorum.
+fn absent_members(members: &Members, own: ServerId) -> Result<BTreeSet<ServerId>, ToolError> {
     let accepts = |address: &MemberAddress| {
         let mut resolved = (address.host.as_str(), address.election_port).to_socket_addrs().into_iter().flatten();
         resolved.any(|target| TcpStream::connect_timeout(&target, CONNECT_LIMIT).is_ok())
     };
-    servers.iter().copied().filter(|sid| members.servers[sid].addresses.iter().any(accepts)).collect()
+    let is_available = |sid: &ServerId| *sid == own || members.servers[sid].addresses.iter().any(accepts);
+    let (available, absent): (BTreeSet<ServerId>, BTreeSet<ServerId>) = members.servers.keys().copied().partition(is_available);
+    if crate::replica::configuration(members, 0).verifier.contains_quorum(&available) {
+        return Err(ToolError::Unfit(format!(
+            "nothing was changed, because this server and the reachable members are a quorum ({}). Start this server, and run `paddock \
+             status` if it does not serve",
+            names(&available)
+        )));
+    }
+    Ok(absent)
 }
 
 /// Replaces the server lines of the configuration `file`, whose content is `text`.
