@@ -192,6 +192,7 @@ def restore_online(site):
     urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=SECONDS).close()
     site.expect_lock_lost()
     site.expect_discarded(later, leader)
+    assert not any((member.data_dir / "paddock.repairs").exists() for member in site.members), "a restore is not corruption"
 
 
 def write_without_first_member(site):
@@ -317,8 +318,15 @@ def test_a_restored_standalone_server_ends_its_sessions(server, client, tmp_path
     run_paddock("backup", "--config", server.config_path, tmp_path / "backups")
     restored = Server("paddock", tmp_path / "restored")
     run_paddock("restore", tmp_path / "backups", "--data-dir", restored.data_dir)
-    with zk.Client(restored.start().host, restored.port) as successor:
-        sync(successor)
+    restored.start()
+
+    def is_expired():
+        # The server closes the connection until it has committed the end of the session.
+        with pytest.raises((zk.Expired, zk.Closed)) as refusal:
+            zk.Client(restored.host, restored.port, session=client.session)
+        return refusal.type is zk.Expired
+
+    with zk.Client(restored.host, restored.port) as successor:
+        assert "lock" in successor.children("/"), "the holder may rely on its lock until it reconnects"
+        wait_for(is_expired, "the expiry")
         successor.create("/lock", flags=zk.EPHEMERAL)
-    with pytest.raises(zk.Expired):
-        zk.Client(restored.host, restored.port, session=client.session)

@@ -1,17 +1,25 @@
 //! Checks that all sessions end after a quorum has lost its disks, even if leaders fail while they close them, and that no session ends
-//! otherwise. The sessions are too long to expire within a run.
+//! otherwise. Every second session holds a lock.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use jute::Encode;
 use paddock::ids::{ConnectionId, Epoch, SessionId};
+use paddock::proto::op_code::OpCode;
 use paddock::proto::password;
-use paddock::replica::{Input, LocalSessions};
+use paddock::proto::records::client::CreateRequest;
+use paddock::proto::records::data::{Acl, Id};
+use paddock::replica::{Input, LocalSessions, Request};
+use paddock::session::SessionCell;
+use paddock::tree::acl::Identity;
 use paddock::zab::{self, ServerState};
 
+use crate::connections::Sent;
 use crate::world::{Event, Told, Variant, World};
 
 const SESSION_COUNT: usize = 20;
-const TIMEOUT_MS: i32 = 3_600_000;
+const TIMEOUT_MS: i32 = 40_000;
 
 struct Run {
     world: World,
@@ -54,11 +62,20 @@ impl Run {
     }
 
     fn connect(&mut self, input: impl FnOnce(ConnectionId) -> Input) {
-        let node = self.world.random.between(0, self.world.nodes.len() as i64 - 1) as usize;
         self.next_slot += 1;
+        let node = self.next_slot as usize % self.world.nodes.len();
         let connection = ConnectionId { slot: self.next_slot, generation: 0 };
         self.world.connect_client(node, connection);
         self.world.turn(node, vec![input(connection)]);
+    }
+
+    fn take_lock(&mut self, connection: ConnectionId, session: Arc<SessionCell>) {
+        let anyone = Acl { perms: 31, id: Id { scheme: Some("world".into()), id: Some("anyone".into()) } };
+        let create = CreateRequest { path: Some(format!("/e{}", connection.slot).into()), data: None, acl: Some(vec![anyone]), flags: 1 };
+        let identities = [Identity::new("ip", "10.0.0.1")].into();
+        let request = Request { connection, session, xid: 1, op: OpCode::CREATE, body: create.to_vec().into(), identities };
+        let node = connection.slot as usize % self.world.nodes.len();
+        self.world.receive(node, connection, Sent::Write(request));
     }
 
     fn resume(&mut self, sessions: &[SessionId]) {
@@ -77,8 +94,11 @@ impl Run {
     fn pass(&mut self, ms: i64) {
         let until = self.world.now + ms;
         while let Some(event) = self.world.run_until(until) {
-            if let Event::Client { told: Told::Opened(cell), .. } = event {
+            if let Event::Client { connection, told: Told::Opened(cell) } = event {
                 self.opened.insert(cell.id());
+                if connection.slot as usize <= SESSION_COUNT && connection.slot.is_multiple_of(2) {
+                    self.take_lock(connection, cell);
+                }
             }
         }
     }
@@ -128,6 +148,21 @@ fn no_session_survives_the_loss_of_a_quorum() {
         (0..run.world.nodes.len()).for_each(|node| assert_eq!(run.world.sessions(node).0, [], "seed {seed}"));
     }
     assert!(interrupted > 0, "some leaders fail after they have closed only a part of the sessions");
+}
+
+#[test]
+fn a_lock_outlasts_the_loss_of_a_quorum_until_its_holder_reconnects_or_times_out() {
+    let (mut run, _) = Run::start(0);
+    let holders = run.world.sessions(0).1;
+    assert_eq!(holders.len(), SESSION_COUNT / 2);
+    run.wipe(run.quorum());
+    run.settle();
+    run.resume(&holders[1..]);
+    run.pass(i64::from(TIMEOUT_MS) - 5000);
+    assert_eq!(run.world.sessions(0).1, holders[..1]);
+    run.pass(5000);
+    assert_eq!(run.world.sessions(0), (Vec::new(), Vec::new()));
+    assert_eq!(run.opened, BTreeSet::new());
 }
 
 #[test]

@@ -659,6 +659,8 @@ fn a_second_winner_also_skips_epochs() {
         world.stop_all_after(500);
         [world.nodes[0].disk, world.nodes[1].disk] = older;
         world.nodes[0].disk.accepted_epoch = Some(Epoch(101));
+        // The rule needs the signal to arrive before the vote, as on one TCP connection. Simulated latency would reorder the two.
+        world.network.latency_max_ms = 0;
         world.nodes[2].disk.is_damaged = true;
         world.checkers.forget_all_but(&[world.nodes[2].disk.readable()]);
         world.restart(2);

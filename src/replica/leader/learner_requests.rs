@@ -81,6 +81,9 @@ impl<E> LeaderTurn<'_, '_, E> {
             // This server has just lost its leadership, so the learner's connection is already being closed.
             return;
         }
+        if kept.is_none() {
+            self.close_if_revoked(session);
+        }
         if self.leading.closes.hold_validation(session, link) {
             return;
         }

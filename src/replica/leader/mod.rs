@@ -80,6 +80,8 @@ pub(super) struct Leading {
     /// Requests that arrived when this server could no longer propose. They may be resubmitted to the next leader.
     too_late: Vec<Request>,
     pub(super) closes: Closes,
+    /// The sessions that must end after data loss but still keep their ephemerals, each with its deadline (`data_loss.rs`).
+    revoked: BTreeMap<SessionId, i64>,
     encoder: TxnEncoder,
     /// Some writes may exceed the memory limit by a fixed reserve. This is the tree size at which the reserve starts, as last told to Zab.
     published_base: Option<Footprint>,
@@ -95,6 +97,7 @@ impl Leading {
             pending_quorum: BTreeMap::new(),
             too_late: Vec::new(),
             closes: Closes::default(),
+            revoked: BTreeMap::new(),
             encoder: TxnEncoder::default(),
             published_base: None,
         }
@@ -356,6 +359,7 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         if !self.common.check_claim(claim, self.step) {
             return;
         }
+        self.close_if_revoked(claim.session);
         let sessions = &mut self.common.sessions;
         match sessions.get(claim.session).map(Arc::clone) {
             // The closeSession may never be committed, so the client must not be told that its session expired. It will retry.
@@ -392,6 +396,7 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
     /// Starts closing the expired global sessions. Only the leader may expire them.
     pub(super) fn expire_sessions(&mut self) {
         self.touch_awaiting_quorum();
+        self.expire_revoked();
         for cell in self.common.sessions.expired(self.step.now.monotonic_ms) {
             if !self.common.zab.can_propose() {
                 return;
