@@ -157,7 +157,10 @@ async fn dispatch_frames(election: &ElectionLinks, peer: &Arc<Peer>, link: &Elec
         // A peer that was failing has connected. If another peer is still being rejected, its next attempts restore the finding.
         findings::replace(&[Code::PeerRejected], &[]);
     }
-    election.deliver(peer, link, vote.into_iter().chain(taken.signals.into_iter().map(|signal| Input::Signal { from, signal })).collect());
+    let signals = |is_early: bool| {
+        taken.signals.iter().filter(move |signal| signal.precedes_vote() == is_early).map(move |&signal| Input::Signal { from, signal })
+    };
+    election.deliver(peer, link, signals(true).chain(vote).chain(signals(false)).collect());
     taken.inquiries.into_iter().for_each(|inquiry| election.inquiries.take(peer, inquiry));
     if let Some(length) = taken.bad_length {
         tracing::info!(sid = %peer.sid, length, "a frame with an invalid length on the election port: closing");

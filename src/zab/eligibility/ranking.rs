@@ -84,7 +84,7 @@ impl Election {
     /// Whether a reachable voter reports that no other voter has ever had its data.
     fn grows_from_sole_voter(&self, context: &ElectionContext<'_>) -> bool {
         self.sole.is_some_and(|(sid, round)| {
-            !context.unreachable.contains(&sid) && self.present(sid).is_some_and(|sole| sole.ballot.election_epoch == round)
+            !context.unreachable.contains(&sid) && self.present(sid).is_some_and(|sole| sole.ballot.election_epoch <= round)
         })
     }
 

@@ -213,6 +213,11 @@ impl Signal {
         bytes
     }
 
+    /// Whether this signal describes the data behind the sender's next vote. That vote can end an election, so it must be handled later.
+    pub(crate) fn precedes_vote(&self) -> bool {
+        matches!(self.kind, SignalKind::Holds(_) | SignalKind::SoleVoter | SignalKind::SkippedEpochs)
+    }
+
     /// Wraps the signal in a packet for the quorum port.
     pub(crate) fn packet(&self) -> Packet {
         Packet::Unknown { type_code: MARK, zxid: Zxid::ZERO, data: Some(Bytes::copy_from_slice(&self.encode())) }
