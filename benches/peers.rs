@@ -61,7 +61,9 @@ fn members() -> Addresses {
 fn start(runtime: &Runtime, sid: i64, members: &Addresses) -> (Arc<Peers>, Arc<Counter>) {
     let config = paddock::config::Settings::embedded_default(std::path::Path::new("unused"));
     let mut settings = PeerSettings::new(&config, ServerId(sid));
-    (settings.members, settings.silence_limit_ms, settings.leader_connect_timeout_ms) = (members.clone(), 60_000, 10_000);
+    settings.members = members.clone();
+    settings.silence_limit_ms = 60_000;
+    settings.leader_connect_timeout_ms = 10_000;
     let inbox = Arc::new(Counter::default());
     let peers = runtime.block_on(Peers::start(settings, inbox.clone(), Arc::new(NoSnapshots))).expect("the port is free");
     (peers, inbox)

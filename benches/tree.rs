@@ -60,7 +60,8 @@ fn apply(c: &mut Criterion) {
 fn digest(c: &mut Criterion) {
     let mut group = c.benchmark_group("digest");
     let stat = StatFields::default();
-    let (path, data) = ("/f77/k77777", Some(&world::DATA[..]));
+    let path = "/f77/k77777";
+    let data = Some(&world::DATA[..]);
     group.bench_function("100 bytes of data", |b| b.iter(|| node_digest(black_box(path), black_box(data), black_box(&stat))));
     group.bench_function("stat", |b| b.iter(|| restated(black_box(77), black_box(&stat), black_box(&stat))));
     group.finish();

@@ -79,7 +79,8 @@ pub fn list_by_task(program: Command, tasks: &[(&str, &[&str])]) -> Command {
 /// Prints completions for `command`.
 #[must_use]
 pub fn completions(mut command: Command, arguments: &Completions) -> ExitCode {
-    let (name, mut script) = (command.get_name().to_owned(), Vec::new());
+    let name = command.get_name().to_owned();
+    let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut command, name, &mut script);
     console::finish(String::from_utf8_lossy(&script), ExitCode::SUCCESS)
 }

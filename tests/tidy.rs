@@ -34,8 +34,6 @@ const BANNED_IN_PURE_MODULES: [(&str, &str); 11] = [
 const FILE_LINES_MAX: usize = 1_000;
 const FUNCTION_LINES_MAX: usize = 70;
 const FOLDER_FILES_MAX: usize = 20;
-/// Assignments of a tuple to a tuple outside tests. Each hides several statements, so this number may only fall.
-const TUPLE_ASSIGNMENTS_MAX: usize = 673;
 
 /// The parts that are divided into folders by their design.
 const DIVIDED: [&str; 7] = ["src/backup", "src/database", "src/net/clients", "src/replica", "src/server", "src/storage", "src/zab"];
@@ -272,23 +270,46 @@ fn functions_are_short() {
     assert_none(&complaints);
 }
 
-/// How often a statement such as `let (a, b) = (1, 2);` begins a line. Taking apart the result of a call does not count.
-fn tuple_assignments(text: &str) -> usize {
+/// Whether the first line of an expression starts a tuple, and not a parenthesized operand as in `(0..n).find(f)`.
+fn starts_with_tuple(line: &str) -> bool {
+    let Some(inside) = line.trim_start().strip_prefix('(') else { return false };
+    let mut depth = 0;
+    for character in inside.chars() {
+        match character {
+            ',' if depth == 0 => return true,
+            ')' if depth == 0 => return false,
+            '(' | '[' | '{' => depth += 1,
+            ')' | ']' | '}' => depth -= 1,
+            _ => {}
+        }
+    }
+    true
+}
+
+/// Returns the left sides of statements such as `let (a, b) = (1, 2);`. Destructuring the result of a call does not count.
+fn tuple_assignments(text: &str) -> Vec<String> {
     let text = text.replace(" =\n", " = ");
     let sides = text.lines().filter_map(|line| line.trim_start().trim_start_matches("let ").split_once(" = "));
-    sides.filter(|(left, right)| left.starts_with('(') && left.contains(',') && right.trim_start().starts_with('(')).count()
+    let tuples = sides.filter(|(left, right)| left.starts_with('(') && left.contains(',') && starts_with_tuple(right));
+    tuples.map(|(left, _)| left.to_owned()).collect()
 }
 
 #[test]
-fn tuples_hide_no_more_statements() {
-    for hiding in ["let (a, b) = (1, 2);", "    (self.a, b) = (1, 2);", "let (a, b): (u8, u8) =\n    (1, 2);"] {
-        assert_eq!(tuple_assignments(hiding), 1, "{hiding}");
+fn no_tuple_is_assigned_to_a_tuple() {
+    for rejected in ["let (a, b) = (f(), 2);", "    (self.a, b) = (\n1, 2);", "let (a, b): (u8, u8) =\n    (1, 2);"] {
+        assert_eq!(tuple_assignments(rejected).len(), 1, "{rejected}");
     }
-    assert_eq!(tuple_assignments("let (a, b) = pair();\nlet pair = (1, 2);\nif let (Some(a), 1) = (a, b) {"), 0);
+    for allowed in ["let (a, b) = pair();", "let pair = (1, 2);", "if let (Some(a), 1) = (a, b) {", "let (a, b) = (0..f(1, 2)).g();"] {
+        assert!(tuple_assignments(allowed).is_empty(), "{allowed}");
+    }
     let sources = all_sources(&["src", "crates"]);
-    let product = sources.iter().filter(|source| !source.is_test() && !source.path.iter().any(|folder| folder == "tests"));
-    let count: usize = product.map(|source| tuple_assignments(&reading::product(&source.text))).sum();
-    assert!(count <= TUPLE_ASSIGNMENTS_MAX, "{count} assignments of a tuple to a tuple; give each statement of the new ones a line");
+    let mut complaints = Vec::new();
+    for source in sources.iter().filter(|source| !source.is_test() && !source.path.iter().any(|folder| folder == "tests")) {
+        for left in tuple_assignments(&reading::product(&source.text)) {
+            complaints.push(format!("{}: assign each of {left} in its own statement", source.path.display()));
+        }
+    }
+    assert_none(&complaints);
 }
 
 #[test]

@@ -13,7 +13,9 @@ use paddock::tree::path::is_excluded_from_digest;
 /// When they do not.
 pub fn tree(tree: &DataTree) {
     let tree = tree.in_memory().expect("the targets use the memory store");
-    let (mut digest, mut count, mut data_bytes) = (0_u64, 0, 0_u64);
+    let mut digest = 0_u64;
+    let mut count = 0;
+    let mut data_bytes = 0_u64;
     let mut pending = vec![String::new()];
     while let Some(path) = pending.pop() {
         let id = tree.find(&path).expect("a listed child is found");

@@ -145,7 +145,8 @@ fn peers() -> Vec<Vec<u8>> {
     let config = Some(Bytes::from_static(b"server.1=a:1:2:participant\nversion=0"));
     let vote = notification_frame(&Notification { state: ServerState::Leading, vote, election_epoch: 2, version: 2, config });
     let older = |length: usize| [&(length as i32).to_be_bytes()[..], &vote[4..4 + length]].concat();
-    let (mut learner, mut leader) = (Vec::new(), Vec::new());
+    let mut learner = Vec::new();
+    let mut leader = Vec::new();
     packets_of_a_learner().iter().for_each(|packet| packet.encode(&mut learner));
     packets_of_a_leader().iter().for_each(|packet| packet.encode(&mut leader));
     vec![
@@ -187,7 +188,9 @@ fn packets_of_a_learner() -> Vec<Packet> {
 }
 
 fn packets_of_a_leader() -> Vec<Packet> {
-    let (zxid, payload, designated_leader) = (Zxid(0x4_0000_0001), Bytes::from_static(b"txn"), ServerId(2));
+    let zxid = Zxid(0x4_0000_0001);
+    let payload = Bytes::from_static(b"txn");
+    let designated_leader = ServerId(2);
     let session_packet = |kind| Packet::Session(SessionPacket { kind, zxid, data: None, authinfo: None });
     vec![
         Packet::LeaderInfo { epoch: Epoch(4), version: 0x1_0000, is_paddock: true },

@@ -21,7 +21,8 @@ const RECORD_TYPES: std::ops::RangeInclusive<u8> = 20..=23;
 static STORES: LazyLock<Arc<Tls>> = LazyLock::new(|| {
     let store = Store { path: concat!(env!("CARGO_MANIFEST_DIR"), "/src/handshake.pem").into(), ..Store::default() };
     let mut options = Options::new("ssl.");
-    (options.key_store, options.trust_store) = (Some(store.clone()), Some(store));
+    options.key_store = Some(store.clone());
+    options.trust_store = Some(store);
     Arc::new(Tls::load(options).expect("the store of this target is valid"))
 });
 
@@ -46,7 +47,8 @@ pub fn run(data: &[u8]) {
         let answer = exchange(address, place, bytes.chunks(piece_bytes));
         let may_be_plain = incoming == Incoming::Unified && place == Place::First;
         assert!(may_be_plain || answer.first().is_none_or(|first| RECORD_TYPES.contains(first)), "plain text: {answer:?}");
-        let (mut next, mut answer) = (connect(address), Vec::new());
+        let mut next = connect(address);
+        let mut answer = Vec::new();
         next.write_all(b"ruok").and_then(|()| next.read_to_end(&mut answer)).expect("the next client is served");
         assert_eq!(answer, b"ruok");
     };

@@ -33,7 +33,8 @@ fn greeting(bytes: &[u8]) {
 
 fn votes(bytes: &[u8], chunk: usize) {
     let whole = take_notifications(&mut BytesMut::from(bytes));
-    let (mut buffer, mut parts) = (BytesMut::new(), Notifications::default());
+    let mut buffer = BytesMut::new();
+    let mut parts = Notifications::default();
     for chunk in bytes.chunks(chunk) {
         buffer.extend_from_slice(chunk);
         let Notifications { newest, skipped, bad_length, signals, inquiries } = take_notifications(&mut buffer);
@@ -58,7 +59,8 @@ fn votes(bytes: &[u8], chunk: usize) {
 }
 
 fn decoded<'a>(chunks: impl Iterator<Item = &'a [u8]>) -> (Vec<Packet>, Option<PacketError>) {
-    let (mut decoder, mut packets) = (PacketDecoder::new(DATA_BYTES_MAX), Vec::new());
+    let mut decoder = PacketDecoder::new(DATA_BYTES_MAX);
+    let mut packets = Vec::new();
     for chunk in chunks {
         decoder.buffer().extend_from_slice(chunk);
         loop {

@@ -80,7 +80,8 @@ impl Effects for Turn<'_> {
     crate::effects::standalone_effects!();
 
     fn reply(&mut self, view: &mut View<'_>, connection: ConnectionId, xid: i32, applied: &Applied<'_>) {
-        let (now_ms, mut done) = (self.now_ms, std::mem::take(&mut self.done));
+        let now_ms = self.now_ms;
+        let mut done = std::mem::take(&mut self.done);
         self.with(connection, |connection| connection.complete_write(view, xid, applied, now_ms, &mut done));
         self.done = done;
     }
@@ -214,7 +215,8 @@ pub(crate) fn with_server(tls: Option<(Arc<ClientTls>, Incoming)>, clients: impl
         let listener =
             reserve(SocketAddr::from(([127, 0, 0, 1], 0))).and_then(|port| port.listen(0)).expect("the loopback has a free port");
         let address = listener.address().expect("it is bound");
-        let (inbox, words) = (Arc::clone(&bench) as _, Arc::clone(&bench) as _);
+        let inbox = Arc::clone(&bench) as _;
+        let words = Arc::clone(&bench) as _;
         let context =
             Context::new(Arc::clone(&shared), inbox, words, Arc::clone(&table), Arc::clone(&bench.stats), settings(), bench.clock);
         tokio::spawn(listener.accept_with(Arc::new(context), tls));

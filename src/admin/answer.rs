@@ -140,7 +140,8 @@ fn set_trace_mask(out: &mut String, view: &dyn ServerView, trace_mask: Option<[u
 }
 
 fn write_conf(out: &mut String, view: &dyn ServerView) -> fmt::Result {
-    let (conf, sizes) = (view.config(), view.directory_sizes());
+    let conf = view.config();
+    let sizes = view.directory_sizes();
     let ConfView { client_port, secure_client_port, data_dir, data_log_dir, .. } = &conf;
     writeln!(out, "clientPort={client_port}\nsecureClientPort={secure_client_port}")?;
     writeln!(out, "dataDir={data_dir}\ndataDirSize={}", sizes.data_dir_bytes)?;
@@ -167,7 +168,8 @@ fn write_status(out: &mut String, view: &dyn ServerView, with_connections: bool)
         out.write_str("Clients:\n")?;
         write_connections(out, &view.connections(), Detail::Brief)?;
     }
-    let (stats, tree) = (view.stats(), view.tree_stats());
+    let stats = view.stats();
+    let tree = view.tree_stats();
     let latency = stats.request_latency.values();
     writeln!(out, "Latency min/avg/max: {}/{}/{}", latency.min, java_double(latency.average), latency.max)?;
     writeln!(out, "Received: {}\nSent: {}", stats.packets_received.value(), stats.packets_sent.value())?;

@@ -47,7 +47,10 @@ pub(super) const OF_QUOTA: [QuotaGauge; 4] = [
 
 /// The gauges of every server, in the order of `mntr`.
 pub(super) fn of_server(view: &dyn ServerView) -> Vec<(&'static str, Number)> {
-    let (tree, sessions, stats, kept) = (view.tree_stats(), view.session_counts(), view.stats(), &view.metrics().gauges);
+    let tree = view.tree_stats();
+    let sessions = view.session_counts();
+    let stats = view.stats();
+    let kept = &view.metrics().gauges;
     let drop_probability = *kept.connection_drop_probability.lock();
     let latency = stats.request_latency.values();
     let (response_last, response_min, response_max) = stats.client_response_size.values();

@@ -135,7 +135,8 @@ impl Sample {
             Some(Identity { scheme, id }) => [&*path, scheme, ":", &id[..id.floor_char_boundary(TEXT_BYTES_MAX)]].concat().into(),
             None => Box::from(&*path),
         };
-        let (Client { session, address, .. }, bytes) = (client, bytes.try_into().unwrap_or(u32::MAX));
+        let Client { session, address, .. } = client;
+        let bytes = bytes.try_into().unwrap_or(u32::MAX);
         Self { text, path_bytes: path.len() as u16, op: work.op(), session, address: address.to_canonical(), cost, bytes, weight }
     }
 

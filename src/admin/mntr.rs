@@ -44,7 +44,9 @@ impl Entries {
     fn of(view: &dyn ServerView) -> Self {
         let texts = vec![("version", view.version()), ("server_state", own_metrics::role_name(view).to_owned())];
         let mut entries = Self { texts, numbers: Vec::new() };
-        let (ensemble, quotas, learners) = (view.ensemble(), view.quotas(), view.learners());
+        let ensemble = view.ensemble();
+        let quotas = view.quotas();
+        let learners = view.learners();
         if let Some(ensemble) = &ensemble {
             entries.texts.push(("peer_state", ensemble.peer_state.to_owned()));
             if let Some(master) = ensemble.observer_master {

@@ -22,7 +22,8 @@ pub(crate) fn max_file_descriptors() -> i64 {
 pub(super) fn standard_metrics() -> [(&'static str, &'static str, f64); 6] {
     let read = |file| std::fs::read_to_string(file).unwrap_or_default();
     let number = |text: Option<&str>| text.and_then(|text| text.parse().ok()).unwrap_or(f64::NAN);
-    let (process, system) = (read("/proc/self/stat"), read("/proc/stat"));
+    let process = read("/proc/self/stat");
+    let system = read("/proc/stat");
     // Numbered as in proc_pid_stat(5). The second field is a name in parentheses, which may hold spaces.
     let field = |at: usize| number(process.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(at - 3)));
     let booted = number(system.lines().find_map(|line| line.strip_prefix("btime ")));

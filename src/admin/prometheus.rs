@@ -39,7 +39,8 @@ pub fn page(view: &dyn ServerView, window: &QuantileWindow, prefix: &str) -> Str
 #[must_use]
 pub fn select(page: &str, names: &[&str]) -> String {
     let names: BTreeSet<&str> = names.iter().copied().collect();
-    let (mut selected, mut comments) = (String::new(), String::new());
+    let mut selected = String::new();
+    let mut comments = String::new();
     for line in page.split_inclusive('\n') {
         if line.starts_with("# HELP") {
             comments.clear();

@@ -199,8 +199,10 @@ impl Summary {
     /// The current values.
     #[must_use]
     pub fn values(&self) -> Values {
-        let (min, max) = (self.min.load(Relaxed), self.max.load(Relaxed));
-        let (count, sum) = (self.count.load(Relaxed), self.sum.load(Relaxed));
+        let min = self.min.load(Relaxed);
+        let max = self.max.load(Relaxed);
+        let count = self.count.load(Relaxed);
+        let sum = self.sum.load(Relaxed);
         Values {
             average: average(sum, count),
             min: if min == i64::MAX { 0 } else { min },
@@ -325,7 +327,8 @@ impl Distribution {
     #[must_use]
     pub fn quantile(&self, share: f64) -> Option<i64> {
         let total: u64 = self.counts.iter().map(|(_, count)| count).sum();
-        let (rank, mut seen) = ((share * total as f64).ceil() as u64, 0);
+        let rank = (share * total as f64).ceil() as u64;
+        let mut seen = 0;
         let (bucket, _) = self.counts.iter().find(|(_, count)| {
             seen += count;
             seen >= rank
@@ -357,7 +360,8 @@ fn largest_of(bucket: usize) -> u64 {
     if bucket < EXACT as usize {
         return bucket as u64;
     }
-    let (doubling, within) = ((bucket - EXACT as usize) / PER_DOUBLING, (bucket - EXACT as usize) % PER_DOUBLING);
+    let doubling = (bucket - EXACT as usize) / PER_DOUBLING;
+    let within = (bucket - EXACT as usize) % PER_DOUBLING;
     let step_bits = doubling as u32 + EXACT.ilog2() - PER_DOUBLING.ilog2();
     (((PER_DOUBLING + within + 1) as u64) << step_bits) - 1
 }

@@ -51,7 +51,8 @@ impl Query {
     /// # Errors
     /// The parameter that is wrong, and what it must be.
     pub fn parse(parameters: &[(String, String)]) -> Result<Self, String> {
-        let (tables, path) = (TABLES.to_vec(), String::new());
+        let tables = TABLES.to_vec();
+        let path = String::new();
         let mut query = Self { tables, sort: 0, limit: 10, seconds: 10, path, depth: 1, session: None, identity: None, address: None };
         for (name, text) in parameters {
             let wrong = |form: &str| format!("{name} must be {form}");
@@ -156,7 +157,9 @@ fn sums_of(sample: &Sample) -> Sums {
 /// its address and identity. Rows beyond the query's limit are included, because a key may rank high only across all servers.
 #[must_use]
 pub fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) -> Value {
-    let (samples, mut total, mut key) = (chosen(seconds, query, rules), Sums::default(), String::new());
+    let samples = chosen(seconds, query, rules);
+    let mut total = Sums::default();
+    let mut key = String::new();
     samples.iter().for_each(|(sample, _)| add(&mut total, sums_of(sample)));
     let whole = |sums: Sums| sums.map(|sum| sum.round() as u64);
     let mut part = json!({ "total": whole(total) });
@@ -211,7 +214,8 @@ pub fn total(part: &Value, query: &Query) -> Value {
 /// Merges the servers' summaries, each given with its server id, into `total` and `tables`. `visible` returns the prefix of a path that the
 /// caller may see. Paths that are truncated to the same prefix form one row, marked `is_cut`.
 pub fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str) -> &str) -> Value {
-    let (mut total, mut tables) = (Sums::default(), Map::new());
+    let mut total = Sums::default();
+    let mut tables = Map::new();
     parts.iter().for_each(|(_, part)| add(&mut total, read_sums(&part["total"])));
     for table in query.load_tables() {
         let mut rows = HashMap::<(&str, bool), (Sums, _)>::new();
@@ -228,7 +232,11 @@ pub fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str
             row["key"] = key.into();
             match table {
                 "path" | "subtree" => row["is_cut"] = is_cut.into(),
-                "session" => (row["server"], row["address"], row["identity"]) = (json!(server), first[2].clone(), first[3].clone()),
+                "session" => {
+                    row["server"] = json!(server);
+                    row["address"] = first[2].clone();
+                    row["identity"] = first[3].clone();
+                }
                 _ => {}
             }
             row

@@ -130,7 +130,8 @@ impl Partial {
 
     /// Moves the snapshot from the `exact` directory into the backup.
     pub(super) fn add_exact(&self) -> Result<()> {
-        let (from, to) = (self.exact(), self.options().snap_dir);
+        let from = self.exact();
+        let to = self.options().snap_dir;
         let names = RealFileSystem.list(&from).map_err(|error| BackupError::io("list", &from, &error))?;
         for name in names {
             fs::rename(from.join(&name), to.join(&name)).map_err(|error| BackupError::io("rename", &from, &error))?;

@@ -54,7 +54,8 @@ impl LargeSnapshot {
     pub(super) fn write(&self, snap_dir: &Path, form: &SnapshotSections) -> Result<(), StorageError> {
         let StateSummary { last, digest, sessions, .. } = self.summary;
         let writer = SnapshotWriter::new(Arc::new(RealFileSystem), snap_dir, last, Compression::None)?;
-        let (digest, last_zxid) = (form.with_digest.then_some((last, DIGEST_VERSION, digest as i64)), form.with_last_zxid.then_some(last));
+        let digest = form.with_digest.then_some((last, DIGEST_VERSION, digest as i64));
+        let last_zxid = form.with_last_zxid.then_some(last);
         let sections = Sections { digest, last_zxid };
         copy_snapshot_with_sessions(&RealFileSystem, &self.path, writer, sections, &self.added_sessions, sessions as i32).map(drop)
     }

@@ -208,7 +208,9 @@ fn entries(backup: &Path) -> Result<Vec<Entry>> {
 }
 
 fn checksum(path: &Path) -> std::io::Result<(u64, String)> {
-    let (mut file, mut hash, mut bytes) = (File::open(path)?, Sha256::new(), 0);
+    let mut file = File::open(path)?;
+    let mut hash = Sha256::new();
+    let mut bytes = 0;
     let mut chunk = vec![0; CHUNK_BYTES];
     loop {
         let count = file.read(&mut chunk)?;

@@ -35,7 +35,8 @@ impl NewEpoch {
         let text = String::from_utf8_lossy(&bytes);
         let mut lines = text.lines();
         let listed = Epoch(lines.next().and_then(|line| line.parse::<i32>().ok()).unwrap_or(0).into());
-        let (own, mut targets) = (name_of(target), lines.collect::<Vec<_>>());
+        let own = name_of(target);
+        let mut targets = lines.collect::<Vec<_>>();
         // A directory that is already listed starts a new restore. An unlisted directory is another member of the listed restore.
         let by_list = if targets.contains(&own.as_str()) { next_step(listed) } else { listed };
         let epoch = beyond_lost_history(of_backup, now_ms).max(by_list).max(next_step(moved_away(&target.data_dir)));

@@ -143,8 +143,8 @@ fn from_archive(source: &Path, archive: &Archive, limit: Moment) -> Result<Resto
     console::status(format_args!("replaying {}", source.display()));
     let (state, mut remarks) = archive.state_at(limit)?;
     remarks.extend(archive.take_over_note());
-    let (backup, epochs) = (source.to_path_buf(), SavedEpochs::default());
-    Ok(RestoreOrigin { backup, state: state.into(), epochs, of_backup: archive.highest_epoch(), remarks })
+    let backup = source.to_path_buf();
+    Ok(RestoreOrigin { backup, state: state.into(), epochs: SavedEpochs::default(), of_backup: archive.highest_epoch(), remarks })
 }
 
 /// The backup to restore, and its last txn to restore.
@@ -278,14 +278,16 @@ fn names(dir: &Path) -> Result<Vec<String>> {
 
 /// Writes the database, reads it back as a start of the server would, and puts it in its place.
 fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, target: &DataPaths) -> Result<()> {
-    let (final_dir, temporary) = (target.options().snap_dir, target.data_dir.join(TEMPORARY));
+    let final_dir = target.options().snap_dir;
+    let temporary = target.data_dir.join(TEMPORARY);
     let prepared = options(&temporary);
     let create = |dir: &Path| fs::create_dir_all(dir).map_err(|error| BackupError::io("create", dir, &error));
     create(&target.data_dir)?;
     create(&target.options().log_dir)?;
     remove(&temporary)?;
     create(&prepared.snap_dir)?;
-    let (expected, form) = (StateSummary { last: at, ..state.summary() }, target.form);
+    let expected = StateSummary { last: at, ..state.summary() };
+    let form = target.form;
     let written = check_room(&target.data_dir, state.snapshot_bytes()).and_then(|()| {
         state.write(at, &prepared.snap_dir, &form)?;
         epochs.store(&prepared.snap_dir, expected.last)?;

@@ -70,7 +70,8 @@ impl Journal {
     pub fn new(fs: Arc<dyn FileSystem>, directories: &Directories, settings: &DatabaseSettings, last: Zxid, seed: u64) -> Self {
         let log = TxnLog::new(Arc::clone(&fs), directories.log_dir().to_path_buf(), settings.log.clone(), last);
         let due = SnapshotDue::new(settings.snap_count, settings.snap_bytes, seed);
-        let (options, files) = (settings.recovery_options(directories), Arc::clone(directories.files()));
+        let options = settings.recovery_options(directories);
+        let files = Arc::clone(directories.files());
         // Errors can be ignored: an ensemble member has already validated these files, and a standalone server does not need them.
         let [current_epoch, accepted_epoch] =
             [CURRENT_EPOCH, ACCEPTED_EPOCH].map(|name| epoch_file::read(fs.as_ref(), directories.snap_dir(), name).ok().flatten());
@@ -242,7 +243,8 @@ impl Journal {
 
     /// Records the epoch in which this server is the only voter. `None` removes the record.
     pub(crate) fn store_sole_epoch(&self, epoch: Option<Epoch>) -> Result<(), StorageError> {
-        let (fs, dir) = (self.fs.as_ref(), &self.options.snap_dir);
+        let fs = self.fs.as_ref();
+        let dir = &self.options.snap_dir;
         match epoch {
             Some(epoch) => epoch_file::write(fs, dir, SOLE_EPOCH, epoch.0),
             None => remove_if_there(fs, dir, SOLE_EPOCH).map(drop),
@@ -255,7 +257,8 @@ impl Journal {
     /// # Errors
     /// As [`Self::write`].
     pub fn install(&mut self, received: ReceivedSnapshot, applied: Zxid) -> Result<Result<State, State>, StorageError> {
-        let (asked, landmarks) = (self.keeps_files.take(), std::mem::take(&mut self.landmarks));
+        let asked = self.keeps_files.take();
+        let landmarks = std::mem::take(&mut self.landmarks);
         let files = Arc::clone(&self.files);
         let _files = files.lock()?;
         let zxid = received.zxid();
@@ -324,7 +327,8 @@ impl Journal {
         epoch: Epoch,
     ) -> Result<Result<PathBuf, StorageError>, StorageError> {
         self.log.settle()?;
-        let (files, zxid) = (Arc::clone(&self.files), restored.zxid());
+        let files = Arc::clone(&self.files);
+        let zxid = restored.zxid();
         let _files = files.lock()?;
         let kept = kept_files::keep_before_restore(self.fs.as_ref(), &self.options, zxid);
         if kept.is_ok() {

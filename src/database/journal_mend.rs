@@ -76,7 +76,8 @@ impl Journal {
 
     /// Whether a restart would still recover every txn. Reads the newest snapshot and the log after it.
     pub(crate) fn has_history(&self) -> bool {
-        let (options, has_store) = (&self.options, self.store.is_some());
+        let options = &self.options;
+        let has_store = self.store.is_some();
         matches!(check_history(self.fs.as_ref(), &options.snap_dir, &options.log_dir, has_store, self.last_zxid()), Ok(None))
     }
 
@@ -119,7 +120,9 @@ impl Journal {
         newest: &[(Zxid, Bytes)],
         begin_snapshot: &dyn Fn() -> Result<SnapshotJob, StorageError>,
     ) -> Result<(), StorageError> {
-        let (fs, options, last) = (self.fs.as_ref(), &self.options, self.last_zxid());
+        let fs = self.fs.as_ref();
+        let options = &self.options;
+        let last = self.last_zxid();
         let store = self.store.as_ref().map(|(store, _)| store).filter(|store| store.lost().is_none());
         let files = self.files.lock()?;
         rewrite::keep_history(fs, options)?;

@@ -165,7 +165,8 @@ impl WithRecent {
     }
 
     pub(super) fn finish(self, report: RecoveryReport) -> RestoredDatabase {
-        let (digest_mismatches, succeeded) = (self.state.digest_mismatches(), self.state.succeeded().cloned());
+        let digest_mismatches = self.state.digest_mismatches();
+        let succeeded = self.state.succeeded().cloned();
         let differs_at = self.state.differs_at();
         let (tree, sessions) = self.state.finish();
         RestoredDatabase { tree, sessions, report, digest_mismatches, differs_at, recent: self.recent.into(), succeeded }

@@ -52,7 +52,9 @@ impl Salvage {
     ) -> Self {
         let options = database.recovery_options(directories);
         let store = store.map(|(settings, engines)| {
-            let (fs, options, database) = (Arc::clone(fs), options.clone(), database.clone());
+            let fs = Arc::clone(fs);
+            let options = options.clone();
+            let database = database.clone();
             StoreDir { fs, options, database, settings, engines, seed: 0, newest: AtomicU64::new(0) }
         });
         Self { fs: Arc::clone(fs), options, is_synced: database.log.force_sync, store }

@@ -33,7 +33,8 @@ impl SnapshotDue {
         self.txns += txns;
         self.bytes += bytes;
         let snapshot_bytes = std::cell::LazyCell::new(snapshot_bytes);
-        let (half, chance) = (self.snap_count / 2, self.chance);
+        let half = self.snap_count / 2;
+        let chance = self.chance;
         let has_txns = self.txns > half + chance % half.max(1);
         let is_beyond = |bytes: u64| self.bytes > bytes.saturating_add((bytes >> 10) * (chance >> 32 & 0xff));
         let by_count =
@@ -43,7 +44,8 @@ impl SnapshotDue {
             if self.large_bytes.is_some_and(|large| *snapshot_bytes > large.max(self.bytes)) {
                 return false;
             }
-            (self.txns, self.bytes) = (0, 0);
+            self.txns = 0;
+            self.bytes = 0;
             // A linear congruential generator is enough: the servers only have to differ.
             self.chance = self.chance.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1) >> 1;
         }

@@ -40,7 +40,8 @@ impl Upload {
             }
             other => other.to_string(),
         };
-        let (compression, mut newest) = (compression_of(fs.as_ref(), path).map_err(explain)?, 0);
+        let compression = compression_of(fs.as_ref(), path).map_err(explain)?;
+        let mut newest = 0;
         let mut note_newest = EachStat(|stat: StatPersisted| newest = newest.max(stat.czxid).max(stat.mzxid).max(stat.pzxid));
         let sections = read_snapshot(fs.as_ref(), path, compression, &mut note_newest).map_err(explain)?;
         let last_zxid = sections.last_zxid.unwrap_or_default().max(Zxid(newest));

@@ -54,7 +54,9 @@ impl From<StorageError> for FeedError {
 /// Fails if the first txn is missing or the log cannot be read. If a later txn is missing, the page ends before it.
 pub fn page(log: &mut LogScanner, selection: &Selection, after: Zxid, applied: Zxid) -> Result<FeedPage, FeedError> {
     let mut body = if selection.is_raw { log_header().to_vec() } else { Vec::new() };
-    let (mut count, mut scanned, mut failure) = (0, 0, None);
+    let mut count = 0;
+    let mut scanned = 0;
+    let mut failure = None;
     let (next, end) = log.scan(after, &mut |zxid, payload| {
         if zxid > applied || (scanned > 0 && (count >= selection.limit || body.len() >= PAGE_BYTES || scanned >= SCANNED_BYTES_MAX)) {
             return false;
@@ -93,7 +95,8 @@ fn to_json(payload: &[u8], root: &str) -> Result<Option<Value>, String> {
     let mut changes = changes(&txn);
     changes.retain(|change| matches!(change.action, ZnodeAction::CloseSession) || is_within(change.path, root));
     let records: Vec<_> = changes.iter().map(Change::record).collect();
-    let (zxid, session) = (Zxid(txn.header.zxid).to_string(), SessionId(txn.header.client_id).to_string());
+    let zxid = Zxid(txn.header.zxid).to_string();
+    let session = SessionId(txn.header.client_id).to_string();
     Ok((!records.is_empty()).then(|| json!({"zxid": zxid, "time": txn.header.time, "session": session, "changes": records})))
 }
 

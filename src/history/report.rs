@@ -64,12 +64,14 @@ impl Findings<'_> {
         let listed = changes.iter().filter(|change| self.query.lists(change)).count();
         if listed > 0 {
             self.txns.push_back((payload.to_vec(), listed));
-            (self.total, self.kept_changes, self.kept_bytes) =
-                (self.total + listed, self.kept_changes + listed, self.kept_bytes + payload.len());
+            self.total += listed;
+            self.kept_changes += listed;
+            self.kept_bytes += payload.len();
         }
         while self.txns.len() > 1 && (self.kept_changes - self.txns[0].1 >= self.query.limit || self.kept_bytes > TXN_BYTES_MAX) {
             let (payload, listed) = self.txns.pop_front().unwrap_or_default();
-            (self.kept_changes, self.kept_bytes) = (self.kept_changes - listed, self.kept_bytes - payload.len());
+            self.kept_changes -= listed;
+            self.kept_bytes -= payload.len();
         }
         Ok(())
     }

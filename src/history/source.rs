@@ -69,7 +69,8 @@ impl Files {
     /// member that is missing earlier txns.
     fn resolve(&mut self, moment: Moment) -> Result<Moment, String> {
         let Moment::Time(_) = moment else { return Ok(moment) };
-        let (after, mut later) = (self.start_by(moment)?.map_or(Zxid::ZERO, |start| start.after), None);
+        let after = self.start_by(moment)?.map_or(Zxid::ZERO, |start| start.after);
+        let mut later = None;
         let mut visit = |zxid, payload: &[u8]| {
             later = moment.excludes(zxid, txn_time_ms(payload)).then_some(zxid);
             later.is_none()
@@ -80,7 +81,9 @@ impl Files {
 
     /// Applies the txns after `after`, up to `moment`. Returns the last zxid applied, and whether `moment` was reached.
     fn advance(&mut self, after: Zxid, moment: Moment, target: &mut Subtree) -> Result<(Zxid, bool), String> {
-        let (mut refused, mut outcome, last) = (None, Ok(()), self.last);
+        let mut refused = None;
+        let mut outcome = Ok(());
+        let last = self.last;
         let mut visit = |zxid, payload: &[u8]| {
             if zxid > last || moment.excludes(zxid, 0) {
                 refused = Some(zxid);
@@ -135,10 +138,12 @@ impl Files {
 
     /// Describes the zxid and time ranges that the files cover, for an error message.
     fn reach(&mut self) -> Result<String, StorageError> {
-        let (times, mut parts) = (Times::local(), Vec::new());
+        let times = Times::local();
+        let mut parts = Vec::new();
         let mut next = self.log.starts(Zxid::ZERO)?.next().transpose()?;
         while let Some(start) = next {
-            let (mut last_ms, counted) = (start.time_ms, self.last);
+            let mut last_ms = start.time_ms;
+            let counted = self.last;
             let (last, end) = self.log.scan(start.after, &mut |zxid, payload| {
                 last_ms = if zxid <= counted { txn_time_ms(payload) } else { last_ms };
                 zxid <= counted
@@ -157,13 +162,15 @@ impl Files {
 
     /// Returns the log file at which a replay starts, and whether older log files exist.
     fn replay_start(&self, since_ms: Option<i64>) -> Result<(Option<LogStart>, bool), StorageError> {
-        let (mut chosen, mut bytes) = (None::<LogStart>, 0);
+        let mut chosen = None::<LogStart>;
+        let mut bytes = 0;
         for start in self.log.starts(Zxid::ZERO)?.rev() {
             let start = start?;
             if chosen.is_some_and(|chosen| since_ms.map_or(bytes >= self.replay_bytes, |since_ms| chosen.time_ms < since_ms)) {
                 return Ok((chosen, true));
             }
-            (chosen, bytes) = (Some(start), bytes + start.bytes);
+            chosen = Some(start);
+            bytes += start.bytes;
         }
         Ok((chosen, false))
     }

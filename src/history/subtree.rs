@@ -85,8 +85,17 @@ impl Subtree {
     }
 
     fn new(scope: Scope, bytes_max: usize) -> Self {
-        let (znodes, acls, last_acl) = (BTreeMap::new(), BTreeMap::new(), Arc::from([]));
-        Self { scope, znodes, acls, last_acl, bytes: 0, bytes_max, is_whole: false, snapshot_end: Zxid::ZERO }
+        let last_acl = Arc::from([]);
+        Self {
+            scope,
+            znodes: BTreeMap::new(),
+            acls: BTreeMap::new(),
+            last_acl,
+            bytes: 0,
+            bytes_max,
+            is_whole: false,
+            snapshot_end: Zxid::ZERO,
+        }
     }
 
     /// The znodes by their paths, parents first.
@@ -191,7 +200,8 @@ impl Subtree {
             object["path"] = path.as_str().into();
             object["acl"] =
                 znode.acl.iter().map(|entry| json!([entry.perms, entry.id.scheme.as_deref(), entry.id.id.as_deref()])).collect();
-            (object["counter"], object["ctime"]) = (znode.counter.into(), znode.created_ms.into());
+            object["counter"] = znode.counter.into();
+            object["ctime"] = znode.created_ms.into();
             match znode.kind {
                 OwnerKind::None => {}
                 OwnerKind::Container => object["container"] = true.into(),
@@ -218,7 +228,8 @@ impl Subtree {
                 None if object["ephemeral"] == true => OwnerKind::Ephemeral(0),
                 None => OwnerKind::None,
             };
-            let (counter, created_ms) = (object["counter"].as_i64()?.try_into().ok()?, object["ctime"].as_i64()?);
+            let counter = object["counter"].as_i64()?.try_into().ok()?;
+            let created_ms = object["ctime"].as_i64()?;
             let path = object["path"].as_str().filter(|path| self.holds(path))?;
             self.put(path, Some(SubtreeZnode { data, acl, kind, counter, created_ms }));
         }
@@ -251,7 +262,9 @@ impl Restore for Subtree {
     fn reset(&mut self, _: bool) {
         self.znodes.clear();
         self.acls = BTreeMap::from([(OPEN_ACL_ID, Arc::from([open_acl::entry()]))]);
-        (self.bytes, self.is_whole, self.snapshot_end) = (0, false, Zxid::ZERO);
+        self.bytes = 0;
+        self.is_whole = false;
+        self.snapshot_end = Zxid::ZERO;
     }
 
     fn snapshot_loaded(&mut self, zxid: Zxid, sections: Sections) {

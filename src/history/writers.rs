@@ -65,7 +65,8 @@ struct StoredLine {
 }
 
 fn find_in(file: File, wanted: &BTreeSet<&str>, found: &mut Vec<WriterLine>) -> io::Result<()> {
-    let (mut file, mut bytes) = (BufReader::new(file), Vec::new());
+    let mut file = BufReader::new(file);
+    let mut bytes = Vec::new();
     while file.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes)? > 0 {
         // The session is the second value of a line.
         let session = bytes.split(|byte| *byte == b'"').nth(7).and_then(|session| str::from_utf8(session).ok());
@@ -89,7 +90,8 @@ pub fn bounded(lines: Vec<Value>) -> Vec<Value> {
 pub(crate) fn bounded_lines(lines: Vec<WriterLine>) -> Vec<WriterLine> {
     let mut seen = BTreeSet::new();
     let (newest, older): (Vec<_>, Vec<_>) = lines.into_iter().rev().partition(|line| seen.insert(line.session.clone()));
-    let (mut kept, mut bytes) = (Vec::new(), 0);
+    let mut kept = Vec::new();
+    let mut bytes = 0;
     for line in newest.into_iter().chain(older) {
         let length = to_json(&line).to_string().len() + 20;
         if bytes + length <= ANSWER_BYTES_MAX {

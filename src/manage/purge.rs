@@ -78,7 +78,8 @@ pub fn purge(arguments: &Purge) -> ExitCode {
 
 /// Purges the files, and returns a line of output for each removed file.
 fn remove(log_dir: &Path, data_dir: &Path, count: usize) -> Result<String, String> {
-    let (log_dir, snap_dir) = (log_dir.join(VERSION_DIR), data_dir.join(VERSION_DIR));
+    let log_dir = log_dir.join(VERSION_DIR);
+    let snap_dir = data_dir.join(VERSION_DIR);
     for dir in [&log_dir, &snap_dir] {
         if !dir.is_dir() {
             return Err(format!("{} does not exist: give the dataDir of a server, not a directory in it", dir.display()));

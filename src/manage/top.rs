@@ -222,7 +222,8 @@ fn tables(report: &Value) -> String {
 }
 
 fn client(session: &Value) -> String {
-    let (address, identity) = (text_of(&session["address"]), text_of(&session["identity"]));
+    let address = text_of(&session["address"]);
+    let identity = text_of(&session["identity"]);
     if identity.starts_with("ip:") { format!("from {address}") } else { format!("from {address} as {identity}") }
 }
 

@@ -31,10 +31,13 @@ pub(super) fn start<F: Fn()>(
     thread_count: usize,
     prepare: impl Fn(&Arc<EventLoop>) -> F + Clone + Send + 'static,
 ) -> io::Result<Arc<EventLoop>> {
-    let (event_loop, runtime) = (EventLoop::new()?, Handle::current());
+    let event_loop = EventLoop::new()?;
+    let runtime = Handle::current();
     let running = StopOnDrop(Arc::clone(&event_loop));
     for _ in 0..thread_count {
-        let (event_loop, prepare, runtime) = (Arc::clone(&event_loop), prepare.clone(), runtime.clone());
+        let event_loop = Arc::clone(&event_loop);
+        let prepare = prepare.clone();
+        let runtime = runtime.clone();
         thread::Builder::new().name(name.to_owned()).spawn(move || {
             // Enter the runtime, because handlers spawn Tokio tasks and timers.
             let _runtime = runtime.enter();

@@ -187,7 +187,8 @@ impl Fetcher {
     }
 
     fn start_thread(&self, priority: Priority, number: usize, results: SyncSender<Box<dyn DiskJob>>) -> io::Result<()> {
-        let (queue, pace) = (Arc::clone(&self.queues[priority as usize]), Arc::clone(&self.pace));
+        let queue = Arc::clone(&self.queues[priority as usize]);
+        let pace = Arc::clone(&self.pace);
         thread::Builder::new().name("fetch".to_owned()).spawn(move || {
             // On Linux, the nice value is per thread. If setting it fails, the thread runs at normal priority.
             if matches!(priority, Priority::Low) {
@@ -216,7 +217,9 @@ impl Fetcher {
     /// Loads znodes into the cache in the background, then calls `done` on the cache thread with no lock held. The caller may hold any
     /// lock.
     pub(super) fn fetch(&self, fetch: Fetch, priority: Priority, done: impl FnOnce() + Send + Sync + 'static) -> FetchGuard {
-        let (stats, began, guard) = (Arc::clone(&self.stats), Instant::now(), FetchGuard(Arc::new(())));
+        let stats = Arc::clone(&self.stats);
+        let began = Instant::now();
+        let guard = FetchGuard(Arc::new(()));
         let done: Box<dyn FnOnce() + Send + Sync> = Box::new(move || {
             stats.fetches.inc();
             stats.time.record(began.elapsed());
@@ -279,20 +282,26 @@ fn read_at_pace(job: &mut dyn DiskJob, pace: &Mutex<FetchPace>) -> usize {
     let cpu_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
     let pause = pace.lock().pause(Instant::now());
     thread::sleep(pause);
-    let (began, cpu_before) = (Instant::now(), cpu_time());
+    let began = Instant::now();
+    let cpu_before = cpu_time();
     job.read();
-    let (cpu, now) = (cpu_time().saturating_sub(cpu_before), Instant::now());
+    let cpu = cpu_time().saturating_sub(cpu_before);
+    let now = Instant::now();
     let mut pace = pace.lock();
     pace.count_read(now, now - began, cpu);
     pace.threads()
 }
 
 fn run_cache_thread(fetcher: &Weak<Fetcher>, read: &Receiver<Box<dyn DiskJob>>) {
-    let (mut due, mut postponed, mut write_stall) = (Vec::new(), Vec::new(), None);
-    let (mut last_check, mut retry_pause) = (Instant::now(), RETRY_PAUSE);
+    let mut due = Vec::new();
+    let mut postponed = Vec::new();
+    let mut write_stall = None;
+    let mut last_check = Instant::now();
+    let mut retry_pause = RETRY_PAUSE;
     loop {
         let pause = if write_stall.is_none() && postponed.is_empty() { IDLE_PAUSE } else { retry_pause };
-        let (slept, timeout) = (Instant::now(), pause.saturating_sub(last_check.elapsed()));
+        let slept = Instant::now();
+        let timeout = pause.saturating_sub(last_check.elapsed());
         due.extend(read.recv_timeout(timeout));
         let Some(fetcher) = fetcher.upgrade() else { return };
         if last_check.elapsed() >= pause {
@@ -304,7 +313,8 @@ fn run_cache_thread(fetcher: &Weak<Fetcher>, read: &Receiver<Box<dyn DiskJob>>) 
             fetcher.queues[Priority::Low as usize].lift_limit_if_stuck();
             fetcher.retry_write(&mut write_stall);
             // Each retry holds the tree's write lock, so back off in proportion to its duration to let reads run.
-            (last_check, retry_pause) = (Instant::now(), (began.elapsed() * 8).clamp(RETRY_PAUSE, IDLE_PAUSE));
+            last_check = Instant::now();
+            retry_pause = (began.elapsed() * 8).clamp(RETRY_PAUSE, IDLE_PAUSE);
             due.append(&mut postponed);
         }
         for mut job in due.drain(..) {

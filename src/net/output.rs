@@ -54,12 +54,11 @@ impl AsMut<Self> for OutputQueue {
 impl OutputQueue {
     /// An empty queue that keeps a buffer of up to `kept_bytes` for the next frames.
     pub(super) fn keeping(kept_bytes: usize) -> Self {
-        let (sealed, queued) = (VecDeque::new(), Vec::new());
         Self {
             kept_bytes,
-            sealed,
+            sealed: VecDeque::new(),
             sealed_bytes: 0,
-            queued,
+            queued: Vec::new(),
             initial_capacity: 0,
             written_bytes: 0,
             is_writing: false,
@@ -84,7 +83,9 @@ impl OutputQueue {
 
     /// Drops all unsent bytes.
     pub(super) fn discard(&mut self) {
-        (self.sealed, self.sealed_bytes, self.queued) = (VecDeque::new(), 0, Vec::new());
+        self.sealed = VecDeque::new();
+        self.sealed_bytes = 0;
+        self.queued = Vec::new();
     }
 
     /// Whether the socket is full.

@@ -77,7 +77,8 @@ impl SnapshotVisitor for Tree {
 
 /// Prints a line for each difference, in the order of the paths. A subtree that is only in one snapshot is one difference.
 pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotCompare, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
-    let (left, right) = (Tree::read(fs, &arguments.left)?, Tree::read(fs, &arguments.right)?);
+    let left = Tree::read(fs, &arguments.left)?;
+    let right = Tree::read(fs, &arguments.right)?;
     let mut pairs = vec![(left.outline.find(&arguments.path), right.outline.find(&arguments.path))];
     if pairs == [(None, None)] {
         return Err(ToolError::Arguments(format!("there is no znode {} in either snapshot", one_line(&arguments.path))));
@@ -105,7 +106,8 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotCompare, printer: &mu
         })?;
     }
     if !arguments.json {
-        let (one, other) = (left.outline.len(), right.outline.len());
+        let one = left.outline.len();
+        let other = right.outline.len();
         let result = if count == 0 { "no difference".to_owned() } else { format!("{count} differences") };
         printer.print(&format!("{result}; {one} and {other} znodes\n"))?;
     }
@@ -123,7 +125,8 @@ fn below(outline: &Outline, id: u32) -> String {
 /// name order.
 fn push_children(left: &Outline, one: u32, right: &Outline, other: u32, pairs: &mut Vec<(Option<u32>, Option<u32>)>) {
     let start = pairs.len();
-    let (mut ones, mut others) = (left.children(one).iter().copied().peekable(), right.children(other).iter().copied().peekable());
+    let mut ones = left.children(one).iter().copied().peekable();
+    let mut others = right.children(other).iter().copied().peekable();
     loop {
         let order = match (ones.peek(), others.peek()) {
             (None, None) => break,

@@ -37,8 +37,8 @@ pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut 
         Ok(answer) => answer.parse().map(Zxid).map_err(|_| none(&answer))?,
         Err(RequestError::NotRunning) => {
             let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
-            let (_no_server, files) =
-                (open_one(fs, &options.snap_dir, false)?, FilesLock::new(Arc::clone(&real), options.snap_dir.clone()));
+            let _no_server = open_one(fs, &options.snap_dir, false)?;
+            let files = FilesLock::new(Arc::clone(&real), options.snap_dir.clone());
             let _no_purge = files.lock()?;
             write_stopped(&real, &options, &settings)?
         }
@@ -55,7 +55,8 @@ pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut 
 }
 
 fn store_dir(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<PathBuf, ToolError> {
-    let (link, dir) = (StoreLink::in_use(fs, &options.snap_dir)?, options.snap_dir.display());
+    let link = StoreLink::in_use(fs, &options.snap_dir)?;
+    let dir = options.snap_dir.display();
     link.map(|link| link.store_dir(&options.snap_dir)).ok_or_else(|| {
         ToolError::Arguments(format!("{dir} has no disk store in use: give the dataDir of a server with paddock.store=disk. The memory store writes snapshots by itself"))
     })
@@ -85,7 +86,8 @@ fn write_stopped(fs: &Arc<dyn FileSystem>, options: &RecoveryOptions, settings: 
 pub(super) fn verify(fs: &dyn FileSystem, data_dir: &Path) -> Result<(bool, String, Value), ToolError> {
     let options = RecoveryOptions::new(data_dir, &log_dir_of_last_run(fs, data_dir)?, false);
     let store = store_dir(fs, &options)?;
-    let (name, found) = (store.to_string_lossy(), inspect_either(fs, &options, &DatabaseSettings::for_tools(false), Extent::Store)?);
+    let name = store.to_string_lossy();
+    let found = inspect_either(fs, &options, &DatabaseSettings::for_tools(false), Extent::Store)?;
     let outdated =
         || StorageError::store(&store, "it is outdated or missing, or this binary cannot read it", "The snapshots and the log are intact");
     let verified = found.tree.freeze().ok_or_else(outdated)?.verify();
@@ -93,8 +95,10 @@ pub(super) fn verify(fs: &dyn FileSystem, data_dir: &Path) -> Result<(bool, Stri
     let wrong = found.differs_at.map(|zxid| format!("its digest differs from that of transaction {zxid} in the log"));
     Ok(match verified.and_then(|head| wrong.map_or(Ok(head), Err)) {
         Ok(head) => {
-            let (zxid, znodes, sessions, digest) =
-                (head.zxid.to_string(), head.znodes, found.sessions.len(), format!("{:#x}", head.digest));
+            let zxid = head.zxid.to_string();
+            let znodes = head.znodes;
+            let sessions = found.sessions.len();
+            let digest = format!("{:#x}", head.digest);
             let text =
                 format!("{}: sound, {znodes} znodes, {sessions} sessions and digest {digest} at transaction {zxid}\n", one_line(&name));
             (true, text, json!({ "file": name, "isSound": true, "zxid": zxid, "znodes": znodes, "sessions": sessions, "digest": digest }))

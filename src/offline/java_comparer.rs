@@ -85,7 +85,8 @@ impl SizedTree {
         let began = Instant::now();
         let mut outline = Outline::new();
         read_snapshot(fs, file, compression_of(fs, file)?, &mut outline)?;
-        let (name, seconds) = (file.file_name().unwrap_or_default().to_string_lossy(), began.elapsed().as_secs_f64());
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        let seconds = began.elapsed().as_secs_f64();
         printer.print_as_java(&format!("Deserialized snapshot in {name} in {seconds:.6} seconds\n"))?;
         let began = Instant::now();
         outline.finish();
@@ -95,7 +96,9 @@ impl SizedTree {
     }
 
     fn print(&self, printer: &mut Printer<'_>) -> io::Result<()> {
-        let (count, bytes, depth) = (self.outline.len(), self.outline.total_bytes(ROOT), self.levels.len());
+        let count = self.outline.len();
+        let bytes = self.outline.total_bytes(ROOT);
+        let depth = self.levels.len();
         printer.print(&format!("Node count: {count}\nTotal size: {bytes}\nMax depth: {depth}\n"))?;
         for (depth, level) in self.levels.iter().enumerate() {
             printer.print(&format!("Count of nodes at depth {depth}: {}\n", level.len()))?;
@@ -115,7 +118,8 @@ fn levels(outline: &Outline) -> Vec<Vec<u32>> {
     let mut levels = vec![vec![ROOT]];
     let mut parents = vec![ROOT];
     loop {
-        let (mut level, mut next_parents) = (Vec::new(), Vec::new());
+        let mut level = Vec::new();
+        let mut next_parents = Vec::new();
         for &parent in &parents {
             let mut children = java_children(outline, parent);
             level.extend_from_slice(&children);
@@ -204,7 +208,8 @@ impl Comparison<'_, '_> {
     fn compare_level(&mut self, depth: usize) -> io::Result<()> {
         self.printer.print(&format!("Analysis for depth {depth}\n"))?;
         let level = |tree: &mut SizedTree| tree.levels.get_mut(depth).map(std::mem::take).unwrap_or_default();
-        let (left, right) = (level(&mut self.left), level(&mut self.right));
+        let left = level(&mut self.left);
+        let right = level(&mut self.right);
         self.compare(&left, &right)?;
         for (tree, level) in [(&mut self.left, left), (&mut self.right, right)] {
             if let Some(place) = tree.levels.get_mut(depth) {
@@ -225,9 +230,11 @@ impl Comparison<'_, '_> {
 
     /// Compares two sorted lists.
     fn compare(&mut self, left: &[u32], right: &[u32]) -> io::Result<()> {
-        let (mut left, mut right) = (left.iter().copied(), right.iter().copied());
+        let mut left = left.iter().copied();
+        let mut right = right.iter().copied();
         let path = |tree: &SizedTree, id: Option<u32>| id.map(|id| (id, tree.outline.path(id)));
-        let (mut one, mut other) = (path(&self.left, left.next()), path(&self.right, right.next()));
+        let mut one = path(&self.left, left.next());
+        let mut other = path(&self.right, right.next());
         loop {
             let order = match (&one, &other) {
                 (None, None) => return Ok(()),
@@ -269,7 +276,8 @@ impl Comparison<'_, '_> {
     }
 
     fn print_both(&mut self, path: &str, left: (i64, i64), right: (i64, i64)) -> io::Result<()> {
-        let (bytes, nodes) = (right.0 - left.0, right.1 - left.1);
+        let bytes = right.0 - left.0;
+        let nodes = right.1 - left.1;
         if self.is_large(bytes.abs(), nodes.abs()) {
             self.printer.print_as_java(&format!("Node {path} found in both trees. Delta: {bytes} bytes, {nodes} descendants\n"))
         } else if self.options.debug || self.options.interactive {

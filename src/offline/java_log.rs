@@ -73,7 +73,8 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Pri
         console::message(format_args!("Invalid magic number for {}", file.file_name().unwrap_or_default().display()));
         return Ok(INVALID_INVOCATION);
     };
-    let (dbid, version) = (header.dbid, header.version);
+    let dbid = header.dbid;
+    let version = header.version;
     printer.print(&format!("ZooKeeper Transactional Log File with dbid {dbid} txnlog format version {version}\n"))?;
     match options.zxid.as_deref().filter(|_| options.chop) {
         Some(zxid) => chop(&mut log, file, decode_zxid(zxid)?, printer),
@@ -137,7 +138,8 @@ impl Dump<'_> {
         printer.print(&format!("EOF reached after {count} txns.\n"))?;
         if let Some(written) = self.fixed {
             written.finish()?;
-            let (path, count) = (fixed.display(), self.fixed_count);
+            let path = fixed.display();
+            let count = self.fixed_count;
             printer.print(&format!("Recovery file {path} has been written with {count} fixed CRC error(s)\n"))?;
         }
         Ok(OK)
@@ -163,7 +165,8 @@ impl Dump<'_> {
             }
         }
         if let Err(error) = decoded {
-            let (path, offset) = (file.display(), record.offset);
+            let path = file.display();
+            let offset = record.offset;
             return Err(ToolError::Arguments(format!("{path}: the record at byte {offset} is not a valid transaction: {error}")));
         }
         if !self.options.recover || self.options.verbose {
@@ -244,7 +247,9 @@ impl Drop for NewLog {
 fn chop(log: &mut LogReader, file: &Path, zxid: Zxid, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let name = format!("{}.chopped{}", file.file_name().unwrap_or_default().to_string_lossy(), zxid.0);
     let mut new = NewLog::create(&file.with_file_name(name), file)?;
-    let (mut count, mut last, mut has_zxid) = (0_u64, None, false);
+    let mut count = 0_u64;
+    let mut last = None;
+    let mut has_zxid = false;
     let failed = format!("Got exception: Failed to chop {}\n", file.file_name().unwrap_or_default().display());
     loop {
         let RawEntry::Record(record) = log.read_raw()? else {

@@ -35,7 +35,8 @@ max_depth:        levels below it that are printed; 0: all. All levels are count
 /// `SnapshotFormatter`.
 pub(super) fn format(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let (options, files): (Vec<_>, Vec<_>) = arguments.iter().partition(|argument| *argument == "-d" || *argument == "-json");
-    let (dumps_data, is_json) = (options.iter().any(|option| *option == "-d"), options.iter().any(|option| *option == "-json"));
+    let dumps_data = options.iter().any(|option| *option == "-d");
+    let is_json = options.iter().any(|option| *option == "-json");
     let [file] = files[..] else {
         console::message(FORMATTER_USAGE);
         return Ok(INVALID_INVOCATION);
@@ -138,7 +139,8 @@ fn print_json(outline: &Outline, printer: &mut Printer<'_>) -> io::Result<()> {
         };
         inode += 1;
         let name = serde_json::Value::from(if id == ROOT { "/" } else { outline.name(id) });
-        let (bytes, children) = (outline.data_bytes(id), outline.children(id));
+        let bytes = outline.data_bytes(id);
+        let children = outline.children(id);
         let open = if children.is_empty() { "" } else { "[" };
         printer.print_as_java(&format!(",{open}{{\"name\":{name},\"asize\":{bytes},\"dsize\":{bytes},\"dev\":0,\"ino\":{inode}}}"))?;
         if !children.is_empty() {
@@ -167,9 +169,11 @@ pub(super) fn summarize(fs: &dyn FileSystem, arguments: &[OsString], printer: &m
         if children.is_empty() || (depth != 0 && level > depth) {
             continue;
         }
-        let (tab, path) = ("--".repeat(level as usize), outline.path(id));
+        let tab = "--".repeat(level as usize);
+        let path = outline.path(id);
         let path = if path.is_empty() { "/" } else { &path };
-        let (below, bytes) = (outline.below(id), outline.total_bytes(id));
+        let below = outline.below(id);
+        let bytes = outline.total_bytes(id);
         printer.print_as_java(&format!("{tab} {path}\n{tab}   children: {below}\n{tab}   data: {bytes}\n"))?;
         waiting.extend(children.iter().rev().map(|&child| (child, level + 1)));
     }

@@ -19,7 +19,8 @@ pub(super) fn append(out: &mut String, payload: &[u8], times: &Times) -> Result<
     let mut reader = Reader::new(payload).written_by_server();
     let header = TxnHeader::decode(&mut reader)?;
     let TxnHeader { client_id, cxid, zxid, time, type_ } = header;
-    let (time, cxid) = (times.short(time), i64::from(cxid));
+    let time = times.short(time);
+    let cxid = i64::from(cxid);
     let _ = write!(out, "{time} session 0x{client_id:x} cxid 0x{cxid:x} zxid 0x{zxid:x} {} ", name(type_));
     if type_ == OpCode::MULTI.0 {
         push_multi(out, &MultiTxn::decode(&mut reader)?);
@@ -52,14 +53,16 @@ fn push_body(out: &mut String, body: &Body<'_>) {
     let path = |path: &Option<std::borrow::Cow<'_, str>>| path.as_deref().unwrap_or("null").to_owned();
     let _ = match body {
         Body::Create(txn) => {
-            let (acl, parent) = (list(txn.acl.as_deref()), txn.parent_c_version);
+            let acl = list(txn.acl.as_deref());
+            let parent = txn.parent_c_version;
             write!(out, "{},{},{acl},{},{parent}", path(&txn.path), text(&txn.data), txn.ephemeral)
         }
         Body::CreateContainer(txn) => {
             write!(out, "{},{},{},{}", path(&txn.path), text(&txn.data), list(txn.acl.as_deref()), txn.parent_c_version)
         }
         Body::CreateTtl(txn) => {
-            let (acl, parent) = (list(txn.acl.as_deref()), txn.parent_c_version);
+            let acl = list(txn.acl.as_deref());
+            let parent = txn.parent_c_version;
             write!(out, "{},{},{acl},{parent},{}", path(&txn.path), text(&txn.data), txn.ttl)
         }
         Body::SetData(txn) => write!(out, "{},{},{}", path(&txn.path), text(&txn.data), txn.version),

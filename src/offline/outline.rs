@@ -42,8 +42,8 @@ impl Outline {
     /// Creates an outline that contains only the root.
     pub(super) fn new() -> Self {
         let root = OutlineEntry { parent: ROOT, name_bytes: 0, name_at: 0, data_bytes: 0, total_bytes: 0, below: 0 };
-        let (index, recent) = (HashTable::new(), (String::new(), ROOT));
-        Self { names: String::new(), nodes: vec![root], index, sorted: Vec::new(), first: Vec::new(), recent }
+        let recent = (String::new(), ROOT);
+        Self { names: String::new(), nodes: vec![root], index: HashTable::new(), sorted: Vec::new(), first: Vec::new(), recent }
     }
 
     /// Adds a znode of a snapshot, and returns its number.
@@ -68,10 +68,12 @@ impl Outline {
             return Err(format!("duplicate znode {path:?}"));
         }
         let id = u32::try_from(self.nodes.len()).map_err(|_| "more than 4,294,967,295 znodes".to_owned())?;
-        let (name_at, name_bytes) = (self.names.len() as u64, name.len() as u32);
+        let name_at = self.names.len() as u64;
+        let name_bytes = name.len() as u32;
         self.names.push_str(name);
         self.nodes.push(OutlineEntry { parent, name_bytes, name_at, data_bytes: data_bytes as u64, total_bytes: 0, below: 0 });
-        let (names, nodes) = (&self.names, &self.nodes);
+        let names = &self.names;
+        let nodes = &self.nodes;
         self.index.insert_unique(hash(parent, name), id, |&other| {
             let node = &nodes[other as usize];
             hash(node.parent, name_of(names, node))
@@ -84,7 +86,9 @@ impl Outline {
         for id in (0..self.nodes.len()).rev() {
             let node = &mut self.nodes[id];
             node.total_bytes += node.data_bytes;
-            let (parent, total, below) = (node.parent as usize, node.total_bytes, node.below);
+            let parent = node.parent as usize;
+            let total = node.total_bytes;
+            let below = node.below;
             if id != ROOT as usize {
                 self.nodes[parent].total_bytes += total;
                 self.nodes[parent].below += below + 1;
@@ -100,7 +104,8 @@ impl Outline {
         for id in 1..first.len() {
             first[id] += first[id - 1];
         }
-        (self.sorted, self.first) = (sorted, first);
+        self.sorted = sorted;
+        self.first = first;
         self.index.shrink_to_fit(|&id| hash(self.nodes[id as usize].parent, name_of(&self.names, &self.nodes[id as usize])));
     }
 

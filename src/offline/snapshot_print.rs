@@ -62,7 +62,8 @@ impl Lines<'_, '_> {
     }
 
     fn text(&self, path: &str, data: Option<&[u8]>, acl: i64, stat: &StatPersisted) -> String {
-        let (time, bytes) = (self.times.own(stat.mtime), data.map_or(0, <[u8]>::len));
+        let time = self.times.own(stat.mtime);
+        let bytes = data.map_or(0, <[u8]>::len);
         let mut line = format!("0x{:x}  {time}  version {}  {bytes} bytes  {}", stat.mzxid, stat.version, one_line(path));
         line += &match kind(stat.ephemeral_owner) {
             OwnerKind::None => String::new(),

@@ -26,7 +26,9 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotSummary, printer: &mu
     }
     let mut waiting = vec![(top, 0)];
     while let Some((id, level)) = waiting.pop() {
-        let (path, znodes, bytes) = (outline.path(id), outline.below(id) + 1, outline.total_bytes(id));
+        let path = outline.path(id);
+        let znodes = outline.below(id) + 1;
+        let bytes = outline.total_bytes(id);
         let path = if path.is_empty() { "/" } else { &path };
         printer.print(&match arguments.json {
             true => json_line(&json!({ "path": path, "znodes": znodes, "dataBytes": bytes })),

@@ -191,7 +191,8 @@ impl SnapshotVisitor for Digested {
 
 /// `paddock log verify`: verifies each file, and checks that no txns are missing between consecutive files.
 pub(super) fn run_logs(fs: &dyn FileSystem, arguments: &Verify, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
-    let (mut code, mut last): (u8, Option<Zxid>) = (OK, None);
+    let mut code: u8 = OK;
+    let mut last: Option<Zxid> = None;
     for file in &arguments.files {
         let mut facts = log(fs, file)?;
         if let Some((before, (first, _))) = last.zip(facts.zxids).filter(|&(before, (first, _))| !follows(before, first)) {
@@ -266,7 +267,9 @@ fn snapshot_text(name: &str, facts: &SnapshotFacts) -> String {
         DigestCheck::Later(zxid) => format!("its digest cannot be checked without the log up to {zxid}"),
         DigestCheck::Missing => "it has no digest".to_owned(),
     };
-    let (znodes, bytes, sessions) = (facts.znode_count, facts.data_bytes, facts.session_count);
+    let znodes = facts.znode_count;
+    let bytes = facts.data_bytes;
+    let sessions = facts.session_count;
     format!("{}: {state}, {znodes} znodes with {bytes} bytes of data, {sessions} sessions; {digest}\n", one_line(name))
 }
 

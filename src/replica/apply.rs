@@ -114,7 +114,8 @@ impl Replica {
 
     /// Updates the session table if the txn records that a session opened, reconnected or closed. Returns a closed session's connection.
     fn apply_to_sessions(&mut self, tree: &DataTree, txn: &Txn<'_>, now: Now) -> Option<ConnectionId> {
-        let (session, sessions) = (SessionId(txn.header.client_id), &mut self.common.sessions);
+        let session = SessionId(txn.header.client_id);
+        let sessions = &mut self.common.sessions;
         match &txn.body {
             Body::CreateSession(created) => {
                 sessions.created(session, created.time_out, now.monotonic_ms);

@@ -96,7 +96,8 @@ impl Common {
     /// Whether the request's client has resumed its session on another connection, or is about to. The request must then be dropped, so
     /// that it cannot execute after the requests from the new connection.
     pub(super) fn is_superseded(&self, request: &Request) -> bool {
-        let (id, connection) = (request.session.id(), request.connection);
+        let id = request.session.id();
+        let connection = request.connection;
         self.sessions.has_left(id, connection) || self.local_sessions.table().has_left(id, connection)
     }
 

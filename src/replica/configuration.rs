@@ -36,7 +36,8 @@ fn verifier(members: &Members) -> QuorumVerifier {
     if !members.is_hierarchical() {
         return QuorumVerifier::majority(voters());
     }
-    let (weights, mut groups) = (members.weights(), BTreeMap::<i64, BTreeMap<ServerId, i64>>::new());
+    let weights = members.weights();
+    let mut groups = BTreeMap::<i64, BTreeMap<ServerId, i64>>::new();
     for sid in voters() {
         let group = members.group_of.get(&sid).copied().unwrap_or(0);
         groups.entry(group).or_default().insert(sid, weights[&sid]);

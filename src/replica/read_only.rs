@@ -58,7 +58,8 @@ impl ReadOnly {
     /// Resumes a session that was opened in read-only mode. A global session is not resumed, because this server cannot keep it alive
     /// (`ReadOnlyZooKeeperServer.validateSession`).
     pub(super) fn resume_session(&mut self, claim: &Claim, common: &Common, step: &mut Step<'_, impl Effects>) {
-        let (connection, id) = (claim.connection, claim.session);
+        let connection = claim.connection;
+        let id = claim.session;
         // Do not report an unknown session as expired: it may have been opened on another server since this one lost its leader.
         let Some(cell) = self.sessions.get(id).filter(|_| common.sessions.get(id).is_none()).cloned() else {
             return step.effects.close(connection);

@@ -114,7 +114,8 @@ impl Replica {
     }
 
     fn close_unknown(&mut self, session: SessionId, now: Now) {
-        let (tree, effects) = (self.shared.tree.read(), &mut ());
+        let tree = self.shared.tree.read();
+        let effects = &mut ();
         match &mut self.role {
             Role::Leading(leading) => {
                 let step = &mut Step::new(now, &tree, &self.shared, effects);

@@ -173,7 +173,8 @@ impl Replica {
                 Output::Failover(op) => effects.failover(op),
                 Output::Deliver { payload, .. } => self.delivered.push(payload),
                 Output::FromLearner(link, packet) => {
-                    let (common, tree) = (&mut self.common, shared.tree.read());
+                    let common = &mut self.common;
+                    let tree = shared.tree.read();
                     let step = &mut Step::new(now, &tree, shared, effects);
                     match &mut self.role {
                         Role::Leading(leading) => LeaderTurn { leading, common, step }.learner_packet(link, &packet),

@@ -126,7 +126,8 @@ impl AuthRules {
     /// The identities of a client with this verified certificate, in DER. None if the scheme is off, or the certificate lacks the name.
     #[must_use]
     pub fn certificate_identities(&self, certificate: &[u8]) -> Vec<Identity> {
-        let (Some(rules), Some(certificate)) = (&self.x509, Certificate::parse(certificate)) else { return Vec::new() };
+        let Some(rules) = &self.x509 else { return Vec::new() };
+        let Some(certificate) = Certificate::parse(certificate) else { return Vec::new() };
         let first = |kind| certificate.alt_names(kind).into_iter().next();
         let id = match rules.identity {
             IdentitySource::Subject => Some(certificate.subject()),
@@ -243,7 +244,9 @@ type Compared<'a> = (i32, Option<&'a str>, Option<&'a str>);
 
 /// Adds an entry to `seen`, and returns false for a duplicate. Fails where ZooKeeper's comparison would dereference a null.
 fn is_first<'a>(entry: &'a Acl<'_>, seen: &mut BTreeSet<Compared<'a>>) -> Result<bool, ErrorCode> {
-    let (perms, scheme, id) = (entry.perms, entry.id.scheme.as_deref(), entry.id.id.as_deref());
+    let perms = entry.perms;
+    let scheme = entry.id.scheme.as_deref();
+    let id = entry.id.id.as_deref();
     let has_equal_perms = seen.range((perms, None, None)..).next().is_some_and(|other| other.0 == perms);
     let has_equal_scheme = || seen.range((perms, scheme, None)..).next().is_some_and(|other| (other.0, other.1) == (perms, scheme));
     if (has_equal_perms && scheme.is_none()) || (id.is_none() && has_equal_scheme()) {

@@ -108,8 +108,10 @@ fn decode_one<'a>(op: OpCode, reader: &mut Reader<'a>) -> Result<Write<'a>, Writ
         OpCode::CREATE_TTL => Write::Create(op, Decode::decode(reader)?),
         op if op.is_create() => {
             // A `CreateRequest`.
-            let (path, data) = (Decode::decode(reader)?, Decode::decode(reader)?);
-            let (acl, flags) = (open_acl::decode(reader)?, reader.read_int()?);
+            let path = Decode::decode(reader)?;
+            let data = Decode::decode(reader)?;
+            let acl = open_acl::decode(reader)?;
+            let flags = reader.read_int()?;
             Write::Create(op, records::CreateTtlRequest { path, data, acl, flags, ttl: -1 })
         }
         OpCode::DELETE => Write::Delete(Decode::decode(reader)?),
@@ -156,7 +158,8 @@ pub(super) fn skip_in_multi(op: OpCode, reader: &mut Reader<'_>) -> Result<(), W
 /// createTTL, but the whole request for other creates.
 fn normal_create(write: Write<'_>) -> Result<Write<'_>, WriteError> {
     let Write::Create(op, mut create) = write else { return Ok(write) };
-    let (flags, is_ttl) = (create.flags, op == OpCode::CREATE_TTL);
+    let flags = create.flags;
+    let is_ttl = op == OpCode::CREATE_TTL;
     // Java looks at the flags, then at the ACL, then at whether a TTL belongs to the flags.
     let is_mode = (PERSISTENT..=PERSISTENT_SEQUENTIAL_WITH_TTL).contains(&flags);
     if create.acl.is_none() && !is_ttl && is_mode {

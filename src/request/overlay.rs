@@ -197,10 +197,14 @@ impl Overlay {
         debug_assert!(self.last_zxid().is_none_or(|last| last <= zxid), "changes are made in zxid order");
         let key = canonical(path);
         let digest = |digest: Option<u32>| digest.map_or(0, u64::from);
-        let (old_digest, new_digest) = (old.and_then(|old| old.digest), new.as_ref().and_then(|new| new.digest));
+        let old_digest = old.and_then(|old| old.digest);
+        let new_digest = new.as_ref().and_then(|new| new.digest);
         self.digest = self.digest.wrapping_sub(digest(old_digest)).wrapping_add(digest(new_digest));
-        let (hash, number) = (self.hash_of(key), self.first + self.changes.len() as u64);
-        let (changes, first, paths) = (&self.changes, self.first, &self.paths);
+        let hash = self.hash_of(key);
+        let number = self.first + self.changes.len() as u64;
+        let changes = &self.changes;
+        let first = self.first;
+        let paths = &self.paths;
         let at = |number: u64| &changes[(number - first) as usize];
         let before = match self.newest.entry(hash, |&number| paths.get(&at(number).path) == key, |&number| at(number).hash) {
             Entry::Occupied(mut entry) => Some(std::mem::replace(entry.get_mut(), number)),
@@ -306,7 +310,8 @@ impl Overlay {
 
     /// Begins a multi: the changes from here on can be undone.
     pub fn begin_multi(&mut self) {
-        (self.undo, self.growth.multi_reach) = (Some(self.mark()), None);
+        self.undo = Some(self.mark());
+        self.growth.multi_reach = None;
     }
 
     /// Keeps the changes of the multi.

@@ -112,7 +112,8 @@ impl Prepare<'_> {
     /// the whole request instead of one op.
     fn multi<'b>(&mut self, ops: Vec<Write<'b>>) -> Result<Body<'b>, ErrorCode> {
         self.overlay.begin_multi();
-        let (count, growth_before) = (ops.len(), self.overlay.growth.sum());
+        let count = ops.len();
+        let growth_before = self.overlay.growth.sum();
         let mut bodies = Vec::with_capacity(count);
         for (index, op) in ops.into_iter().enumerate() {
             match self.write(op) {
@@ -178,7 +179,8 @@ impl Prepare<'_> {
         let parent_c_version = self.note_created(&path[..parent_len], parent, &path, node);
         self.overlay.count_growth(memory);
         self.note_usage(&path, growth);
-        let (path, acl) = (Some(path), Some(acl));
+        let path = Some(path);
+        let acl = Some(acl);
         Ok(match op {
             OpCode::CREATE_CONTAINER => (op, Body::CreateContainer(records::CreateContainerTxn { path, data, acl, parent_c_version })),
             OpCode::CREATE_TTL => (op, Body::CreateTtl(records::CreateTtlTxn { path, data, acl, parent_c_version, ttl })),
@@ -327,7 +329,8 @@ impl Prepare<'_> {
         let stat = StatFields { version: -1, mzxid: self.zxid.0, mtime: self.time_ms, ..node.stat };
         let replaced = Replaced::from(&node);
         self.overlay.put(self.zxid, path::CONFIG, Some(replaced), Some(Record { stat, data_len: text.len(), ..node }));
-        let (path, data) = (Some(path::CONFIG.into()), Some(text.into_bytes().into()));
+        let path = Some(path::CONFIG.into());
+        let data = Some(text.into_bytes().into());
         Ok((OpCode::RECONFIG, Body::SetData(records::SetDataTxn { path, data, version: -1 })))
     }
 
@@ -338,7 +341,8 @@ impl Prepare<'_> {
         self.allowed(&node, perms::ADMIN)?;
         let version = next_version(node.stat.aversion, request.version)?;
         let stat = StatFields { aversion: version, ..node.stat };
-        let (list, child_count) = (self.tree.acls().list_of(&acl), node.child_count);
+        let list = self.tree.acls().list_of(&acl);
+        let child_count = node.child_count;
         let memory = self.admit_acl(&path, &list)?;
         self.restate(&path, Record { acl: list, ..node }, stat, child_count);
         self.overlay.count_growth(memory);

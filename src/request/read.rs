@@ -119,8 +119,6 @@ impl<'a> ReadContext<'a> {
         identities: &'a [Identity],
         skip_acl: bool,
     ) -> Self {
-        let (has_too_many_watches, multi_bytes_max) = (false, MULTI_READ_REPLY_BYTES_MAX);
-        let (traffic, gaps, found, watch_quota) = (None, None, None, None);
         Self {
             tree,
             watches,
@@ -129,12 +127,12 @@ impl<'a> ReadContext<'a> {
             opened_after: Zxid::ZERO,
             identities,
             skip_acl,
-            has_too_many_watches,
-            traffic,
-            gaps,
-            found,
-            watch_quota,
-            multi_bytes_max,
+            has_too_many_watches: false,
+            traffic: None,
+            gaps: None,
+            found: None,
+            watch_quota: None,
+            multi_bytes_max: MULTI_READ_REPLY_BYTES_MAX,
         }
     }
 
@@ -318,7 +316,8 @@ impl<'a> ReadContext<'a> {
     fn encode_children(&mut self, path: &str, znode: &Znode<'_>, offset: usize, out: &mut Vec<u8>) -> usize {
         match znode.in_memory() {
             Some((tree, id)) if self.tree.had_long_list() && znode.has_long_list() => {
-                let (start, count) = (out.len(), znode.child_count());
+                let start = out.len();
+                let count = znode.child_count();
                 self.tree.long_lists.append(id, znode, out, |out| _ = encode_list(count, tree.child_name_bytes(id), out));
                 out.len() - start - 4 * (1 + count as usize)
             }

@@ -72,7 +72,8 @@ impl SizeLimits {
     /// # Errors
     /// The limit, if `bytes` exceeds it.
     pub fn check(&self, bytes: usize, of: fn(&Sizes) -> usize, readers: &dyn Readers) -> Result<(), usize> {
-        let (java, paddock) = (of(&self.java), of(&self.paddock));
+        let java = of(&self.java);
+        let paddock = of(&self.paddock);
         if bytes <= java.min(paddock) {
             return Ok(());
         }

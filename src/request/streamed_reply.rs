@@ -92,7 +92,8 @@ impl StreamedReply {
 
 /// Returns the last name, if more may follow.
 fn encode_names(tree: &FrozenTree, path: &str, after: Option<&str>, out: &mut Vec<u8>) -> Option<String> {
-    let (mut count, mut last) = (0, None);
+    let mut count = 0;
+    let mut last = None;
     tree.children(path, after, &mut |name, _| {
         writer::write_ustring(out, Some(name));
         count += 1;

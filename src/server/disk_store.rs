@@ -59,7 +59,8 @@ pub(super) fn restore(
 }
 
 pub(super) fn parts(data: &Data, settings: &Settings) -> (StoreSettings, Arc<dyn Engines>) {
-    let (storage, ensemble) = (&settings.storage, &settings.ensemble);
+    let storage = &settings.storage;
+    let ensemble = &settings.ensemble;
     let budget = Budget::split(MemoryPlan::of(settings).cache_bytes);
     let store = StoreSettings {
         dir: storage.store_dir(),
@@ -102,8 +103,11 @@ fn fail(error: &EngineError, snap_dir: &Path, store: &StoreSettings, repairs: &R
 /// Starts the thread that flushes the disk store and starts its snapshots and quota counts. The thread runs until the process ends.
 pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots, settings: &Settings) -> std::io::Result<()> {
     let interval = settings.storage.store.snapshot_interval_ms.map(Duration::from_millis);
-    let (mut flushed, mut checked, mut scheduled) = (Instant::now(), Instant::now(), None::<Instant>);
-    let (mut counting, mut answering) = (None, None);
+    let mut flushed = Instant::now();
+    let mut checked = Instant::now();
+    let mut scheduled = None::<Instant>;
+    let mut counting = None;
+    let mut answering = None;
     let mut looked = None::<Instant>;
     let mut declined = None;
     let has_schedule = has_schedule(settings);
@@ -144,7 +148,8 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
         let dir = snapshots.directories.snap_dir();
         let list = || SNAPSHOTS.waiting(snapshots.fs.as_ref(), dir).ok().map(|ids| !ids.is_empty());
         if has_requests.get(&[dir], SystemTime::now(), list) == Some(true) {
-            let (node, snapshots) = (Arc::clone(&node), snapshots.clone());
+            let node = Arc::clone(&node);
+            let snapshots = snapshots.clone();
             spawn_once(&mut answering, "snapshot", Box::new(move || answer_request(&node, &snapshots)));
         }
     };

@@ -247,7 +247,8 @@ impl Effects for Execute<'_> {
         if self.node.audit.is_on() {
             self.node.audit.replied(connection, xid, applied, view.tree.last_zxid());
         }
-        let (now_ms, mut done) = (self.now_ms, std::mem::take(&mut self.done));
+        let now_ms = self.now_ms;
+        let mut done = std::mem::take(&mut self.done);
         self.with(connection, |connection| connection.complete_write(view, xid, applied, now_ms, &mut done));
         self.done = done;
     }
@@ -273,7 +274,8 @@ impl Effects for Execute<'_> {
     }
 
     fn batch_began(&mut self, txns: &[Bytes], wall_ms: i64) {
-        let (metrics, Some(oldest)) = (&self.node.stats.metrics, txns.first()) else { return };
+        let metrics = &self.node.stats.metrics;
+        let Some(oldest) = txns.first() else { return };
         if let Some(ensemble) = &self.node.ensemble {
             ensemble.count_commits(metrics, oldest, txns.len() as u64, wall_ms);
         }

@@ -199,7 +199,8 @@ fn new_node(
     ensemble: Option<Ensemble>,
 ) -> Result<Arc<Node>, StartError> {
     let RestoredDatabase { tree, sessions, succeeded, .. } = database;
-    let (clock, shared) = (Clock::new(member.is_some()), Arc::new(Shared::new(tree, seed)));
+    let clock = Clock::new(member.is_some());
+    let shared = Arc::new(Shared::new(tree, seed));
     let server_id_byte = if member.is_some() { server_id(settings).0 as u8 } else { STANDALONE_SERVER_ID };
     let replica_settings = settings::replica(settings, server_id_byte, seed);
     let mut replica = match member {
@@ -236,7 +237,8 @@ fn take_first_snapshot(
     report: &RecoveryReport,
     is_missing: bool,
 ) -> Result<(), StorageError> {
-    let (fs, is_member) = (data.fs.as_ref(), settings.ensemble.is_member);
+    let fs = data.fs.as_ref();
+    let is_member = settings.ensemble.is_member;
     // A disk store needs no snapshot after a log replay, because a flush persists the replayed txns.
     let on_disk = snapshots.store.is_some();
     let is_later = is_member || node.shared.tree.read().snapshot_bytes() > QUICK_SNAPSHOT_BYTES;

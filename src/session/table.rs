@@ -56,7 +56,8 @@ impl SessionTable {
     /// Starts expiring sessions when this server becomes the leader. Each session gets a full timeout from `now_ms`, and its owner is
     /// reset.
     pub fn start_leading(&mut self, now_ms: i64) {
-        (self.expires, self.looked_ms) = (true, Some(now_ms));
+        self.expires = true;
+        self.looked_ms = Some(now_ms);
         self.expiry.clear();
         for (&id, entry) in &mut self.sessions {
             entry.cell.touch(now_ms);
@@ -98,10 +99,19 @@ impl SessionTable {
 
     /// Takes over a session and its connection from another table, when the session's creation is proposed.
     pub fn adopt(&mut self, cell: &Arc<SessionCell>, connection: Option<ConnectionId>) {
-        let (id, scheduled_ms) = (cell.id(), cell.deadline_ms());
-        let (moved_at, resumed_at) = (Zxid::ZERO, Zxid::ZERO);
-        self.sessions
-            .insert(id, SessionEntry { cell: Arc::clone(cell), connection, scheduled_ms, is_created: false, moved_at, resumed_at });
+        let id = cell.id();
+        let scheduled_ms = cell.deadline_ms();
+        self.sessions.insert(
+            id,
+            SessionEntry {
+                cell: Arc::clone(cell),
+                connection,
+                scheduled_ms,
+                is_created: false,
+                moved_at: Zxid::ZERO,
+                resumed_at: Zxid::ZERO,
+            },
+        );
         if self.expires {
             self.expiry.schedule(id, scheduled_ms);
         }

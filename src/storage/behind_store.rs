@@ -39,7 +39,9 @@ impl LogTail<'_> {
 
     /// Replays the log into `target`, up to its end or to the target zxid of an interrupted truncation. Modifies no file.
     pub(crate) fn replay(&self, target: &mut impl Restore) -> Result<(RecoveryReport, Option<TailRepairs>), StorageError> {
-        let (fs, options, mut report) = (self.fs, self.options, self.report());
+        let fs = self.fs;
+        let options = self.options;
+        let mut report = self.report();
         if let Some(Replacement::Truncation(to)) = replacement::unfinished(fs, options)? {
             replay_to(fs, options, to, target, &mut report)?;
             return if report.last_zxid == to { Ok((report, None)) } else { Err(StorageError::HistoryLost { last: to }) };
@@ -133,7 +135,8 @@ fn removable_files(
 ) -> Result<Vec<PathBuf>, StorageError> {
     let link = StoreLink::read(fs, snap_dir)?.unwrap_or_default();
     let Some(Anchor::Log(anchor, _)) = link.anchor.filter(|_| !link.has_schedule) else { return Ok(Vec::new()) };
-    let (snapshots, logs) = (list_snapshots(fs, snap_dir)?, list_logs(fs, log_dir)?);
+    let snapshots = list_snapshots(fs, snap_dir)?;
+    let logs = list_logs(fs, log_dir)?;
     let is_stale = snapshots.iter().any(|snapshot| snapshot.zxid > link.durable) || Anchor::of_log(fs, log_dir, anchor)? != link.anchor;
     if is_stale || replacement::marker(fs, snap_dir)?.is_some() || !has_store(fs, snap_dir, &link)? {
         return Ok(Vec::new());
@@ -141,7 +144,8 @@ fn removable_files(
     let names = fs.list(snap_dir).context("list", snap_dir)?;
     let needed = names.iter().filter_map(|name| parse_temporary_snapshot_name(name)).fold(anchor, Zxid::min);
     let first_needed = logs.iter().rposition(|(name, _)| *name <= needed).unwrap_or(0);
-    let (mut first_kept, mut bytes) = (first_needed, 0);
+    let mut first_kept = first_needed;
+    let mut bytes = 0;
     while first_kept > 0 {
         let path = log_dir.join(&logs[first_kept - 1].1);
         bytes += fs.len(&path).context("stat", &path)?;

@@ -43,7 +43,8 @@ impl Directories {
     /// # Errors
     /// When a directory is missing and cannot be created, cannot be written, or is in use; or when the log was in another directory before.
     pub fn open(fs: &Arc<dyn FileSystem>, data_dir: &Path, data_log_dir: &Path, create: bool) -> Result<Self, StorageError> {
-        let (snap_dir, log_dir) = (data_dir.join(VERSION_DIR), data_log_dir.join(VERSION_DIR));
+        let snap_dir = data_dir.join(VERSION_DIR);
+        let log_dir = data_log_dir.join(VERSION_DIR);
         check_log_dir(fs.as_ref(), data_dir, &snap_dir, &log_dir)?;
         // Lock the log directory first. If only the snapshot directory had a lock file, the next startup would assume that the log was
         // lost.
@@ -51,7 +52,8 @@ impl Directories {
         if log_dir != snap_dir {
             locks.push((log_dir.clone(), open_one(fs.as_ref(), &log_dir, create)?));
         }
-        let (mut lock, note) = (open_one(fs.as_ref(), &snap_dir, create)?, note(data_dir, data_log_dir));
+        let mut lock = open_one(fs.as_ref(), &snap_dir, create)?;
+        let note = note(data_dir, data_log_dir);
         note_log_dir(fs.as_ref(), &snap_dir.join(LOCK_NAME), &mut lock, &note)?;
         locks.push((snap_dir.clone(), lock));
         let files = Arc::new(FilesLock::new(Arc::clone(fs), snap_dir.clone()));
@@ -61,8 +63,10 @@ impl Directories {
     /// Locks only the snapshot directory, for a server that has lost its log. A lock file in the empty log directory would hide the loss
     /// from the next startup.
     pub(crate) fn open_without_log(fs: &Arc<dyn FileSystem>, data_dir: &Path, data_log_dir: &Path) -> Result<Self, StorageError> {
-        let (snap_dir, log_dir) = (data_dir.join(VERSION_DIR), data_log_dir.join(VERSION_DIR));
-        let (locks, note) = (Mutex::new(vec![(snap_dir.clone(), open_one(fs.as_ref(), &snap_dir, false)?)]), note(data_dir, data_log_dir));
+        let snap_dir = data_dir.join(VERSION_DIR);
+        let log_dir = data_log_dir.join(VERSION_DIR);
+        let locks = Mutex::new(vec![(snap_dir.clone(), open_one(fs.as_ref(), &snap_dir, false)?)]);
+        let note = note(data_dir, data_log_dir);
         Ok(Self { files: Arc::new(FilesLock::new(Arc::clone(fs), snap_dir.clone())), snap_dir, log_dir, locks, note })
     }
 
@@ -142,7 +146,8 @@ pub(crate) fn check_log_dir(fs: &dyn FileSystem, data_dir: &Path, snap_dir: &Pat
     }
     let before = noted_log_dir(fs, &lock, data_dir)?.unwrap_or_else(|| snap_dir.to_path_buf());
     let newest = newest_log(fs, log_dir)?;
-    let (snap_dir, path) = (snap_dir.to_path_buf(), log_dir.to_path_buf());
+    let snap_dir = snap_dir.to_path_buf();
+    let path = log_dir.to_path_buf();
     let is_left_behind = before != path
         && has_later_txns(fs, &before, newest.as_deref()).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check the previous dataLogDir for transaction logs that were left behind");
@@ -166,10 +171,11 @@ fn newest_log(fs: &dyn FileSystem, log_dir: &Path) -> Result<Option<PathBuf>, St
 fn has_later_txns(fs: &dyn FileSystem, before: &Path, newest: Option<&Path>) -> Result<bool, StorageError> {
     let lock = before.join(LOCK_NAME);
     let older = newest_log(fs, before)?;
-    let (Some(older), Some(newest)) = (&older, newest) else {
+    let Some((older, newest)) = older.as_ref().zip(newest) else {
         return Ok(newest.is_none() && (older.is_some() || !fs.exists(&lock).context("look for", &lock)?));
     };
-    let (mut older, mut newest) = (LogReader::open(fs, older)?, LogReader::open(fs, newest)?);
+    let mut older = LogReader::open(fs, older)?;
+    let mut newest = LogReader::open(fs, newest)?;
     Ok(last_txn(&mut older)? > last_txn(&mut newest)?)
 }
 

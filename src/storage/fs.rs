@@ -360,7 +360,8 @@ impl FileSystem for RealFileSystem {
     }
 
     fn copy_access(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let (wanted, own) = (fs::metadata(from)?, fs::metadata(to)?);
+        let wanted = fs::metadata(from)?;
+        let own = fs::metadata(to)?;
         if (wanted.uid(), wanted.gid()) != (own.uid(), own.gid()) {
             // Only root can change the owner. Otherwise try to change just the group, which any member of that group may do.
             let _ = chown(to, Some(wanted.uid()), Some(wanted.gid())).or_else(|_| chown(to, None, Some(wanted.gid())));
@@ -408,7 +409,8 @@ fn is_lock_held(path: &Path, locked: Result<(), Errno>) -> io::Result<bool> {
         Ok(()) => Ok(true),
         Err(Errno::WOULDBLOCK) => Ok(false),
         Err(errno @ (Errno::NOLCK | Errno::OPNOTSUPP | Errno::NOSYS)) => {
-            let (path, error) = (path.display(), io::Error::from(errno));
+            let path = path.display();
+            let error = io::Error::from(errno);
             tracing::warn!(%path, %error, "this file system has no locks: make sure that no second server uses this directory");
             Ok(true)
         }

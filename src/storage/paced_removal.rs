@@ -28,7 +28,8 @@ pub(super) fn remove_paced(
     files: &FilesLock,
     list_removable: &mut dyn FnMut() -> Result<Vec<PathBuf>, StorageError>,
 ) -> Result<Vec<PathBuf>, StorageError> {
-    let (mut removed, mut count_max) = (Vec::new(), None);
+    let mut removed = Vec::new();
+    let mut count_max = None;
     loop {
         let lock = files.lock()?;
         let mut left = if lock.is_contended() { Vec::new() } else { list_removable()? };

@@ -49,7 +49,9 @@ pub(crate) fn purge_for_room(
     retain: usize,
     base: Option<Zxid>,
 ) -> Result<Vec<PathBuf>, StorageError> {
-    let (snap_dir, log_dir, files) = (directories.snap_dir(), directories.log_dir(), directories.files());
+    let snap_dir = directories.snap_dir();
+    let log_dir = directories.log_dir();
+    let files = directories.files();
     let mut removed = behind_store::purge(fs, snap_dir, log_dir, 0, base, files)?;
     let snapshots = list_snapshots(fs, snap_dir)?;
     if snapshots.len() >= retain && !older_than(fs, snap_dir, log_dir, &snapshots[..retain], base)?.is_empty() {

@@ -60,7 +60,8 @@ impl Requests {
 
     /// Sends `question` to the server that uses `data_dir`, and waits for the answer. Fails if the server stops or `limit` expires.
     pub(crate) fn ask(self, fs: &dyn FileSystem, data_dir: &Path, question: &[u8], limit: Duration) -> Result<String, RequestError> {
-        let (dir, began) = (&data_dir.join(VERSION_DIR), Instant::now());
+        let dir = &data_dir.join(VERSION_DIR);
+        let began = Instant::now();
         let paths = self.paths(dir, fastrand::u64(..));
         if !is_in_use(fs, data_dir)? {
             return Err(RequestError::NotRunning);
@@ -105,7 +106,8 @@ impl Requests {
 
     /// Removes answer files left by an earlier server process, so that the commands waiting for them fail instead of hanging.
     pub(crate) fn forget_answers(self, fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError> {
-        let (names, prefix) = (fs.list(dir).context("list", dir)?, format!("{}-answer.", self.0));
+        let names = fs.list(dir).context("list", dir)?;
+        let prefix = format!("{}-answer.", self.0);
         remove_files(fs, dir, names.iter().filter(|name| name.starts_with(&prefix)).map(|name| dir.join(name)))
     }
 }

@@ -135,7 +135,10 @@ impl StoreLink {
             "hasSchedule": self.has_schedule,
         });
         match self.anchor {
-            Some(Anchor::Log(name, crc)) => (value["log"], value["firstTxnCrc"]) = (hex(name.0), hex(crc.into())),
+            Some(Anchor::Log(name, crc)) => {
+                value["log"] = hex(name.0);
+                value["firstTxnCrc"] = hex(crc.into());
+            }
             Some(Anchor::Snapshot(zxid)) => value["snapshot"] = hex(zxid.0),
             None => {}
         }

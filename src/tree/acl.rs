@@ -224,7 +224,8 @@ fn parse_ipv6(text: &str) -> Option<Ipv6Addr> {
     match text.split("::").collect::<Vec<_>>()[..] {
         [whole] => all = <[u16; 8]>::try_from(groups(whole)?).ok()?,
         [front, back] => {
-            let (front, back) = (groups(front)?, groups(back)?);
+            let front = groups(front)?;
+            let back = groups(back)?;
             if front.len() + back.len() >= all.len() {
                 return None;
             }

@@ -204,7 +204,8 @@ impl DataTree {
             self.raise_pzxid(parent, pzxid);
             return Applied::Failed(ErrorCode::NO_NODE);
         };
-        let (own_acl, parent_acl) = (Arc::clone(self.acl(id)), Arc::clone(self.acl(parent)));
+        let own_acl = Arc::clone(self.acl(id));
+        let parent_acl = Arc::clone(self.acl(parent));
         if matches!(self.rules().kind(self.store.stat(id).ephemeral_owner), OwnerKind::Ttl(_)) {
             observer.ttl_znode_changed(false);
         }

@@ -388,7 +388,9 @@ impl DataTree {
         let old_len = self.data_len(id) as i64;
         let mut stat = self.store.stat(id);
         self.digest = self.digest.wrapping_sub(self.digest_of(id));
-        (stat.version, stat.mzxid, stat.mtime) = (version, zxid.0, time_ms);
+        stat.version = version;
+        stat.mzxid = zxid.0;
+        stat.mtime = time_ms;
         self.put_data(id, path, data, &stat);
         self.digest = self.digest.wrapping_add(self.digest_of(id));
         let more = data.map_or(0, <[u8]>::len) as i64 - old_len;
@@ -446,7 +448,8 @@ impl DataTree {
 
     /// Sets the last zxid to that of a snapshot.
     pub fn set_last_zxid(&mut self, zxid: Zxid) {
-        (self.last_zxid, self.epoch_began) = (zxid, None);
+        self.last_zxid = zxid;
+        self.epoch_began = None;
         self.recent_events.iter_mut().for_each(|events| events.restart(zxid));
     }
 

@@ -33,7 +33,8 @@ pub(super) fn mismatch(stored: Option<u32>, path: &[u8], data: Option<&[u8]>, st
 }
 
 fn digest_of(path: &[u8], data: Option<&[u8]>, stat: &StatFields) -> u32 {
-    let (data, stat) = (data.unwrap_or_default(), stat_block(stat));
+    let data = data.unwrap_or_default();
+    let stat = stat_block(stat);
     let stat = &stat[4..];
     let Some(start) = SMALL_BYTES.checked_sub(path.len() + data.len() + stat.len()) else {
         let mut hasher = Hasher::new();
@@ -52,7 +53,8 @@ fn digest_of(path: &[u8], data: Option<&[u8]>, stat: &StatFields) -> u32 {
 /// The digest of a znode whose digest was `digest`, after only its stat has changed.
 #[must_use]
 pub fn restated(digest: u32, old: &StatFields, new: &StatFields) -> u32 {
-    let (old, new) = (stat_block(old), stat_block(new));
+    let old = stat_block(old);
+    let new = stat_block(new);
     let changed: StatBlock = std::array::from_fn(|at| old[at] ^ new[at]);
     digest ^ register_after(&changed)
 }

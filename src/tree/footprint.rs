@@ -160,14 +160,17 @@ impl DataTree {
 
     /// Asserts the counters against `nodes`, which are all that the slab has, with parents before their children.
     pub(super) fn check_footprint(&self, nodes: &[NodeId]) {
-        let (mut bytes, mut ancestors, mut owned) = (0, BTreeMap::<NodeId, u32>::new(), BTreeMap::<i64, i64>::new());
+        let mut bytes = 0;
+        let mut ancestors = BTreeMap::<NodeId, u32>::new();
+        let mut owned = BTreeMap::<i64, i64>::new();
         let of_server: BTreeSet<NodeId> = self.store.find(ZOOKEEPER).into_iter().flat_map(|id| self.descendants(id)).collect();
         for &id in nodes.iter().rev().filter(|&&id| id != ROOT) {
             let owner = self.store.stat(id).ephemeral_owner;
             // To build every path of a deep tree would take quadratic time.
             let path = if owner != 0 || of_server.contains(&id) { self.store.path(id) } else { String::new() };
             let own_bytes = if self.is_pinned(&path, owner) { pinned_bytes(path.len(), self.data_len(id)) } else { 0 };
-            let (mut reasons, is_ancestor) = (0, ancestors.contains_key(&id));
+            let mut reasons = 0;
+            let is_ancestor = ancestors.contains_key(&id);
             if let OwnerKind::Ephemeral(session) = self.rules().kind(owner) {
                 *owned.entry(session).or_default() += own_bytes;
                 reasons += 1;

@@ -46,7 +46,8 @@ impl DataTree {
 
     /// Number of children, index by path, and total size.
     fn check_paths(&self, nodes: &[NodeId]) {
-        let (mut path_bytes, mut data_size) = (BTreeMap::from([(ROOT, 0)]), 0);
+        let mut path_bytes = BTreeMap::from([(ROOT, 0)]);
+        let mut data_size = 0;
         for &id in nodes {
             assert_eq!(self.store.children(id).count(), self.child_count(id) as usize, "children of {id:?}");
             if let Some(parent) = self.store.parent(id) {
@@ -80,7 +81,8 @@ impl DataTree {
     /// The indexes of ephemerals, containers and znodes with a TTL.
     fn check_owners(&self, nodes: &[NodeId]) {
         let mut owned = BTreeMap::<i64, BTreeSet<NodeId>>::new();
-        let (mut containers, mut ttls) = (BTreeSet::new(), BTreeSet::new());
+        let mut containers = BTreeSet::new();
+        let mut ttls = BTreeSet::new();
         for &id in nodes {
             match self.rules().kind(self.store.stat(id).ephemeral_owner) {
                 OwnerKind::None => {}

@@ -76,7 +76,8 @@ impl StatsTrack {
     /// Returns this usage with `count` and `bytes` added.
     #[must_use]
     pub fn changed_by(mut self, count: i64, bytes: i64) -> Self {
-        let (old_count, old_bytes) = (self.count(), self.bytes());
+        let old_count = self.count();
+        let old_bytes = self.bytes();
         self.values.insert("count".to_owned(), old_count.wrapping_add(count));
         self.values.insert("bytes".to_owned(), old_bytes.wrapping_add(bytes));
         self

@@ -37,7 +37,8 @@ impl DataTree {
     /// Rewrites a usage in place: neither version nor mzxid change, and no watch fires.
     fn rewrite_quota_stats(&mut self, id: NodeId, stats_path: &str, track: &StatsTrack) {
         self.before_change(id);
-        let (old_len, text) = (self.data_len(id), track.to_text());
+        let old_len = self.data_len(id);
+        let text = track.to_text();
         let stat = self.store.stat(id);
         self.put_data(id, stats_path, Some(text.as_bytes()), &stat);
         let more = text.len() as i64 - old_len as i64;
@@ -56,7 +57,8 @@ impl DataTree {
     /// Number of znodes in a subtree, its root included, and the bytes of their data. A large subtree is counted once, together with the
     /// large ones in it: each of them may have a quota.
     fn subtree_size(&mut self, id: NodeId) -> (i64, i64) {
-        let (store, sizes) = (&self.store, &mut self.subtree_sizes);
+        let store = &self.store;
+        let sizes = &mut self.subtree_sizes;
         if let Some(&size) = sizes.get(&id) {
             return size;
         }
@@ -73,7 +75,8 @@ impl DataTree {
                 }
                 continue;
             }
-            let (counted, size) = (*parent, *size);
+            let counted = *parent;
+            let size = *size;
             open.pop();
             if counted == id || size.0 > LARGE_SUBTREE {
                 sizes.insert(counted, size);

@@ -191,7 +191,8 @@ impl RecentEvents {
 
     #[cold]
     fn close_block(&mut self) {
-        let (events, paths) = (Vec::with_capacity(self.open.events.len()), String::with_capacity(self.open.paths.len().min(BLOCK_BYTES)));
+        let events = Vec::with_capacity(self.open.events.len());
+        let paths = String::with_capacity(self.open.paths.len().min(BLOCK_BYTES));
         let next = EventBlock { events, paths, bytes: size_of::<EventBlock>(), began_ms: self.clock_ms, ..EventBlock::default() };
         let mut block = std::mem::replace(&mut self.open, next);
         block.events.shrink_to_fit();
@@ -203,7 +204,8 @@ impl RecentEvents {
             self.closed.pop_front_if(|oldest| self.closed_bytes + BLOCK_BYTES > bytes_max || self.clock_ms - oldest.ended_ms > age_ms_max)
         {
             self.closed_bytes -= oldest.bytes;
-            (self.kept_after, self.kept_after_ms) = (self.kept_after.max(oldest.last_zxid()), oldest.ended_ms);
+            self.kept_after = self.kept_after.max(oldest.last_zxid());
+            self.kept_after_ms = oldest.ended_ms;
         }
     }
 
@@ -254,7 +256,8 @@ impl RecentEvents {
         may_read: &impl Fn(&AclList) -> bool,
         mut is_wanted: impl FnMut(EventType, &'a str) -> bool,
     ) -> (Vec<(Zxid, EventType, &'a str)>, bool) {
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         for block in self.blocks_behind(after) {
             let mut verdicts = vec![None; block.acls.len()];
             let mut is_readable = |acl: usize| acl == ANYONE as usize || *verdicts[acl].get_or_insert_with(|| may_read(&block.acls[acl]));

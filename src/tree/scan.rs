@@ -19,7 +19,9 @@ impl DataTree {
     /// The znode that differs.
     pub fn check_cached(&self, from: u32, bytes: usize) -> Result<Option<u32>, String> {
         let Some(disk) = &self.disk else { return Ok(None) };
-        let (store, mut path, mut done) = (&self.store, Vec::new(), 0);
+        let store = &self.store;
+        let mut path = Vec::new();
+        let mut done = 0;
         for id in (from..store.slot_count()).map(NodeId) {
             if done >= bytes {
                 return Ok(Some(id.0));

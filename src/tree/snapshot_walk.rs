@@ -135,7 +135,8 @@ pub struct Frozen {
 impl Frozen {
     fn new(store: &Store, digest: u64, only_checks: bool) -> Self {
         let slot_count = store.slot_count();
-        let (id, done) = (WalkId(Arc::default()), vec![0; slot_count as usize / 64 + 1]);
+        let id = WalkId(Arc::default());
+        let done = vec![0; slot_count as usize / 64 + 1];
         let mut frozen = Self { id, done, saved: BTreeMap::new(), saved_bytes: 0, slot_count, next: 0, digest_left: digest, only_checks };
         store.vacant_slots().for_each(|slot| frozen.mark(slot));
         frozen
@@ -177,7 +178,8 @@ impl Frozen {
         store.append_path(id, out);
         let length = (out.len() - start - 4) as u32;
         out[start..start + 4].copy_from_slice(&length.to_be_bytes());
-        let (data, stat) = (store.data(id), store.stat(id));
+        let data = store.data(id);
+        let stat = store.stat(id);
         self.check(store.digest(id), &out[start + 4..], data, &stat);
         encode_rest(data, store.acl(id).to_disk(), &stat, out);
     }

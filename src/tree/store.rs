@@ -251,7 +251,8 @@ impl Store {
         more.first_child = id;
         more.child_count += 1;
         more.long_names_kib += (name_len >> 10) as u32;
-        let (count, long_names_kib) = (more.child_count, more.long_names_kib);
+        let count = more.child_count;
+        let long_names_kib = more.long_names_kib;
         self.most_children = self.most_children.max(count);
         self.most_long_names_kib = self.most_long_names_kib.max(long_names_kib);
         self.node_mut(NodeId(id)).next = first;

@@ -370,7 +370,9 @@ impl WatchTable {
         if !cfg!(debug_assertions) || self.paths.len() > CHECKED_PATHS_MAX || self.dead.count > 0 {
             return;
         }
-        let (mut pairs, mut path_bytes, mut counts) = (0, 0, [0; 3]);
+        let mut pairs = 0;
+        let mut path_bytes = 0;
+        let mut counts = [0; 3];
         for (id, watched) in self.paths.iter() {
             assert_eq!(self.find(self.path(watched)), Some(id), "every watched path can be found");
             let watchers = watched.watchers.with(&self.crowds, u8::MAX);
@@ -380,7 +382,8 @@ impl WatchTable {
                 let modes = watched.watchers.modes(&self.crowds, watcher);
                 let masks = [modes::DATA_TABLE, modes::CHILD_TABLE, modes::RECURSIVE];
                 counts.iter_mut().zip(masks).for_each(|(count, mask)| *count += usize::from(modes & mask != 0));
-                (pairs, path_bytes) = (pairs + 1, path_bytes + self.arena.get(watched.path).len());
+                pairs += 1;
+                path_bytes += self.arena.get(watched.path).len();
             }
         }
         assert_eq!(self.by_watcher.values().map(|held| held.ids.len()).sum::<usize>(), pairs, "a connection holds only watches that exist");
@@ -405,7 +408,8 @@ impl WatchTable {
             return Some(WatchExcess { used: self.arena.bytes(), limit: self.arena.bytes(), key: "none" });
         }
         let held = self.by_watcher.get(&watcher)?;
-        let (count, bytes) = (held.ids.len(), held.path_bytes);
+        let count = held.ids.len();
+        let bytes = held.path_bytes;
         let is_small = count <= WATCHES_PER_CONNECTION_FREE && bytes <= WATCH_BYTES_PER_CONNECTION_FREE;
         let limits = &self.limits;
         let beyond = |used: usize, limit: usize, key| (used > limit).then_some(WatchExcess { used, limit, key });
@@ -427,7 +431,9 @@ impl WatchTable {
     fn add_path(&mut self, watcher: Watcher, path: &str) -> u32 {
         let place = self.arena.insert(path.as_bytes());
         let id = self.paths.insert(WatchedPath { path: place, watchers: Watchers::One(watcher, 0) });
-        let (paths, arena, state) = (&self.paths, &self.arena, &self.hash);
+        let paths = &self.paths;
+        let arena = &self.arena;
+        let state = &self.hash;
         self.by_path.insert(hash(state, path.as_bytes()), id, |other| hash_in(paths, arena, state, other));
         id
     }

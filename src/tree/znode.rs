@@ -47,7 +47,8 @@ impl DataTree {
     /// The znode at a path if a disk store has it in its cache, with its data.
     #[inline]
     pub(crate) fn find_cached(&self, path: &str) -> Option<NodeId> {
-        let (disk, id) = (self.disk.as_ref()?, self.store.find(path)?);
+        let disk = self.disk.as_ref()?;
+        let id = self.store.find(path)?;
         disk.slots[id].mark_used();
         (!disk.slots[id].lacks_data()).then_some(id)
     }

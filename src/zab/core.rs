@@ -197,7 +197,8 @@ impl Core {
     }
 
     pub(super) fn check(&self) {
-        let (last, delivered) = (self.history.last(), self.history.delivered());
+        let last = self.history.last();
+        let delivered = self.history.delivered();
         assert!(self.persisted <= last, "{} is durable, but the log ends in {last}", self.persisted);
         assert!(self.committed <= delivered, "{} is committed, but delivered is {delivered}", self.committed);
         self.membership.check();

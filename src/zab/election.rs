@@ -280,7 +280,9 @@ impl Election {
         *context.round = round;
         self.round_began_ms = now_ms;
         self.received.clear();
-        (self.proposal, self.final_at_ms, self.has_heard_all) = (proposal, None, false);
+        self.proposal = proposal;
+        self.final_at_ms = None;
+        self.has_heard_all = false;
         self.broadcast(context, outputs);
     }
 

@@ -140,7 +140,9 @@ impl History {
             // No delivered txn is retained, so the payload can be moved instead of cloned.
             let entry = self.entries.pop_front()?;
             self.undelivered_bytes -= entry.payload.len();
-            (self.delivered, self.floor, self.floor_payload) = (entry.zxid, entry.zxid, None);
+            self.delivered = entry.zxid;
+            self.floor = entry.zxid;
+            self.floor_payload = None;
             return Some((entry.zxid, entry.payload));
         }
         let entry = self.entries.get(self.delivered_count)?.clone();
@@ -157,7 +159,8 @@ impl History {
             let Some(dropped) = self.entries.pop_front() else { return };
             self.delivered_count -= 1;
             self.delivered_bytes -= dropped.payload.len();
-            (self.floor, self.floor_payload) = (dropped.zxid, Some(dropped.payload));
+            self.floor = dropped.zxid;
+            self.floor_payload = Some(dropped.payload);
         }
     }
 
@@ -179,7 +182,8 @@ impl History {
         self.last = to;
         self.delivered = self.delivered.min(to);
         if to < self.floor {
-            (self.floor, self.floor_payload) = (to, None);
+            self.floor = to;
+            self.floor_payload = None;
         }
     }
 

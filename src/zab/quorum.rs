@@ -60,7 +60,8 @@ impl QuorumVerifier {
             Self::Majority { participants } => participants.intersection(acks).count() > participants.len() / 2,
             Self::Hierarchical { groups } => {
                 let weighted = groups.values().filter(|group| group.values().sum::<i64>() > 0);
-                let (mut count, mut won) = (0, 0);
+                let mut count = 0;
+                let mut won = 0;
                 for group in weighted {
                     count += 1;
                     let total: i64 = group.values().sum();

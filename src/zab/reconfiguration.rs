@@ -143,7 +143,8 @@ impl Leader {
     /// The next leader: this server if it stays a participant with the same addresses, else the new participant with the longest history
     /// (`Leader.getDesignatedLeader`).
     fn designated(&self, zxid: Zxid, core: &Core) -> Option<ServerId> {
-        let (now, next) = (core.membership.committed(), core.membership.last_seen());
+        let now = core.membership.committed();
+        let next = core.membership.last_seen();
         if next.verifier.is_participant(core.own) && next.addresses.get(&core.own) == now.addresses.get(&core.own) {
             return Some(core.own);
         }
@@ -192,7 +193,8 @@ impl Learner {
     /// earlier epoch counts as committed even if no log holds its txn: a ZooKeeper leader may have read it from its `dynamic.next` file.
     pub(super) fn adopt_offered(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         let offered = self.offered.take().and_then(|text| core.read_configuration(&text));
-        let (delivered, epoch) = (core.history.delivered(), self.epoch);
+        let delivered = core.history.delivered();
+        let epoch = self.epoch;
         let committed = offered.filter(|offered| offered.zxid().is_none_or(|zxid| zxid <= delivered || zxid.epoch() < epoch));
         let is_news = committed.is_some_and(|committed| core.adopt_configuration(committed, outputs));
         if is_news && (self.changes_role(core) || !core.membership.is_participant(self.leader)) {

@@ -34,7 +34,8 @@ impl Timing {
     /// Builds the limits from `tickTime`, `initLimit` and `syncLimit`, with defaults for everything else.
     #[must_use]
     pub fn new(tick_ms: i64, init_limit_ticks: i64, sync_limit_ticks: i64) -> Self {
-        let (tick_ms, init_limit_ticks) = (tick_ms.max(1), init_limit_ticks.max(1));
+        let tick_ms = tick_ms.max(1);
+        let init_limit_ticks = init_limit_ticks.max(1);
         Self {
             tick_ms,
             init_limit_ticks,

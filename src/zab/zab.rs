@@ -770,7 +770,9 @@ impl Zab {
     fn begin_role(&mut self, elected: Elected, took_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) {
         let Elected { vote, election_epoch, state } = elected;
         let core = &mut self.core;
-        (core.vote, core.vote_round, core.state) = (vote, election_epoch, state);
+        core.vote = vote;
+        core.vote_round = election_epoch;
+        core.state = state;
         outputs.push(Output::Role(RoleChange::Elected { state, leader: vote.leader, took_ms }));
         self.role = if state == ServerState::Leading {
             ZabRole::Leading(Box::new(Leader::elected(core, now_ms, outputs)))

@@ -124,7 +124,9 @@ impl Archiver<'_> {
 
     /// Counts and logs a task's failure, or logs that the task has recovered.
     fn note<T>(&mut self, task: ArchiveTask, result: std::result::Result<T, impl std::fmt::Display>) -> Option<T> {
-        let (failing, name, now) = (&mut self.failing[task as usize], TASK_NAMES[task as usize], Instant::now());
+        let failing = &mut self.failing[task as usize];
+        let name = TASK_NAMES[task as usize];
+        let now = Instant::now();
         match &result {
             Ok(_) => {
                 failing.take().into_iter().for_each(|(since, _)| log::info(format_args!("{name}: works again after {:.0?}", now - since)))
@@ -285,7 +287,8 @@ impl Archiver<'_> {
             self.phase = ArchiverPhase::Joining;
             return Ok(());
         };
-        (tail.interval, self.next_retention) = (self.arguments.interval, Instant::now());
+        tail.interval = self.arguments.interval;
+        self.next_retention = Instant::now();
         log::info(format_args!("starting timeline {}/{line} at transaction {zxid}", self.store));
         self.metrics.gap_ms.store(tail.gap_ms, Relaxed);
         self.phase = ArchiverPhase::Following(Box::new(tail));
@@ -362,7 +365,9 @@ impl Archiver<'_> {
         };
         let works = tail.is_confirmed && [ArchiveTask::Read, ArchiveTask::Write].iter().all(|task| self.failing[*task as usize].is_none());
         if works && self.upload.is_none() && !tail.has_offered_base() && Instant::now() >= self.next_base && tail.base.is_none_or(is_due) {
-            let (member, store, line) = (self.members.current(), Arc::clone(&self.store), tail.line);
+            let member = self.members.current();
+            let store = Arc::clone(&self.store);
+            let line = tail.line;
             self.upload = Some(thread::spawn(move || LocalSnapshot::fetch(&member)?.upload(&store, line)));
         }
     }
@@ -388,7 +393,9 @@ impl Archiver<'_> {
             _ => return,
         };
         if self.retention.is_none() && Instant::now() >= self.next_retention {
-            let (store, members, keep) = (Arc::clone(&self.store), self.members.all().to_vec(), self.arguments.keep.0);
+            let store = Arc::clone(&self.store);
+            let members = self.members.all().to_vec();
+            let keep = self.arguments.keep.0;
             self.next_retention =
                 Instant::now() + keep.map_or(Duration::MAX, |keep| keep / 4).min(self.arguments.base_interval).min(RETENTION_PERIOD_MAX);
             self.retention = Some(thread::spawn(move || Upkeep {

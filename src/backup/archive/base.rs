@@ -84,7 +84,9 @@ impl LocalSnapshot {
     }
 
     pub(super) fn upload(self, store: &ObjectStore, line: LineId) -> Result<StoredSnapshot> {
-        let (mut parts, mut bytes, mut part) = (0, 0, Vec::new());
+        let mut parts = 0;
+        let mut bytes = 0;
+        let mut part = Vec::new();
         loop {
             part.clear();
             (&self.file.0).take(PART_BYTES).read_to_end(&mut part).map_err(|error| Scratch::failure(&error))?;
@@ -97,7 +99,8 @@ impl LocalSnapshot {
                 let _ = (0..parts).try_for_each(|index| store.remove(&line.part(self.id, index)));
                 return Err(error);
             }
-            (parts, bytes) = (parts + 1, bytes + object.len() as u64);
+            parts += 1;
+            bytes += object.len() as u64;
         }
         let StateSummary { znodes, sessions, digest, .. } = self.summary;
         let manifest = json!({"parts": parts, "znodes": znodes, "sessions": sessions, "digest": format!("{digest:#x}")});

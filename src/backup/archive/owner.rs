@@ -64,7 +64,8 @@ pub(super) struct Succession {
 
 impl Succession {
     pub(super) fn new(store: &ObjectStore, line: LineId, why: String, purged: Option<Zxid>) -> Result<Self> {
-        let (start, progress) = (store.get_json(&line.start())?, store.get_json(&line.progress())?);
+        let start = store.get_json(&line.start())?;
+        let progress = store.get_json(&line.progress())?;
         let interval = Duration::from_millis(progress["interval_ms"].as_u64().unwrap_or(INTERVAL_DEFAULT_MS));
         let age_ms = progress["complete_ms"].as_i64().map_or(0, |complete_ms| now_ms().saturating_sub(complete_ms));
         let is_old = age_ms > CLOCK_DIFFERENCE_MAX_MS && Duration::from_millis(age_ms as u64) / 2 > interval;

@@ -87,7 +87,9 @@ impl Archive {
 
     /// Applies the txns from a base up to a moment. Returns the zxid of the state.
     pub(super) fn advance(&self, line: (&ArchiveLine, LineEnd), base: &Base, moment: Moment, target: &mut impl Restore) -> Result<Zxid> {
-        let (mut last, mut last_ms, mut next) = (base.snapshot.zxid, base.from_ms, None);
+        let mut last = base.snapshot.zxid;
+        let mut last_ms = base.from_ms;
+        let mut next = None;
         if moment == Moment::Zxid(last) {
             return Ok(last);
         }
@@ -100,7 +102,8 @@ impl Archive {
             let refused =
                 |why| BackupError::Damaged(format!("transaction {zxid} in {}/{} cannot be applied: {why}", self.store, line.0.id));
             target.txn(zxid, txn.payload).map_err(refused)?;
-            (last, last_ms) = (zxid, txn.head.time_ms());
+            last = zxid;
+            last_ms = txn.head.time_ms();
             Ok(moment != Moment::Zxid(zxid))
         });
         if let Err(BackupError::Damaged(why)) = walked {
@@ -202,7 +205,8 @@ impl Archive {
 
     /// The first and the last second to which a line can be restored, if there is one.
     pub(super) fn period(line: &ArchiveLine, end: LineEnd) -> Option<(i64, i64)> {
-        let (from_ms, to_ms) = (line.bases.iter().map(|base| base.from_ms).min()?, end.complete_ms.saturating_sub(REST_OF_SECOND_MS));
+        let from_ms = line.bases.iter().map(|base| base.from_ms).min()?;
+        let to_ms = end.complete_ms.saturating_sub(REST_OF_SECOND_MS);
         (from_ms / 1000 <= to_ms / 1000).then_some((from_ms, to_ms))
     }
 
@@ -259,7 +263,9 @@ impl SegmentChain<'_> {
         while self.reached < zxid {
             let after = self.last_stored;
             let Some(object) = self.store.get(&self.line.id.segment(after))? else {
-                let (store, line, reached) = (self.store, self.line.id, self.reached);
+                let store = self.store;
+                let line = self.line.id;
+                let reached = self.reached;
                 return Err(BackupError::Damaged(format!(
                     "{store}/{line} is incomplete: the log after transaction {reached} is missing, up to {zxid}"
                 )));
@@ -286,7 +292,9 @@ impl HistorySource for Archive {
     }
 
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
-        let (mut starts, mut notes, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut starts = Vec::new();
+        let mut notes = Vec::new();
+        let mut bytes = 0;
         // Bases are the only places whose times are known without reading the log.
         'lines: for (line, end) in self.lines.iter().rev() {
             let mut first = line.segments.len();

@@ -22,7 +22,8 @@ pub(super) fn list(location: &Path) -> Result<BackupReport> {
 
 fn contents(archive: &Archive) -> Result<BackupReport> {
     let text = |(line, end): &(ArchiveLine, LineEnd)| {
-        let (bases, segments) = (line.bases.len(), line.segments.len());
+        let bases = line.bases.len();
+        let segments = line.segments.len();
         format!("{} (bases: {bases}, segments: {segments}, bytes: {})\n", Archive::describe(line, *end), line.bytes())
     };
     let json = |(line, end): &(ArchiveLine, LineEnd)| {
@@ -75,7 +76,9 @@ pub(super) fn verify(location: &Path) -> Result<BackupReport> {
 }
 
 fn verify_period(archive: &Archive, line: (&ArchiveLine, LineEnd), base: &Base, next: Option<&Base>) -> Result<()> {
-    let (store, id, mut target) = (&archive.store, line.0.id, LoadedState::begin());
+    let store = &archive.store;
+    let id = line.0.id;
+    let mut target = LoadedState::begin();
     base::load(store, id, base, &mut target)?;
     archive.advance(line, base, next.map_or(Moment::End, |next| Moment::Zxid(next.snapshot.zxid)), &mut target)?;
     let wrong = |why: String| BackupError::Damaged(format!("the log of {store}/{id} after transaction {} {why}", base.snapshot.zxid));

@@ -209,7 +209,10 @@ fn write(root: &Path, name: &str, content: &[u8], replaces: bool) -> Result<bool
             let Err(failure) = (if replaces { file.persist(&path).map(drop) } else { new_file::persist(file, &path) }) else { break true };
             match failure.error.kind() {
                 io::ErrorKind::AlreadyExists => break false,
-                io::ErrorKind::NotFound if made_count < FOLDER_ATTEMPTS => (file, made_count) = (failure.file, made_count + 1),
+                io::ErrorKind::NotFound if made_count < FOLDER_ATTEMPTS => {
+                    file = failure.file;
+                    made_count += 1;
+                }
                 _ => return Err(failure.error),
             }
             match fs::create_dir(dir) {

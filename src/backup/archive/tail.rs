@@ -63,7 +63,8 @@ impl LineTail {
 
     /// `None` if another archiver has begun this line.
     pub(super) fn create(store: &ObjectStore, line: LineId, cursor: FeedCursor, copy: Option<&str>) -> Result<Option<Self>> {
-        let (began_ms, head) = (now_ms(), cursor.head.map(|head| STANDARD.encode(head.0)));
+        let began_ms = now_ms();
+        let head = cursor.head.map(|head| STANDARD.encode(head.0));
         let mut tail = Self::new(line, cursor, began_ms);
         tail.copies.add(copy);
         // Record the previous timeline's end, because its clock may have been ahead of this one.
@@ -73,7 +74,8 @@ impl LineTail {
     }
 
     pub(super) fn resume(store: &ObjectStore, line: &ArchiveLine) -> Result<Self> {
-        let (start, progress) = (store.get_json(&line.id.start())?, store.get_json(&line.id.progress())?);
+        let start = store.get_json(&line.id.start())?;
+        let progress = store.get_json(&line.id.progress())?;
         let head = start["txn_header"].as_str().and_then(|text| STANDARD.decode(text).ok()?.try_into().ok()).map(TxnHead);
         let cursor = match line.segments.last() {
             Some(&(after, _)) => catalog::last_txn(store, line.id, after)?.map(FeedCursor::from),
@@ -133,12 +135,14 @@ impl LineTail {
                 return self.catch_up(store).map(|()| 0);
             }
             bytes = object.len() as u64;
-            (self.stored, self.log_bytes) = (self.cursor.zxid, self.log_bytes + bytes);
+            self.stored = self.cursor.zxid;
+            self.log_bytes += bytes;
             self.records.clear();
         }
         let progress = json!({"last_zxid": self.stored.to_string(), "complete_ms": self.read_ms, "members": self.members, "copies": self.copies.0, "interval_ms": self.interval.as_millis() as u64});
         store.replace(&self.line.progress(), format!("{progress}\n").as_bytes())?;
-        (self.stored_ms, self.written) = (self.read_ms, self.answered.take());
+        self.stored_ms = self.read_ms;
+        self.written = self.answered.take();
         Ok(bytes)
     }
 
@@ -149,9 +153,11 @@ impl LineTail {
         while let Some(later) = catalog::last_txn(store, self.line, last.zxid())? {
             last = later;
         }
-        (self.cursor, self.stored) = (last.into(), last.zxid());
+        self.cursor = last.into();
+        self.stored = last.zxid();
         self.stored_ms = self.stored_ms.max(last.time_ms().saturating_sub(1));
-        (self.read_ms, self.answered) = (self.stored_ms, None);
+        self.read_ms = self.stored_ms;
+        self.answered = None;
         self.records.clear();
         self.offered.iter_mut().for_each(|(_, is_confirmed)| *is_confirmed = false);
         Ok(())
@@ -171,7 +177,8 @@ impl LineTail {
         // The leader's clock may be ahead of this one.
         let base = Base { snapshot: snapshot.id, from_ms: snapshot.id.taken_ms.max(self.cursor.head.map_or(0, |head| head.time_ms())) };
         store.create(&self.line.manifest(&base), format!("{}\n", snapshot.manifest).as_bytes())?;
-        (self.base, self.log_bytes) = (Some((base, snapshot.bytes)), 0);
+        self.base = Some((base, snapshot.bytes));
+        self.log_bytes = 0;
         Ok(self.offered.take().map(|(snapshot, _)| snapshot))
     }
 

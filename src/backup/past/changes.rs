@@ -104,9 +104,10 @@ pub(in crate::backup) fn follow(arguments: &ChangesArguments) -> Result<()> {
     loop {
         let page = next_page(&mut members, &format!("/v1/changes{}?limit=10000&{position}", url_encoded(&arguments.path)), has_answered)?;
         has_answered = true;
-        let (Some(txns), Some(next), Some(applied)) = (page["txns"].as_array(), zxid(&page["next"]), zxid(&page["applied"])) else {
-            return Err(BackupError::new(format!("the response from {} is not a change feed", members.current().origin())));
-        };
+        let not_a_feed = || BackupError::new(format!("the response from {} is not a change feed", members.current().origin()));
+        let txns = page["txns"].as_array().ok_or_else(not_a_feed)?;
+        let next = zxid(&page["next"]).ok_or_else(not_a_feed)?;
+        let applied = zxid(&page["applied"]).ok_or_else(not_a_feed)?;
         let mut lines: String = txns.iter().map(|txn| characters::json_escaped(&txn.to_string(), false) + "\n").collect();
         if arguments.progress && txns.last().map_or(told, |txn| zxid(&txn["zxid"])) != Some(next) {
             lines += &format!("{{\"next\":\"{next}\"}}\n");

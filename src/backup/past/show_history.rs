@@ -92,7 +92,8 @@ fn details(change: &ChangeRecord) -> Vec<String> {
         let entries = content?.acl.as_ref().filter(|entries| !entries.is_empty())?;
         Some(format!("{sign} ACL {}", text(&entries.join(","))))
     };
-    let (before, after) = (change.before.as_ref(), Some(&change.after));
+    let before = change.before.as_ref();
+    let after = Some(&change.after);
     match change.op.as_str() {
         "setAcl" => acl('-', before).into_iter().chain(acl('+', after)).collect(),
         "set" if before.is_none() => [vec!["- (not in the history)".to_owned()], value_diff::lines(None, data(after).as_deref())].concat(),
@@ -107,7 +108,8 @@ fn details(change: &ChangeRecord) -> Vec<String> {
 }
 
 fn render(report: &ReportRecord) -> String {
-    let (times, mut out) = (Times::local(), String::new());
+    let times = Times::local();
+    let mut out = String::new();
     if report.omitted > 0 {
         let _ = writeln!(out, "({} earlier changes are left out; -n lists more)", report.omitted);
     }

@@ -69,7 +69,8 @@ fn load(directories: &DataPaths, needed: Zxid) -> Result<LoadedState> {
 
 /// Rejects wrong directory arguments that would produce a stale or empty backup.
 fn check_place(directories: &DataPaths) -> Result<()> {
-    let (options, data_dir) = (directories.options(), &directories.data_dir);
+    let options = directories.options();
+    let data_dir = &directories.data_dir;
     for dir in [&options.snap_dir, &options.log_dir] {
         if !RealFileSystem.exists(dir).map_err(|error| BackupError::io("look for", dir, &error))? {
             let hint = if data_dir.ends_with("version-2") { ": give the directory above version-2" } else { "" };

@@ -254,7 +254,8 @@ impl LeaderConnection {
 
     /// Receives the snapshot that follows a SNAP packet, and replaces the directory's data with it.
     fn snapshot(&mut self, zxid: Zxid, options: &RecoveryOptions, lost: &impl Fn(io::Error) -> BackupError) -> Result<()> {
-        let (fs, limit) = (Arc::new(RealFileSystem), FIELD_BYTES_MAX as u32);
+        let fs = Arc::new(RealFileSystem);
+        let limit = FIELD_BYTES_MAX as u32;
         let mut receiver = SnapshotReceiver::new(fs, &options.snap_dir, zxid, Compression::None, limit)?;
         let mut bytes = 0;
         loop {

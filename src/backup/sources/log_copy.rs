@@ -113,7 +113,8 @@ fn open_logs(dir: &Path, base: Zxid, last: Zxid) -> std::result::Result<Vec<(Log
 /// The last txn of a log up to a moment, and the first after it.
 pub(in crate::backup) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zxid>, Option<Zxid>)> {
     let files = list_logs(&RealFileSystem, dir)?.into_iter().map(|(_, name)| LogReader::open(&RealFileSystem, &dir.join(name)));
-    let (mut last, mut next) = (None, None);
+    let mut last = None;
+    let mut next = None;
     walk_log::<StorageError>(files, Zxid::ZERO, |_, _, step| {
         match step {
             LogStep::Txn(zxid, payload) if moment.excludes(zxid, txn_time_ms(payload)) => next = Some(zxid),

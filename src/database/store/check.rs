@@ -52,7 +52,9 @@ impl DiskStore {
 
     /// Verifies the link and identity files through `fs`, and rewrites them if either is corrupt or missing. Returns the problem, if any.
     pub(crate) fn mend_link(&self, fs: &dyn FileSystem) -> Result<Option<String>, StorageError> {
-        let (link, snap_dir, dir) = (self.link.lock(), &self.dir.options.snap_dir, &self.dir.settings.dir);
+        let link = self.link.lock();
+        let snap_dir = &self.dir.options.snap_dir;
+        let dir = &self.dir.settings.dir;
         let check = || {
             let path = snap_dir.join(STORE_LINK_NAME);
             let bytes = whole_file::read(fs, &path, LINK_BYTES_MAX)?;
@@ -77,7 +79,8 @@ impl DiskStore {
     pub(crate) fn check_tables(&self, pace: &Pace) {
         let mut from = Some(Vec::new());
         while let Some(key) = from.take() {
-            let (reader, started) = (self.second_engine().unwrap_or_else(|| self.engine()), Instant::now());
+            let reader = self.second_engine().unwrap_or_else(|| self.engine());
+            let started = Instant::now();
             reader.view().scan(&key, KEYS_END, &mut |key, value| {
                 pace(key.len() + value.len());
                 from = (started.elapsed() > VIEW_TIME).then(|| [key, &[0]].concat());
@@ -89,7 +92,9 @@ impl DiskStore {
     /// Opens a second engine instance, which reads the files as a restart would, bypassing cached blocks. Returns `None` if there are too
     /// few file descriptors to keep all tables open, because a compaction could then delete one during the check.
     fn second_engine(&self) -> Option<Arc<dyn Engine>> {
-        let (fs, folder, engine) = (self.dir.fs.as_ref(), self.folder(), self.engine());
+        let fs = self.dir.fs.as_ref();
+        let folder = self.folder();
+        let engine = self.engine();
         let names = fs.list(&folder).ok()?;
         for file in names.iter().filter_map(|name| fs.open(&folder.join(name)).ok()) {
             file.drop_cached(file.len().unwrap_or(0));

@@ -166,7 +166,9 @@ impl StoreDir {
 
     /// Moves the whole store into `damaged-store`, so that a new store can be built in its directory.
     pub(in crate::database) fn set_aside(&self) -> Result<(), StorageError> {
-        let (fs, dir, snap_dir) = (self.fs.as_ref(), &self.settings.dir, &self.options.snap_dir);
+        let fs = self.fs.as_ref();
+        let dir = &self.settings.dir;
+        let snap_dir = &self.options.snap_dir;
         let _lock = directory::open_one(fs, dir, true)?;
         let generations = self.generations()?;
         if !generations.is_empty() {
@@ -185,7 +187,8 @@ impl StoreDir {
 
     /// Fails if a running server has noted damage.
     pub(in crate::database) fn check_noted_damage(&self) -> Result<(), StorageError> {
-        let (fs, path) = (self.fs.as_ref(), self.settings.dir.join(DAMAGE_NOTE_NAME));
+        let fs = self.fs.as_ref();
+        let path = self.settings.dir.join(DAMAGE_NOTE_NAME);
         if !fs.exists(&path).context("look for", &path)? {
             return Ok(());
         }
@@ -240,7 +243,9 @@ impl StoreDir {
 
     /// Opens the tree and sessions as of the last batch written to the generation.
     pub(super) fn state(&self, generation: &Generation) -> Result<Restored, StorageError> {
-        let (seed, rules, digest_enabled) = (self.seed, self.database.owner_rules, self.database.digest_enabled);
+        let seed = self.seed;
+        let rules = self.database.owner_rules;
+        let digest_enabled = self.database.digest_enabled;
         let options = DiskOptions { seed, rules, digest_enabled, cache_bytes: self.settings.cache_bytes };
         let (tree, sessions) = DataTree::open(Arc::clone(&generation.engine), options).map_err(|error| self.head_error(error))?;
         Ok(self.database.empty_state(seed).with_state(tree, sessions))

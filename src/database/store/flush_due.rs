@@ -55,7 +55,8 @@ impl FlushDue {
 
     fn read(&mut self, path: &[u8]) {
         let hash = crc32fast::hash(path) as usize;
-        let (word, bit) = (&mut self.seen[hash / 64 % SEEN_WORDS], 1 << (hash % 64));
+        let word = &mut self.seen[hash / 64 % SEEN_WORDS];
+        let bit = 1 << (hash % 64);
         self.cost += if *word & bit == 0 { READ_COST } else { 0 };
         *word |= bit;
     }

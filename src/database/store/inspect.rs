@@ -51,7 +51,8 @@ pub(crate) fn inspect_either(
     dir.check_identity(Some(&link))?;
     match dir.standing(&link)? {
         Standing::Current(generation) => {
-            let (tail, mut load) = (dir.tail(&generation)?, StoreLoad::over(&dir, dir.state(&generation)?));
+            let tail = dir.tail(&generation)?;
+            let mut load = StoreLoad::over(&dir, dir.state(&generation)?);
             if extent == Extent::Store {
                 return Ok(load.finish(RecoveryReport { last_zxid: tail.base, snapshot: Some(tail.base), ..RecoveryReport::default() }));
             }
@@ -82,16 +83,19 @@ pub(crate) fn end_of_best_copy(options: &RecoveryOptions, settings: &DatabaseSet
 }
 
 fn for_reading(options: &RecoveryOptions, database: &DatabaseSettings, dir: PathBuf) -> Result<StoreDir, StorageError> {
-    let (server, budget) = (StoreIdentity::read(&RealFileSystem, &dir)?.and_then(|found| found.server), Budget::split(TOOL_CACHE_BYTES));
-    let (cache_bytes, fetch_threads) = (budget.znode_cache, REPLAY_THREADS);
-    let settings = StoreSettings { dir: dir.clone(), server, cache_bytes, flush_bytes: u64::MAX, fetch_threads, has_schedule: false };
+    let server = StoreIdentity::read(&RealFileSystem, &dir)?.and_then(|found| found.server);
+    let budget = Budget::split(TOOL_CACHE_BYTES);
+    let cache_bytes = budget.znode_cache;
+    let settings =
+        StoreSettings { dir: dir.clone(), server, cache_bytes, flush_bytes: u64::MAX, fetch_threads: REPLAY_THREADS, has_schedule: false };
     let advice = rebuild_advice(&RealFileSystem, &options.snap_dir, &settings);
     let on_failure = Arc::new(move |error: &EngineError| {
         let advice = if matches!(error, EngineError::Damaged(_)) { &advice } else { "Check the disk, and try again" };
         console::message(format_args!("paddock: {}", StorageError::store(&dir, &error.to_string(), advice)));
         std::process::exit(1);
     });
-    let (fs, engines) = (Arc::new(RealFileSystem), Arc::new(RealEngines::new(budget, on_failure)));
+    let fs = Arc::new(RealFileSystem);
+    let engines = Arc::new(RealEngines::new(budget, on_failure));
     Ok(StoreDir {
         fs,
         options: options.clone(),

@@ -49,7 +49,7 @@ impl<'a> StoreLoad<'a> {
 
     /// Prepares to replay txns onto an existing generation.
     pub(super) fn over(dir: &'a StoreDir, state: Restored) -> Self {
-        let (target, fetch, last) = (WithRecent::new(state, dir.database.kept), Fetch::default(), Zxid::ZERO);
+        let target = WithRecent::new(state, dir.database.kept);
         Self {
             dir,
             loader: None,
@@ -60,8 +60,8 @@ impl<'a> StoreLoad<'a> {
             failure: None,
             waiting: Vec::new(),
             waiting_bytes: 0,
-            fetch,
-            last,
+            fetch: Fetch::default(),
+            last: Zxid::ZERO,
             znodes: 0,
             txns: 0,
         }
@@ -85,10 +85,14 @@ impl<'a> StoreLoad<'a> {
     }
 
     fn end_load(&mut self, zxid: Zxid, is_fuzzy: bool) {
-        let (Some(loader), Some(built)) = (self.loader.take(), &self.built) else { return };
+        let Some(loader) = self.loader.take() else { return };
+        let Some(built) = &self.built else { return };
         let no_tree = |reason| StorageError::SnapshotNoTree { zxid, reason };
         match loader.finish(zxid, is_fuzzy).map_err(no_tree).and_then(|_| self.dir.state(built)) {
-            Ok(state) => (self.target.state, self.last) = (state, zxid),
+            Ok(state) => {
+                self.target.state = state;
+                self.last = zxid;
+            }
             Err(error) => self.failure = Some(error),
         }
     }
@@ -111,7 +115,8 @@ impl<'a> StoreLoad<'a> {
 /// Writes the write buffer to the engine if it is large. This runs before each txn, so the last txn stays out of the store and every
 /// startup verifies its digest. A tree with a digest mismatch is never written, because it would corrupt an intact store.
 fn limit_layer(state: &mut Restored) {
-    let (is_sound, tree) = (state.differs_at().is_none(), state.tree_mut());
+    let is_sound = state.differs_at().is_none();
+    let tree = state.tree_mut();
     if is_sound && tree.has_large_uncommitted_layer() && tree.engine().is_some_and(|engine| engine.is_writable()) {
         write_through(tree);
     }
@@ -159,7 +164,10 @@ impl Restore for StoreLoad<'_> {
     fn reset(&mut self, for_snapshot: bool) {
         *self = Self { committed: self.committed, ..Self::new(self.dir) };
         match self.dir.create() {
-            Ok(built) => (self.loader, self.built) = (Some(Loader::new(Arc::clone(&built.engine))), Some(built)),
+            Ok(built) => {
+                self.loader = Some(Loader::new(Arc::clone(&built.engine)));
+                self.built = Some(built);
+            }
             Err(error) => self.failure = Some(error),
         }
         if !for_snapshot {
@@ -188,7 +196,9 @@ impl Restore for StoreLoad<'_> {
         }
         self.target.state.tree_mut().need_for_txn(&txn, &mut self.fetch);
         self.waiting.push((zxid, payload.to_vec()));
-        (self.last, self.txns, self.waiting_bytes) = (zxid, self.txns + 1, self.waiting_bytes + payload.len());
+        self.last = zxid;
+        self.txns += 1;
+        self.waiting_bytes += payload.len();
         if self.waiting_bytes >= READ_AHEAD_BYTES || zxid == self.committed {
             self.apply_waiting();
         }

@@ -90,7 +90,8 @@ impl DiskStore {
         engines: Arc<dyn Engines>,
         seed: u64,
     ) -> Result<(Arc<Self>, RestoredDatabase), StorageError> {
-        let (_files, options) = (directories.files().lock()?, database.recovery_options(directories));
+        let _files = directories.files().lock()?;
+        let options = database.recovery_options(directories);
         let dir = StoreDir { fs: Arc::clone(fs), options, database: database.clone(), settings, engines, seed, newest: AtomicU64::new(0) };
         let StartedStore { lock, mut link, mut generation, database, is_lost } = dir.start(how)?;
         database.check_digest(fs.as_ref(), &dir.options)?;
@@ -135,7 +136,8 @@ impl DiskStore {
     /// # Errors
     /// When a disk operation fails.
     pub fn flush(&self) -> Result<(), StorageError> {
-        let (mut link, engine) = (self.link.lock(), self.engine());
+        let mut link = self.link.lock();
+        let engine = self.engine();
         if self.generation.lock().number != link.generation {
             return Ok(());
         }
@@ -244,11 +246,13 @@ impl DiskStore {
 
     /// Replaces the history with the snapshot, and switches to the generation that it was loaded into. The caller must hold the files lock.
     pub(super) fn install(&self, received: ReceivedSnapshot, mut generation: Generation) -> Result<(), StorageError> {
-        let (mut link, zxid) = (self.link.lock(), received.zxid());
+        let mut link = self.link.lock();
+        let zxid = received.zxid();
         generation.seal(link.database);
         let head = self.dir.head(&generation)?;
         assert_eq!(head.zxid, zxid, "the generation holds the snapshot");
-        let (anchor, snapshot_bytes) = (Some(Anchor::Snapshot(zxid)), snapshot_bytes(&head));
+        let anchor = Some(Anchor::Snapshot(zxid));
+        let snapshot_bytes = snapshot_bytes(&head);
         let next = StoreLink { generation: generation.number, durable: zxid, anchor, snapshot_bytes, ..link.clone() };
         // Switch the link in memory first, so that no flush can point it at the old generation again, even if the installation fails.
         let before = std::mem::replace(&mut *link, next);
@@ -271,7 +275,8 @@ fn snapshot_bytes(head: &Head) -> u64 {
 impl StoreDir {
     /// Builds the store link that describes the engine's durable data.
     fn link_to(&self, before: &StoreLink, generation: u64, engine: &dyn Engine, logged: Zxid) -> Result<StoreLink, StorageError> {
-        let (fs, snap_dir) = (self.fs.as_ref(), &self.options.snap_dir);
+        let fs = self.fs.as_ref();
+        let snap_dir = &self.options.snap_dir;
         let head = Head::read_durable(engine).map_err(|error| self.head_error(error))?;
         // A new database has no snapshot or txn to anchor the link to until its first snapshot is written.
         let anchor = match before.anchor.is_none() && list_snapshots(fs, snap_dir)?.is_empty() {

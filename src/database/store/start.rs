@@ -57,7 +57,9 @@ pub(in crate::database) struct StartedStore {
 
 impl StoreDir {
     pub(in crate::database) fn start(&self, how: StoreStart) -> Result<StartedStore, StorageError> {
-        let (fs, dir, snap_dir) = (self.fs.as_ref(), &self.settings.dir, &self.options.snap_dir);
+        let fs = self.fs.as_ref();
+        let dir = &self.settings.dir;
+        let snap_dir = &self.options.snap_dir;
         if how == StoreStart::StandIn {
             return self.stand_in();
         }
@@ -107,16 +109,19 @@ impl StoreDir {
 
     /// Whether the log is the original that this store was used with, rather than a copy or another database's log.
     fn has_own_files(&self, link: &StoreLink) -> Result<bool, StorageError> {
-        let (fs, log_dir) = (self.fs.as_ref(), &self.options.log_dir);
+        let fs = self.fs.as_ref();
+        let log_dir = &self.options.log_dir;
         let has_anchor =
             if let Some(Anchor::Log(name, _)) = link.anchor { Anchor::of_log(fs, log_dir, name)? == link.anchor } else { true };
         Ok(has_anchor && !is_of_other_files(fs, log_dir)?)
     }
 
     fn stand_in(&self) -> Result<StartedStore, StorageError> {
-        let (fs, dir) = (self.fs.as_ref(), &self.settings.dir);
+        let fs = self.fs.as_ref();
+        let dir = &self.settings.dir;
         let lock = directory::open_one(fs, dir, true)?;
-        let (found, identity) = (StoreLink::read(fs, &self.options.snap_dir).ok().flatten(), StoreIdentity::read(fs, dir).ok().flatten());
+        let found = StoreLink::read(fs, &self.options.snap_dir).ok().flatten();
+        let identity = StoreIdentity::read(fs, dir).ok().flatten();
         let named = found.iter().map(|link| link.generation).chain(identity.map(|identity| identity.generation)).max();
         // Generations newer than the recorded one are placeholders left by earlier startups.
         self.generations()?.into_iter().filter(|number| named.is_some_and(|named| *number > named)).for_each(|number| self.remove(number));
@@ -147,7 +152,8 @@ impl StoreDir {
     }
 
     pub(in crate::database) fn check_identity(&self, link: Option<&StoreLink>) -> Result<Option<StoreIdentity>, StorageError> {
-        let (dir, files) = (&self.settings.dir, self.options.snap_dir.display());
+        let dir = &self.settings.dir;
+        let files = self.options.snap_dir.display();
         let advice = format!("Correct paddock.storeDir or dataDir; or, if the data in {} is no longer wanted, remove it", dir.display());
         let Some(identity) = StoreIdentity::read(self.fs.as_ref(), dir)? else {
             let problem = format!("found a partially built or partially copied store, expected the file {IDENTITY_NAME} in it");
@@ -171,11 +177,14 @@ impl StoreDir {
     }
 
     pub(super) fn standing(&self, link: &StoreLink) -> Result<Standing, StorageError> {
-        let (fs, snap_dir, log_dir) = (self.fs.as_ref(), &self.options.snap_dir, &self.options.log_dir);
+        let fs = self.fs.as_ref();
+        let snap_dir = &self.options.snap_dir;
+        let log_dir = &self.options.log_dir;
         let Some(anchor) = link.anchor else {
             return Ok(Standing::Stale { reason: "there is no up-to-date disk store".to_owned(), reached: Zxid::ZERO });
         };
-        let (snapshots, logs) = (list_snapshots(fs, snap_dir)?, list_logs(fs, log_dir)?);
+        let snapshots = list_snapshots(fs, snap_dir)?;
+        let logs = list_logs(fs, log_dir)?;
         let is_there = self.generations()?.contains(&link.generation);
         let may_wait = self.settings.server.is_some() && snapshots.is_empty() && (!is_there || logs.is_empty());
         if may_wait && Epochs::read(fs, snap_dir, Zxid::ZERO)?.has_history() {
@@ -234,7 +243,9 @@ impl StoreDir {
     /// Snapshots the store if neither a snapshot nor the log contains its last txn. Learner synchronization and later rebuilds can
     /// recognize a gap in the log only by such a snapshot.
     fn bridge_hole(&self, generation: &Generation) -> Result<(), StorageError> {
-        let (fs, snap_dir, zxid) = (self.fs.as_ref(), &self.options.snap_dir, self.head(generation)?.zxid);
+        let fs = self.fs.as_ref();
+        let snap_dir = &self.options.snap_dir;
+        let zxid = self.head(generation)?.zxid;
         let has_snapshot = list_snapshots(fs, snap_dir)?.first().is_some_and(|newest| newest.zxid >= zxid);
         if !has_snapshot && read_txn(fs, &self.options.log_dir, zxid).is_none() {
             let (mut tree, sessions) = self.state(generation)?.finish();
@@ -244,7 +255,8 @@ impl StoreDir {
     }
 
     fn resume(&self, generation: &Generation) -> Result<RestoredDatabase, StorageError> {
-        let (tail, mut load) = (self.tail(generation)?, StoreLoad::over(self, self.state(generation)?));
+        let tail = self.tail(generation)?;
+        let mut load = StoreLoad::over(self, self.state(generation)?);
         let (report, repairs) = tail.replay(&mut load)?;
         // The store can be ahead of the log, because a member may apply a committed txn before logging it locally.
         let is_ahead = report.txn_count == 0 && end_of_files(self.fs.as_ref(), &self.options)? < tail.base;

@@ -160,9 +160,7 @@ impl Context {
         settings: NetSettings,
         clock: Uptime,
     ) -> Self {
-        let (throttle, large) = (parking_lot::Mutex::default(), LargeRequests::default());
-        let (slow_requests, newest) = (SlowRequests::default(), parking_lot::Mutex::default());
-        let (limits, lanes) = (Limits::new(&settings), Default::default());
+        let limits = Limits::new(&settings);
         Self {
             shared,
             inbox,
@@ -175,15 +173,15 @@ impl Context {
             fetcher: None,
             settings,
             clock,
-            throttle,
-            large,
+            throttle: parking_lot::Mutex::default(),
+            large: LargeRequests::default(),
             frames: MemoryUse::default(),
             stall_search_ms: i64::MIN.into(),
             last_expiry_ms: i64::MIN.into(),
-            slow_requests,
+            slow_requests: SlowRequests::default(),
             word_queues: Default::default(),
-            lanes,
-            newest,
+            lanes: Default::default(),
+            newest: parking_lot::Mutex::default(),
         }
     }
 
@@ -221,7 +219,8 @@ impl Context {
     pub(super) fn admits_session(&self, is_new: bool) -> bool {
         let Some(settings) = &self.limits.admission().connection_throttle else { return true };
         let weight = if is_new { settings.new_session_weight } else { settings.renew_session_weight };
-        let (mut throttle, metrics) = (self.throttle.lock(), &self.stats.metrics);
+        let mut throttle = self.throttle.lock();
+        let metrics = &self.stats.metrics;
         let is_admitted = throttle.take(settings, weight, self.now_ms(), fastrand::f64());
         metrics.summaries.connection_token_deficit.record(throttle.missing);
         *metrics.gauges.connection_drop_probability.lock() = throttle.drop_probability;

@@ -67,7 +67,8 @@ impl Context {
             return None;
         }
         queue.waiting.remove(&own);
-        (queue.is_taken, queue.round) = (true, queue.round.max(own.0));
+        queue.is_taken = true;
+        queue.round = queue.round.max(own.0);
         *ticket = None;
         Some(SlowPermit(self))
     }

@@ -104,7 +104,8 @@ impl Context {
             return Err(io::Error::other("too many open files: raise `ulimit -n`"));
         }
         let name = if lane == COMMON_LANE { "clients".to_owned() } else { format!("heavy clients {lane}") };
-        let (inbox, thread_count) = (Arc::clone(&self.inbox), Handle::current().metrics().num_workers());
+        let inbox = Arc::clone(&self.inbox);
+        let thread_count = Handle::current().metrics().num_workers();
         let event_loop = event_loop::start(&name, thread_count, move |event_loop| begin_work(event_loop, Arc::clone(&inbox)));
         if let Some(error) = event_loop.as_ref().err().filter(|_| lane != COMMON_LANE) {
             static WARNING: Once = Once::new();

@@ -68,7 +68,8 @@ impl ClientTls {
         stream: &TcpStream,
         tls: &mut Option<Box<Decrypter>>,
     ) -> io::Result<()> {
-        let (address, metrics) = (connection.address().ip(), &connection.context.stats.metrics);
+        let address = connection.address().ip();
+        let metrics = &connection.context.stats.metrics;
         if !self.endpoint.detect(stream, incoming).await? {
             count_plain(connection);
             return Ok(());

@@ -50,7 +50,8 @@ impl Schedule {
     fn attempted(&mut self, outcome: Outcome, now: Instant) {
         let (pause, spacing) =
             if outcome == Outcome::Asked { (self.pause.max(CALL_BACK_WAIT), CALL_BACK_WAIT) } else { (self.pause, DIAL_SPACING) };
-        (self.due, self.due_if_urgent) = (now + pause, now + spacing);
+        self.due = now + pause;
+        self.due_if_urgent = now + spacing;
         self.pause = (pause * 2).min(DIAL_PAUSE.1);
     }
 

@@ -123,7 +123,8 @@ async fn exchange(
 fn send_votes(peer: &Peer, link: &ElectionLink, socket: &Socket, output: &Mutex<OutputQueue>) -> bool {
     loop {
         let next = {
-            let (mut output, mut state) = (output.lock(), peer.state.lock());
+            let mut output = output.lock();
+            let mut state = peer.state.lock();
             if !state.is_link(link.number) {
                 return false;
             }

@@ -57,11 +57,11 @@ struct ElectionLinkTable {
 
 impl ElectionLinks {
     pub(super) fn new(settings: Arc<PeerSettings>, names: Arc<Names>, inbox: Arc<dyn PeerInbox>, event_loop: Arc<EventLoop>) -> Self {
-        let (inquiries, runtime) = (Inquiries::default(), Handle::current());
+        let runtime = Handle::current();
         Self {
             settings,
             names,
-            inquiries,
+            inquiries: Inquiries::default(),
             inbox,
             runtime,
             event_loop,

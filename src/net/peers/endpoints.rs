@@ -34,7 +34,9 @@ pub(super) async fn dial(
 }
 
 async fn connect_to_any(names: &Arc<Names>, addresses: &[HostPort], tls: Option<&Arc<TlsEndpoint>>) -> io::Result<Connected> {
-    let (mut search, mut attempts, mut tried) = (names.search(addresses), JoinSet::new(), BTreeSet::new());
+    let mut search = names.search(addresses);
+    let mut attempts = JoinSet::new();
+    let mut tried = BTreeSet::new();
     let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "no address is configured");
     loop {
         let found = search.found();
@@ -84,7 +86,8 @@ pub(super) async fn listen(
     let (found, mut failure) = if on_all_ips { (wildcards(addresses), None) } else { own_addresses(names, addresses).await };
     let mut listeners: Vec<TcpListener> = Vec::new();
     for (address, sockets) in found {
-        let (mut bound, mut error) = (Vec::new(), None);
+        let mut bound = Vec::new();
+        let mut error = None;
         for socket in sockets {
             match bind(socket, 0) {
                 Ok(listener) => bound.push(listener),

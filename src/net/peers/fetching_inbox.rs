@@ -85,7 +85,8 @@ impl LinkQueue {
     fn add(&mut self, input: Input, is_layer_full: bool, ready: &mut Vec<Input>) {
         if matches!(input, Input::LearnerDisconnected(_)) {
             self.waiting.clear();
-            (self.bytes, self.barriers) = (0, 0);
+            self.bytes = 0;
+            self.barriers = 0;
         }
         let overtakes = matches!(
             packet(&input),
@@ -172,7 +173,8 @@ impl FetchingInbox {
 
     /// Applies `change` to the queue of `link`, then submits the inputs that have become ready.
     fn update(&self, link: LinkTo, change: impl FnOnce(&mut LinkQueue, &mut Vec<Input>)) {
-        let (mut links, mut ready) = (self.links.lock(), Vec::new());
+        let mut links = self.links.lock();
+        let mut ready = Vec::new();
         let queue = links.entry(link).or_default();
         change(queue, &mut ready);
         queue.take_ready(self.fetcher.is_layer_full(), &mut ready);

@@ -41,7 +41,8 @@ impl HostCheck {
     /// as any lookup is pending. The caller must apply a timeout.
     async fn resolves_to(&self, hosts: &[HostPort], address: IpAddr) -> bool {
         let mut is_repeated = false;
-        let (mut search, mut repeat_at) = (self.0.search(hosts), Instant::now() + LOOK_UP_PAUSE);
+        let mut search = self.0.search(hosts);
+        let mut repeat_at = Instant::now() + LOOK_UP_PAUSE;
         loop {
             let found = search.found();
             if found.addresses.iter().flat_map(|(_, addresses)| addresses).any(|known| known.ip().to_canonical() == address) {
@@ -51,7 +52,9 @@ impl HostCheck {
                 return false;
             }
             if timeout_at(repeat_at, search.more()).await.is_err() {
-                (search, repeat_at, is_repeated) = (self.0.search(hosts), Instant::now() + LOOK_UP_PAUSE, true);
+                search = self.0.search(hosts);
+                repeat_at = Instant::now() + LOOK_UP_PAUSE;
+                is_repeated = true;
             }
         }
     }

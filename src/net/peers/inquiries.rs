@@ -42,7 +42,8 @@ impl Inquiry {
     /// Decodes an election port frame. Returns `None` if the frame is not a valid question or answer.
     pub(super) fn decode(frame: &Bytes) -> Option<Self> {
         let mut head = frame.get(..HEAD_BYTES).filter(|_| frame.len() <= HEAD_BYTES + BODY_BYTES_MAX)?;
-        let (mark, number) = (head.get_i32(), head.get_u64());
+        let mark = head.get_i32();
+        let number = head.get_u64();
         [QUESTION, ANSWER].contains(&mark).then(|| Self { is_answer: mark == ANSWER, number, body: frame.slice(HEAD_BYTES..) })
     }
 
@@ -137,7 +138,8 @@ impl Inquiries {
             InquirySupport::UnansweredSince(_) | InquirySupport::Supported => {}
         }
         drop(state);
-        let (number, (sender, answer)) = (self.last_number.fetch_add(1, Relaxed), oneshot::channel());
+        let number = self.last_number.fetch_add(1, Relaxed);
+        let (sender, answer) = oneshot::channel();
         let mut open = self.open.lock();
         open.retain(|_, sender| !sender.is_closed());
         open.insert((peer.sid, number), sender);

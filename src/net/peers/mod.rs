@@ -356,7 +356,8 @@ async fn bind_election_port(names: &Arc<Names>, settings: &PeerSettings, address
 fn election_port(settings: &PeerSettings, addresses: Vec<HostPort>, bound: Vec<TcpListener>, election: &Arc<ElectionLinks>) -> Port {
     let rules =
         PortRules { name: "election", on_all_ips: settings.listens_on_all_ips, retry: BIND_PAUSE, names: Arc::clone(&election.names) };
-    let (pending, weak) = (Arc::new(PendingHandshakes::default()), Arc::downgrade(election));
+    let pending = Arc::new(PendingHandshakes::default());
+    let weak = Arc::downgrade(election);
     let accept = Arc::new(move |stream: TcpStream, address: SocketAddr| {
         let Some(election) = weak.upgrade() else { return };
         pending.spawn(|entry| election_link::receive_greeting(election, stream, address, entry));

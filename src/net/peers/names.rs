@@ -207,7 +207,8 @@ impl Names {
         let mut table = self.table.lock();
         let is_member = table.members.contains(host);
         let Some(name) = table.names.get_mut(host) else { return };
-        (name.is_pending, name.ended) = (false, Some(Instant::now()));
+        name.is_pending = false;
+        name.ended = Some(Instant::now());
         let failed_before = name.failure.take().is_some();
         match answer {
             Ok(addresses) => {
@@ -271,7 +272,8 @@ impl Search<'_> {
     /// [`LOOK_UP_HEAD_START`].
     pub(super) fn found(&mut self) -> Found {
         self.ended.borrow_and_update();
-        let (table, is_early) = (self.names.table.lock(), Instant::now() < self.head_start_ends);
+        let table = self.names.table.lock();
+        let is_early = Instant::now() < self.head_start_ends;
         let mut found = Found::default();
         for address in self.addresses {
             if let Ok(ip) = address.host.parse::<IpAddr>() {

@@ -31,7 +31,8 @@ impl Outbox {
 
     fn buffer(&mut self, link: LinkId) -> &mut Spliced {
         // A broadcast visits the learners in the same order each time, so start the search after the connection used last.
-        let (next, count) = (self.last + 1, self.links.len());
+        let next = self.last + 1;
+        let count = self.links.len();
         let found = (next..count).chain(0..next.min(count)).find(|&index| self.links[index].0 == link);
         self.last = found.unwrap_or(count);
         if found.is_none() {

@@ -115,7 +115,8 @@ impl QuorumLinks {
         election: Arc<ElectionLinks>,
     ) -> Arc<Self> {
         let table = QuorumLinkTable { members: settings.members.clone(), ..QuorumLinkTable::default() };
-        let (runtime, learner_queue_bytes_max) = (Handle::current(), Arc::new(AtomicUsize::new(settings.queue_bytes_max)));
+        let runtime = Handle::current();
+        let learner_queue_bytes_max = Arc::new(AtomicUsize::new(settings.queue_bytes_max));
         let quorum = Arc::new(Self {
             silence_limit_ms: Arc::new(AtomicU64::new(settings.silence_limit_ms)),
             reloaded: Mutex::new(Arc::clone(&settings)),
@@ -136,9 +137,11 @@ impl QuorumLinks {
 
     /// Creates a port that is not yet listening.
     fn port(self: &Arc<Self>, kind: LearnerPort) -> Port {
-        let (on_all_ips, names) = (self.settings.listens_on_all_ips, Arc::clone(&self.election.names));
+        let on_all_ips = self.settings.listens_on_all_ips;
+        let names = Arc::clone(&self.election.names);
         let rules = PortRules { name: kind.name(), on_all_ips, retry: QUORUM_BIND_PAUSE, names };
-        let (pending, weak) = (Arc::new(PendingHandshakes::default()), Arc::downgrade(self));
+        let pending = Arc::new(PendingHandshakes::default());
+        let weak = Arc::downgrade(self);
         let accept = Arc::new(move |stream: TcpStream, address: SocketAddr| {
             let Some(quorum) = weak.upgrade() else { return };
             pending.spawn(|entry| learner_link::serve(quorum, kind, stream, address, entry));

@@ -66,7 +66,8 @@ impl PeerSasl {
                 Step::Done(user, token) => break (user, token),
             }
         };
-        let (login, hosts) = (Arc::clone(&self.login), self.member_hosts.lock().clone());
+        let login = Arc::clone(&self.login);
+        let hosts = self.member_hosts.lock().clone();
         spawn_blocking(move || login.authorize(&user, &hosts)).await.map_err(io::Error::from)??;
         channel.send(Packet { status: Status::Success, token }).await
     }
@@ -115,7 +116,8 @@ impl Channel<'_> {
     /// Authenticates to the server at `addresses`, if this server is configured to do so. As in ZooKeeper, the host of the last address
     /// determines the peer's principal.
     pub(super) async fn log_in(mut self, settings: &PeerSettings, addresses: &[HostPort], limit: Duration) -> io::Result<()> {
-        let (Some(sasl), Some(address)) = (&settings.sasl, addresses.last()) else { return Ok(()) };
+        let Some(sasl) = &settings.sasl else { return Ok(()) };
+        let Some(address) = addresses.last() else { return Ok(()) };
         let Err(error) = sasl.log_in(&mut self, address.host.clone(), limit).await else { return Ok(()) };
         Err(io::Error::new(io::ErrorKind::PermissionDenied, format!("cannot authenticate with SASL: {error}")))
     }

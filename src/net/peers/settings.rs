@@ -66,7 +66,8 @@ impl PeerSettings {
     /// Settings of the server with this id. The caller sets `tls` and `sasl`.
     #[must_use]
     pub fn new(settings: &Settings, server_id: ServerId) -> Self {
-        let (ensemble, peers) = (&settings.ensemble, &settings.peers);
+        let ensemble = &settings.ensemble;
+        let peers = &settings.peers;
         let members = ensemble.members.servers.iter().map(|(&sid, member)| (sid, member.addresses.clone())).collect();
         let tick_ms = settings.session.tick_time_ms.unsigned_abs().into();
         let ticks = |count: u32| u64::from(count).saturating_mul(tick_ms);

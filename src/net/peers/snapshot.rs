@@ -30,7 +30,8 @@ pub(super) async fn send(quorum: Arc<QuorumLinks>, link: Arc<Link>, mut source: 
                 return;
             }
         };
-        (source, has_more) = (returned, more);
+        source = returned;
+        has_more = more;
         link.send_slice(slice);
         link.flush();
     }
@@ -54,7 +55,8 @@ pub(super) async fn receive(quorum: &QuorumLinks, link: &Link, reading: &mut Pac
                 Ok((sink, bytes, received))
             })
             .await?;
-            (sink, bytes) = (returned_sink, returned);
+            sink = returned_sink;
+            bytes = returned;
             if received.is_complete {
                 bytes.advance(received.consumed.min(length));
                 reading.decoder.give_back(bytes);

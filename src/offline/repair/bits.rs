@@ -20,8 +20,10 @@ pub(super) fn find(payload: &[u8], stored: u64, checksum: u32) -> Option<Flipped
     let stored = u32::try_from(stored).ok()?;
     // Adler-32's low half sums the bytes. Its high half weights each byte by its distance from the end.
     let halves = |adler: u32| (i64::from(adler & 0xffff), i64::from(adler >> 16));
-    let ((sum, weighted), (wanted_sum, wanted_weighted)) = (halves(checksum), halves(stored));
-    let (sum, weighted) = ((wanted_sum - sum).rem_euclid(MODULUS), (wanted_weighted - weighted).rem_euclid(MODULUS));
+    let (sum, weighted) = halves(checksum);
+    let (wanted_sum, wanted_weighted) = halves(stored);
+    let sum = (wanted_sum - sum).rem_euclid(MODULUS);
+    let weighted = (wanted_weighted - weighted).rem_euclid(MODULUS);
     let mut found = None;
     for (index, &byte) in payload.iter().enumerate() {
         for bit in 0..8 {

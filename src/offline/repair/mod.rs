@@ -165,7 +165,8 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
     loop {
         let step = match diagnosis::diagnose(fs, &place)? {
             Diagnosis::Sound(found) => {
-                let (last, znodes) = (found.report.last_zxid, found.tree.node_count());
+                let last = found.report.last_zxid;
+                let znodes = found.tree.node_count();
                 let digests = match found.digest_mismatches {
                     0 => String::new(),
                     count => format!(" {count} earlier digests do not match, but the last one does."),
@@ -235,13 +236,16 @@ fn refetch(
     report: &mut RepairReport<'_, '_>,
 ) -> Result<u8, ToolError> {
     let options = &change.place.options;
-    let (snapshots, logs) = (list_snapshots(fs, &options.snap_dir)?, list_logs(fs, &options.log_dir)?);
+    let snapshots = list_snapshots(fs, &options.snap_dir)?;
+    let logs = list_logs(fs, &options.log_dir)?;
     let newest = snapshots.iter().map(|snapshot| snapshot.zxid).chain(logs.iter().map(|(zxid, _)| *zxid)).max().unwrap_or_default();
     let read = |name| epoch_file::read(fs, &options.snap_dir, name).ok().flatten();
-    let (accepted, current) = (read(ACCEPTED_EPOCH), read(CURRENT_EPOCH));
+    let accepted = read(ACCEPTED_EPOCH);
+    let current = read(CURRENT_EPOCH);
     // Without epoch files, the member would vote as a new server, and could help elect a leader that lacks acknowledged writes.
     let epoch = accepted.max(current).unwrap_or_default().max(newest.epoch().0);
-    let (place, mut paths) = (change.place, change.place.history_files(fs)?);
+    let place = change.place;
+    let mut paths = change.place.history_files(fs)?;
     paths.extend(replacement_marker(fs, &options.snap_dir)?.map(|name| options.snap_dir.join(name)));
     if let Err(StorageError::RepairUnfinished { marker }) = kept_files::check_repair(fs, &options.snap_dir) {
         paths.push(marker);
@@ -352,7 +356,8 @@ impl FileEditor<'_> {
                     }
                 }
                 let directories = self.locks.as_ref().expect("they are locked");
-                let (options, settings) = (&self.place.options, &self.place.settings);
+                let options = &self.place.options;
+                let settings = &self.place.settings;
                 if StoreLink::in_use(fs, &options.snap_dir)?.is_some() {
                     let base = database::inspect_either(fs, options, settings, database::Extent::Store)?.report.snapshot;
                     behind_store::repair_files(fs, options, base.unwrap_or_default())?;
@@ -370,8 +375,10 @@ impl FileEditor<'_> {
 
     /// Writes the tree as a durable snapshot, then moves the old data away. This includes the log, whose digests do not match the tree.
     fn accept_tree(&mut self, fs: &Arc<dyn FileSystem>) -> Result<(), StorageError> {
-        let (place, snap_dir) = (self.place, &self.place.options.snap_dir);
-        let (mut old, mut found) = (place.history_files(fs.as_ref())?, place.inspect(fs.as_ref())?);
+        let place = self.place;
+        let snap_dir = &self.place.options.snap_dir;
+        let mut old = place.history_files(fs.as_ref())?;
+        let mut found = place.inspect(fs.as_ref())?;
         let new = snap_dir.join(snapshot_name(found.report.last_zxid, place.settings.compression));
         if old.contains(&new) {
             self.copy(&new)?;

@@ -31,7 +31,7 @@ pub(super) fn run(
     report: &mut RepairReport<'_, '_>,
 ) -> Result<u8, ToolError> {
     let own = ServerId(ensemble.server_id);
-    let (Some(file), Some(member)) = (&ensemble.config_file, ensemble.members.servers.get(&own)) else {
+    let Some((file, member)) = ensemble.config_file.as_ref().zip(ensemble.members.servers.get(&own)) else {
         let text = "--force-new-ensemble is for a member of an ensemble, but this configuration has no server.N lines that make it one";
         return Err(ToolError::Arguments(text.to_owned()));
     };

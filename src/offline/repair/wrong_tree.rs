@@ -27,7 +27,8 @@ pub(super) fn remedy(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, probl
 
 /// Plans a rebuild of the disk store, if the snapshot and log yield a correct tree up to at least `last`.
 pub(super) fn without_store(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, problem: &str) -> Option<RepairStep> {
-    let (options, link) = (&place.options, StoreLink::in_use(fs, &place.options.snap_dir).ok()??);
+    let options = &place.options;
+    let link = StoreLink::in_use(fs, &place.options.snap_dir).ok()??;
     let store = link.store_dir(&options.snap_dir);
     if super::parts_of_store(&store).is_empty() {
         return None;

@@ -212,7 +212,8 @@ impl Replica {
 
     /// Unbinds every connection from the session tables except the suspended ones, and closes those whose session no longer exists.
     fn rebind(&mut self, effects: &mut impl Effects) {
-        let (common, kept) = (&mut self.common, &self.kept.connections);
+        let common = &mut self.common;
+        let kept = &self.kept.connections;
         let is_bound =
             |(&session, kept): (&SessionId, &KeptConnection)| common.connection_of(session) == Some(kept.connection) || kept.has_closed;
         let bound: Vec<bool> = kept.iter().map(is_bound).collect();

@@ -100,7 +100,8 @@ pub(in crate::replica) fn refused<'a>(applied: &Applied<'a>) -> Applied<'a> {
 
 impl Common {
     pub(in crate::replica) fn open_local(&mut self, connection: ConnectionId, timeout_ms: i32, step: &mut Step<'_, impl Effects>) {
-        let (id, local) = (self.sessions.allocate(), &mut self.local_sessions.table);
+        let id = self.sessions.allocate();
+        let local = &mut self.local_sessions.table;
         let cell = std::sync::Arc::new(crate::session::SessionCell::local(id, timeout_ms, step.now.monotonic_ms, step.tree.last_zxid()));
         local.adopt(&cell, None);
         cell.set_owner(Owner::Here);

@@ -119,7 +119,9 @@ impl<E> LeaderTurn<'_, '_, E> {
         let Ok(create) = records::CreateSessionTxn::decode(&mut Reader::new(&request.body)) else {
             return self.propose_error(request.id(), ErrorCode::MARSHALLING_ERROR);
         };
-        let (id, sessions, now_ms) = (request.session, &mut self.common.sessions, self.step.now.monotonic_ms);
+        let id = request.session;
+        let sessions = &mut self.common.sessions;
+        let now_ms = self.step.now.monotonic_ms;
         if sessions.get(id).is_none() {
             sessions.track(id, create.time_out, now_ms);
         }

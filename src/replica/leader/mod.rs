@@ -105,7 +105,8 @@ impl Leading {
 
     /// Returns the requests that were processed but not answered, the unprocessed requests, and the connections still in their handshake.
     pub(super) fn into_requests(self) -> (Vec<(Request, Awaits)>, Vec<Request>, BTreeSet<ConnectionId>) {
-        let (mut unanswered, mut handshakes) = (Vec::new(), BTreeSet::new());
+        let mut unanswered = Vec::new();
+        let mut handshakes = BTreeSet::new();
         for (_, origin) in self.in_flight {
             match origin {
                 Origin::Request(request) => unanswered.push((request, Awaits::Txn { is_ephemeral_of_local: false })),
@@ -325,7 +326,8 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         if self.common.local_sessions.are_on() {
             return self.confirm(AwaitingQuorum::OpenSession { connection, timeout_ms });
         }
-        let (sessions, now) = (&mut self.common.sessions, self.step.now);
+        let sessions = &mut self.common.sessions;
+        let now = self.step.now;
         let id = sessions.allocate();
         let session = sessions.track(id, timeout_ms, now.monotonic_ms);
         session.set_owner(Owner::Here);

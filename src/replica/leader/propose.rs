@@ -146,7 +146,8 @@ impl<E> LeaderTurn<'_, '_, E> {
         if self.common.zab.reaches_34() && write.is_unknown_to_34() {
             return self.propose_error(id, ErrorCode::UNIMPLEMENTED);
         }
-        let (before, is_close) = (self.leading.overlay.mark(), matches!(write, Write::CloseSession));
+        let before = self.leading.overlay.mark();
+        let is_close = matches!(write, Write::CloseSession);
         if is_close {
             self.count_close(id.session);
         }
@@ -213,7 +214,8 @@ impl<E> LeaderTurn<'_, '_, E> {
     }
 
     fn encode(&mut self, id: RequestId, kind: OpCode, body: &Body<'_>, digest: Option<TxnDigest>) -> Bytes {
-        let (zxid, time) = (self.common.zab.next_zxid().0, self.step.now.wall_ms);
+        let zxid = self.common.zab.next_zxid().0;
+        let time = self.step.now.wall_ms;
         let header = TxnHeader { client_id: id.session.0, cxid: id.cxid, zxid, time, type_: kind.0 };
         self.leading.encoder.encode(&header, body, digest)
     }

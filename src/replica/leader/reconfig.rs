@@ -67,7 +67,8 @@ fn replaced(text: &str, voters_min: usize) -> Result<Members, ErrorCode> {
         MembersTextError::Member { error: MemberError::BadId, .. } | MembersTextError::BadVersion { .. } => ErrorCode::MARSHALLING_ERROR,
         _ => ErrorCode::BAD_ARGUMENTS,
     })?;
-    let (voters, observers) = (members.count(Role::Participant), members.count(Role::Observer));
+    let voters = members.count(Role::Participant);
+    let observers = members.count(Role::Observer);
     if voters < voters_min && (observers > 0 || voters_min == 1) { Err(ErrorCode::MARSHALLING_ERROR) } else { Ok(members) }
 }
 
@@ -102,7 +103,8 @@ fn changed(mut members: Members, joining: Option<&str>, leaving: Option<&str>) -
 
 /// Returns the highest server id together with `max`, if that id exceeds `max`.
 fn id_above(members: &Members, max: Option<i64>) -> Option<(ServerId, i64)> {
-    let (id, max) = (*members.servers.keys().next_back()?, max?);
+    let id = *members.servers.keys().next_back()?;
+    let max = max?;
     (id.0 > max).then_some((id, max))
 }
 
@@ -126,7 +128,8 @@ fn number(text: &str) -> Result<ServerId, ErrorCode> {
 
 /// Whether two servers share an address (`QuorumServer.checkAddressDuplicate`). Loopback and wildcard addresses are ignored.
 fn clashes(one: &Member, other: &Member) -> bool {
-    let (one, other) = (places(one), places(other));
+    let one = places(one);
+    let other = places(other);
     one.iter().any(|place| other.contains(place))
 }
 

@@ -99,7 +99,8 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
     /// Forwards a request to the leader. An undecodable request is rejected here, because it would break a ZooKeeper leader's followers (U6
     /// in docs/internals/java-defects.md).
     fn forward(&mut self, request: Request) {
-        let (session, now) = (request.session.id(), self.step.now);
+        let session = request.session.id();
+        let now = self.step.now;
         if request.op == OpCode::CLOSE_SESSION && self.common.local_sessions.end(session) {
             return self.reply_in_order(request, ReplyWithoutTxn::Closed);
         }
@@ -153,7 +154,8 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
         if self.common.local_sessions.are_on() {
             return self.common.open_local(connection, timeout_ms, self.step);
         }
-        let (sessions, now) = (&mut self.common.sessions, self.step.now);
+        let sessions = &mut self.common.sessions;
+        let now = self.step.now;
         let session = sessions.allocate();
         let cell = sessions.track(session, timeout_ms, now.monotonic_ms);
         sessions.bind(session, Some(connection));
@@ -209,7 +211,8 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
 
     /// Reports to the leader which sessions were active since the last PING.
     fn answer_ping(&mut self, ping: &SessionPacket) {
-        let (learning, now) = (&mut *self.learning, self.step.now);
+        let learning = &mut *self.learning;
+        let now = self.step.now;
         // A Paddock leader, recognizable by the data in its PING, sends a REVALIDATE reply only after the commits of all earlier proposals.
         // That order is not guaranteed if an observer master relays the packets.
         learning.leader_keeps_order = ping.data.as_ref().is_some_and(|data| !data.is_empty()) && !self.common.zab.is_behind_follower();

@@ -20,7 +20,8 @@ use crate::tree::acl::Identity;
 
 /// The user of this process: its name, or its number if it has none.
 static PROCESS_USER: LazyLock<String> = LazyLock::new(|| {
-    let (id, users) = (rustix::process::getuid().as_raw().to_string(), std::fs::read_to_string("/etc/passwd").unwrap_or_default());
+    let id = rustix::process::getuid().as_raw().to_string();
+    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
     let entry = users.lines().find(|line| line.split(':').nth(2) == Some(&id));
     entry.and_then(|line| line.split(':').next()).map_or(id, str::to_owned)
 });
@@ -67,7 +68,8 @@ impl Audit {
 
     /// Opens the file that maps sessions to clients. A failure is only logged, so that it cannot prevent startup.
     pub(super) fn open_writers(&self, settings: &Settings) {
-        let (path, bytes) = (settings.storage.data_dir.join(writers::FILE_NAME), settings.logs.writers_bytes_max);
+        let path = settings.storage.data_dir.join(writers::FILE_NAME);
+        let bytes = settings.logs.writers_bytes_max;
         let destination =
             Destination { path: Some(path), bytes_max: Some(bytes / u64::from(writers::BACKUPS + 1)), backups: writers::BACKUPS };
         if bytes > 0
@@ -84,7 +86,8 @@ impl Audit {
         }
         let users: Vec<_> =
             identities.iter().rev().map(|identity| User { scheme: &identity.scheme, name: rules.public_name(identity) }).collect();
-        let (address, xid) = (SocketAddr::new(address.ip().to_canonical(), address.port()).to_string(), xid.to_string());
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port()).to_string();
+        let xid = xid.to_string();
         let fields = &[("address", Some(&*address)), ("xid", Some(&*xid))];
         // The error can be ignored, because `AuditLog` itself reports the events that it drops.
         let _ = self.writers.record(&Event {
@@ -116,7 +119,8 @@ impl Audit {
     }
 
     pub(super) fn ephemeral_deleted(&self, session: SessionId, path: &str, zxid: Zxid) {
-        let (operation, fields) = ("ephemeralZNodeDeletionOnSessionCloseOrExpire", &[("znode", Some(path))]);
+        let operation = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
+        let fields = &[("znode", Some(path))];
         self.record_own(Event { session: Some(session), operation, fields, zxid: Some(zxid), ..Event::default() });
     }
 

@@ -36,7 +36,8 @@ impl Audit {
         for input in inputs {
             match input {
                 Input::Request(request) => {
-                    let (write, mut pending) = (AuditedWrite::new(request), self.pending.lock());
+                    let write = AuditedWrite::new(request);
+                    let mut pending = self.pending.lock();
                     pending.bytes += write.bytes();
                     pending.connections.entry(request.connection).or_default().writes.push_back(write);
                 }

@@ -61,7 +61,8 @@ pub(in crate::server) struct LogThread {
 /// # Errors
 /// Fails if the thread cannot be spawned.
 pub(in crate::server) fn start(state: LogThread) -> io::Result<JoinHandle<()>> {
-    let (node, state) = (Arc::clone(&state.node), Arc::new(Mutex::new(state)));
+    let node = Arc::clone(&state.node);
+    let state = Arc::new(Mutex::new(state));
     node.log_writer.get_or_init(|| Arc::downgrade(&state));
     thread::Builder::new().name("log".to_owned()).spawn(move || run(&node, &state).unwrap_or_else(|error| fatal(&error)))
 }
@@ -112,7 +113,8 @@ impl LogThread {
     /// Replaces the txn log and the tree with a snapshot uploaded by an operator. The replica processes no inputs meanwhile.
     fn restore(&mut self, prepared: Box<Prepared>) -> Result<(), StorageError> {
         self.check_and_repair_files()?;
-        let (paused, node) = (self.snapshots.pause(), Arc::clone(&self.node));
+        let paused = self.snapshots.pause();
+        let node = Arc::clone(&self.node);
         self.repair_state.has_paused_turns = true;
         node.without_turns(|| {
             // Log the queued txns first: followers may have committed them, so they belong in the saved copy of the old data. This is safe
@@ -192,9 +194,11 @@ impl LogThread {
     }
 
     fn append(&mut self, appends: &[Command], since_ms: i64) -> Result<(), StorageError> {
-        let (started, started_ms) = (Instant::now(), self.node.clock.monotonic().now_ms());
+        let started = Instant::now();
+        let started_ms = self.node.clock.monotonic().now_ms();
         let written = self.write_batch(appends)?;
-        let (node, took) = (&self.node, started.elapsed());
+        let node = &self.node;
+        let took = started.elapsed();
         let took_ms = took.as_millis() as u64;
         if node.stats.metrics.is_exported() {
             node.stats.metrics.histograms.fsync.record(took);

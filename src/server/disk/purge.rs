@@ -32,7 +32,8 @@ impl Purger {
         settings: &StorageSettings,
     ) -> Option<Arc<Self>> {
         settings.purge_interval()?;
-        let (retain, store_dir) = (settings.autopurge_snap_retain_count as usize, settings.store_dir());
+        let retain = settings.autopurge_snap_retain_count as usize;
+        let store_dir = settings.store_dir();
         let history_age = Duration::from_millis(settings.history_age_ms);
         let history_bytes = settings.history_bytes;
         Some(Arc::new(Self { fs: Arc::clone(fs), directories: Arc::clone(directories), retain, store_dir, history_age, history_bytes }))

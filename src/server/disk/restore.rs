@@ -46,7 +46,8 @@ pub(in crate::server) fn run(
 ) -> Result<(Zxid, PathBuf), RestoreError> {
     let mut upload = Upload::load(&snapshots.fs, path, &snapshots.settings, snapshots.store.as_deref(), fastrand::u64(..))
         .map_err(RestoreError::Failed)?;
-    let (point, last) = (check(node)?, upload.last_zxid);
+    let point = check(node)?;
+    let last = upload.last_zxid;
     if last.epoch() > RAISED_MAX {
         return Err(RestoreError::Failed(format!("the snapshot ends in {last}, and too few zxids would be left after it")));
     }
@@ -76,7 +77,8 @@ pub(in crate::server) fn run(
 /// Waits until a quorum commits a txn on top of the restored state. False on a timeout, or if another leader's state replaces it.
 fn is_confirmed(node: &Node, settings: &Settings, zxid: Zxid, reload_count: u64) -> bool {
     let ticks = settings.ensemble.init_limit_ticks.saturating_add(settings.ensemble.sync_limit_ticks);
-    let (started, limit) = (Instant::now(), Duration::from_millis(settings.session.tick_time_ms.unsigned_abs().into()) * ticks);
+    let started = Instant::now();
+    let limit = Duration::from_millis(settings.session.tick_time_ms.unsigned_abs().into()) * ticks;
     let wait_until = |is_reached: &dyn Fn() -> bool| {
         while !is_reached() && started.elapsed() < limit {
             std::thread::sleep(CONFIRM_POLL);

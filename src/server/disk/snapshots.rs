@@ -97,7 +97,8 @@ impl Snapshots {
     /// Cancels any running snapshot and waits for its thread. No new snapshot starts until the returned guard is dropped.
     pub(in crate::server) fn pause(&self) -> Paused {
         let mut work = self.work.lock();
-        (work.is_paused, work.is_cancelled) = (true, true);
+        work.is_paused = true;
+        work.is_cancelled = true;
         while work.is_running {
             self.ended.wait(&mut work);
         }
@@ -124,7 +125,8 @@ impl Snapshots {
             }
             work.is_running = true;
         }
-        let (node, snapshots) = (Arc::clone(node), self.clone());
+        let node = Arc::clone(node);
+        let snapshots = self.clone();
         let work = move || {
             let _logged = snapshots.run(&node);
             snapshots.end();

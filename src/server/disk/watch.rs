@@ -61,7 +61,8 @@ impl DiskWatch {
     /// Whether a background fsync takes little disk time from writes: the disk has been idle for two fsync durations, or ten have passed since
     /// the previous background fsync ended at `last_ms`.
     pub(super) fn has_time_to_spare(&self, last_ms: i64) -> bool {
-        let (now_ms, took_ms) = (self.clock.now_ms(), self.sync_took_ms.load(Relaxed));
+        let now_ms = self.clock.now_ms();
+        let took_ms = self.sync_took_ms.load(Relaxed);
         let usual_ms = took_ms.min(SLOW_SYNC_MS_MAX);
         self.synced_ms().is_none_or(|began_ms| now_ms - began_ms - took_ms >= 2 * usual_ms) || now_ms - last_ms >= 10 * usual_ms
     }

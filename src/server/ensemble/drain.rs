@@ -70,7 +70,8 @@ async fn close_connections(node: &Node, ensemble: &Ensemble, time: Duration) -> 
         return false;
     }
     let count = open.len() as u32;
-    let (began, spacing) = (Instant::now(), SPACING_MAX.min(time / count));
+    let began = Instant::now();
+    let spacing = SPACING_MAX.min(time / count);
     tracing::info!(count, within_ms = (spacing * count).as_millis() as u64, "closing client connections before shutdown");
     // Shuffle, because adjacent connections often belong to one application, which should not lose all of them at once.
     fastrand::shuffle(&mut open);

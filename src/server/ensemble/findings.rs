@@ -26,7 +26,8 @@ const POLLED: [Code; 10] = [
 
 /// Reports the current problems of the ensemble. Of two reports with the same code and server, the later one counts.
 pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair_command: &str) {
-    let (Some(ensemble), Some(peers)) = (&node.ensemble, node.peers()) else { return };
+    let Some(ensemble) = &node.ensemble else { return };
+    let Some(peers) = node.peers() else { return };
     let own = ServerId(settings.server_id);
     let members = ensemble.members.current();
     let status = ensemble.status();

@@ -114,7 +114,8 @@ pub(crate) fn recovered(
 ) -> Result<Recovered, StorageError> {
     let last_zxid = database.report.last_zxid;
     let epochs = Epochs::read(fs, directories.snap_dir(), last_zxid)?;
-    let (accepted_epoch, current_epoch) = (epochs.accepted.map(|epoch| epoch.0), epochs.current.map(|epoch| epoch.0));
+    let accepted_epoch = epochs.accepted.map(|epoch| epoch.0);
+    let current_epoch = epochs.current.map(|epoch| epoch.0);
     tracing::info!(accepted_epoch, current_epoch, %last_zxid, "epochs recovered");
     let is_lost = database.is_empty() && epochs.has_history() && emptiness != Emptiness::Accepted;
     if is_lost {

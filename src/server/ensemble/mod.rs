@@ -155,7 +155,8 @@ impl Ensemble {
     /// Reads the txns after `after` for a learner's DIFF in the background, once its send queue has space, and passes them to Zab.
     pub(crate) fn read_history(&self, node: Arc<Node>, link: LinkId, after: Zxid, is_optional: bool) {
         let Some(peers) = self.peers.get() else { return };
-        let (peers, history) = (Arc::clone(peers), Arc::clone(&self.history));
+        let peers = Arc::clone(peers);
+        let history = Arc::clone(&self.history);
         self.runtime.spawn(async move {
             peers.room(link).await;
             let read = tokio::task::spawn_blocking(move || {
@@ -208,12 +209,15 @@ impl Ensemble {
                 tracing::info!(reason = reason.describe(), "LOOKING: no client is served until there is a leader");
             }
             RoleChange::Elected { state, leader, took_ms } => {
-                (status.election_ms, status.synchronizing) = (Some(took_ms), Some(state));
+                status.election_ms = Some(took_ms);
+                status.synchronizing = Some(state);
                 tracing::info!(state = zookeeper_name(state), %leader, took_ms, "elected");
             }
             RoleChange::Discovered { epoch: Epoch(epoch), took_ms } => tracing::info!(epoch, took_ms, "epoch discovered"),
             RoleChange::Serving { state, leader, epoch, mode, took_ms } => {
-                (status.serving, status.leader, status.epoch) = (Some(state), Some(leader), epoch);
+                status.serving = Some(state);
+                status.leader = Some(leader);
+                status.epoch = epoch;
                 self.proposals.reset();
                 let mode = mode.map(zookeeper_name);
                 tracing::info!(state = zookeeper_name(state), %leader, %epoch, mode, took_ms, "synchronized: serving clients");

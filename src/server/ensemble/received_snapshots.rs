@@ -47,7 +47,8 @@ impl SnapshotFactory for ReceivedSnapshots {
             slot.complete = None;
             slot.begun
         };
-        let (fs, dir) = (Arc::clone(&self.fs), self.directories.snap_dir());
+        let fs = Arc::clone(&self.fs);
+        let dir = self.directories.snap_dir();
         let receiver = SnapshotReceiver::new(fs, dir, zxid, self.compression, self.field_bytes_max).map_err(io::Error::other)?;
         Ok(Box::new(Sink { number, receiver: Some(BackgroundDrop::new(receiver)), slot: Arc::clone(&self.slot) }))
     }

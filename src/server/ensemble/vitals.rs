@@ -56,7 +56,8 @@ pub(in crate::server) fn start(node: Arc<Node>, pulse_ms: i64) -> io::Result<()>
 
 fn run(node: &Node, pulse_ms: i64) {
     let clock = node.clock.monotonic();
-    let (mut disk, mut cpu) = (CallAge::default(), CpuWaits::default());
+    let mut disk = CallAge::default();
+    let mut cpu = CpuWaits::default();
     let mut pulse_at_ms = clock.now_ms();
     let mut slept_ms = 0;
     let mut is_stalled = false;

@@ -19,7 +19,8 @@ const SERVING_POLL: Duration = Duration::from_secs(1);
 
 /// Explains to operators why this server does not vote; `None` if it does. Runs under the replica lock, so it must not use a file.
 pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option<WaitingView> {
-    let (Waiting { doubt, awaited }, stake) = (replica.waiting()?, replica.ordering().stake());
+    let Waiting { doubt, awaited } = replica.waiting()?;
+    let stake = replica.ordering().stake();
     let give_up = format!("`{repair_command} --give-up`");
     let (reason, why) = match doubt {
         Doubt::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
@@ -94,9 +95,11 @@ pub(crate) fn start(node: Arc<Node>, data_dir: PathBuf) -> io::Result<()> {
 /// server's files are corrupt but no other voter has newer data, restarts the server to load their readable part.
 fn watch(node: &Node, data_dir: &Path) {
     let repair_command = node.repairs.command();
-    let (note, accept_loss) = (data_dir.join(WAITING_NAME), data_dir.join(ACCEPT_LOSS_NAME));
+    let note = data_dir.join(WAITING_NAME);
+    let accept_loss = data_dir.join(ACCEPT_LOSS_NAME);
     let _ = std::fs::remove_file(&note);
-    let (mut told, mut decided) = (None, None);
+    let mut told = None;
+    let mut decided = None;
     while !node.is_stopping() {
         let (waiting, is_serving) = node.view_replica(|replica| (view(replica, &repair_command), replica.is_serving()));
         if let Some(last) = node.view_replica(|replica| replica.ordering().accepted_copy()) {

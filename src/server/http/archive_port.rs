@@ -23,7 +23,8 @@ struct ArchiveRoutes {
 
 /// Opens `paddock.archive.port` if it is set. The port shares the AdminServer's TLS settings, and stays closed if those cannot be loaded.
 pub(super) fn open(services: &Services) -> Result<Option<(TcpListener, Options)>, StartError> {
-    let (http, auth) = (&services.settings.http, &services.settings.auth);
+    let http = &services.settings.http;
+    let auth = &services.settings.auth;
     let Some(number) = http.archive_port else { return Ok(None) };
     if let Some(warning) = &services.certificates.admin_warning {
         tracing::warn!("not listening on paddock.archive.port: {warning}");
@@ -42,7 +43,8 @@ pub(super) fn open(services: &Services) -> Result<Option<(TcpListener, Options)>
 }
 
 pub(super) fn handler(services: &Arc<Services>) -> Arc<dyn Handler> {
-    let (history, transfers) = (HistoryRoutes::new(services), Transfers::for_archiver(Arc::clone(services)));
+    let history = HistoryRoutes::new(services);
+    let transfers = Transfers::for_archiver(Arc::clone(services));
     let routes = Arc::new(ArchiveRoutes { services: Arc::clone(services), history, transfers });
     Arc::new(move |request: Request| -> Reply {
         let routes = Arc::clone(&routes);

@@ -63,7 +63,8 @@ const PROXY_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real
 pub(super) fn identities(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
     let header = request.header("authorization").ok_or(MISSING)?;
     let (scheme, credentials) = header.split_once(' ').map_or((header, None), |(scheme, rest)| (scheme, Some(rest.as_bytes())));
-    let (rules, peer) = (&services.context.settings.auth, request.peer.ip());
+    let rules = &services.context.settings.auth;
+    let peer = request.peer.ip();
     let (scheme, verdict) = match scheme {
         "digest" => (scheme, rules.authenticate(Some(scheme), credentials, peer)),
         "ip" => {

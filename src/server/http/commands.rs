@@ -122,7 +122,8 @@ impl Commands {
     }
 
     pub(super) async fn route(&self, request: Request) -> Response {
-        let (services, base) = (&self.services, &self.services.settings.http.command_url);
+        let services = &self.services;
+        let base = &self.services.settings.http.command_url;
         let name = match name_in(services, &request.path) {
             None => return Response::text(404, format_args!("no such path; the commands are listed at {base}/")),
             Some("") => return index(base),

@@ -87,7 +87,8 @@ impl Control {
         };
         blocking(move || {
             // The command may run the replica on this thread. Tasks spawned by the replica must use the main runtime, not the HTTP runtime.
-            let (_turn, _runtime) = (turn, services.clients.enter());
+            let _turn = turn;
+            let _runtime = services.clients.enter();
             let operator = Operator::Client(request.peer.ip(), &identities);
             let (parameter, operation) = match action {
                 ControlAction::ExpireSession => return expire_session(&services, operator, &request),

@@ -14,7 +14,8 @@ use crate::zab::ServerState;
 
 /// The leader's id and its hosts.
 pub(super) fn current_leader(ensemble: &Ensemble) -> Option<(ServerId, String)> {
-    let (leader, members) = (ensemble.status().leader?, ensemble.members.current());
+    let leader = ensemble.status().leader?;
+    let members = ensemble.members.current();
     let addresses = members.servers.get(&leader).map_or(&[][..], |member| &member.addresses);
     Some((leader, addresses.iter().map(|address| address.host.as_str()).collect::<Vec<_>>().join("|")))
 }
@@ -77,8 +78,11 @@ fn address_set(all: &[HostPort]) -> Fields {
 
 pub(super) fn zab_state(services: &Services) -> Fields {
     let Some(ensemble) = &services.node.ensemble else { return fields! { "voting": false, "zabstate": "" } };
-    let (id, status, members) = (ServerId(services.settings.ensemble.server_id), ensemble.status(), ensemble.members.current());
-    let (own, zxid) = (members.servers.get(&id), services.view.tree_stats().last_zxid.max(status.epoch.zxid()));
+    let id = ServerId(services.settings.ensemble.server_id);
+    let status = ensemble.status();
+    let members = ensemble.members.current();
+    let own = members.servers.get(&id);
+    let zxid = services.view.tree_stats().last_zxid.max(status.epoch.zxid());
     fields! {
         "myid": id.0,
         "is_leader": status.serving == Some(ServerState::Leading),

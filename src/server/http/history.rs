@@ -118,7 +118,8 @@ fn page_response(FeedPage { body, next, .. }: FeedPage, is_raw: bool, applied: Z
 
 impl HistoryRoutes {
     pub(super) fn new(services: &Arc<Services>) -> Self {
-        let (fs, directories) = (Arc::clone(&services.snapshots.fs), &services.snapshots.directories);
+        let fs = Arc::clone(&services.snapshots.fs);
+        let directories = &services.snapshots.directories;
         let log = LogScanner::new(fs, directories.snap_dir(), directories.log_dir());
         Self { services: Arc::clone(services), feed: Arc::new(log.into()), searches: Arc::default() }
     }
@@ -191,7 +192,9 @@ impl HistoryRoutes {
         };
         let limit = parameters.number("limit", 1, TXNS_MAX)?.unwrap_or(if is_raw { TXNS_MAX } else { TXNS_DEFAULT });
         let wait = Duration::from_secs(parameters.number("timeout", 0, WAIT_SECONDS_MAX)?.unwrap_or(0) as u64);
-        let (selection, deadline, mut applied) = (Selection { path, limit, is_raw }, Instant::now() + wait, self.applied().await?);
+        let selection = Selection { path, limit, is_raw };
+        let deadline = Instant::now() + wait;
+        let mut applied = self.applied().await?;
         let mut after = match (parameters.zxid("after")?, parameters.time("since")?) {
             (Some(_), Some(_)) => return Err(bad("give after or since, not both")),
             (None, Some((since_ms, _))) => match self.with_log(move |log| feed::find_time(log, since_ms, applied)).await {
@@ -230,9 +233,11 @@ impl HistoryRoutes {
     }
 
     async fn with_files<T: Send + 'static>(&self, work: impl FnOnce(&mut Files) -> T + Send + 'static) -> Result<T, Error> {
-        let (turn, directories) = (Arc::clone(&self.searches).lock_owned().await, &self.services.snapshots.directories);
+        let turn = Arc::clone(&self.searches).lock_owned().await;
+        let directories = &self.services.snapshots.directories;
         let mut files = Files::new(directories.snap_dir(), directories.log_dir());
-        (files.last, files.replay_bytes) = (self.applied().await?, REPLAY_BYTES);
+        files.last = self.applied().await?;
+        files.replay_bytes = REPLAY_BYTES;
         Ok(blocking(move || (work(&mut files), drop(turn)).0).await)
     }
 

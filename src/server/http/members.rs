@@ -35,7 +35,8 @@ pub(super) async fn serve(services: Arc<Services>, port: Option<SocketAddr>) {
             peers.greet_new_links();
         }
         let Ok(Some(question)) = timeout(GREETING_PERIOD, peers.next_question()).await else { continue };
-        let (services, began) = (Arc::clone(&services), Instant::now());
+        let services = Arc::clone(&services);
+        let began = Instant::now();
         blocking(move || {
             let answer = answer(&services, port, &serde_json::from_slice(&question.body).unwrap_or_default());
             question.answer(answer.to_string().into());
@@ -81,7 +82,8 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
 /// Asks all other members at once, and returns the answers by their ids.
 pub(super) async fn ask_others(services: &Services, question: &Value) -> Vec<(i64, Result<Value, NoAnswer>)> {
     let Some((ensemble, peers)) = services.node.ensemble.as_ref().zip(services.node.peers()) else { return Vec::new() };
-    let (body, mut answers) = (Bytes::from(question.to_string()), Vec::new());
+    let body = Bytes::from(question.to_string());
+    let mut answers = Vec::new();
     let others = ensemble.members.current().servers.into_keys().filter(|id| id.0 != services.settings.ensemble.server_id);
     let asked: Vec<_> = others.map(|id| (id.0, peers.ask(id, body.clone()))).collect();
     for (id, answer) in asked {

@@ -74,7 +74,8 @@ fn brief_connection(connection: &ConnectionView) -> Fields {
 }
 
 fn full_connection(connection: &ConnectionView) -> Fields {
-    let (mut fields, session) = (brief_connection(connection), connection.session.as_ref());
+    let mut fields = brief_connection(connection);
+    let session = connection.session.as_ref();
     fields.extend(fields! {
         "session_id": session.map_or(0, |session| session.session_id.0),
         "last_operation": session.map(|session| session.last_operation.to_owned()).filter(|name| name != "null"),
@@ -153,8 +154,12 @@ fn buffer_sizes((last, min, max): (i64, i64, i64)) -> Fields {
 }
 
 pub(super) fn server_stats(Services { view, node, .. }: &Services) -> Fields {
-    let (stats, gauges, tree, sizes) = (view.stats(), &view.metrics().gauges, view.tree_stats(), view.directory_sizes());
-    let (latency, responses) = (stats.request_latency.values(), stats.client_response_size.values());
+    let stats = view.stats();
+    let gauges = &view.metrics().gauges;
+    let tree = view.tree_stats();
+    let sizes = view.directory_sizes();
+    let latency = stats.request_latency.values();
+    let responses = stats.client_response_size.values();
     let server = fields! {
         "packets_sent": stats.packets_sent.value(),
         "packets_received": stats.packets_received.value(),

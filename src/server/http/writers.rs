@@ -42,7 +42,8 @@ pub(super) async fn of_ensemble(services: Arc<Services>, sessions: Vec<String>) 
         return all;
     }
     let mut answers = members::ask_others(&services, &json!({"ask": "writers", "sessions": sessions})).await;
-    let (own_id, is_member) = (services.settings.ensemble.server_id, services.node.ensemble.is_some());
+    let own_id = services.settings.ensemble.server_id;
+    let is_member = services.node.ensemble.is_some();
     answers.insert(0, (own_id, Ok(blocking(move || own(&services, &sessions)).await)));
     for (id, answer) in answers {
         let answer = answer.map(|answer| Writers::deserialize(&answer).unwrap_or_default());
@@ -76,8 +77,8 @@ pub(super) fn start(services: &Arc<Services>) -> io::Result<()> {
         await_request(std::mem::take(&mut has_failed));
         let Some(services) = weak.upgrade() else { return };
         let ask = |question: &[u8]| {
-            let ((sender, answer), asked) =
-                (mpsc::channel(), of_ensemble(Arc::clone(&services), serde_json::from_slice(question).unwrap_or_default()));
+            let (sender, answer) = mpsc::channel();
+            let asked = of_ensemble(Arc::clone(&services), serde_json::from_slice(question).unwrap_or_default());
             services.clients.spawn(async move { sender.send(to_json(&asked.await).to_string()) });
             answer.recv().unwrap_or_default()
         };

@@ -33,7 +33,8 @@ const SHORT_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// Computes and logs at startup how the process's memory limit is divided among its uses. A reload cannot change that limit.
 pub(super) fn plan(settings: &Settings) -> MemoryPlan {
     let plan = MemoryPlan::of(settings);
-    let (memory_mib, ceiling_mib) = (plan.memory_bytes.map(|bytes| bytes >> 20), plan.tree_bytes_max.map(|bytes| bytes >> 20));
+    let memory_mib = plan.memory_bytes.map(|bytes| bytes >> 20);
+    let ceiling_mib = plan.tree_bytes_max.map(|bytes| bytes >> 20);
     tracing::info!(memory_mib, ceiling_mib, "memory of this server");
     plan
 }
@@ -98,7 +99,8 @@ impl Node {
     pub(super) fn tree_use(&self) -> TreeUse {
         let ceilings = self.view_replica(|replica| [false, true].map(|on_disk| (on_disk, replica.lowest_ceiling(on_disk))));
         let tree = self.shared.tree.read();
-        let (footprint, has_disk_store) = (tree.footprint(), tree.engine().is_some());
+        let footprint = tree.footprint();
+        let has_disk_store = tree.engine().is_some();
         let uses = ceilings.map(|(on_disk, ceiling)| (TreeUse { bytes: footprint.in_store(on_disk), ceiling }, on_disk == has_disk_store));
         uses.into_iter().max_by_key(|(tree_use, is_own)| (tree_use.percent(), *is_own)).expect("there are two").0
     }
@@ -165,7 +167,8 @@ pub(super) async fn watch(node: Arc<Node>) {
         node.regulate_memory();
         defragmenter.start_if_needed(&node);
         let tree_use = node.tree_use();
-        let (percent, (member, bytes_max)) = (tree_use.percent().unwrap_or(0), tree_use.ceiling.unwrap_or((ServerId(0), 0)));
+        let percent = tree_use.percent().unwrap_or(0);
+        let (member, bytes_max) = tree_use.ceiling.unwrap_or((ServerId(0), 0));
         let text = || {
             format!(
                 "the tree is near its memory limit: it uses {percent}% of {} MiB (paddock.maxTreeBytes of server {member}), and writes \

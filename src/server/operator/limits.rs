@@ -9,7 +9,9 @@ pub(in crate::server) fn view(settings: &Settings) -> Vec<(&'static str, u64)> {
 }
 
 fn configured(settings: &Settings) -> Vec<(&'static str, u64)> {
-    let (limits, network, plan) = (&settings.limits, &settings.network, MemoryPlan::of(settings));
+    let limits = &settings.limits;
+    let network = &settings.network;
+    let plan = MemoryPlan::of(settings);
     vec![
         ("budget_bytes", plan.budget_bytes),
         ("connections_max", network.max_cnxns.unwrap_or(0).into()),

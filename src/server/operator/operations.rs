@@ -65,7 +65,8 @@ pub(in crate::server) fn reset_connection(node: &Node, session: &str) -> Result<
 /// Closes the connection to a follower or an observer.
 pub(in crate::server) fn terminate_learner(node: &Node, id: &str) -> Result<(), Refused> {
     let id = server_id(id)?;
-    let (link, peers) = (node.with_replica(|replica| replica.learner_link(id)), node.peers());
+    let link = node.with_replica(|replica| replica.learner_link(id));
+    let peers = node.peers();
     let (link, peers) = link.zip(peers).ok_or(Refused::NotFound("that server is not a learner of this server"))?;
     peers.disconnect_learner(link);
     Ok(())

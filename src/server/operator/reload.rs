@@ -48,7 +48,8 @@ pub(in crate::server) struct Reloader {
 impl Reloader {
     /// Reloads the configuration and the certificates, and logs the result. Blocks on the disk and on locks.
     pub(in crate::server) fn reload(&self, operator: Operator<'_>) -> Report {
-        let (mut source, node) = (self.source.lock(), &self.node);
+        let mut source = self.source.lock();
+        let node = &self.node;
         let report = self.take(&mut source).unwrap_or_else(|errors| {
             tracing::error!(errors = errors.join("; "), "reload refused: nothing has changed");
             Report { errors, ..Report::default() }
@@ -117,6 +118,8 @@ fn log(Report { changes, warnings, errors, .. }: &Report) {
     for Change { key, old, new } in &changes.needs_restart {
         tracing::warn!(key, old, new, "reload: needs a restart");
     }
-    let (changed, unchanged, needs_restart) = (changes.changed.len(), changes.unchanged.len(), changes.needs_restart.len());
+    let changed = changes.changed.len();
+    let unchanged = changes.unchanged.len();
+    let needs_restart = changes.needs_restart.len();
     tracing::info!(changed, unchanged, needs_restart, "configuration reloaded");
 }

@@ -12,7 +12,8 @@ pub(in crate::server) fn view(node: &Node) -> Option<StoreView<'_>> {
     };
     // This can read from disk after a flush, so the tree lock must already be released.
     let durable_zxid = Head::read_durable(&*engine).map_or(0, |head| head.zxid.0);
-    let (engine, fetches) = (engine.figures(), &node.stats.fetches);
+    let engine = engine.figures();
+    let fetches = &node.stats.fetches;
     let values = vec![
         ("store_cached_znodes", "Znodes in the cache.", tree.cached_znodes),
         ("store_cache_bytes", "Memory of the cached znodes.", tree.cache_bytes),

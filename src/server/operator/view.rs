@@ -103,7 +103,9 @@ impl NodeView {
 
     /// Logs the server's role, last zxid, client counts and queue lengths. SIGQUIT triggers this.
     pub(in crate::server) fn log_state(&self) {
-        let (tree, sessions, ensemble) = (self.tree_stats(), self.session_counts(), self.ensemble());
+        let tree = self.tree_stats();
+        let sessions = self.session_counts();
+        let ensemble = self.ensemble();
         let (log_count, log_bytes) = self.node.log.size();
         tracing::info!(
             role = self.mode().name(),

@@ -36,7 +36,8 @@ impl Certificates {
     /// # Errors
     /// Fails if a store cannot be loaded. For the AdminServer's stores, a failure only sets `admin_warning`.
     pub(crate) fn load(settings: &Settings) -> Result<Self, paddock_tls::Error> {
-        let (tls, http) = (&settings.tls, &settings.http);
+        let tls = &settings.tls;
+        let http = &settings.http;
         // As in ZooKeeper, the AdminServer uses the `ssl.quorum.*` settings. It needs a trust store only to verify client certificates.
         let admin =
             SslSettings { client_auth: if http.need_client_auth { ClientAuth::Need } else { ClientAuth::None }, ..tls.quorum.clone() };
@@ -46,7 +47,8 @@ impl Certificates {
             ("admin", &admin, (http.enabled || http.archive_port.is_some()) && (http.force_https || http.port_unification)),
             ("metrics", &settings.metrics.ssl, settings.metrics.https_port.is_some()),
         ];
-        let (mut all, mut admin_warning) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut admin_warning = None;
         for (ports, ssl, _) in kinds.into_iter().filter(|(_, _, is_used)| *is_used) {
             let loaded = match ports {
                 "quorum" if tls.ssl_quorum => Tls::load_for_member(tls_options(ssl), settings.ensemble.own_hosts()),
@@ -191,10 +193,13 @@ impl PortStores {
 /// Converts the settings under one prefix, such as `ssl.quorum.`, into `paddock_tls` options.
 pub(crate) fn tls_options(ssl: &SslSettings) -> Options {
     let mut options = Options::new(ssl.prefix);
-    (options.key_store, options.trust_store) = (store(&ssl.key_store), store(&ssl.trust_store));
+    options.key_store = store(&ssl.key_store);
+    options.trust_store = store(&ssl.trust_store);
     options.key_file = ssl.key_location.clone();
-    (options.crl_file, options.require_crl) = (ssl.crl_location.clone(), ssl.crl);
-    (options.protocol, options.protocols) = (ssl.protocol.clone(), ssl.enabled_protocols.clone());
+    options.crl_file = ssl.crl_location.clone();
+    options.require_crl = ssl.crl;
+    options.protocol = ssl.protocol.clone();
+    options.protocols = ssl.enabled_protocols.clone();
     options.cipher_suites = ssl.cipher_suites.clone();
     options.verify_server_name = ssl.hostname_verification;
     options.client_auth = match ssl.client_auth {

@@ -35,7 +35,8 @@ impl Credentials {
 
     /// Builds the SASL authenticator for connections between servers, which records authentication failures in the audit log.
     pub(in crate::server) fn peer_sasl(&self, node: &Arc<Node>) -> Option<Arc<PeerSasl>> {
-        let (login, node) = (self.logins.quorum.clone()?, Arc::clone(node));
+        let login = self.logins.quorum.clone()?;
+        let node = Arc::clone(node);
         let audit: OnRefusal =
             Box::new(move |ip, error| node.audit.login_failed(ip, None, "quorum-sasl", error.user(), &error.to_string()));
         Some(Arc::new(PeerSasl::new(login, audit)))

@@ -76,7 +76,8 @@ fn write_all(lines: &Receiver<Line>) {
 /// Waits until all queued lines are written, but no longer than a second. Returns whether they are. Call it before the process ends.
 pub fn finish_log() -> bool {
     let Some(lines) = LINES.get() else { return true };
-    let (deadline, (written, waits)) = (Instant::now() + LAST_LINES, sync_channel(1));
+    let deadline = Instant::now() + LAST_LINES;
+    let (written, waits) = sync_channel(1);
     let mut mark = Line::Mark(written);
     while let Err(TrySendError::Full(again)) = lines.try_send(mark) {
         if Instant::now() >= deadline {

@@ -16,7 +16,8 @@ use crate::server::operator::view::NodeView;
 /// loaded. Handlers are needed even then, because PID 1 in a container has no default signal actions.
 pub(in crate::server) fn stop_signals(runtime: &Runtime) -> io::Result<watch::Sender<u64>> {
     let _context = runtime.enter();
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let stop = watch::Sender::new(0);
     let sender = stop.clone();
     runtime.spawn(async move {

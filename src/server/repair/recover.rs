@@ -37,7 +37,8 @@ impl Data {
     /// Opens and locks the directories.
     pub(in crate::server) fn open(settings: &Settings, repairs: Arc<Repairs>) -> Result<Self, StorageError> {
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
-        let (data_dir, log_dir) = (&settings.storage.data_dir, &settings.storage.data_log_dir);
+        let data_dir = &settings.storage.data_dir;
+        let log_dir = &settings.storage.data_log_dir;
         let open = || Directories::open(&fs, data_dir, log_dir, settings.storage.datadir_autocreate);
         let (directories, damage) = match open() {
             Err(StorageError::LogDirectoryEmpty { path, .. }) if directory::has_accepted_copy(data_dir) => {
@@ -160,7 +161,8 @@ impl Recovery<'_> {
     /// Moves snapshots with a wrong digest aside if an older snapshot and the log give the correct tree. Returns whether they do.
     fn drop_wrong_snapshots(&self, last: Zxid) -> Result<bool, StorageError> {
         let Data { fs, directories, settings, .. } = self.data;
-        let (_files, options) = (directories.files().lock()?, settings.recovery_options(directories));
+        let _files = directories.files().lock()?;
+        let options = settings.recovery_options(directories);
         let Some((right, newer)) = database::older_right_snapshot(fs.as_ref(), &options, settings, last)? else { return Ok(false) };
         let folder = kept_files::move_aside(fs.as_ref(), &options.snap_dir, &newer)?;
         tracing::error!(folder = %folder.display(), "digest mismatch: {right} and the log are used; newer snapshots are quarantined");
@@ -198,8 +200,11 @@ impl Recovery<'_> {
     }
 
     fn read_as(&self, how: StoreStart, is_accepted: bool) -> Result<RecoveredData, StorageError> {
-        let (Data { fs, directories, settings: database_settings, .. }, settings) = (self.data, self.settings);
-        let (seed, storage, snap_dir) = (random_seed(), &settings.storage, directories.snap_dir());
+        let Data { fs, directories, settings: database_settings, .. } = self.data;
+        let settings = self.settings;
+        let seed = random_seed();
+        let storage = &settings.storage;
+        let snap_dir = directories.snap_dir();
         let (store, mut database) = if storage.store.on_disk {
             let (store, database) = disk_store::restore(how, self.data, settings, seed)?;
             (Some(store), database)
@@ -243,7 +248,8 @@ impl Recovery<'_> {
     }
 
     fn stand_in(&self, copy: ReadableCopy) -> Result<RecoveredData, StorageError> {
-        let (Data { fs, directories, settings: database_settings, .. }, seed) = (self.data, random_seed());
+        let Data { fs, directories, settings: database_settings, .. } = self.data;
+        let seed = random_seed();
         let (store, database) = if self.settings.storage.store.on_disk {
             let (store, database) = disk_store::restore(StoreStart::StandIn, self.data, self.settings, seed)?;
             (Some(store), database)

@@ -127,7 +127,8 @@ impl LogThread {
     }
 
     fn await_quiet(&self) {
-        let (fs, directories) = (&self.snapshots.fs, &self.snapshots.directories);
+        let fs = &self.snapshots.fs;
+        let directories = &self.snapshots.directories;
         let names = || [directories.snap_dir(), directories.log_dir()].map(|dir| fs.list(dir).ok());
         for _ in 0..QUIET_WAITS_MAX {
             let before = names();

@@ -68,17 +68,21 @@ impl Questions {
 /// Starts one thread for scrubs that an operator requests, and one for periodic scrubs unless `interval_hours` is 0.
 pub(in crate::server) fn start(node: &Arc<Node>, snapshots: &Snapshots, interval_hours: u32) -> std::io::Result<()> {
     node.repairs.guards_tree.store(true, SeqCst);
-    let (asked, its_snapshots) = (Arc::clone(node), snapshots.clone());
+    let asked = Arc::clone(node);
+    let its_snapshots = snapshots.clone();
     let answering = thread::Builder::new().name("scrub requests".to_owned()).spawn(move || answer_requests(&asked, &its_snapshots))?;
     snapshots.request_bell.add(answering.thread());
     if interval_hours == 0 {
         return Ok(());
     }
-    let (node, snapshots, interval) = (Arc::clone(node), snapshots.clone(), Duration::from_secs(u64::from(interval_hours) * 3600));
+    let node = Arc::clone(node);
+    let snapshots = snapshots.clone();
+    let interval = Duration::from_secs(u64::from(interval_hours) * 3600);
     let mut rest = REST_MIN;
     let run = move || loop {
         thread::sleep(rest);
-        let (read, started) = (Arc::new(AtomicU64::new(0)), Instant::now());
+        let read = Arc::new(AtomicU64::new(0));
+        let started = Instant::now();
         let pace = paced(Arc::clone(&read), bytes_per_second(bytes_at_most(&node, &snapshots), interval));
         if let Err(reason) = pass(&node, &snapshots, &pace) {
             tracing::info!(reason, "the scrub is postponed");
@@ -96,7 +100,8 @@ pub(in crate::server) fn at_once(node: &Node, snapshots: &Snapshots) -> Result<V
 }
 
 fn answer_requests(node: &Node, snapshots: &Snapshots) {
-    let (fs, dir) = (snapshots.fs.as_ref(), snapshots.directories.snap_dir());
+    let fs = snapshots.fs.as_ref();
+    let dir = snapshots.directories.snap_dir();
     let work =
         || at_once(node, snapshots).map_or_else(|reason| json!({ "error": reason }), |found| json!({ "findings": found })).to_string();
     let mut done = SCRUBS.forget_answers(fs, dir);
@@ -111,7 +116,8 @@ fn answer_requests(node: &Node, snapshots: &Snapshots) {
 
 fn bytes_at_most(node: &Node, snapshots: &Snapshots) -> u64 {
     let size = |dir| size_bytes(snapshots.fs.as_ref(), dir).unwrap_or(0);
-    let (snap_dir, log_dir) = (snapshots.directories.snap_dir(), snapshots.directories.log_dir());
+    let snap_dir = snapshots.directories.snap_dir();
+    let log_dir = snapshots.directories.log_dir();
     let tree = node.shared.tree.read().snapshot_bytes();
     2 * tree + size(snap_dir) + if log_dir == snap_dir { 0 } else { size(log_dir) }
 }
@@ -129,7 +135,8 @@ fn rest_after(bytes: u64, took: Duration, interval: Duration) -> Duration {
 /// Returns a callback that adds to `read` and sleeps to enforce the read rate.
 fn paced(read: Arc<AtomicU64>, bytes_per_second: u64) -> Pace {
     Arc::new(move |bytes| {
-        let (before, step) = (read.fetch_add(bytes as u64, Relaxed), STEP_BYTES as u64);
+        let before = read.fetch_add(bytes as u64, Relaxed);
+        let step = STEP_BYTES as u64;
         let steps = (before + bytes as u64) / step - before / step;
         if steps > 0 {
             thread::sleep(Duration::from_secs_f64((steps * step) as f64 / bytes_per_second as f64));

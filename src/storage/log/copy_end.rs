@@ -66,7 +66,8 @@ impl LogReader {
             }
         }
         let Some((len, last)) = self.byte_after_payload(from, header.len)? else { return Ok(Vec::new()) };
-        let (checksum, end) = (self.checksum(from, len)?, from + len as u64);
+        let checksum = self.checksum(from, len)?;
+        let end = from + len as u64;
         Ok(match header.checksum ^ u64::from(checksum) {
             0 => vec![end],
             _ if last != END_OF_RECORD => Vec::new(),

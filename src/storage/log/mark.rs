@@ -69,7 +69,8 @@ pub(crate) fn last_marked(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Zxid
 /// # Errors
 /// When the file cannot be read.
 pub(in crate::storage) fn is_at_rest(fs: &dyn FileSystem, dir: &Path, mark: Mark) -> Result<bool, StorageError> {
-    let (path, mut bytes) = (dir.join(MARK_NAME), [0; MARK_BYTES]);
+    let path = dir.join(MARK_NAME);
+    let mut bytes = [0; MARK_BYTES];
     let n = fs.open(&path).context("open", &path)?.read_at(&mut bytes, REST_OFFSET).context("read", &path)?;
     Ok(bytes[..n] == rest_bytes(mark))
 }

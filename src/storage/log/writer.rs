@@ -92,16 +92,15 @@ impl TxnLog {
     /// Creates a writer that continues after `last`, the newest zxid on disk. The first commit creates a new file.
     #[must_use]
     pub fn new(fs: Arc<dyn FileSystem>, dir: PathBuf, options: TxnLogOptions, last: Zxid) -> Self {
-        let (open, closed, mark, make_room, batch) = (None, None, None, None, Spliced::default());
         Self {
             fs,
             dir,
             options,
-            open,
-            closed,
-            mark,
-            make_room,
-            batch,
+            open: None,
+            closed: None,
+            mark: None,
+            make_room: None,
+            batch: Spliced::default(),
             batch_first: None,
             batch_count: 0,
             last,
@@ -145,7 +144,8 @@ impl TxnLog {
     /// Whether `paddock.synced` still holds the log position that this process last wrote to it. If this process has written none, the file
     /// must be valid, or may be absent if `is_needed` is false.
     pub(crate) fn has_sound_mark(&self, fs: &dyn FileSystem, is_needed: bool) -> Result<bool, StorageError> {
-        let (path, found) = (self.dir.join(MARK_NAME), read_mark(fs, &self.dir)?);
+        let path = self.dir.join(MARK_NAME);
+        let found = read_mark(fs, &self.dir)?;
         Ok(match &self.mark {
             Some(mark) => found == Some(mark.mark()),
             None => found.is_some() || !(is_needed || fs.exists(&path).context("look for", &path)?),
@@ -315,7 +315,9 @@ impl TxnLog {
     /// When txns were appended and [`Self::settle`] was not called afterwards.
     pub fn reset(&mut self, last: Zxid) {
         assert!(self.open.is_none() && self.batch.is_empty(), "the log is settled before its files are changed");
-        (self.last, self.durable, self.closed) = (last, last, None);
+        self.last = last;
+        self.durable = last;
+        self.closed = None;
     }
 
     /// Closes the current file and truncates its preallocated space. No sync is needed, because trailing zeros are harmless.

@@ -133,7 +133,8 @@ impl Restore for Batcher {
 /// Returns `None` if `target` rejects a call or the thread cannot be spawned. The caller must then repeat the recovery on one thread: the
 /// reader runs ahead, so it cannot tell which record was rejected.
 pub(super) fn overlapped<T: Send>(target: &mut impl Restore, read: impl FnOnce(&mut Batcher) -> T + Send) -> Option<T> {
-    let ((full, batches), (recycle, emptied)) = (sync_channel(BATCHES_AHEAD), sync_channel(BATCHES_AHEAD));
+    let (full, batches) = sync_channel(BATCHES_AHEAD);
+    let (recycle, emptied) = sync_channel(BATCHES_AHEAD);
     let reading = move || {
         let mut batcher = Batcher { batch: CallBatch::default(), full, emptied };
         let result = read(&mut batcher);

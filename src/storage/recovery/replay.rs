@@ -133,7 +133,8 @@ pub(in crate::storage) fn replay_to(
     target: &mut impl Restore,
     report: &mut RecoveryReport,
 ) -> Result<(), StorageError> {
-    let (logs, base) = (list_logs(fs, &options.log_dir)?, report.last_zxid);
+    let logs = list_logs(fs, &options.log_dir)?;
+    let base = report.last_zxid;
     let mut replay = Replay::new(fs, options, report, Some(to))?;
     for (name, file) in needed_logs(fs, options, &logs, base)?.iter().take_while(|(name, _)| *name <= to) {
         let mut log = LogReader::open(fs, &options.log_dir.join(file))?;
@@ -169,7 +170,8 @@ impl<'a> Replay<'a> {
         recovered: &'a mut RecoveryReport,
         limit: Option<Zxid>,
     ) -> Result<Self, StorageError> {
-        let (snapshots, mark) = (list_snapshots(fs, &options.snap_dir)?, read_mark(fs, &options.log_dir)?);
+        let snapshots = list_snapshots(fs, &options.snap_dir)?;
+        let mark = read_mark(fs, &options.log_dir)?;
         let copied = if is_of_other_files(fs, &options.log_dir)? { mark } else { None };
         let (mark, written_from) = match copied {
             None => (mark, None),
@@ -407,7 +409,8 @@ impl<'a> Replay<'a> {
         }
         let newest = newest.filter(|newest| !removals.contains(newest) && cuts.iter().all(|(path, _)| path != newest));
         removals.dedup();
-        let (copied, is_member) = (self.copied.map(|_| last), self.options.is_member);
+        let copied = self.copied.map(|_| last);
+        let is_member = self.options.is_member;
         CleanUp {
             unproven: self.unproven,
             cuts,
@@ -517,7 +520,8 @@ pub(super) fn replace_by_copy(fs: &dyn FileSystem, path: &Path, len: u64) -> Res
     let temporary = path.with_file_name(temporary_log_name(Zxid::ZERO));
     let from = fs.open(path).context("open", path)?;
     let mut to = fs.create(&temporary).context("create", &temporary)?;
-    let (mut at, mut buffer) = (0, vec![0; COPY_BYTES.min(len) as usize]);
+    let mut at = 0;
+    let mut buffer = vec![0; COPY_BYTES.min(len) as usize];
     while at < len {
         let wanted = (len - at).min(COPY_BYTES) as usize;
         let count = from.read_at(&mut buffer[..wanted], at).context("read", path)?;
@@ -537,7 +541,8 @@ pub(super) fn replace_by_copy(fs: &dyn FileSystem, path: &Path, len: u64) -> Res
 /// pages clean and keeps returning data that never reached the disk.
 fn write_again(fs: &dyn FileSystem, UnsyncedRange { path, from, to }: &UnsyncedRange) -> Result<(), StorageError> {
     let Some(mut file) = open_if_writable(fs, path)? else { return Ok(()) };
-    let (mut at, mut buffer) = (*from, vec![0; COPY_BYTES.min(to - from) as usize]);
+    let mut at = *from;
+    let mut buffer = vec![0; COPY_BYTES.min(to - from) as usize];
     while at < *to {
         let wanted = (to - at).min(buffer.len() as u64) as usize;
         let count = file.read_at(&mut buffer[..wanted], at).context("read", path)?;

@@ -48,7 +48,8 @@ impl DamagedFiles<'_> {
 
     /// Whether the files were copied while their server was writing them.
     pub(crate) fn is_live_copy(&self) -> Result<bool, StorageError> {
-        let (fs, dir) = (self.fs, &self.options.log_dir);
+        let fs = self.fs;
+        let dir = &self.options.log_dir;
         Ok(is_of_other_files(fs, dir)? && read_mark(fs, dir)?.map(|mark| is_at_rest(fs, dir, mark)).transpose()? == Some(false))
     }
 
@@ -120,7 +121,9 @@ impl DamagedFiles<'_> {
     /// Returns the highest zxid above `known` that has a valid record anywhere in the log, even after corruption, or zero if there is none.
     fn last_record_after(&self, known: Zxid) -> Zxid {
         let last_in = |path: &Path| -> Result<Zxid, StorageError> {
-            let (mut log, mut last, mut from) = (LogReader::open(self.fs, path)?, known, 0);
+            let mut log = LogReader::open(self.fs, path)?;
+            let mut last = known;
+            let mut from = 0;
             while let Some((offset, _)) = log.find_record(from, last)? {
                 log.seek(offset);
                 while let LogEntry::Record { zxid, .. } = log.read_next()? {
@@ -177,7 +180,8 @@ impl DamagedFiles<'_> {
     }
 
     fn repair_epochs(&self, last: Zxid) -> Result<(), StorageError> {
-        let (fs, dir) = (self.fs, &self.options.snap_dir);
+        let fs = self.fs;
+        let dir = &self.options.snap_dir;
         let read = |name| epoch_file::read(fs, dir, name).ok().flatten().unwrap_or_default();
         let current = read(CURRENT_EPOCH).max(last.epoch().0);
         epoch_file::write(fs, dir, ACCEPTED_EPOCH, read(ACCEPTED_EPOCH).max(current))?;

@@ -97,7 +97,8 @@ pub(crate) fn check_history(
 
 /// Verifies the log from `base` to `last`. Earlier records in the first file are checked too, because recovery cannot read past corruption.
 fn check_log(fs: &dyn FileSystem, dir: &Path, base: Zxid, last: Zxid) -> Result<Option<String>, StorageError> {
-    let (logs, mut reached) = (list_logs(fs, dir)?, base);
+    let logs = list_logs(fs, dir)?;
+    let mut reached = base;
     let first = logs.iter().rposition(|(name, _)| *name <= base.next()).unwrap_or(0);
     let files = logs[first..].iter().take_while(|(name, _)| *name <= last).map(|(_, name)| LogReader::open(fs, &dir.join(name)));
     walk_log(files, base, |path, offset, step| {

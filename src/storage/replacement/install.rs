@@ -58,7 +58,9 @@ impl ReceivedSnapshot {
         options: &RecoveryOptions,
         switch: &mut dyn FnMut() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let (fs, zxid, compression) = (Arc::clone(&self.fs), self.zxid, self.compression);
+        let fs = Arc::clone(&self.fs);
+        let zxid = self.zxid;
+        let compression = self.compression;
         let path = options.snap_dir.join(install_name(zxid, compression));
         fs.rename(&self.path, &path).context("rename", &self.path)?;
         self.is_installed = true;
@@ -90,7 +92,8 @@ pub(in crate::storage) fn check(
 
 /// Gives a received snapshot its final name, and removes all other snapshots and logs. May be repeated after a crash.
 pub(super) fn carry_out(fs: &dyn FileSystem, options: &RecoveryOptions, zxid: Zxid, compression: Compression) -> Result<(), StorageError> {
-    let (name, target) = (install_name(zxid, compression), snapshot_name(zxid, compression));
+    let name = install_name(zxid, compression);
+    let target = snapshot_name(zxid, compression);
     let has_name = link_final_name(fs, options, &name, &target)?;
     // Remove every other snapshot and log, or a later recovery could combine them with this snapshot.
     remove_snapshots(fs, options, |_, other| !has_name || other != target)?;
@@ -99,14 +102,16 @@ pub(super) fn carry_out(fs: &dyn FileSystem, options: &RecoveryOptions, zxid: Zx
     if has_name {
         return conclude(fs, options, &name);
     }
-    let (from, to) = (options.snap_dir.join(name), options.snap_dir.join(target));
+    let from = options.snap_dir.join(name);
+    let to = options.snap_dir.join(target);
     fs.rename(&from, &to).context("rename", &from)?;
     fs.sync_dir(&options.snap_dir).context("sync", &options.snap_dir)
 }
 
 /// Hard-links the snapshot to its final name. Returns false if the file system has no hard links; the caller must then rename the file.
 fn link_final_name(fs: &dyn FileSystem, options: &RecoveryOptions, name: &str, target: &str) -> Result<bool, StorageError> {
-    let (from, to) = (options.snap_dir.join(name), options.snap_dir.join(target));
+    let from = options.snap_dir.join(name);
+    let to = options.snap_dir.join(target);
     if fs.exists(&to).context("look for", &to)? {
         fs.remove(&to).context("remove", &to)?;
     }

@@ -158,7 +158,8 @@ pub(crate) fn begin_repair(
     is_superseded: bool,
     keep_more: &dyn Fn() -> Result<(), StorageError>,
 ) -> Result<(), StorageError> {
-    let (snap_dir, log_dir) = (&options.snap_dir, &options.log_dir);
+    let snap_dir = &options.snap_dir;
+    let log_dir = &options.log_dir;
     let unfinished = replacement::marker(fs, snap_dir)?;
     fs.create_dir_all(log_dir).context("create", log_dir)?;
     if check_repair(fs, snap_dir).is_ok() {

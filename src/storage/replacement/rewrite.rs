@@ -44,9 +44,11 @@ pub(crate) fn keep_history(fs: &dyn FileSystem, options: &RecoveryOptions) -> Re
 /// Atomically writes a durable log file and returns its path, or `None` if `txns` is empty.
 pub(crate) fn write_log(fs: &dyn FileSystem, dir: &Path, txns: &[(Zxid, Bytes)]) -> Result<Option<PathBuf>, StorageError> {
     let Some(&(first, _)) = txns.first() else { return Ok(None) };
-    let (temporary, path) = (dir.join(temporary_log_name(first)), dir.join(log_name(first)));
+    let temporary = dir.join(temporary_log_name(first));
+    let path = dir.join(log_name(first));
     let mut file = fs.create(&temporary).context("create", &temporary)?;
-    let (mut bytes, mut position) = (log_header().to_vec(), 0);
+    let mut bytes = log_header().to_vec();
+    let mut position = 0;
     for (index, (_, payload)) in txns.iter().enumerate() {
         put_record(&mut bytes, payload);
         if bytes.len() >= WRITE_BYTES || index + 1 == txns.len() {

@@ -96,8 +96,9 @@ impl SnapshotWriter {
         let file = fs.create(&temporary).context("create", &temporary)?;
         let appender = Appender { file, buffer: Vec::new(), position: 0, synced: 0 };
         let encoder = Encoder::new(compression, appender).context("write", &temporary)?;
-        let (dir, encoder, adler) = (dir.to_path_buf(), Some(encoder), simd_adler32::Adler32::new());
-        let mut writer = Self { fs, dir, temporary, zxid, compression, is_finished: false, encoder, adler };
+        let dir = dir.to_path_buf();
+        let encoder = Some(encoder);
+        let mut writer = Self { fs, dir, temporary, zxid, compression, is_finished: false, encoder, adler: simd_adler32::Adler32::new() };
         writer.write(&snapshot_header())?;
         Ok(writer)
     }
@@ -144,7 +145,8 @@ impl SnapshotWriter {
     pub(super) fn finish_received(mut self) -> Result<ReceivedSnapshot, StorageError> {
         self.complete(Sections { digest: None, last_zxid: None })?;
         self.is_finished = true;
-        let (fs, path) = (Arc::clone(&self.fs), self.temporary.clone());
+        let fs = Arc::clone(&self.fs);
+        let path = self.temporary.clone();
         Ok(ReceivedSnapshot { fs, path, zxid: self.zxid, compression: self.compression, is_installed: false })
     }
 
@@ -283,8 +285,17 @@ pub(super) fn read_copied(
     let source = decoder(compression, FileReader { file, position: 0 });
     let damaged = |offset, reason| StorageError::SnapshotDamaged { path: path.to_path_buf(), offset, reason };
     let source = source.map_err(|error| damaged(0, error.to_string()))?;
-    let (chunk, buffer, adler) = (vec![0; FILL_BYTES], Vec::new(), simd_adler32::Adler32::new());
-    let mut body = ChecksummedStream { source, chunk, buffer, start: 0, hashed: 0, consumed: 0, adler, copier };
+    let chunk = vec![0; FILL_BYTES];
+    let mut body = ChecksummedStream {
+        source,
+        chunk,
+        buffer: Vec::new(),
+        start: 0,
+        hashed: 0,
+        consumed: 0,
+        adler: simd_adler32::Adler32::new(),
+        copier,
+    };
     body.read_all(visitor).map_err(|reason| damaged(body.consumed, reason))
 }
 
@@ -318,7 +329,8 @@ impl ChecksummedStream<'_> {
     fn fill(&mut self) -> Result<(), String> {
         self.hash();
         self.buffer.drain(..self.start);
-        (self.start, self.hashed) = (0, 0);
+        self.start = 0;
+        self.hashed = 0;
         let n = self.source.read(&mut self.chunk).map_err(|error| error.to_string())?;
         self.buffer.extend_from_slice(&self.chunk[..n]);
         if n == 0 { Err("the file ends early".to_owned()) } else { Ok(()) }
@@ -358,7 +370,8 @@ impl ChecksummedStream<'_> {
             return Err("the file does not begin with ZKSN".to_owned());
         }
         for _ in 0..self.int()?.max(0) {
-            let (id, timeout_ms) = (self.long()?, self.int()?);
+            let id = self.long()?;
+            let timeout_ms = self.int()?;
             visitor.session(id, timeout_ms);
         }
         for _ in 0..self.int()?.max(0) {
@@ -382,7 +395,8 @@ impl ChecksummedStream<'_> {
     }
 
     fn read_nodes(&mut self, visitor: &mut impl SnapshotVisitor) -> Result<(), String> {
-        let (mut path, mut data) = (String::new(), Vec::new());
+        let mut path = String::new();
+        let mut data = Vec::new();
         loop {
             let length = self.length()?.ok_or("a znode without a path")?;
             path.clear();

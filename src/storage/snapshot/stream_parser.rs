@@ -106,7 +106,8 @@ impl StreamParser {
                 rest[..taken].iter().for_each(|&byte| *value = *value << 8 | u32::from(byte));
                 *bytes += taken as u8;
                 if *bytes == 4 {
-                    let (next, value) = (*next, *value as i32);
+                    let next = *next;
+                    let value = *value as i32;
                     self.number(next, value)?;
                 }
                 Ok(taken)

@@ -207,7 +207,8 @@ impl DataTree {
         slot.set(CacheFlags::STORED_APART | CacheFlags::LACKS_DATA, record.is_apart());
         slot.set(CacheFlags::NUMBERED_AHEAD, record.has_child_numbered_ahead);
         slot.set(CacheFlags::PINNED, is_pinned(path, stat.ephemeral_owner, self.rules()));
-        let ((disk, store), data) = (self.disk_and_slab(), record.data.as_deref());
+        let (disk, store) = self.disk_and_slab();
+        let data = record.data.as_deref();
         let id = match parent {
             Some(parent) => store.insert(parent, &NewNode { path, data, acl, stat, in_digest: false }),
             None => {

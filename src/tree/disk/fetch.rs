@@ -96,7 +96,8 @@ impl Fetch {
     pub fn split(mut self, parts: usize) -> Vec<Self> {
         self.wants.sort_unstable();
         self.wants.dedup();
-        let (size, mut wants) = (self.wants.len().div_ceil(parts.max(1)), self.wants.into_iter());
+        let size = self.wants.len().div_ceil(parts.max(1));
+        let mut wants = self.wants.into_iter();
         let part = || Self { source: self.source.clone(), wants: wants.by_ref().take(size).collect(), is_part: true, ..Self::default() };
         std::iter::repeat_with(part).take_while(|part| !part.is_empty()).collect()
     }
@@ -165,7 +166,8 @@ impl Fetch {
 impl DataTree {
     /// Adds the uncached parts of `need` to `fetch`, and marks the cached parts as recently used. Does no disk I/O.
     pub fn need(&self, path: &str, need: Need, fetch: &mut Fetch) {
-        let (Some(disk), path) = (&self.disk, path::canonical(path)) else { return };
+        let Some(disk) = &self.disk else { return };
+        let path = path::canonical(path);
         let want = if let Some(id) = self.store.find(path) {
             let slot = &disk.slots[id];
             slot.mark_used();

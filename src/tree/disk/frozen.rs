@@ -31,9 +31,11 @@ impl DataTree {
     /// Returns an immutable view of the current tree, or `None` for the memory store. The cost is proportional to the write buffer's size.
     #[must_use]
     pub fn freeze(&self) -> Option<FrozenTree> {
-        let (disk, mut layer) = (self.disk.as_ref()?, Batch::default());
+        let disk = self.disk.as_ref()?;
+        let mut layer = Batch::default();
         self.put_layer(&mut layer);
-        let (view, engine) = (disk.engine.view(), Arc::clone(&disk.engine));
+        let view = disk.engine.view();
+        let engine = Arc::clone(&disk.engine);
         Some(FrozenTree { view, layer, engine, head: self.head(), rules: self.rules(), _counted: Arc::clone(&disk.views) })
     }
 }
@@ -57,7 +59,8 @@ impl DescendantCount {
 
     /// Reads up to `most` znodes. Returns the number when it is complete.
     pub fn step(&mut self, tree: &FrozenTree, most: usize) -> Option<u64> {
-        let ([first, to], end) = (layout::level_range(&self.path, self.level), self.count + most as u64);
+        let [first, to] = layout::level_range(&self.path, self.level);
+        let end = self.count + most as u64;
         tree.scan_znodes(&self.from.take().unwrap_or(first), &to, &mut |path, record| {
             self.count += 1;
             self.goes_deeper |= record.child_count > 0;
@@ -85,7 +88,8 @@ impl FrozenTree {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) {
-        let (mut changes, mut goes_on) = (self.layer.iter_from(from).take_while(|(key, _)| *key < to).peekable(), true);
+        let mut changes = self.layer.iter_from(from).take_while(|(key, _)| *key < to).peekable();
+        let mut goes_on = true;
         self.view.scan(from, to, &mut |key, value| {
             while let Some((changed, value)) = changes.next_if(|(changed, _)| *changed <= key) {
                 goes_on = value.is_none_or(|value| visit(changed, value));
@@ -173,7 +177,9 @@ impl FrozenTree {
 
     /// Number of descendants, and the bytes of their data.
     pub(super) fn descendants_size(&self, path: &str) -> (i64, i64) {
-        let (mut size, mut level, mut goes_deeper) = ((0, 0), 0, true);
+        let mut size = (0, 0);
+        let mut level = 0;
+        let mut goes_deeper = true;
         while std::mem::take(&mut goes_deeper) {
             level += 1;
             let [from, to] = layout::level_range(path, level);
@@ -210,7 +216,9 @@ impl FrozenTree {
     /// A description of the mismatch.
     pub fn verify(&self) -> Result<Head, String> {
         let mut sums = Head { digest: 0, znodes: 0, data_size: 0, ..self.head };
-        let (mut promised, mut names_bytes, mut wrong) = ((1, 0), 0, None);
+        let mut promised = (1, 0);
+        let mut names_bytes = 0;
+        let mut wrong = None;
         self.znodes(None, &mut |path, record| {
             let data = self.data(path, record);
             if record.digest != (!path::is_excluded_from_digest(path)).then(|| node_digest(path, data.as_deref(), &record.stat)) {

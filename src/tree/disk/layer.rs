@@ -181,7 +181,8 @@ impl DiskState {
 
     /// Adds the deleted znodes to a batch, and then the changed ones, which may replace them.
     fn put_znodes(&self, store: &Store, batch: &mut Batch) {
-        let (mut key, mut path) = (Vec::new(), Vec::new());
+        let mut key = Vec::new();
+        let mut path = Vec::new();
         for (path, tombstone) in &self.layer.deleted {
             for kind in [ZNODE].into_iter().chain(tombstone.is_apart.then_some(DATA)) {
                 layout::set_path_key(&mut key, kind, path.as_bytes());
@@ -235,7 +236,8 @@ impl DataTree {
     /// Sets whether every applied txn is committed, and writes the layer if so.
     pub fn set_committed(&mut self, is_committed: bool) {
         if let Some(disk) = &mut self.disk {
-            (disk.is_committed, disk.is_braked) = (is_committed, false);
+            disk.is_committed = is_committed;
+            disk.is_braked = false;
             self.write_layer();
         }
     }
@@ -255,7 +257,8 @@ impl DataTree {
     /// Whether the write buffer holds uncommitted changes and is too large to wait for their commit.
     #[must_use]
     pub fn has_large_uncommitted_layer(&self) -> bool {
-        let (Some(disk), Some(bytes_max)) = (&self.disk, self.catch_up_bytes_max()) else { return false };
+        let Some(disk) = &self.disk else { return false };
+        let Some(bytes_max) = self.catch_up_bytes_max() else { return false };
         !disk.is_committed && disk.layer.bytes > bytes_max.min(UNCOMMITTED_BYTES_MAX)
     }
 
@@ -282,7 +285,8 @@ impl DataTree {
     }
 
     fn offer_layer(&mut self) -> bool {
-        let (disk, head) = (self.disk(), self.head());
+        let disk = self.disk();
+        let head = self.head();
         if disk.written == head && disk.layer.bytes == 0 && disk.layer.quotas.is_empty() {
             return true;
         }

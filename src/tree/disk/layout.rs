@@ -198,7 +198,8 @@ impl<'a> ZnodeRecord<'a> {
             flag
         }
         let StatFields { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner } = self.stat;
-        let (start, when) = (out.len(), |is_so: bool, flag: u8| if is_so { flag } else { 0 });
+        let start = out.len();
+        let when = |is_so: bool, flag: u8| if is_so { flag } else { 0 };
         out.push(0);
         put_numbers(out, [self.acl.0.wrapping_add(1).into(), ctime, czxid]);
         let flags = optional(out, HAS_VERSIONS, [mzxid.wrapping_sub(czxid), mtime.wrapping_sub(ctime), version.into(), aversion.into()])
@@ -231,8 +232,12 @@ impl<'a> ZnodeRecord<'a> {
         let [rank] = optional(rest, flags & HAS_RANK)?;
         let [apart_len] = optional(rest, flags & IS_APART)?;
         let digest = if flags & HAS_DIGEST == 0 { None } else { Some(u32::from_be_bytes(rest.split_off(..4)?.try_into().ok()?)) };
-        let (mzxid, pzxid, mtime) = (czxid.wrapping_add(mzxid), czxid.wrapping_add(pzxid), ctime.wrapping_add(mtime));
-        let (version, cversion, aversion) = (version as i32, cversion as i32, aversion as i32);
+        let mzxid = czxid.wrapping_add(mzxid);
+        let pzxid = czxid.wrapping_add(pzxid);
+        let mtime = ctime.wrapping_add(mtime);
+        let version = version as i32;
+        let cversion = cversion as i32;
+        let aversion = aversion as i32;
         Some(Self {
             stat: StatFields { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner },
             acl: AclId((acl as u32).wrapping_sub(1)),

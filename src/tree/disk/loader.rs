@@ -140,7 +140,8 @@ impl Loader {
     fn count_children(&mut self, view: &dyn EngineView) -> Result<u64, String> {
         let engine = Arc::clone(&self.engine);
         let mut family: Option<(String, ZnodeRecord<'static>)> = None;
-        let (mut found, mut orphan) = (0, None);
+        let mut found = 0;
+        let mut orphan = None;
         view.scan(&[ZNODE], &[ZNODE + 1], &mut |key, _| {
             found += 1;
             let path = layout::path_of(&*engine, key);

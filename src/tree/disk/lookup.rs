@@ -42,7 +42,8 @@ impl DataTree {
 
     /// Whether an uncached path is known not to exist, without asking the engine.
     pub(super) fn is_known_absent(&self, path: &str) -> bool {
-        let (disk, Some((parent, name))) = (self.disk(), path::split(path)) else { return true };
+        let disk = self.disk();
+        let Some((parent, name)) = path::split(path) else { return true };
         let rules_out = |parent| {
             let slot = &disk.slots[parent];
             slot.mark_used();
@@ -60,7 +61,8 @@ impl DataTree {
         if self.is_known_absent(path) {
             return None;
         }
-        let (disk, key) = (self.disk(), path_key(ZNODE, path));
+        let disk = self.disk();
+        let key = path_key(ZNODE, path);
         let Some(value) = disk.read(&key) else {
             disk.absent.insert(self.store.hash_of(path), path);
             return None;
@@ -94,7 +96,8 @@ impl DataTree {
 
     /// Visits the children of a znode that are not cached, each with its path.
     fn uncached_children(&self, path: &str, visit: &mut dyn FnMut(&str, ZnodeRecord<'_>)) {
-        let (disk, [from, to]) = (self.disk(), layout::level_range(path, 1));
+        let disk = self.disk();
+        let [from, to] = layout::level_range(path, 1);
         disk.count_wait();
         disk.engine.view().scan(&from, &to, &mut |key, value| {
             let (path, record) = layout::znode_entry(&*disk.engine, key, value);
@@ -144,7 +147,8 @@ impl DataTree {
 
     /// Counts the descendants from the cache, or returns `None` if that needs the disk or more than `most` znodes.
     pub(in crate::tree) fn cached_descendant_count(&self, id: NodeId, most: usize) -> Option<usize> {
-        let (mut pending, mut count) = (vec![id], 0);
+        let mut pending = vec![id];
+        let mut count = 0;
         while let Some(parent) = pending.pop() {
             count += self.child_count(parent) as usize;
             if count > most || !self.has_cached_children(parent) {

@@ -102,12 +102,15 @@ impl DataTree {
 
     pub(super) fn open_without_sessions(engine: &Arc<dyn Engine>, options: DiskOptions) -> Result<Self, HeadError> {
         let head = Head::read(&**engine)?;
-        let (mut disk, engine) = (DiskState::new(Arc::clone(engine), head, options.cache_bytes), &**engine);
+        let mut disk = DiskState::new(Arc::clone(engine), head, options.cache_bytes);
+        let engine = &**engine;
         disk.uncounted.extend(entries(engine, UNCOUNTED, |key, _| String::from_utf8(key[1..].to_vec()).ok()));
         let mut tree = Self::bare(options.seed, options.rules, options.digest_enabled);
         tree.disk = Some(Box::new(disk));
         tree.set_last_zxid(head.zxid);
-        (tree.digest, tree.is_fuzzy, tree.epoch_began) = (head.digest, head.is_fuzzy, head.epoch_began);
+        tree.digest = head.digest;
+        tree.is_fuzzy = head.is_fuzzy;
+        tree.epoch_began = head.epoch_began;
         for (id, list) in entries(engine, ACL, |key, value| Some((split_number_key(key)?.0, layout::decode_acl(value)?))) {
             tree.acls.put(id as u32, list);
         }

@@ -28,7 +28,8 @@ impl Core {
 impl Learner {
     /// Sends a Paddock leader a checksum of the last local txn, so that it can detect diverged histories. Older releases ignore the packet.
     pub(in crate::zab) fn tell_end(&self, core: &Core, outputs: &mut Vec<Output>) {
-        let (last, has_copy) = (core.own_end(), core.eligibility.copy().is_some());
+        let last = core.own_end();
+        let has_copy = core.eligibility.copy().is_some();
         // The leader never sends a TRUNC below `floor`, so a server that cannot truncate its log sets `floor` to its last zxid.
         let floor = if core.untruncatable.is_some() || has_copy { last } else { core.history.floor() };
         if self.is_paddock && last > Zxid::ZERO && (has_copy || !self.needs_snapshot) {

@@ -44,8 +44,8 @@ pub(super) struct Discovery {
 impl Discovery {
     /// Starts discovery, counting the leader's own accepted epoch as the first report.
     pub(in crate::zab) fn new(own: ServerId, accepted_epoch: Epoch, summary: HistorySummary, membership: &Membership) -> Self {
-        let (informed, promised) = (BTreeSet::new(), BTreeSet::new());
-        let mut discovery = Self { epoch: Epoch(0), informed, promised, is_fixed: false, is_over: false, summary };
+        let mut discovery =
+            Self { epoch: Epoch(0), informed: BTreeSet::new(), promised: BTreeSet::new(), is_fixed: false, is_over: false, summary };
         discovery.inform(own, accepted_epoch, membership);
         discovery
     }

@@ -67,7 +67,8 @@ impl Heartbeats {
         if self.first_ms.is_none_or(|first_ms| stamp_ms < first_ms) || stamp_ms > self.sent_ms || Some(stamp_ms) <= self.answered_ms {
             return;
         }
-        (self.answered_ms, self.round_trip_ms) = (Some(stamp_ms), Some(now_ms - stamp_ms));
+        self.answered_ms = Some(stamp_ms);
+        self.round_trip_ms = Some(now_ms - stamp_ms);
         let until_ms = if window_ms == 0 { UNLIMITED } else { stamp_ms + i64::from(window_ms) * USED_PERCENT / 100 };
         self.granted_until_ms = self.granted_until_ms.max(Some(until_ms));
     }
@@ -141,9 +142,11 @@ impl Leader {
         }
         self.count_grants(core, outputs);
         let interval_ms = if is_on { core.timing.heartbeat_interval_ms() } else { core.timing.leader_timeout_ms };
-        (self.lease.stamp_ms, self.lease.due_ms) = (self.now_ms, self.now_ms + interval_ms.max(1));
+        self.lease.stamp_ms = self.now_ms;
+        self.lease.due_ms = self.now_ms + interval_ms.max(1);
         for handler in self.learners.values_mut().filter(|handler| handler.stage == Stage::Synced) {
-            let (Some(to), Some(heartbeats)) = (handler.sid, &mut handler.heartbeats) else { continue };
+            let Some(to) = handler.sid else { continue };
+            let Some(heartbeats) = &mut handler.heartbeats else { continue };
             let was_answered = heartbeats.sent(self.now_ms);
             let window_ms = if is_on { heartbeats.window_ms(&core.timing).try_into().unwrap_or(u32::MAX) } else { 0 };
             let signal = Signal { kind: SignalKind::Heartbeat(window_ms), epoch: self.epoch, stamp_ms: self.now_ms };

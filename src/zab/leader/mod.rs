@@ -210,7 +210,9 @@ impl Leader {
         core.vote.peer_epoch = self.epoch;
         core.eligibility.restore();
         core.digest_vote.close();
-        let (state, leader, epoch) = (ServerState::Leading, core.own, self.epoch);
+        let state = ServerState::Leading;
+        let leader = core.own;
+        let epoch = self.epoch;
         outputs.push(Output::Role(RoleChange::Serving { state, leader, epoch, mode: None, took_ms }));
         let acked: Vec<LinkId> =
             self.learners.values().filter(|handler| handler.stage == Stage::Acked).map(|handler| handler.link).collect();
@@ -235,7 +237,8 @@ impl Leader {
             }
             handler.commit(core.history.delivered(), outputs);
         }
-        let (early, is_observer) = (handler.acked, handler.is_observer);
+        let early = handler.acked;
+        let is_observer = handler.is_observer;
         if let Some(sid) = handler.sid.filter(|&sid| !is_observer && core.membership.is_participant(sid)) {
             self.count(sid, early, core, outputs);
         }
@@ -328,7 +331,8 @@ impl Leader {
         if core.is_standalone {
             return Ok(());
         }
-        let (init_limit_ms, sync_limit_ms) = (core.timing.init_limit_ms(), core.timing.sync_limit_ms());
+        let init_limit_ms = core.timing.init_limit_ms();
+        let sync_limit_ms = core.timing.sync_limit_ms();
         if self.phase != LeaderPhase::Broadcasting && self.now_ms - self.phase_began_ms > init_limit_ms {
             return Err(Reason::QuorumNeverCame);
         }

@@ -36,7 +36,8 @@ impl Learner {
 
     pub(super) fn dial(&mut self, outputs: &mut Vec<Output>) {
         self.phase = LearnerPhase::Connecting { retry_at_ms: None };
-        let (link, leader) = (self.link, self.leader);
+        let link = self.link;
+        let leader = self.leader;
         outputs.push(self.master.map_or(Output::Network(NetworkOp::ConnectLeader { link, leader }), |master| {
             Output::Network(NetworkOp::ConnectMaster { link, master })
         }));

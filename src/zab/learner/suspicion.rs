@@ -76,7 +76,8 @@ impl Learner {
             return None;
         }
         let window_ms = asked_ms.min(core.timing.sync_limit_ms().try_into().unwrap_or(u32::MAX));
-        (monitor.stamp_ms, monitor.window_ms) = (signal.stamp_ms, window_ms.into());
+        monitor.stamp_ms = signal.stamp_ms;
+        monitor.window_ms = window_ms.into();
         monitor.granted_until_ms = monitor.granted_until_ms.max(self.now_ms + monitor.window_ms);
         monitor.heard(self.now_ms, outputs);
         Some(Signal { kind: SignalKind::Grant(window_ms), ..signal })
@@ -88,14 +89,16 @@ impl Learner {
 
     /// As the leader's silence grows, first tests whether its host accepts connections, and then asks the voters if they have lost it too.
     pub(super) fn check_silence(&mut self, core: &Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        let (monitor, now_ms) = (&mut self.monitor, self.now_ms);
+        let monitor = &mut self.monitor;
+        let now_ms = self.now_ms;
         if self.heard_ms > monitor.silence.since_ms {
             monitor.heard(self.heard_ms, outputs);
         }
         if now_ms < monitor.due_ms {
             return Ok(());
         }
-        let (silence, interval_ms) = (&mut monitor.silence, core.timing.heartbeat_interval_ms());
+        let silence = &mut monitor.silence;
+        let interval_ms = core.timing.heartbeat_interval_ms();
         if now_ms - monitor.due_ms > interval_ms {
             silence.paused_ms += now_ms - monitor.due_ms + interval_ms;
         }

@@ -230,7 +230,10 @@ impl Learner {
         core.vote.peer_epoch = self.epoch;
         let took_ms = self.now_ms - self.began_ms;
         self.began_ms = self.now_ms;
-        let (state, leader, epoch, mode) = (core.state, self.leader, self.epoch, Some(self.mode));
+        let state = core.state;
+        let leader = self.leader;
+        let epoch = self.epoch;
+        let mode = Some(self.mode);
         outputs.push(Output::Role(RoleChange::Serving { state, leader, epoch, mode, took_ms }));
         if core.has_observer_masters && !self.is_observer {
             self.observer_master = Some(Box::new(ObserverMaster::open(epoch, self.now_ms, outputs)));

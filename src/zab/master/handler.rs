@@ -291,7 +291,8 @@ impl LearnerHandler {
 
     /// Sends the reply to a learner's request. If commits are queued behind an unanswered `sync`, only a `sync` reply may overtake them.
     pub(in crate::zab) fn answer(&mut self, packet: SessionPacket, outputs: &mut Vec<Output>) {
-        let (kind, packet) = (packet.kind, Packet::Session(packet));
+        let kind = packet.kind;
+        let packet = Packet::Session(packet);
         if kind == SessionPacketKind::Sync {
             self.send(packet, outputs);
             self.sync_ended(outputs);
@@ -324,7 +325,8 @@ impl LearnerHandler {
     pub(super) fn serves(&mut self, now_ms: i64) {
         assert_eq!(self.stage, Stage::Acked, "UPTODATE answers the ack of NEWLEADER");
         self.stage = Stage::Synced;
-        (self.heard_ms, self.serves_since_ms) = (now_ms, now_ms);
+        self.heard_ms = now_ms;
+        self.serves_since_ms = now_ms;
     }
 
     /// Whether the learner has timed out: it is silent, an ACK is overdue, or its PING replies lag so far that its clients read stale data.

@@ -70,7 +70,8 @@ pub(super) trait LearnerMaster {
 
     /// Rejects a learner whose history has diverged from this server's.
     fn refuse(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
-        let (epoch, is_established) = (self.epoch(), self.is_established());
+        let epoch = self.epoch();
+        let is_established = self.is_established();
         let Some(handler) = self.learners().get(&link) else { return };
         handler.signal(SignalKind::OtherHistory { is_established }, epoch, outputs);
         if let Some(sid) = handler.sid.filter(|_| !is_established) {
@@ -98,7 +99,8 @@ pub(super) trait LearnerMaster {
 
     /// Sends the zxid and checksum of the newest txn that both servers should have, if the learner can check them for divergence.
     fn tell_common(&mut self, link: LinkId, zxid: Zxid, fingerprint: Option<u32>, outputs: &mut Vec<Output>) {
-        let (epoch, is_established) = (self.epoch(), self.is_established());
+        let epoch = self.epoch();
+        let is_established = self.is_established();
         if let Some(handler) = self.learners().get(&link).filter(|handler| handler.end.is_some()) {
             handler.signal(SignalKind::Common { zxid, fingerprint, is_established }, epoch, outputs);
         }
@@ -106,7 +108,8 @@ pub(super) trait LearnerMaster {
 
     /// Chooses DIFF, TRUNC or SNAP for a learner, and starts the synchronization.
     fn synchronize(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
-        let (is_held_back, is_established) = (self.holds_back(link, core), self.is_established());
+        let is_held_back = self.holds_back(link, core);
+        let is_established = self.is_established();
         let Some(handler) = self.learners().get_mut(&link) else { return };
         if is_held_back {
             handler.stage = Stage::Waiting;
@@ -117,7 +120,9 @@ pub(super) trait LearnerMaster {
             return if is_established { self.close(link, CloseReason::OtherPast, outputs) } else { self.snapshot(link, core, outputs) };
         }
         let compared = handler.compared_zxid();
-        let (peer, is_paddock, floor) = (handler.last_zxid, handler.is_paddock, handler.end.map_or(Zxid::ZERO, |(floor, _)| floor));
+        let peer = handler.last_zxid;
+        let is_paddock = handler.is_paddock;
+        let floor = handler.end.map_or(Zxid::ZERO, |(floor, _)| floor);
         // Until the voters' digests have been compared after a mismatch, avoid a snapshot: it could overwrite the correct tree.
         let is_counted = !is_established && is_paddock && core.digest_vote.is_known();
         // A learner that still has client connections was serving seconds ago and lacks few txns. A snapshot would disconnect the clients.
@@ -210,7 +215,8 @@ pub(super) trait LearnerMaster {
 
     /// Retries the synchronization of waiting learners. Called after a commit, at the start of broadcast, and when a learner is lost.
     fn resume_waiting(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
-        let (delivered, epoch) = (core.history.delivered(), self.epoch());
+        let delivered = core.history.delivered();
+        let epoch = self.epoch();
         // A learner that waits for a commit resumes once its last txn is delivered. All other waiting learners are retried every time.
         let is_due = |handler: &&LearnerHandler| {
             let awaits_commit = handler.last_zxid.epoch() == epoch && handler.last_zxid > delivered;
@@ -276,7 +282,8 @@ pub(super) trait LearnerMaster {
 
     /// Sends the txns after `at` from memory if possible, and otherwise requests the next batch from disk.
     fn catch_up(&mut self, link: LinkId, at: Zxid, core: &Core, outputs: &mut Vec<Output>) {
-        let (epoch, now_ms) = (self.epoch(), self.now_ms());
+        let epoch = self.epoch();
+        let now_ms = self.now_ms();
         let Some(handler) = self.learners().get_mut(&link) else { return };
         if core.history.at_or_below(at) == Some(at) {
             feed(handler, at, epoch, now_ms, core, outputs);
@@ -393,7 +400,8 @@ pub(super) fn inform(handler: &mut LearnerHandler, first: usize, last: Zxid, out
         if let Output::Deliver { zxid, payload } = &outputs[index]
             && *zxid <= last
         {
-            let (zxid, packet) = (*zxid, Packet::Inform { zxid: *zxid, payload: payload.clone() });
+            let zxid = *zxid;
+            let packet = Packet::Inform { zxid, payload: payload.clone() };
             handler.send_commit(zxid, packet, outputs);
         }
     }

@@ -60,7 +60,8 @@ impl ObserverMaster {
         match (packet, handler.stage) {
             (Packet::ObserverInfo(info), Stage::Connected) => self.introduced(link, &info, core, outputs),
             (Packet::AckEpoch { last_zxid, .. }, Stage::Promising) => {
-                (handler.stage, handler.last_zxid) = (Stage::Promised, last_zxid);
+                handler.stage = Stage::Promised;
+                handler.last_zxid = last_zxid;
                 self.synchronize(link, core, outputs);
             }
             (Packet::Ack { zxid }, Stage::Syncing) if zxid == self.epoch.zxid() => {
@@ -125,7 +126,8 @@ impl ObserverMaster {
             return;
         }
         self.pinged_ms = now_ms;
-        let (init_limit_ms, sync_limit_ms) = (core.timing.init_limit_ms(), core.timing.sync_limit_ms());
+        let init_limit_ms = core.timing.init_limit_ms();
+        let sync_limit_ms = core.timing.sync_limit_ms();
         let slow = self.observers.values().filter(|handler| handler.is_too_slow(now_ms, init_limit_ms, sync_limit_ms));
         for link in slow.map(|handler| handler.link).collect::<Vec<_>>() {
             self.close(link, CloseReason::Silent, outputs);

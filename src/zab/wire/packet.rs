@@ -281,7 +281,8 @@ impl Packet {
     /// When the bytes are not one packet of a known layout.
     pub fn decode(mut frame: Bytes) -> Result<Self, PacketError> {
         let mut reader = Reader::new(&frame);
-        let (type_code, zxid) = (reader.read_int()?, Zxid(reader.read_long()?));
+        let type_code = reader.read_int()?;
+        let zxid = Zxid(reader.read_long()?);
         let data_bytes = reader.read_buffer()?.map(<[u8]>::len);
         let authinfo = AuthInfo::read(&frame, &mut reader)?;
         // Shrink `frame` in place to the data, because `Bytes::slice` would cost a reference count update.

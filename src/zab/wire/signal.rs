@@ -132,9 +132,14 @@ impl Signal {
         if frame.len() < SIGNAL_BYTES || frame.get_i32() != MARK {
             return None;
         }
-        let (code, epoch, stamp_ms, value) = (frame.get_i32(), Epoch(frame.get_i64()), frame.get_i64(), frame.get_i64());
-        let (zxid, is_established) = (Zxid(frame.get_i64()), value & IS_ESTABLISHED != 0);
-        let (fingerprint, digest) = ((value & HAS_FINGERPRINT != 0).then_some(value as u32), TreeDigest { zxid, value: value as u64 });
+        let code = frame.get_i32();
+        let epoch = Epoch(frame.get_i64());
+        let stamp_ms = frame.get_i64();
+        let value = frame.get_i64();
+        let zxid = Zxid(frame.get_i64());
+        let is_established = value & IS_ESTABLISHED != 0;
+        let fingerprint = (value & HAS_FINGERPRINT != 0).then_some(value as u32);
+        let digest = TreeDigest { zxid, value: value as u64 };
         let kind = match code {
             0 => SignalKind::Hello,
             1 => SignalKind::Heartbeat(value.try_into().ok()?),

@@ -46,7 +46,8 @@ impl Connection {
         tree: &DataTree,
         mut requests: impl Iterator<Item = (OpCode, &'a [u8])>,
     ) -> bool {
-        let (Some((op, body)), mut fetch) = (requests.next(), Fetch::default()) else { return false };
+        let Some((op, body)) = requests.next() else { return false };
+        let mut fetch = Fetch::default();
         add_needs(tree, op, body, &mut fetch);
         // A request may need several fetches. Only its first fetch also loads the znodes of the requests pipelined behind it.
         let look_ahead = if state.disk.rounds.is_first() { LOOK_AHEAD_REQUESTS_MAX } else { 0 };
@@ -63,7 +64,8 @@ impl Connection {
         state.pause(Pause::Disk);
         state.disk.misses = state.disk.misses.max(misses);
         state.heard(self.context.now_ms());
-        let (table, id) = (Arc::clone(&self.context.table), self.id());
+        let table = Arc::clone(&self.context.table);
+        let id = self.id();
         let priority = if op.kind() == OpKind::Write { Priority::Normal } else { Priority::Low };
         state.disk.guard = Some(fetcher.fetch(fetch, priority, move || {
             if let Some(connection) = table.get(id) {
@@ -80,7 +82,8 @@ impl Connection {
 
     /// Adds `requests` executed requests to the znode cache's metrics: as misses if they needed a disk read, and otherwise as hits.
     pub(super) fn count_hits(&self, state: &mut State, requests: u64) {
-        let (stats, misses) = (&self.context.stats.fetches, state.disk.misses.min(requests));
+        let stats = &self.context.stats.fetches;
+        let misses = state.disk.misses.min(requests);
         state.disk.misses -= misses;
         stats.hits.add(requests - misses);
         if misses > 0 {

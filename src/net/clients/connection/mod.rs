@@ -301,7 +301,8 @@ impl Connection {
     /// Whether the client has sent nothing for the session timeout and `grace_ms` more. While this server does not read the connection,
     /// because earlier requests are pending, the client counts as alive: its pings may wait in the socket.
     pub(super) fn is_idle(&self, grace_ms: i64) -> bool {
-        let (mut state, now_ms) = (self.state.lock(), self.context.now_ms());
+        let mut state = self.state.lock();
+        let now_ms = self.context.now_ms();
         if state.phase == Phase::Open && state.must_wait() && !state.output.is_blocked() {
             state.heard(now_ms);
         }

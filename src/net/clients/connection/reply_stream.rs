@@ -61,15 +61,18 @@ impl Connection {
             return state.output.release();
         };
         let frame = std::mem::take(state.output.queue());
-        let (context, now_ms, mut share) = (Arc::clone(&self.context), self.context.now_ms(), Share::default());
+        let context = Arc::clone(&self.context);
+        let now_ms = self.context.now_ms();
+        let mut share = Share::default();
         let layer_bytes = tree.disk_figures().map_or(0, |figures| figures.layer_bytes as usize);
         share.set(&context.stats.streams, UNSENT_BYTES_MAX + frame.len() + layer_bytes);
         context.stats.fetches.streamed_replies.inc();
         context.stats.metrics.counters.response_bytes.add(Gap::total_bytes(&gaps));
         state.pause(Pause::Disk);
         let reply = StreamedReply::new(tree.freeze().expect("only the disk store leaves gaps"), frame, gaps);
-        let (connection, piece) = (self.id(), Vec::new());
-        let stream = ReplyStream { context, connection, reply, piece, is_complete: false, began_ms: now_ms, progress_ms: now_ms, share };
+        let connection = self.id();
+        let stream =
+            ReplyStream { context, connection, reply, piece: Vec::new(), is_complete: false, began_ms: now_ms, progress_ms: now_ms, share };
         fetcher.queue(Box::new(stream), Priority::Low);
     }
 }
@@ -81,7 +84,8 @@ impl DiskJob for ReplyStream {
 
     fn deliver(&mut self, _: &Shared) -> NextStep {
         let Some(connection) = self.context.table.get(self.connection) else { return NextStep::Done };
-        let (mut state, now_ms) = (connection.state.lock(), self.context.now_ms());
+        let mut state = connection.state.lock();
+        let now_ms = self.context.now_ms();
         if state.phase == Phase::Closed {
             return NextStep::Done;
         }

@@ -461,7 +461,9 @@ impl Connection {
         state.pending_bytes += body.len();
         state.pending_writes += 1;
         let frame_bytes = 12 + body.len();
-        let (connection, identities, body) = (self.id(), Arc::clone(&state.identities), turn.bodies.body(body));
+        let connection = self.id();
+        let identities = Arc::clone(&state.identities);
+        let body = turn.bodies.body(body);
         if turn.inputs.is_empty() {
             // Estimate the number of buffered writes from this one's size, since a client's requests tend to have similar sizes.
             turn.inputs.reserve((turn.bodies.bytes.len() / frame_bytes).min(INPUTS_AT_ONCE));

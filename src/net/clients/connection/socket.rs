@@ -65,7 +65,8 @@ impl ClientSocket {
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
         let Some(decrypter) = tls else { return self.receive(ready, buffer) };
-        let (mut plain, mut unused) = (ReadBuf::new(buffer), Some(ready));
+        let mut plain = ReadBuf::new(buffer);
+        let mut unused = Some(ready);
         let read = decrypter.poll_read(&mut plain, &mut |records| match unused.take() {
             Some(ready) => self.receive(ready, records.initialize_unfilled()).map_ok(|bytes| records.advance(bytes)),
             None => Poll::Pending,
@@ -79,7 +80,8 @@ impl ClientSocket {
         }
         match self.stream()?.read(buffer) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                (ready.is_readable, ready.is_read_closed) = (false, false);
+                ready.is_readable = false;
+                ready.is_read_closed = false;
                 Poll::Pending
             }
             // A short read means that the socket is drained (epoll(7)), which saves a second read that would return `WouldBlock`.

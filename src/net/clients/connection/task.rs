@@ -269,7 +269,10 @@ impl ConnectionTask {
             // Run again: the session may have opened just after the requests that followed the handshake were buffered.
             self.ready.is_woken |= phase == Phase::Open && buffered > 0;
         }
-        (self.phase, self.wait, self.lane, self.is_throttled) = (phase, wait, Some(lane), false);
+        self.phase = phase;
+        self.wait = wait;
+        self.lane = Some(lane);
+        self.is_throttled = false;
         self.retry_at = None;
         match wait {
             Wait::Retry => self.retry_at = Some(Instant::now() + RETRY_PAUSE),
@@ -293,7 +296,8 @@ impl ConnectionTask {
     #[inline(never)]
     fn begin_hold(&mut self) {
         let state = self.connection.state.lock();
-        let (hold, timeout_ms) = (state.account.hold, state.session.as_ref().map_or(0, |session| session.timeout_ms()));
+        let hold = state.account.hold;
+        let timeout_ms = state.session.as_ref().map_or(0, |session| session.timeout_ms());
         drop(state);
         let wait_ms = hold.map_or(0, |hold| hold.until_ms - self.connection.context.now_ms());
         self.retry_at = Some(Instant::now() + Duration::from_millis(wait_ms.max(0) as u64));
@@ -305,7 +309,8 @@ impl ConnectionTask {
     }
 
     fn await_writable(&mut self) -> io::Result<()> {
-        (self.awaits_writable, self.ready.is_writable) = (true, false);
+        self.awaits_writable = true;
+        self.ready.is_writable = false;
         self.connection.wake.await_writable(self.connection.socket.descriptor()?)
     }
 
@@ -339,7 +344,8 @@ impl ConnectionTask {
         self.buffered = Vec::new();
         let is_done = self.connection.is_done();
         end(&self.connection);
-        (self.phase, self.deadline) = (Phase::Closed, Some(Instant::now() + LINGER));
+        self.phase = Phase::Closed;
+        self.deadline = Some(Instant::now() + LINGER);
         if is_done { self.linger() } else { Next::Done }
     }
 

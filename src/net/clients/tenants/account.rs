@@ -96,7 +96,8 @@ impl Account {
 
     /// Forces the tenant to be determined again, because the client has authenticated with a new identity.
     pub(in crate::net::clients) fn logged_in(&mut self) {
-        (self.choose_ms, self.generation) = (i64::MIN, 0);
+        self.choose_ms = i64::MIN;
+        self.generation = 0;
     }
 
     /// Accounts for a submitted write. Returns the capacity that the write occupies in the write window (the limit on outstanding writes of
@@ -251,7 +252,8 @@ impl Account {
 
     /// Returns the request's tenant if the subtree rules assign it to a different tenant than the current one.
     fn other_tenant_of(&self, tenants: &Tenants, op: OpCode, body: &[u8]) -> Option<Arc<Tenant>> {
-        let (rules, path) = (self.subtrees.as_ref()?, cost::path_of(op, body)?);
+        let rules = self.subtrees.as_ref()?;
+        let path = cost::path_of(op, body)?;
         match rules.of_path(path) {
             Some(named) => (!Arc::ptr_eq(named, &self.tenant)).then(|| Arc::clone(named)),
             None => self.tenant.is_configured().then(|| tenants.automatic(path)),

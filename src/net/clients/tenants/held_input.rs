@@ -17,7 +17,9 @@ pub(in crate::net::clients) const HELD_INPUT_BYTES_MAX: usize = 1 << 20;
 /// Removes the pings from the complete frames in `buffered[start..]`. Returns their xids, and the number of bytes after the last complete
 /// frame.
 fn take_pings(buffered: &mut Vec<u8>, start: usize, frame_bytes_max: usize) -> (Vec<i32>, usize) {
-    let (mut pings, mut read, mut written) = (Vec::new(), start, start);
+    let mut pings = Vec::new();
+    let mut read = start;
+    let mut written = start;
     while let Cut::Frame(frame) = cut(&buffered[read..], frame_bytes_max) {
         let bytes = 4 + frame.len();
         if let Some((xid, OpCode::PING, _)) = header(frame) {
@@ -38,7 +40,9 @@ impl Connection {
     /// Answers and removes the pings in the last `unscanned_bytes` of `buffered`, which must start at a frame boundary. Returns how
     /// many trailing bytes remain unscanned.
     pub(in crate::net::clients) fn answer_held_pings(&self, buffered: &mut Vec<u8>, unscanned_bytes: usize) -> usize {
-        let (context, now_ms, before) = (&self.context, self.context.now_ms(), buffered.len());
+        let context = &self.context;
+        let now_ms = self.context.now_ms();
+        let before = buffered.len();
         if unscanned_bytes == 0 || !context.inbox.is_current(now_ms) {
             return unscanned_bytes;
         }
@@ -46,7 +50,8 @@ impl Connection {
         if pings.is_empty() {
             return unscanned_bytes;
         }
-        let (tree, mut done) = (context.tree(), Done::default());
+        let tree = context.tree();
+        let mut done = Done::default();
         let mut view = View { tree: &tree, watches: WatchAccess::Free(&context.shared.watches) };
         let mut state = self.state.lock();
         let identities = state.identities.clone();

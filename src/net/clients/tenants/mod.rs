@@ -227,7 +227,8 @@ impl Table {
     /// Assigns each tenant to an event loop. The busiest high-load tenants get a loop each, the other high-load tenants share one loop, and
     /// all remaining tenants use the default loop.
     fn assign_lanes(&self, may_be_heavy: impl Fn(&Tenant) -> bool) {
-        let (mut heavy, has_own) = (Vec::new(), |entry: &TenantLoad| OWN_LANES.contains(&entry.lane()));
+        let mut heavy = Vec::new();
+        let has_own = |entry: &TenantLoad| OWN_LANES.contains(&entry.lane());
         for entry in &self.entries {
             if may_be_heavy(&entry.tenant) && with_hysteresis(entry.recent[LOCAL_COST], entry.lane() != COMMON_LANE) >= HEAVY_COST {
                 heavy.push((with_hysteresis(entry.recent[LOCAL_COST], has_own(entry)), entry));
@@ -249,7 +250,9 @@ impl Table {
     fn find_heavy_writers(&self, is_contended: bool, now_ms: i64) -> Option<f64> {
         let applications = &self.entries[1..];
         let threshold = applications.iter().map(|entry| entry.writes() * HEAVY_WRITER_PART).fold(HEAVY_COST, f64::max);
-        let (mut count, mut local_parts, mut has_others) = (0.0, 0.0, false);
+        let mut count = 0.0;
+        let mut local_parts = 0.0;
+        let mut has_others = false;
         for entry in applications {
             let is_heavy = is_contended && with_hysteresis(entry.writes(), entry.tenant.is_heavy_writer.load(Relaxed)) >= threshold;
             entry.tenant.is_heavy_writer.store(is_heavy, Relaxed);
@@ -280,7 +283,8 @@ pub struct Tenants {
 
 impl Default for Tenants {
     fn default() -> Self {
-        let (sessions, other) = (Tenant::new("(sessions)", false), Tenant::new("(other)", false));
+        let sessions = Tenant::new("(sessions)", false);
+        let other = Tenant::new("(other)", false);
         let entries = [&sessions, &other].map(|tenant| TenantLoad::new(Arc::clone(tenant))).into();
         Self {
             table: Mutex::new(Table {
@@ -334,7 +338,8 @@ impl Tenants {
             tenant.watches.iter().for_each(|watches| watches.set_max(limits.watches_max));
             limits.matches.iter().for_each(|rule| rules.add(rule, Arc::clone(&tenant)));
         }
-        (table.rules, table.is_fair) = (Arc::new(rules), settings.has_fair_shares);
+        table.rules = Arc::new(rules);
+        table.is_fair = settings.has_fair_shares;
         self.generation.fetch_add(1, Relaxed);
     }
 
@@ -355,7 +360,8 @@ impl Tenants {
     /// Returns the tenant named after the first component of `path`, creating it if needed. Returns `(other)` if there are too many
     /// tenants.
     fn automatic(&self, path: &[u8]) -> Arc<Tenant> {
-        let (mut table, component) = (self.table.lock(), component_of(path));
+        let mut table = self.table.lock();
+        let component = component_of(path);
         if let Some(tenant) = table.automatic.get(component) {
             return Arc::clone(tenant);
         }

@@ -101,11 +101,13 @@ impl WindowState {
 
     fn serve_waiting(&mut self) {
         if let Some((since, multiple)) = self.oversized.take_if(|_| self.used == 0) {
-            (self.pause_end, self.pause_waiter) = (Some(Instant::now() + since.elapsed().mul_f64(multiple).min(PAUSE_MAX)), None);
+            self.pause_end = Some(Instant::now() + since.elapsed().mul_f64(multiple).min(PAUSE_MAX));
+            self.pause_waiter = None;
         }
         while let Some(next) = (0..self.queues.len()).min_by_key(|&index| self.queues[index].tenant.recent_writes()) {
             let TenantQueue { tenant, waiting } = &self.queues[next];
-            let (tenant, &(wanted, _)) = (Arc::clone(tenant), waiting.values().next().expect("no queue is empty"));
+            let tenant = Arc::clone(tenant);
+            let &(wanted, _) = waiting.values().next().expect("no queue is empty");
             let Some(cost) = self.grant(&tenant, wanted) else {
                 let (&ticket, (_, waker)) = self.queues[next].waiting.first_key_value().expect("no queue is empty");
                 if self.pause_end.is_some() && self.pause_waiter.replace(ticket) != Some(ticket) {
@@ -131,7 +133,10 @@ pub(in crate::net::clients) struct WriteWindow(Mutex<WindowState>);
 impl WriteWindow {
     pub(super) fn set_size(&self, size: u32, part: f64) {
         let mut state = self.0.lock();
-        (state.size, state.part, state.ahead, state.largest) = (size, part, None, 0);
+        state.size = size;
+        state.part = part;
+        state.ahead = None;
+        state.largest = 0;
         state.serve_waiting();
     }
 

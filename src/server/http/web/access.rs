@@ -25,7 +25,8 @@ enum Transport {
 
 /// Authenticates the sender of a request, and rejects senders that the client ports would reject.
 pub(super) async fn admit(services: &Arc<Services>, hosts: Option<&HostCheck>, request: &Request) -> Result<HttpCaller, Error> {
-    let (address, certified) = (request.peer, authorization::certificate_identities(services, request));
+    let address = request.peer;
+    let certified = authorization::certificate_identities(services, request);
     if let Some((hosts, certificate)) = hosts.zip(request.certificates.first()).filter(|_| !certified.is_empty()) {
         hosts.verify(certificate, address.ip()).await.map_err(|error| Error::new(403, "NOT_A_CLIENT", &error.to_string()))?;
     }

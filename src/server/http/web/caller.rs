@@ -52,7 +52,8 @@ impl Caller for HttpCaller {
     }
 
     fn permissions(&self, path: &str) -> Pending<i32> {
-        let (caller, path) = (self.clone(), path.to_owned());
+        let caller = self.clone();
+        let path = path.to_owned();
         Box::pin(blocking(move || {
             let tree = caller.services.node.shared.tree.read();
             let acl = match tree.freeze() {

@@ -60,7 +60,8 @@ impl<'a> DiskSearch<'a> {
 
     /// Passes the next batch of children of `path` to `selection`, which picks the rows to show. Returns the total child count.
     pub(super) fn children(&self, path: &str, after: &mut Option<String>, selection: &mut Selection) -> Result<u32, ErrorCode> {
-        let (listed, mut units) = (self.tree.znode(path).ok_or(ErrorCode::NO_NODE)?, 0);
+        let listed = self.tree.znode(path).ok_or(ErrorCode::NO_NODE)?;
+        let mut units = 0;
         if !self.may_read(&listed) {
             return Err(ErrorCode::NO_AUTH);
         }

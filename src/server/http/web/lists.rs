@@ -44,7 +44,8 @@ pub(super) async fn connections(caller: HttpCaller, text: String) -> Result<Valu
     let step = move |rows: &mut Rows, _| {
         for connection in caller.services.view.connections() {
             let session = connection.session.as_ref();
-            let (address, id) = (connection.address.to_string(), session.map(|session| session.session_id.to_string()));
+            let address = connection.address.to_string();
+            let id = session.map(|session| session.session_id.to_string());
             if address.contains(&text) || id.as_ref().is_some_and(|id| id.contains(&text)) {
                 rows.add(&|| {
                     json!({
@@ -67,7 +68,9 @@ pub(super) async fn connections(caller: HttpCaller, text: String) -> Result<Valu
 }
 
 pub(super) async fn sessions(caller: HttpCaller, text: String) -> Result<Value, Error> {
-    let (services, mut is_local, mut after) = (Arc::clone(&caller.services), false, None);
+    let services = Arc::clone(&caller.services);
+    let mut is_local = false;
+    let mut after = None;
     let step = move |rows: &mut Rows, _| {
         let node = &caller.services.node;
         let batch: Vec<_> = node.view_sessions(|global, local| {
@@ -117,7 +120,8 @@ pub(super) async fn watches(caller: HttpCaller, text: String) -> Result<Value, E
     let mut after = None;
     let step = move |rows: &mut Rows, _| {
         let node = &caller.services.node;
-        let (mut batch, mut units) = (BTreeMap::<_, Vec<_>>::new(), 0);
+        let mut batch = BTreeMap::<_, Vec<_>>::new();
+        let mut units = 0;
         let tree = node.shared.tree.read();
         for (position, path, modes) in node.shared.watches.lock().iter_after(after) {
             let path = &path[..path.floor_char_boundary(PATH_BYTES_MAX)];
@@ -125,7 +129,8 @@ pub(super) async fn watches(caller: HttpCaller, text: String) -> Result<Value, E
             if tree.in_memory().is_none_or(|tree| is_visible(&caller, tree, path)) {
                 batch.entry(position.0).or_default().push((path.to_owned(), modes));
             }
-            (after, units) = (Some(position), units + 1 + path.len() / 2);
+            after = Some(position);
+            units += 1 + path.len() / 2;
             if units >= STEP_UNITS {
                 break;
             }
@@ -137,7 +142,8 @@ pub(super) async fn watches(caller: HttpCaller, text: String) -> Result<Value, E
         }
         for (slot, watched) in batch {
             let Some(connection) = node.table.in_slot(slot) else { continue };
-            let (address, session) = (connection.address().to_string(), connection.session().map(|session| session.id().to_string()));
+            let address = connection.address().to_string();
+            let session = connection.session().map(|session| session.id().to_string());
             let is_wanted = address.contains(&text) || session.as_ref().is_some_and(|id| id.contains(&text));
             for (path, modes) in watched.iter().filter(|(path, _)| is_wanted || path.contains(&text)) {
                 let kinds = || Value::from_iter(WATCH_KINDS.iter().filter(|(bit, _)| modes & bit != 0).map(|&(_, name)| name));

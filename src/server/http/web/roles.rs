@@ -67,7 +67,7 @@ fn read(caller: &HttpCaller, root: &str) -> Result<Value, Error> {
     // The agent status report lists a host as failed if its znode is unreadable. Show entries hidden by an ACL as unknown instead.
     for path in &znodes.refused {
         let mut names = path[root.len()..].split('/').skip(1);
-        let (Some(kind @ ("roles" | "hosts")), Some(name)) = (names.next(), names.next()) else {
+        let Some((kind @ ("roles" | "hosts"), name)) = names.next().zip(names.next()) else {
             return Err(Error::refused(ErrorCode::NO_AUTH, path));
         };
         all[kind][name] = json!({"unknown": format!("the ACL of {path} does not let you read it; log in with an identity that it names")});

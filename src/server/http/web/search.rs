@@ -62,7 +62,8 @@ pub(super) async fn find(caller: HttpCaller, text: String) -> Result<Value, Erro
             return Ok(after.is_some().then_some(0));
         };
         Ok(tree.scan(from, &mut |id, _| {
-            let (name, may_read) = (tree.name(id), || caller.may(perms::READ, &tree, id));
+            let name = tree.name(id);
+            let may_read = || caller.may(perms::READ, &tree, id);
             if !(selection.matches(name) || owner.is_some_and(|owner| tree.stat(id).ephemeral_owner == owner as i64 && may_read())) {
                 return name.len() / BYTES_PER_UNIT;
             }

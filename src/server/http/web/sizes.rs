@@ -67,7 +67,8 @@ impl SizeCount {
 
     /// Counts the next znodes of a disk store, level by level. False at the end.
     fn step_on_disk(&mut self, tree: &FrozenTree) -> bool {
-        let (top, mut units) = (self.query.path.clone(), 0);
+        let top = self.query.path.clone();
+        let mut units = 0;
         tree.level(&top, self.levels + 1, self.after.take().as_deref(), &mut |path, znode| {
             self.add(path, znode.data_len, znode.child_count > 0);
             self.goes_deeper |= znode.child_count > 0;
@@ -97,7 +98,8 @@ impl SizeCount {
         for (path, size) in &self.subtrees {
             let shown = visible(path);
             let sum = rows.entry((shown, shown != path)).or_default();
-            (sum.znodes, sum.bytes) = (sum.znodes + size.znodes, sum.bytes + size.bytes);
+            sum.znodes += size.znodes;
+            sum.bytes += size.bytes;
         }
         let mut rows: Vec<_> = rows.into_iter().collect();
         rows.sort_unstable_by_key(|&(key, size)| (Reverse(size.bytes), key));
@@ -115,7 +117,9 @@ impl SizeCount {
 
 /// Returns the largest subtrees. The result is marked incomplete if counting takes longer than `time`.
 pub(super) async fn largest(caller: &HttpCaller, query: &Query, time: Duration) -> Result<Value, Error> {
-    let (caller, mut count, deadline) = (caller.clone(), SizeCount::new(query.clone()), Instant::now() + time);
+    let caller = caller.clone();
+    let mut count = SizeCount::new(query.clone());
+    let deadline = Instant::now() + time;
     let mut reader = None;
     let step = move |result: &mut Value, from| {
         let reader = reader.get_or_insert_with(|| TreeReader::new(&caller));

@@ -50,8 +50,11 @@ impl StatusSource {
     /// Samples the metrics for the charts. Returns the cumulative read and write latencies, which the next call receives as `before`.
     fn sample(&self, before: &[Distribution; 2]) -> [Distribution; 2] {
         let view = &self.services.view;
-        let (metrics, tree, sessions) = (view.metrics(), view.tree_stats(), view.session_counts());
-        let (reads, writes) = (&metrics.percentile_summaries.readlatency, &metrics.percentile_summaries.updatelatency);
+        let metrics = view.metrics();
+        let tree = view.tree_stats();
+        let sessions = view.session_counts();
+        let reads = &metrics.percentile_summaries.readlatency;
+        let writes = &metrics.percentile_summaries.updatelatency;
         let now = [reads.distribution(), writes.distribution()];
         let total = |values: Values| Total { count: values.count, sum_ms: values.sum };
         let (fsync_count, fsync_time) = metrics.histograms.fsync.totals();
@@ -85,8 +88,10 @@ impl StatusSource {
     /// name users, znodes and files, so they are included only for a caller that `is_privileged`.
     pub(super) fn to_json(&self, after_ms: i64, is_privileged: bool) -> Value {
         let problem = |finding: &Finding| json!({"code": finding.code.name(), "text": is_privileged.then(|| finding.to_string())});
-        let (view, ensemble) = (&self.services.view, self.services.node.ensemble.as_ref());
-        let (tree, sessions) = (view.tree_stats(), view.session_counts());
+        let view = &self.services.view;
+        let ensemble = self.services.node.ensemble.as_ref();
+        let tree = view.tree_stats();
+        let sessions = view.session_counts();
         let mut status = json!({
             "version": env!("CARGO_PKG_VERSION"),
             "mode": members::mode(&self.services),
@@ -113,7 +118,8 @@ impl StatusSource {
 
     fn ensemble(&self, ensemble: &Ensemble) -> Value {
         let Services { node, settings, .. } = &*self.services;
-        let (status, learners) = (ensemble.status(), members::learners(&self.services));
+        let status = ensemble.status();
+        let learners = members::learners(&self.services);
         let members = ensemble.members.current().servers.into_iter().map(|(id, member)| {
             let address = member.addresses.first().map(|first| HostPort { host: first.host.clone(), port: first.quorum_port }.to_string());
             json!({"id": id.0, "address": address, "isObserver": member.role == Role::Observer, "learner": learners.get(&id.0.to_string())})

@@ -48,7 +48,8 @@ async fn report(caller: HttpCaller, parameters: Vec<(String, String)>) -> Result
         servers.extend(parts.iter().map(|(id, part)| json!({"id": id, "state": "answered", "total": top::total(part, &query)})));
         servers.sort_by_key(|server| server["id"].as_i64());
     }
-    let (merged_for, merged_query) = (caller.clone(), query.clone());
+    let merged_for = caller.clone();
+    let merged_query = query.clone();
     let mut report = blocking(move || {
         let reader = TreeReader::new(&merged_for);
         top::merge(&parts, &merged_query, &mut |path| reader.visible(path))
@@ -58,7 +59,9 @@ async fn report(caller: HttpCaller, parameters: Vec<(String, String)>) -> Result
     if query.tables == ["size"] || (query.tables.contains(&"size") && query.is_for_all_clients()) {
         report["size"] = sizes::largest(&caller, &query, if query.tables.len() == 1 { COUNT_TIME_ALONE } else { COUNT_TIME }).await?;
     }
-    (report["seconds"], report["sort"], report["servers"]) = (query.seconds.into(), query.sort().into(), servers.into());
+    report["seconds"] = query.seconds.into();
+    report["sort"] = query.sort().into();
+    report["servers"] = servers.into();
     Ok(report)
 }
 
