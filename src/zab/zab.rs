@@ -50,7 +50,7 @@ enum ZabRole {
         /// The leader that a reconfiguration or a transfer named: there is no election.
         designated: Option<ServerId>,
     },
-    Looking(Election),
+    Looking(Box<Election>),
     Leading(Box<Leader>),
     Learning(Box<Learner>),
     Stopped,
@@ -706,7 +706,7 @@ impl Zab {
         } else {
             let own_vote = self.core.own_vote();
             let (election, elected) = Election::begin(own_vote, now_ms, &mut self.core.election_context(), outputs);
-            self.role = ZabRole::Looking(election);
+            self.role = ZabRole::Looking(Box::new(election));
             self.conclude_election(elected, now_ms, outputs);
         }
         for (from, (_, notification)) in std::mem::take(&mut self.missed) {
