@@ -474,7 +474,10 @@ impl DataTree {
     #[must_use]
     #[inline]
     pub fn stat(&self, id: NodeId) -> Stat {
-        self.store.stat(id).visible(self.data_len(id), self.child_count(id), self.rules)
+        match &self.disk {
+            None => self.store.visible_stat(id, self.rules),
+            Some(disk) => self.store.stat(id).visible(disk.slots[id].data_len as usize, disk.slots[id].child_count, self.rules),
+        }
     }
 
     #[inline]

@@ -15,7 +15,8 @@ use super::path;
 use super::path_table::PathTable;
 use super::size_classes::{ClassSet, SizeClasses};
 use super::slab::{NONE, Slab};
-use super::stat::StatFields;
+use super::stat::{OwnerRules, StatFields};
+use crate::proto::records::data::Stat;
 
 /// The id of a znode in the store. Reused after the znode is deleted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -297,7 +298,19 @@ impl Store {
     #[inline(always)]
     pub fn stat(&self, id: NodeId) -> StatFields {
         let node = self.node(id);
-        match self.more.get(node.more) {
+        Self::stat_of(node, self.more.get(node.more))
+    }
+
+    /// The stat as clients see it, with a single lookup. This is correct only if the znode's data and children are all in this store.
+    pub(super) fn visible_stat(&self, id: NodeId, rules: OwnerRules) -> Stat {
+        let node = self.node(id);
+        let more = self.more.get(node.more);
+        Self::stat_of(node, more).visible(node.payload.len() - node.name().len(), more.map_or(0, |more| more.child_count), rules)
+    }
+
+    #[inline]
+    fn stat_of(node: &StoredZnode, more: Option<&More>) -> StatFields {
+        match more {
             None => StatFields {
                 czxid: node.czxid,
                 mzxid: node.czxid,
