@@ -20,6 +20,9 @@ use crate::tree::path;
 /// only this fraction of its memory limit.
 const DISK_STORE_SHARE: i64 = 16;
 
+/// The header, the length of the list, and the digest.
+const TXN_BYTES_BESIDE_LIST: usize = 32 + 4 + 12;
+
 /// The combined effect of deleting a session's applied ephemerals.
 #[derive(Default)]
 struct Deleted {
@@ -34,12 +37,17 @@ fn parent_of(path: &str) -> &str {
 }
 
 impl Prepare<'_> {
+    /// The size of the list of the session's ephemerals, including pending creates and deletes.
+    fn list_bytes(&self) -> usize {
+        self.tree.ephemeral_bytes_of(self.session).saturating_add_signed(self.overlay.ephemeral_bytes_of(self.session.0) as isize)
+    }
+
     /// Checks that every server could still close the session if it owned one more ephemeral, at `path`.
     pub(super) fn check_ephemerals(&self, path: &str) -> Result<(), ErrorCode> {
         let session = self.session;
-        let bytes = (self.tree.ephemeral_bytes_of(session) + listed_bytes(path)) as i64 + self.overlay.ephemeral_bytes_of(session.0);
-        let Err(limit) = self.rules.sizes.check(bytes.max(0) as usize, |sizes| sizes.ephemerals, self.readers) else { return Ok(()) };
-        let disk_limit = (self.readers.ceiling().pinned / DISK_STORE_SHARE).max(limit as i64);
+        let bytes = self.list_bytes() + listed_bytes(path);
+        let Err(limit) = self.rules.sizes.check(bytes, |sizes| sizes.ephemerals, self.readers) else { return Ok(()) };
+        let disk_limit = (self.readers.ceiling().pinned / DISK_STORE_SHARE).max(limit as i64) as usize;
         let reason = if self.rules.close_session_txn {
             format!("jute.maxbuffer allows {limit}. Use more sessions, or set closeSessionTxn.enabled=false on all servers")
         } else if bytes > disk_limit {
@@ -55,7 +63,9 @@ impl Prepare<'_> {
 
     /// Closes the session and deletes its ephemerals: the applied ones, with pending creates and without pending deletes.
     pub(super) fn close_session(&mut self) -> Body<'static> {
-        let mut listed = self.rules.close_session_txn.then(Vec::new);
+        // The ephemerals may have been created under a higher limit. Without a list, each server finds them in its own tree.
+        let fits = self.rules.sizes.check(self.list_bytes() + TXN_BYTES_BESIDE_LIST, |sizes| sizes.txn, self.readers).is_ok();
+        let mut listed = (self.rules.close_session_txn && fits).then(Vec::new);
         let mut list = |path: String| {
             if let Some(listed) = &mut listed {
                 listed.push(Some(Cow::Owned(path)));

@@ -537,6 +537,11 @@ mod tests {
         let mut bench = Bench::new(WriteRules { close_session_txn: false, ..WriteRules::default() });
         let path = format!("/{}", "x".repeat(EPHEMERAL_BYTES_PER_SESSION_MAX / 1000));
         (0..1100).for_each(|_| bench.apply(create(&path, b"", 3)));
+        bench.rules.close_session_txn = true;
+        let before = bench.overlay.mark();
+        let close = bench.prepare(SESSION, Write::CloseSession);
+        assert!(matches!(close, Ok((_, Body::CloseSession(None)))), "a list that fits into no txn is never built");
+        bench.overlay.take_back(before);
         bench.apply(Write::CloseSession);
         assert_eq!(bench.tree.ephemeral_count(), 0);
     }

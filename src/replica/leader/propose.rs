@@ -147,8 +147,7 @@ impl<E> LeaderTurn<'_, '_, E> {
             return self.propose_error(id, ErrorCode::UNIMPLEMENTED);
         }
         let before = self.leading.overlay.mark();
-        let is_close = matches!(write, Write::CloseSession);
-        if is_close {
+        if matches!(write, Write::CloseSession) {
             self.count_close(id.session);
         }
         let prepared = match &write {
@@ -166,20 +165,15 @@ impl<E> LeaderTurn<'_, '_, E> {
             }
         };
         self.leading.encoder.expect(requester.request_bytes);
-        let payload = self.encode(id, kind, &body, self.next_digest());
+        // A ZooKeeper server that expects a list of ephemerals would parse the digest as that list.
+        let lacks_list = matches!(body, Body::CloseSession(None)) && self.common.settings.rules.close_session_txn;
+        let payload = self.encode(id, kind, &body, self.next_digest().filter(|_| !lacks_list));
         let Err(limit) = self.common.check_size(payload.len(), |sizes| sizes.txn) else { return self.propose_payload(payload) };
         let text = format!("a transaction of session {} is refused, because it has more than {limit} bytes: {TOO_LARGE}", id.session);
         findings::count(Code::RequestTooLarge, &text);
-        if is_close {
-            // The list of ephemerals is too large, because they were created under a higher limit. Without a list, each server deletes the
-            // session's ephemerals from its own tree. The digest is omitted too, because ZooKeeper would parse it as the list.
-            let payload = self.encode(id, kind, &Body::CloseSession(None), None);
-            self.propose_payload(payload);
-        } else {
-            self.leading.overlay.take_back(before);
-            self.assert_nothing_pending();
-            self.propose_error(id, ErrorCode::MARSHALLING_ERROR);
-        }
+        self.leading.overlay.take_back(before);
+        self.assert_nothing_pending();
+        self.propose_error(id, ErrorCode::MARSHALLING_ERROR);
     }
 
     /// Some writes may exceed the memory limit by a fixed reserve. This tells the learners the tree size from which that reserve is
