@@ -168,6 +168,8 @@ def replace_one_disk(site):
 
 
 def move_with_a_backup(site):
+    # A recovered member removes this file at its next poll. If it is killed before that, `paddock backup` refuses its data.
+    wait_for(lambda: not (site.members[0].data_dir / "paddock.waiting").exists(), "the end of the member's recovery", SECONDS)
     kill(*site.members)
     site.restore(site.back_up(), "--keep-sessions")
     site.expect_lock_kept()
