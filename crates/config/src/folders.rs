@@ -13,6 +13,8 @@ const NAMES_MAX: usize = 10_000;
 /// Returns the reason why `path` is probably not what its author intended, if any. `raw` is the value before escapes were processed.
 pub(super) fn oddity(path: &str, raw: &str) -> Option<&'static str> {
     let has_drive = matches!(raw.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic());
+    // A Unicode escape is the only way to write most non-ASCII characters, so it is intended.
+    let has_other_escape = raw.split('\\').skip(1).any(|escape| !escape.starts_with('u'));
     Some(if raw.contains('"') || raw.starts_with('\'') {
         "the quotes are part of the name"
     } else if raw.contains(" #") || raw.contains("\t#") || raw.contains(" //") {
@@ -23,7 +25,7 @@ pub(super) fn oddity(path: &str, raw: &str) -> Option<&'static str> {
         "~ is not expanded"
     } else if has_drive {
         "this is a Windows path"
-    } else if raw.contains('\\') && path != raw {
+    } else if has_other_escape && path != raw {
         "a backslash begins an escape; use / as the path separator"
     } else if path.ends_with([';', ',']) {
         "the trailing character is part of the name"
@@ -115,6 +117,7 @@ mod tests {
         let letters = as_java_reads_it("/данные");
         assert!(oddity(&letters, &letters).is_some_and(|text| text.contains("ISO-8859-1")));
         assert!(oddity("/data\u{a0}", "/data\u{a0}").is_some_and(|text| text.contains("invisible characters")));
+        assert_eq!(oddity("/Données", r"/Donn\u00e9es"), None);
         assert_eq!(oddity("/var/lib/zookeeper", "/var/lib/zookeeper"), None);
     }
 

@@ -427,9 +427,9 @@ pub(super) const TABLE: &[Section] = sections! {
         "admin.portUnification": Is("false"), Restart, http.port_unification = property_bool;
         /// HTTPS clients must present a certificate.
         "admin.needClientAuth": Is("false"), Restart, http.need_client_auth = property_bool;
-        /// Enables the `snapshot` command.
+        /// Enables the `snapshot` command. An explicit `true` lets other hosts download protected znodes while `/` is open.
         "admin.snapshot.enabled": Is("true"), Restart, http.snapshot_enabled = property_bool;
-        /// Enables the `restore` command.
+        /// Enables the `restore` command. An explicit `true` lets other hosts replace protected znodes while `/` is open.
         "admin.restore.enabled": Is("true"), Restart, http.restore_enabled = property_bool;
         /// The minimum interval between successful restores in ms, and between snapshots in µs, as in ZooKeeper. Earlier calls return 429.
         "admin.rateLimiterIntervalInMS": Is("300000"), Restart, http.rate_limit_interval_ms = |v| decode_u32(v, 0);
