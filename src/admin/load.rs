@@ -5,11 +5,12 @@
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
 use crate::ids::SessionId;
+use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
 use crate::tree::acl::Identity;
 
@@ -105,6 +106,17 @@ pub struct Client<'a> {
     pub identities: &'a [Identity],
 }
 
+/// The result of a request.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Outcome {
+    pub(crate) error: Option<ErrorCode>,
+    /// The number of created znodes, minus the number of deleted znodes.
+    pub(crate) growth: i32,
+}
+
+/// A write is sampled when it arrives, so that stalled writes are visible too. Its connection sets the outcome later.
+pub(crate) type SharedOutcome = Arc<OnceLock<Outcome>>;
+
 /// One request or event.
 #[derive(Debug)]
 pub struct Sample {
@@ -123,6 +135,7 @@ pub struct Sample {
     pub bytes: u32,
     /// The number of requests or events that this sample represents.
     pub weight: f32,
+    outcome: Option<SharedOutcome>,
 }
 
 impl Sample {
@@ -137,7 +150,17 @@ impl Sample {
         };
         let Client { session, address, .. } = client;
         let bytes = bytes.try_into().unwrap_or(u32::MAX);
-        Self { text, path_bytes: path.len() as u16, op: work.op(), session, address: address.to_canonical(), cost, bytes, weight }
+        Self {
+            text,
+            path_bytes: path.len() as u16,
+            op: work.op(),
+            session,
+            address: address.to_canonical(),
+            cost,
+            bytes,
+            weight,
+            outcome: None,
+        }
     }
 
     /// The path, or an empty string if there is none. A result longer than [`TEXT_BYTES_MAX`] may be truncated.
@@ -152,8 +175,13 @@ impl Sample {
         &self.text[self.path_bytes.into()..]
     }
 
+    pub(super) fn outcome(&self) -> Outcome {
+        self.outcome.as_deref().and_then(OnceLock::get).copied().unwrap_or_default()
+    }
+
     fn memory(&self) -> usize {
-        size_of::<Self>() + self.text.len()
+        let outcome_bytes = if self.outcome.is_some() { 2 * size_of::<usize>() + size_of::<OnceLock<Outcome>>() } else { 0 };
+        size_of::<Self>() + self.text.len() + outcome_bytes
     }
 }
 
@@ -221,9 +249,22 @@ pub struct Load(Mutex<Seconds>);
 
 impl Load {
     /// Records work for which [`Sampler::is_due`] returned true. `bytes` counts request and reply. The caller may hold any lock.
+    pub fn record(&self, sampler: &mut Sampler, work: Work<'_>, cost: u32, bytes: usize, client: Client<'_>, now_ms: i64) {
+        self.record_with_outcome(sampler, (work, None), cost, bytes, client, now_ms);
+    }
+
+    /// Like [`Self::record`], for a request that may fail or change the number of znodes.
     #[cold]
     #[inline(never)]
-    pub fn record(&self, sampler: &mut Sampler, work: Work<'_>, cost: u32, bytes: usize, client: Client<'_>, now_ms: i64) {
+    pub(crate) fn record_with_outcome(
+        &self,
+        sampler: &mut Sampler,
+        (work, outcome): (Work<'_>, Option<SharedOutcome>),
+        cost: u32,
+        bytes: usize,
+        client: Client<'_>,
+        now_ms: i64,
+    ) {
         let seconds = &mut *self.0.lock();
         seconds.advance(now_ms);
         let period = seconds.period.max(1.0);
@@ -231,7 +272,7 @@ impl Load {
             // Cap the weight, because a countdown drawn during a load spike would overstate a quiet client's load afterwards.
             let mut weight = weight_of(cost, sampler.period.min(4.0 * period));
             if remains(&mut weight, cost, period, &mut seconds.random) {
-                seconds.push(Sample::new(work, cost, bytes, client, weight));
+                seconds.push(Sample { outcome, ..Sample::new(work, cost, bytes, client, weight) });
             }
         }
         *sampler = Sampler::draw(seconds.period, &mut seconds.random);

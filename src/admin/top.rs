@@ -7,13 +7,17 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::load::{SECONDS_KEPT, Sample, TEXT_BYTES_MAX};
+use super::load::{Outcome, SECONDS_KEPT, Sample, TEXT_BYTES_MAX};
 use crate::ids::SessionId;
 use crate::proto::op_code::OpCode;
 use crate::request::auth::{AuthRules, digest_id};
 
-/// The quantities that are summed. The first is the default sort key.
+/// The measures of load. The first is the default sort key.
 pub const MEASURES: [&str; 4] = ["cost", "requests", "bytes", "events"];
+/// All quantities that are summed. Servers exchange them by position, and releases up to 0.5.0 know only [`MEASURES`].
+pub(crate) const ALL_MEASURES: [&str; 6] = [MEASURES[0], MEASURES[1], MEASURES[2], MEASURES[3], "errors", "growth"];
+/// The table of error codes, which is added when rows are sorted by errors.
+pub(crate) const ERROR_TABLE: &str = "error";
 /// The keys by which load is summed, and `size` for the largest subtrees.
 pub const TABLES: [&str; 7] = ["subtree", "path", "identity", "address", "session", "operation", "size"];
 /// The maximum number of rows in a table.
@@ -22,15 +26,15 @@ pub const LIMIT_MAX: usize = 100;
 const ROWS_BYTES_MAX: usize = 32 << 10;
 const DEPTH_MAX: usize = 16;
 
-/// A sum for each of [`MEASURES`].
-type Sums = [f64; 4];
+/// A sum for each of [`ALL_MEASURES`].
+type Sums = [f64; ALL_MEASURES.len()];
 
 /// The parameters of a `top` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     /// Some of [`TABLES`].
     pub tables: Vec<&'static str>,
-    /// The index of the sort key in [`MEASURES`].
+    /// The index of the sort key in [`ALL_MEASURES`].
     sort: usize,
     /// The maximum number of rows per table.
     pub limit: usize,
@@ -65,7 +69,7 @@ impl Query {
                     let wanted = text.split(',').map(|word| Ok(TABLES[place(word, &TABLES)?])).collect::<Result<Vec<_>, String>>()?;
                     query.tables = TABLES.into_iter().filter(|table| wanted.contains(table)).collect();
                 }
-                "sort" => query.sort = place(text, &MEASURES)?,
+                "sort" => query.sort = place(text, &ALL_MEASURES)?,
                 "limit" => query.limit = count(LIMIT_MAX)?,
                 "seconds" => query.seconds = count(SECONDS_KEPT as usize)? as u32,
                 "depth" => query.depth = count(DEPTH_MAX)?,
@@ -91,7 +95,7 @@ impl Query {
     /// The name of the measure that orders the rows.
     #[must_use]
     pub fn sort(&self) -> &'static str {
-        MEASURES[self.sort]
+        ALL_MEASURES[self.sort]
     }
 
     /// Whether the load of all clients is wanted.
@@ -108,14 +112,15 @@ impl Query {
     }
 
     fn load_tables(&self) -> impl Iterator<Item = &'static str> {
-        self.tables.iter().copied().filter(|table| *table != "size")
+        self.tables.iter().copied().filter(|table| *table != "size").chain((self.sort() == "errors").then_some(ERROR_TABLE))
     }
 
-    /// Sorts rows by the sort key in descending order, breaking ties by cost.
+    /// Sorts rows by the sort key in descending order, breaking ties by cost. The sign is ignored, so that a server also reports the
+    /// deletions that offset the growth on another server.
     fn ordered<K: Ord, T>(&self, rows: HashMap<K, (Sums, T)>) -> Vec<(K, (Sums, T))> {
         let mut rows = Vec::from_iter(rows);
         rows.sort_unstable_by(|(key, (sums, _)), (other, (others, _))| {
-            others[self.sort].total_cmp(&sums[self.sort]).then(others[0].total_cmp(&sums[0])).then(key.cmp(other))
+            others[self.sort].abs().total_cmp(&sums[self.sort].abs()).then(others[0].total_cmp(&sums[0])).then(key.cmp(other))
         });
         rows
     }
@@ -150,7 +155,10 @@ fn chosen<'a>(seconds: &'a [Arc<[Sample]>], query: &Query, rules: &AuthRules) ->
 
 fn sums_of(sample: &Sample) -> Sums {
     let is_event = u32::from(sample.op == OpCode::NOTIFICATION);
-    [sample.cost, 1 - is_event, sample.bytes, is_event].map(|amount| f64::from(amount) * f64::from(sample.weight))
+    let Outcome { error, growth } = sample.outcome();
+    let amounts: Sums =
+        [sample.cost.into(), (1 - is_event).into(), sample.bytes.into(), is_event.into(), error.is_some().into(), growth.into()];
+    amounts.map(|amount| amount * f64::from(sample.weight))
 }
 
 /// Summarizes one server's samples. `total` holds the sums, and each table holds its top rows as `[KEY, SUMS]`. A session's row also has
@@ -161,7 +169,7 @@ pub fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) ->
     let mut total = Sums::default();
     let mut key = String::new();
     samples.iter().for_each(|(sample, _)| add(&mut total, sums_of(sample)));
-    let whole = |sums: Sums| sums.map(|sum| sum.round() as u64);
+    let whole = |sums: Sums| sums.map(|sum| sum.round() as i64);
     let mut part = json!({ "total": whole(total) });
     for table in query.load_tables() {
         let mut rows = HashMap::<String, (Sums, _)>::new();
@@ -174,6 +182,7 @@ pub fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) ->
                 "address" => _ = write!(key, "{}", sample.address),
                 "session" if sample.session != SessionId::NONE => _ = write!(key, "{}", sample.session),
                 "operation" => key.push_str(sample.op.name()),
+                ERROR_TABLE => key.extend(sample.outcome().error.map(|error| error.to_string())),
                 _ => {}
             }
             match rows.get_mut(&key) {
@@ -196,13 +205,13 @@ pub fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) ->
 }
 
 fn read_sums(sums: &Value) -> Sums {
-    [0, 1, 2, 3].map(|place| sums[place].as_u64().unwrap_or(0) as f64)
+    std::array::from_fn(|place| sums[place].as_i64().unwrap_or(0) as f64)
 }
 
 /// Converts sums to rates per second.
 fn rates(sums: Sums, query: &Query) -> Map<String, Value> {
     let rate = |sum: f64| (sum * 100.0 / f64::from(query.seconds)).round() / 100.0;
-    MEASURES.into_iter().zip(sums).map(|(name, sum)| (name.to_owned(), rate(sum).into())).collect()
+    ALL_MEASURES.into_iter().zip(sums).map(|(name, sum)| (name.to_owned(), rate(sum).into())).collect()
 }
 
 /// The rates of one server's part.

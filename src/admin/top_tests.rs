@@ -121,7 +121,7 @@ fn a_light_load_is_counted_exactly_by_each_key() {
     (0..3).for_each(|_| server.get("/app/a/b", 1, 999));
     server.get("/too/late", 1, 1000);
     let top = server.top("seconds=1", 1000);
-    assert_eq!(top["total"], json!({"cost": 24.0, "requests": 9.0, "bytes": 2400.0, "events": 1.0}));
+    assert_eq!(top["total"], json!({"cost": 24.0, "requests": 9.0, "bytes": 2400.0, "events": 1.0, "errors": 0.0, "growth": 0.0}));
     assert_eq!(column(&top, "subtree", "cost"), [("/apple", 6.0), ("/app", 4.0)]);
     assert_eq!(column(&top, "identity", "cost"), [("ip:192.0.2.1", 24.0)]);
     assert_eq!(column(&top, "operation", "cost")[..2], [("createSession", 10.0), ("getData", 7.0)]);
@@ -192,4 +192,17 @@ fn json_has_no_character_that_steers_a_terminal() {
     let text = printable_json(&value);
     assert!(text.is_ascii() && !text.contains('\u{1b}'));
     assert_eq!(serde_json::from_str::<Value>(&text).ok(), Some(value));
+}
+
+#[test]
+fn deletions_offset_the_growth_on_other_servers_and_older_releases_add_only_load() {
+    let query = query("by=subtree&seconds=1&sort=growth").expect("valid");
+    let parts = [
+        (1, json!({"subtree": [["/queue", [90, 30, 0, 0, 0, 30]], ["/leak", [6, 2, 0, 0, 0, 2]]]})),
+        (2, json!({"subtree": [["/queue", [90, 30, 0, 0, 0, -30]]]})),
+        (3, json!({"subtree": [["/leak", [1, 1, 0, 0]]]})),
+    ];
+    let top = merge(&parts, &query, &mut |path| path);
+    assert_eq!(column(&top, "subtree", "growth"), [("/leak", 2.0)]);
+    assert_eq!(column(&top, "subtree", "cost"), [("/leak", 7.0)]);
 }

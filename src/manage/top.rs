@@ -8,7 +8,7 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use serde_json::Value;
 
-use crate::admin::top::{MEASURES, Query, TABLES, printable_json};
+use crate::admin::top::{ALL_MEASURES, ERROR_TABLE, MEASURES, Query, TABLES, printable_json};
 use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
 use crate::console::{self, duration};
 use crate::locate::{ADMIN_DEFAULT, AdminArguments, LocateError, ZooCfg};
@@ -25,10 +25,12 @@ EXAMPLES
   paddock top --admin-server http://zk1:8080       from anywhere
   paddock top --path /search --by identity         the busiest clients of this subtree
   paddock top --by path --sort events --every 2s   the znodes that fire the most watch events
+  paddock top --sort errors                        the paths and clients whose requests fail, and the error codes
+  paddock top --sort growth --seconds 60           the paths and clients that add the most znodes
   paddock top --by size --depth 2                  the largest subtrees
 
 The server queries the other members, so the figures cover the whole ensemble. Under load they are estimates from samples.
-A read costs 1, a write 3, a watch event 1, and each KiB 1 more.
+A read costs 1, a write 3, a watch event 1, and each KiB 1 more. Growth is the znodes that requests create, minus those they delete.
 
 The caller needs all permissions on \"/\", which everybody has in a new tree.
 Authenticate with PADDOCK_ADMIN_AUTHORIZATION=\"digest USER:PASSWORD\".
@@ -49,7 +51,7 @@ pub struct Top {
     #[arg(long, value_name = "TABLE,…", value_delimiter = ',', value_parser = PossibleValuesParser::new(TABLES))]
     by: Vec<String>,
     /// The order of the rows [default: cost].
-    #[arg(long, value_name = "MEASURE", value_parser = PossibleValuesParser::new(MEASURES))]
+    #[arg(long, value_name = "MEASURE", value_parser = PossibleValuesParser::new(ALL_MEASURES))]
     sort: Option<String>,
     /// Rows of each table, up to 100 [default: 10 with --by, else 5].
     #[arg(long, value_name = "N")]
@@ -159,7 +161,7 @@ fn amount(value: &Value) -> f64 {
 
 fn number(value: &Value) -> String {
     let amount = amount(value);
-    if amount >= 10.0 || amount.fract() == 0.0 { format!("{amount:.0}") } else { format!("{amount:.2}") }
+    if amount.abs() >= 10.0 || amount.fract() == 0.0 { format!("{amount:.0}") } else { format!("{amount:.2}") }
 }
 
 fn bytes(value: &Value) -> String {
@@ -181,33 +183,37 @@ fn rows(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// The key is the last column, so that a long or malicious key cannot shift or imitate the numbers.
-fn line([share, cost, requests, bytes, events]: [&str; 5], key: &str) -> String {
-    format!("{share:>5} {cost:>10} {requests:>11} {bytes:>11} {events:>9}  {key}\n")
+fn line([share, cost, requests, bytes, events, errors, growth]: [&str; 7], key: &str) -> String {
+    format!("{share:>5} {cost:>10} {requests:>11} {bytes:>11} {events:>9} {errors:>9} {growth:>9}  {key}\n")
 }
 
 fn tables(report: &Value) -> String {
     let sort = report["sort"].as_str().unwrap_or_default();
-    let heading = |name: &str| line(["SHARE", "COST/S", "REQUESTS/S", "BYTES/S", "EVENTS/S"], name);
+    let heading = |name: &str| line(["SHARE", "COST/S", "REQUESTS/S", "BYTES/S", "EVENTS/S", "ERRORS/S", "GROWTH/S"], name);
     let load = |row: &Value, key: &str| {
-        let share = share(&row[sort], &report["total"][sort]);
-        line([&share, &number(&row["cost"]), &number(&row["requests"]), &bytes(&row["bytes"]), &number(&row["events"])], key)
+        // Growth can be negative, so a share of its total has no meaning.
+        let share = if sort == "growth" { "-".to_owned() } else { share(&row[sort], &report["total"][sort]) };
+        let cell = |measure: &str| row.get(measure).map_or_else(|| "-".to_owned(), number);
+        line([&share, &cell("cost"), &cell("requests"), &bytes(&row["bytes"]), &cell("events"), &cell("errors"), &cell("growth")], key)
     };
     let mut blocks = Vec::new();
     if rows(&report["servers"]).next().is_some() {
         let mut text = format!("Load of the last {} s, by {}\n\n{}", number(&report["seconds"]), printable(sort), heading("SERVER"));
         for server in rows(&report["servers"]) {
-            let missing = |reason| line(["-"; 5], &format!("{} is missing: {reason}", text_of(&server["id"])));
+            let missing = |reason| line(["-"; 7], &format!("{} is missing: {reason}", text_of(&server["id"])));
             text += &match server["state"].as_str() {
                 Some("answered") if rows(&report["servers"]).count() == 1 => load(&server["total"], "this server"),
                 Some("answered") => load(&server["total"], &text_of(&server["id"])),
                 Some("unreachable") => missing("it is down or partitioned"),
+                Some("unsupported") if !MEASURES.contains(&sort) => missing("ZooKeeper and Paddock up to 0.5.0 do not report this measure"),
                 Some("unsupported") => missing("ZooKeeper and Paddock before 0.3.0 do not report load"),
                 _ => missing("it did not answer in time"),
             };
+            text.extend(rows(&server["throttled"]).map(|finding| format!("      Finding: {}\n", text_of(finding))));
         }
         blocks.push(text);
     }
-    for table in TABLES.into_iter().filter(|table| rows(&report["tables"][table]).next().is_some()) {
+    for table in [ERROR_TABLE].into_iter().chain(TABLES).filter(|table| rows(&report["tables"][table]).next().is_some()) {
         let lines = rows(&report["tables"][table]).map(|row| match table {
             "session" if row["server"].as_i64() > Some(0) => {
                 load(row, &format!("{} on server {}, {}", key(row), text_of(&row["server"]), client(row)))

@@ -279,9 +279,9 @@ async fn serve(
     node.audit.open(settings)?;
     node.audit.server_started(true);
     let ports = ports.listen(settings)?;
-    super::operator::findings::start(node, settings)?;
-    certificates.watch(node, Duration::from_millis(settings.tls.check_interval_ms.into()))?;
     let view = signal_view.get_or_init(|| Arc::new(NodeView::new(Arc::clone(node), settings, &data.directories, &data.fs)));
+    super::operator::findings::start(node, view, settings)?;
+    certificates.watch(node, Duration::from_millis(settings.tls.check_interval_ms.into()))?;
     let words = Arc::new(CommandResponder::new(Arc::clone(view), settings::whitelist(settings)));
     let context = Context::new(
         Arc::clone(&node.shared),

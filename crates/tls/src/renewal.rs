@@ -205,6 +205,12 @@ impl Tls {
         builder.stores.expiries(&self.options, &builder.user)
     }
 
+    /// Returns a warning if this entry of [`Self::expiries`] is a certificate that expires within 14 days. The certificate must also be in
+    /// the last tenth of its lifetime, which an automatically renewed certificate does not reach. Unused and reissued CAs are ignored.
+    pub fn expiry_warning(&self, expiry: &Expiry) -> Option<String> {
+        self.current().builder.stores.expiry_warning(expiry)
+    }
+
     /// Warnings to log about the stores in use, in addition to the verdict's findings.
     pub fn warnings(&self) -> Vec<String> {
         self.current().builder.stores.warnings.clone()

@@ -13,6 +13,9 @@ use crate::lists::{Context, Lists};
 use crate::options::{Error, Options};
 use crate::trust::Trust;
 
+/// The longest time before its expiry at which a certificate is reported.
+const WARNING_SECONDS_MAX: i64 = 14 * 86_400;
+
 /// When a certificate in use expires, or a revocation list is due for its update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
@@ -175,5 +178,24 @@ impl Stores {
             }
         }
         distinct
+    }
+
+    /// See [`crate::Tls::expiry_warning`].
+    pub fn expiry_warning(&self, Expiry { store, file, subject, serial, not_after }: &Expiry) -> Option<String> {
+        let remaining = not_after - now();
+        if !(0..WARNING_SECONDS_MAX).contains(&remaining) {
+            return None;
+        }
+        let trusted = self.trust.entries.iter().filter(|entry| entry.is_used.load(Relaxed));
+        let in_use: Vec<Certificate<'_>> = match *store {
+            "key" => self.keys.0.iter().flat_map(OwnKey::chain).collect(),
+            "trust" => trusted.filter_map(|entry| Certificate::parse(&entry.der)).collect(),
+            _ => return None,
+        };
+        let certificate = in_use.iter().find(|it| it.not_after == *not_after && hex(it.serial) == *serial)?;
+        let has_successor = *store == "trust" && self.trust_expiries.iter().any(|it| it.subject == *subject && it.not_after > *not_after);
+        (!has_successor && remaining < (not_after - certificate.not_before) / 10).then(|| {
+            format!("the certificate \"{subject}\" (serial {serial}) in {} expires at {}. Renew it", file.display(), date(*not_after))
+        })
     }
 }

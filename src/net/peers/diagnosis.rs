@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+
 use super::Peers;
 use super::quorum_links::QuorumLinks;
 use crate::config::{HostPort, Members, Role};
@@ -73,6 +75,19 @@ impl Peers {
         Some(format!("cannot connect to the election port of server {sid} at {}: {error}", self.election.names.describe(&state.configured)))
     }
 
+    /// Announces `own` to the members that do not have it yet, and returns the announced settings that differ from it.
+    pub(crate) fn exchange_settings(&self, members: &Members, own: &Bytes) -> Vec<(ServerId, Bytes)> {
+        let announced = members.servers.keys().filter_map(|&sid| Some((sid, self.election.peer(sid)?.exchange_settings(own)?)));
+        announced.filter(|(_, other)| other != own).collect()
+    }
+
+    /// Whether another member has an address that is not a loopback address.
+    pub(crate) fn has_remote_member(&self, members: &Members) -> bool {
+        let own = self.election.settings.server_id;
+        let mut others = members.servers.iter().filter(|(sid, _)| **sid != own).flat_map(|(_, member)| &member.addresses);
+        others.any(|address| self.election.names.is_remote(&address.host))
+    }
+
     /// Describes why this server cannot join the elected leader; `None` if it knows of no running leader.
     pub(crate) fn join_failure(&self) -> Option<String> {
         let is_linked = self.quorum.leader().is_some();
@@ -124,8 +139,7 @@ impl Peers {
         let bound = (*self.election.unreached_loopback.lock())?;
         let own = self.election.settings.server_id;
         let host = &members.servers.get(&own)?.addresses.first()?.host;
-        let mut others = members.servers.iter().filter(|(sid, _)| **sid != own).flat_map(|(_, member)| &member.addresses);
-        others.any(|address| self.election.names.is_remote(&address.host)).then(|| {
+        self.has_remote_member(members).then(|| {
             format!(
                 "the host name {host} in server.{own} resolves to the loopback address {}, so other hosts cannot reach port {}. Correct \
                  /etc/hosts or set quorumListenOnAllIPs=true, and restart this server",

@@ -20,6 +20,8 @@ use crate::ids::ServerId;
 /// frame.
 const QUESTION: i32 = i32::from_be_bytes(*b"PDKQ");
 const ANSWER: i32 = i32::from_be_bytes(*b"PDKA");
+/// The number of an unrequested answer in which a member announces its settings. Older releases ignore it like a late answer.
+const SETTINGS_NUMBER: u64 = 0;
 /// Size of the header: tag, inquiry number and zero padding. ZooKeeper reads the last four bytes as version 0, and so ignores the body.
 const HEAD_BYTES: usize = 40;
 /// Maximum size of an inquiry's body. Longer frames are dropped.
@@ -92,6 +94,23 @@ impl MemberQuestion {
     }
 }
 
+impl Peer {
+    /// Announces this server's settings, unless the current connection has already carried them. Returns the peer's settings, if known.
+    pub(super) fn exchange_settings(&self, own: &Bytes) -> Option<Bytes> {
+        let state = self.state.lock();
+        // Right after a reconnection, a write could still go to the previous socket.
+        let link = state.link.as_ref().filter(|link| link.since.elapsed() >= ANSWER_TIME)?.number;
+        let is_due = state.sent_settings.as_ref() != Some(own) && !matches!(state.inquiry_support, InquirySupport::UnansweredSince(_));
+        drop(state);
+        let is_sent = is_due && self.write(&|out| Inquiry { is_answer: true, number: SETTINGS_NUMBER, body: own.clone() }.put(out));
+        let mut state = self.state.lock();
+        if is_sent && state.is_link(link) {
+            state.sent_settings = Some(own.clone());
+        }
+        state.received_settings.clone()
+    }
+}
+
 /// This server's unanswered outgoing questions, and its queue of incoming questions.
 pub(super) struct Inquiries {
     last_number: AtomicU64,
@@ -161,6 +180,10 @@ impl Inquiries {
             return;
         }
         state.inquiry_support = InquirySupport::Supported;
+        if is_answer && number == SETTINGS_NUMBER {
+            state.received_settings = Some(Bytes::copy_from_slice(&body));
+            return;
+        }
         drop(state);
         if is_answer {
             let asker = self.open.lock().remove(&(from.sid, number));

@@ -78,6 +78,10 @@ pub(super) struct PeerState {
     pub(super) last_error: Option<String>,
     /// The configuration in the peer's last vote on the current connection.
     pub(super) members: Option<Members>,
+    /// The settings that this server last announced on the current connection.
+    pub(super) sent_settings: Option<Bytes>,
+    /// The settings that the peer last announced on the current connection.
+    pub(super) received_settings: Option<Bytes>,
     /// A connection is needed now: there is a vote to send, or the peer has asked for it.
     pub(super) is_urgent: bool,
     /// A dialer task is running for this peer.
@@ -102,6 +106,8 @@ impl Peer {
             has_failed: false,
             last_error: None,
             members: None,
+            sent_settings: None,
+            received_settings: None,
             is_urgent: false,
             has_dialer: false,
             is_removed: false,
@@ -180,6 +186,8 @@ impl PeerState {
         }
         self.has_failed = false;
         self.members = None;
+        self.sent_settings = None;
+        self.received_settings = None;
         self.heartbeat = None;
         self.inquiry_support = InquirySupport::NotAsked;
         self.link.replace(link)

@@ -22,8 +22,6 @@ use crate::zab::Zab;
 /// The size of a request's header (xid and type), which counts toward `jute.maxbuffer`.
 const REQUEST_HEADER_BYTES: usize = 8;
 
-const TOO_LARGE: &str = "it exceeds jute.maxbuffer, whose value in zoo.cfg applies only while all members are known to be Paddock servers";
-
 impl Readers for Zab {
     fn are_all_paddock(&self) -> bool {
         self.reaches_only_paddock()
@@ -43,17 +41,25 @@ impl Common {
     /// Whether a request with this body size is within the `jute.maxbuffer` limit that applies to the ensemble. Logs a warning if not.
     pub(in crate::replica) fn fits_size_limit(&self, session: SessionId, body_bytes: usize) -> bool {
         let checked = self.check_size(body_bytes + REQUEST_HEADER_BYTES, |sizes| sizes.request);
-        if let Err(limit) = checked {
+        if let Err((limit, cause)) = checked {
             findings::count(
                 Code::RequestTooLarge,
-                &format!("a write is refused: session {session} sent more than {limit} bytes, so {TOO_LARGE}"),
+                &format!("a write is refused: session {session} sent more than {limit} bytes, so {cause}"),
             );
         }
         checked.is_ok()
     }
 
-    fn check_size(&self, bytes: usize, of: fn(&Sizes) -> usize) -> Result<(), usize> {
-        self.settings.rules.sizes.check(bytes, of, &self.zab)
+    /// The error has the exceeded limit, and an explanation for the operator.
+    fn check_size(&self, bytes: usize, of: fn(&Sizes) -> usize) -> Result<(), (usize, &'static str)> {
+        let sizes = &self.settings.rules.sizes;
+        sizes.check(bytes, of, &self.zab).map_err(|limit| {
+            if bytes <= of(&sizes.paddock) {
+                (limit, "it exceeds jute.maxbuffer, whose value in zoo.cfg applies only while all members are known to be Paddock servers")
+            } else {
+                (limit, "it exceeds this server's jute.maxbuffer. Write less data, or set the same higher value on all servers")
+            }
+        })
     }
 }
 
@@ -168,8 +174,8 @@ impl<E> LeaderTurn<'_, '_, E> {
         // A ZooKeeper server that expects a list of ephemerals would parse the digest as that list.
         let lacks_list = matches!(body, Body::CloseSession(None)) && self.common.settings.rules.close_session_txn;
         let payload = self.encode(id, kind, &body, self.next_digest().filter(|_| !lacks_list));
-        let Err(limit) = self.common.check_size(payload.len(), |sizes| sizes.txn) else { return self.propose_payload(payload) };
-        let text = format!("a transaction of session {} is refused, because it has more than {limit} bytes: {TOO_LARGE}", id.session);
+        let Err((limit, cause)) = self.common.check_size(payload.len(), |sizes| sizes.txn) else { return self.propose_payload(payload) };
+        let text = format!("a transaction of session {} is refused, because it has more than {limit} bytes: {cause}", id.session);
         findings::count(Code::RequestTooLarge, &text);
         self.leading.overlay.take_back(before);
         self.assert_nothing_pending();

@@ -102,7 +102,11 @@ fn why_not_serving(status: &MemberStatus, members: &Members, peers: &Peers) -> (
 /// Counts an election toward the finding `frequent-elections`, unless a restart or a leadership transfer could have caused it.
 pub(super) fn count_election(leader: ServerId, reason: Reason) {
     if matches!(reason, Reason::LeaderSilent | Reason::LeaderSuspected | Reason::QuorumLost | Reason::LeaderMisbehaved) {
-        let text = format!("an election began under the leader, server {leader}: {}. Check for pauses and packet loss", reason.describe());
+        let text = format!(
+            "an election began under the leader, server {leader}: {}. Check that all servers have the same tickTime and syncLimit, and \
+             then look for pauses and packet loss",
+            reason.describe()
+        );
         findings::count(Code::FrequentElections, &text);
     }
 }

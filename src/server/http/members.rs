@@ -133,7 +133,10 @@ pub(super) fn word(silence: NoAnswer) -> &'static str {
 /// Summarizes this server's recent client load for the `top` command.
 pub(super) fn load(services: &Services, query: &Query) -> Value {
     let samples = services.node.stats.metrics.load.last_seconds(query.seconds, services.context.now_ms());
-    top::summarize(&samples, query, &services.context.settings.auth)
+    let mut part = top::summarize(&samples, query, &services.context.settings.auth);
+    let throttled = crate::findings::current().into_iter().filter(|finding| finding.code == crate::findings::Code::TenantThrottled);
+    part["throttled"] = throttled.map(|finding| finding.to_string()).collect();
+    part
 }
 
 /// The role of this server, or why it has none.

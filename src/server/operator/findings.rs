@@ -4,6 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
+use super::settings_mismatch;
+use super::trends::{CHECK_SECONDS, Trends};
+use super::view::NodeView;
 use crate::config::Settings;
 use crate::findings::{self, Code, disk_space};
 use crate::server::clock::until_next;
@@ -14,9 +17,9 @@ use crate::storage::directory::is_of_member;
 const TICK: Duration = Duration::from_secs(1);
 
 /// Starts the polling. File calls run on a separate thread, so that a hung file system cannot stop the warnings in the log.
-pub(in crate::server) fn start(node: &Arc<Node>, settings: &Settings) -> io::Result<()> {
+pub(in crate::server) fn start(node: &Arc<Node>, view: &Arc<NodeView>, settings: &Settings) -> io::Result<()> {
     check_files(node, settings);
-    tokio::spawn(poll(Arc::clone(node), settings.clone(), node.repairs.command()));
+    tokio::spawn(poll(Arc::clone(node), Arc::clone(view), node.repairs.command()));
     let node = Arc::clone(node);
     let settings = settings.clone();
     let run = move || {
@@ -29,9 +32,15 @@ pub(in crate::server) fn start(node: &Arc<Node>, settings: &Settings) -> io::Res
     thread::Builder::new().name("findings".to_owned()).spawn(run).map(drop)
 }
 
-async fn poll(node: Arc<Node>, settings: Settings, repair_command: String) {
-    loop {
+async fn poll(node: Arc<Node>, view: Arc<NodeView>, repair_command: String) {
+    let mut trends = Trends::default();
+    for second in (0..CHECK_SECONDS).cycle() {
         tokio::time::sleep(until_next(TICK)).await;
+        let settings = view.settings();
+        if second == 0 {
+            trends.check(&node, &view, &settings);
+            settings_mismatch::check(&node, &settings);
+        }
         ensemble::findings::update(&node, &settings.ensemble, &repair_command);
         let seconds = node.disk.wait_ms() / 1000;
         let log_dir = settings.storage.data_log_dir.display();

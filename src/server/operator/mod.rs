@@ -7,5 +7,7 @@ mod limits;
 mod lists;
 pub(super) mod operations;
 pub(super) mod reload;
+mod settings_mismatch;
 mod store_metrics;
+mod trends;
 pub(super) mod view;

@@ -74,7 +74,13 @@ impl Certificates {
     /// Returns warnings and a certificate validation result for the client and quorum stores. May block on downloads.
     pub(crate) fn examine(&self) -> impl Iterator<Item = (Vec<String>, Verdict)> {
         let of_zookeeper_protocols = self.all.iter().filter(|stores| matches!(stores.ports, "client" | "quorum"));
-        of_zookeeper_protocols.map(|stores| (stores.tls.warnings(), stores.tls.verdict()))
+        of_zookeeper_protocols.map(|PortStores { tls, .. }| {
+            // The verdict comes first, because it determines which CAs are in use.
+            let verdict = tls.verdict();
+            let mut warnings = tls.warnings();
+            warnings.extend(tls.expiries().iter().filter_map(|expiry| tls.expiry_warning(expiry)));
+            (warnings, verdict)
+        })
     }
 
     pub(crate) fn client(&self) -> Option<Arc<Tls>> {
@@ -102,12 +108,16 @@ impl Certificates {
         self.all.iter().map(|stores| (stores.ports, stores.refresh(metrics))).collect()
     }
 
-    /// Reports expired certificates and revocation lists, and changed stores that cannot be loaded.
+    /// Reports expiring and expired certificates, expired revocation lists, and changed stores that cannot be loaded.
     fn report_problems(&self) {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed();
         let mut found = Vec::new();
         for PortStores { ports, tls, .. } in &self.all {
-            for Expiry { file, subject, serial, .. } in tls.expiries().into_iter().filter(|expiry| expiry.not_after < now) {
+            let expiries = tls.expiries();
+            for expiry in &expiries {
+                found.extend(tls.expiry_warning(expiry).map(|text| (Code::CertificateExpiring, expiry.subject.clone(), text)));
+            }
+            for Expiry { file, subject, serial, .. } in expiries.into_iter().filter(|expiry| expiry.not_after < now) {
                 let text =
                     format!("a certificate or revocation list in use has expired: renew {subject} (serial {serial}) in {}", file.display());
                 found.push((Code::CertificateInvalid, subject, text));
@@ -115,7 +125,7 @@ impl Certificates {
             let failure = tls.failure().map(|error| format!("the changed {ports} certificates would fail at the next start: {error}"));
             found.extend(failure.map(|text| (Code::CertificateInvalid, (*ports).to_owned(), text)));
         }
-        findings::replace(&[Code::CertificateInvalid], &found);
+        findings::replace(&[Code::CertificateInvalid, Code::CertificateExpiring], &found);
     }
 
     /// Logs the loaded certificates, and starts the thread that reloads changed files and updates the expiry metrics.

@@ -5,9 +5,54 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::{Connection, Phase, State};
 use crate::findings::{self, Code};
 use crate::ids::{SessionId, Zxid};
+use crate::net::clients::tenants::cost::path_of;
 use crate::proto::op_code::OpCode;
 
+/// The default `jute.maxbuffer` of a Java client, which disconnects when a reply is longer. The server's setting does not affect it.
+const JAVA_REPLY_BYTES_MAX: usize = 0xf_ffff;
+/// A connection that is lost within this time after a large reply was probably closed because of that reply.
+const REJECTION_MS: i64 = 5000;
+
+/// A connection's latest reply above [`JAVA_REPLY_BYTES_MAX`]. Many clients accept such replies, so only a disconnection is reported.
+pub(super) struct LargeReply {
+    request: String,
+    bytes: usize,
+    queued_ms: i64,
+}
+
+impl LargeReply {
+    #[cold]
+    fn boxed(op: OpCode, body: &[u8], bytes: usize, queued_ms: i64) -> Box<Self> {
+        let path = path_of(op, body).map(|path| format!(" \"{:.200}\"", String::from_utf8_lossy(path))).unwrap_or_default();
+        Box::new(Self { request: format!("{}{path}", op.name()), bytes, queued_ms })
+    }
+}
+
+impl State {
+    /// Remembers a large reply. `frame_bytes` includes the length prefix. The output of setWatches consists of many small frames.
+    #[inline]
+    pub(super) fn note_reply_size(&mut self, op: OpCode, body: &[u8], frame_bytes: usize, now_ms: i64) {
+        if frame_bytes > 4 + JAVA_REPLY_BYTES_MAX && !matches!(op, OpCode::SET_WATCHES | OpCode::SET_WATCHES2) {
+            self.large_reply = Some(LargeReply::boxed(op, body, frame_bytes - 4, now_ms));
+        }
+    }
+}
+
 impl Connection {
+    /// Reports a connection that has ended right after a large reply, unless the client closed its session.
+    pub(super) fn report_rejected_reply(&self, state: &State) {
+        let Some(LargeReply { request, bytes, queued_ms }) = state.large_reply.as_deref() else { return };
+        if state.has_final_request || self.context.now_ms() - queued_ms > REJECTION_MS {
+            return;
+        }
+        let text = format!(
+            "the client {} lost its connection after a response of {bytes} bytes to {request}. Java clients accept only \
+             {JAVA_REPLY_BYTES_MAX} bytes by default. Store fewer children or less data, or raise -Djute.maxbuffer on the client",
+            self.client_name(state)
+        );
+        findings::count(Code::ResponseTooLarge, &text);
+    }
+
     /// The client's address, and its session if it has one.
     pub(super) fn client_name(&self, state: &State) -> String {
         match state.session_id() {

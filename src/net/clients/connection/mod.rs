@@ -11,6 +11,7 @@ mod memory;
 mod pause;
 mod reply_stream;
 pub(super) mod requests;
+mod sampling;
 pub(super) mod sasl;
 pub(super) mod socket;
 pub(super) mod state_lock;
@@ -34,7 +35,7 @@ use super::slow_requests::Ticket;
 use super::stats::Done;
 use super::tenants::account::Account;
 use super::tenants::cost;
-use crate::admin::load::{Sampler, Work};
+use crate::admin::load::{Sampler, SharedOutcome, Work};
 use crate::admin::stats::Reply;
 use crate::admin::view::ConnectionView;
 use crate::admin::{ConnectionStats, Metrics};
@@ -57,6 +58,7 @@ use crate::tree::acl::{AclList, Identity, perms};
 use crate::tree::apply::Applied;
 use crate::tree::store::NodeId;
 use crate::tree::watch::WatchExcess;
+use diagnosis::LargeReply;
 use disk_wait::DiskWait;
 use handshake::SlowWord;
 use memory::MemoryShares;
@@ -88,8 +90,8 @@ pub(super) enum Phase {
 
 /// An unanswered request: either a write in progress, or a request queued behind one.
 pub(super) enum Pending {
-    /// A write that has been submitted to the replica.
-    Write { op: OpCode, received_ms: i64, closes: bool, bytes: usize, is_large: bool, window_room: u32 },
+    /// A write that has been submitted to the replica. It has an `outcome` if it was sampled for `paddock top`.
+    Write { op: OpCode, received_ms: i64, closes: bool, bytes: usize, is_large: bool, window_room: u32, outcome: Option<SharedOutcome> },
     /// A read that must see its session's earlier writes, but not its later ones. `bytes` includes the estimated size of the reply.
     Read { xid: i32, op: OpCode, received_ms: i64, bytes: usize, body: Bytes, identities: Arc<[Identity]> },
     /// An encoded reply that waits for the earlier requests' replies.
@@ -136,6 +138,7 @@ pub(super) struct State {
     pub(super) account: Account,
     pub(super) sampler: Sampler,
     held: MemoryShares,
+    large_reply: Option<Box<LargeReply>>,
 }
 
 /// One client's connection, shared by its event loop task and the threads that apply txns.
@@ -178,6 +181,7 @@ impl Connection {
             account: Account::new(&context),
             sampler: Sampler::default(),
             held: MemoryShares::default(),
+            large_reply: None,
         };
         Self { id, address, socket, wake: Arc::default(), state: StateLock(Mutex::new(state)), context }
     }
@@ -330,7 +334,12 @@ impl Connection {
             return;
         }
         debug_assert!(matches!(state.pending.front(), None | Some(Pending::Write { .. })), "only a write keeps other requests waiting");
-        let Some(Pending::Write { op, received_ms, closes, bytes, is_large, window_room }) = state.pending.pop_front() else { return };
+        let Some(Pending::Write { op, received_ms, closes, bytes, is_large, window_room, outcome }) = state.pending.pop_front() else {
+            return;
+        };
+        if let Some(outcome) = outcome {
+            outcome.get_or_init(|| sampling::outcome_of(applied));
+        }
         state.account.end_write(window_room);
         done.window_room += u64::from(window_room);
         if is_large {
@@ -346,7 +355,9 @@ impl Connection {
             }
         });
         done.count_write(op, now_ms - received_ms);
-        done.count_reply(state.output.len() - before);
+        let reply_bytes = state.output.len() - before;
+        done.count_reply(reply_bytes);
+        state.note_reply_size(op, &[], reply_bytes, now_ms);
         state.stats.replied(Reply { xid, zxid: view.tree.last_zxid(), op_code: op, received_ms, answered_ms: now_ms });
         if closes {
             state.begin_closing();
@@ -431,11 +442,14 @@ impl Connection {
         let read = read.with_watch_quota(account.tenant.watches.as_ref());
         let after = read.telling(&mut traffic).leaving(disk.gaps.as_mut()).with_found(found).answer(xid, op, body, output.queue());
         done.count_read(op, now_ms - received_ms);
-        done.count_reply(output.len() - before);
-        let bytes = body.len() + output.len() - before;
-        let cost = cost::of_read(op, body, bytes);
+        let reply_bytes = output.len() - before;
+        done.count_reply(reply_bytes);
+        let cost = cost::of_read(op, body, body.len() + reply_bytes);
         account.cost += u64::from(cost);
-        self.sample(state, Work::Request(op, body), cost, bytes, now_ms);
+        if state.sampler.is_due(cost) {
+            self.sample_read(state, op, body, cost, reply_bytes);
+        }
+        state.note_reply_size(op, body, reply_bytes, now_ms);
         state.stats.replied(Reply { xid, zxid: view.tree.last_zxid(), op_code: op, received_ms, answered_ms: now_ms });
         if after == After::Close {
             if let Some(WatchExcess { used, limit, key }) = view.watches.with(|watches| watches.excess(self.id.slot)) {
@@ -456,7 +470,7 @@ impl Connection {
         state.output.queue().extend_from_slice(frame);
         state.stats.sent += 1;
         if state.sampler.is_due(1) {
-            self.record_sample(&mut state, Work::Event(frame), 1, frame.len(), self.context.now_ms());
+            self.record_sample(&mut state, Work::Event(frame), 1, frame.len(), None);
         }
         self.check_output(&mut state, before);
         drop(state);
@@ -501,6 +515,7 @@ impl Connection {
     fn abandon(&self) -> (Option<SessionId>, usize, usize) {
         let mut state = self.state.lock();
         state.phase = Phase::Closed;
+        self.report_rejected_reply(&state);
         let large = |pending: &Pending| match pending {
             Pending::Write { bytes, is_large: true, .. } => *bytes,
             _ => 0,

@@ -13,7 +13,7 @@ use super::handshake::FirstMessage;
 use super::memory::Shortage;
 use super::pause::Pause;
 use super::{Connection, Pending, Phase, State};
-use crate::admin::load::{Client, Work};
+use crate::admin::load::Work;
 use crate::findings::{self, Code};
 use crate::ids::Zxid;
 use crate::net::clients::memory_use::FREE_BYTES;
@@ -164,24 +164,13 @@ pub(super) struct Handled {
 }
 
 impl Connection {
-    /// Records `work` for `paddock top` if a sample is due. `bytes` is the combined size of the request and reply.
-    #[inline]
-    pub(super) fn sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, now_ms: i64) {
-        if state.sampler.is_due(cost) {
-            self.record_sample(state, work, cost, bytes, now_ms);
-        }
-    }
-
-    #[cold]
-    pub(super) fn record_sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, now_ms: i64) {
-        let client = Client { session: state.session_id(), address: self.address().ip(), identities: &state.identities };
-        self.context.stats.metrics.load.record(&mut state.sampler, work, cost, bytes, client, now_ms);
-    }
-
     pub(super) fn count_handshake(&self, bytes: usize) {
         let now_ms = self.context.now_ms();
         let cost = self.context.tenants().count_handshake(now_ms);
-        self.sample(&mut self.state.lock(), Work::Handshake, cost, bytes, now_ms);
+        let mut state = self.state.lock();
+        if state.sampler.is_due(cost) {
+            self.record_sample(&mut state, Work::Handshake, cost, bytes, None);
+        }
     }
 
     /// Handles the complete frames at the front of `bytes`, as far as limits allow.
@@ -455,8 +444,8 @@ impl Connection {
         let request = &turn.bodies.bytes[body.clone()];
         let cost = cost::of_write(op, request);
         let window_room = state.account.begin_write(cost);
-        self.sample(state, Work::Request(op, request), cost, request.len(), turn.now_ms);
-        state.pending.push_back(Pending::Write { op, received_ms: turn.now_ms, closes, bytes: body.len(), is_large, window_room });
+        let outcome = state.sampler.is_due(cost).then(|| self.sample_write(state, op, request, cost));
+        state.pending.push_back(Pending::Write { op, received_ms: turn.now_ms, closes, bytes: body.len(), is_large, window_room, outcome });
         state.has_final_request |= closes;
         state.pending_bytes += body.len();
         state.pending_writes += 1;
@@ -503,6 +492,8 @@ impl Connection {
             self.answer_read(state, &mut view, request, None, times, &mut turn.done);
             let streamed_bytes = state.disk.gaps.as_ref().map_or(0, |gaps| Gap::total_bytes(gaps));
             state.account.cost += u64::from(cost::of_bytes(streamed_bytes as usize));
+            let frame_bytes = state.output.queue().len() + streamed_bytes as usize;
+            state.note_reply_size(op, request.2, frame_bytes, turn.now_ms);
             return self.stream_reply(state, fetcher, tree);
         }
         self.answer_read(state, &mut view, request, None, times, &mut turn.done);

@@ -59,7 +59,7 @@ pub(super) fn of_txn<'a>(body: &'a Body<'_>, bytes: usize) -> Option<(&'a str, u
 }
 
 /// The path of a request; the first one if it has several.
-pub(super) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
+pub(in crate::net::clients) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
     let mut fields = BodyFields(body);
     match op {
         OpCode::MULTI | OpCode::MULTI_READ => drop(fields.part()?),

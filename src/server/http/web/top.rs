@@ -45,7 +45,9 @@ async fn report(caller: HttpCaller, parameters: Vec<(String, String)>) -> Result
                 Err(silence) => servers.push(json!({"id": id, "state": members::word(silence), "total": null})),
             }
         }
-        servers.extend(parts.iter().map(|(id, part)| json!({"id": id, "state": "answered", "total": top::total(part, &query)})));
+        for (id, part) in &parts {
+            servers.push(json!({"id": id, "state": "answered", "total": top::total(part, &query), "throttled": part["throttled"]}));
+        }
         servers.sort_by_key(|server| server["id"].as_i64());
     }
     let merged_for = caller.clone();
