@@ -48,6 +48,7 @@ class AdministeredPair(Pair):
     def __init__(self, network: Network, kind: str, mode: str, database: str) -> None:
         super().__init__(network, kind, mode, database)
         self.is_mysql = self.master.recipe == "mysql"
+        self.mends_itself = self.is_mysql or mode == "auto"
         self.backup_lock = ["LOCK INSTANCE FOR BACKUP"] if self.is_mysql else ["BACKUP STAGE START", "BACKUP STAGE BLOCK_DDL"]
 
     def suffer(self, fault: str) -> None:
@@ -83,13 +84,21 @@ class AdministeredPair(Pair):
     def flush_on_master(self) -> None:
         self.master.sql("FLUSH PRIVILEGES; FLUSH TABLES; FLUSH BINARY LOGS; ANALYZE TABLE shop.numbers")
 
+    def mend_as_advised(self) -> None:
+        wait("the advice", lambda: "paddock agent mend db" in self.web.command("status", code=None))
+        assert self.standby.command("mend", "db").startswith("mended ")
+        assert "mended" not in self.standby.log()
+
     def flush_on_standby(self) -> None:
         copies = self.standby.log().count("Filled this database")
         mended = self.standby.log().count("mended")
         self.standby.sql("FLUSH SLOW LOGS")
-        wait("the agent mends it", lambda: self.standby.log().count("mended") > mended)
-        # A longer job keeps writing errant transactions during the repairs.
-        self.standby.sql("FLUSH PRIVILEGES; DO SLEEP(0.05);" * 80)
+        if self.mends_itself:
+            wait("the agent mends it", lambda: self.standby.log().count("mended") > mended)
+            # A longer job keeps writing errant transactions during the repairs.
+            self.standby.sql("FLUSH PRIVILEGES; DO SLEEP(0.05);" * 80)
+        else:
+            self.mend_as_advised()
         self.replicates()
         wait("a standby", self.standby.is_ready)
         assert self.standby.log().count("Filled this database") == copies
@@ -100,7 +109,8 @@ class AdministeredPair(Pair):
         self.standby.says("the role is paused")
         self.standby.sql("FLUSH PRIVILEGES")
         self.writes_for(3)
-        assert "paddock agent resume db" in self.web.command("status") and self.standby.log().count("mended") == mended
+        advice = "paddock agent resume db" if self.mends_itself else "paddock agent mend db"
+        assert advice in self.web.command("status") and self.standby.log().count("mended") == mended
         assert self.standby.command("mend", "db").startswith("mended ")
         self.web.command("resume", "db")
         wait("a standby", self.standby.is_ready)
@@ -112,6 +122,8 @@ class AdministeredPair(Pair):
         self.writes_for(0.3)
         self.master.kill_server()
         self.standby.agent.send_signal(signal.SIGCONT)
+        if not self.mends_itself:
+            self.mend_as_advised()
         self.fails_over()
 
     def myisam_table(self) -> None:

@@ -197,9 +197,10 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
         Command::Mend(target) => {
             let mut database = open_database(file, &target.role)?;
             let name = config()?.name;
-            let term = Operator::open(config()?, &target.role)?.active().filter(|term| term.host != name);
-            let term = term.ok_or_else(|| "run this on the diverged host, while another host is the active holder".to_owned())?;
-            database.mend(&Call { term: Some(&term), ..Call::PLAIN }, true)?
+            let view = Operator::open(config()?, &target.role)?.view().clone();
+            let term = view.term.as_ref().filter(|term| term.host != name);
+            let term = term.ok_or_else(|| "run this on the diverged host; another host must be the current or last holder".to_owned())?;
+            database.mend(&Call { term: Some(term), ..Call::PLAIN }, view.token.is_some())?
         }
     };
     let text = if arguments.json { json!({ "ok": true, "result": result }).to_string() } else { result };

@@ -173,6 +173,9 @@ mod tests {
         assert_eq!(commands(&diverged("rows", None)), ["paddock agent promote db --accept-loss"]);
         assert!(commands(&diverged(advice::UNFINISHED_REBUILD, None)).is_empty());
         assert!(commands(&diverged(advice::NO_REBUILD_HOOK, Some(7))).is_empty());
+        for token in [None, Some(7)] {
+            assert_eq!(commands(&diverged(advice::AWAITS_MEND, token)), ["paddock agent mend db"]);
+        }
         let mut paused = diverged(advice::HARMLESS, None);
         paused.roles.get_mut("db").unwrap().is_paused = true;
         assert_eq!(commands(&paused), ["paddock agent resume db"]);

@@ -11,6 +11,7 @@ use super::{Candidate, Condition};
 pub(crate) const UNFINISHED_REBUILD: &str = "its rebuild was not finished";
 pub(crate) const LAGS: &str = "it lags more than max_lag";
 pub(crate) const HARMLESS: &str = "these transactions change no data";
+pub(crate) const AWAITS_MEND: &str = "they changed no data, but the repair is manual";
 pub(crate) const NO_REBUILD_HOOK: &str = "the role has no rebuild hook";
 pub(crate) const UNCOPIED: &str = "no copy can be made while these tables are not InnoDB";
 
@@ -33,7 +34,9 @@ pub(crate) fn of_role<'a>(view: &View, name: &str, role: &'a RoleView) -> Vec<Ad
 fn remedy(view: &View, name: &str, role: &RoleView, host: &str) -> Option<String> {
     let report = &role.candidates[host];
     let reason = report.reason.as_deref()?;
-    if role.is_paused && (report.state == Condition::Standby || reason.contains(HARMLESS)) {
+    if report.state == Condition::Diverged && reason.contains(AWAITS_MEND) {
+        return Some(format!("on {host}, run `paddock agent mend {name}`; this keeps its data, but discards its binary log"));
+    } else if role.is_paused && (report.state == Condition::Standby || reason.contains(HARMLESS)) {
         return Some(format!("run `paddock agent resume {name}` when the maintenance is over"));
     } else if reason.starts_with(LAGS) {
         return Some("wait until it catches up; check its load and its long transactions, or raise max_lag".to_owned());

@@ -11,6 +11,11 @@ fn flush_on_standby(pair: &Pair, has_ordered_gtids: bool) {
     database.has_ordered_gtids = has_ordered_gtids;
 }
 
+/// A lossless pair that mends by itself. With ordered GTIDs that discards the binary log, and therefore requires `rebuild = "auto"`.
+fn self_mending(has_ordered_gtids: bool) -> Pair {
+    settled(if has_ordered_gtids { "lossless = true\nrebuild = 'auto'" } else { LOSSLESS })
+}
+
 #[test]
 fn a_locked_out_master_keeps_the_role_instead_of_being_fenced() {
     let mut pair = settled(LOSSLESS);
@@ -51,7 +56,7 @@ fn a_locked_out_master_is_fenced_if_its_znodes_are_deleted() {
 #[test]
 fn a_flush_is_mended_while_the_standby_stays_ready() {
     for has_ordered_gtids in [false, true] {
-        let mut pair = settled(LOSSLESS);
+        let mut pair = self_mending(has_ordered_gtids);
         flush_on_standby(&pair, has_ordered_gtids);
         for _ in 0..60 {
             pair.tick();
@@ -66,7 +71,7 @@ fn a_flush_is_mended_while_the_standby_stays_ready() {
 fn a_flush_does_not_block_a_failover() {
     for has_ordered_gtids in [false, true] {
         for ticks in (0..80).step_by(5) {
-            let mut pair = settled(LOSSLESS);
+            let mut pair = self_mending(has_ordered_gtids);
             pair.world().connections[A].is_partitioned = true;
             pair.world().databases[A].kill();
             pair.run(TICK * ticks);
@@ -93,8 +98,30 @@ fn a_flush_neither_promotes_an_outdated_standby_nor_blocks_the_returning_master(
 }
 
 #[test]
+fn a_binary_log_is_not_discarded_if_rebuilds_are_manual() {
+    for has_master in [true, false] {
+        let mut pair = settled(LOSSLESS);
+        if !has_master {
+            pair.world().connections[A].is_partitioned = true;
+            pair.world().databases[A].kill();
+        }
+        flush_on_standby(&pair, true);
+        pair.run(S * 10);
+        assert!(calls(&pair, B, "mend").is_empty());
+        assert!(is_in(B, Condition::Diverged)(&pair.world()));
+        // The operator runs `mend`.
+        pair.world().databases[B].has_flushed = false;
+        if has_master {
+            pair.until(is_in_sync(B));
+        } else {
+            pair.until(is_master(B));
+        }
+    }
+}
+
+#[test]
 fn nothing_is_mended_during_a_pause_or_after_a_data_change() {
-    let mut pair = settled("");
+    let mut pair = settled("rebuild = 'auto'");
     pair.world().view.is_paused = true;
     flush_on_standby(&pair, true);
     pair.run(S * 2);

@@ -519,7 +519,9 @@ impl Planner<'_> {
     pub fn begin_mend(&self, state: &State, at: Situation, has_holder: bool) -> bool {
         let is_current = at.has_quorum() && state.known.is_shown_by(&self.view) && state.view.unknown.is_none();
         let is_needed = self.mendable_since.is_some() && (has_holder || self.divergence.is_some());
-        is_current && is_needed && !self.view.is_paused && at.now >= self.mend_at
+        // Where such transactions stop replication, as on MariaDB, the repair discards the binary log, which backups may need.
+        let is_allowed = self.divergence.is_none() || self.role.rebuilds_itself;
+        is_current && is_needed && is_allowed && !self.view.is_paused && at.now >= self.mend_at
     }
 
     pub fn end_mend(&mut self, state: &mut State, now: Moment, summary: Option<String>) {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::client::QueryError;
 use super::{Call, Database};
 use crate::records::Term;
-use crate::records::advice::{HARMLESS, UNFINISHED_REBUILD};
+use crate::records::advice::{AWAITS_MEND, HARMLESS, UNFINISHED_REBUILD};
 use crate::records::names::one_line;
 use crate::records::position::Position;
 use crate::service::{Errant, Probe};
@@ -190,12 +190,13 @@ impl Database {
         }
         let Some(term) = call.term.filter(|term| term.origin != probe.origin) else { return Ok(Errant::default()) };
         let shared = self.judge(term, probe, call)?;
+        let remark = if self.role.rebuilds_itself { HARMLESS } else { AWAITS_MEND };
         Ok(match &self.verdict {
             None => Errant::default(),
             Some(Verdict { list, gtids: Err(_), .. }) => Errant::diverged(format!("only this host has: {list}")),
             Some(Verdict { list, gtids: Ok(gtids), injected, .. }) => Errant {
                 // MySQL replicates despite errant GTIDs, and passes them on if it is promoted. MariaDB stops at the reused sequence number.
-                divergence: self.is_mariadb().then(|| format!("only this host has: {list}; {HARMLESS}")),
+                divergence: self.is_mariadb().then(|| format!("only this host has: {list}; {remark}")),
                 data_position: Some(shared),
                 needs_mend: *injected < gtids.len(),
             },
