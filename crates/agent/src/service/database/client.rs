@@ -87,14 +87,6 @@ impl QueryError {
     pub fn is_table_access_denied(&self) -> bool {
         matches!(self, Self::Sql { code: Some(TABLE_ACCESS_DENIED), .. })
     }
-
-    /// Whether the client exited with an `ERROR` line, as opposed to crashing or being abandoned by the agent.
-    pub fn is_sql_error(&self) -> bool {
-        match self {
-            Self::LoginRefused(_) | Self::Locked(_) | Self::Unreachable(_) | Self::Sql { .. } => true,
-            Self::Failed(_) | Self::TimedOut | Self::TooLong => false,
-        }
-    }
 }
 
 impl From<QueryError> for String {
@@ -228,9 +220,9 @@ mod tests {
         assert!(classify("MariaDB", "ERROR 1146 (42S02) at line 1: Table 'a.b' doesn't exist").is_missing_object());
         assert!(classify("MariaDB", "ERROR 1142 (42000) at line 1: SELECT command denied").is_table_access_denied());
         let quoting = classify("MariaDB", "ERROR 1062 (23000) at line 1: Duplicate entry 'ERROR 1146 x'");
-        assert!(quoting.is_sql_error());
+        assert!(matches!(quoting, QueryError::Sql { code: Some(1062), .. }));
         assert!(!quoting.is_missing_object());
-        assert!(!classify("MariaDB", "").is_sql_error());
+        assert!(matches!(classify("MariaDB", ""), QueryError::Failed(_)));
     }
 
     #[test]

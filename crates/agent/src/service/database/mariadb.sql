@@ -200,6 +200,15 @@ STOP SLAVE SQL_THREAD;;
 -- [start_applier]
 START SLAVE SQL_THREAD;;
 
+-- [lock_mend]
+-- The server can continue a statement after its client has lost the connection. It releases this lock only when the session has ended.
+IF GET_LOCK('paddock_agent_mend', 5) IS NOT TRUE THEN
+  SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'an interrupted repair is still running';
+END IF;;
+
+-- [unlock_mend]
+DO RELEASE_LOCK('paddock_agent_mend');;
+
 -- [drop_errant]
 -- Drops errant transactions that have changed no data. The host counts as diverged until `proven`.
 -- The backup lock keeps transactions that the agent has not examined out of the discarded binary log.

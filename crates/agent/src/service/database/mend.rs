@@ -10,7 +10,6 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::process::{ChildStdout, Stdio};
 use std::time::Duration;
 
-use super::client::QueryError;
 use super::{Call, Database};
 use crate::records::Term;
 use crate::records::advice::{AWAITS_MEND, HARMLESS, UNFINISHED_REBUILD};
@@ -257,16 +256,19 @@ impl Database {
         self.verdict.take_if(|verdict| Moment::now().since(verdict.scanned_at) > self.role.timeout / 3);
         let (_, shared) = self.harmless_errant(call)?;
         let examined = super::dialect::escaped(before.text("state"));
-        let statements = self.sql("drop_errant proven", &[("examined", &examined), ("position", &shared)]);
+        let statements = self.sql("lock_mend drop_errant proven unlock_mend", &[("examined", &examined), ("position", &shared)]);
         // The next errant transaction may reuse a discarded GTID, so the verdict must not outlive the binary log.
         self.verdict = None;
         // Cancelling the statements halfway would leave the host in need of a rebuild.
-        let result = self.query_with_cause(&statements, self.role.hook_timeout, &Call::PLAIN);
-        // After an SQL error nothing is still running, and the host is intact if it has kept its position.
-        if result.as_ref().is_err_and(QueryError::is_sql_error) && self.read_status(&Call::PLAIN)?.position("position")?.covers(&shared) {
+        let result = self.query(&statements, self.role.hook_timeout, &Call::PLAIN);
+        // After a failure, the host is intact if the failed session has ended and has left the position unchanged.
+        if result.is_err()
+            && self.query(&self.sql("lock_mend unlock_mend", &[]), self.role.hook_timeout, &Call::PLAIN).is_ok()
+            && self.read_status(&Call::PLAIN)?.position("position")?.covers(&shared)
+        {
             self.query(&self.sql("proven", &[]), self.role.hook_timeout, &Call::PLAIN)?;
         }
-        result.map(drop).map_err(String::from)
+        result.map(drop)
     }
 
     /// Without a running receiver, a start would drop the relay log. Only `follow` may do that, because it also reports the loss.

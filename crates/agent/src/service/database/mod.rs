@@ -43,7 +43,7 @@ use crate::role::rule::Lease;
 use crate::system::clock::Moment;
 use crate::system::process::POLL;
 use adoption::Adoption;
-use client::{Client, QueryError, Row};
+use client::{Client, Row};
 use dialect::{Dialect, Sections};
 use process::ServerProcess;
 
@@ -189,12 +189,7 @@ impl Database {
     }
 
     fn query(&mut self, statements: &str, limit: Duration, call: &Call<'_>) -> Result<Row, String> {
-        self.query_with_cause(statements, limit, call).map_err(String::from)
-    }
-
-    /// Like `query`, for callers that act on the kind of failure.
-    fn query_with_cause(&mut self, statements: &str, limit: Duration, call: &Call<'_>) -> Result<Row, QueryError> {
-        let mut client = self.client.take().map_or_else(|| self.connect(), Ok).map_err(QueryError::Failed)?;
+        let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
         let abort_at = Moment::now() + self.role.timeout / 5;
         let cancelled = || {
             // A backup that is being sent to a peer holds locks that can block this query. Abort the backup if the query waits too long,
