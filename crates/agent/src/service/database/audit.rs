@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::client::{Client, Row};
 use super::process::{Options, ServerProcess};
 use super::{Call, Database};
+use crate::agent::log_at;
 use crate::records::advice::UNCOPIED;
 use crate::system::clock::Moment;
 
@@ -138,6 +139,11 @@ impl Database {
                 // A demotion or restart may have killed the query. Just retry, because the regular health check detects real server
                 // failures, and `poll_logins` reports a refused login.
                 Err(_) => self.audit.due = self.audit.due.min(Moment::now() + self.role.timeout),
+            }
+        }
+        if is_new {
+            for warning in self.sections.warnings() {
+                log_at(tracing::Level::WARN, format_args!("role {}: {warning}", self.role.name));
             }
         }
         if is_new || Moment::now() >= self.audit.due {

@@ -9,6 +9,8 @@ use crate::config::role::Flavor;
 
 /// The maximum depth to which the named blocks of statements in the agent's `.sql` files can include each other through `{name}`.
 const NESTING_MAX: usize = 3;
+/// Sections that earlier releases ran. A `statements` file may still define them.
+const RETIRED: [&str; 2] = ["pause", "forget"];
 /// Session settings for the agent's queries. They override the server's defaults, so that results are comparable between hosts.
 const SESSION: &str = "SET sql_mode = '', autocommit = 1, time_zone = '+00:00', sql_safe_updates = 0, group_concat_max_len = 4000000";
 
@@ -174,6 +176,15 @@ impl Sections {
         Ok(Self(all))
     }
 
+    /// Returns a warning for each custom section that the agent does not run.
+    pub fn warnings(&self) -> Vec<String> {
+        let is_defined = |name: &str| self.0.get(name).is_some_and(|body| !body.is_empty());
+        let is_included = |name: &str| self.0.values().any(|body| body.contains(&format!("{{{name}}}")));
+        let remedy = "compare the file with `paddock agent hooks`, and move any SQL that you still need to another section";
+        let unused = RETIRED.into_iter().filter(|name| is_defined(name) && !is_included(name));
+        unused.map(|name| format!("the agent no longer runs the section [{name}] of the statements file; {remedy}")).collect()
+    }
+
     /// Joins the blocks of SQL statements named in the space-separated list `names`, and fills in their placeholders. Names that are not
     /// defined for this database product are skipped. `values` are inserted verbatim, so the caller must validate or escape them.
     pub fn sql(&self, names: &str, values: &[(&str, &dyn ToString)]) -> String {
@@ -208,6 +219,21 @@ mod tests {
     #[test]
     fn a_value_goes_before_a_section_of_its_name() {
         assert!(Sections::load(&MARIADB, None).unwrap().sql("loaded", &[("position", &"0-1-2")]).contains("= '0-1-2'"));
+    }
+
+    #[test]
+    fn custom_sql_that_never_runs_is_reported() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let warnings = |dialect: &Dialect, text: &str| {
+            std::fs::write(file.path(), text).unwrap();
+            Sections::load(dialect, Some(file.path())).unwrap().warnings()
+        };
+        assert!(warnings(&MARIADB, "-- [forget]\nDO 1;;")[0].contains("[forget]"));
+        for dialect in [&MARIADB, &MYSQL] {
+            assert!(warnings(dialect, "-- [pause]\nDO 1;;")[0].contains("[pause]"));
+            assert!(warnings(dialect, "-- [pause]\nDO 1;;\n-- [detach]\n{pause}").is_empty());
+            assert!(warnings(dialect, &dialect.statements()).is_empty());
+        }
     }
 
     #[test]

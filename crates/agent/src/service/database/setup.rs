@@ -94,6 +94,7 @@ impl Database {
         let mut warnings: Vec<String> =
             untested.into_iter().chain(self.findings(&own, options.as_ref())).chain(audit::unsafe_settings(&own)).collect();
         warnings.extend(self.option_findings(options.as_ref().filter(|_| lines.is_empty()), !own.text("event_names").is_empty()));
+        warnings.extend(self.sections.warnings());
         let uncopied = Some(own.text("uncopied")).filter(|names| !names.is_empty());
         warnings.extend(uncopied.map(|names| format!("no copy can be made while these tables are not InnoDB: {names}")));
         if self.is_mariadb() && options.is_none() && own.text("starts_read_only") == "unknown" && own.count("own_tables") == 0 {
@@ -130,7 +131,7 @@ impl Database {
     pub fn inspect(&self) -> Vec<String> {
         let Survey { own, peers, lines, mut warnings, starts_writable, .. } = match self.survey(CHECK_LIMIT) {
             Ok(survey) => survey,
-            Err(why) => return vec![why],
+            Err(why) => return [vec![why], self.sections.warnings()].concat(),
         };
         warnings.extend((!lines.is_empty()).then(|| format!("my.cnf lacks {}", lines.join(" "))));
         let persists = "the database would start writable; `setup` and the agent correct that with SET PERSIST_ONLY super_read_only";
