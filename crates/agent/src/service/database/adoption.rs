@@ -4,6 +4,8 @@
 use super::client::Row;
 use super::setup::{READ_ONLY_LINE, Survey};
 use super::{Call, Database, peers, swap};
+use crate::records::names::Address;
+use crate::records::position::Position;
 
 /// The marker file through which `paddock agent setup` tells the agent that this database was already master and should stay writable.
 const MARK: &str = "adopted-writer";
@@ -75,7 +77,47 @@ fn online_steps(servers: &[PairMember]) -> Vec<String> {
     steps
 }
 
+/// Returns the GTIDs that a MariaDB master has. Without `log-slave-updates`, it keeps no list of those that it has replicated. If it
+/// replicates from the standby (`is_mutual`), it has the standby's transactions up to its own replication position.
+fn master_history(master: &Row, standby: &Position, is_mutual: bool) -> Result<Position, String> {
+    let listed = master.position("position")?;
+    let replicated = standby.applied_part(&master.position("applied")?, master.count("server_id"));
+    Ok(if is_mutual { listed.with(&replicated) } else { listed })
+}
+
 impl Database {
+    /// Returns the SQL that stores the master's history on this MariaDB standby. The first promotion ends the master's replication, so
+    /// nothing would show afterwards that the master has this standby's old transactions.
+    pub(super) fn history_statement(&self, own: &Row, master: &Address) -> Result<String, String> {
+        let answer = self.connect_to(master)?.query(&self.sql("adoption source", &[]), self.role.hook_timeout, &|| false);
+        let row = answer.map_err(|why| format!("cannot query the peer {master}: {why}"))?;
+        let is_this_server = |source: Address| {
+            row.count("Master_Server_Id") == own.count("server_id")
+                || self.role.address.as_ref().is_some_and(|address| peers::is_same_server(address, &source))
+        };
+        let history = master_history(&row, &own.position("position")?, self.source_of(&row).is_some_and(is_this_server))?;
+        Ok(self.sql("record_adopted", &[("gtids", &history)]))
+    }
+
+    /// Warns if the agents would find that the MariaDB standby has diverged. Exactly one of `local` and `remote` must be writable.
+    fn rebuild_warning(&self, own: &Row, local: &PairMember, remote: &PairMember, peer: &Address) -> Result<Option<String>, String> {
+        let [master, standby] = if local.is_writable() { [local, remote] } else { [remote, local] };
+        let is_mutual = if local.is_writable() {
+            self.source_of(own).is_some_and(|source| peers::is_same_server(&source, peer))
+        } else {
+            peers::is_replica(own, peer)
+        };
+        let position = standby.row.position("position")?;
+        let errant = position.beyond(&master_history(&master.row, &position, is_mutual)?, master.row.count("server_id"));
+        Ok(errant.map(|list| {
+            format!(
+                "warning: {0} has transactions that {1} is not known to have: {list}. Unless {1} replicates them before `setup`, {0} will \
+                 count as diverged, and may need a rebuild, which replaces its data",
+                standby.name, master.name
+            )
+        }))
+    }
+
     /// Marks this server as the existing master. `setup` calls this for a writable server that no agent has managed yet.
     pub(super) fn mark_writer(&self) -> Result<(), String> {
         swap::write_durably(&self.state_file(MARK), "")
@@ -189,6 +231,14 @@ impl Database {
             steps.push("on both: systemctl enable --now paddock-agent".to_owned());
         }
         lines.extend(master.map(|master| format!("{} accepts the writes, and will remain the master.", master.name)));
+        if self.is_mariadb() && master.is_some() && !is_managed {
+            let local = &servers[0];
+            for (remote, peer) in
+                servers[1..].iter().zip(&self.role.peers).filter(|(remote, _)| remote.is_writable() != local.is_writable())
+            {
+                lines.extend(self.rebuild_warning(own, local, remote, peer)?);
+            }
+        }
         if has_read_all && !is_managed {
             lines.push("Run this command on the other server too, to check its my.cnf and its replication.".to_owned());
         }
@@ -211,6 +261,20 @@ mod tests {
     fn server(name: &str, mode: &str, plugins: &str) -> PairMember {
         let columns = [("gtid_mode", mode), ("enforce_gtid_consistency", "ON"), ("plugins", plugins), ("super_read_only", "1")];
         PairMember { name: name.to_owned(), row: Row(columns.map(|(name, value)| (name.to_owned(), value.to_owned())).into()) }
+    }
+
+    #[test]
+    fn a_master_has_only_the_standbys_transactions_that_its_replication_has_passed() {
+        let columns = [("server_id", "2"), ("position", "0-2-20"), ("applied", "0-2-9")];
+        let master = Row(columns.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+        let has_diverged = |gtids: &str, is_mutual: bool| {
+            let standby = Position::from_gtids(gtids).unwrap();
+            standby.beyond(&master_history(&master, &standby, is_mutual).unwrap(), 2).is_some()
+        };
+        assert!(!has_diverged("0-1-5,0-2-20", true));
+        assert!(has_diverged("0-1-5,0-2-20", false));
+        assert!(has_diverged("0-1-10,0-2-20", true));
+        assert!(has_diverged("7-1-5,0-2-20", true));
     }
 
     #[test]

@@ -234,8 +234,20 @@ SELECT NOT {writable} AND IS_FREE_LOCK('paddock_agent') AS demoted, @@hostname A
 
 -- [adoption]
 -- A peer is asked for this too.
-SELECT {writable} AS writable,
+SELECT {writable} AS writable, @@server_id AS server_id,
+  CONCAT(@@gtid_binlog_state, ',', @@gtid_slave_pos) AS position, @@gtid_slave_pos AS applied,
   CONCAT_WS(' ', IF(@@log_bin, NULL, 'log-bin'), IF(@@log_slave_updates, NULL, 'log-slave-updates=1')) AS needs_restart;;
+
+-- [record_adopted]
+-- On the standby of an adopted pair: the GTIDs that the master had, including those that are missing from its binary log.
+CREATE OR REPLACE SQL SECURITY INVOKER VIEW paddock_agent.adopted AS SELECT '{gtids}' AS gtids;;
+
+-- [adopted]
+-- With each probe.
+BEGIN NOT ATOMIC
+  DECLARE EXIT HANDLER FOR 1146 BEGIN END;
+  SELECT gtids AS adopted FROM paddock_agent.adopted;
+END;;
 
 -- [audit]
 -- Each minute. `filters` are the options by which a standby can miss a transaction, and `accounts` those that read_only does not stop.

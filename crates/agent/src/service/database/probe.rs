@@ -93,7 +93,8 @@ impl Database {
 
     pub(super) fn read_status_within(&mut self, limit: Duration, call: &Call<'_>) -> Result<Row, String> {
         let was_connected = self.client.is_some();
-        let statements = self.sql("position check events copy_request uptime persisted busy commits", &[("instance", &fastrand::u32(1..))]);
+        let statements =
+            self.sql("position check events copy_request uptime persisted busy commits adopted", &[("instance", &fastrand::u32(1..))]);
         let began = Moment::now();
         self.query(&statements, limit, call).or_else(|why| {
             // Retry once after a quick failure, because an operator may just have killed the agent's connection.

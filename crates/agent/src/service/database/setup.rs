@@ -250,7 +250,7 @@ impl Database {
             (Plan::Copy, Answer::Accepted(peer, facts)) => self.fill(peer, facts, &call)?,
             (Plan::Begin, _) => self.begin(&survey)?,
             (Plan::Admit, _) => self.admit_peers(own)?,
-            (_, peer) => self.stand_by(peer, view.active())?,
+            _ => self.stand_by(&survey, &view)?,
         };
         self.mark_filled()?;
         if remains_master && own.count("user_tables") > 0 {
@@ -355,12 +355,18 @@ impl Database {
         })
     }
 
-    fn stand_by(&mut self, peer: &Answer, active: Option<&Term>) -> Result<String, String> {
-        self.install("")?;
-        if let (Answer::Accepted(peer, _), Err(_)) = (peer, self.require_filled()) {
+    fn stand_by(&mut self, survey: &Survey, view: &RoleView) -> Result<String, String> {
+        let is_adoption = view.term.is_none() && !self.is_managed(&survey.own);
+        let history = match survey.peer() {
+            Answer::Accepted(peer, _) if is_adoption && self.is_mariadb() => self.history_statement(&survey.own, peer)?,
+            _ => String::new(),
+        };
+        self.install(&history)?;
+        if let (Answer::Accepted(peer, _), Err(_)) = (survey.peer(), self.require_filled()) {
             self.follow_address(peer, &Call::PLAIN)?;
         }
-        let advice = active.map(|term| format!(" To add a host or grant new privileges, run this command on the master, {}.", term.host));
+        let advice =
+            view.active().map(|term| format!(" To add a host or grant new privileges, run this command on the master, {}.", term.host));
         Ok(format!("This database is set up.{}", advice.unwrap_or_default()))
     }
 
