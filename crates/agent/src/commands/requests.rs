@@ -13,7 +13,7 @@ use super::Failure;
 use crate::config::Config;
 use crate::config::role::Recipe;
 use crate::records::view::RoleView;
-use crate::records::{Action, Candidate, Condition, Request, Term, json};
+use crate::records::{Action, Candidate, Condition, Request, json};
 use crate::session::ensemble::unless;
 use crate::session::reader::Reader;
 use crate::system::clock::Moment;
@@ -107,11 +107,6 @@ impl Operator {
 
     pub fn view(&self) -> &RoleView {
         &self.role
-    }
-
-    /// Returns the record of the current master, if a host has been elected and has promoted its service.
-    pub fn active(&self) -> Option<Term> {
-        self.role.active().cloned()
     }
 
     pub fn switch(&mut self, to: Option<&str>, limit: Duration, is_dry_run: bool) -> Result<String, Failure> {
