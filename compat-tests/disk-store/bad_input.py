@@ -75,7 +75,7 @@ def wrong_directories(folder, options):
     for change, served, *texts in (
         (lambda: stores.copy(other.store_dir, server.store_dir), ledger, "another database", "expected", "Correct paddock.storeDir"),
         (lambda: stores.copy(stores.generations(other)[0], generation), ledger, "another store", "expected", "Move"),
-        (lambda: [path.unlink() for path in files.iterdir()], None, "another database", "expected", "remove it"),
+        (lambda: [path.unlink() for path in files.iterdir()], None, "another database", "expected", "if no other server uses"),
         (lambda: stores.copy(other.data_dir / "version-2", files), others, "another database", "expected"),
         (identity.unlink, ledger, "partially built", "expected", "Move"),
         ((generation / "CURRENT").unlink, ledger, "CURRENT is missing", "Move"),

@@ -24,6 +24,7 @@ use super::sources::log_copy;
 use super::state::{self, LoadedState, SnapshotSections, StateSummary};
 use super::{BackupError, BackupReport, Result, now_ms};
 use crate::console;
+use crate::history::records::quoted;
 use crate::history::{Moment, writers};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::directory::{ACCEPT_LOSS_NAME, WAITING_NAME};
@@ -240,7 +241,7 @@ fn check_empty(target: &DataPaths) -> Result<()> {
             names.sort();
             names.truncate(LISTED_MAX);
             let advice = if is_in_use {
-                format!("Stop the server, and move its data away: mv {0} {0}.before", inner.display())
+                format!("Stop the server, and move its data away: {}", move_command(&inner))
             } else {
                 "Check that this is the right directory, and move these files elsewhere".to_owned()
             };
@@ -250,6 +251,17 @@ fn check_empty(target: &DataPaths) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns a shell command that renames `dir`. The new name is unused, because `mv` would put `dir` inside an existing directory.
+fn move_command(dir: &Path) -> String {
+    let mut target = dir.with_extension("before");
+    let mut number = 1;
+    while target.exists() {
+        number += 1;
+        target = dir.with_extension(format!("before-{number}"));
+    }
+    format!("mv {} {}", quoted(&dir.to_string_lossy()), quoted(&target.to_string_lossy()))
 }
 
 /// Whether an entry of a data directory may stay there during a restore.

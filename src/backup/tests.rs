@@ -114,6 +114,20 @@ fn why(result: Result<BackupReport>) -> String {
 }
 
 #[test]
+fn the_advised_move_works_repeatedly_and_with_spaces() {
+    let place = Place::new(9);
+    place.back_up(None).expect("a sound source");
+    let restore = || place.restore(&place.path("backups"), "my data", None, None);
+    for kept in ["version-2.before", "version-2.before-2"] {
+        restore().expect("restored");
+        let refusal = why(restore());
+        let (_, command) = refusal.split_once("away: ").expect("a command");
+        assert!(std::process::Command::new("sh").args(["-c", command]).status().expect("a shell").success(), "{command}");
+        assert!(place.path("my data").join(kept).is_dir(), "{command}");
+    }
+}
+
+#[test]
 fn a_backup_is_restored_to_any_transaction() {
     let place = Place::new(9);
     place.back_up(None).expect("a sound source");

@@ -73,7 +73,10 @@ fn make(data_dir: &Path, log_dir: &Path, arguments: &Initialize) -> Result<(), S
     for (dir, kind) in [(data_dir, "data"), (log_dir, "txnlog")] {
         if dir.join(VERSION_DIR).exists() && !arguments.force {
             let dir = dir.display();
-            return Err(format!("ZooKeeper {kind} directory already exists at {dir} (or use --force to force re-initialization)"));
+            return Err(format!(
+                "ZooKeeper {kind} directory already exists at {dir} (or use --force to force re-initialization). \
+                 That deletes this server's data"
+            ));
         }
         if is_in_use(&RealFileSystem, dir).map_err(|error| error.to_string())? {
             return Err(format!("{} is in use by a running server: stop it first", dir.display()));

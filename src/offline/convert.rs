@@ -37,7 +37,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mu
     let suffix = if compression.is_none() { ".json" } else { "" };
     let target = output.join(snapshot_name(zxid, compression.unwrap_or_default()) + suffix);
     if target.exists() {
-        return Err(ToolError::Arguments(format!("{} exists: remove it, or choose another directory", target.display())));
+        return Err(ToolError::Arguments(format!("{} exists: choose another directory with --output", target.display())));
     }
     let original = compression_of(fs, file)?;
     match compression {

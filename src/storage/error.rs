@@ -386,7 +386,7 @@ impl StorageError {
 
     pub(crate) fn newer_store(path: &Path, format: u64) -> Self {
         let problem = format!("found format {format} of a newer version of Paddock, expected format {}", crate::tree::disk::FORMAT_VERSION);
-        Self::store(path, &problem, "Start that version; or let it take a snapshot, and remove the store and version-2/paddock.store")
+        Self::store(path, &problem, "Start that version; or let it take a snapshot, and move the store and version-2/paddock.store away")
     }
 
     /// Wraps an I/O error with the operation and path that failed.

@@ -91,7 +91,8 @@ impl StoreLink {
         if let Some(format) = value["format"].as_u64().filter(|format| *format > FORMAT_VERSION) {
             return Err(StorageError::newer_store(&path, format));
         }
-        let advice = "Restore it from a backup; or, if there is a snapshot beside it, remove it and the store, which is then built again";
+        let advice = "Restore it from a backup; or, if there is a snapshot beside it, move it and the store away. Keep both until \
+                      the server has rebuilt the store, because the log may not reach back to that snapshot";
         Self::parse(&value)
             .map(Some)
             .ok_or_else(|| StorageError::store_damaged(&path, "found a damaged file, expected the store link", advice))

@@ -10,7 +10,8 @@ use super::survey::{Lag, Pace, Survey};
 
 const ABOUT: &str = "ensemble";
 /// The remedy for a member whose tree is not the leader's, on either kind of server.
-pub const REFETCH: &str = "Stop it, run `paddock repair --refetch --config` with its zoo.cfg, and start it: it gets the leader's tree";
+pub const REFETCH: &str = "If most members agree with the leader, stop this member, run `paddock repair --refetch --config` with its \
+     zoo.cfg, and start it: it gets the leader's tree. Otherwise the leader's tree may be the corrupt one";
 
 /// Reports on the ensemble as it is now.
 pub fn judge(survey: &Survey, report: &mut Report) {

@@ -154,7 +154,8 @@ impl StoreDir {
     pub(in crate::database) fn check_identity(&self, link: Option<&StoreLink>) -> Result<Option<StoreIdentity>, StorageError> {
         let dir = &self.settings.dir;
         let files = self.options.snap_dir.display();
-        let advice = format!("Correct paddock.storeDir or dataDir; or, if the data in {} is no longer wanted, remove it", dir.display());
+        let advice =
+            format!("Correct paddock.storeDir or dataDir; or, if no other server uses the store in {}, move it away", dir.display());
         let Some(identity) = StoreIdentity::read(self.fs.as_ref(), dir)? else {
             let problem = format!("found a partially built or partially copied store, expected the file {IDENTITY_NAME} in it");
             return if self.generations()?.is_empty() { Ok(None) } else { Err(self.unusable(&problem)) };

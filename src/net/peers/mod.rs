@@ -175,8 +175,8 @@ impl Peers {
                 if *reason == CloseReason::OtherPast {
                     tracing::error!(
                         %address,
-                        "a server with diverged data or a later epoch cannot join: choose which data to keep, and empty the other data \
-                         directories except for myid. Writes that exist only in those directories will be lost"
+                        "a server with diverged data or a later epoch cannot join: copy the data directories of both sides, and \
+                         choose which data to keep. `paddock status` on that server prints the steps"
                     );
                 }
                 self.quorum.close_learner(*link, *reason);

@@ -67,7 +67,8 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataFolders) -> Result<Diagn
     };
     let last = found.report.last_zxid;
     if let Some(Err(reason)) = found.tree.freeze().map(|store| store.verify()) {
-        return Ok(damaged_store(fs, place, last, format!("the disk store is corrupt: {reason}. Use --refetch, or restore a backup")));
+        let remedy = if options.is_member { "If the other members are healthy, use --refetch" } else { "Restore a backup" };
+        return Ok(damaged_store(fs, place, last, format!("the disk store is corrupt: {reason}. {remedy}")));
     }
     let wrong =
         found.differs_at.map(|zxid| format!("digest mismatch: the tree's digest differs from the one stored with transaction {zxid}"));

@@ -42,10 +42,11 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
         Doubt::OtherHistory => {
             let ordering = replica.ordering();
             let remedy = if ordering.membership().counts(ordering.own_id()) {
-                "stop the others, empty their data directories except for myid, and start them"
+                "stop the others, back up and then empty their data directories except for myid, and start them"
             } else {
                 "copy it to the voters, since this member cannot be the leader: stop all members, delete version-2/paddock.diverged here, \
-                 replace the data directories of the others with copies of this member's, except for myid, and start all members"
+                 back up the data directories of the others, replace them with copies of this member's, except for myid, and start \
+                 all members"
             };
             let text = format!(
                 "this member has no vote: the other members have {OTHER_HISTORY}, as after a restore or after most disks were lost. Its data \

@@ -89,7 +89,7 @@ pub(super) fn chown_to_server(path: &Path, data_dir: &Path) -> Result<(), String
 pub(super) fn begin(data_dir: &Path) -> Result<PathBuf, String> {
     let work = data_dir.join(WORK_DIR);
     if work.join("old").exists() {
-        return Err(format!("{} has the data from before the last rebuild; move it away or delete it", work.join("old").display()));
+        return Err(format!("{} has the data from before the last rebuild; move it to another disk", work.join("old").display()));
     }
     abandon(data_dir);
     let incoming = work.join("incoming");
