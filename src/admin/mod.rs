@@ -25,6 +25,7 @@ mod quantile_window;
 pub(crate) mod sessions;
 pub mod stats;
 pub mod summary;
+pub(crate) mod tolerance;
 pub mod top;
 pub mod view;
 mod word;

@@ -52,6 +52,10 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     all.extend(of_learners(learners));
     all.push(plain("disk_wait_seconds", "Duration of the pending transaction log I/O operation.", Some(seconds(view.disk_wait_ms()))));
     all.extend(view.health().iter().flat_map(of_health));
+    if let Some((current, configured)) = view.failure_tolerance() {
+        all.push(single("failure_tolerance", "Voters that may still fail, according to the connection checks.", current));
+        all.push(single("failure_tolerance_configured", "Voters that could fail if all voters and connections worked.", configured));
+    }
     all.extend(of_findings());
     all.extend(of_certificates(view));
     all.extend(of_tenants(&view.tenants()));

@@ -482,6 +482,11 @@ pub trait ServerView {
         None
     }
 
+    /// How many more voters may fail, and how many could if all voters and connections worked. `None` unless this server leads an ensemble.
+    fn failure_tolerance(&self) -> Option<(u64, u64)> {
+        None
+    }
+
     /// How long the pending transaction log I/O operation has taken, in ms; 0 if there is none.
     fn disk_wait_ms(&self) -> i64 {
         0

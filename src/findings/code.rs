@@ -67,6 +67,7 @@ codes! {
     // Connections between servers.
     PeerRejected "peer-rejected" Failure,
     PeerUnreachable "peer-unreachable" Outage,
+    FailoverCheckFailed "failover-check-failed" Fault,
     LeaderUnreachable "leader-unreachable" Outage,
     FollowerNotSynced "follower-not-synced" Outage,
     FollowerLagging "follower-lagging" Fault,

@@ -13,14 +13,16 @@ use serde_json::{Value, json};
 
 use super::admin_request;
 use super::top::printable;
+use crate::admin::tolerance::{self, CheckOutcome, CheckReport, CheckedPair};
 use crate::admin::top::printable_json;
 use crate::client::connect_args::ConnectArguments;
 use crate::client::servers::Host;
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
-use crate::config::{HostPort, Members, Role};
+use crate::config::{HostPort, Members};
 use crate::console;
+use crate::findings::Code;
 use crate::ids::{ServerId, Zxid};
 use crate::locate::{ADMIN_DEFAULT, ADMIN_VARIABLE, AdminArguments, bound_host};
 use crate::migrate::Kind;
@@ -30,6 +32,9 @@ const DEGRADED: u8 = 3;
 const NO_QUORUM: u8 = 4;
 /// The role of a member that may be serving, but that no server can report on.
 const UNKNOWN: &str = "unknown";
+/// The findings of a serving voter that threaten the quorum. Findings such as `no-quorum` are missing, because the roles already show
+/// those problems, and the findings outlast them by a few seconds.
+const THREATS: [Code; 5] = [Code::ListenFailed, Code::DuplicateMyid, Code::MembershipMismatch, Code::DiskStalled, Code::FrequentElections];
 
 /// The response to the AdminServer's `ensemble` command.
 #[derive(Deserialize)]
@@ -58,6 +63,8 @@ struct Row {
     /// Txns behind the leader.
     lag: Option<u64>,
     clients: Option<u64>,
+    /// The codes of the member's findings, or `None` if it does not report them.
+    findings: Option<Vec<String>>,
 }
 
 #[derive(Serialize)]
@@ -65,16 +72,18 @@ struct EnsembleTable {
     reported_by: i64,
     has_quorum: bool,
     tolerated_failures: usize,
+    checks: Vec<CheckedPair>,
     members: Vec<Row>,
 }
 
 // A doc comment here would replace the description of `paddock status`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct EnsembleOptions {
-    /// Prints a table of all members, and how many more failures the ensemble can tolerate. Run it on any member's host.
+    /// Prints a table of all members and their findings, and checks how many more failures the ensemble can tolerate. Run it on any
+    /// member's host.
     ///
     /// Exit codes with this option: 0 all members are serving, 1 refused or no response, 2 wrong arguments, 3 there is a quorum but some
-    /// member is not known to be serving, 4 no quorum.
+    /// member is not known to be serving or a finding threatens the quorum, 4 no quorum.
     #[arg(id = "ensemble", long = "ensemble", conflicts_with_all = ["live", "no_version"])]
     pub(super) is_on: bool,
     /// The AdminServers for --ensemble, of which the first reachable one is used. Defaults to PADDOCK_ADMIN_SERVER, or 127.0.0.1:8080.
@@ -96,7 +105,7 @@ impl EnsembleOptions {
 }
 
 fn print(admin: &AdminArguments, config: Option<&Path>, is_json: bool) -> ExitCode {
-    let response = match admin.addresses(config).map(|addresses| admin_request::send(&addresses, "GET", "ensemble", "")) {
+    let response = match admin.addresses(config).map(|addresses| admin_request::send(&addresses, "GET", "ensemble", "check=true")) {
         Ok(Ok(response)) => response,
         Ok(Err(reason)) => return console::fail(reason, ExitCode::FAILURE),
         Err(error) => return error.report(),
@@ -105,7 +114,7 @@ fn print(admin: &AdminArguments, config: Option<&Path>, is_json: bool) -> ExitCo
         return console::fail("cannot read the AdminServer's response; use the same Paddock version as the server", ExitCode::FAILURE);
     };
     let status = match summary.has_quorum {
-        true if summary.members.iter().all(Row::serves) => 0,
+        true if summary.members.iter().all(Row::serves) && !summary.members.iter().any(|row| summary.threatens_quorum(row)) => 0,
         true => DEGRADED,
         false => NO_QUORUM,
     };
@@ -118,7 +127,16 @@ impl MemberStates {
             Some(text) => Members::parse(text.as_bytes()).ok()?.0,
             None => Members::default(),
         };
-        let mut rows: Vec<_> = self.states.iter().map(|(&id, state)| self.row(id, state, &members)).collect();
+        let report = |state: &Value| CheckReport::deserialize(&state["checks"]).ok();
+        let reports: BTreeMap<_, _> = self.states.iter().filter_map(|(&id, state)| Some((ServerId(id), report(state)?))).collect();
+        let leader_members = self.leader_state().and_then(report).and_then(|report| report.members()).unwrap_or_else(|| members.clone());
+        let verifier = match self.configuration {
+            Some(_) => tolerance::quorum_rule(&leader_members),
+            None => QuorumVerifier::majority([ServerId(self.server_id)]),
+        };
+        let mut rows: Vec<_> = self.states.iter().map(|(&id, state)| self.row(id, state, &members, &verifier)).collect();
+        let unlisted = verifier.participants().into_iter().filter(|id| !self.states.contains_key(&id.0));
+        rows.extend(unlisted.map(|id| self.row(id.0, &Value::Null, &leader_members, &verifier)));
         std::thread::scope(|scope| {
             for row in rows.iter_mut().filter(|row| row.zxid.is_none() && (row.serves() || row.role == UNKNOWN)) {
                 if let Some(host) = self.client_address(&members, ServerId(row.id)) {
@@ -131,22 +149,38 @@ impl MemberStates {
             let lag = |zxid: Zxid| newest.0.saturating_sub(zxid.max(newest.epoch().zxid()).0).max(0).unsigned_abs();
             rows.iter_mut().filter(|row| row.serves()).for_each(|row| row.lag = row.lag.or(row.zxid().map(lag)));
         }
-        let verifier = match self.configuration {
-            Some(_) => crate::replica::configuration(&members, 0).verifier,
-            None => QuorumVerifier::majority([ServerId(self.server_id)]),
-        };
         let ids = |wanted: fn(&Row) -> bool| BTreeSet::from_iter(rows.iter().filter(|row| wanted(row)).map(|row| ServerId(row.id)));
         let has_quorum = rows.iter().any(Row::leads) && verifier.contains_quorum(&ids(|row| row.serves() || row.role == UNKNOWN));
-        let tolerated_failures = if has_quorum { tolerated_failures(&verifier, &ids(Row::serves)) } else { 0 };
-        Some(EnsembleTable { reported_by: self.server_id, has_quorum, tolerated_failures, members: rows })
+        let counted = rows.iter().filter(|row| self.is_counted(row)).map(|row| ServerId(row.id)).collect();
+        let tolerance = tolerance::assess(&verifier, &counted, &reports);
+        let tolerated_failures = if has_quorum { tolerance.failures } else { 0 };
+        Some(EnsembleTable { reported_by: self.server_id, has_quorum, tolerated_failures, checks: tolerance.checks, members: rows })
     }
 
-    fn row(&self, id: i64, state: &Value, members: &Members) -> Row {
+    /// The state of the reporting server's leader, or of any leader if the reporting server has none.
+    fn leader_state(&self) -> Option<&Value> {
+        let mut leaders = self.states.iter().filter(|(_, state)| state["mode"] == "leader");
+        leaders.find(|(id, _)| self.leader_id.is_none_or(|leader| leader == **id)).map(|(_, state)| state)
+    }
+
+    /// The leader and observer masters ping their learners twice a tick, but list a silent learner until `syncLimit`.
+    fn is_recent(&self, learner: &Value) -> bool {
+        learner["silenceMs"].as_i64().is_some_and(|ms| ms / 2 <= self.tick_time)
+    }
+
+    /// Whether the leader can count this member's acknowledgements. A follower may not yet know that the leader has dropped it.
+    fn is_counted(&self, row: &Row) -> bool {
+        let learner = self.leader_state().map(|leader| &leader["learners"][row.id.to_string()]);
+        match row.role.as_str() {
+            "follower" => learner.is_none_or(|learner| learner["isSynced"] == true && self.is_recent(learner)),
+            _ => row.leads() && self.leader_id.is_none_or(|leader| leader == row.id),
+        }
+    }
+
+    fn row(&self, id: i64, state: &Value, members: &Members, verifier: &QuorumVerifier) -> Row {
         let member = members.servers.get(&ServerId(id));
-        let is_voter = member.map_or(self.configuration.is_none(), |member| member.role == Role::Participant);
-        // The leader and observer masters ping their learners twice a tick, but list a silent learner until `syncLimit`.
-        let is_recent = |learner: &&Value| learner["silenceMs"].as_i64().is_some_and(|ms| ms / 2 <= self.tick_time);
-        let learner = self.states.values().map(|state| &state["learners"][id.to_string()]).find(is_recent);
+        let is_voter = verifier.is_participant(ServerId(id));
+        let learner = self.states.values().map(|state| &state["learners"][id.to_string()]).find(|learner| self.is_recent(learner));
         let has_leader_view = self.states.values().any(|state| state["mode"] == "leader");
         let role = match (state["mode"].as_str(), state["silence"].as_str(), learner) {
             (Some("waiting" | "healing"), ..) => "recovering",
@@ -174,6 +208,7 @@ impl MemberStates {
             zxid: state["zxid"].as_str().map(str::to_owned),
             lag: learner.filter(|_| role == "follower").and_then(|learner| learner["lagTxns"].as_u64()),
             clients: state["connections"].as_u64(),
+            findings: Vec::<String>::deserialize(&state["findingCodes"]).ok(),
         }
     }
 
@@ -188,23 +223,6 @@ impl MemberStates {
         let on_host = members.servers.values().filter(|other| other.addresses.iter().any(|address| address.host == name)).count();
         (on_host == 1 && self.client_port != 0).then_some(Host { name, port: self.client_port })
     }
-}
-
-/// How many of the `serving` voters can fail without a loss of quorum, whichever they are.
-fn tolerated_failures(verifier: &QuorumVerifier, serving: &BTreeSet<ServerId>) -> usize {
-    let groups: Vec<BTreeMap<ServerId, i64>> = match verifier {
-        QuorumVerifier::Majority { participants } => vec![participants.iter().map(|&id| (id, 1)).collect()],
-        QuorumVerifier::Hierarchical { groups } => groups.values().filter(|group| group.values().sum::<i64>() > 0).cloned().collect(),
-    };
-    // A group loses its majority soonest if its heaviest servers fail first.
-    let failures_to_lose = |group: &BTreeMap<ServerId, i64>| {
-        let mut weights: Vec<i64> = serving.iter().filter_map(|id| group.get(id).copied()).collect();
-        weights.sort_unstable();
-        (1..=weights.len()).filter(|&left| weights[..left].iter().sum::<i64>() > group.values().sum::<i64>() / 2).count()
-    };
-    let mut failures: Vec<_> = groups.iter().map(failures_to_lose).collect();
-    failures.sort_unstable();
-    failures[..groups.len().div_ceil(2)].iter().sum::<usize>().saturating_sub(1)
 }
 
 impl Row {
@@ -240,24 +258,34 @@ impl Row {
         self.clients = self.clients.or_else(|| value("Connections: ")?.parse::<u64>().ok()?.checked_sub(1));
     }
 
-    fn cells(&self) -> [String; 9] {
+    fn cells(&self) -> [String; 10] {
         let version = self.product.zip(self.version.as_ref()).map(|(product, version)| format!("{product} {version}"));
         let role = if self.is_voter || self.role == "observer" { self.role.clone() } else { format!("{} (non-voting)", self.role) };
         let [lag, clients] = [self.lag, self.clients].map(|count| count.map(|count| count.to_string()));
         let [id, group, weight] = [Some(self.id), self.group, self.weight].map(|number| number.map(|number| number.to_string()));
-        [id, self.address.clone(), Some(role), version, self.zxid.clone(), lag, clients, group, weight]
+        let findings = self.findings.as_ref().map(|codes| if codes.is_empty() { "none".to_owned() } else { codes.join(",") });
+        [id, self.address.clone(), Some(role), version, self.zxid.clone(), lag, clients, group, weight, findings]
             .map(|cell| printable(cell.as_deref().unwrap_or("-")))
     }
 }
 
 impl EnsembleTable {
+    fn threatens_quorum(&self, row: &Row) -> bool {
+        let has = |code: Code| row.findings.iter().flatten().any(|name| name == code.name());
+        // Without the finding, a missing election connection may be one that a restarted server is about to open.
+        let is_lasting =
+            |outcome: CheckOutcome| outcome.has_failed() || (outcome == CheckOutcome::Disconnected && has(Code::PeerUnreachable));
+        row.is_voter && (THREATS.into_iter().any(has) || self.checks.iter().any(|pair| pair.from == row.id && is_lasting(pair.outcome)))
+    }
+
     fn table(&self) -> String {
-        let heading = ["ID", "ADDRESS", "ROLE", "VERSION", "ZXID", "LAG", "CLIENTS", "GROUP", "WEIGHT"].map(str::to_owned);
-        let columns = heading.len() - if self.members.iter().any(|row| row.group.is_some()) { 0 } else { 2 };
-        let lines: Vec<_> = std::iter::once(heading).chain(self.members.iter().map(Row::cells)).collect();
-        let widths: Vec<_> = (0..columns).map(|column| lines.iter().map(|cells| cells[column].len()).max().unwrap_or(0)).collect();
+        let heading = ["ID", "ADDRESS", "ROLE", "VERSION", "ZXID", "LAG", "CLIENTS", "GROUP", "WEIGHT", "FINDINGS"];
+        let has_groups = self.members.iter().any(|row| row.group.is_some());
+        let columns = (0..heading.len()).filter(|&column| has_groups || !matches!(heading[column], "GROUP" | "WEIGHT"));
+        let lines: Vec<_> = std::iter::once(heading.map(str::to_owned)).chain(self.members.iter().map(Row::cells)).collect();
+        let widths: Vec<_> = columns.map(|column| (column, lines.iter().map(|cells| cells[column].len()).max().unwrap_or(0))).collect();
         let line =
-            |cells: &[String; 9]| Vec::from_iter(cells.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}"))).join("  ");
+            |cells: &[String; 10]| Vec::from_iter(widths.iter().map(|&(column, width)| format!("{:width$}", cells[column]))).join("  ");
         lines.iter().map(|cells| line(cells).trim_end().to_owned() + "\n").collect()
     }
 
@@ -271,13 +299,43 @@ impl EnsembleTable {
             1 => format!("\nQuorum: {serving}. The ensemble can tolerate 1 more failure.\n"),
             count => format!("\nQuorum: {serving}. The ensemble can tolerate {count} more failures.\n"),
         };
-        for Row { id, role, .. } in self.members.iter().filter(|row| !row.serves()) {
-            text += &match role.as_str() {
-                UNKNOWN => {
-                    format!("Server {id} is not counted: it probably runs ZooKeeper, and did not report its role. Check it on its host.\n")
+        text += &self.check_lines();
+        for row in &self.members {
+            let id = row.id;
+            if row.role == UNKNOWN {
+                text += &format!(
+                    "Server {id} is not counted: it probably runs ZooKeeper, and did not report its role. Check it on its host.\n"
+                );
+            } else if row.serves() && self.threatens_quorum(row) {
+                text += &format!("A finding of server {id} threatens the quorum. Run `paddock status --config FILE` on its host.\n");
+            } else if !row.serves() || row.findings.as_ref().is_some_and(|codes| !codes.is_empty()) {
+                text += &format!("To diagnose server {id}, run `paddock status --config FILE` on its host.\n");
+            }
+        }
+        text
+    }
+
+    /// Describes the connection checks that have not passed.
+    fn check_lines(&self) -> String {
+        let mut text = String::new();
+        let mut unchecked = BTreeSet::new();
+        for &CheckedPair { from, to, outcome } in &self.checks {
+            let problem = match outcome {
+                CheckOutcome::Passed => continue,
+                CheckOutcome::NotChecked => {
+                    unchecked.insert((from.min(to), from.max(to)));
+                    continue;
                 }
-                _ => format!("To diagnose server {id}, run `paddock status --config FILE` on its host.\n"),
+                CheckOutcome::QuorumPortFailed => "cannot open a new connection to the quorum port of",
+                CheckOutcome::ElectionPortFailed => "cannot open a new connection to the election port of",
+                CheckOutcome::Disconnected => "has no election connection to",
+                CheckOutcome::NotConfigured => "is not configured to count the vote of",
             };
+            text += &format!("Server {from} {problem} server {to}.\n");
+        }
+        if !unchecked.is_empty() {
+            let pairs = Vec::from_iter(unchecked.iter().map(|(first, second)| format!("{first} and {second}"))).join(", ");
+            text += &format!("New connections are not checked, and are assumed to work, between servers {pairs}.\n");
         }
         text
     }
@@ -287,20 +345,40 @@ impl EnsembleTable {
 mod tests {
     use super::*;
 
+    /// Server 1 follows server 2, which has the synchronized `learners`. Server 1 has `codes`, and `outcome` for its check of server 3.
+    fn table_of(learners: &[&str], codes: &[&str], outcome: &str) -> EnsembleTable {
+        let lines = "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6\nversion=0";
+        let learners = Value::from_iter(learners.iter().map(|&id| (id, json!({"isSynced": true, "silenceMs": 0}))));
+        let checks = json!({"configuration": lines, "outcomes": {"2": "passed", "3": outcome}, "is_running": false});
+        let states = BTreeMap::from([
+            (1, json!({"mode": "follower", "findingCodes": codes, "checks": checks})),
+            (2, json!({"mode": "leader", "learners": learners})),
+            (3, json!({"mode": "follower"})),
+        ]);
+        let configuration = Some(lines.to_owned());
+        let report = MemberStates { server_id: 1, leader_id: Some(2), client_port: 0, tick_time: 2000, configuration, states };
+        report.summarize().expect("a valid configuration")
+    }
+
     #[test]
-    fn the_tolerance_matches_a_search_of_all_failures() {
-        let mut random = fastrand::Rng::with_seed(1);
-        let set = |bits: u32| BTreeSet::from_iter((0..7).filter(|id| bits >> id & 1 == 1).map(ServerId));
-        for round in 0..300 {
-            let mut groups = BTreeMap::<i64, BTreeMap<_, _>>::new();
-            for id in 0..7 {
-                groups.entry(random.i64(0..=round % 4)).or_default().insert(ServerId(id), random.i64(0..4));
-            }
-            let serving = random.u32(..128) | random.u32(..128);
-            for verifier in [QuorumVerifier::Hierarchical { groups }, QuorumVerifier::majority(set(random.u32(1..128)))] {
-                let fatal = (0..128_u32).filter(|failed| !verifier.contains_quorum(&set(serving & !failed))).map(u32::count_ones).min();
-                assert_eq!(Some(tolerated_failures(&verifier, &set(serving))), fatal.map(|count| count.saturating_sub(1) as usize));
-            }
+    fn a_follower_that_the_leader_has_dropped_is_not_counted() {
+        assert_eq!(table_of(&["1", "3"], &[], "passed").tolerated_failures, 1);
+        assert_eq!(table_of(&["1"], &[], "passed").tolerated_failures, 0);
+    }
+
+    #[test]
+    fn all_findings_are_shown_but_only_some_threaten_the_quorum() {
+        for (code, outcome, is_threat) in [
+            ("request-too-large", "passed", false),
+            ("listen-failed", "passed", true),
+            ("failover-check-failed", "quorum-port-failed", true),
+            ("peer-unreachable", "disconnected", true),
+            ("peer-unreachable", "passed", false),
+            ("no-quorum", "disconnected", false),
+        ] {
+            let table = table_of(&["1", "3"], &[code], outcome);
+            assert!(table.table().contains(code));
+            assert_eq!(table.threatens_quorum(&table.members[0]), is_threat, "{code}, {outcome}");
         }
     }
 

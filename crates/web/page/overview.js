@@ -77,10 +77,25 @@ function describeCare({ scrub, repairs, startedMs, uptimeMs }) {
   ];
 }
 
+/** Badges for the failure tolerance and the connection checks. Only a leader that supports checks reports them. */
+function describeTolerance(tolerance) {
+  if (!tolerance) return badge("Failure tolerance not checked", "");
+  const { failures, configured, checks } = tolerance;
+  const verdict = failures ? `Can tolerate ${counted(failures, "more failure")}` : "One more failure can stop the ensemble";
+  const unchecked = checks.filter(({ outcome }) => outcome === "not-checked");
+  const failed = checks.filter(({ outcome }) => !["passed", "not-checked"].includes(outcome));
+  return [
+    badge(verdict, failures > 0 && failures === configured ? "good" : "warning"),
+    ...failed.map(({ from, to }) => badge(`Server ${from} cannot connect to server ${to}`, "bad")),
+    unchecked.length ? badge(`${counted(unchecked.length, "connection")} not checked`, "") : [],
+  ];
+}
+
 function showEnsemble(status) {
   const { id, members, leader, electionMs, roleMs, epoch } = status.ensemble;
   const took = electionMs === null ? "" : `, took ${duration(electionMs)}`;
   show(byId("election"), leader === null ? "No leader" : `Epoch ${epoch} · last election of this server ${duration(roleMs)} ago${took}`);
+  show(byId("tolerance"), leader === null ? [] : describeTolerance(status.ensemble.tolerance ?? overview.others[leader]?.tolerance));
   show(byId("members"), members.map((member) => {
     const [role, tone, state] = describeMember(member, status);
     const { version } = member.id === id ? status : overview.others[member.id] ?? {};

@@ -11,6 +11,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use super::check_connection::{self, CHECK_SID};
 use super::diagnosis::explain;
 use super::election_links::ElectionLinks;
 use super::frame::take_notifications;
@@ -46,7 +47,12 @@ pub(super) async fn receive_greeting(election: Arc<ElectionLinks>, stream: TcpSt
         }
         Ok(greeting) => {
             let channel = Channel { socket: &socket, reader: &mut reader, input: &mut bytes };
-            if channel.admit(&election.settings, address, limit).await {
+            if !channel.admit(&election.settings, address, limit).await {
+                return;
+            }
+            if greeting.sid == CHECK_SID {
+                check_connection::reply(&election, socket, reader).await;
+            } else {
                 election.handle_greeting((socket, reader), greeting, bytes);
             }
         }

@@ -36,6 +36,8 @@ pub(super) struct ElectionLinks {
     pub(super) settings: Arc<PeerSettings>,
     pub(super) names: Arc<Names>,
     pub(super) inquiries: Inquiries,
+    /// A random number that identifies this process in replies to check connections.
+    pub(super) check_token: u64,
     inbox: Arc<dyn PeerInbox>,
     runtime: Handle,
     /// Runs the tasks of all established connections, including quorum connections.
@@ -62,6 +64,7 @@ impl ElectionLinks {
             settings,
             names,
             inquiries: Inquiries::default(),
+            check_token: fastrand::u64(..),
             inbox,
             runtime,
             event_loop,

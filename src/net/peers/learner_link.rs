@@ -3,11 +3,13 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::check_connection::{self, CHECK_PACKET};
 use super::decoder::PacketDecoder;
 use super::limits::FIRST_PACKET_DATA_BYTES_MAX;
 use super::packet_reader::{PacketReader, ReadStop, invalid};
@@ -36,6 +38,11 @@ pub(super) async fn serve(quorum: Arc<QuorumLinks>, port: LearnerPort, stream: T
         return;
     }
     let received = timeout(settings.silence_limit(), first_packet(&mut reader, &mut decoder)).await;
+    if let Ok(Ok(Packet::Unknown { type_code: CHECK_PACKET, zxid, .. })) = received {
+        quorum.close_after_check(ServerId(zxid.0), Instant::now());
+        check_connection::reply(&quorum.election, socket, reader).await;
+        return;
+    }
     drop(pending);
     let first = match received.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(first) => first,

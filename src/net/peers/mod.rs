@@ -5,13 +5,14 @@
 //!
 //! * The **election port** is always open. There is one connection to each other server (`election_links`), maintained by a `dialer` task.
 //! * The **quorum port** is open while this server leads (`quorum_links`), with a connection to each learner (`learner_link`). A learner
-//!   has one connection, to its leader (`leader_link`).
+//!   has one connection, to its leader (`leader_link`). A follower opens the port briefly for a `check_connection`.
 //! * The **observer master port** is open while this server follows, if it is configured.
 //!
 //! After [`Peers::start`], call [`Peers::carry_out`] for each `zab::NetworkOp` in order. At the end of a batch, call [`Peers::flush`]
 //! without holding a lock, which writes each connection's packets together. Packets may also be collected in an [`Outbox`]. To preserve the
 //! order, pass the outbox to [`Peers::post`] before carrying out any other operation.
 
+mod check_connection;
 mod checksums;
 mod decoder;
 mod diagnosis;
@@ -57,6 +58,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 pub use self::fetching_inbox::{FetchingInbox, QueueingInbox};
+pub(crate) use check_connection::CheckedPort;
 pub use decoder::PacketDecoder;
 pub use driver::{PeerInbox, SnapshotFactory, SnapshotSink, SnapshotSource};
 pub use frame::{Notifications, notification_frame, take_notifications};

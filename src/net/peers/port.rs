@@ -36,14 +36,17 @@ pub(super) struct PortRules {
 pub(super) struct Port {
     /// Addresses to listen on; none while the port is closed.
     wanted: watch::Sender<Vec<HostPort>>,
+    /// Whether the last change of `wanted` has taken effect.
+    pub(super) is_bound: watch::Sender<bool>,
 }
 
 impl Port {
     /// Creates a port from listeners that are already bound to `addresses`. If there are none, the port starts closed.
     pub(super) fn new(rules: PortRules, addresses: Vec<HostPort>, bound: Vec<TcpListener>, accept: Accept) -> Self {
         let (wanted, changes) = watch::channel(addresses);
-        tokio::spawn(serve(rules, bound, accept, changes));
-        Self { wanted }
+        let is_bound = watch::Sender::new(true);
+        tokio::spawn(serve(rules, bound, accept, changes, is_bound.clone()));
+        Self { wanted, is_bound }
     }
 
     /// Listens on `addresses` as soon as they can be bound. An empty list closes the port.
@@ -51,12 +54,21 @@ impl Port {
         self.wanted.send_if_modified(|wanted| {
             let is_new = *wanted != addresses;
             *wanted = addresses;
+            if is_new {
+                self.is_bound.send_replace(false);
+            }
             is_new
         });
     }
 }
 
-async fn serve(rules: PortRules, mut bound: Vec<TcpListener>, accept: Accept, mut changes: watch::Receiver<Vec<HostPort>>) {
+async fn serve(
+    rules: PortRules,
+    mut bound: Vec<TcpListener>,
+    accept: Accept,
+    mut changes: watch::Receiver<Vec<HostPort>>,
+    is_bound: watch::Sender<bool>,
+) {
     loop {
         let mut tasks = JoinSet::new();
         for listener in bound.drain(..) {
@@ -68,6 +80,9 @@ async fn serve(rules: PortRules, mut bound: Vec<TcpListener>, accept: Accept, mu
         // The sockets must be closed before the port can be bound again.
         tasks.shutdown().await;
         bound = bind_wanted(&rules, &mut changes).await;
+        // The borrow keeps `Port::listen_on` from running in between.
+        let wanted = changes.borrow();
+        is_bound.send_replace(!wanted.has_changed());
     }
 }
 

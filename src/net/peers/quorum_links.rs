@@ -6,11 +6,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::diagnosis::JoinAttempt;
@@ -57,6 +58,8 @@ struct QuorumLinkTable {
     members: Addresses,
     /// The port that learners may connect to now.
     open: Option<LearnerPort>,
+    /// The members whose check connection this follower expects, and since when. The quorum port is open for them, but not for learners.
+    checkers: BTreeMap<ServerId, Instant>,
     is_stopped: bool,
     learners: BTreeMap<LinkId, Arc<Link>>,
     learner_count: u64,
@@ -149,10 +152,11 @@ impl QuorumLinks {
         Port::new(rules, Vec::new(), Vec::new(), accept)
     }
 
-    /// Listens on the port that `table.open` selects (quorum or observer master), and closes any port that is not selected.
+    /// Listens on the port that `table.open` selects (quorum or observer master), or that a check needs. Closes any other port.
     fn listen(&self, table: &QuorumLinkTable) {
         for (kind, port) in &*self.ports.lock() {
-            port.listen_on(if table.open == Some(*kind) { self.own_addresses(table, *kind) } else { Vec::new() });
+            let is_open = table.open == Some(*kind) || (*kind == LearnerPort::Quorum && !table.checkers.is_empty());
+            port.listen_on(if is_open { self.own_addresses(table, *kind) } else { Vec::new() });
         }
     }
 
@@ -202,6 +206,37 @@ impl QuorumLinks {
             leader.close();
         }
         self.ports.lock().clear();
+    }
+
+    // Check connections.
+
+    pub(super) fn addresses_of(&self, sid: ServerId) -> Vec<HostPort> {
+        self.table.lock().members.get(&sid).map(|addresses| quorum_addresses(addresses)).unwrap_or_default()
+    }
+
+    /// Opens the quorum port for a check connection, and returns the current time. Returns `None` during an election, when the port must
+    /// refuse connections: a ZooKeeper learner retries a refused connection, but starts a new election if its connection is closed.
+    pub(super) fn open_for_check(&self, checker: ServerId) -> Option<Instant> {
+        let mut table = self.table.lock();
+        let now = Instant::now();
+        if matches!(table.leader, Some((_, LeaderSlot::Linked(_)))) {
+            table.checkers.insert(checker, now);
+            self.listen(&table);
+            return Some(now);
+        }
+        (table.open == Some(LearnerPort::Quorum)).then_some(now)
+    }
+
+    /// Undoes [`Self::open_for_check`], unless it was called again for `checker` after `opened`.
+    pub(super) fn close_after_check(&self, checker: ServerId, opened: Instant) {
+        let mut table = self.table.lock();
+        table.checkers.retain(|sid, since| *sid != checker || *since > opened);
+        self.listen(&table);
+    }
+
+    /// The receiver tells whether the port has been opened or closed as last requested.
+    pub(super) fn watch_port(&self, kind: LearnerPort) -> Option<watch::Receiver<bool>> {
+        self.ports.lock().iter().find(|(other, _)| *other == kind).map(|(_, port)| port.is_bound.subscribe())
     }
 
     // Sending. Packets are only queued until `flush` writes them to the sockets.
@@ -390,18 +425,25 @@ impl QuorumLinks {
         }
     }
 
+    /// Removes the connection to the leader from the table. An election follows, so the quorum port closes for check connections.
+    fn remove_leader(&self, id: LinkId) -> Option<LeaderSlot> {
+        let mut table = self.table.lock();
+        let (_, leader) = table.leader.take_if(|(leader, _)| *leader == id)?;
+        table.checkers.clear();
+        self.listen(&table);
+        Some(leader)
+    }
+
     /// Closes the connection to the leader at once.
     pub(super) fn disconnect_leader(&self, id: LinkId) {
-        let leader = self.table.lock().leader.take_if(|(leader, _)| *leader == id);
-        if let Some((_, leader)) = leader {
+        if let Some(leader) = self.remove_leader(id) {
             leader.close();
         }
     }
 
     /// The connection to the leader has ended, or could not be made: informs the replica, unless the replica closed it.
     pub(super) fn lost_leader(&self, id: LinkId) {
-        let leader = self.table.lock().leader.take_if(|(leader, _)| *leader == id);
-        if leader.is_some() {
+        if self.remove_leader(id).is_some() {
             self.inbox.submit(vec![Input::LeaderDisconnected(id)]);
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::buffered_inbox::BufferedInbox;
 use super::received_snapshots::ReceivedSnapshots;
-use super::{Ensemble, server_lines};
+use super::{Ensemble, checks, server_lines};
 use crate::config::Settings;
 use crate::database::RestoredDatabase;
 use crate::ids::{ServerId, Zxid};
@@ -165,6 +165,7 @@ pub(crate) async fn join(
     tracing::info!(myid = settings.ensemble.server_id, "joining the ensemble");
     let inbox = Arc::new(BufferedInbox::new(Arc::clone(node)));
     let tls = stores.map(|stores| PeerTls::new(stores, &settings.tls));
+    let is_secured = tls.is_some() || sasl.is_some();
     let peer_settings = PeerSettings { tls, sasl, ..PeerSettings::new(settings, server_id(settings)) };
     let first_inbox: Arc<dyn PeerInbox> = match fetcher {
         Some(fetcher) => FetchingInbox::new(Arc::clone(&inbox) as _, fetcher),
@@ -174,6 +175,7 @@ pub(crate) async fn join(
     assert!(ensemble.peers.set(Arc::clone(&peers)).is_ok(), "a server joins once");
     inbox.open(vec![Input::Zab(zab::Input::Tick)]);
     ensemble.wake.start(peers.add_handler(Box::new(CoreTicks(Arc::clone(node)))));
+    tokio::spawn(checks::rounds::run(Arc::clone(node), settings.clone(), is_secured));
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 
 mod buffered_inbox;
 pub(super) mod catch_up;
+pub(super) mod checks;
 mod config_files;
 pub(super) mod drain;
 pub(super) mod election_lock;
@@ -57,6 +58,7 @@ pub(crate) struct Ensemble {
     /// The members that `paddock repair --force-new-ensemble` has removed.
     lost_members: BTreeSet<ServerId>,
     status: Mutex<MemberStatus>,
+    checks: checks::ConnectionChecks,
     /// Signals a role change to the task that holds a file lock while this server has no leader (`election_lock.rs`).
     role_changes: Notify,
     /// Sizes of the txns logged since this server began serving in its current role.
@@ -84,6 +86,7 @@ impl Ensemble {
             snapshots,
             members: CurrentMembers::new(settings),
             status: Mutex::default(),
+            checks: checks::ConnectionChecks::default(),
             role_changes: Notify::new(),
             proposals: SizeStats::default(),
             outbox: Mutex::default(),

@@ -1,5 +1,6 @@
 //! Exchanges JSON queries with the other servers, so that any server can show the whole ensemble in commands and on the web page.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,11 +13,14 @@ use tokio::time::{sleep, timeout};
 use super::{Services, authorization};
 use crate::admin::ServerView;
 use crate::admin::sessions::parse_id;
+use crate::admin::tolerance::CheckReport;
 use crate::admin::top::{self, Query};
 use crate::config::HostPort;
+use crate::findings::{self, Code};
 use crate::ids::SessionId;
 use crate::net::peers::NoAnswer;
 use crate::server::ensemble::Ensemble;
+use crate::server::ensemble::checks::{self, CheckQuery};
 
 /// Interval between checks for new connections to other servers.
 const GREETING_PERIOD: Duration = Duration::from_secs(2);
@@ -36,6 +40,12 @@ pub(super) async fn serve(services: Arc<Services>, port: Option<SocketAddr>) {
         }
         let Ok(Some(question)) = timeout(GREETING_PERIOD, peers.next_question()).await else { continue };
         let services = Arc::clone(&services);
+        if let Ok(query) = serde_json::from_slice::<CheckQuery>(&question.body) {
+            // The answer may wait for the quorum port to open, which must not delay other queries.
+            tokio::spawn(async move { question.answer(query.answer(&services.node).await.to_string().into()) });
+            sleep(PAUSE_MIN).await;
+            continue;
+        }
         let began = Instant::now();
         blocking(move || {
             let answer = answer(&services, port, &serde_json::from_slice(&question.body).unwrap_or_default());
@@ -54,6 +64,9 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
             let mut state = state(services, port);
             let epoch = services.node.ensemble.as_ref().map(|ensemble| ensemble.status().epoch).unwrap_or_default();
             state["zxid"] = services.node.shared.tree.read().last_zxid().max(epoch.zxid()).to_string().into();
+            let report = checks::report(&services.node);
+            state["findingCodes"] = finding_codes(report.as_ref()).into();
+            state["checks"] = json!(report);
             state
         }
         Some("state") => state(services, port),
@@ -77,6 +90,16 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
         }
         _ => Value::Null,
     }
+}
+
+fn finding_codes(report: Option<&CheckReport>) -> Vec<&'static str> {
+    let mut codes: BTreeSet<_> = findings::current().iter().map(|finding| finding.code).collect();
+    // The table of findings lags up to a second behind the checks that the caller has just run.
+    codes.remove(&Code::FailoverCheckFailed);
+    if report.is_some_and(|report| report.outcomes.values().any(|outcome| outcome.has_failed())) {
+        codes.insert(Code::FailoverCheckFailed);
+    }
+    codes.into_iter().map(Code::name).collect()
 }
 
 /// Asks all other members at once, and returns the answers by their ids.
@@ -108,6 +131,9 @@ pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Resul
     let Services { settings, node, .. } = &**services;
     if !settings.http.page_enabled || !authorization::is_local(request) || request.may_be_cross_site() {
         authorization::require_root(services, request).await?;
+    }
+    if request.query("check") == Some("true") {
+        checks::run_everywhere(node).await;
     }
     let answers = ask_all(services, json!({"ask": "state", "withZxid": true})).await.into_iter();
     let states = answers.map(|(id, answer)| (id.to_string(), answer.unwrap_or_else(|silence| json!({"silence": word(silence)}))));
@@ -181,6 +207,7 @@ fn state(services: &Services, port: Option<SocketAddr>) -> Value {
         "learners": learners(services),
         "findings": services.view.health().map(|health| health.link_findings).unwrap_or_default(),
         "page": page,
+        "tolerance": checks::failure_tolerance(&services.node, services.settings.session.tick_time_ms),
     })
 }
 

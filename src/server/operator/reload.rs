@@ -12,7 +12,7 @@ use crate::config::{self, Change, Changes, Level, Loaded, MemoryPlan, Settings};
 use crate::net::Context;
 use crate::net::peers::PeerSettings;
 use crate::server::audit::Operator;
-use crate::server::ensemble::join;
+use crate::server::ensemble::{checks, join};
 use crate::server::node::Node;
 use crate::server::ports::certificates::Certificates;
 use crate::server::process::log_filter::{configured_filter, set_filter};
@@ -78,6 +78,7 @@ impl Reloader {
         let warnings = next.notices.iter().filter(|notice| notice.level == Level::Warn).map(ToString::to_string).collect();
         source.running = next;
         let certificates = self.certificates.refresh(&self.node.stats.metrics);
+        checks::repeat_after_reload(&self.node);
         let errors = certificates.iter().filter_map(|(name, refresh)| match refresh {
             Refresh::Failed(error) => Some(format!("the old {name} certificates stay in use: {error}")),
             Refresh::Renewed | Refresh::Unchanged => None,

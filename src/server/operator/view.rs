@@ -26,7 +26,7 @@ use crate::net::{Connection, Inbox};
 use crate::server::clock::until_next;
 use crate::server::clock::wall_ms;
 use crate::server::disk::listing_cache::ListingCache;
-use crate::server::ensemble::{findings, waiting};
+use crate::server::ensemble::{checks, findings, waiting};
 use crate::server::node::Node;
 use crate::session::SessionTable;
 use crate::storage::kept_history::KeptHistory;
@@ -216,6 +216,11 @@ impl ServerView for NodeView {
 
     fn health(&self) -> Option<HealthView> {
         findings::view(&self.node)
+    }
+
+    fn failure_tolerance(&self) -> Option<(u64, u64)> {
+        let tolerance = checks::failure_tolerance(&self.node, self.settings().session.tick_time_ms)?;
+        Some((tolerance.failures as u64, tolerance.configured as u64))
     }
 
     fn disk_wait_ms(&self) -> i64 {

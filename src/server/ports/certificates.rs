@@ -11,6 +11,7 @@ use paddock_tls::{Expiry, Options, Refresh, Store, Tls, Verdict};
 use crate::admin::Metrics;
 use crate::config::{ClientAuth, Settings, SslSettings, StoreSettings};
 use crate::findings::{self, Code};
+use crate::server::ensemble::checks;
 use crate::server::node::Node;
 
 /// The key stores and trust stores of all TLS ports.
@@ -139,13 +140,15 @@ impl Certificates {
         }
         let certificates = Arc::downgrade(self);
         let stats = Arc::clone(&node.stats);
+        let node = Arc::downgrade(node);
         let poll = move || {
             while let Some(certificates) = certificates.upgrade() {
                 certificates.report_problems();
                 std::thread::sleep(interval);
                 for stores in &certificates.all {
-                    if stores.is_polled {
-                        stores.refresh(&stats.metrics);
+                    let is_renewed = stores.is_polled && matches!(stores.refresh(&stats.metrics), Refresh::Renewed);
+                    if is_renewed && let Some(node) = node.upgrade() {
+                        checks::repeat_after_reload(&node);
                     }
                     // Publish even without a reload: the relevant certificates change over time and as peers connect.
                     stores.publish(&stats.metrics, None);

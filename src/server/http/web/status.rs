@@ -15,7 +15,7 @@ use crate::admin::view::HealthView;
 use crate::config::{HostPort, Role};
 use crate::findings::{self, Finding};
 use crate::server::clock::wall_ms;
-use crate::server::ensemble::Ensemble;
+use crate::server::ensemble::{Ensemble, checks};
 use crate::server::http::members;
 
 /// How long the other servers' states are cached, because unauthenticated visitors can request them.
@@ -131,6 +131,7 @@ impl StatusSource {
             "electionMs": status.election_ms,
             "roleMs": node.clock.now().monotonic_ms - status.since_ms,
             "members": Value::from_iter(members),
+            "tolerance": checks::failure_tolerance(node, settings.session.tick_time_ms),
         })
     }
 }

@@ -1,0 +1,154 @@
+//! Connection checks: each member tries the connections that a failover would need, because established connections hide a later mistake
+//! in a firewall, in DNS or in the credentials (docs/protocol/quorum.md §2.8).
+//!
+//! This file holds the results, and answers other members' queries about checks. No decision of the server may depend on the results.
+
+mod attempt;
+pub(in crate::server) mod rounds;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::admin::tolerance::{self, CheckOutcome, CheckReport, FailureTolerance};
+use crate::ids::ServerId;
+use crate::net::peers::{NoAnswer, Peers};
+use crate::server::node::Node;
+use crate::zab::ServerState;
+
+/// Enough for a running round of checks and a new one, even if both time out.
+const ROUND_WAIT: Duration = Duration::from_secs(20);
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+
+/// A query between members. Older releases answer with null.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(tag = "ask", rename_all = "camelCase")]
+pub(in crate::server) enum CheckQuery {
+    /// Announces check connections. The answer is the token that they will receive, or false if the member has no leader.
+    ExpectCheck { from: i64 },
+    /// Starts a round of checks. The answer is the round's number.
+    StartChecks,
+    /// The answer is the number of the last finished round.
+    FinishedChecks,
+    /// The answer is a [`CheckReport`].
+    ReportChecks,
+}
+
+impl CheckQuery {
+    /// Sends the query at once. The future waits for the answer.
+    fn send(self, peers: &Peers, to: ServerId) -> impl Future<Output = Result<Value, NoAnswer>> + use<> {
+        let answer = peers.ask(to, json!(self).to_string().into());
+        async move { answer.await.map(|body| serde_json::from_slice(&body).unwrap_or_default()) }
+    }
+
+    pub(in crate::server) async fn answer(self, node: &Node) -> Value {
+        let Some((ensemble, peers)) = node.ensemble.as_ref().zip(node.peers()) else { return Value::Null };
+        match self {
+            Self::ExpectCheck { from } => peers.expect_check(ServerId(from)).await.map_or(Value::Bool(false), Value::from),
+            Self::StartChecks => ensemble.checks.request_round().into(),
+            Self::FinishedChecks => ensemble.checks.state.lock().finished_round.into(),
+            Self::ReportChecks => json!(report(node)),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct ConnectionChecks {
+    state: Mutex<CheckState>,
+    wake: Notify,
+}
+
+#[derive(Default)]
+struct CheckState {
+    results: BTreeMap<ServerId, CheckResult>,
+    requested_round: u64,
+    finished_round: u64,
+    /// The other members have not yet been asked to check this server's reloaded credentials.
+    is_reloaded: bool,
+    /// On the leader, the last reports of the other voters.
+    reports: BTreeMap<ServerId, CheckReport>,
+}
+
+struct CheckResult {
+    /// The result expires with this election connection, because the peer may restart with other settings or software.
+    link_number: u64,
+    outcome: CheckOutcome,
+    error: Option<String>,
+}
+
+impl ConnectionChecks {
+    fn request_round(&self) -> u64 {
+        let mut state = self.state.lock();
+        state.requested_round += 1;
+        self.wake.notify_one();
+        state.requested_round
+    }
+}
+
+/// Makes all members check again, because reloaded certificates affect connections in both directions.
+pub(in crate::server) fn repeat_after_reload(node: &Node) {
+    if let Some(ensemble) = &node.ensemble {
+        ensemble.checks.state.lock().is_reloaded = true;
+        ensemble.checks.request_round();
+    }
+}
+
+/// Makes all members check now, and waits for those that respond.
+pub(in crate::server) async fn run_everywhere(node: &Arc<Node>) {
+    let Some(ensemble) = &node.ensemble else { return };
+    let members = ensemble.members.current().servers;
+    let rounds: JoinSet<_> = members.into_keys().map(|id| run_on(Arc::clone(node), id)).collect();
+    let _ = timeout(ROUND_WAIT, rounds.join_all()).await;
+}
+
+async fn run_on(node: Arc<Node>, id: ServerId) -> Option<()> {
+    let round = ask_round(&node, id, CheckQuery::StartChecks).await?;
+    loop {
+        sleep(POLL_PAUSE).await;
+        if ask_round(&node, id, CheckQuery::FinishedChecks).await? >= round {
+            return Some(());
+        }
+    }
+}
+
+async fn ask_round(node: &Node, id: ServerId, query: CheckQuery) -> Option<u64> {
+    let peers = node.peers()?;
+    let answer = if id == peers.own_id() { query.answer(node).await } else { query.send(peers, id).await.ok()? };
+    answer.as_u64()
+}
+
+/// This member's current results; `None` on a standalone server.
+pub(in crate::server) fn report(node: &Node) -> Option<CheckReport> {
+    let (ensemble, peers) = node.ensemble.as_ref().zip(node.peers())?;
+    let members = ensemble.members.current();
+    let state = ensemble.checks.state.lock();
+    let outcome = |id: ServerId| match (peers.election_link_number(id), state.results.get(&id)) {
+        (None, _) => CheckOutcome::Disconnected,
+        (Some(number), Some(result)) if result.link_number == number => result.outcome,
+        _ => CheckOutcome::NotChecked,
+    };
+    let voters = tolerance::voters_with_weight(&tolerance::quorum_rule(&members));
+    let outcomes = voters.into_iter().filter(|&id| id != peers.own_id()).map(|id| (id.0, outcome(id))).collect();
+    Some(CheckReport { configuration: members.text(0), outcomes, is_running: state.finished_round < state.requested_round })
+}
+
+/// The ensemble's failure tolerance; `None` unless this server leads.
+pub(in crate::server) fn failure_tolerance(node: &Node, tick_ms: i32) -> Option<FailureTolerance> {
+    let ensemble = node.ensemble.as_ref().filter(|ensemble| ensemble.status().serving == Some(ServerState::Leading))?;
+    let own = node.peers()?.own_id();
+    // The leader pings its followers twice a tick, but lists a silent follower until `syncLimit`.
+    let recent_ms = node.clock.monotonic().now_ms() - 2 * i64::from(tick_ms);
+    let learners = node.view_replica(|replica| replica.learner_progress());
+    let followers = learners.iter().filter(|learner| learner.is_synced && !learner.is_observer && learner.heard_ms >= recent_ms);
+    let serving: BTreeSet<_> = followers.map(|learner| learner.sid).chain([own]).collect();
+    let mut reports = ensemble.checks.state.lock().reports.clone();
+    reports.insert(own, report(node)?);
+    Some(tolerance::assess(&tolerance::quorum_rule(&ensemble.members.current()), &serving, &reports))
+}
