@@ -39,7 +39,10 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Print
                 }
             };
             match Txn::decode(payload) {
-                Ok(txn) if is_wanted(&txn, arguments) => print(&txn, arguments, &times, printer)?,
+                Ok(txn) if is_wanted(&txn, arguments) => match print(&txn, arguments, &times, printer) {
+                    Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => return Ok(code),
+                    printed => printed?,
+                },
                 Ok(_) => {}
                 Err(error) => {
                     console::message(format_args!("paddock: {name}: the record at byte {offset} is not a valid transaction: {error}"));

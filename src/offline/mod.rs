@@ -39,7 +39,7 @@ use crate::storage::FileSystem;
 pub fn run_log(arguments: &LogArguments) -> ExitCode {
     let prints = !matches!(arguments.action, LogAction::Verify(_));
     run(prints, |fs, printer| match &arguments.action {
-        LogAction::Print(arguments) => log_print::run(fs, arguments, printer),
+        LogAction::Print(arguments) => log_print::run(fs, arguments, printer.stop_without_reader()),
         LogAction::Verify(arguments) => verify::run_logs(fs, arguments, printer),
         LogAction::Toolkit(java) => java_log::run(fs, &java.arguments, printer),
     })
@@ -50,13 +50,13 @@ pub fn run_log(arguments: &LogArguments) -> ExitCode {
 pub fn run_snapshot(arguments: &SnapshotArguments) -> ExitCode {
     let prints = matches!(arguments.action, SnapshotAction::Print(_) | SnapshotAction::Toolkit(_));
     run(prints, |fs, printer| match &arguments.action {
-        SnapshotAction::Print(arguments) => snapshot_print::run(fs, arguments, printer),
+        SnapshotAction::Print(arguments) => snapshot_print::run(fs, arguments, printer.stop_without_reader()),
         SnapshotAction::Verify(arguments) => verify::run_snapshots(fs, arguments, printer),
         SnapshotAction::Take(arguments) => disk_store::take(fs, arguments, printer),
         SnapshotAction::Compare(arguments) => compare::run(fs, arguments, printer),
         SnapshotAction::Summary(arguments) => summary::run(fs, arguments, printer),
         SnapshotAction::Convert(arguments) => convert::run(fs, arguments, printer),
-        SnapshotAction::Toolkit(java) => java_snapshot::format(fs, &java.arguments, printer),
+        SnapshotAction::Toolkit(java) => java_snapshot::format(fs, &java.arguments, printer.stop_without_reader()),
         SnapshotAction::Comparer(java) => java_comparer::run(fs, &java.arguments, printer),
         SnapshotAction::RecursiveSummary(java) => java_snapshot::summarize(fs, &java.arguments, printer),
     })
@@ -72,12 +72,17 @@ pub fn run_repair(arguments: &RepairArguments) -> ExitCode {
 fn run(prints: bool, tool: impl FnOnce(&dyn FileSystem, &mut Printer<'_>) -> Result<u8, ToolError>) -> ExitCode {
     let fs = progress::file_system(prints);
     let mut output = console::buffered();
-    let done = tool(fs.as_ref(), &mut Printer::new(&mut output, io::stdout().is_terminal()));
+    let mut printer = Printer::new(&mut output, io::stdout().is_terminal());
+    let done = tool(fs.as_ref(), &mut printer);
+    let may_stop = printer.stops_without_reader();
     drop(fs);
-    let done = done.and_then(|code| Ok(output.flush().map(|()| code)?));
+    let done = done.and_then(|code| match output.flush() {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(ToolError::Output(error)),
+        _ => Ok(code),
+    });
     match done {
         Ok(code) => ExitCode::from(code),
-        Err(failure) if failure.is_closed_pipe() => ExitCode::from(OK),
+        Err(failure) if may_stop && failure.is_closed_pipe() => ExitCode::from(OK),
         Err(failure) => {
             // The output from before the failure is still valid.
             let _ = output.flush();

@@ -9,12 +9,26 @@ use paddock_console::characters::escaped;
 pub struct Printer<'a> {
     output: &'a mut dyn Write,
     is_terminal: bool,
+    stops_without_reader: bool,
+    has_reader: bool,
 }
 
 impl<'a> Printer<'a> {
     /// Creates a printer. `is_terminal` says whether `output` is a terminal.
     pub fn new(output: &'a mut dyn Write, is_terminal: bool) -> Self {
-        Self { output, is_terminal }
+        Self { output, is_terminal, stops_without_reader: false, has_reader: true }
+    }
+
+    /// Makes printing fail when the reader closes the pipe, for a tool whose only result is its output. Other tools must finish, because
+    /// their exit status reports a check or a change.
+    pub(super) fn stop_without_reader(&mut self) -> &mut Self {
+        self.stops_without_reader = true;
+        self
+    }
+
+    /// Whether a closed pipe is a normal end for the tool.
+    pub(super) fn stops_without_reader(&self) -> bool {
+        self.stops_without_reader
     }
 
     /// Writes `text` unescaped, so it must contain no control characters other than newlines.
@@ -22,15 +36,21 @@ impl<'a> Printer<'a> {
     /// # Errors
     /// When it cannot be written.
     pub fn print(&mut self, text: &str) -> io::Result<()> {
-        self.output.write_all(text.as_bytes())
+        if self.has_reader {
+            match self.output.write_all(text.as_bytes()) {
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe && !self.stops_without_reader => self.has_reader = false,
+                written => return written,
+            }
+        }
+        Ok(())
     }
 
-    /// Flushes the output, for example before a prompt.
+    /// Flushes the output before a prompt. A closed pipe is an error here, because nobody could read the question.
     ///
     /// # Errors
     /// When it cannot be written.
     pub fn flush(&mut self) -> io::Result<()> {
-        self.output.flush()
+        if self.has_reader { self.output.flush() } else { Err(io::ErrorKind::BrokenPipe.into()) }
     }
 
     /// Writes output that must match one of ZooKeeper's tools. Control characters are escaped only if the output is a terminal.

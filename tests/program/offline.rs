@@ -414,3 +414,23 @@ fn a_member_with_a_damaged_epoch_file_fetches_everything_again() {
         assert!(epochs.expect("they fit").has_history(), "{name}");
     }
 }
+
+#[test]
+fn a_closed_pipe_does_not_hide_corruption() {
+    let dir = server("standalone");
+    let intact = files(&dir, "log.").remove(0);
+    let corrupt = dir.path().join("log.1");
+    fs::write(&corrupt, "this is not a transaction log").expect("writable");
+    let status = |action: &str, files: &[&PathBuf]| {
+        let closed = std::io::pipe().expect("a pipe").1;
+        Command::new(PADDOCK).args(["log", action]).args(files).stdout(closed).output().expect("the binary runs").status.code()
+    };
+    // The longer output exceeds the buffer, so a write fails while the tool is still reading.
+    for count in [1, 1500] {
+        let intact = vec![&intact; count];
+        assert_eq!(status("print", &intact), Some(0));
+        assert_eq!(status("print", &[&[&corrupt][..], &intact[..]].concat()), Some(1));
+        assert_eq!(status("verify", &[&intact[..], &[&corrupt][..]].concat()), Some(1));
+    }
+    assert_eq!(status("verify", &[&intact]), Some(0));
+}
