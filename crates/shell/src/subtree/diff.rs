@@ -76,13 +76,14 @@ fn compare(context: &Context, call: &Call, output: &mut Output) -> Result<u64, F
     let mut first = Side::open(context, call, 0)?;
     let mut second = Side::open(context, call, 1)?;
     let mut count = 0;
+    let mut first_masked = None;
     output.list();
     loop {
         if context.interrupted.load(atomic::Ordering::Relaxed) {
             return Err(Failure::Stopped);
         }
         let (old, new) = match (&first.next, &second.next) {
-            (None, None) => return Ok(count),
+            (None, None) => break,
             (Some(one), Some(other)) => match order(&one.path, &other.path) {
                 Ordering::Less => (first.advance()?, None),
                 Ordering::Equal => (first.advance()?, second.advance()?),
@@ -92,7 +93,23 @@ fn compare(context: &Context, call: &Call, output: &mut Output) -> Result<u64, F
             (None, Some(_)) => (None, second.advance()?),
         };
         count += u64::from(report(old.as_ref(), new.as_ref(), call.has("values"), output)?);
+        if let (Some(old), Some(new), None) = (&old, &new, &first_masked)
+            && old.acl.iter().chain(&new.acl).any(acl_text::is_masked)
+        {
+            first_masked = Some(first.place.named(&old.path));
+        }
     }
+    if let Some(path) = first_masked {
+        let reason = format!(
+            "Cannot compare the ACL of {path}: the server shows password hashes only to clients with the permission `a` (admin). Give \
+             such credentials with addauth, or use --no-acl"
+        );
+        if count == 0 {
+            return Err(Failure::Message(reason));
+        }
+        output.note(reason);
+    }
+    Ok(count)
 }
 
 /// The order of a walk: parents first, siblings by name.
