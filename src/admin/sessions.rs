@@ -18,8 +18,14 @@ const ZNODES_MAX: usize = 1000;
 const PATH_BYTES_MAX: usize = 1024;
 
 /// Parses a session id in hex, as logs and the shell print it, or in decimal, as ZooKeeper's AdminServer does.
+/// Without `0x`, a number is hex only if it contains a letter.
 pub(crate) fn parse_id(text: &str) -> Result<SessionId, &'static str> {
-    let id = text.strip_prefix("0x").map_or_else(|| text.parse(), |digits| u64::from_str_radix(digits, 16).map(u64::cast_signed));
+    let text = text.trim();
+    let hex = |digits: &str| u64::from_str_radix(digits, 16).map(u64::cast_signed);
+    let id = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+        Some(digits) => hex(digits),
+        None => text.parse::<i64>().or_else(|_| hex(text)),
+    };
     id.map(SessionId).map_err(|_| "expected a session id, such as 0x100000a2b3c0001")
 }
 

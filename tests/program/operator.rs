@@ -200,6 +200,9 @@ fn the_commands_need_the_authorization_of_the_admin_server() {
         member.run_as("digest super:wrong", line, 1, "Not authorized").expect("refused");
         member.run_as("digest super:secret", line, 0, &client.id().to_string()).expect("allowed");
     }
+    for typed in ["0x1f\r", "0X1F", "1f", "\t31"] {
+        member.run_as("digest super:secret", &format!("sessions --session {typed}"), 3, "session 0x1f does not").expect("understood");
+    }
     member.says("sessions lock", 2, "expected a znode path");
     member.says("expire-session 0xg", 2, "expected a session id");
     member.says("status --ensemble --server 127.0.0.1:1", 2, "--admin-server");
