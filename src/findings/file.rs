@@ -1,7 +1,7 @@
 //! The file `paddock.findings` in `dataDir`, from which `paddock status` reads the findings without a quorum or a client port.
 //!
 //! The file has one finding per line, and is padded with spaces to a fixed size. The server keeps it open and overwrites it in place, so
-//! an update needs neither free disk space nor a free file descriptor.
+//! an update needs no free file descriptor, and no free disk space unless the file system is copy-on-write.
 
 use std::fmt::Display;
 use std::fs::{self, File};

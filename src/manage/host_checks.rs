@@ -12,8 +12,9 @@ use std::time::Duration;
 use rustix::fs::Access;
 use socket2::{Domain, Socket, Type};
 
-use crate::config::{HostPort, Settings};
+use crate::config::{HostPort, Settings, StorageSettings};
 use crate::findings::disk_space;
+use crate::history::records::quoted;
 use crate::ids::ServerId;
 use crate::storage::directory::{VERSION_DIR, check_log_dir};
 use crate::storage::{LOCK_NAME, RealFileSystem, StorageError};
@@ -22,28 +23,23 @@ use crate::time_limit;
 const LOOKUP_LIMIT: Duration = Duration::from_secs(3);
 const ANY_ADDRESS: &str = "0.0.0.0";
 
-pub(super) struct Obstacle {
-    pub(super) text: String,
-    /// False if the server may start anyway, for example because it retries or runs as another user.
-    pub(super) is_certain: bool,
-}
-
-pub(super) fn obstacles(settings: &Settings) -> Vec<Obstacle> {
+/// Describes each reason why the server may not start here.
+pub(super) fn obstacles(settings: &Settings) -> Vec<String> {
     let mut found = own_ports(settings);
     found.extend(peer_ports(settings));
     found.extend(directories(settings));
     found
 }
 
-fn own_ports(Settings { network, tls, http, metrics, ensemble, .. }: &Settings) -> Vec<Obstacle> {
+fn own_ports(Settings { network, tls, http, metrics, .. }: &Settings) -> Vec<String> {
     let ports = [
-        ("clientPort", network.client_port_address.as_deref(), network.has_client_port.then_some(network.client_port), true),
-        ("secureClientPort", tls.secure_client_port_address.as_deref(), tls.secure_client_port, true),
-        ("admin.serverPort", http.address.as_deref().or(Some("localhost")), http.port.filter(|_| http.enabled), !ensemble.is_member),
-        ("metricsProvider.httpPort", metrics.address.as_deref(), (metrics.has_port && metrics.serves_plain).then_some(metrics.port), true),
-        ("paddock.archive.port", http.archive_address.as_deref(), http.archive_port, true),
+        ("clientPort", network.client_port_address.as_deref(), network.has_client_port.then_some(network.client_port)),
+        ("secureClientPort", tls.secure_client_port_address.as_deref(), tls.secure_client_port),
+        ("admin.serverPort", http.address.as_deref().or(Some("localhost")), http.port.filter(|_| http.enabled)),
+        ("metricsProvider.httpPort", metrics.address.as_deref(), (metrics.has_port && metrics.serves_plain).then_some(metrics.port)),
+        ("paddock.archive.port", http.archive_address.as_deref(), http.archive_port),
     ];
-    let check = |(key, host, port, is_needed): (&str, Option<&str>, Option<u16>, bool)| {
+    let check = |(key, host, port): (&str, Option<&str>, Option<u16>)| {
         let address = HostPort { host: host.unwrap_or(ANY_ADDRESS).to_owned(), port: port? };
         let error = try_bind(&address).err()?;
         let advice = match error.kind() {
@@ -51,12 +47,12 @@ fn own_ports(Settings { network, tls, http, metrics, ensemble, .. }: &Settings) 
             ErrorKind::PermissionDenied => "A port below 1024 needs root or CAP_NET_BIND_SERVICE",
             _ => "Set an address of this host",
         };
-        Some(Obstacle { text: format!("cannot listen on {address} ({key}): {error}. {advice}"), is_certain: is_needed && is_final(&error) })
+        Some(format!("cannot listen on {address} ({key}): {error}. {advice}"))
     };
     ports.into_iter().filter_map(check).collect()
 }
 
-fn peer_ports(Settings { ensemble, peers, storage, .. }: &Settings) -> Option<Obstacle> {
+fn peer_ports(Settings { ensemble, peers, storage, .. }: &Settings) -> Option<String> {
     let id = ensemble.server_id;
     let own = ensemble.members.servers.get(&ServerId(id)).filter(|_| ensemble.is_member)?;
     let mut obstacle = None;
@@ -72,15 +68,9 @@ fn peer_ports(Settings { ensemble, peers, storage, .. }: &Settings) -> Option<Ob
         };
         let myid = storage.data_dir.join("myid");
         let text = format!("{} says {id}, but this host cannot listen on {election} of server.{id}: {error}. {advice}", myid.display());
-        obstacle = Some(Obstacle { text, is_certain: is_final(&error) });
+        obstacle = Some(text);
     }
     obstacle
-}
-
-/// Whether the server would get the same error. Other errors may not recur: a name may resolve by the time the server starts, and the
-/// service may have more privileges than this command.
-fn is_final(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::AddrNotAvailable)
 }
 
 /// Binds with `SO_REUSEADDR` and does not listen, so a server can still take the port.
@@ -101,7 +91,7 @@ fn try_bind(address: &HostPort) -> io::Result<()> {
     Err(failure)
 }
 
-fn directories(Settings { storage, ensemble, .. }: &Settings) -> Vec<Obstacle> {
+fn directories(Settings { storage, .. }: &Settings) -> Vec<String> {
     let snap_dir = storage.data_dir.join(VERSION_DIR);
     let log_dir = storage.data_log_dir.join(VERSION_DIR);
     let mut found = Vec::from_iter(directory("dataDir", &snap_dir, storage.datadir_autocreate));
@@ -111,22 +101,29 @@ fn directories(Settings { storage, ensemble, .. }: &Settings) -> Vec<Obstacle> {
     if found.is_empty()
         && let Err(error) = check_log_dir(&RealFileSystem, &storage.data_dir, &snap_dir, &log_dir)
     {
-        // A member that has lost its log starts, and copies the data from the leader.
-        found.push(Obstacle { text: error.to_string(), is_certain: !(ensemble.is_member && error.is_damage()) });
+        found.push(error.to_string());
     }
-    let shortages = disk_space::measure(storage).into_iter().filter_map(|volume| volume.shortage(0));
-    found.extend(shortages.map(|text| Obstacle { text, is_certain: false }));
+    found.extend(space_shortages(storage));
     found
 }
 
+pub(super) fn space_shortages(storage: &StorageSettings) -> Vec<String> {
+    disk_space::measure(storage).into_iter().filter_map(|volume| volume.shortage(0)).collect()
+}
+
 /// Checks one `version-2` directory, or the directory in which the server would create it.
-fn directory(key: &str, dir: &Path, may_create: bool) -> Option<Obstacle> {
+fn directory(key: &str, dir: &Path, may_create: bool) -> Option<String> {
     let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     if !existing.is_dir() {
-        return Some(Obstacle { text: format!("{} is not a directory. Correct {key}", existing.display()), is_certain: true });
+        return Some(format!("{} is not a directory. Correct {key}", existing.display()));
     }
-    if !may_create && dir.try_exists().is_ok_and(|exists| !exists) {
-        return Some(Obstacle { text: StorageError::MissingDirectory { path: dir.to_owned() }.to_string(), is_certain: true });
+    match dir.try_exists() {
+        Ok(false) if !may_create => return Some(StorageError::MissingDirectory { path: dir.to_owned() }.to_string()),
+        Ok(_) => {}
+        Err(error) => {
+            let advice = format!("Run this command as the server's user, who needs search permission on {}", existing.display());
+            return Some(format!("cannot examine {} ({key}): {error}. {advice}", dir.display()));
+        }
     }
     let user = rustix::process::geteuid().as_raw();
     // The owner of dataDir is normally the server's user.
@@ -144,12 +141,45 @@ fn directory(key: &str, dir: &Path, may_create: bool) -> Option<Obstacle> {
             }
             Ok(()) => return None,
         };
-        let is_read_only = error.kind() == ErrorKind::ReadOnlyFilesystem;
-        let advice = if is_read_only { "Mount the volume read-write" } else { "Give the server's user the directory with `chown -R`" };
-        let text = format!("the user with uid {denied} cannot {verb} {} ({key}): {error}. {advice}", path.display());
-        // An administrator may check the file of a server that runs as another unprivileged user.
-        let is_servers_user = denied == user && owner.is_some_and(|owner| owner == user || owner == 0);
-        Some(Obstacle { text, is_certain: must_write && (is_read_only || is_servers_user) })
+        let advice = match error.kind() {
+            ErrorKind::ReadOnlyFilesystem => "Mount the volume read-write".to_owned(),
+            _ => ownership_advice(dir, existing, denied),
+        };
+        let action = if existing == dir { format!("{verb} {}", path.display()) } else { format!("create {}", dir.display()) };
+        Some(format!("the user with uid {denied} cannot {action} ({key}): {error}. {advice}"))
     };
     [existing.to_owned()].into_iter().chain(files).find_map(check)
+}
+
+/// Says how to make the `version-2` directory `dir` usable. `existing` is that directory or its nearest existing ancestor, which may be a
+/// system directory. Only `version-2` is known to belong to the server, so no other directory is changed recursively.
+fn ownership_advice(dir: &Path, existing: &Path, user: u32) -> String {
+    let configured = dir.parent().unwrap_or(dir);
+    let word = |path: &Path| quoted(&path.to_string_lossy());
+    let step = if existing == dir {
+        format!("run `chown -R {user} {}`", word(dir))
+    } else if existing == configured {
+        format!("and no other program uses the directory, run `chown {user} {}`", word(configured))
+    } else {
+        format!("and the data volume is mounted, run `install -d -o {user} {}`", word(configured))
+    };
+    format!("If the server runs as this user, {step}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_changes_no_directory_above_the_configured_one() {
+        for (existing, command) in [
+            ("/", "`install -d -o 7 '/var/my data'`"),
+            ("/var", "`install -d -o 7 '/var/my data'`"),
+            ("/var/my data", "`chown 7 '/var/my data'`"),
+            ("/var/my data/version-2", "`chown -R 7 '/var/my data/version-2'`"),
+        ] {
+            let advice = ownership_advice(Path::new("/var/my data/version-2"), Path::new(existing), 7);
+            assert!(advice.starts_with("If the server runs as this user") && advice.ends_with(command), "{advice}");
+        }
+    }
 }

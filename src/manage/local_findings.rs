@@ -41,6 +41,12 @@ pub(super) fn collect(examined: &Examined, port_error: Option<&str>) -> Vec<Stri
         console::message(format_args!("paddock: cannot read {}: {error}. Run this command as the server's user", path.display()));
         Vec::new()
     });
+    // On a full copy-on-write file system, the server cannot record that the disk is full.
+    if !recorded.iter().any(|line| Code::DiskSpaceLow.marks(line)) {
+        let storage = examined.settings.storage.clone();
+        let shortages = time_limit::run(DISK_WAIT, move || host_checks::space_shortages(&storage)).unwrap_or_default();
+        recorded.extend(shortages.iter().map(|text| Finding::new(Code::DiskSpaceLow, text).to_string()));
+    }
     match (is_locked, port_error) {
         // ZooKeeper takes no lock, and the file may be left from an earlier run of Paddock.
         (Some(false), None) => Vec::new(),
@@ -69,7 +75,7 @@ fn start_problems(examined: &Examined) -> Vec<String> {
     if problems.is_empty() {
         problems.extend(check_nearby(&examined.settings.storage).err().map(|error| error.to_string()));
         problems.extend(Credentials::load(&examined.settings).err().map(|error| error.to_string()));
-        problems.extend(host_checks::obstacles(&examined.settings).into_iter().map(|obstacle| obstacle.text));
+        problems.extend(host_checks::obstacles(&examined.settings));
     }
     problems
 }

@@ -20,9 +20,9 @@ const KDC_TRIAL_LIMIT: Duration = Duration::from_secs(10);
 
 /// Checks a zoo.cfg, its key stores and its JAAS file, or prints one of its settings.
 ///
-/// If the server is not running, the command also checks its ports and directories on this host. Run it as the server's user.
+/// If the server is not running, the command also warns about unusable ports and directories on this host. Run it as the server's user.
 ///
-/// Exit codes: 0 valid; 2 the server would not start, Kerberos or certificate errors would prevent it from joining, or the running
+/// Exit codes: 0 valid; 2 the files would prevent a start, Kerberos or certificate errors would prevent it from joining, or the running
 /// ensemble exceeds its limits. With KEY: 0 printed, 1 not set.
 #[derive(Args, Clone, Debug)]
 pub struct ShowSettings {
@@ -39,6 +39,9 @@ pub struct ShowSettings {
     /// --no-certificate-trial implies this option.
     #[arg(long)]
     no_comparison: bool,
+    /// Exits with status 2 if a port or directory on this host is unusable, or a disk is nearly full, instead of only warning.
+    #[arg(long, conflicts_with_all = ["key", "memory", "no_comparison", "no_certificate_trial"])]
+    strict_host: bool,
     /// Prints the memory limits that a server would have on this host or in this container, and checks nothing else.
     #[arg(long, conflicts_with = "key")]
     memory: bool,
@@ -48,7 +51,12 @@ pub struct ShowSettings {
 #[must_use]
 pub fn show_settings(arguments: &ShowSettings) -> ExitCode {
     let Some(file) = &arguments.config else {
-        let options = [("--no-certificate-trial", arguments.no_certificate_trial), ("--memory", arguments.memory)];
+        let options = [
+            ("--no-certificate-trial", arguments.no_certificate_trial),
+            ("--no-comparison", arguments.no_comparison),
+            ("--strict-host", arguments.strict_host),
+            ("--memory", arguments.memory),
+        ];
         return paddock_image::show(&options.iter().filter(|(_, is_given)| *is_given).map(|(name, _)| *name).collect::<Vec<_>>());
     };
     let Some(examined) = examine(file) else { return ExitCode::FAILURE };
@@ -100,7 +108,7 @@ fn check(examined: &Examined, arguments: &ShowSettings) -> ExitCode {
     let has_its_data = || check_nearby(&examined.settings.storage).map_err(console::message).is_ok();
     let is_usable = examined.problems.is_empty() && has_its_data() && load().is_ok_and(passes);
     let compares = tries_certificates && !arguments.no_comparison;
-    if is_usable && (!compares || (passes_host_checks(&examined.settings) & passes_comparison(examined))) {
+    if is_usable && (!compares || (passes_host_checks(&examined.settings, arguments.strict_host) & passes_comparison(examined))) {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(INVALID_INVOCATION)
@@ -108,7 +116,7 @@ fn check(examined: &Examined, arguments: &ShowSettings) -> ExitCode {
 }
 
 /// Skips the checks if a server is running, because it holds the ports. That may be the ZooKeeper server that Paddock will replace.
-fn passes_host_checks(settings: &Settings) -> bool {
+fn passes_host_checks(settings: &Settings, is_strict: bool) -> bool {
     if local_findings::is_running(&settings.storage.data_dir) == Some(true) {
         return true;
     }
@@ -116,16 +124,16 @@ fn passes_host_checks(settings: &Settings) -> bool {
     if obstacles.is_empty() {
         return true;
     }
-    let port = LocalPorts::of(settings).choose(false);
-    if let Some((host, false)) = &port
+    if let Some((host, false)) = &LocalPorts::of(settings).choose(false)
         && is_zookeeper(&words::ask_host(host, &Transport::default(), "srvr"))
     {
         console::message(format_args!("a server is already running on {host}, so ports and directories were not checked"));
         return true;
     }
-    obstacles.iter().for_each(|obstacle| console::message(&obstacle.text));
-    // Without a plaintext port, a running ZooKeeper server cannot be recognized.
-    !matches!(port, Some((_, false))) || obstacles.iter().all(|obstacle| !obstacle.is_certain)
+    // The file may be meant for another host.
+    let prefix = if is_strict { "" } else { "warning: " };
+    obstacles.iter().for_each(|obstacle| console::message(format_args!("{prefix}{obstacle}")));
+    !is_strict
 }
 
 fn is_zookeeper(answer: &Answer) -> bool {

@@ -53,22 +53,25 @@ fn only_the_host_and_a_super_user_see_the_text_of_a_finding() {
 }
 
 #[test]
-fn config_rejects_a_port_of_another_program_but_not_that_of_a_server() {
+fn config_reports_a_port_of_another_program_but_not_that_of_a_server() {
     let other = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = other.local_addr().expect("an address").port();
     let blocked = configured(&format!("clientPort={port}\n"));
-    let (status, text) = run(&["config"], blocked.path());
-    assert!(status == Some(2) && text.contains(&format!("127.0.0.1:{port} (clientPort)")), "{text}");
+    let strict = ["config", "--strict-host"];
+    for (command, expected) in [(&strict[..1], 0), (&strict[..], 2)] {
+        let (status, text) = run(command, blocked.path());
+        assert!(status == Some(expected) && text.contains(&format!("127.0.0.1:{port} (clientPort)")), "{text}");
+    }
     assert_eq!(run(&["config", "--no-comparison"], blocked.path()).0, Some(0));
     assert!(!blocked.path().join("data").exists(), "the checks create nothing");
 
     let mut server = Server::standalone("");
-    assert_eq!(run(&["config"], server.folder.path()).0, Some(0));
+    assert_eq!(run(&strict, server.folder.path()).0, Some(0));
     // Like ZooKeeper before a migration, the running server holds no lock on this other data directory.
     let successor = configured(&format!("clientPort={}\n", server.host().port));
-    assert_eq!(run(&["config"], successor.path()).0, Some(0));
+    assert_eq!(run(&strict, successor.path()).0, Some(0));
     server.kill();
-    assert_eq!(run(&["config"], server.folder.path()).0, Some(0));
+    assert_eq!(run(&strict, server.folder.path()).0, Some(0));
 }
 
 #[test]
