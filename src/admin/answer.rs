@@ -13,6 +13,7 @@ use super::connections::{Detail, write_connections};
 use super::dump::write_dump;
 use super::environment::write_environment;
 use super::format::java_double;
+use super::identity::{INSTANCE_PREFIX, instance_id};
 use super::mntr::write_mntr;
 use super::view::{ConfView, HealthView, Mode, ServerView};
 use super::word::{Whitelist, Word};
@@ -81,6 +82,7 @@ pub fn answer(word: Word, view: &dyn ServerView, whitelist: &Whitelist, trace_ma
         Word::Gtmk => write!(out, "{}", view.stats().trace_mask.load(Relaxed)),
         Word::Stmk => set_trace_mask(&mut out, view, trace_mask),
         Word::Hlth => write_findings(&mut out, view),
+        Word::Whoi => writeln!(out, "{INSTANCE_PREFIX}{}", instance_id()),
         Word::TelnetClose => Ok(()),
         Word::Hash if !view.is_serving() => out.write_str(NOT_SERVING),
         _ if !view.is_serving() => writeln!(out, "{NOT_SERVING}"),
@@ -114,7 +116,7 @@ fn write_serving(out: &mut String, word: Word, view: &dyn ServerView) -> fmt::Re
         Word::Wchp => write_groups(out, &view.watches_by_path()),
         Word::Wchs => write_watch_summary(out, view),
         // Answered by the caller, also while the server does not serve.
-        Word::Ruok | Word::Isro | Word::Envi | Word::Gtmk | Word::Stmk | Word::Hlth | Word::TelnetClose => Ok(()),
+        Word::Ruok | Word::Isro | Word::Envi | Word::Gtmk | Word::Stmk | Word::Hlth | Word::Whoi | Word::TelnetClose => Ok(()),
     }
 }
 

@@ -181,7 +181,7 @@ fn a_server_that_does_not_serve_says_so() {
 fn words_outside_the_whitelist_do_nothing() {
     let server = FakeServer::busy();
     let some = Whitelist::parse("ruok", false);
-    for &word in Word::ALL.iter().filter(|word| !matches!(word, Word::Ruok | Word::Srvr | Word::Hlth)) {
+    for &word in Word::ALL.iter().filter(|word| !matches!(word, Word::Ruok | Word::Srvr | Word::Hlth | Word::Whoi)) {
         let text = answer(word, &server, &some, Some([1; 8]));
         assert_eq!(text, format!("{} is not executed because it is not in the whitelist.\n", word.name()).into_bytes());
     }

@@ -15,6 +15,7 @@ mod fake;
 mod format;
 mod gauges;
 pub mod histogram;
+pub(crate) mod identity;
 pub mod load;
 pub mod metrics;
 mod mntr;

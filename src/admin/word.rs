@@ -71,6 +71,8 @@ words! {
     Wchp = b"wchp", "wchp";
     /// How many data watches there are.
     Wchs = b"wchs", "wchs";
+    /// Paddock's own: the random id of this server process.
+    Whoi = b"whoi", "whoi";
 }
 
 impl Word {
@@ -116,15 +118,15 @@ pub struct Whitelist {
 
 impl Whitelist {
     /// Reads the value of `4lw.commands.whitelist`: names between commas, blanks around them ignored, `*` for all.
-    /// Names that are no words are ignored, as ZooKeeper does. `srvr` is always on, since `zkServer.sh status` needs it, and so is `hlth` for
-    /// `paddock status`; `isro` also when
-    /// `read_only_mode_enabled`.
+    /// Names that are no words are ignored, as ZooKeeper does. `srvr`, `hlth` and `whoi` are always on, because `zkServer.sh status`
+    /// and Paddock's commands need them. `isro` is also on with `read_only_mode_enabled`.
     #[must_use]
     pub fn parse(value: &str, read_only_mode_enabled: bool) -> Self {
         let is_named =
             |word: Word| value.split(',').map(|name| name.trim_matches(|c| c <= ' ')).any(|name| name == "*" || name == word.name());
-        let is_enabled =
-            |word: Word| is_named(word) || matches!(word, Word::Srvr | Word::Hlth) || (word == Word::Isro && read_only_mode_enabled);
+        let is_enabled = |word: Word| {
+            is_named(word) || matches!(word, Word::Srvr | Word::Hlth | Word::Whoi) || (word == Word::Isro && read_only_mode_enabled)
+        };
         Self { enabled: Word::ALL.iter().filter(|&&word| is_enabled(word)).map(|&word| 1 << word as u32).sum() }
     }
 
@@ -152,18 +154,18 @@ mod tests {
             upper[0] ^= 0x20;
             assert_eq!(recognise(upper), None, "{}", word.name());
         }
-        assert_eq!(Word::ALL.len(), 20);
+        assert_eq!(Word::ALL.len(), 21);
     }
 
     #[test]
     fn the_default_is_what_status_needs() {
-        assert_eq!(allowed(&Whitelist::parse("", false)), ["hlth", "srvr"]);
-        assert_eq!(allowed(&Whitelist::parse("", true)), ["hlth", "isro", "srvr"]);
+        assert_eq!(allowed(&Whitelist::parse("", false)), ["hlth", "srvr", "whoi"]);
+        assert_eq!(allowed(&Whitelist::parse("", true)), ["hlth", "isro", "srvr", "whoi"]);
     }
 
     #[test]
     fn lists_are_trimmed_and_unknown_names_are_ignored() {
-        assert_eq!(allowed(&Whitelist::parse(" ruok,\tmntr ,,nope,RUOK", false)), ["hlth", "mntr", "ruok", "srvr"]);
+        assert_eq!(allowed(&Whitelist::parse(" ruok,\tmntr ,,nope,RUOK", false)), ["hlth", "mntr", "ruok", "srvr", "whoi"]);
     }
 
     #[test]
@@ -171,7 +173,7 @@ mod tests {
         for text in ["*", "ruok, * ", "*,nope"] {
             assert_eq!(allowed(&Whitelist::parse(text, false)).len(), Word::ALL.len(), "{text}");
         }
-        assert_eq!(allowed(&Whitelist::parse("r*", false)), ["hlth", "srvr"]);
+        assert_eq!(allowed(&Whitelist::parse("r*", false)), ["hlth", "srvr", "whoi"]);
     }
 
     #[test]

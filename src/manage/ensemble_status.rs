@@ -24,7 +24,7 @@ use crate::config::{HostPort, Members};
 use crate::console;
 use crate::findings::Code;
 use crate::ids::{ServerId, Zxid};
-use crate::locate::{ADMIN_DEFAULT, ADMIN_VARIABLE, AdminArguments, bound_host};
+use crate::locate::{ADMIN_VARIABLE, AdminArguments, bound_host};
 use crate::migrate::Kind;
 use crate::zab::QuorumVerifier;
 
@@ -99,8 +99,7 @@ impl EnsembleOptions {
         }
         // clap must not read the variable, because plain `status` would then require `--ensemble` whenever it is set.
         let urls = self.admin_server.clone().or_else(|| std::env::var(ADMIN_VARIABLE).ok());
-        let urls: Vec<_> = urls.as_deref().unwrap_or(ADMIN_DEFAULT).split(',').map(str::to_owned).collect();
-        print(&AdminArguments::new(&urls, tls), config, is_json)
+        print(&AdminArguments::new(urls.as_deref(), tls), config, is_json)
     }
 }
 

@@ -20,7 +20,7 @@ use crate::client::words::{self, Answer};
 use crate::config::Examined;
 use crate::console;
 use crate::findings::Code;
-use crate::locate::{GIVEN_TWICE, LocalPorts, LocateError, ZooCfg};
+use crate::locate::{GIVEN_TWICE, LocalPorts, LocateError, ZooCfg, check_default_client_port};
 use crate::migrate::Kind;
 use crate::storage::kept_history::KeptHistory;
 use crate::storage::{RealFileSystem, directory, whole_file};
@@ -160,6 +160,9 @@ impl Status {
             Some(_) if connect.has_server_option() => Err(LocateError::Arguments(GIVEN_TWICE.to_owned())),
             Some(examined) => Ok(Vec::from_iter(LocalPorts::of(&examined.settings).choose(self.tls.is_on()))),
             None => {
+                if self.server.is_none() && self.wants_details() {
+                    check_default_client_port(&self.tls)?;
+                }
                 let (hosts, _) = servers::parse(connect.server()).map_err(|error| LocateError::Arguments(error.to_string()))?;
                 Ok(hosts.into_iter().map(|host| (host, self.tls.is_on())).collect())
             }

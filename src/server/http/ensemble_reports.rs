@@ -1,11 +1,15 @@
-//! Builds the responses of the AdminServer commands that describe the ensemble. JSON keys and types must match ZooKeeper's.
+//! Builds the responses of the AdminServer commands that describe the ensemble. ZooKeeper's commands must keep its JSON keys and types.
 
 use paddock_http::Request;
+use paddock_web::Error;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
 
 use super::Services;
 use super::json::{Fields, Json, fields};
 use super::reports::socket_text;
 use crate::admin::ServerView;
+use crate::admin::identity::{ANY_HOST, MemberIdentity, ServerIdentity, instance_id};
 use crate::config::{HostPort, Member, MemberAddress, Role};
 use crate::ids::ServerId;
 use crate::replica::Replica;
@@ -121,4 +125,55 @@ pub(super) fn observers(Services { node, .. }: &Services) -> Fields {
 pub(super) fn reset_observer_stats(services: &Services, _: &Request) -> Fields {
     services.node.with_replica(Replica::reset_observer_traffic);
     Fields::new()
+}
+
+/// The `identity` command. Like `configuration` and `voting_view`, it needs no credentials, but it also works without a quorum.
+pub(super) async fn identity(services: &Services, request: &Request) -> Result<Value, Error> {
+    /// Keeps unauthenticated callers from filling the peers' query queues.
+    static ASKING: Mutex<()> = Mutex::const_new(());
+    let mut answers = Vec::new();
+    if request.query("peers") == Some("true") {
+        let _asking = ASKING.lock().await;
+        answers = super::members::ask_others(services, &json!({"ask": "identity"})).await;
+    }
+    let settings = services.with_current_ports();
+    let plain = settings.network.has_client_port.then_some((&settings.network.client_port_address, settings.network.client_port));
+    let secure = settings.tls.secure_client_port.map(|port| (&settings.tls.secure_client_port_address, port));
+    let listener = |(host, port): (&Option<String>, u16)| (host.as_deref().and_then(specific_host).unwrap_or(ANY_HOST).to_owned(), port);
+    let listeners: Vec<_> = plain.into_iter().chain(secure).map(listener).collect();
+    let mut servers = services.node.ensemble.as_ref().map(|ensemble| ensemble.members.current().servers).unwrap_or_default();
+    let own_line = servers.remove(&ServerId(settings.ensemble.server_id));
+    let own = MemberIdentity {
+        instance_id: Some(instance_id().to_owned()),
+        quorum_addresses: own_line.as_ref().map(quorum_addresses).unwrap_or_default(),
+        client_addresses: listeners.clone(),
+    };
+    let mut members = vec![own];
+    for (id, member) in &servers {
+        let answer = answers.iter().find(|(asked, _)| *asked == id.0).and_then(|(_, answer)| answer.as_ref().ok());
+        members.push(MemberIdentity {
+            instance_id: answer.and_then(|answer| answer["instanceId"].as_str()).map(str::to_owned),
+            quorum_addresses: quorum_addresses(member),
+            client_addresses: client_addresses(member, &listeners),
+        });
+    }
+    let data_dir = settings.storage.data_dir.display().to_string();
+    Ok(json!(ServerIdentity { data_dir, secure_client_port: settings.tls.secure_client_port, members }))
+}
+
+/// `None` for a host that stands for all addresses.
+fn specific_host(host: &str) -> Option<&str> {
+    Some(host.trim_matches(['[', ']'])).filter(|host| !host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified()))
+}
+
+fn quorum_addresses(member: &Member) -> Vec<(String, u16)> {
+    member.addresses.iter().map(|address| (address.host.clone(), address.quorum_port)).collect()
+}
+
+/// The client addresses in a peer's server line, or else the ports of this server's `listeners` on the peer's host.
+fn client_addresses(member: &Member, listeners: &[(String, u16)]) -> Vec<(String, u16)> {
+    let Some(host) = member.addresses.first().map(|address| address.host.as_str()) else { return Vec::new() };
+    let written = member.client_address.iter().chain(&member.secure_client_address);
+    let written: Vec<_> = written.map(|address| (specific_host(&address.host).unwrap_or(host).to_owned(), address.port)).collect();
+    if written.is_empty() { listeners.iter().map(|(_, port)| (host.to_owned(), *port)).collect() } else { written }
 }

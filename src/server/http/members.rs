@@ -82,6 +82,7 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
             let address = |connection| Some(services.node.table.get(connection)?.address().to_string());
             connected.into_iter().filter_map(|(id, connection)| Some((id.to_string(), address(connection)?))).collect()
         }
+        Some("identity") => json!({"instanceId": crate::admin::identity::instance_id()}),
         Some("writers") => {
             super::writers::own(services, &serde_json::from_value::<Vec<_>>(question["sessions"].clone()).unwrap_or_default())
         }

@@ -37,6 +37,9 @@ impl Router {
             path if name_in(&self.services, path) == Some("ensemble") => {
                 report("ensemble", &request, super::members::report(&self.services, &request)).await
             }
+            path if name_in(&self.services, path) == Some("identity") => {
+                report("identity", &request, super::ensemble_reports::identity(&self.services, &request)).await
+            }
             path if name_in(&self.services, path) == Some("sessions") => {
                 report("sessions", &request, super::sessions::report(&self.services, &request)).await
             }

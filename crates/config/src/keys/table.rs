@@ -49,7 +49,7 @@ pub(super) const TABLE: &[Section] = sections! {
         "clientTcpKeepAlive": Is("false"), Restart, network.client_tcp_keep_alive = property_bool;
         /// Enables TCP keepalive on the election port.
         "tcpKeepAlive": Is("false"), Restart, peers.tcp_keep_alive = property_bool;
-        /// The comma-separated whitelist of four-letter words, or `*`. `srvr` and `hlth` are always allowed.
+        /// The comma-separated whitelist of four-letter words, or `*`. `srvr`, `hlth` and `whoi` are always allowed.
         "4lw.commands.whitelist": Unset("none"), Reload, admin.four_letter_whitelist = |v| any(v.to_owned());
         /// The maximum request size, and thus znode size, in bytes. In a mixed ensemble, only the JVM flag applies.
         "jute.maxbuffer": Is("1048575"), Restart, limits.jute_max_buffer_bytes = |v| decode_u32(v, 1);

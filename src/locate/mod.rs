@@ -1,5 +1,7 @@
 //! How commands find a server: by its `zoo.cfg`, by an option, by a variable, or on this host.
 
+mod same_ensemble;
+
 use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -8,10 +10,12 @@ use std::process::ExitCode;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
+use self::same_ensemble::Verdict;
 use crate::client::admin_server::Address;
-use crate::client::servers::Host;
+use crate::client::connect_args::SERVER_VARIABLE;
+use crate::client::servers::{self, Host};
 use crate::client::tls_args::TlsArguments;
-use crate::config::{self, HttpSettings, Settings};
+use crate::config::{self, Examined, HttpSettings, Settings};
 use crate::console;
 
 /// The environment variable for `--admin-server`.
@@ -28,7 +32,7 @@ pub enum LocateError {
     /// The arguments are invalid.
     #[error("{0}")]
     Arguments(String),
-    /// The `zoo.cfg` cannot be read, or has no such port.
+    /// The `zoo.cfg` cannot be read or has no such port, or the port belongs to another ensemble.
     #[error("{0}")]
     Config(String),
 }
@@ -75,9 +79,37 @@ impl ZooCfg {
     }
 }
 
+/// Whether `--admin-server` has its default value. The value cannot tell, because a user may also name the default address.
+#[derive(Clone, Debug)]
+struct IsDefault(bool);
+
+impl FromArgMatches for IsDefault {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self(matches.value_source("admin_server") == Some(ValueSource::DefaultValue)))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for IsDefault {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}
+
 // `--admin-server`. A command gives it a default with `mut_arg`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AdminArguments {
+    // This field must come first, because clap removes each value from the matches when it fills the value's field.
+    #[command(flatten)]
+    is_default: IsDefault,
     /// The AdminServer URLs of the members. If one is unreachable, the next is tried.
     #[arg(long, value_name = "URL,…", env = ADMIN_VARIABLE, value_delimiter = ',')]
     admin_server: Vec<String>,
@@ -86,26 +118,50 @@ pub(crate) struct AdminArguments {
 }
 
 impl AdminArguments {
-    /// For a command that declares these options itself.
-    pub(crate) fn new(admin_server: &[String], tls: &TlsArguments) -> Self {
-        Self { admin_server: admin_server.to_vec(), tls: tls.clone() }
+    /// For a command that declares these options itself. Without `urls`, the default address is used.
+    pub(crate) fn new(urls: Option<&str>, tls: &TlsArguments) -> Self {
+        let admin_server = urls.unwrap_or(ADMIN_DEFAULT).split(',').map(str::to_owned).collect();
+        Self { is_default: IsDefault(urls.is_none()), admin_server, tls: tls.clone() }
     }
 
     /// Returns at least one AdminServer address: from `config` if given, otherwise from the option, its variable or its default.
+    ///
+    /// A server whose AdminServer port is taken runs without an AdminServer. The server on a file's port or on the default port may
+    /// therefore belong to another ensemble than the one that the user named, which is an error.
     pub(crate) fn addresses(&self, config: Option<&Path>) -> Result<Vec<Address>, LocateError> {
-        let urls = match (config, &self.admin_server[..]) {
-            (Some(file), _) => vec![self.url_in(file)?],
-            (None, []) => {
-                return Err(LocateError::Arguments(format!("name a server: give --config or --admin-server, or set {ADMIN_VARIABLE}")));
-            }
-            (None, [url]) if url == ADMIN_DEFAULT => vec![Host::loopback(HttpSettings::DEFAULT_PORT).to_string()],
-            (None, urls) => urls.to_vec(),
+        if let Some(file) = config {
+            let examined = examine(file)?;
+            let address = self.parse(&self.url_in(file, &examined)?)?;
+            let hosts = Vec::from_iter(LocalPorts::of(&examined.settings).choose(self.tls.is_on()).map(|(host, _)| host));
+            let verdict = same_ensemble::compare(&address, &hosts, Some(&examined), &self.tls);
+            enforce(verdict, &address, &file.display().to_string())?;
+            return Ok(vec![address]);
+        }
+        let addresses = match &self.admin_server[..] {
+            [] => return Err(LocateError::Arguments(format!("name a server: give --config or --admin-server, or set {ADMIN_VARIABLE}"))),
+            [url] if url == ADMIN_DEFAULT => vec![self.parse(&Host::loopback(HttpSettings::DEFAULT_PORT).to_string())?],
+            urls => urls.iter().map(|url| self.parse(url)).collect::<Result<Vec<_>, _>>()?,
         };
-        urls.iter().map(|url| Address::parse(url.trim(), &self.tls).map_err(LocateError::Arguments)).collect()
+        if let Some(named) = variable(SERVER_VARIABLE).filter(|_| self.is_default.0) {
+            let (hosts, _) = servers::parse(&named).map_err(|error| LocateError::Arguments(format!("{SERVER_VARIABLE}: {error}")))?;
+            let verdict = same_ensemble::compare(&addresses[0], &hosts, None, &self.tls);
+            enforce(verdict, &addresses[0], &format!("{SERVER_VARIABLE}={named}"))?;
+        }
+        Ok(addresses)
     }
 
-    fn url_in(&self, file: &Path) -> Result<String, LocateError> {
-        let http = settings_in(file)?.http;
+    fn parse(&self, url: &str) -> Result<Address, LocateError> {
+        Address::parse(url.trim(), &self.tls).map_err(LocateError::Arguments)
+    }
+
+    fn url_in(&self, file: &Path, examined: &Examined) -> Result<String, LocateError> {
+        let http = &examined.settings.http;
+        if http.port.is_none() {
+            // An invalid port leaves the default in effect.
+            let notices = examined.notices.iter().filter(|notice| notice.key == "admin.serverPort").map(ToString::to_string);
+            let problems = examined.problems.iter().filter(|problem| problem.key == "admin.serverPort").map(ToString::to_string);
+            notices.chain(problems).for_each(|text| console::message(format_args!("paddock: warning: {text}")));
+        }
         if !http.enabled {
             let file = file.display();
             return Err(LocateError::Config(format!("{file} has admin.enableServer=false; name another member with --admin-server")));
@@ -124,9 +180,44 @@ pub(crate) fn first_reachable<'a>(urls: &'a str, tls: &TlsArguments) -> &'a str 
     urls.split(',').map(str::trim).find(is_reachable).unwrap_or(first)
 }
 
-fn settings_in(file: &Path) -> Result<Settings, LocateError> {
-    let examined = config::examine(file, &config::environment());
-    examined.map(|examined| examined.settings).map_err(|error| LocateError::Config(error.to_string()))
+fn examine(file: &Path) -> Result<Examined, LocateError> {
+    config::examine(file, &config::environment()).map_err(|error| LocateError::Config(error.to_string()))
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// Stops a command whose AdminServer is not known to belong to the ensemble in `named`, which is a file or a variable.
+fn enforce(verdict: Verdict, admin: &Address, named: &str) -> Result<(), LocateError> {
+    let admin = admin.origin();
+    let problem = match verdict {
+        Verdict::Accepted => return Ok(()),
+        Verdict::OtherPort(port) => {
+            console::message(format_args!("paddock: warning: the server at {admin} has the client port {port}, which is not in {named}"));
+            return Ok(());
+        }
+        Verdict::Different => "belongs to another ensemble than",
+        Verdict::Unconfirmed => "could not be matched to any server in",
+    };
+    Err(LocateError::Config(format!(
+        "the AdminServer at {admin} {problem} {named}, so nothing was done. Name the right one with --admin-server, without --config. \
+         Servers that share a host each need their own admin.serverPort"
+    )))
+}
+
+/// Stops a command that would use the default client port, although the AdminServer variable names a different ensemble.
+pub(crate) fn check_default_client_port(tls: &TlsArguments) -> Result<(), LocateError> {
+    let Some(urls) = variable(ADMIN_VARIABLE) else { return Ok(()) };
+    let Ok(admin) = Address::parse(first_reachable(&urls, tls), tls) else { return Ok(()) };
+    let host = Host { name: "localhost".to_owned(), port: servers::DEFAULT_PORT };
+    if same_ensemble::compare(&admin, std::slice::from_ref(&host), None, tls) != Verdict::Different {
+        return Ok(());
+    }
+    Err(LocateError::Config(format!(
+        "the server at {host} belongs to another ensemble than {ADMIN_VARIABLE}={urls}, so nothing was done. Name a client port with \
+         --server or {SERVER_VARIABLE}"
+    )))
 }
 
 /// The host and port of a listener, or `None` if it is bound to all addresses.
@@ -174,15 +265,23 @@ pub fn with_config_option(program: Command) -> Command {
 /// Translates a client subcommand's `--config` into the equivalent `--server` option.
 ///
 /// # Errors
-/// When the file has no client port, or the command line names a server too.
+/// When the file has no client port, the command line names a server too, or the default port belongs to another ensemble than the
+/// named one.
 pub fn server_option(program: &ArgMatches) -> Result<Option<OsString>, LocateError> {
     let Some((_, matches)) = program.subcommand().filter(|(command, _)| CLIENT_COMMANDS.contains(command)) else { return Ok(None) };
-    let Some(file) = matches.get_one::<PathBuf>("config") else { return Ok(None) };
+    let Some(file) = matches.get_one::<PathBuf>("config") else {
+        // `bench` also takes its servers as a positional argument.
+        let has_positional = matches!(matches.try_get_one::<String>("servers"), Ok(Some(_)));
+        if !has_positional && matches.value_source("server").is_none_or(|source| source == ValueSource::DefaultValue) {
+            check_default_client_port(&TlsArguments::from_arg_matches(matches).unwrap_or_default())?;
+        }
+        return Ok(None);
+    };
     if matches.value_source("server") == Some(ValueSource::CommandLine) {
         return Err(LocateError::Arguments(GIVEN_TWICE.to_owned()));
     }
     let wants_tls = TlsArguments::from_arg_matches(matches).is_ok_and(|tls| tls.is_on());
-    let Some((host, _)) = LocalPorts::of(&settings_in(file)?).choose(wants_tls) else {
+    let Some((host, _)) = LocalPorts::of(&examine(file)?.settings).choose(wants_tls) else {
         return Err(LocateError::Config(format!("{} has no client port; name another member with --server", file.display())));
     };
     Ok(Some(format!("--server={host}").into()))

@@ -1,0 +1,133 @@
+//! Checks that a server which a command has found by a port number belongs to the ensemble that the user named.
+//!
+//! Port numbers prove little, because containers and tunnels change them. The check therefore compares the instance id behind the client
+//! port with the ids that the AdminServer knows. Addresses decide only for a server that reports no id, for example because it is down.
+//! Nothing here needs a quorum or credentials. An unreachable AdminServer passes, because the command itself reports that failure.
+
+use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::admin::identity::{ANY_HOST, INSTANCE_PREFIX, MemberIdentity, ServerIdentity};
+use crate::client::admin_server::{Address, Exchange};
+use crate::client::servers::Host;
+use crate::client::tls_args::TlsArguments;
+use crate::client::words::{self, Answer};
+use crate::config::Examined;
+
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The ensembles are the same, or there is nothing to compare.
+    Accepted,
+    Different,
+    /// An instance id is missing, and the addresses differ.
+    Unconfirmed,
+    /// The AdminServer is too old to report its identity, and has this other client port, which may be forwarded.
+    OtherPort(u16),
+}
+
+/// Compares the ensemble of `admin` with that of the client ports `hosts`. `file` is the configuration that names these ports, if any.
+pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, tls: &TlsArguments) -> Verdict {
+    let Some(response) = ask(admin, "identity") else { return Verdict::Accepted };
+    let Ok(identity) = serde_json::from_value::<ServerIdentity>(response) else { return compare_port(admin, hosts) };
+    if let Some(verdict) = file.and_then(|file| compare_file(&identity, file)) {
+        return verdict;
+    }
+    // A server logs plaintext on its TLS port as a client's fault.
+    let mut askable = hosts.iter().filter(|host| tls.is_on() || Some(host.port) != identity.secure_client_port);
+    let Some(id) = askable.find_map(|host| instance_id(host, tls)) else {
+        return if hosts.is_empty() { Verdict::Accepted } else { compare_addresses(&identity.members, hosts) };
+    };
+    let has_id = |member: &MemberIdentity| member.instance_id.as_ref() == Some(&id);
+    if identity.members.iter().any(has_id) {
+        return Verdict::Accepted;
+    }
+    // The peers are asked last, because a stalled peer delays the response.
+    let with_peers = ask(admin, "identity?peers=true").and_then(|response| serde_json::from_value::<ServerIdentity>(response).ok());
+    let mut members = with_peers.unwrap_or(identity).members;
+    if members.iter().any(has_id) {
+        return Verdict::Accepted;
+    }
+    members.retain(|member| member.instance_id.is_none());
+    if members.is_empty() { Verdict::Different } else { compare_addresses(&members, hosts) }
+}
+
+fn ask(admin: &Address, command: &str) -> Option<Value> {
+    let (_, body) = Exchange::open(admin, "GET", command, SILENCE_MAX).and_then(Exchange::finish).ok()?;
+    serde_json::from_slice(&body).ok()
+}
+
+fn instance_id(host: &Host, tls: &TlsArguments) -> Option<String> {
+    let Answer::Text(text) = words::ask_host(host, &tls.transport().ok()?, "whoi") else { return None };
+    text.lines().find_map(|line| line.strip_prefix(INSTANCE_PREFIX)).map(str::to_owned)
+}
+
+fn compare_port(admin: &Address, hosts: &[Host]) -> Verdict {
+    let port = ask(admin, "configuration").and_then(|response| u16::try_from(response["client_port"].as_i64()?).ok());
+    port.filter(|port| hosts.iter().all(|host| host.port != *port)).map_or(Verdict::Accepted, Verdict::OtherPort)
+}
+
+/// Returns `None` if only the file's client port can decide. Two ensembles cannot share a data directory or a quorum address.
+fn compare_file(identity: &ServerIdentity, file: &Examined) -> Option<Verdict> {
+    let data_dir = &file.settings.storage.data_dir;
+    let mut addresses = file.members.servers.values().flat_map(|member| &member.addresses);
+    let is_known = |address: (String, u16)| identity.members.iter().any(|member| member.quorum_addresses.contains(&address));
+    let has_same_dir = data_dir.is_absolute() && data_dir == Path::new(&identity.data_dir);
+    if has_same_dir || addresses.any(|address| is_known((address.host.clone(), address.quorum_port))) {
+        return Some(Verdict::Accepted);
+    }
+    // A file with one server line may run standalone, and such a server reports no quorum address.
+    (file.members.servers.len() > 1).then_some(Verdict::Different)
+}
+
+fn compare_addresses(members: &[MemberIdentity], hosts: &[Host]) -> Verdict {
+    let mut known = members.iter().flat_map(|member| &member.client_addresses);
+    let is_named = known.any(|(name, port)| hosts.iter().any(|host| host.port == *port && is_same_host(host, name)));
+    if is_named { Verdict::Accepted } else { Verdict::Unconfirmed }
+}
+
+fn is_same_host(host: &Host, name: &str) -> bool {
+    if host.name == name {
+        return true;
+    }
+    let resolved = host.resolve().unwrap_or_default();
+    if name == ANY_HOST {
+        return resolved.iter().any(is_open_on_this_host);
+    }
+    let other = Host { name: name.to_owned(), port: host.port };
+    other.resolve().unwrap_or_default().iter().any(|address| resolved.contains(address))
+}
+
+/// The responding server is running, so a closed port is not its own, even if a container has the same port number inside.
+fn is_open_on_this_host(address: &SocketAddr) -> bool {
+    UdpSocket::bind((address.ip(), 0)).is_ok() && TcpStream::connect_timeout(address, CONNECT_TIMEOUT).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_server_without_an_instance_id_is_recognized_by_its_address() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let open = listener.local_addr().expect("bound").port();
+        let closed = paddock_test_ports::free_port();
+        for (known, known_port, name, port, expected) in [
+            (ANY_HOST, open, "127.0.0.1", open, Verdict::Accepted),
+            (ANY_HOST, closed, "127.0.0.1", closed, Verdict::Unconfirmed),
+            (ANY_HOST, closed, "127.0.0.1", open, Verdict::Unconfirmed),
+            ("127.0.0.1", closed, "localhost", closed, Verdict::Accepted),
+            ("127.0.0.2", open, "127.0.0.1", open, Verdict::Unconfirmed),
+        ] {
+            let member = MemberIdentity { client_addresses: vec![(known.to_owned(), known_port)], ..MemberIdentity::default() };
+            assert_eq!(compare_addresses(&[member], &[Host { name: name.to_owned(), port }]), expected, "{known} and {name}");
+        }
+    }
+}
