@@ -53,6 +53,7 @@ codes! {
     ClientPortLoopback "client-port-loopback" Fault,
     UnexpectedStandalone "unexpected-standalone" Fault,
     TtlDisabled "ttl-disabled" Fault,
+    OpenRootAcl "open-root-acl" Fault,
     CertificateInvalid "certificate-invalid" Fault,
     CertificateExpiring "certificate-expiring" Fault,
     NotVoting "not-voting" Outage,

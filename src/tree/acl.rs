@@ -133,6 +133,11 @@ impl AclList {
         self.entries.len() == records.len() && self.entries.iter().zip(records).all(|(entry, record)| entry.is_of(record))
     }
 
+    /// Whether some client lacks some permission.
+    pub(crate) fn is_restrictive(&self) -> bool {
+        self.world_perms & perms::ALL != perms::ALL && !self.entries.is_empty()
+    }
+
     /// The entries in their order.
     #[must_use]
     pub fn entries(&self) -> &[AclEntry] {
@@ -251,6 +256,8 @@ pub struct AclTable {
     next_id: u32,
     /// The most recently interned list. Checking it first is fast because most znodes share one ACL.
     last: u32,
+    /// The number of [restrictive](AclList::is_restrictive) lists.
+    pub(super) restrictive_count: usize,
     /// The memory of all lists.
     pub(super) occupancy: Occupancy,
 }
@@ -259,7 +266,15 @@ impl Default for AclTable {
     fn default() -> Self {
         let everyone = AclEntry { perms: perms::ALL, who: Identity::new("world", "anyone") };
         let open = Arc::new(AclList::new(vec![everyone]));
-        Self { by_id: BTreeMap::new(), by_entries: BTreeMap::new(), open, next_id: 1, last: 0, occupancy: Occupancy::default() }
+        Self {
+            by_id: BTreeMap::new(),
+            by_entries: BTreeMap::new(),
+            open,
+            next_id: 1,
+            last: 0,
+            restrictive_count: 0,
+            occupancy: Occupancy::default(),
+        }
     }
 }
 
@@ -319,7 +334,9 @@ impl AclTable {
         self.forget(id);
         self.occupancy.add(Footprint::of_acl(&entries).whole as usize);
         self.by_entries.insert(entries.clone(), id);
-        self.by_id.insert(id, Interned { list: Arc::new(AclList::new(entries)), use_count: 0 });
+        let list = Arc::new(AclList::new(entries));
+        self.restrictive_count += usize::from(list.is_restrictive());
+        self.by_id.insert(id, Interned { list, use_count: 0 });
         self.next_id = self.next_id.max(id + 1);
     }
 
@@ -358,6 +375,7 @@ impl AclTable {
 
     fn forget(&mut self, id: u32) {
         let Some(interned) = self.by_id.remove(&id) else { return };
+        self.restrictive_count -= usize::from(interned.list.is_restrictive());
         self.occupancy.remove(Footprint::of_acl(interned.list.entries()).whole as usize);
         if self.by_entries.get(interned.list.entries()) == Some(&id) {
             self.by_entries.remove(interned.list.entries());

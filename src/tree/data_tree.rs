@@ -177,6 +177,17 @@ impl DataTree {
         self.insert_predefined(path::CONFIG, acl, StatFields { aversion: -1, ..StatFields::default() });
     }
 
+    /// Whether an ACL restricts any znode, apart from the read-only ACL that the server itself gives to `/zookeeper/config`. Visits no
+    /// other znode, because both stores keep that znode and all ACLs in memory.
+    pub(crate) fn has_protected_znodes(&self) -> bool {
+        let is_only_predefined = |acl: AclId| {
+            let list = self.acls.list_ref(acl);
+            self.acls.use_count(acl) == 1 && list.is_restrictive() && list.entries().iter().all(|entry| entry.who.scheme == "world")
+        };
+        let has_predefined_list = self.store.find(path::CONFIG).is_some_and(|id| is_only_predefined(self.store.acl(id)));
+        self.acls.restrictive_count > usize::from(has_predefined_list)
+    }
+
     pub(super) fn digest_of(&self, id: NodeId) -> u64 {
         self.store.digest(id).map_or(0, u64::from)
     }

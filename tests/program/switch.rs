@@ -118,3 +118,13 @@ fn unquoted_flags_in_debians_environment_count() {
     host.write("etc/environment", "ZOOMAIN=a\nJAVA_OPTS=-Xms1g -Xmx1g\n. ./missing\n");
     host.prints("paddock config etc/zoo.cfg", "etc/environment:3: has failed", true);
 }
+
+#[test]
+fn a_zookeeper_before_3_9_gets_the_lines_that_disable_snapshot_and_restore() {
+    let host = Host::new();
+    let switch = "paddock switch zk --config-dir etc --dry-run";
+    let lines = "admin.snapshot.enabled=false and admin.restore.enabled=false";
+    host.prints(&format!("mkdir zk/lib; touch zk/lib/zookeeper-3.9.6.jar zk/lib/zookeeper-jute-3.9.6.jar; {switch}"), lines, false);
+    host.prints(&format!("touch zk/lib/zookeeper-3.8.4.7.1-2.jar; {switch}"), lines, true);
+    host.prints(&format!("printf 'admin.%s.enabled=false\\n' snapshot restore >>etc/zoo.cfg; {switch}"), lines, false);
+}

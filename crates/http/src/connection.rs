@@ -40,6 +40,7 @@ pub(crate) async fn serve(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, 
 async fn converse(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_since: IdleSince) -> io::Result<()> {
     let idle_timeout = port.options.idle_timeout;
     socket.set_nodelay(true)?;
+    let is_loopback = peer.ip().is_loopback() && socket.local_addr()?.ip().to_canonical().is_loopback();
     let (stream, chain) = match &port.options.https {
         Some(https) => timeout(idle_timeout, tls::accept(https.as_ref(), socket)).await??,
         None => (Box::new(socket) as _, None),
@@ -53,7 +54,7 @@ async fn converse(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, idle_sin
         *idle_since.lock() = None;
         let port = Arc::clone(&port);
         let idle_since = Arc::clone(&idle_since);
-        let request = Request::new(request, peer, is_secure, Arc::clone(&certificates), idle_timeout);
+        let request = Request::new(request, peer, is_loopback, is_secure, Arc::clone(&certificates), idle_timeout);
         async move {
             let response = match request.and_then(|request| port.guard.admit(request)) {
                 _ if !is_admitted => Response::text(400, "this port takes only HTTPS").with_header("connection", "close"),

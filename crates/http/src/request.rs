@@ -42,6 +42,9 @@ pub struct Request {
     pub path: String,
     /// The client's end of the connection.
     pub peer: SocketAddr,
+    /// Whether both ends of the connection have loopback addresses. The peer's address alone does not prove that the client is on this
+    /// host: Istio's sidecar forwards remote clients from 127.0.0.6 to the pod's address.
+    pub is_loopback: bool,
     /// Whether it came through TLS.
     pub is_secure: bool,
     /// The verified chain of the client, in DER.
@@ -69,6 +72,7 @@ impl Request {
     pub(crate) fn new(
         request: hyper::Request<Incoming>,
         peer: SocketAddr,
+        is_loopback: bool,
         is_secure: bool,
         certificates: Arc<[Vec<u8>]>,
         idle_timeout: Duration,
@@ -85,7 +89,7 @@ impl Request {
         let path = decoded(head.uri.path())?;
         let query = parameters(head.uri.query().unwrap_or_default())?;
         let is_head = head.method == hyper::Method::HEAD;
-        Ok(Self { method, is_head, path, peer, is_secure, certificates, query, headers: head.headers, body, idle_timeout })
+        Ok(Self { method, is_head, path, peer, is_loopback, is_secure, certificates, query, headers: head.headers, body, idle_timeout })
     }
 
     /// The first parameter of this name.

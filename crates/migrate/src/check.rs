@@ -2,6 +2,7 @@
 
 use paddock_config as config;
 
+use super::admin_commands::admin_commands_warning;
 use super::args::{Plan, Target};
 use super::finding::{Level, Report};
 use super::health;
@@ -105,6 +106,17 @@ fn judge_old_release(survey: &Survey, plan: &Plan, report: &mut Report) {
     texts.iter().for_each(|text| report.add(Level::Caution, "version", text));
 }
 
+/// Warns about the AdminServer commands that the members will gain. `http` holds the settings of `--config`.
+pub fn judge_admin_commands(survey: &Survey, plan: &Plan, http: Option<&config::HttpSettings>, report: &mut Report) {
+    let has_zookeeper = survey.members.iter().any(|member| member.status.is_some() && !is(member, Target::Paddock));
+    if plan.target == Target::Paddock
+        && has_zookeeper
+        && let Some(text) = admin_commands_warning(Way::new(survey, plan, plan.target).release, http)
+    {
+        report.add(Level::Caution, "acl", text);
+    }
+}
+
 /// Whether `member` already runs the target product.
 #[must_use]
 pub fn is(member: &Member, target: Target) -> bool {
@@ -191,6 +203,18 @@ mod tests {
         let mut report = Report::default();
         judge(survey, &fixtures::plan(target), &mut report);
         report
+    }
+
+    #[test]
+    fn a_migration_from_before_3_9_warns_about_snapshot_and_restore() {
+        for (version, target, warns) in
+            [("3.8.7-a", Target::Paddock, true), ("3.9.6-a", Target::Paddock, false), ("3.8.7-a", Target::Java, false)]
+        {
+            let mut report = Report::default();
+            judge_admin_commands(&fixtures::survey_of(version), &fixtures::plan(target), None, &mut report);
+            assert_eq!(report.to_string().contains("admin.restore.enabled=false"), warns, "{report}");
+            assert!(report.is_go());
+        }
     }
 
     #[track_caller]

@@ -7,6 +7,7 @@
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
+mod admin_commands;
 mod args;
 mod capacity;
 mod check;
@@ -32,6 +33,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
+pub use admin_commands::admin_commands_warning;
 pub use args::{Action, Arguments, EXAMPLES, Target};
 use args::{Common, Plan};
 pub use capacity::{Comparison, compare_with_running};
@@ -79,10 +81,12 @@ fn check_all(plan: &Plan, common: &Common) -> Report {
     let survey = take_survey(plan, common, plan.timeout);
     let mut report = Report::default();
     check::judge(&survey, plan, &mut report);
+    let examined = common.config.as_ref().and_then(|file| paddock_config::examine(file, &paddock_config::environment()).ok());
+    check::judge_admin_commands(&survey, plan, examined.as_ref().map(|examined| &examined.settings.http), &mut report);
     if let Some(file) = &common.config {
         settings::judge(file, &paddock_config::environment(), survey.membership.as_ref(), &mut report);
         if plan.target == Target::Paddock {
-            if let Ok(examined) = paddock_config::examine(file, &paddock_config::environment()) {
+            if let Some(examined) = &examined {
                 capacity::judge(&survey.members, &examined.settings, &mut report);
             }
             running_jvm::judge(file, &paddock_config::environment(), &mut report);

@@ -42,7 +42,9 @@ fn judge_examined(examined: &Examined, environment: &[(String, String)], members
         report.add(Level::Caution, ABOUT, format!("lists different members than /zookeeper/config: {} versus {}", texts[0], texts[1]));
     }
     if examined.settings.http.enabled && examined.settings.http.address.is_none() {
-        report.add(Level::Fact, ABOUT, "the AdminServer will listen on loopback only; admin.serverAddress=0.0.0.0 keeps it reachable");
+        let text = "the AdminServer will listen on loopback only; admin.serverAddress=0.0.0.0 keeps it reachable, but its web UI then \
+                    shows znodes to other hosts, as far as the ACLs allow (admin.page.enabled)";
+        report.add(Level::Fact, ABOUT, text);
     }
     let logs = &examined.settings.logs;
     if let Some(file) = logs.audit_path(&examined.settings.storage.data_dir).filter(|_| logs.audit_enabled && logs.audit_file.is_none()) {

@@ -80,9 +80,12 @@ pub(in crate::backup) fn download(address: &Address, path: &Path) -> std::result
         200 => {}
         429 => return Err(DownloadError::TooSoon(address.to_string())),
         401 | 403 => {
+            while exchange.read().unwrap_or(false) {}
+            let body: serde_json::Value = serde_json::from_slice(&exchange.input).unwrap_or_default();
+            let reason = crate::console::characters::escaped(body["error"].as_str().unwrap_or("Not authorized"), false);
             return Err(failed(&format!(
-                "it requires authentication as a user that has all permissions on \"/\". Set the environment variable \
-                 {AUTHORIZATION}, e.g. to \"digest user:password\""
+                "{reason}. To authenticate as a user that has all permissions on \"/\", set the environment variable {AUTHORIZATION}, \
+                 e.g. to \"digest user:password\""
             )));
         }
         503 => return Err(failed(&"admin.snapshot.enabled=false, or the server is not serving requests")),

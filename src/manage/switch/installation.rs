@@ -9,6 +9,7 @@ use std::{fs, io};
 use super::{at, dpkg, exists, read, scripts, step};
 use crate::config;
 use crate::manage::env_files;
+use crate::migrate::Release;
 
 /// The usual ZooKeeper directories of Bigtop, Ambari's stacks, Debian, and the ZooKeeper and Kafka tarballs.
 const USUAL_FOLDERS: [&str; 6] = [
@@ -90,6 +91,21 @@ impl Installation {
         let services = if layout == Layout::Debian { debian_services() } else { Vec::new() };
         let is_of_dpkg = scripts.first().is_some_and(|(path, _)| dpkg::owns(path));
         Ok(Self { layout, bin, confs, named, scripts, services, is_of_dpkg })
+    }
+
+    /// The oldest ZooKeeper release among the installed jars, which have names such as `zookeeper-3.4.6.2.6.5.0-292.jar`.
+    pub fn release(&self) -> Option<Release> {
+        let folders: &[&str] = match self.layout {
+            Layout::Apache => &["..", "../lib", "../share/zookeeper"],
+            Layout::Debian => &["/usr/share/java"],
+            Layout::Kafka => &["../libs", "../share/java/kafka"],
+        };
+        let release_of = |entry: fs::DirEntry| -> Option<Release> {
+            let name = entry.file_name();
+            let version = name.to_str()?.strip_prefix("zookeeper-")?.strip_suffix(".jar")?;
+            Vec::from_iter(version.split(['.', '-']).take(3)).join(".").parse().ok()
+        };
+        folders.iter().filter_map(|folder| fs::read_dir(self.bin.join(folder)).ok()).flatten().flatten().filter_map(release_of).min()
     }
 
     /// The file that lists the directories passed to `--config-dir`, so that a rollback finds all of them.

@@ -1,4 +1,4 @@
-//! Tells the operator what a switch changes besides the scripts: where the logs go, and that `-Xmx` no longer limits memory.
+//! Tells the operator what a switch changes besides the scripts: the log files, the memory limit, and new AdminServer commands.
 //!
 //! The command runs as root, also with `--dry-run`, so it searches the installation's scripts instead of running them. A systemd unit can
 //! set further variables. `paddock migrate check` finds their flags in the running JVM.
@@ -9,6 +9,7 @@ use super::installation::{Installation, Layout};
 use super::scripts::Paddock;
 use super::step::kept;
 use crate::config::{self, Examined};
+use crate::migrate::admin_commands_warning;
 
 /// The lines that follow the list of changes.
 pub fn text(installation: &Installation, paddock: &Paddock) -> String {
@@ -25,6 +26,8 @@ pub fn text(installation: &Installation, paddock: &Paddock) -> String {
             lines.push(format!("Warning: Paddock does not read {}; copy its JVM flags to SERVER_JVMFLAGS in java.env.", file.display()));
         }
     }
+    let http = examined.as_ref().map(|examined| &examined.settings.http);
+    lines.extend(admin_commands_warning(installation.release(), http).map(|warning| format!("Warning: {warning}.")));
     match examined {
         Some(examined) => {
             let notices = examined.notices.iter().filter(|notice| notice.key == "paddock.memory");

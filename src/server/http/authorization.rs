@@ -11,6 +11,7 @@ use super::{Services, steps};
 use crate::config::{ClientAuth, Settings};
 use crate::request::auth::{Verdict, user_name};
 use crate::tree::acl::{AclList, Identity, perms};
+use crate::tree::data_tree::DataTree;
 use crate::tree::scan::STEP_UNITS;
 
 /// The HTTP status and message of a rejected request. Where ZooKeeper has a message, the text is the same, because scripts match it.
@@ -22,7 +23,11 @@ pub(super) struct Refusal {
 
 const MISSING: Refusal = Refusal { status: 401, reason: "Auth info is missing for the command" };
 const NOT_AUTHENTICATED: Refusal = Refusal { status: 401, reason: "Not authenticated" };
-const NOT_ENFORCED_SCHEME: Refusal = Refusal { status: 401, reason: "Not authenticated with an enforced scheme, nor as a super user" };
+const NOT_ENFORCED_SCHEME: Refusal = Refusal {
+    status: 401,
+    reason: "Not authenticated with an enforced scheme, nor as a super user. HTTP has no SASL, so a server that requires SASL accepts \
+             only a super user (DigestAuthenticationProvider.superDigest)",
+};
 const NO_CERTIFICATE: Refusal = Refusal {
     status: 403,
     reason: "Clients need a certificate on this server: present one (admin.needClientAuth), authenticate as a super user, \
@@ -41,6 +46,12 @@ const CONTROL_IS_LOCAL: Refusal = Refusal {
     status: 403,
     reason: "Not authorized: while / is open, other hosts need a super user or an identity that the ACL of / names for this command, \
              or paddock.admin.openControl=true",
+};
+const TRANSFER_IS_LOCAL: Refusal = Refusal {
+    status: 403,
+    reason: "Not authorized: / is open to everyone, but other znodes have ACLs, which this command would bypass. Connect over loopback, \
+             authenticate as a super user, or restrict the ACL of /. To allow the command for everyone, set its key in zoo.cfg: \
+             admin.snapshot.enabled=true or admin.restore.enabled=true",
 };
 const LOG_IS_CLOSED: Refusal = Refusal {
     status: 403,
@@ -132,6 +143,38 @@ pub(super) async fn require_root(services: &Services, request: &Request) -> Resu
     Err(refuse(services, request, &who.scheme, Some(user_name(who)), NOT_AUTHORIZED))
 }
 
+/// Authorizes the `command` `snapshot` or `restore`. ZooKeeper before 3.9 has neither, so its users may protect znodes and leave `/` open.
+/// Such a tree is not handed to other hosts unless the operator has set the command's key.
+pub(super) async fn require_transfer(services: &Services, request: &Request, command: &str) -> Result<Vec<Identity>, Refusal> {
+    let identities = require_root(services, request).await?;
+    // The command itself reports a key that is false.
+    let has_key = services.settings.http.written.properties.contains_key(&format!("admin.{command}.enabled"));
+    if has_key || is_local(request) || is_super(&identities) || services.context.settings.skip_acl {
+        return Ok(identities);
+    }
+    let tree = services.node.shared.tree.read();
+    let refusal = match root_acl_in(services, &tree) {
+        Some(acl) if !acl.is_restrictive() && tree.has_protected_znodes() => TRANSFER_IS_LOCAL,
+        Some(acl) if allows_all(&acl, &identities) => return Ok(identities),
+        // The ACL or the tree has been replaced since the first check.
+        _ => NOT_AUTHORIZED,
+    };
+    drop(tree);
+    let who = &identities[0];
+    Err(refuse(services, request, &who.scheme, Some(user_name(who)), refusal))
+}
+
+/// Whether any client could reach protected znodes with `snapshot` or `restore`, by first giving itself the ACL of `/`.
+pub(super) fn exposes_protected_znodes(services: &Services) -> bool {
+    let rules = &services.context.settings;
+    let admits_only_super = rules.enforced_schemes.as_ref().is_some_and(|schemes| schemes.iter().all(|scheme| scheme == "sasl"));
+    if rules.skip_acl || admits_only_super {
+        return false;
+    }
+    let tree = services.node.shared.tree.read();
+    tree.has_protected_znodes() && root_acl_in(services, &tree).is_some_and(|acl| acl.allows(perms::ADMIN, &[]))
+}
+
 /// Authorizes the commands that control the server, such as closing sessions, and returns the caller's identities.
 pub(super) async fn require_control(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
     let identities = require_root(services, request).await?;
@@ -194,13 +237,16 @@ fn is_basic(request: &Request) -> bool {
     request.header("authorization").and_then(|header| header.split(' ').next()).is_some_and(|scheme| scheme.eq_ignore_ascii_case("basic"))
 }
 
-/// Whether the request comes from a loopback address and was not forwarded by a local proxy.
+/// Whether the request came over loopback and was not forwarded by a local proxy.
 pub(super) fn is_local(request: &Request) -> bool {
-    request.peer.ip().to_canonical().is_loopback() && PROXY_HEADERS.iter().all(|name| request.header(name).is_none())
+    request.is_loopback && PROXY_HEADERS.iter().all(|name| request.header(name).is_none())
 }
 
 fn root_acl(services: &Services) -> Option<Arc<AclList>> {
-    let tree = services.node.shared.tree.read();
+    root_acl_in(services, &services.node.shared.tree.read())
+}
+
+fn root_acl_in(services: &Services, tree: &DataTree) -> Option<Arc<AclList>> {
     // While the tree is being replaced, it is an empty placeholder whose open root ACL must not authorize anyone.
     let stands_in = tree.last_zxid().0 == 0 && !super::commands::has_role(services);
     tree.get("/").filter(|_| !stands_in).map(|root| Arc::clone(root.acl()))
@@ -244,15 +290,15 @@ pub(super) async fn is_named_by_an_acl(services: &Services, identity: &Identity)
 /// Whether the client ports would require a certificate from this sender, and the request has no trusted certificate.
 fn lacks_certificate(services: &Services, request: &Request) -> bool {
     let Settings { network, tls, .. } = &*services.with_current_ports();
-    let has_plain_port = network.has_client_port && reaches(request.peer.ip(), network.client_port_address.as_deref());
+    let has_plain_port = network.has_client_port && reaches(request.is_loopback, network.client_port_address.as_deref());
     let is_needed = !has_plain_port && tls.secure_client_port.is_some() && tls.client.client_auth == ClientAuth::Need;
     is_needed && certificate_identities(services, request).is_empty()
 }
 
-/// Whether `peer` can connect to a port that listens on `host`.
-pub(super) fn reaches(peer: IpAddr, host: Option<&str>) -> bool {
+/// Whether a caller can connect to a port that listens on `host`. `is_loopback` says whether its request came over loopback.
+pub(super) fn reaches(is_loopback: bool, host: Option<&str>) -> bool {
     let is_local = |host: &str| host.parse().map_or(host.eq_ignore_ascii_case("localhost"), |address: IpAddr| address.is_loopback());
-    peer.is_loopback() || !host.is_some_and(is_local)
+    is_loopback || !host.is_some_and(is_local)
 }
 
 fn refuse(services: &Services, request: &Request, scheme: &str, user: Option<&str>, refusal: Refusal) -> Refusal {

@@ -101,6 +101,7 @@ pub(super) fn start(snapshots: &Snapshots, reloader: &Arc<Reloader>, settings: &
         thread.serve(listener, options, archive_port::handler(&services))?;
     }
     if let Some((listener, options)) = admin_port {
+        thread.spawn(port::report_exposure(Arc::clone(&services), listener.local_addr()?));
         let router = Arc::new(Router::new(Arc::clone(&services), &thread));
         let handler = move |request| -> Reply {
             let router = Arc::clone(&router);

@@ -1,16 +1,18 @@
 //! Binds the HTTP ports, and derives their timeouts, allowed hosts and TLS options from the configuration.
 
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use paddock_http::{Https, Options};
+use paddock_http::{Https, Options, blocking};
 use paddock_tls::{Tls, rustls};
 
-use super::Services;
+use super::{Services, authorization};
 use crate::config::{HttpSettings, Settings};
+use crate::findings::{self, Code};
 use crate::net;
+use crate::server::clock::until_next;
 use crate::server::error::StartError;
 use crate::server::ports::client_port::{loopback, resolve};
 
@@ -88,6 +90,24 @@ pub(super) fn open_admin(
         );
     }
     Ok(Some((listener, admin_options(services))))
+}
+
+/// Keeps the finding `open-root-acl` up to date for the AdminServer that listens on `address`.
+pub(super) async fn report_exposure(services: Arc<Services>, address: SocketAddr) {
+    let http = &services.settings.http;
+    if address.ip().to_canonical().is_loopback() || !(http.snapshot_enabled || http.restore_enabled) {
+        return;
+    }
+    let text = format!(
+        "some znodes have ACLs, but any client can change the ACL of /, and then download or replace all data through the AdminServer \
+         on {address}. Restrict the ACL of /, or set admin.snapshot.enabled=false and admin.restore.enabled=false"
+    );
+    loop {
+        let services = Arc::clone(&services);
+        let is_exposed = blocking(move || authorization::exposes_protected_znodes(&services)).await;
+        findings::set(Code::OpenRootAcl, "", is_exposed.then(|| text.clone()));
+        tokio::time::sleep(until_next(Duration::from_secs(1))).await;
+    }
 }
 
 pub(super) struct PortTls {

@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::Services;
-use super::authorization::require_root;
+use super::authorization::require_transfer;
 use super::commands::{NOT_SERVING, answer, failure, name_in, respond};
 use super::ensemble_reports::current_leader;
 use super::json::{Fields, fields};
@@ -106,7 +106,7 @@ impl Transfers {
     }
 
     pub(super) async fn snapshot(&self, request: &Request) -> Response {
-        match require_root(&self.services, request).await {
+        match require_transfer(&self.services, request, "snapshot").await {
             Ok(identities) => self.snapshot_for(request, identities).await,
             Err(refusal) => failure(refusal.status, name_in(&self.services, &request.path).unwrap_or("snapshot"), refusal.reason),
         }
@@ -124,7 +124,7 @@ impl Transfers {
 
     pub(super) async fn restore(&self, mut request: Request) -> Response {
         let services = Arc::clone(&self.services);
-        let identities = match require_root(&services, &request).await {
+        let identities = match require_transfer(&services, &request, "restore").await {
             Ok(identities) => identities,
             Err(refusal) => return failure(refusal.status, name_in(&services, &request.path).unwrap_or("restore"), refusal.reason),
         };

@@ -92,6 +92,9 @@ impl Stores {
     fn assert_same(&mut self) {
         self.memory.descendants(ROOT).into_iter().chain([ROOT]).for_each(|id| self.assert_same_at(&self.memory.path(id)));
         self.disk.freeze().expect("on disk").verify().expect("sound");
+        let is_protected = |id| self.memory.path(id) != "/zookeeper/config" && self.memory.acl(id).is_restrictive();
+        let has_protected = self.memory.descendants(ROOT).into_iter().chain([ROOT]).any(is_protected);
+        assert_eq!([self.disk.has_protected_znodes(), self.memory.has_protected_znodes()], [has_protected; 2]);
         let now_ms = self.log.len() as i64;
         let [disk, memory] = [&mut self.disk, &mut self.memory].map(|tree| {
             let mut due = tree.reapable(now_ms, 20, usize::MAX);

@@ -1,6 +1,5 @@
 //! Decides who may access znodes over HTTP and edit them on the web page. HTTP must not bypass the security of the client ports.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use paddock_http::Request;
@@ -35,7 +34,8 @@ pub(super) async fn admit(services: &Arc<Services>, hosts: Option<&HostCheck>, r
         true if certified.is_empty() => Transport::Tls,
         true => Transport::TlsWithCertificate,
     };
-    check_ports(&services.with_current_ports(), address.ip(), transport).map_err(|reason| Error::new(403, "NOT_A_CLIENT", reason))?;
+    check_ports(&services.with_current_ports(), request.is_loopback, transport)
+        .map_err(|reason| Error::new(403, "NOT_A_CLIENT", reason))?;
     let mut identities = [vec![Identity::of_address(address.ip())], certified].concat();
     if request.header("authorization").is_some() {
         let message = "authentication failed; use Basic, \"digest USER:PASSWORD\", or a certificate that ssl.trustStore accepts";
@@ -51,8 +51,8 @@ pub(super) async fn admit(services: &Arc<Services>, hosts: Option<&HostCheck>, r
 
 /// The web page is on by default, so it must reject peers that cannot use a client port. `admin.data.enabled` lifts the restriction on
 /// addresses, but not the TLS requirements.
-fn check_ports(Settings { network, tls, http, .. }: &Settings, peer: IpAddr, transport: Transport) -> Result<(), &'static str> {
-    let reaches = |host: &Option<String>| authorization::reaches(peer, host.as_deref());
+fn check_ports(Settings { network, tls, http, .. }: &Settings, is_loopback: bool, transport: Transport) -> Result<(), &'static str> {
+    let reaches = |host: &Option<String>| authorization::reaches(is_loopback, host.as_deref());
     if network.has_client_port && reaches(&network.client_port_address) {
         return Ok(());
     }
@@ -114,8 +114,7 @@ mod tests {
     #[test]
     fn another_host_needs_what_the_client_ports_demand_of_it() {
         let admitted = |settings: &Settings| {
-            [Transport::Plain, Transport::Tls, Transport::TlsWithCertificate]
-                .map(|by| check_ports(settings, [192, 0, 2, 1].into(), by).is_ok())
+            [Transport::Plain, Transport::Tls, Transport::TlsWithCertificate].map(|by| check_ports(settings, false, by).is_ok())
         };
         let mut settings = Settings::embedded_default(std::path::Path::new("data"));
         settings.network.client_port_address = None;
