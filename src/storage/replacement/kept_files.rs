@@ -43,9 +43,15 @@ pub(crate) enum Keeping {
     OnlyCopy,
 }
 
-/// Hard-links the named files from `dir` into `kept`, or copies them if linking fails. Missing files are skipped.
+/// Hard-links the named files from `dir` into `kept`, or copies them if linking fails. Missing files are skipped. `kept` first
+/// gets the owner and mode of `dir`, which may be all that keeps other users from reading the files.
 pub(crate) fn link_all(fs: &dyn FileSystem, dir: &Path, names: &[String], kept: &Path) -> Result<(), StorageError> {
     fs.create_dir_all(kept).context("create", kept)?;
+    match fs.copy_access(dir, kept) {
+        // A file system without Unix permissions refuses the change, and gives both directories the same mode.
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied | ErrorKind::Unsupported) => {}
+        copied => copied.context("set the permissions of", kept)?,
+    }
     for (from, to) in names.iter().map(|name| (dir.join(name), kept.join(name))) {
         // An interrupted attempt may have left a hard link here. Copying onto that link would empty the original file.
         if fs.exists(&to).context("look for", &to)? {
@@ -187,4 +193,32 @@ pub(crate) fn begin_repair(
 /// Removes the `paddock.repairing` marker after the snapshot has been installed.
 pub(crate) fn end_repair(fs: &dyn FileSystem, snap_dir: &Path) -> Result<(), StorageError> {
     remove_files(fs, snap_dir, [snap_dir.join(MARKER_NAME)])
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+    use crate::storage::RealFileSystem;
+
+    #[test]
+    fn kept_directories_have_the_mode_of_their_originals() {
+        let root = tempfile::tempdir().expect("a directory");
+        let options = RecoveryOptions::new(&root.path().join("data"), &root.path().join("log"), false);
+        let originals = [(&options.snap_dir, 0o710), (&options.log_dir, 0o700)];
+        for (dir, mode) in originals {
+            fs::create_dir_all(dir).and_then(|()| fs::set_permissions(dir, fs::Permissions::from_mode(mode))).expect("writable");
+            move_aside(&RealFileSystem, dir, &[]).expect("writable");
+        }
+        keep_before_restore(&RealFileSystem, &options, Zxid(1)).expect("writable");
+        keep_unconfirmed(&RealFileSystem, &options).expect("writable");
+        begin_repair(&RealFileSystem, &options, false, &|| Ok(())).expect("writable");
+        for (dir, mode) in originals {
+            for name in ["version-2.kept.1", "version-2.before-restore.1/version-2", REPLACED_FOLDER, DAMAGED_FOLDER] {
+                assert_eq!(dir.with_file_name(name).metadata().expect(name).permissions().mode() & 0o777, mode, "{name}");
+            }
+        }
+    }
 }
